@@ -58,6 +58,18 @@ export function originOf(key: {
   return partitionOfRevision(key.tuple, key.revision) as PartitionId;
 }
 
+/**
+ * Returns two different ids for the two parts of a node that send calls to leaders. They are above 0,
+ * differ from those of all other nodes, and change at each start.
+ */
+export function routerIds(random: Random, node: NodeId): readonly [RouterId, RouterId] {
+  const life = 1 + (random.uint32() >>> 11);
+  // Older versions use this form. Its ids are small integers, which waiters store without boxing.
+  if (node < 256) return [life * 512 + node, life * 512 + 256 + node];
+  const id = node * 2 ** 23 + life * 2;
+  return [id, id + 1];
+}
+
 /** Returns a random id with 32 hex digits, for a cluster or as the key of a node. */
 export function randomId(random: Random): string {
   let id = '';

@@ -43,11 +43,10 @@ export const accessPollMs = 1_000;
 export const turnSliceMs = 2;
 /** Minimum interval of ticks, in ms. It applies under load and while leaders have offers. */
 export const tickMs = 10;
-/**
- * Maximum node number in a cluster. Numbers start at 1. The id of a router has eight bits for its
- * node.
- */
+/** Maximum number of nodes in the cluster map, and the highest number of an initial member. */
 export const nodesMax = 255;
+/** Maximum node number. Numbers start at 1. The id of a router has 30 bits for its node. */
+export const nodeIdMax = 1_000_000_000;
 /**
  * Maximum length of a node's name, zone or `host:port`, in characters. A DNS name has up to 253
  * (RFC 1035 §2.3.4), a port five.

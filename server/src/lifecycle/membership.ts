@@ -441,7 +441,7 @@ export class Membership {
     this.#addressesVersion = cluster.placementVersion;
     if (cluster.bootstrapped) this.#links?.setLevel(cluster.level);
     this.#setPlaces();
-    if (cluster.node(start.node)?.state === 'removed')
+    if (cluster.wasRemoved(start.node))
       this.#expelled(`node ${start.node} was removed from the cluster`);
   }
 
@@ -509,7 +509,7 @@ export class Membership {
       },
       onJoin: (request) => this.#admit(cluster, advertise, request),
       peerLogs,
-      wasRemoved: (node) => cluster.node(node)?.state === 'removed',
+      wasRemoved: (node) => cluster.wasRemoved(node),
       onRejected: (peer, rejection) => {
         log.rejectedBy(peer, rejection);
         if (rejection.reason === 'LEVEL') monitor.mismatched(rejection.message);

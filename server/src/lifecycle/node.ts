@@ -6,6 +6,7 @@
 import { type Logger, pino } from 'pino';
 import { addressOf, advertisedAddress, defaultListen, isLoopback } from '../base/address.ts';
 import { type Cancel, type Clock, type Disk, DiskError, type Random } from '../base/environment.ts';
+import { routerIds } from '../base/ids.ts';
 import {
   connectionsMax,
   largeMemoryBytesMax,
@@ -48,7 +49,7 @@ import { connectionsAllowed } from '../node/system/open-files.ts';
 import { hostRandom } from '../node/system/random.ts';
 import { hostSockets } from '../node/system/socket-listeners.ts';
 import { type CertificatePaths, certificatesFrom } from '../node/tls/certificate-files.ts';
-import type { NodeRecord } from '../schema/gen/map.ts';
+import type { GroupPlacement, NodeRecord } from '../schema/gen/map.ts';
 import { version } from '../version.ts';
 import type { Sibling } from './address-book.ts';
 import {
@@ -238,8 +239,8 @@ export interface RunningNode {
   readonly dataBytes: number;
   /** This node in the cluster map. Undefined while a new node's map is behind. */
   readonly record: NodeRecord | undefined;
-  /** The nodes that were removed, and no longer have a replica of the map. */
-  readonly formerNodes: readonly number[];
+  /** The replicas of the map. Each node has one, from when it joins until after its removal. */
+  readonly mapPlacement: GroupPlacement | undefined;
   /** The states of the partitions with a replica on this node. For the test clock. */
   states(): readonly PartitionState[];
   /** In how many ms the next lease, delay, claim or wait ends, or Infinity. For the test clock. */
@@ -550,15 +551,6 @@ async function joined(host: PartitionHost, membership: Membership): Promise<void
   }
 }
 
-/**
- * Returns two different ids for the two parts of this node that send calls to leaders. They are
- * above 0 and differ after each start. They are small integers, because every waiter stores one.
- */
-function routerIds(random: Random, node: number): readonly [number, number] {
-  const life = 1 + (random.uint32() >>> 11);
-  return [life * 512 + node, life * 512 + 256 + node];
-}
-
 function runningNode(parts: {
   readonly host: PartitionHost;
   readonly router: Router;
@@ -618,11 +610,8 @@ function runningNode(parts: {
     get record() {
       return host.map.cluster.node(membership.self);
     },
-    get formerNodes() {
-      const { cluster } = host.map;
-      const placed = cluster.placement(mapGroup)?.replicas.map(({ node }) => node) ?? [];
-      const removed = cluster.nodes().filter(({ state }) => state === 'removed');
-      return removed.map(({ id }) => id).filter((id) => !placed.includes(id));
+    get mapPlacement() {
+      return host.map.cluster.placement(mapGroup);
     },
     states: () => host.partitions().map(({ state }) => state),
     dueInMs: () => {

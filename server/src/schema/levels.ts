@@ -34,6 +34,8 @@ export const featureLevels = {
   definitions: 19,
   /** The server ends jobs, replaces all older versions of a job, and accepts up to `resultsMax` results. */
   jobLife: 18,
+  /** Node numbers can exceed 255, and the map forgets removed nodes. */
+  highNodeNumbers: 20,
   /** A SetQuotasCommand can keep some quotas. */
   keptQuotas: 17,
   /** Nodes check that they have the data of a node with a damaged log before they admit it again. */

@@ -3,10 +3,7 @@ import { readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { dirname, join } from 'node:path';
 
-/**
- * `auto` starts at most this many processes. Each has a connection to every node, and uses up one of
- * the 255 node numbers of a cluster.
- */
+/** `auto` starts at most this many processes. Each is a node, and has a connection to every other one. */
 const autoProcessesMax = 16;
 /** `auto` starts one process for this much of the memory limit, in bytes. An empty one needs 95 MB. */
 const autoBytesPerProcess = 500_000_000;

@@ -1,5 +1,6 @@
 /** The messages between the supervisor of a server and its processes. */
 import type { Page } from '../../edge/monitoring/operator-port.ts';
+import type { GroupPlacement } from '../../schema/gen/map.ts';
 import type { StartPlace } from '../start-failure.ts';
 import type { FirstNames, ProcessOptions } from './plan.ts';
 
@@ -45,7 +46,7 @@ export interface Serving extends FirstNames {
   readonly isNew: boolean;
   readonly wasRestored: boolean;
   /** See RunningNode. */
-  readonly formerNodes: readonly number[];
+  readonly mapPlacement: GroupPlacement | undefined;
   /** Why no process can join this node's machine until an operator acts. */
   readonly blocker: string | undefined;
 }

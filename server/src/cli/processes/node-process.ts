@@ -116,11 +116,11 @@ async function reportPage(pages: Pages, { id, path, query }: PageOrder): Promise
 }
 
 function servingOf(node: RunningNode): Serving {
-  const { address, isNew, wasRestored, formerNodes } = node;
+  const { address, isNew, wasRestored, mapPlacement } = node;
   const { name = '', machine = '', state = 'member' } = node.record ?? {};
   const blocker =
     state === 'draining'
       ? `${name} is draining: run \`tuplet cluster undrain ${name}\``
       : undefined;
-  return { address, isNew, wasRestored, formerNodes, name, machine, blocker };
+  return { address, isNew, wasRestored, mapPlacement, name, machine, blocker };
 }

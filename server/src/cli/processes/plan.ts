@@ -41,7 +41,7 @@ export function planProcesses(
   const found = furtherProcessesIn(dataDir);
   const before = found.at(-1) ?? 1;
   const { processes: wanted = before, memoryBytes = memoryBytesDefault() } = options;
-  // Only a number removes processes, because each new one later uses up a node number.
+  // Only a number removes processes, because their data must move.
   const count = wanted === 'auto' ? Math.max(before, autoProcesses(memoryBytes)) : wanted;
   if (count === 1 && before === 1) return undefined;
   if (count > before && memoryBytes < count * memoryBytesMin)

@@ -205,9 +205,9 @@ export class ServerSupervisor {
   async #canDelete(process: number): Promise<void> {
     const { signal } = this.#stopping;
     const [first] = this.#slots;
-    const node = identityIn(folderOf(this.#options.plan.dataDir, process)).joined?.node ?? 0;
+    const node = identityIn(folderOf(this.#options.plan.dataDir, process)).joined?.node;
     while (!signal.aborted) {
-      await this.#until(() => this.#first()?.formerNodes.includes(node) === true);
+      await this.#until(() => hasLeft(node, this.#first()?.mapPlacement));
       const witness = first?.running;
       await pause(deleteAfterMs, signal);
       if (witness !== undefined && first?.running === witness) return;
@@ -333,4 +333,10 @@ function makeSocketFolder(dataDir: string): string {
   mkdirSync(folder, { recursive: true });
   chmodSync(folder, 0o700);
   return folder;
+}
+
+/** Whether a node has joined the cluster, and no longer has a replica of the map. */
+function hasLeft(node: number | undefined, placement: Serving['mapPlacement']): boolean {
+  if (node === undefined || placement === undefined) return false;
+  return node < placement.nextReplica && placement.replicas.every((each) => each.node !== node);
 }

@@ -8,10 +8,11 @@ import type {
   SpaceId,
   TimestampMs,
 } from '../../base/ids.ts';
-import { groupMax, replicasMax, spacesMax, splitPartitionsMax } from '../../base/limits.ts';
+import { groupMax, nodesMax, replicasMax, spacesMax, splitPartitionsMax } from '../../base/limits.ts';
 import { isNodeKey } from '../../schema/checks.ts';
 import type { MapOutcome, MapProblem } from '../../schema/gen/coordination.ts';
 import type {
+  AddNodeCommand,
   BeginMoveCommand,
   BeginPairCommand,
   BeginSplitCommand,
@@ -218,13 +219,18 @@ export class ClusterMap {
     return this.#placementVersion;
   }
 
-  /** All nodes, sorted by id. Includes removed ones. */
+  /** All nodes, sorted by id. Includes removed ones, as far as there is room. */
   nodes(): readonly NodeRecord[] {
     return this.#nodes.all();
   }
 
   node(id: NodeId): NodeRecord | undefined {
     return this.#nodes.get(id);
+  }
+
+  /** Whether a node was removed, even if the map has forgotten it. */
+  wasRemoved(id: NodeId): boolean {
+    return this.#nodes.wasRemoved(id);
   }
 
   /** The replicas of a group and their nodes. Undefined until the cluster is created. */
@@ -364,15 +370,8 @@ export class ClusterMap {
         if (this.#placements.placed(command, isRemoved)) this.#placementVersion += 1;
         return { kind: 'done' };
       }
-      case 'add-node': {
-        assert(isNodeKey(command.key), 'a key must have 32 hex digits');
-        const known = this.nodes().length;
-        const added = withoutEmptyMachine(command);
-        const outcome = this.#changed(nodeProblem(added) ?? this.#nodes.add(added));
-        if (outcome.kind === 'node' && this.nodes().length > known)
-          this.#placements.addLearner(outcome.node.id);
-        return outcome;
-      }
+      case 'add-node':
+        return this.#addNode(withoutEmptyMachine(command));
       case 'describe-node': {
         const described = withoutEmptyMachine(command);
         return this.#changed(nodeProblem(described) ?? this.#nodes.describe(described));
@@ -394,6 +393,16 @@ export class ClusterMap {
         this.#placementVersion += 1;
         return { kind: 'done' };
     }
+  }
+
+  #addNode(command: AddNodeCommand): MapOutcome {
+    assert(isNodeKey(command.key), 'a key must have 32 hex digits');
+    const { lastId } = this.#nodes;
+    const placed = this.placement(mapGroup)?.replicas.map(({ node }) => node) ?? [];
+    const outcome = this.#changed(nodeProblem(command) ?? this.#nodes.add(command, this.level, placed));
+    if (outcome.kind === 'node' && outcome.node.id > lastId)
+      this.#placements.addLearner(outcome.node.id);
+    return outcome;
   }
 
   #beginMove(command: BeginMoveCommand | BeginPairCommand): MapProblem | undefined {
@@ -506,6 +515,11 @@ export class ClusterMap {
     }
     if (level < featureLevels.splits && (this.#splits.length > 0 || this.#pendingSplit)) {
       const message = `partitions have split, which needs level ${featureLevels.splits}; to go back, export the spaces and import them into an older cluster`;
+      const problem = { reason: 'LEVEL_UNSUPPORTED', field: 'level', message } as const;
+      return { kind: 'rejected', problem };
+    }
+    if (level < featureLevels.highNodeNumbers && this.#nodes.lastId > nodesMax) {
+      const message = `node numbers have exceeded ${nodesMax}, which needs level ${featureLevels.highNodeNumbers}; to go back, export the spaces and import them into an older cluster`;
       const problem = { reason: 'LEVEL_UNSUPPORTED', field: 'level', message } as const;
       return { kind: 'rejected', problem };
     }

@@ -6,7 +6,7 @@
 import { isNodeAddress } from '../../base/address.ts';
 import { assert } from '../../base/assert.ts';
 import type { NodeId } from '../../base/ids.ts';
-import { nodesMax, nodeTextBytesMax } from '../../base/limits.ts';
+import { nodeIdMax, nodesMax, nodeTextBytesMax } from '../../base/limits.ts';
 import type { MapProblem } from '../../schema/gen/coordination.ts';
 import type {
   AddNodeCommand,
@@ -16,6 +16,7 @@ import type {
   NodeRecord,
   SetNodeCommand,
 } from '../../schema/gen/map.ts';
+import { featureLevels } from '../../schema/levels.ts';
 import { countMachines } from './machines.ts';
 
 const namePattern = /^[A-Za-z0-9][A-Za-z0-9._-]*$/;
@@ -81,7 +82,7 @@ export function hasLostQuorum(
 
 /** Returns an error if no node can have this number. */
 export function numberProblem(node: number): MapProblem | undefined {
-  return node >= 1 && node <= nodesMax ? undefined : noNode(node);
+  return node >= 1 && node <= nodeIdMax ? undefined : noNode(node);
 }
 
 /**
@@ -111,7 +112,7 @@ export function isPresent({ state }: Pick<NodeRecord, 'state'>): boolean {
 /** The changed node, or why it cannot be changed. */
 export type NodeOutcome = NodeRecord | MapProblem;
 
-/** The cluster's nodes. Removed nodes stay in the list, because their numbers are never reused. */
+/** The cluster's nodes. Removed nodes stay in the list until a new node needs their room. */
 export class Nodes {
   // Invariant: sorted by id.
   readonly #byId = new Map<NodeId, NodeRecord>();
@@ -129,13 +130,29 @@ export class Nodes {
     return this.#byId.get(id);
   }
 
+  /** The highest number that a node has got. Numbers are never reused. */
+  get lastId(): number {
+    return Math.max(0, ...this.#byId.keys());
+  }
+
+  /** Whether a node was removed, even if the list no longer has it. */
+  wasRemoved(id: NodeId): boolean {
+    const node = this.#byId.get(id);
+    if (node !== undefined) return node.state === 'removed';
+    // Until the list was full, only the numbers between those of initial members are missing.
+    return this.lastId > nodesMax && id < this.lastId;
+  }
+
   put(node: NodeRecord): void {
-    assert(this.#byId.has(node.id) || node.id > this.#lastId, 'node numbers must increase');
+    assert(this.#byId.has(node.id) || node.id > this.lastId, 'node numbers must increase');
     this.#byId.set(node.id, node);
   }
 
-  /** Adds a joining node. A repeated request returns the same node. */
-  add(command: AddNodeCommand): NodeOutcome {
+  /**
+   * Adds a joining node. A repeated request returns the same node. `placed`: the nodes that still have
+   * a replica of the map.
+   */
+  add(command: AddNodeCommand, level: number, placed: readonly NodeId[]): NodeOutcome {
     const { key, zone, machine, peerAddress, clientAddress, levelMin, levelMax } = command;
     const known = this.all().find((node) => node.key === key);
     if (known?.state === 'removed') return removedProblem(known);
@@ -145,9 +162,16 @@ export class Nodes {
     const { name } = old ?? command;
     const problem = this.#nameProblem(name, old?.id);
     if (problem !== undefined) return problem;
-    if (this.#lastId >= nodesMax) {
-      const message = `all ${nodesMax} node numbers of this cluster have been used, and numbers are never reused`;
-      return { reason: 'NODES_EXHAUSTED', field: '', message, limit: nodesMax };
+    const id = (this.lastId + 1) as NodeId;
+    if (id > nodesMax && level < featureLevels.highNodeNumbers)
+      return exhausted(
+        `node numbers above ${nodesMax} need level ${featureLevels.highNodeNumbers}: upgrade all nodes, then run \`tuplet cluster upgrade\``,
+      );
+    if (this.#byId.size >= nodesMax) {
+      const former = this.all().find((node) => node.state === 'removed' && !placed.includes(node.id));
+      if (former === undefined)
+        return exhausted(`the cluster has ${nodesMax} nodes, which is the limit: first remove one`);
+      this.#byId.delete(former.id);
     }
     if (old !== undefined) {
       const suffix = `.damaged-${old.id}`;
@@ -157,7 +181,6 @@ export class Nodes {
         name: name.slice(0, nodeTextBytesMax - suffix.length) + suffix,
       });
     }
-    const id = (this.#lastId + 1) as NodeId;
     const node: NodeRecord = {
       id,
       key,
@@ -213,10 +236,10 @@ export class Nodes {
     const message = `node ${other.id} already has the name ${name}: start this node with another --name, or remove node ${other.id} first if it is lost`;
     return { reason: 'NODE_NAME_TAKEN', field: 'node.name', message };
   }
+}
 
-  get #lastId(): number {
-    return Math.max(0, ...this.#byId.keys());
-  }
+function exhausted(message: string): MapProblem {
+  return { reason: 'NODES_EXHAUSTED', field: '', message, limit: nodesMax };
 }
 
 function noNode(id: number): MapProblem {

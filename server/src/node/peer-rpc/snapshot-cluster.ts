@@ -42,7 +42,7 @@ export async function* snapshotCluster(
   options: ClusterSnapshotOptions,
 ): AsyncGenerator<ClusterSnapshot, Failure, undefined> {
   const { self, clock, map, reachable, isLeaving, invoke } = options;
-  // Unique, because node numbers are below 512, and a node rejects a number that it has.
+  // Two nodes rarely choose the same number, and a node rejects a number that it has.
   const snapshot = Math.floor(clock.wallMs()) * 512 + self;
   const rpcRequest = { kind: 'begin-snapshot', snapshot } as const;
   const asked = [...reachable()];

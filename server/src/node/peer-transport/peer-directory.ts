@@ -15,7 +15,7 @@ import type { Announcement, Full, Leadership } from '../../schema/gen/coordinati
 const leadAgainMs = 5_000;
 
 /** The part of the map that clients can see. */
-type ViewMap = Pick<ClusterView, 'clusterId' | 'partitions'> & Pick<ClusterMap, 'node'>;
+type ViewMap = Pick<ClusterView, 'clusterId' | 'partitions'> & Pick<ClusterMap, 'wasRemoved'>;
 
 interface DirectoryOptions {
   readonly self: NodeId;
@@ -28,7 +28,7 @@ interface DirectoryOptions {
  */
 export class Directory implements ClusterView {
   /** The cluster map. Set it before clients connect. */
-  map: ViewMap = { clusterId: '', partitions: 0, node: () => undefined };
+  map: ViewMap = { clusterId: '', partitions: 0, wasRemoved: () => false };
   readonly #options: DirectoryOptions;
   readonly #announced = new Map<NodeId, Announcement>();
   /** The newest leader of each group, while it leads and is reachable. */
@@ -57,7 +57,7 @@ export class Directory implements ClusterView {
 
   nodes(): readonly ReachableNode[] {
     return [...this.#addresses]
-      .filter(([id]) => this.map.node(id)?.state !== 'removed')
+      .filter(([id]) => !this.map.wasRemoved(id))
       .map(([id, clientAddress]) => ({ id, clientAddress }))
       .sort((one, other) => one.id - other.id);
   }

@@ -1,7 +1,7 @@
 import { NodeState } from '@tuplet/proto/contract';
 import test from 'ava';
 import type { NodeId } from '../../../../base/ids.ts';
-import { nodesMax } from '../../../../base/limits.ts';
+import { nodeIdMax } from '../../../../base/limits.ts';
 import type { MapCommand } from '../../../../schema/gen/map.ts';
 import type { AdminPorts } from '../admin.ts';
 import { type ClusterPorts, clusterMethods } from '../cluster-admin.ts';
@@ -24,9 +24,9 @@ test('an invalid node number is rejected locally, because messages between nodes
   });
   const set = (node: number) =>
     clusterMethods.setNodeState({ node, state: NodeState.DRAINING }, ports, client);
-  for (const node of [0, nodesMax + 1, 2 ** 32])
+  for (const node of [0, nodeIdMax + 1, 2 ** 32])
     t.like(await t.throwsAsync(set(node)), { failure: { reason: 'NODE_NOT_FOUND' } });
-  void set(nodesMax);
+  void set(nodeIdMax);
   t.is(placed.length, 1);
 });
 
