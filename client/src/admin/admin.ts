@@ -225,6 +225,22 @@ export class Admin {
   }
 
   /**
+   * Sets the number of replicas of each partition, 1 to 7. The cluster then adds or deletes replicas,
+   * which takes a while. Rejects with TOO_FEW_MACHINES if you raise it above the number of machines.
+   */
+  async setReplicaCount(count: number, options?: CallOptions): Promise<void> {
+    await this.#call('setReplicaCount', () => ({ count }), options);
+  }
+
+  /**
+   * Lets other nodes join a single node, and returns the address for their `--join`. Without `address`,
+   * the node uses the port after the one for clients. Rejects with CANNOT_OPEN_PEER_PORT, and says why.
+   */
+  async openPeerPort(address = '', options?: CallOptions): Promise<string> {
+    return (await this.#call('openPeerPort', () => ({ address }), options)).address;
+  }
+
+  /**
    * Raises the level of the cluster after an upgrade, or lowers it before you go back to an older
    * version. The cluster then keeps this level. Without `level`, chooses the highest one that all
    * nodes support, and the level can rise by itself again. Returns the level of the cluster. Rejects

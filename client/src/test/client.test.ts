@@ -368,6 +368,8 @@ const ofAdmin = (admin: Admin): Calls<Admin> => ({
   describeCluster: (wrong) => admin.describeCluster(wrong),
   explainTake: (wrong) => admin.explainTake('a', ['a'], wrong),
   setNodeState: (wrong) => admin.setNodeState(1, 'gone', wrong),
+  setReplicaCount: (wrong) => admin.setReplicaCount(3, wrong),
+  openPeerPort: (wrong) => admin.openPeerPort('', wrong),
   splitPartition: (wrong) => admin.splitPartition({ partition: 1 }, wrong),
   acceptLoss: (wrong) => admin.acceptLoss(wrong),
   setLevel: (wrong) => admin.setLevel(1, wrong),

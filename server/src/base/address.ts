@@ -26,6 +26,11 @@ export function addressOf(address: string): Address {
   throw new Error(`invalid address "${address}": expected host:port with a port from 0 to 65535`);
 }
 
+/** The same host with another port. */
+export function withPort(address: string, port: number): string {
+  return `${address.slice(0, address.lastIndexOf(':'))}:${port}`;
+}
+
 /** Whether a text is a valid address of a node. */
 export function isNodeAddress(address: string): boolean {
   return address.length <= nodeTextBytesMax && parsed(address) !== undefined;

@@ -7,7 +7,7 @@ import { defined } from '@tuplet/tools/defined';
 import { parseCount, parseDuration } from '@tuplet/tools/duration';
 import { UsageError } from '@tuplet/tools/exit';
 import { type Command, InvalidArgumentError, Option } from 'commander';
-import { addressOf, advertisedAddress } from '../base/address.ts';
+import { addressOf, advertisedAddress, isLoopback, withPort } from '../base/address.ts';
 import type { NodeId } from '../base/ids.ts';
 import {
   heartbeatMsMax,
@@ -19,8 +19,9 @@ import {
 } from '../base/limits.ts';
 import { isNodeName } from '../core/cluster/nodes.ts';
 import type { ClusterOptions } from '../lifecycle/node.ts';
+import type { ServeOptions } from './serve-options.ts';
 
-/** Parses the number of replicas of each partition of a new cluster. */
+/** Parses the number of replicas of each partition. */
 export const parseReplicas: (text: string) => number = parseCount(1, replicasMax);
 
 export interface ClusterFlags {
@@ -164,10 +165,39 @@ export function clusterOf(flags: ClusterFlags): ClusterOptions | undefined {
   };
 }
 
+/**
+ * How a single node protects its peer port, if an operator opens it. Undefined if the port would give
+ * more access than the one for clients. Throws UsageError.
+ */
+export function peerCredentialsOf(flags: ServeOptions): ClusterOptions['credentials'] | undefined {
+  const { listen, adminTokenFile, clientTlsCa, tlsCa, tlsCert, tlsKey } = flags;
+  if (flags.insecure === true || (tlsCa ?? tlsCert ?? tlsKey) !== undefined)
+    return credentialsOf(flags);
+  const isOpen = isLoopback(listen) && (adminTokenFile ?? clientTlsCa) === undefined;
+  return isOpen ? { kind: 'insecure' } : undefined;
+}
+
+/** Adds the options of a single node that has opened its peer port at `peerAddress`. */
+export function withPeerPort(flags: ServeOptions, peerAddress: string | undefined): ClusterFlags {
+  if (peerAddress === undefined || (flags.join ?? flags.initialMembers) !== undefined) return flags;
+  const { listenPeer } = flags;
+  return {
+    ...(listenPeer === undefined && {
+      listenPeer: withPort(flags.listen, addressOf(peerAddress).port),
+      advertisePeer: peerAddress,
+    }),
+    ...flags,
+    join: [],
+    // `--listen-peer` can be on any host, so it needs `--insecure` as usual.
+    insecure:
+      flags.insecure ?? (listenPeer === undefined && peerCredentialsOf(flags)?.kind === 'insecure'),
+  };
+}
+
 /** Options that need a cluster. */
 const clusterOnly = [
   ...(['replicas', 'name', 'zone', 'machine', 'listenPeer', 'advertisePeer'] as const),
-  ...(['replaceAfter', 'heartbeat', 'tlsCa', 'tlsCert', 'tlsKey'] as const),
+  ...(['replaceAfter', 'heartbeat'] as const),
 ];
 
 /** The option with this name, such as `--listen-peer` for `listenPeer`. */
@@ -236,7 +266,7 @@ export function listenArgument(text: string): string {
 }
 
 /** Parses an address to connect to. Unlike in `--listen`, port 0 is invalid. */
-function dialArgument(text: string): string {
+export function dialArgument(text: string): string {
   if (addressOf(listenArgument(text)).port > 0) return text;
   throw new InvalidArgumentError(`Expected a port from 1 to 65535, got "${text}".`);
 }

@@ -32,6 +32,8 @@ export interface NodeIdentity {
   readonly isBegun: boolean;
   /** The number that the node had before its data was damaged, if it was. */
   readonly replaces?: NodeId;
+  /** `host:port` at which a node that began alone accepts other nodes, since `tuplet cluster add`. */
+  readonly peerAddress?: string;
   /** Why the cluster has expelled the node, if it has. The folder must not be used again. */
   readonly expelled?: string;
 }

@@ -42,7 +42,7 @@ import { levels } from '../schema/levels.ts';
 import { AddressBook, type Sibling, siblingOf } from './address-book.ts';
 import { raiseLevel } from './finish-upgrade.ts';
 import type { NodeLog } from './log-node-events.ts';
-import type { NodeStart } from './node-start.ts';
+import { grownStart, type NodeStart } from './node-start.ts';
 import { describeSelf, type SelfDescriptionOptions } from './publish-node-info.ts';
 import { rejoinProblem } from './rejoin.ts';
 import { retire } from './retire.ts';
@@ -106,7 +106,7 @@ const mixedCopies =
 /** Connects one node to the others. Call `open` first and `close` last. */
 export class Membership {
   readonly peerTransport: PeerTransport;
-  readonly #options: MembershipOptions;
+  #options: MembershipOptions;
   readonly #environment: Environment;
   #host: PartitionHost | undefined;
   #links: PeerLinks | undefined;
@@ -149,7 +149,7 @@ export class Membership {
   get hostOptions(): Pick<HostOptions, 'peers' | 'bootstrap' | 'ifEmpty' | 'heartbeatMs'> {
     const { peers, start } = this.#options;
     // Without peers, the host can drop entries from memory earlier.
-    if (peers === undefined) return {};
+    if (peers === undefined) return { heartbeatMs: () => this.heartbeatMs };
     return {
       peers: this.peerTransport,
       bootstrap: start.bootstrap,
@@ -180,19 +180,9 @@ export class Membership {
     if (socketFolderOf(peers.credentials) !== undefined)
       checkWhole(cluster, start.node, siblings ?? []);
     await start.begun();
-    this.#addresses = new AddressBook(cluster, start, siblings);
-    const peerLogs = await PeerLogs.open({
-      disk: this.#environment.disk,
-      clock,
-      ownFrame: () => host.logFrame,
-      onWarning: (message) => log.warning(message),
-    });
-    this.#peerLogs = peerLogs;
-    const links = await this.#openLinks(host, peers, peerLogs);
-    this.#links = links;
+    const links = await this.#openLinks(host, start, peers);
     this.peerTransport.open(host, links);
-    this.#ends = [host.map.onChange(() => this.#mapChanged(cluster))];
-    this.#mapChanged(cluster);
+    this.#dial(host, links);
     while (!host.hasPartitions) {
       await new Promise<void>((resolve) => clock.after(bootstrappedPollMs, resolve));
     }
@@ -200,14 +190,47 @@ export class Membership {
     this.#begin(host, peers);
   }
 
-  /** Returns the functions for `tuplet cluster`. Call it after `open`. */
-  admin(): ClusterPorts {
+  /** Makes a running single node accept other nodes. If this rejects, the node stays as it was. */
+  async openPeerPort(peers: PeerPort): Promise<void> {
+    const host = present(this.#host, 'the node must be open');
+    const start = await grownStart(this.self, peers.advertise, this.#environment);
+    const links = await this.#openLinks(host, start, peers);
+    try {
+      await start.begun();
+    } catch (error) {
+      await links.close();
+      throw error;
+    }
+    this.#options = { ...this.#options, start, peers };
+    this.left();
+    this.peerTransport.link(links);
+    host.connect(this.peerTransport);
+    this.#dial(host, links);
+    this.#begin(host, peers);
+  }
+
+  /** `host:port` to which the nodes of other servers connect. Undefined if they cannot. */
+  get peerAddress(): string | undefined {
     const { peers } = this.#options;
+    return peers && socketFolderOf(peers.credentials) === undefined ? peers.advertise : undefined;
+  }
+
+  /** Begins to connect to the nodes in the map. */
+  #dial({ map }: PartitionHost, links: PeerLinks): void {
+    const { start, siblings } = this.#options;
+    this.#links = links;
+    this.#addresses = new AddressBook(map.cluster, start, siblings);
+    this.#ends = [map.onChange(() => this.#mapChanged(map.cluster))];
+    this.#mapChanged(map.cluster);
+  }
+
+  /** Returns the functions for `tuplet cluster`. Call it after `open`. */
+  admin(): Omit<ClusterPorts, 'openPeerPort'> {
     return {
       clock: this.#environment.clock,
       map: present(this.#host, 'the node must be open').map.cluster,
       peerTransport: this.peerTransport,
-      hearsOthers: peers !== undefined && socketFolderOf(peers.credentials) === undefined,
+      hearsOthers: () => this.peerAddress !== undefined,
       nodeOf: (group, replica) => this.#places?.nodeOf(group, replica),
       statusOf: (...request) => this.#statusOf(...request),
       levelMaxOf: (node) => (node === this.self ? levels.levelMax : this.#links?.levelMaxOf(node)),
@@ -317,7 +340,6 @@ export class Membership {
     const { cluster } = host.map;
     const { change } = this.peerTransport;
     const common = { self: start.node, clock, change };
-    const { initialMembers, replicaCount } = start.bootstrap;
     if (start.ifEmpty === 'reject' && start.seeds.length > 0 && cluster.nodes().length === 1)
       logger.warn(
         'ignoring --join: this node already is a cluster of its own; to join another one, start with an empty data folder',
@@ -343,16 +365,12 @@ export class Membership {
       replaceAfterMs,
       onPlanned: (message) => logger.info(message),
     });
-    const endDescription = this.#describe(
-      host,
-      {
-        peerAddress: advertise,
-        ...(name === undefined ? {} : { name }),
-        ...(zone === undefined ? {} : { zone }),
-        ...(machine === undefined ? {} : { machine }),
-      },
-      initialMembers.length === 1 ? replicaCount : undefined,
-    );
+    const endDescription = this.#describe(host, {
+      peerAddress: advertise,
+      ...(name === undefined ? {} : { name }),
+      ...(zone === undefined ? {} : { zone }),
+      ...(machine === undefined ? {} : { machine }),
+    });
     this.#ends = [
       ...this.#ends,
       () => reconciler.close(),
@@ -397,11 +415,7 @@ export class Membership {
   }
 
   /** Publishes this node's options in the cluster map. See `describeSelf`. */
-  #describe(
-    host: PartitionHost,
-    wanted: SelfDescriptionOptions['wanted'],
-    replicaCount?: number,
-  ): Cancel {
+  #describe(host: PartitionHost, wanted: SelfDescriptionOptions['wanted']): Cancel {
     const { clock, logger } = this.#environment;
     return describeSelf({
       self: this.self,
@@ -410,7 +424,6 @@ export class Membership {
       cluster: host.map.cluster,
       wanted,
       needsMachine: this.#options.siblings !== undefined,
-      replicaCount,
       onRejected: (message) => logger.error(message),
     });
   }
@@ -460,11 +473,17 @@ export class Membership {
 
   async #openLinks(
     host: PartitionHost,
+    start: NodeStart,
     { listen, advertise, credentials, heartbeatMs }: PeerPort,
-    peerLogs: PeerLogs,
   ): Promise<PeerLinks> {
-    const { start } = this.#options;
-    const { clock, random, log, monitor } = this.#environment;
+    const { clock, random, disk, log, monitor } = this.#environment;
+    const peerLogs = await PeerLogs.open({
+      disk,
+      clock,
+      ownFrame: () => host.logFrame,
+      onWarning: (message) => log.warning(message),
+    });
+    this.#peerLogs = peerLogs;
     const { peerTransport } = this;
     const { cluster } = host.map;
     const isAlone = socketFolderOf(credentials) !== undefined;
@@ -569,8 +588,8 @@ export class Membership {
     const rejection = levelRejection(name, request, { ...levels, level: cluster.level });
     if (rejection !== undefined) return Promise.resolve(rejection);
     // A joining node finds this node through the map. A node that was single until now must first
-    // publish its address there.
-    if (cluster.node(self)?.peerAddress !== advertise)
+    // save its address, and publish it there.
+    if (this.#links === undefined || cluster.node(self)?.peerAddress !== advertise)
       return Promise.resolve({
         unavailable: 'it has not published its address in the cluster map yet',
       });

@@ -1,12 +1,12 @@
 import type { Clock, Disk, Random } from '../base/environment.ts';
-import type { NodeId } from '../base/ids.ts';
+import { type NodeId, randomId } from '../base/ids.ts';
 import { type Bootstrap, initialMemberAt, lone } from '../node/groups/recovery/bootstrap.ts';
 import { StartError } from '../node/groups/recovery/start-error.ts';
 import { askToJoin } from '../node/peer-connections/join-request.ts';
 import type { PeerCredentials } from '../node/peer-connections/peer-credentials.ts';
 import type { PeerAddresses } from '../node/peer-connections/peer-links.ts';
 import type { SocketListeners } from '../node/peer-connections/socket-listeners.ts';
-import type { InitialMemberKey } from './identity.ts';
+import { type InitialMemberKey, readNodeIdentity } from './identity.ts';
 import { Gathering } from './initial-members.ts';
 import { begun, expelled, type JoinedIdentity, type JoinOptions, join } from './join.ts';
 import { rejoin } from './rejoin.ts';
@@ -180,6 +180,19 @@ export async function joinerStart(
   );
 }
 
+/** The start options of a running single node that begins to accept other nodes. `begun` saves them. */
+export async function grownStart(
+  node: NodeId,
+  peerAddress: string,
+  environment: Pick<StartEnvironment, 'disk' | 'random'>,
+): Promise<NodeStart> {
+  const {
+    key = randomId(environment.random),
+    joined = { cluster: '', node, nodes: [{ node, address: peerAddress }] },
+  } = (await readNodeIdentity(environment.disk)) ?? {};
+  return startOf({ key, joined, peerAddress, isBegun: false }, [], environment);
+}
+
 /** Like `rejoin`, for a node that is started in this way. */
 export function rejoinStart(
   way: BootstrapWay | JoinWay,
@@ -217,7 +230,7 @@ function joinOptions(
 function startOf(
   identity: JoinedIdentity,
   seeds: readonly string[],
-  { disk }: StartEnvironment,
+  { disk }: Pick<StartEnvironment, 'disk'>,
 ): NodeStart {
   const { node, cluster, nodes } = identity.joined;
   return {

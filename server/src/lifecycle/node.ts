@@ -5,6 +5,7 @@
 
 import { type Logger, pino } from 'pino';
 import { addressOf, advertisedAddress, defaultListen, isLoopback } from '../base/address.ts';
+import { present } from '../base/assert.ts';
 import { type Cancel, type Clock, type Disk, DiskError, type Random } from '../base/environment.ts';
 import { routerIds } from '../base/ids.ts';
 import {
@@ -17,6 +18,7 @@ import {
 import { mapGroup } from '../core/cluster/placements.ts';
 import type { PartitionState } from '../core/partition/partition-state.ts';
 import type { Diagnostics } from '../edge/api/admin/admin-streams.ts';
+import type { ClusterPorts } from '../edge/api/admin/cluster-admin.ts';
 import { Gateway, type GatewayLimits, type GatewayOptions } from '../edge/api/gateway.ts';
 import { Alarms } from '../edge/monitoring/alarms.ts';
 import { Monitor } from '../edge/monitoring/monitor.ts';
@@ -75,6 +77,7 @@ import {
   rejoinStart,
   type StartEnvironment,
 } from './node-start.ts';
+import { peerPortOpener } from './open-peer-port.ts';
 import { damageIn } from './rejoin.ts';
 
 /**
@@ -173,6 +176,8 @@ export interface NodeOptions {
   readonly restore?: Restore;
   /** Options of a node in a cluster. Default: a single node. */
   readonly cluster?: ClusterOptions;
+  /** How a single node protects its peer port, if an operator opens it. Default: it cannot be opened. */
+  readonly peerSecurity?: Pick<ClusterOptions, 'credentials' | 'onReload'>;
   /** Default: no log output. */
   readonly logger?: Logger;
   readonly clock?: Clock;
@@ -347,18 +352,19 @@ async function startMonitored(
   const access = accessControlOf(tokenChecks, { cluster, router, log }, processBytes(options));
   const schedules = new Schedules({ router, map: host.map, clock });
   let gateway: Gateway | undefined;
+  const openPeerPort = openerOf(options, { ...parts, membership }, () => gateway);
   try {
     gateway = await Gateway.open({
       router,
       eventSources: membership.peerTransport.eventSources(),
       historyPage: (request) => membership.peerTransport.historyPage(request),
-      admin: adminOf({ host, membership, clock, startedMs, log }),
+      admin: adminOf({ host, membership, openPeerPort, clock, startedMs, log }),
       stateOf: (...group) => membership.peerTransport.stateOf(...group),
       snapshotCluster: () => membership.peerTransport.snapshotCluster(),
       diagnostics: () => monitor.diagnostics(options.diagnostics),
       clock,
       view: membership.peerTransport.directory,
-      hasLostQuorum: options.cluster && (() => membership.peerTransport.hasLostQuorum()),
+      hasLostQuorum: () => membership.peerTransport.hasLostQuorum(),
       listen: options.listen ?? defaultListen,
       tls,
       access,
@@ -367,7 +373,8 @@ async function startMonitored(
       limits: { connectionsMax: connectionsOf(logger), ...options.gatewayLimits },
     });
     // Clients of a single node already know its address.
-    if (options.cluster !== undefined) advertise(membership, options, { gateway, logger });
+    if (options.cluster !== undefined)
+      shareGateway(options, { clock, logger, membership }, gateway);
     tellStart(options, { host, gateway, logger, log });
     warnOfIgnored(options, host, logger);
     const watch = new NodeWatch({
@@ -401,6 +408,33 @@ async function startMonitored(
     await host.close();
     throw error;
   }
+}
+
+/** What connects the gateway to the other nodes. */
+type SharingParts = Pick<OpeningParts, 'clock' | 'logger'> & { readonly membership: Membership };
+
+/** Tells the other nodes about the gateway, and the gateway about them. */
+function shareGateway(options: NodeOptions, parts: SharingParts, gateway: Gateway): void {
+  const { clock, logger, membership } = parts;
+  advertise(membership, options, { gateway, logger });
+  gateway.watchQuorum(clock, () => membership.peerTransport.hasLostQuorum());
+}
+
+function openerOf(
+  options: NodeOptions,
+  parts: SharingParts & CertificateEnvironment,
+  gatewayOf: () => Gateway | undefined,
+): ClusterPorts['openPeerPort'] {
+  const { cluster, peerSecurity } = options;
+  const gateway = (): Gateway => present(gatewayOf(), 'the gateway must be open');
+  return peerPortOpener({
+    membership: parts.membership,
+    hasProcesses: cluster !== undefined,
+    clientAddress: () => gateway().address,
+    credentialsFor: (advertise) =>
+      peerSecurity && credentialsOf({ ...peerSecurity, advertise }, parts),
+    onOpen: () => shareGateway(options, parts, gateway()),
+  });
 }
 
 /** An equal share of the memory limit for each of a server's processes, in bytes. */
@@ -528,7 +562,11 @@ async function selfOf(
 }
 
 function credentialsOf(
-  { credentials, advertise, onReload }: ClusterOptions,
+  {
+    credentials,
+    advertise,
+    onReload,
+  }: Pick<ClusterOptions, 'credentials' | 'advertise' | 'onReload'>,
   { clock, logger, monitor }: CertificateEnvironment,
 ): PeerCredentials | Promise<PeerCredentials> {
   if (credentials.kind === 'insecure') return credentials;
@@ -726,15 +764,10 @@ function tellStart(
  */
 function warnOfIgnored(options: NodeOptions, { map }: PartitionHost, logger: Logger): void {
   const { initialPartitions: partitions, replicaCount } = map.cluster;
-  const { replicas = replicaCount, cluster: { way } = {} } = options;
-  // See `describeSelf`.
-  const isApplied =
-    way?.kind === 'initialMembers' &&
-    way.initialMembers.size === 1 &&
-    map.cluster.nodes().length === 1;
-  if (replicas !== replicaCount && !isApplied)
+  const { replicas = replicaCount } = options;
+  if (replicas !== replicaCount)
     logger.warn(
-      `ignored --replicas ${replicas}: the cluster keeps ${replicaCount}, which cannot be changed once it has several nodes; set --replicas ${replicaCount}, or run \`tuplet backup\` and start a new cluster with --restore and --replicas ${replicas}`,
+      `ignored --replicas ${replicas}, which only applies to a new cluster: this one keeps ${replicaCount}; to change that, run \`tuplet cluster replicas ${replicas}\``,
     );
   if ((options.partitions ?? partitions) !== partitions)
     logger.warn(
@@ -745,18 +778,19 @@ function warnOfIgnored(options: NodeOptions, { map }: PartitionHost, logger: Log
 function adminOf(parts: {
   readonly host: PartitionHost;
   readonly membership: Membership;
+  readonly openPeerPort: ClusterPorts['openPeerPort'];
   readonly clock: Clock;
   readonly startedMs: number;
   readonly log: NodeLog;
 }): GatewayOptions['admin'] {
-  const { host, membership, clock, startedMs, log } = parts;
+  const { host, membership, openPeerPort, clock, startedMs, log } = parts;
   return {
     map: host.map.cluster,
     version,
     uptimeMs: () => clock.monotonicMs() - startedMs,
     change: membership.peerTransport.change,
     sent: () => membership.peerTransport.sent,
-    cluster: membership.admin(),
+    cluster: { ...membership.admin(), openPeerPort },
     changed: (client, change) => log.administered(client, change),
     partitionStates: () =>
       host.partitions().map(({ partition, state }) => {

@@ -13,16 +13,11 @@ const describeAgainMs = 1_000;
 export interface SelfDescriptionOptions {
   readonly self: NodeId;
   readonly clock: Clock;
-  readonly cluster: Pick<ClusterMap, 'node' | 'nodes' | 'replicaCount'>;
+  readonly cluster: Pick<ClusterMap, 'node'>;
   /** What to publish. Missing values stay unchanged in the map. */
   readonly wanted: Partial<NodeDescription>;
   /** Whether a machine without a name gets the name of this node. */
   readonly needsMachine?: boolean;
-  /**
-   * Number of replicas of each partition, if this node is the only initial member. It may have been
-   * started as a single node before. Ignored once other nodes have joined.
-   */
-  readonly replicaCount: number | undefined;
   readonly change: MapPort['change'];
   /** Called when the map has rejected the description for good. */
   readonly onRejected: (message: string) => void;
@@ -59,7 +54,6 @@ function nextCommand({
   cluster,
   wanted,
   needsMachine,
-  replicaCount: count,
 }: SelfDescriptionOptions): MapCommand | 'unknown' | undefined {
   const record = cluster.node(self);
   if (record === undefined) return 'unknown';
@@ -71,10 +65,6 @@ function nextCommand({
     state: _state,
     ...described
   } = { ...record, ...others, ...(machine !== undefined && { machine }), ...levels };
-  // Other nodes can join only when the map has the address.
-  if (!isDeepStrictEqual({ ...record, ...described }, record))
-    return { kind: 'describe-node', node, ...described };
-  const isOnlyNode = cluster.nodes().length === 1;
-  if (count === undefined || count === cluster.replicaCount || !isOnlyNode) return undefined;
-  return { kind: 'set-replicas', count };
+  if (isDeepStrictEqual({ ...record, ...described }, record)) return undefined;
+  return { kind: 'describe-node', node, ...described };
 }

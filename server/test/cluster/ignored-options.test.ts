@@ -37,6 +37,6 @@ test('a node warns if its cluster has other numbers of replicas and partitions t
     replicas: 2,
     partitions: 4,
   });
-  t.regex(replicas, /^ignored --replicas 2: the cluster keeps 1.*set --replicas 1, or/);
+  t.regex(replicas, /^ignored --replicas 2, .* keeps 1; .*tuplet cluster replicas 2/);
   t.regex(partitions, /^ignored --partitions 4: the cluster has 1.*set --partitions 1/);
 });

@@ -94,6 +94,7 @@ const commands: {
   'token list': () => [[]],
   'cluster status': () => [['--can-stop', 'none'], 1],
   'cluster add': () => [[]],
+  'cluster replicas': () => [['7'], 1],
   'cluster drain': () => [['none'], 1],
   'cluster undrain': () => [['none'], 1],
   'cluster replace': () => [['none'], 1],

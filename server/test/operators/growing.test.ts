@@ -1,4 +1,4 @@
-/** A single node becomes the first node of a cluster and keeps its data. */
+/** A single node is restarted as the first node of a cluster, and keeps its data. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

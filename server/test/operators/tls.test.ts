@@ -6,6 +6,7 @@ import { Heard } from '../cluster/heard.ts';
 import { ServerCluster } from '../cluster/server-cluster.ts';
 import { connect } from '../patient-client.ts';
 import { startCommand } from '../process/command.ts';
+import { ServerProcess } from '../process/server-process.ts';
 import { Authority } from '../transport/authority.ts';
 
 /** The command-line options for a node's certificate. */
@@ -66,4 +67,28 @@ test('a cluster with TLS accepts only nodes with a certificate of its CA', async
   // Node.js used to warn at the start of nodes that connect to IP addresses.
   t.notRegex(said, /DeprecationWarning/);
   await client.close();
+});
+
+test('a single node with certificates opens its peer port with TLS', async (t) => {
+  const by = Authority.for(t);
+  if (by === undefined) return;
+  const [own = '', other = ''] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
+  const first = await ServerProcess.start({ arguments: flagsOf(by, 'first') });
+  t.teardown(() => first.dispose());
+  const client = await connect(`tuplet://${first.address}`);
+  t.teardown(() => client.close());
+  await client.admin.openPeerPort(own);
+  const joining = ['--join', own, '--listen-peer', other, ...flagsOf(by, 'second')];
+  const second = await ServerProcess.start({ arguments: joining });
+  t.teardown(() => second.dispose());
+  await first.stop();
+  await first.restart();
+  // The second node has no data, so it only answers through the first.
+  const through = await connect(`tuplet://${second.address}`);
+  t.teardown(() => through.close());
+  await through.space('default').write(['job', 1]);
+  t.is(
+    (await through.admin.describeCluster()).nodes.filter(({ reachable }) => reachable).length,
+    2,
+  );
 });

@@ -1,9 +1,9 @@
 /**
- * `tuplet cluster`: adds, drains, replaces and removes nodes and machines, moves leaderships, and completes
- * upgrades.
+ * `tuplet cluster`: adds, drains, replaces and removes nodes and machines, sets the number of replicas,
+ * moves leaderships, and completes upgrades.
  */
 
-import type { ClusterDescription, ClusterNode, NodeState } from '@tuplet/client';
+import type { ClusterDescription, ClusterGroup, ClusterNode, NodeState } from '@tuplet/client';
 import { groupsText } from '@tuplet/proto';
 import { clientCommand, examples, type Session, withClient } from '@tuplet/tools/client-command';
 import {
@@ -20,6 +20,7 @@ import { exitCodes, UsageError } from '@tuplet/tools/exit';
 import { parseTuple } from '@tuplet/tools/language/language';
 import {
   argumentOf,
+  byMachine,
   namesOf,
   numbersOf,
   titleOf,
@@ -30,6 +31,7 @@ import {
 import { pause } from '@tuplet/tools/pause';
 import { say } from '@tuplet/tools/terminal';
 import type { Command } from 'commander';
+import { isLoopback } from '../../base/address.ts';
 import {
   featureLevels,
   levels,
@@ -38,6 +40,7 @@ import {
   supports,
 } from '../../schema/levels.ts';
 import { version } from '../../version.ts';
+import { dialArgument, parseReplicas } from '../cluster-options.ts';
 import { addUp } from './cluster-up.ts';
 
 /** Pause between two status requests while a command waits, in ms. */
@@ -52,10 +55,6 @@ const upgradePollsMax = 10;
  * can answer with an outdated state.
  */
 const memberPolls = 3;
-
-/** Turns a single node into the first node of a cluster. */
-const firstCommand =
-  'tuplet serve --node 1 --initial-members 1=FIRST:7448 --listen FIRST:7447 --data FOLDER';
 
 export function addClusterCommands(program: Command): void {
   const cluster = program.command('cluster').description('show and change a cluster');
@@ -87,6 +86,7 @@ export function addClusterCommands(program: Command): void {
     description: 'remove an empty node or machine; it cannot come back with its data',
     done: 'is removed; if its process still runs, it exits',
   });
+  addReplicas(cluster);
   addTransfer(cluster);
   addSplit(cluster);
   addAcceptLoss(cluster);
@@ -95,30 +95,98 @@ export function addClusterCommands(program: Command): void {
 }
 
 function addAdd(cluster: Command): void {
-  clientCommand(cluster, 'add', 'print the command that starts one more node')
-    .addHelpText('after', examples('cluster add -s tuplet://a:7447'))
+  clientCommand(
+    cluster,
+    'add',
+    'print the command that starts one more node; a single node first opens its port for other nodes',
+  )
+    .option(
+      '--advertise-peer <host:port>',
+      'for a single node: address that other nodes will connect to (default: its --listen, with the next port)',
+      dialArgument,
+    )
+    .addHelpText(
+      'after',
+      examples('cluster add', 'cluster add -s tuplet://a:7447 --advertise-peer a:7448'),
+    )
     .action(
-      withClient(async ({ client, show }) => {
-        const { nodes } = await client.admin.describeCluster();
-        const seeds = nodes
-          .filter((node) => node.state !== 'removed' && node.reachable && node.peerAddress !== '')
-          .map(({ peerAddress }) => peerAddress);
-        const isSingle = seeds.length === 0;
-        const joined = isSingle ? 'FIRST:7448' : seeds.join(',');
-        const command = `tuplet serve --join ${joined} --listen-peer HOST:7448 --listen HOST:7447 --data FOLDER`;
-        show(
-          { seeds, ...(isSingle ? { first: firstCommand } : {}), command },
-          `${
-            isSingle
-              ? `This is a single node. To turn it into a cluster, restart it with this command on the same data folder. FIRST is the host that other nodes connect to:\n  ${firstCommand}\n\n`
-              : ''
-          }Run this on the new machine with an empty folder. HOST is the new machine:
+      withClient(
+        async ({ client, show }, { advertisePeer }: { readonly advertisePeer?: string }) => {
+          const { nodes } = await client.admin.describeCluster();
+          const seeds = nodes
+            .filter((node) => node.state !== 'removed' && node.reachable && node.peerAddress !== '')
+            .map(({ peerAddress }) => peerAddress);
+          if (seeds.length === 0) seeds.push(await client.admin.openPeerPort(advertisePeer));
+          const command = `tuplet serve --join ${seeds.join(',')} --listen-peer HOST:7448 --listen HOST:7447 --data FOLDER`;
+          const where = seeds.every(isLoopback)
+            ? 'on this machine with an empty folder, 127.0.0.1 as HOST and two free ports'
+            : 'on the new machine with an empty folder. HOST is the new machine';
+          show(
+            { seeds, command },
+            `Run this ${where}:
   ${command}
 Add the other options of your nodes: for certificates and access control, or --insecure, and for example
 --listen-http. For --name, --machine, --zone and --advertise see \`tuplet serve --help\`.`,
+          );
+        },
+      ),
+    );
+}
+
+function addReplicas(cluster: Command): void {
+  clientCommand(cluster, 'replicas', 'change the number of replicas of each partition')
+    .argument('<count>', '3 survive the loss of one machine, 5 of two', parseReplicas)
+    .option('--no-wait', 'do not wait until each partition has them')
+    .addHelpText('after', examples('cluster replicas 5', 'cluster replicas 3 --no-wait'))
+    .action(
+      withClient(async (session, count: number, { wait }: { readonly wait: boolean }) => {
+        const { admin } = session.client;
+        const { replicaCount: before, nodes } = await admin.describeCluster();
+        await admin.setReplicaCount(count);
+        if (count < before)
+          say(
+            `the cluster gives up copies: each partition keeps ${count} instead of ${before}, and stops if ${Math.ceil(count / 2)} of them ${count > 2 ? 'fail' : 'fails'}`,
+          );
+        const hasRoom = byMachine(nodes.filter(({ state }) => state === 'member')).length >= count;
+        if (wait && hasRoom) return await untilReplicas(session, count);
+        const when = hasRoom ? '' : ` when the cluster has ${count} machines`;
+        session.show(
+          { replicaCount: count },
+          `each partition will have ${replicasText(count)}${when}`,
         );
+        return exitCodes.ok;
       }),
     );
+}
+
+function replicasText(count: number): string {
+  return count === 1 ? '1 replica' : `${count} replicas`;
+}
+
+/** Waits until each partition has this many replicas, and prints the progress. */
+async function untilReplicas(session: Session, count: number): Promise<number> {
+  let otherPolls = 0;
+  const interrupted = 'the cluster continues to change its replicas';
+  return await watchMoves(session, interrupted, (described) => {
+    otherPolls = described.replicaCount === count ? 0 : otherPolls + 1;
+    if (otherPolls === memberPolls) {
+      say(`tuplet: another command has set the number of replicas to ${described.replicaCount}`);
+      return exitCodes.failed;
+    }
+    const left = described.groups.filter(
+      (each) => each.group > 0 && (each.replicas.length !== count || isMoving(each)),
+    );
+    if (left.length === 0) {
+      session.show({ replicaCount: count }, `each partition has ${replicasText(count)}`);
+      return exitCodes.ok;
+    }
+    return {
+      text: `waiting for ${left.length} of ${described.groups.length - 1} partitions`,
+      toCopy: left.filter(
+        ({ replicas }) => replicas.filter(({ role }) => role === 'voter').length < count,
+      ),
+    };
+  });
 }
 
 /** Adds a command that moves all replicas away from a node, and waits until that is done. */
@@ -409,25 +477,9 @@ function told({ show }: Session, unit: Unit, words: string): number {
  * progress. Fails if it becomes a member again. `called`: what names it in a command.
  */
 export async function emptied(session: Session, unit: Unit, called: string): Promise<number> {
-  try {
-    return await untilEmpty(session, unit);
-  } catch (error) {
-    if (!session.signal.aborted) throw error;
-    say(
-      `tuplet: interrupted; the cluster continues to move replicas; to cancel that: tuplet cluster undrain ${called}`,
-    );
-    return exitCodes.failed;
-  }
-}
-
-async function untilEmpty(session: Session, unit: Unit): Promise<number> {
-  const { signal } = session;
-  let said = '';
   let pollsAsMember = 0;
-  let first: { readonly bytes: number; readonly ms: number } | undefined;
-  for (;;) {
-    const described = await session.client.admin.describeCluster({ signal });
-    session.progress();
+  const interrupted = `the cluster continues to move replicas; to cancel that: tuplet cluster undrain ${called}`;
+  return await watchMoves(session, interrupted, (described) => {
     const current = (node: ClusterNode): ClusterNode =>
       described.nodes.find((each) => each.node === node.node) ?? node;
     const [one, ...others] = unit.nodes;
@@ -442,29 +494,55 @@ async function untilEmpty(session: Session, unit: Unit): Promise<number> {
     }
     if (!isMember && nodes.every(({ node }) => isEmpty(described, node)))
       return told(session, { ...unit, nodes }, 'is empty and can be removed');
-    const bytes = bytesToCopy(described.groups.filter((group) => isOn(group, numbersOf(unit))));
-    first ??= { bytes, ms: performance.now() };
-    const now = progressOf(
-      described,
-      unit,
-      leftText(bytes, first.bytes - bytes, performance.now() - first.ms),
-    );
-    if (now !== said && session.format === 'table') session.print(now);
-    // The output of `-o json` must be one document, so progress goes to standard error.
-    else if (now !== said) say(now);
-    said = now;
-    await pause(pollMs, signal);
-    signal.throwIfAborted();
+    return {
+      text: `${titleOf(unit)} still has replicas of ${partitionsOn(described, ...numbersOf(unit))} partitions`,
+      toCopy: described.groups.filter((group) => isOn(group, numbersOf(unit))),
+    };
+  });
+}
+
+/** What a command still waits for. */
+interface Waiting {
+  readonly text: string;
+  readonly toCopy: readonly ClusterGroup[];
+}
+
+/** Prints the progress of moving replicas, until `check` returns an exit code. */
+async function watchMoves(
+  session: Session,
+  interrupted: string,
+  check: (described: ClusterDescription) => number | Waiting,
+): Promise<number> {
+  const { signal } = session;
+  let said = '';
+  let first: { readonly bytes: number; readonly ms: number } | undefined;
+  try {
+    for (;;) {
+      const described = await session.client.admin.describeCluster({ signal });
+      session.progress();
+      const waiting = check(described);
+      if (typeof waiting === 'number') return waiting;
+      const bytes = bytesToCopy(waiting.toCopy);
+      first ??= { bytes, ms: performance.now() };
+      const rest = leftText(bytes, first.bytes - bytes, performance.now() - first.ms);
+      const now = progressOf(described, waiting.text, rest);
+      if (now !== said && session.format === 'table') session.print(now);
+      // The output of `-o json` must be one document, so progress goes to standard error.
+      else if (now !== said) say(now);
+      said = now;
+      await pause(pollMs, signal);
+      signal.throwIfAborted();
+    }
+  } catch (error) {
+    if (!signal.aborted) throw error;
+    say(`tuplet: interrupted; ${interrupted}`);
+    return exitCodes.failed;
   }
 }
 
-function progressOf(described: ClusterDescription, unit: Unit, rest: string): string {
-  const left = partitionsOn(described, ...numbersOf(unit));
+function progressOf(described: ClusterDescription, text: string, rest: string): string {
   const moving = described.groups.filter(isMoving).length;
   // If no replica is moving, print the problem that prevents it.
   const blockers = moving > 0 ? [] : problemsOf(described).map(({ message }) => message);
-  return [
-    `${titleOf(unit)} still has replicas of ${left} partitions, ${moving} moving, ${rest}`,
-    ...blockers,
-  ].join('; ');
+  return [`${text}, ${moving} moving, ${rest}`, ...blockers].join('; ');
 }

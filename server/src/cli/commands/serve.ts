@@ -13,8 +13,15 @@ import type { ClusterOptions, NodeOptions, RunningNode } from '../../lifecycle/n
 import { restoredBefore } from '../../node/groups/recovery/start-error.ts';
 import { openServiceManager } from '../../node/system/systemd.ts';
 import { addClientPortOptions, clientPortFrom } from '../client-port-options.ts';
-import { addClusterOptions, clusterOf, listenArgument } from '../cluster-options.ts';
+import {
+  addClusterOptions,
+  clusterOf,
+  listenArgument,
+  peerCredentialsOf,
+  withPeerPort,
+} from '../cluster-options.ts';
 import { Configuration } from '../configuration.ts';
+import { identityIn } from '../processes/folders.ts';
 import type { Reloaded } from '../processes/messages.ts';
 import {
   listensOf,
@@ -228,7 +235,7 @@ interface Parts {
   readonly cluster: ClusterOptions | undefined;
   /** Undefined if the server has one process. */
   readonly plan: ProcessPlan | undefined;
-  readonly clients: Pick<NodeOptions, 'clientTls' | 'access' | 'gatewayLimits'>;
+  readonly clients: Pick<NodeOptions, 'clientTls' | 'access' | 'gatewayLimits' | 'peerSecurity'>;
   readonly listens: StartPlace['listens'];
   /** Functions that reload certificates. The node fills this list when it starts. */
   readonly reloads: (() => void)[];
@@ -242,18 +249,14 @@ function partsOf(options: ServeOptions): Parts {
     );
   const reloads: (() => void)[] = [];
   const onReload = (run: () => void): void => void reloads.push(run);
-  const found = clusterOf(options);
+  const found = clusterOf(withPeerPort(options, identityIn(resolve(options.data)).peerAddress));
   const cluster = found && { ...found, onReload };
-  const clients = clientPortFrom(options, onReload);
+  const credentials = peerCredentialsOf(options);
+  const clients = {
+    ...clientPortFrom(options, onReload),
+    ...(credentials && { peerSecurity: { credentials, onReload } }),
+  };
   const plan = planProcesses(options, found);
-  if (
-    found === undefined &&
-    options.advertise !== undefined &&
-    (plan ?? options.processes) === undefined
-  )
-    throw new UsageError(
-      '--advertise only applies to a cluster or to several processes: add --initial-members, --join or --processes',
-    );
   const listens = {
     '--listen': options.listen,
     '--listen-http': options.listenHttp,

@@ -2,7 +2,7 @@
 import { resolve } from 'node:path';
 import { defined } from '@tuplet/tools/defined';
 import { UsageError } from '@tuplet/tools/exit';
-import { addressOf } from '../../base/address.ts';
+import { addressOf, withPort } from '../../base/address.ts';
 import type { NodeId } from '../../base/ids.ts';
 import { groupMax, replicasDefault } from '../../base/limits.ts';
 import type { ClusterOptions } from '../../lifecycle/node.ts';
@@ -175,8 +175,4 @@ function peerAddressOf(
   if (cluster === undefined) return `local:${process}`;
   const port = (options.processPorts ?? processPortsDefault) + processPeerPortsAbove + process;
   return process === 1 ? cluster[which] : withPort(cluster[which], port);
-}
-
-function withPort(address: string, port: number): string {
-  return `${address.slice(0, address.lastIndexOf(':'))}:${port}`;
 }

@@ -8,7 +8,13 @@ import type {
   SpaceId,
   TimestampMs,
 } from '../../base/ids.ts';
-import { groupMax, nodesMax, replicasMax, spacesMax, splitPartitionsMax } from '../../base/limits.ts';
+import {
+  groupMax,
+  nodesMax,
+  replicasMax,
+  spacesMax,
+  splitPartitionsMax,
+} from '../../base/limits.ts';
 import { isNodeKey } from '../../schema/checks.ts';
 import type { MapOutcome, MapProblem } from '../../schema/gen/coordination.ts';
 import type {
@@ -399,7 +405,9 @@ export class ClusterMap {
     assert(isNodeKey(command.key), 'a key must have 32 hex digits');
     const { lastId } = this.#nodes;
     const placed = this.placement(mapGroup)?.replicas.map(({ node }) => node) ?? [];
-    const outcome = this.#changed(nodeProblem(command) ?? this.#nodes.add(command, this.level, placed));
+    const outcome = this.#changed(
+      nodeProblem(command) ?? this.#nodes.add(command, this.level, placed),
+    );
     if (outcome.kind === 'node' && outcome.node.id > lastId)
       this.#placements.addLearner(outcome.node.id);
     return outcome;

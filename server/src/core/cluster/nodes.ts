@@ -168,7 +168,9 @@ export class Nodes {
         `node numbers above ${nodesMax} need level ${featureLevels.highNodeNumbers}: upgrade all nodes, then run \`tuplet cluster upgrade\``,
       );
     if (this.#byId.size >= nodesMax) {
-      const former = this.all().find((node) => node.state === 'removed' && !placed.includes(node.id));
+      const former = this.all().find(
+        (node) => node.state === 'removed' && !placed.includes(node.id),
+      );
       if (former === undefined)
         return exhausted(`the cluster has ${nodesMax} nodes, which is the limit: first remove one`);
       this.#byId.delete(former.id);

@@ -87,6 +87,8 @@ export const rules: Readonly<Record<MethodName, Rule>> = {
   describeCluster: 'observer',
   explainTake: 'admin',
   setNodeState: 'admin',
+  setReplicaCount: 'admin',
+  openPeerPort: 'admin',
   transferLeadership: 'admin',
   setLevel: 'admin',
   splitPartition: 'admin',

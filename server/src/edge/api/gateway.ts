@@ -263,18 +263,13 @@ export class Gateway {
   static async open(options: GatewayOptions): Promise<Gateway> {
     const gateway = new Gateway(options);
     await gateway.#listen(options);
-    const { hasLostQuorum, clock } = options;
-    if (hasLostQuorum !== undefined) {
-      const streams = (): SendAway[] => [
-        ...gateway.#streams,
-        ...gateway.#workers,
-        ...gateway.#notifications,
-      ];
-      gateway.#unwatch = watchQuorum(clock, hasLostQuorum, streams, (isSo) =>
-        gateway.#isHealthy(!isSo),
-      );
-    }
     return gateway;
+  }
+
+  /** Begins to send clients away while the node has lost quorum. A single node need not check that. */
+  watchQuorum(clock: Clock, hasLostQuorum: () => boolean): void {
+    const streams = (): SendAway[] => [...this.#streams, ...this.#workers, ...this.#notifications];
+    this.#unwatch = watchQuorum(clock, hasLostQuorum, streams, (isSo) => this.#isHealthy(!isSo));
   }
 
   /** `host:port` that it listens on. */

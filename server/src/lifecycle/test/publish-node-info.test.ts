@@ -8,43 +8,13 @@ import type { MapCommand } from '../../schema/gen/map.ts';
 import { levels } from '../../schema/levels.ts';
 import { describeSelf } from '../publish-node-info.ts';
 
-/** The number of requests within three retry pauses if the first `lost` of them fail. */
-function askedOf(cluster: PlannedCluster, count: number, lost = 0): number {
-  const clock = new HandClock();
-  let asked = 0;
-  const change = (command: MapCommand, answer: (outcome: MapOutcome) => void): void => {
-    asked += 1;
-    if (asked > lost) answer(cluster.apply(command));
-  };
-  const common = { clock, cluster: cluster.map, change, onRejected: () => undefined };
-  const self = 1 as NodeId;
-  const end = describeSelf({ ...common, self, wanted: {}, replicaCount: count });
-  for (let each = 0; each < 3; each += 1) clock.advance(1_000);
-  end();
-  return asked;
-}
-
-test('the only initial member requests the number of replicas until the map has it', (t) => {
-  const cluster = new PlannedCluster([''], 4, 1);
-  t.is(askedOf(cluster, 3, 1), 2);
-  t.is(cluster.map.replicaCount, 3);
-  t.is(askedOf(cluster, 3), 0);
-});
-
-test('once other nodes have joined, no node requests the number of replicas', (t) => {
-  const cluster = new PlannedCluster([''], 4, 3);
-  cluster.join();
-  t.is(askedOf(cluster, 2), 0);
-  t.is(cluster.map.replicaCount, 3);
-});
-
 test('a node publishes its levels again if its copy of the map was outdated at the start', (t) => {
   const cluster = new PlannedCluster([''], 4, 1);
   const clock = new HandClock();
   const self = 1 as NodeId;
   const change = (command: MapCommand): void => void cluster.apply(command);
   const common = { clock, cluster: cluster.map, change, onRejected: () => undefined };
-  t.teardown(describeSelf({ ...common, self, wanted: {}, replicaCount: undefined }));
+  t.teardown(describeSelf({ ...common, self, wanted: {} }));
   clock.advance(1_000);
   const { id, key: _, state: _state, ...described } = present(cluster.map.node(self), 'node 1');
   cluster.apply({ kind: 'describe-node', node: id, ...described, levelMax: levels.levelMax + 1 });
@@ -53,18 +23,19 @@ test('a node publishes its levels again if its copy of the map was outdated at t
   t.is(cluster.map.node(self)?.levelMax, levels.levelMax);
 });
 
-test('a node publishes its machine once', (t) => {
+test('a node publishes its machine until the map has it', (t) => {
   const cluster = new PlannedCluster([''], 4, 3);
   const clock = new HandClock();
   const self = 1 as NodeId;
   let asked = 0;
   const change = (command: MapCommand, answer: (outcome: MapOutcome) => void): void => {
     asked += 1;
-    answer(cluster.apply(command));
+    // The first request is lost.
+    if (asked > 1) answer(cluster.apply(command));
   };
   const common = { clock, cluster: cluster.map, change, onRejected: () => undefined };
-  t.teardown(describeSelf({ ...common, self, wanted: { machine: 'a' }, replicaCount: undefined }));
+  t.teardown(describeSelf({ ...common, self, wanted: { machine: 'a' } }));
   for (let each = 0; each < 3; each += 1) clock.advance(1_000);
   t.is(cluster.map.node(self)?.machine, 'a');
-  t.is(asked, 1);
+  t.is(asked, 2);
 });

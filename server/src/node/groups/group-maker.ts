@@ -1,4 +1,4 @@
-import { assert } from '../../base/assert.ts';
+import { assert, present } from '../../base/assert.ts';
 import type { PartitionId } from '../../base/ids.ts';
 import { frameBytesMax, logSegmentBytes } from '../../base/limits.ts';
 import { mapGroup } from '../../core/cluster/placements.ts';
@@ -12,6 +12,7 @@ import type { InboxTotal } from './loop/dispatcher.ts';
 import type { Payloads } from './loop/payloads.ts';
 import { MapGroup, type MapHooks } from './map-group.ts';
 import { PartitionGroup, type PartitionHooks } from './partition-group.ts';
+import type { Peers } from './peers.ts';
 import type { RecoveredState } from './recovery/recovery.ts';
 import { Replica, type ReplicaStart } from './replica.ts';
 import { SnapshotSender } from './snapshots/snapshot-sender.ts';
@@ -46,7 +47,7 @@ export class GroupMaker {
   readonly #recovered: RecoveredState;
   readonly #payloads: Payloads;
   readonly #hooks: PartitionHooks;
-  readonly snapshotSender: SnapshotSender | undefined;
+  readonly snapshotSender: SnapshotSender;
 
   constructor(
     options: HostOptions,
@@ -60,22 +61,27 @@ export class GroupMaker {
       isServing: () => boolean;
     },
   ) {
-    const { clock, peers, onEvent } = options;
+    const { clock, onEvent } = options;
     const { payloads, storage, isServing } = parts;
     const { snapshots, files } = storage;
     this.#options = options;
     this.#recovered = parts.recovered;
     this.#payloads = payloads;
     this.#hooks = parts.hooks;
-    this.snapshotSender =
-      peers === undefined
-        ? undefined
-        : new SnapshotSender({ clock, snapshots, files, peers, isServing, onEvent });
+    const peers = (): Peers => present(options.peers, 'a single node must send no snapshots');
+    this.snapshotSender = new SnapshotSender({
+      clock,
+      snapshots,
+      files,
+      peers,
+      isServing,
+      onEvent,
+    });
   }
 
   /** Stops the timers for snapshots. Call it when the host has ended. */
   close(): void {
-    this.snapshotSender?.close();
+    this.snapshotSender.close();
   }
 
   #around(): GroupSurroundings {
@@ -148,6 +154,6 @@ export class GroupMaker {
       message.hint = group.isTainted ? group.appliedIndex : 0;
     }
     if (message.snapshot === null) peers?.send(group.id, message);
-    else void this.snapshotSender?.send(group, message);
+    else void this.snapshotSender.send(group, message);
   }
 }

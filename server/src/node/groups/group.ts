@@ -154,6 +154,8 @@ export abstract class Group<Command, Outcome = unknown> {
   isRemoved = false;
   /** Whether entries were applied since observers were last notified. */
   moved = false;
+  /** Buffer in which the entries are encoded. */
+  payloads: Payloads;
   /** Bytes of payloads applied since the newest snapshot. A new snapshot reduces it. */
   tailBytes: number;
   /** Bytes of payloads between the previous snapshot and the newest. */
@@ -210,6 +212,7 @@ export abstract class Group<Command, Outcome = unknown> {
     this.id = replica.group;
     this.replica = replica;
     this.#around = around;
+    this.payloads = around.payloads;
     this.tailBytes = past.tailBytes;
     this.snapshotBytes = past.snapshotBytes;
     this.olderTailBytes = past.olderTailBytes;
@@ -351,7 +354,7 @@ export abstract class Group<Command, Outcome = unknown> {
     const proposal = { index, level, timestampMs: this.timestampMs(nowMs), command, settle };
     let payload: Uint8Array;
     try {
-      payload = this.#around.payloads.encode(this.writeEntry, proposal);
+      payload = this.payloads.encode(this.writeEntry, proposal);
     } catch (error) {
       if (error instanceof LevelTooLow) return this.propose(command, nowMs, settle, error.needed);
       throw error;
@@ -611,6 +614,8 @@ export abstract class Group<Command, Outcome = unknown> {
       this.touched = true;
     } else this.pass(index);
     if (entry.kind === EntryKind.change) {
+      // Drop the entries of a single node, whose payloads were overwritten, before a follower can get them.
+      if (this.replica.isAlone) this.replica.applied(index - 1);
       this.replica.applyChange(entry);
       // The change can end the leadership.
       this.replica.applied(index);

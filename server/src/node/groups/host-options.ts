@@ -23,6 +23,7 @@ export interface HostOptions {
   readonly partitionsDefault?: number | undefined;
   /**
    * Connection to the other nodes. Undefined for a single node, where every group has one replica.
+   * `PartitionHost.connect` can add it later.
    */
   readonly peers?: Peers;
   /** Length of a Raft tick, in ms. Read for each tick. Default: `raftTickMs`. */

@@ -15,6 +15,7 @@ import { TurnLoop } from './loop/turn-loop.ts';
 import type { MapHooks } from './map-group.ts';
 import { HostMapPort } from './map-port.ts';
 import type { PartitionHooks } from './partition-group.ts';
+import type { Peers } from './peers.ts';
 import { GroupStarter, mapStart } from './recovery/group-starter.ts';
 import type { OpenedData } from './recovery/recovery.ts';
 import { Repairer } from './repair/repairer.ts';
@@ -37,8 +38,7 @@ export interface HostParts {
   readonly map: HostMapPort;
   readonly installer: SnapshotInstaller;
   readonly snapshotter: Snapshotter;
-  /** Undefined on a single node. */
-  readonly snapshotSender: SnapshotSender | undefined;
+  readonly snapshotSender: SnapshotSender;
   readonly spiller: Spiller;
   readonly repairer: Repairer;
   readonly scrubber: Scrubber;
@@ -55,6 +55,8 @@ export interface HostParts {
   readonly clusterSnapshots: ClusterSnapshotParts;
   /** How many bytes of events each partition keeps for `notify`. */
   eventBytesMax(): number;
+  /** See `PartitionHost.connect`. */
+  connect(peers: Peers): void;
 }
 
 /**
@@ -62,8 +64,10 @@ export interface HostParts {
  * loop, it gets a callback, which no constructor calls.
  */
 // biome-ignore lint/complexity/noExcessiveLinesPerFunction: the order of all parts belongs in one place.
-export function createHostParts(options: HostOptions, data: OpenedData): HostParts {
-  const { clock, peers, onEvent, stateLimits = {}, segmentBytes = logSegmentBytes } = options;
+export function createHostParts(given: HostOptions, data: OpenedData): HostParts {
+  // `connect` can set `peers` later, so no part may keep its value.
+  const options = { ...given };
+  const { clock, onEvent, stateLimits = {}, segmentBytes = logSegmentBytes } = options;
   const { storage, recovered } = data;
   const { map: cluster } = recovered;
   const nowMs = (): number => loop.nowMs;
@@ -91,7 +95,7 @@ export function createHostParts(options: HostOptions, data: OpenedData): HostPar
     },
   });
   const routers = new Routers();
-  const payloads = new Payloads({ isKept: peers !== undefined });
+  const payloads = new Payloads({ isKept: options.peers !== undefined });
   const room: FullNode = new FullNode({
     fullNow: () => {
       if (storage.reserveState() !== 'ok') return 'disk';
@@ -101,10 +105,19 @@ export function createHostParts(options: HostOptions, data: OpenedData): HostPar
     segmentBytes,
     groups: () => groups.all,
     states: () => groups.partitions.map(({ state }) => state),
-    peers,
+    get peers() {
+      return options.peers;
+    },
     onWarning,
   });
-  const quotas: Quotas = new Quotas({ cluster, groups: () => groups.partitions, nowMs, peers });
+  const quotas: Quotas = new Quotas({
+    cluster,
+    groups: () => groups.partitions,
+    nowMs,
+    get peers() {
+      return options.peers;
+    },
+  });
 
   // The groups.
   const hooks: PartitionHooks = {
@@ -127,7 +140,7 @@ export function createHostParts(options: HostOptions, data: OpenedData): HostPar
     },
     sessionEnded: (partition, session, client) =>
       onEvent?.({ kind: 'session-ended', partition, session, client }),
-    steppedDown: (partition, epoch) => peers?.steppedDown(partition, epoch),
+    steppedDown: (partition, epoch) => options.peers?.steppedDown(partition, epoch),
   };
   const mapHooks: MapHooks = {
     admitsData: () => room.fullFor(groups.map) !== 'disk',
@@ -175,7 +188,7 @@ export function createHostParts(options: HostOptions, data: OpenedData): HostPar
 
   // The parts that use the loop.
   const running = { storage, life, groups, loop, ...work };
-  const dispatcher = new Dispatcher({ life, groups, routers, loop }, peers);
+  const dispatcher = new Dispatcher({ life, groups, routers, loop }, options);
   const scrubber = new Scrubber(options, running);
   const clusterSnapshots = new ClusterSnapshotParts(clock, { ...running, dispatcher });
   const replicas = new Replicas(running, maker);
@@ -197,5 +210,11 @@ export function createHostParts(options: HostOptions, data: OpenedData): HostPar
     starter,
     snapshotSender: maker.snapshotSender,
     eventBytesMax,
+    connect: (peers) => {
+      options.peers = peers;
+      payloads.keep();
+      for (const group of groups.all) group.payloads = payloads.ofGroup();
+      peers.roomChanged(room.full);
+    },
   };
 }

@@ -32,6 +32,7 @@ import type { HostOptions } from './host-options.ts';
 import { createHostParts, type HostParts } from './host-parts.ts';
 import type { TurnStats } from './loop/turn-loop.ts';
 import type { MapPort } from './map-port.ts';
+import type { Peers } from './peers.ts';
 import { type OpenedData, openData } from './recovery/recovery.ts';
 import { checkData, checkOptions } from './recovery/start-checks.ts';
 import { copyOf } from './repair/records.ts';
@@ -122,6 +123,11 @@ export class PartitionHost {
     }
   }
 
+  /** Connects a host that was opened without `peers` to other nodes. */
+  connect(peers: Peers): void {
+    this.#parts.connect(peers);
+  }
+
   /**
    * Queues a message for a partition's leader. Every message gets an answer, if only a rejection,
    * except for kinds that have no answer.
@@ -139,7 +145,7 @@ export class PartitionHost {
     }
     if (message.kind === MessageKind.heartbeatAnswer) {
       known.onHeartbeatAnswer(message);
-      this.#parts.snapshotSender?.onHeartbeatAnswer(known, message);
+      this.#parts.snapshotSender.onHeartbeatAnswer(known, message);
     }
     if (message.entries.length > 0 && this.#isDiskBehind) return;
     const { nowMs } = this.#parts.loop;
@@ -329,7 +335,7 @@ export class PartitionHost {
 
   /** See `SnapshotSender.progressOf`. */
   copyProgress(group: GroupId, replica: number): ReturnType<SnapshotSender['progressOf']> {
-    return this.#parts.snapshotSender?.progressOf(group, replica);
+    return this.#parts.snapshotSender.progressOf(group, replica);
   }
 
   /** See `Leader.planSplit`. Undefined if this node does not lead the partition. */

@@ -172,12 +172,19 @@ export class PeerTransport implements Peers {
     const say = (to: NodeId, item: CoordinationItem): void => this.#say(to, item);
     const rpc = new PeerRpc({ self, clock, answers, isLinked, say });
     const map = new MapClient({ clock, map: host.map, leader: () => leaderOf(mapGroup), invoke });
-    const level = (): number => host.map.cluster.level;
-    const outbox = links === undefined ? undefined : new FrameBatcher(self, clock, links, level);
-    this.#parts = { host, links, outbox, rpc, reads, reader, map };
+    this.#parts = { host, links: undefined, outbox: undefined, rpc, reads, reader, map };
+    if (links !== undefined) this.link(links);
     const epoch = host.map.epoch();
     if (epoch !== undefined) this.#leads(mapGroup, epoch);
     host.map.onServing((begun) => this.#leads(mapGroup, begun));
+  }
+
+  /** Gives a transport that was opened without links its links, before they connect. */
+  link(links: PeerTransportLinks): void {
+    const { self, clock } = this.#options;
+    const { cluster } = this.#open.host.map;
+    const outbox = new FrameBatcher(self, clock, links, () => cluster.level);
+    this.#parts = { ...this.#open, links, outbox };
   }
 
   /** Stops sending changes of the cluster map. */

@@ -88,7 +88,7 @@ export class PlannedCluster {
   }
 
   join(zone = '', machine?: string): NodeId {
-    const id = this.map.nodes().length + 1;
+    const id = (this.map.nodes().at(-1)?.id ?? 0) + 1;
     const key = id.toString(16).padStart(32, '0');
     const outcome = this.apply({ kind: 'add-node', key, ...descriptionOf(id, zone), machine });
     assert(outcome.kind === 'node', 'the node can join');

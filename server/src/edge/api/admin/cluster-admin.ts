@@ -6,9 +6,12 @@
 import { decodeValue, durationOfMs, type ErrorReason, groupsText, manyMax } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
 import { ReplicaRole as WireRole, NodeState as WireState } from '@tuplet/proto/contract';
+import { addressOf, isNodeAddress } from '../../../base/address.ts';
 import type { Clock } from '../../../base/environment.ts';
 import type { GroupId, NodeId, SessionId } from '../../../base/ids.ts';
+import { replicasMax } from '../../../base/limits.ts';
 import type { ClusterMap } from '../../../core/cluster/cluster-map.ts';
+import { countMachines } from '../../../core/cluster/machines.ts';
 import {
   commonLevel,
   isPresent,
@@ -56,7 +59,9 @@ export interface ClusterPorts {
     'acceptLoss' | 'change' | 'directory' | 'handOver' | 'planSplit' | 'reachable'
   >;
   /** Whether this node accepts connections from other nodes. */
-  readonly hearsOthers: boolean;
+  readonly hearsOthers: () => boolean;
+  /** Makes it accept them. Resolves with its address, or with why it cannot. */
+  readonly openPeerPort: (address: string | undefined) => Promise<string | Failure>;
   readonly nodeOf: (group: GroupId, replica: number) => NodeId | undefined;
   readonly statusOf: PeerTransport['statusOf'];
   /** The highest level of the version that a node runs now. Undefined: it is not connected. */
@@ -66,6 +71,8 @@ export interface ClusterPorts {
 export const clusterMethods: AdminMethods<
   | 'describeCluster'
   | 'setNodeState'
+  | 'setReplicaCount'
+  | 'openPeerPort'
   | 'transferLeadership'
   | 'setLevel'
   | 'splitPartition'
@@ -88,6 +95,31 @@ export const clusterMethods: AdminMethods<
     const { node: record } = await changeMap(peerTransport, command, 'node');
     changed(`set ${record.name} to ${record.state}`);
     return { node: recordOf(record) };
+  },
+  setReplicaCount: async ({ count }, { cluster: { map, peerTransport }, spaces }, { changed }) => {
+    if (count < 1 || count > replicasMax) {
+      const message = `must be 1 to ${replicasMax}, got ${count}`;
+      throw new RejectedError(invalid('REQUEST_INVALID', 'count', message));
+    }
+    await catchUp(spaces);
+    const machines = countMachines(map.nodes().filter(({ state }) => state === 'member'));
+    if (count > map.replicaCount && count > machines) {
+      const message = `${count} replicas need ${count} machines, but the cluster has ${machines}: first add nodes, see \`tuplet cluster add\``;
+      throw new RejectedError(invalid('TOO_FEW_MACHINES', '', message));
+    }
+    await changeMap(peerTransport, { kind: 'set-replicas', count }, 'done');
+    changed(`set the number of replicas to ${count}`);
+    return {};
+  },
+  openPeerPort: async ({ address }, { cluster }, { changed }) => {
+    if (address !== '' && !(isNodeAddress(address) && addressOf(address).port > 0)) {
+      const message = 'must be host:port, with a port from 1 to 65535';
+      throw new RejectedError(invalid('REQUEST_INVALID', 'address', message));
+    }
+    const opened = await cluster.openPeerPort(address || undefined);
+    if (typeof opened !== 'string') throw new RejectedError(opened);
+    changed(`accepts other nodes at ${opened}`);
+    return { address: opened };
   },
   transferLeadership: async ({ group, node }, { cluster }, { changed }) => {
     await transfer(cluster, group as GroupId, node as NodeId);
@@ -343,7 +375,7 @@ function nodeOf(
   const { uptimeMs, ...resources } = said?.health ?? { uptimeMs: undefined };
   return {
     ...recordOf(record),
-    ...(hearsOthers ? {} : { peerAddress: '' }),
+    ...(hearsOthers() ? {} : { peerAddress: '' }),
     clientAddress: directory.nodes().find((each) => each.id === id)?.clientAddress ?? clientAddress,
     reachable: peerTransport.reachable().has(id),
     writesRejected: full === undefined ? '' : rejections[full],

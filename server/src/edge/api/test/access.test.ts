@@ -158,6 +158,8 @@ const others: Partial<Record<MethodName, readonly [Needed, Uint8Array]>> = {
     contract.ExplainTakeRequest.encode({ space: space.name, template: template('job', 1) }),
   ],
   setNodeState: ['admin', contract.SetNodeStateRequest.encode({ node: 9, state: 1 })],
+  setReplicaCount: ['admin', contract.SetReplicaCountRequest.encode({})],
+  openPeerPort: ['admin', contract.OpenPeerPortRequest.encode({ address: 'invalid' })],
   splitPartition: ['admin', contract.SplitPartitionRequest.encode({})],
   acceptLoss: ['admin', contract.AcceptLossRequest.encode({})],
   setLevel: ['admin', contract.SetLevelRequest.encode({ level: 99 })],

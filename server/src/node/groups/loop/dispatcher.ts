@@ -6,9 +6,9 @@ import type { Cancel } from '../../../base/environment.ts';
 import type { PartitionId, RouterId, Term } from '../../../base/ids.ts';
 import { messageBytes } from '../../../core/partition-leader/message-bytes.ts';
 import type { BetweenLeaders, KeepSession, ToLeader } from '../../../schema/gen/coordination.ts';
+import type { HostOptions } from '../host-options.ts';
 import type { HostParts } from '../host-parts.ts';
 import type { PartitionGroup } from '../partition-group.ts';
-import type { Peers } from '../peers.ts';
 import type { RouterPort } from '../routers.ts';
 
 /**
@@ -36,16 +36,16 @@ const noEpoch = 0 as Term;
  */
 export class Dispatcher {
   readonly #parts: Pick<HostParts, 'life' | 'groups' | 'routers' | 'loop'>;
-  readonly #peers: Pick<Peers, 'sendLeader'> | undefined;
+  readonly #options: Pick<HostOptions, 'peers'>;
   /** Messages to leaders on other nodes that wait until `release`. */
   #held: (readonly [PartitionId, BetweenLeaders])[] = [];
 
   constructor(
     parts: Pick<HostParts, 'life' | 'groups' | 'routers' | 'loop'>,
-    peers: Pick<Peers, 'sendLeader'> | undefined,
+    options: Pick<HostOptions, 'peers'>,
   ) {
     this.#parts = parts;
-    this.#peers = peers;
+    this.#options = options;
   }
 
   /** Delivers a message from a router to a partition's leader, or answers it at once. */
@@ -81,7 +81,7 @@ export class Dispatcher {
   sendLeader(to: PartitionId, message: BetweenLeaders): void {
     if (this.#parts.groups.partition(to)?.epoch !== undefined) this.receiveLeader(to, message);
     else if (this.#parts.routers.isHolding) this.#held.push([to, message]);
-    else this.#peers?.sendLeader(to, message);
+    else this.#options.peers?.sendLeader(to, message);
   }
 
   /**
@@ -95,7 +95,7 @@ export class Dispatcher {
   /** Sends what was kept, and ends `hold`. */
   release(): void {
     this.#parts.routers.isHolding = false;
-    for (const [to, message] of this.#held.splice(0)) this.#peers?.sendLeader(to, message);
+    for (const [to, message] of this.#held.splice(0)) this.#options.peers?.sendLeader(to, message);
     this.#parts.loop.wake();
   }
 

@@ -25,14 +25,17 @@ const keptBytesMax = 4 * 1024 * 1024;
  * again. New buffers would cost a tenth of the server's time with 64 clients that write.
  */
 export class Payloads {
-  readonly #isKept: boolean;
-  readonly #bufferBytes: number;
+  #isKept: boolean;
   #writer: Writer;
 
   constructor(options: { readonly isKept: boolean }) {
     this.#isKept = options.isKept;
-    this.#bufferBytes = options.isKept ? keptBufferBytes : bufferBytes;
-    this.#writer = new Writer(this.#bufferBytes);
+    this.#writer = new Writer(options.isKept ? keptBufferBytes : bufferBytes);
+  }
+
+  /** Call it when a single node accepts other nodes. Each group then needs `ofGroup` again. */
+  keep(): void {
+    this.#isKept = true;
   }
 
   /** Returns the payload buffer for a new group. */
@@ -42,8 +45,8 @@ export class Payloads {
 
   /** Encodes a log entry with `write`, and returns its payload. */
   encode<T>(write: (writer: Writer, entry: T) => void, entry: T): Uint8Array {
-    if (this.#isKept && this.#writer.position + roomBytes > this.#bufferBytes) {
-      this.#writer = new Writer(this.#bufferBytes);
+    if (this.#isKept && this.#writer.position + roomBytes > keptBufferBytes) {
+      this.#writer = new Writer(keptBufferBytes);
     }
     const writer = this.#writer;
     const start = writer.position;

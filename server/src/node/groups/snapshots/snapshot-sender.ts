@@ -31,7 +31,7 @@ export class SnapshotSender {
   readonly #clock: Clock;
   readonly #snapshots: Pick<SnapshotStore, 'newest' | 'chunksOf'>;
   readonly #files: Pick<FileStore, 'record'>;
-  readonly #peers: Pick<Peers, 'sendSnapshot' | 'roomAt'>;
+  readonly #peers: () => Pick<Peers, 'sendSnapshot' | 'roomAt'>;
   readonly #isServing: () => boolean;
   readonly #onEvent: HostOptions['onEvent'];
   /** Running transfers by group and replica. The function stops tracking the transfer. */
@@ -50,7 +50,7 @@ export class SnapshotSender {
     clock: Clock;
     snapshots: Pick<SnapshotStore, 'newest' | 'chunksOf'>;
     files: Pick<FileStore, 'record'>;
-    peers: Pick<Peers, 'sendSnapshot' | 'roomAt'>;
+    peers: () => Pick<Peers, 'sendSnapshot' | 'roomAt'>;
     /** Whether the host runs its groups. */
     isServing: () => boolean;
     onEvent?: HostOptions['onEvent'];
@@ -126,7 +126,9 @@ export class SnapshotSender {
       progress.bytes += size;
     });
     // The file is damaged or was deleted. The host will write a new snapshot.
-    const end = await this.#peers.sendSnapshot(group.id, message, chunks).catch(() => 'lost');
+    const end = await this.#peers()
+      .sendSnapshot(group.id, message, chunks)
+      .catch(() => 'lost');
     const { bytes } = progress;
     const sent = { kind: 'snapshot-sent', group: group.id, to: message.to } as const;
     this.#onEvent?.({ ...sent, bytes, isLost: end === 'lost' });
@@ -151,7 +153,7 @@ export class SnapshotSender {
    */
   #isTooLarge({ id }: AnyGroup, { to, snapshot }: Message): boolean {
     return (
-      this.#peers.roomAt(id, to) === 'disk' &&
+      this.#peers().roomAt(id, to) === 'disk' &&
       this.#snapshots.newest(id)?.mark.index === snapshot?.index
     );
   }

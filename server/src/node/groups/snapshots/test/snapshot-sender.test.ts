@@ -27,11 +27,11 @@ class Bench {
       chunksOf: () => this.#read(),
     },
     files: { record: (address) => address },
-    peers: {
+    peers: () => ({
       sendSnapshot: (_group, _message, chunks) =>
         new Promise((end) => this.sendings.push({ chunks, end })),
       roomAt: () => this.room,
-    },
+    }),
     isServing: () => this.isServing,
   });
 
