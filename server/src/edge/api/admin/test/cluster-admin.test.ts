@@ -46,6 +46,7 @@ test('nodes are described with their version and clock difference', async (t) =>
       reachable: () => new Set([1, 2, 3, 4]),
       directory: { self: 1, nodes: () => [], fullOf: () => undefined },
     },
+    hearsOthers: () => true,
     // Answers take half a second.
     statusOf: (node: NodeId, answer: (status: object) => void) => {
       nowMs = 100_500;
