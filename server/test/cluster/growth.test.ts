@@ -38,7 +38,7 @@ async function countAt({ address }: ServerProcess): Promise<number> {
 }
 
 test.serial(
-  '6.23: a single node grows to three under load, and keeps its command line',
+  'a single node grows to three under load, and keeps its command line [6.23]',
   async (t) => {
     const port = await freeClusterPort();
     const first = await start(t, '--listen', `127.0.0.1:${port}`, '--partitions', '3');
@@ -67,7 +67,7 @@ test.serial(
   },
 );
 
-test.serial('6.22, 6.24: nodes with numbers above 255 get and give up replicas', async (t) => {
+test.serial('nodes with numbers above 255 get and give up replicas [6.22, 6.24]', async (t) => {
   const seed = `127.0.0.1:${(await freePorts(1))[0]}`;
   const members = ['--node', '255', '--initial-members', `255=${seed}`, '--insecure'];
   const first = await start(t, ...members, '--partitions', '3');
