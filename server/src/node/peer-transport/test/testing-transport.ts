@@ -57,6 +57,7 @@ function fakeCluster(map: FakeMap): MapPort['cluster'] {
       return map.nodes.length;
     },
     node: () => undefined,
+    wasRemoved: () => false,
     nodes: () => map.nodes.map((id) => ({ id, state: 'member', peerAddress: `node-${id}:7448` })),
     isDropping: () => false,
     space: (name: string): unknown => (map.names.has(name) ? { name } : undefined),
