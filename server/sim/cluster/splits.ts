@@ -20,6 +20,7 @@ const keyedTags = [
   { name: 'plain', tags: ['job'] },
   { name: 'plain', tags: ['lock'] },
   { name: 'plain', tags: ['count'] },
+  { name: 'plain', tags: ['res'] },
   { name: 'jobs', tags: ['chore'] },
   { name: 'bank', tags: ['account'] },
   { name: 'workflows', tags: ['flow', 'rush', 'signal'] },

@@ -107,15 +107,7 @@ function focused(settings: ClusterSettings, profile: ClusterProfile): ClusterSet
   const { base } = settings;
   const none = Object.fromEntries(clusterFaultKinds.map((kind) => [kind, 0]));
   const faults = { ...(none as ClusterSettings['faults']), 'crash-leader': 6, 'isolate leader': 4 };
-  if (profile === 'splits') {
-    const calmer = { ...base, clients: 2, lanes: 3, thinkMsMax: 150, workMs: 10_000 };
-    const usual = { ...settings, base: calmer, faultEveryMs: 2_000 };
-    if (base.seed % 8 === 0) return usual;
-    // With a single replica or slow links, a run has time for only a few splits.
-    const size = { nodes: 4, initialMembers: 3, replicaCount: 3 };
-    const wires = { ...settings.wires, delayUsMax: 2_000, lateUsMax: 60_000, lostOneIn: 0 };
-    return { ...usual, ...size, wires };
-  }
+  if (profile === 'splits') return forSplits(settings, faults);
   if (profile === 'machines') return onMachines(focused(settings, 'moves'));
   if (profile === 'moves') {
     // Few crashes, because a removed replica is deleted only after a time without them.
@@ -186,13 +178,34 @@ function onMachines(settings: ClusterSettings): ClusterSettings {
   };
 }
 
+/** Half of these runs have all features. The others leave the time to transfers, or to calls that lose their answers. */
+function forSplits(settings: ClusterSettings, few: ClusterSettings['faults']): ClusterSettings {
+  const { seed, workload } = settings.base;
+  const base = { ...settings.base, clients: 2, lanes: 3, thinkMsMax: 150, workMs: 10_000 };
+  const usual = { ...settings, base, hasShop: true, faultEveryMs: 2_000 };
+  if (seed % 8 === 0) return usual;
+  // With a single replica or slow links, a run has time for only a few splits.
+  const wires = { ...settings.wires, delayUsMax: 2_000, lateUsMax: 60_000, lostOneIn: 0 };
+  const quick = { ...usual, nodes: 4, initialMembers: 3, replicaCount: 3, wires };
+  if (seed % 2 === 0) return quick;
+  const lean = { ...quick, hasShop: false, hasKeys: true };
+  if (seed % 4 === 1) return { ...lean, base: { ...base, clients: 0, banks: 5, thinkMsMax: 40 } };
+  const weights = { ...usualWeights, 'write-many': 30, 'take-many': 25 };
+  return {
+    ...lean,
+    base: { ...base, clients: 4, banks: 0, workload: { ...workload, weights, spaceCount: 1 } },
+    faultEveryMs: 60,
+    faults: { ...few, stall: 100, break: 100, 'kill-gateway': 10, 'pause-client': 20 },
+  };
+}
+
 const noSplits = { splitsMax: 0, splitEveryMs: 0, hasKeys: false };
 
-/** Lets partitions split. That needs the newest level, as the shop does. */
+/** Lets partitions split. Such runs keep the newest level. */
 function withSplits(settings: ClusterSettings, splitsMax: number): ClusterSettings {
   const random = new Prng(settings.base.seed, 'has-splits');
   const splitEveryMs = random.pick([30, 100]);
-  return { ...settings, splitsMax, splitEveryMs, hasKeys: random.chance(3, 4), hasShop: true };
+  return { ...settings, splitsMax, splitEveryMs, hasKeys: random.chance(3, 4) };
 }
 
 /** Draws the settings of a seed. */
@@ -312,7 +325,7 @@ export function meshSettingsOf(seed: number, profile?: ClusterProfile): ClusterS
     },
   };
   if (profile === 'shop') return onMachines(focused(mixed, profile));
-  if (profile === 'splits') return withSplits(focused(mixed, profile), 20);
+  if (profile === 'splits') return focused(withSplits(mixed, 20), profile);
   if (profile !== undefined) return focused(mixed, profile);
   if (!random.chance(1, 4)) return mixed;
   return random.chance(1, 2) ? withSplits(onMachines(mixed), 6) : onMachines(mixed);
