@@ -165,7 +165,8 @@ async function writeTuples(
   const last: string[] = [];
   for (const outboxMessage of undelivered({ groups })) {
     for (const { tuple } of outboxMessage.completed?.claims ?? []) completed.set(tuple, undefined);
-    for (const tuple of takenMatches(outboxMessage, jobs, claimers)) completed.set(tuple, undefined);
+    for (const tuple of takenMatches(outboxMessage, jobs, claimers))
+      completed.set(tuple, undefined);
     const name = names.get(outboxMessage.space);
     for (const tuple of outboxMessage.tuples) {
       const { replaces = 0 } = tuple;
@@ -187,7 +188,9 @@ function takenMatches(
   if (wait?.kind !== 'end') return [];
   const takenFrom = wait.hasTaken ? to : wait.takenFrom;
   const isTaken = ({ tuple, anchor }: SnapshotJob): boolean =>
-    anchor?.tuple === wait.job.tuple && anchor.revision === wait.job.revision && claimers.get(tuple) === takenFrom;
+    anchor?.tuple === wait.job.tuple &&
+    anchor.revision === wait.job.revision &&
+    claimers.get(tuple) === takenFrom;
   return [...jobs.values()].filter(isTaken).map(({ tuple }) => tuple);
 }
 
