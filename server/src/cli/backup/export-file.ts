@@ -87,11 +87,7 @@ async function writeTuples(
   { map, spaces, template, out, scratch, signal, progress, onWarning, onGroup }: Writing,
 ): Promise<number> {
   const names = new Map<SpaceId, string>(spaces.map(({ id, name }) => [id, name]));
-  const wanted = template && compileTemplate(template);
-  if (wanted !== undefined && isProblem(wanted)) throw new BackupError(wanted.message);
-  const offsets = new FieldOffsets();
-  const isWanted = (bytes: Uint8Array, from = 0, to = bytes.length): boolean =>
-    wanted === undefined || matchTuple(wanted, bytes, offsets.scan(bytes, from, to));
+  const isWanted = matcherOf(template);
   const lines = new OrderedLines(scratch);
   const jobs = new Map<number, SnapshotJob>();
   /** Those of the present partition. */
@@ -177,6 +173,17 @@ async function writeTuples(
   await writeLines(completed);
   await out.writeFile(last.join(''));
   return tuples + last.length;
+}
+
+/** Returns whether a tuple matches an encoded template, if there is one. Throws BackupError. */
+function matcherOf(
+  template: Uint8Array | undefined,
+): (bytes: Uint8Array, from?: number, to?: number) => boolean {
+  const wanted = template && compileTemplate(template);
+  if (wanted !== undefined && isProblem(wanted)) throw new BackupError(wanted.message);
+  const offsets = new FieldOffsets();
+  return (bytes, from = 0, to = bytes.length) =>
+    wanted === undefined || matchTuple(wanted, bytes, offsets.scan(bytes, from, to));
 }
 
 /** The matches that a job has taken, if the message ends its wait (protocol Y8). */
