@@ -1,4 +1,5 @@
 /** `npm run bench`: comparisons with other systems, and measurements of a single server. */
+
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -24,6 +25,7 @@ import { grid } from './grid.ts';
 import { type GridName, gridNames, grids } from './grids.ts';
 import { history } from './history.ts';
 import { groupedJobs, jobs } from './jobs.ts';
+import { largeTable } from './large-table.ts';
 import { list } from './list.ts';
 import { memory } from './memory.ts';
 import { processes } from './processes.ts';
@@ -154,6 +156,11 @@ const inspections: readonly Inspection[] = [
     name: 'scale',
     says: 'one queue, or put and get, while nodes with limited CPU are added: from 3 to 6 to 9, and back',
     run: (folder, options) => scale(folder, options),
+  },
+  {
+    name: 'large-table',
+    says: 'nine nodes with --memory-mb each get a table of twice that size',
+    run: (folder, { memoryMb }) => largeTable(folder, memoryMb),
   },
   {
     name: 'jobs',

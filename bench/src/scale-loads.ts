@@ -1,13 +1,13 @@
 /** The programs of `npm run bench -- scale`. They know nothing about nodes or partitions. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { connect, type Space, t } from '@tuplet/client';
+import { type Client, connect, type Space, t } from '@tuplet/client';
 
-/** Number of clients, as if each were a process. */
-const clientCount = 18;
-/** Calls, or jobs, that each client has open at the same time. */
-const lanesPerClient = 32;
-/** Producers pause while there are this many jobs for each of their lanes. */
-const backlogPerLane = 4;
+/** Calls that the program has open at the same time. */
+const laneCount = 512;
+/** A worker talks to one node, so there are more workers than nodes. */
+const workers = { count: 27, concurrency: 96 };
+/** Producers pause at this backlog. */
+const backlogMax = 8_192;
 const payload = 'x'.repeat(60);
 const patiently = { timeoutMs: 120_000 };
 
@@ -21,46 +21,36 @@ export class Load {
   /** The longest call since the caller has last reset it, in ms. */
   longestMs = 0;
   readonly #kind: ScaleLoad;
-  readonly #spaces: readonly Space[];
-  readonly #ends: (() => Promise<unknown>)[];
+  readonly #client: Client;
+  readonly #space: Space;
   readonly #lanes: Promise<void>[] = [];
   /** For each job, how often it has run. For each record, its last version. */
   readonly #counts: number[] = [];
   readonly #waiting: (() => void)[] = [];
   #isRunning = true;
 
-  private constructor(kind: ScaleLoad, spaces: readonly Space[], ends: (() => Promise<unknown>)[]) {
+  private constructor(kind: ScaleLoad, client: Client) {
     this.#kind = kind;
-    this.#spaces = spaces;
-    this.#ends = ends;
+    this.#client = client;
+    this.#space = client.space('default');
   }
 
   static async start(url: string, kind: ScaleLoad): Promise<Load> {
-    const clients = await Promise.all(
-      Array.from({ length: clientCount }, () => connect(url, { sessionLeaseMs: 60_000 })),
-    );
-    const spaces = clients.map((client) => client.space('default'));
-    const load = new Load(
-      kind,
-      spaces,
-      clients.map((client) => () => client.close()),
-    );
-    for (const space of spaces) {
-      await space.define(kind, { key: 1, unique: kind === 'grid' });
-      if (kind === 'jobs')
-        space.worker(['jobs', t.int, t.string], ([, id]) => load.#ran(id), {
-          concurrency: lanesPerClient,
-        });
-    }
+    const load = new Load(kind, await connect(url, { sessionLeaseMs: 60_000 }));
+    await load.#space.define(kind, { key: 1, unique: kind === 'grid' });
+    const { count, concurrency } = workers;
+    for (let worker = 0; kind === 'jobs' && worker < count; worker += 1)
+      load.#space.worker(['jobs', t.int, t.string], ([, id]) => load.#ran(id), { concurrency });
     load.addLanes(1);
     return load;
   }
 
   /** Adds as many open calls as the program has at first, so many times. */
   addLanes(times: number): void {
-    for (const space of this.#spaces)
-      for (let lane = 0; lane < times * lanesPerClient; lane += 1)
-        this.#lanes.push(this.#kind === 'jobs' ? this.#produce(space) : this.#putAndGet(space));
+    for (let lane = 0; lane < times * laneCount; lane += 1)
+      this.#lanes.push(
+        this.#kind === 'jobs' ? this.#produce(this.#space) : this.#putAndGet(this.#space),
+      );
   }
 
   /** Ends the program, and returns how many jobs or records are lost, and how many jobs have run twice. */
@@ -68,7 +58,7 @@ export class Load {
     this.#isRunning = false;
     for (const resume of this.#waiting.splice(0)) resume();
     await Promise.all(this.#lanes);
-    const [space] = this.#spaces as [Space];
+    const space = this.#space;
     let lost = 0;
     if (this.#kind === 'jobs') {
       const states = ['ready', 'claimed', 'delayed'] as const;
@@ -80,7 +70,7 @@ export class Load {
         stored.set(id, version);
       lost = this.#counts.filter((version, id) => version > 0 && stored.get(id) !== version).length;
     }
-    await Promise.all(this.#ends.map((end) => end()));
+    await this.#client.close();
     return {
       lost,
       repeated: this.#kind === 'jobs' ? this.#counts.filter((count) => count > 1).length : 0,
@@ -89,7 +79,7 @@ export class Load {
 
   async #produce(space: Space): Promise<void> {
     while (this.#isRunning) {
-      if (this.#counts.length - this.done >= backlogPerLane * this.#lanes.length + 1)
+      if (this.#counts.length - this.done >= backlogMax + this.#lanes.length)
         await new Promise<void>((resume) => this.#waiting.push(resume));
       else await this.#timed(space.write(['jobs', this.#counts.push(0) - 1, payload], patiently));
     }

@@ -7,7 +7,7 @@ import { Load, type ScaleLoad } from './scale-loads.ts';
 /** The share of a core that each node gets. Nine nodes and the program fit on two cores. */
 const coreShare = 0.12;
 /** A node with so little CPU answers late. */
-const serveOptions = ['--heartbeat', '500ms'];
+const serveOptions = ['--heartbeat', '500ms', '--log-level', 'error'];
 const sampleMs = 5_000;
 /** Each size is measured for this long, in ms. */
 const measuredMs = 20_000;

@@ -15,7 +15,7 @@ export interface PartitionLoad {
 export type Loads = ReadonlyMap<GroupId, PartitionLoad>;
 
 /** Measurements vary, so two nodes count as even if they differ by this share of the average. */
-const tolerance = 0.2;
+const tolerance: PartitionLoad = { bytes: 0.05, workPerS: 0.2 };
 /** An average below these is treated as if it were this high, so that small loads move nothing. */
 const averageMin: PartitionLoad = { bytes: 32 * 1_024 * 1_024, workPerS: 200 };
 /** The number of partitions decides only if work and bytes hardly differ. */
@@ -46,10 +46,10 @@ export class Balance {
     for (const field of fields) {
       const loadOf = (group: GroupId): number => loads.get(group)?.[field] ?? 0;
       const total = held.reduce((sum, [group]) => sum + loadOf(group), 0);
-      if (total < tolerance * averageMin[field]) continue;
+      if (total < tolerance[field] * averageMin[field]) continue;
       const average = Math.max(averageMin[field], total / nodeCount);
       const weightOf = (group: GroupId): number => loadOf(group) / average;
-      this.#measures.push({ weightOf, margin: tolerance, importance: 1, totals: new Map() });
+      this.#measures.push({ weightOf, margin: tolerance[field], importance: 1, totals: new Map() });
     }
     for (const [group, node] of held) this.#add(group, node, 1);
   }
@@ -64,7 +64,7 @@ export class Balance {
 
   /** Whether a partition alone can make a node uneven. */
   isHeavy(group: GroupId): boolean {
-    return this.#measures.slice(1).some(({ weightOf }) => weightOf(group) > tolerance);
+    return this.#measures.slice(1).some(({ weightOf, margin }) => weightOf(group) > margin);
   }
 
   /** Above 0 if the move is worth it. The higher, the better. */

@@ -189,11 +189,25 @@ export class Takes {
     if (earlier !== undefined) {
       if (waiter !== undefined) this.#drop(waiter);
       this.#context.answer(from, call, earlier);
-    } else if (isCurrent && this.#canHand(waiter)) this.#hand(waiter, waiter.tuples);
+      return;
+    }
+    const tuples = isCurrent ? this.#accepted(waiter) : noTuples;
+    if (isCurrent && tuples.length > 0) this.#hand(waiter, tuples);
     else {
       if (isCurrent) this.#pause(waiter);
       this.#context.answer(from, call, { kind: 'miss', offerEpoch: epoch, offer });
     }
+  }
+
+  /**
+   * The tuples of an offer, or else other matches. Under overload every offer lapses, and its tuples go to the next
+   * take. With a MISS for each of them, the takes would be repeated in vain, and add to the overload.
+   */
+  #accepted(waiter: Waiter): readonly TupleId[] {
+    if (this.#canHand(waiter)) return waiter.tuples;
+    const hasLapsed = waiter.state === 'paused' && waiter.tuples.length > 0;
+    const found = hasLapsed ? this.#finder.free(waiter.query) : undefined;
+    return found?.isEnough ? (this.stages.choose(waiter.query, false) ?? found.tuples) : noTuples;
   }
 
   /** Whether the tuples of an offer are still free for this take, even if the offer has expired. */

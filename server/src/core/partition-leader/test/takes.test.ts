@@ -200,6 +200,17 @@ test('W4: accepting a lapsed offer is a MISS if another call holds its tuple', (
   t.is(group.pending.length, 0);
 });
 
+test('W4: a late acceptance gets another match, so that slow takes do not miss forever', (t) => {
+  const { group, op, offer } = offered();
+  group.receive(2, register(group, operation(op.session, 2), job));
+  group.pass(210);
+  put(group, newTuple('job', 2));
+  accept(group, op, offer);
+  group.commit();
+  t.deepEqual(group.take('miss'), []);
+  t.is(handed(group.take('result').at(-1)).length, 1);
+});
+
 test('W4: an acceptance of an earlier epoch is never logged, and is answered from the applied state', (t) => {
   const { group, op, offer } = offered();
   group.elect();
