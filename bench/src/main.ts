@@ -250,7 +250,7 @@ Examples:
   $ npm run bench -- waiting --jobs 20000
   $ npm run bench -- failover --nodes 3 --times 50
   $ npm run bench -- bullmq-kills --jobs 2000 --kills 8 --stores tuplet
-  $ npm run bench -- growth                            # exit code 1 if a target is missed
+  $ npm run bench -- scale                            # exit code 1 if a target is missed
   $ npm run bench -- --json bench/results/one-node.json`;
 
 const program = new Command('bench')

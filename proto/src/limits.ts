@@ -67,6 +67,6 @@ export const noFailureLimit: number = 2 ** 32 - 1;
 
 /**
  * Default size limit of the history of a space in each partition, in bytes: more than a million small
- * jobs, and at most 4 GiB with 16 partitions.
+ * jobs.
  */
 export const doneBytesDefault: number = 256 * 1_024 * 1_024;

@@ -49,7 +49,7 @@ class Grid(ABC):
         priority: Field = "",
         concurrency: Mapping[str, int] | None = None,
         rate: Mapping[str, str] | None = None,
-        split: bool = True,
+        split: bool | None = None,
         version: int = 1,
     ) -> None:
         """Gives a tag a key, an order or limits. Call it at each start. All options combine.
@@ -67,6 +67,7 @@ class Grid(ABC):
             concurrency: how many jobs can run at the same time: `{"total": 50, "per_key": 2}`.
             rate: how many jobs can start within any period: `{"total": "100/s", "per_key": "5/m"}`.
             split: False keeps the tag in one partition. By default, a busy or large tag splits.
+                True is only needed if the alarm CANNOT_SPLIT says so.
             version: only a higher version replaces a definition. With the same version, the call
                 raises DEFINITION_DIFFERS. With a lower one, it changes nothing, and logs a warning.
         """
@@ -86,7 +87,8 @@ class Grid(ABC):
             priority=str(priority),
             concurrency=concurrency,
             rate=rate,
-            forbids_split=not split,
+            forbids_split=split is False,
+            allows_split=split is True,
             version=version,
         )
         answer = await self._call("Define", definition=definition)

@@ -60,7 +60,7 @@ const accessPauseMs = 50;
 
 /** A space, with the number of partitions of the cluster. */
 interface RoutedSpaceDescription extends SpaceDescription {
-  /** Number of partitions, 1 to 256. */
+  /** Number of partitions before the first split, 1 to 256. */
   readonly partitions: number;
 }
 

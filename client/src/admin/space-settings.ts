@@ -135,7 +135,7 @@ function keepDoneMsOf(time: string | number): number {
 /** Computes the partitions of a space's tuples. */
 export function layoutOf(
   { id, routingName, rules, settings }: contract.SpaceDescription,
-  { partitions, initialPartitions, splits }: contract.DescribeSpaceResponse,
+  { partitions, splits }: contract.DescribeSpaceResponse,
 ): Layout {
   const decoded = rules.map(({ tag, moreTags, ...rule }) => ({
     ...rule,
@@ -148,7 +148,7 @@ export function layoutOf(
     const keys = { space: id, tags: tags.map((tag) => decodeValue(tag)), key: paths, hash };
     return { parent, child, cut: { slot, keys: tags.length === 0 ? undefined : keys } };
   });
-  return new Layout({ id, routing }, initialPartitions || partitions, cuts);
+  return new Layout({ id, routing }, partitions, cuts);
 }
 
 /** Returns undefined if there are none. */

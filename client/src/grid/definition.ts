@@ -38,7 +38,7 @@ export interface Definition {
   readonly rate?: Limits<string>;
   /**
    * False keeps the tag in one partition. By default, a busy or large tag splits between its keys, and age,
-   * priority and fairness then become approximate.
+   * priority and fairness then become approximate. True is only needed if the alarm CANNOT_SPLIT says so.
    */
   readonly split?: boolean;
   /** Only a higher version replaces a definition. Default: 1. */
@@ -84,7 +84,7 @@ export const definitionChecks: Checks<Definition> = {
 
 export function toDefinitionMessage(
   tags: Writable | readonly Writable[],
-  { key = [], weights = {}, priority = '', split = true, ...others }: Definition,
+  { key = [], weights = {}, priority = '', split, ...others }: Definition,
 ): contract.DefinitionInit {
   return {
     ...others,
@@ -92,12 +92,13 @@ export function toDefinitionMessage(
     key: [key].flat().map(String),
     weights: Object.entries(weights).map(([name, weight]) => ({ key: name, weight })),
     priority: String(priority),
-    forbidsSplit: !split,
+    forbidsSplit: split === false,
+    allowsSplit: split === true,
   };
 }
 
 export function toTagDefinition(message: contract.Definition): TagDefinition {
-  const { tags, key, weights, priority, concurrency, rate, forbidsSplit, version, ...flags } =
+  const { tags, key, weights, priority, concurrency, rate, forbidsSplit, allowsSplit: _, version, ...flags } =
     message;
   const fields = key.map(toField);
   const options = {

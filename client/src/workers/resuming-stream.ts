@@ -28,8 +28,8 @@ const silenceMsMax = 5_000;
 const patienceMax = 8;
 /** After this many pings, a stream counts as healthy. */
 const healthyPings = 4;
-/** A worker moves to its own node when it has got this many jobs at another one. Busy workers so use all nodes. */
-const movingJobs = 1_000;
+/** A worker moves to its own node when it has got this many jobs at another one. This spreads busy workers. */
+const jobsBeforeMove = 1_000;
 /** Time to read the messages that have arrived while the event loop was blocked, in ms. */
 const catchUpMs = 250;
 /** Reports share a message of up to this many bytes. A larger one could have more fields than a node decodes. */
@@ -241,7 +241,7 @@ export class ResumingStream {
       this.#nextAddress = undefined;
       this.#jobs = 0;
       this.#flush();
-    } else if (isPinged && this.#jobs >= movingJobs && this.#state === 'working') {
+    } else if (isPinged && this.#jobs >= jobsBeforeMove && this.#state === 'working') {
       const address = this.#host.chooseNode(this.#seed);
       if (address !== this.#channel?.address) this.#nextAddress = address;
     }

@@ -3,7 +3,7 @@
 replicas: 3
 
 cluster:
-  # These cannot be changed after the installation.
+  # These apply only to a new cluster. After `tuplet cluster replicas`, set the same replicationFactor.
   # Number of pods that bootstrap the cluster.
   initialMembers: 3
   # Replicas of each partition. With three, any one pod can fail.

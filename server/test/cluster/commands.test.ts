@@ -56,7 +56,7 @@ test.serial(
       const env = { ...process.env, TUPLET_SERVER: servers.url() };
       const waiting = startCommand(['cluster', 'drain', 'node-2'], { env });
       const [progress = ''] = await waiting.lines(1);
-      t.regex(progress, /node-2 still has replicas of 16 partitions, 0 moving/);
+      t.regex(progress, /node-2 still has replicas of 3 partitions, 0 moving, .*B left/);
       waiting.child.kill('SIGINT');
       failed(
         t,
@@ -69,7 +69,7 @@ test.serial(
       t.is(status.code, 0, status.out);
       // On a busy machine, there are alarms about the disk.
       t.regex(status.out, /^healthy/);
-      t.regex(status.out, /cluster [0-9a-f]{32}: 16 partitions, 3 replicas of each/);
+      t.regex(status.out, /cluster [0-9a-f]{32}: 3 partitions, 3 replicas of each/);
       t.regex(status.out, /\n4 +fourth +b +member/);
       failed(t, await cluster(servers, 'remove', 'node-2'), /NODE_NOT_EMPTY.*drain it/);
       // This fails at once: the SDK does not retry it until the timeout.

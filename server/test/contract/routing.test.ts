@@ -114,7 +114,7 @@ test('a space created like another shares its routing [6.5]', async (t) => {
   t.notDeepEqual(await write('apart'), await write('model'));
 });
 
-test('a cluster has 16 partitions unless it is bootstrapped with another number, and keeps them [6.6]', async (t) => {
+test('a cluster can begin with several partitions, and must start with the same number [6.6]', async (t) => {
   const { bare, node } = await startHouse(t);
   t.is((await bare.call(admin.describeNode, {})).partitions.length, 16);
   await node.close();

@@ -184,7 +184,7 @@ test('a tag that cannot split is named with the cure [6.18]', async (t) => {
     plain: /no key; define one/,
     limited: /total limit/,
     whole: /split: false/,
-    counted: /put the key into/,
+    counted: /contain the key, then define it with split: true and version 2/,
   };
   for (const [tag, cure] of Object.entries(cures)) {
     const error = await t.throwsAsync(split(tag), { message: cure });
@@ -195,6 +195,39 @@ test('a tag that cannot split is named with the cure [6.18]', async (t) => {
     (await space.definitions()).find(({ tags }) => tags[0] === 'whole'),
     { split: false },
   );
+});
+
+test('a tag that a call has needed whole stays so in later definitions, until one allows a split [6.18]', async (t) => {
+  const { space, split } = await start(t);
+  await space.define('count', { key: 1 });
+  await space.replace(['count', m.int], ['count', 1]);
+  await space.define('count', { key: 1, ordered: true, version: 2 });
+  t.like(await t.throwsAsync(split('count')), { reason: 'CANNOT_SPLIT' });
+  await space.define('count', { key: 1, split: true, version: 3 });
+  await split('count');
+});
+
+test('a split by bytes divides a few large tuples, and not many small ones [6.20]', async (t) => {
+  const house = await start(t);
+  for (const tag of ['small', 'large']) await house.space.define(tag, { key: 1 });
+  for (const at of numbers(20)) {
+    await house.space.writeMany(numbers(251).map((id) => ['small', 1_000 * at + id]));
+    await house.space.write(['large', at, 'x'.repeat(500_000)]);
+  }
+  await house.client.admin.splitPartition({ partition: 1 });
+  const [, moved = 0] = await tuplesOfPartitions(house);
+  t.true(moved >= 8 && moved <= 12, `${moved}`);
+});
+
+test('after a split between tags, the list has only the newest definition of each [6.19]', async (t) => {
+  const { client } = await start(t);
+  await client.admin.createSpace('pairs', { together: [['a', 'b'], ['c', 'd']] });
+  const space = client.space('pairs');
+  for (const tag of 'abcd') await space.define(tag, { key: 1, split: false });
+  await space.writeMany([['a', 1], ['c', 1]]);
+  await client.admin.splitPartition({ partition: 1 });
+  for (const tags of [['a', 'b'], ['c', 'd']]) await space.define(tags, { key: 1, version: 2 });
+  t.deepEqual((await space.definitions()).map(({ tags }) => tags.join('')), ['ab', 'cd']);
 });
 
 test('a tag that has split keeps its key, and can change all else in each partition [6.19]', async (t) => {

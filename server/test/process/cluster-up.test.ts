@@ -28,7 +28,7 @@ test('a cluster is announced when every partition has a leader', async (t) => {
     await pause(100);
     ({ nodes, groups } = await client.admin.describeCluster());
   }
-  t.is(groups.length, 17);
+  t.is(groups.length, 4);
   t.deepEqual(
     groups.filter(({ leader }) => leader === undefined),
     [],

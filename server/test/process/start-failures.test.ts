@@ -102,7 +102,7 @@ test('a folder or a port in use by another server is rejected', async (t) => {
     t,
     await serve(['--data', folder, ...free, '--partitions', '5']),
     new RegExp(
-      `^tuplet: cannot serve: data folder ${folder}: the cluster has 4 partitions, .*; leave --partitions out, or choose another folder with --data$`,
+      `^tuplet: cannot serve: data folder ${folder}: the cluster began with 4 partitions, not 5; leave --partitions out, or choose another folder with --data$`,
     ),
   );
   await running.restart();

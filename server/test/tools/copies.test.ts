@@ -24,7 +24,7 @@ const trace = {
 /** Two clusters with the space `jobs`. The quotas of the second one are far below its content. */
 async function newClusters(t: ExecutionContext) {
   const start = async (quotas = {}): Promise<Client> => {
-    const node = await startRealTimeNode();
+    const node = await startRealTimeNode(undefined, 16);
     const client = await connect(node.url, { exactValues: true });
     t.teardown(async () => {
       await client.close();

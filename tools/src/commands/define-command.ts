@@ -76,7 +76,7 @@ export function addDefine(program: Command): void {
     .option('--fair', 'the next job belongs to the key with the fewest running jobs')
     .option('--weight <key=n>', 'with --fair: the share of a key; may be repeated', addWeight)
     .option('--priority <field>', 'jobs with a higher number in this field run first', parseField)
-    .option('--split', 'a busy or large tag splits between its keys (the default)')
+    .option('--split', 'let the tag split between its keys when it is busy or large')
     .option('--no-split', 'keep the tag in one partition')
     .option('--concurrency <count>', 'how many jobs can run at the same time', parseCount(0))
     .option('--concurrency-per-key <count>', 'the same for each key', parseCount(0))
@@ -118,7 +118,9 @@ async function change(space: Space, tags: readonly Writable[], changes: Changes)
     throw new UsageError(
       `these tags have different definitions (${kept.map(definitionText).join('; ')}); to replace them with a shared one, add --reset and all its options`,
     );
-  await redefine(space, all, { ...changed(kept[0] ?? {}, changes), tags });
+  // Only a new version lets a tag split that the server has kept whole, and the list does not show that.
+  const version = changes.split ? 1 + (kept[0]?.version ?? 0) : 0;
+  await redefine(space, all, { ...changed(kept[0] ?? {}, changes), tags, version });
 }
 
 function changed(present: Definition, changes: Changes): Definition {

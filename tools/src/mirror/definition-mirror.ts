@@ -79,8 +79,13 @@ export class DefinitionMirror {
     // These must go even if the server rejects their successors.
     for (const each of before) {
       const successor = wanted.find(({ tags }) => tagsText(tags) === tagsText(each.tags));
-      if (successor === undefined || (each.unique && successor.unique && !hasKey(wanted, each)))
-        await redefine(target, before, { tags: each.tags }, calls);
+      // A tag that has split must keep its key.
+      const weaker = { tags: each.tags, ...(each.key !== undefined && { key: each.key }) };
+      if (successor === undefined || (each.unique && !hasKey(wanted, each)))
+        await redefine(target, before, { tags: each.tags }, calls).catch((error: unknown) => {
+          if (TupletError.from(error).reason !== 'DEFINITION_INVALID') throw error;
+          return redefine(target, before, weaker, calls);
+        });
     }
     const present = await target.definitions(calls);
     this.problem = undefined;

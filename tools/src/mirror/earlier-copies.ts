@@ -2,6 +2,7 @@
  * Finds the tuples in the target that a mirror can keep when it starts. Takes return the oldest tuple
  * first, so it only keeps those that are in the same order as their originals.
  */
+import { formatValue } from '../language/language.ts';
 import { createHash } from 'node:crypto';
 import { metaOf, type TupleMeta, templateBytes, type Writable } from '@tuplet/client';
 
@@ -14,7 +15,7 @@ interface EarlierCopy {
 export class EarlierCopies {
   /** By `identityOf`, the oldest first. `next` is the first that was not used or passed. */
   readonly #copies = new Map<string, { readonly all: EarlierCopy[]; next: number }>();
-  /** The newest copy that is kept, by the partitions of original and copy. */
+  /** The newest copy that is kept, by the partition of its original and its own partition, or its tag. */
   readonly #newest = new Map<string, number>();
   /** Partitions of the source from which a tuple was written anew. Their later ones must follow it. */
   readonly #diverged = new Set<number>();
@@ -32,27 +33,29 @@ export class EarlierCopies {
 
   /**
    * Returns the copy to keep for a tuple of the source, if any. `isEqual`: it needs no update. Pass the
-   * oldest tuple of each partition first.
+   * oldest tuple of each partition first. `source` is the partition that has it now.
    */
   match(
     tuple: readonly unknown[],
     original: TupleMeta,
+    source: number,
   ): { readonly id: number; readonly isEqual: boolean } | undefined {
     if (this.#copies.size === 0) return undefined;
     const equal = this.#copies.get(identityOf(tuple, original));
     while (equal !== undefined && equal.next < equal.all.length) {
       const { id, partition, state } = equal.all[equal.next] as EarlierCopy;
       equal.next += 1;
-      const route = `${original.partition}/${partition}`;
-      if (!this.#diverged.has(original.partition) && id > (this.#newest.get(route) ?? 0)) {
-        this.#newest.set(route, id);
+      // Copies that different partitions have written can be in the same one, if their tag has split.
+      const routes = [`${source}/${partition}`, `${source} ${formatValue(tuple[0] as Writable)}`];
+      if (!this.#diverged.has(source) && routes.every((route) => id > (this.#newest.get(route) ?? 0))) {
+        for (const route of routes) this.#newest.set(route, id);
         return { id, isEqual: state === stateHash(original) };
       }
       this.#unused.push(id);
       // Further equal copies must stay until their own originals are written.
-      if (this.#diverged.has(original.partition)) break;
+      if (this.#diverged.has(source)) break;
     }
-    this.#diverged.add(original.partition);
+    this.#diverged.add(source);
     return undefined;
   }
 

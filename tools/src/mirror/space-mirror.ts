@@ -248,6 +248,7 @@ class SpaceMirror {
     const changes = await Promise.all(changesOf(events).map((change) => this.#current(change)));
     const ends = events.filter(({ kind }) => kind === 'completed');
     const completed = new Set(ends.map(({ tuple }) => metaOf(tuple)?.id));
+    const partitions = new Map(events.map(({ tuple, place }) => [metaOf(tuple)?.id, place?.partition]));
     const gone: number[] = [];
     const copies: (Copy & { readonly id: number })[] = [];
     for (const change of changes.filter((each) => each !== undefined)) {
@@ -266,7 +267,8 @@ class SpaceMirror {
       if (wasTaken && original.state === 'handed') continue;
       // It would take the place of the newer tuple with its key.
       if (original.job?.replaced && this.#definitions.isUnique(tuple[0] ?? null)) continue;
-      const earlier = replaces === undefined ? this.#earlier.match(tuple, original) : undefined;
+      const partition = partitions.get(id) ?? original.partition;
+      const earlier = replaces === undefined ? this.#earlier.match(tuple, original, partition) : undefined;
       replaces ??= earlier?.id;
       if (earlier?.isEqual === true) this.#copies.set(id, earlier.id);
       else copies.push({ id, tuple, original, replaces });

@@ -11,7 +11,7 @@ import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import { mapGroup } from '../../core/cluster/placements.ts';
 import { removeTuple } from '../../core/partition/jobs/job-life.ts';
 import { PartitionState } from '../../core/partition/partition-state.ts';
-import { addChild, loadLastCopy, RecoveredState } from '../../node/groups/recovery/recovery.ts';
+import { completeSplit, loadLastCopy, RecoveredState } from '../../node/groups/recovery/recovery.ts';
 import { spilledIn } from '../../node/groups/repair/records.ts';
 import { withRecords } from '../../node/groups/snapshots/snapshot-records.ts';
 import { FileDamaged, SnapshotDamaged } from '../../node/storage/damage.ts';
@@ -140,7 +140,7 @@ function agreeOnSplits(recovered: RecoveredState, state: PartitionState, splits:
     if (split.parent !== state.partition || split.child <= state.family.newestChild) continue;
     state.family.addChild(split);
     state.division = { split, voters: [] };
-    addChild(recovered, state);
+    completeSplit(recovered, state);
   }
 }
 

@@ -46,7 +46,7 @@ import { addUp } from './cluster-up.ts';
 /** Pause between two status requests while a command waits, in ms. */
 const pollMs = 500;
 /** Longer than a node waits for a split, in ms. */
-const splitMsMax = 150_000;
+const splitTimeoutMs = 150_000;
 /** How often `upgrade` asks again while a node has an old version. It may just have been restarted. */
 const upgradePollsMax = 10;
 
@@ -299,7 +299,7 @@ function addSplit(cluster: Command): void {
               ? { partition: partition ?? 0 }
               : { space, tag: parseTuple(tag)[0] ?? null };
           const { parent, child } = await client.admin.splitPartition(what, {
-            timeoutMs: splitMsMax,
+            timeoutMs: splitTimeoutMs,
           });
           show({ parent, child }, `partition ${parent} has split into ${parent} and ${child}`);
         },

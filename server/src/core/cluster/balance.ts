@@ -1,5 +1,5 @@
 /**
- * Says whether a move makes the nodes more even in work, in bytes and in their number of partitions. A move must
+ * Decides whether a move makes the nodes more even in work, in bytes and in their number of partitions. A move must
  * lower the sum of the squared loads by a margin. That sum cannot fall forever, so nothing moves back and forth.
  */
 import type { GroupId, NodeId } from '../../base/ids.ts';

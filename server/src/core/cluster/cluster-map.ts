@@ -427,10 +427,11 @@ export class ClusterMap {
     const placement = this.placement(parent);
     if (this.#pendingSplit !== undefined)
       return busy(`partition ${this.#pendingSplit.parent} is splitting`);
-    if (placement === undefined || isMoving(placement) || this.level < featureLevels.splits)
+    if (this.level < featureLevels.splits) return busy(`splits need level ${featureLevels.splits}`);
+    if (placement === undefined || isMoving(placement))
       return busy(`replicas of partition ${parent} are moving`);
     if (this.partitions >= splitPartitionsMax) {
-      const message = `the cluster has ${this.partitions} partitions, limit ${splitPartitionsMax}`;
+      const message = `the cluster already has ${this.partitions} partitions, which is the limit; copy it into a new one with \`tuplet export\` and \`tuplet import\``;
       return { reason: 'CANNOT_SPLIT', field: '', message, limit: splitPartitionsMax };
     }
     const child = (this.partitions + 1) as PartitionId;
@@ -521,13 +522,10 @@ export class ClusterMap {
       const problem = { reason: 'LEVEL_UNSUPPORTED', field: 'level', message } as const;
       return { kind: 'rejected', problem };
     }
-    if (level < featureLevels.splits && (this.#splits.length > 0 || this.#pendingSplit)) {
-      const message = `partitions have split, which needs level ${featureLevels.splits}; to go back, export the spaces and import them into an older cluster`;
-      const problem = { reason: 'LEVEL_UNSUPPORTED', field: 'level', message } as const;
-      return { kind: 'rejected', problem };
-    }
-    if (level < featureLevels.highNodeNumbers && this.#nodes.lastId > nodesMax) {
-      const message = `node numbers have exceeded ${nodesMax}, which needs level ${featureLevels.highNodeNumbers}; to go back, export the spaces and import them into an older cluster`;
+    const hasSplit = this.#splits.length > 0 || this.#pendingSplit !== undefined;
+    if (level < featureLevels.splits && (hasSplit || this.#nodes.lastId > nodesMax)) {
+      const why = hasSplit ? 'partitions have split' : `node numbers have exceeded ${nodesMax}`;
+      const message = `${why}, which needs level ${featureLevels.splits}; to go back, export the spaces and import them into an older cluster`;
       const problem = { reason: 'LEVEL_UNSUPPORTED', field: 'level', message } as const;
       return { kind: 'rejected', problem };
     }

@@ -23,6 +23,9 @@ const dataShare = 1 / 64;
 /** A partition that cannot split is reported if one of its nodes uses this share of its memory. */
 const tightShare = 0.7;
 
+/** A split can exceed the memory limit by this factor, because the limit leaves a quarter for such peaks. */
+const peakFactor = 1.2;
+
 /** What a node has reported in the last seconds. */
 export interface NodeUse {
   /** The share of the time in which it has worked, from 0 to 1. */
@@ -31,19 +34,21 @@ export interface NodeUse {
   readonly memoryLimitBytes: number;
 }
 
-export interface SplitWish extends Omit<PlanSplit, 'kind'> {
+export interface SplitCandidate extends Omit<PlanSplit, 'kind'> {
   /** False if the split would only help a larger cluster. */
   readonly isUseful: boolean;
   /** Whether an operator must learn if the partition cannot split. */
   readonly isUrgent: boolean;
+  /** Why no cut is possible. */
+  readonly blocker: string | undefined;
 }
 
 /** The partitions that are too busy or too large. */
-export function splitWishes(
+export function splitCandidates(
   map: PlannedMap,
   loads: ReadonlyMap<PartitionId, PartitionLoad>,
   nodes: ReadonlyMap<NodeId, NodeUse>,
-): readonly SplitWish[] {
+): readonly SplitCandidate[] {
   const members = map.nodes().filter(({ id, state }) => state === 'member' && nodes.has(id));
   const total = { workPerS: 0, bytes: 0 };
   for (const { workPerS, bytes } of loads.values()) {
@@ -54,35 +59,43 @@ export function splitWishes(
   const evenBytes = canSpread
     ? Math.max(balancedBytesMin, (coarseness * total.bytes) / members.length)
     : bytesMax;
-  const wishes: SplitWish[] = [];
+  const candidates: SplitCandidate[] = [];
   for (const [partition, { workPerS, bytes }] of loads) {
     const placement = map.placement(partition);
     if (placement === undefined || isMoving(placement)) continue;
     const uses = placement.replicas.flatMap(({ node }) => nodes.get(node) ?? []);
     const busyShare = Math.max(...uses.map((use) => use.busyShare));
+    const blocker = memoryBlocker(bytes, uses);
     const share = workPerS / total.workPerS;
     const isBusy = workPerS >= workPerSMin && busyShare >= busyShares.busy;
     if (isBusy && share * (members.length + 1) > coarseness) {
       const shares = share * members.length;
       const [isUseful, isUrgent] = [shares > coarseness, busyShare >= busyShares.overloaded];
-      wishes.push({
+      candidates.push({
         partition,
         only: undefined,
         byLoad: true,
         percent: movingPercent(shares),
         isUseful,
-        isUrgent,
+        isUrgent, blocker,
       });
     }
     const memoryBytes =
       memoryShare * Math.min(...uses.map((use) => use.memoryLimitBytes || Infinity));
     if (bytes > Math.max(dataShare * total.bytes, Math.min(bytesMax, memoryBytes, evenBytes))) {
       const isUrgent = uses.some((use) => use.memoryUsedBytes >= tightShare * use.memoryLimitBytes);
-      const isUseful = uses.every((use) => use.memoryUsedBytes < use.memoryLimitBytes);
-      wishes.push({ partition, only: undefined, byLoad: false, percent: 50, isUseful, isUrgent });
+      candidates.push({ partition, only: undefined, byLoad: false, percent: 50, isUseful: true, isUrgent, blocker });
     }
   }
-  return wishes;
+  return candidates;
+}
+
+/** Why a partition of this size must not split on these nodes. The moving tuples exist twice for a moment. */
+export function memoryBlocker(bytes: number, uses: readonly Omit<NodeUse, 'busyShare'>[]): string | undefined {
+  const isShort = uses.some(
+    ({ memoryUsedBytes: used, memoryLimitBytes }) => used + Math.min(bytes, used) / 2 > peakFactor * (memoryLimitBytes || Infinity),
+  );
+  return isShort ? 'its nodes lack the memory for a split; raise --memory-bytes' : undefined;
 }
 
 /** How much must move so that the parent keeps a whole number of nodes' shares. */

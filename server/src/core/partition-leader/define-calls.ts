@@ -177,12 +177,15 @@ export class DefineCalls {
     return { reason: 'DEFINITION_INVALID', message };
   }
 
-  #log(asked: Asked, definition: Definition, isPreparation: boolean): void {
+  #log(asked: Asked, wanted: Definition, isPreparation: boolean): void {
     const { space } = asked.message;
+    const before = this.#context.state.definitions.overlapping(space, wanted);
+    const isUsedWhole = !wanted.allowsSplit && before.some((each) => each.definition.isUsedWhole);
+    const definition = { ...wanted, allowsSplit: undefined, isUsedWhole: isUsedWhole || undefined };
     this.isBusy = true;
     this.#context.propose({ kind: 'define', space, definition, isPreparation }, (outcome) => {
       if (outcome.kind === 'prepared') {
-        this.#log(asked, definition, !outcome.isComplete);
+        this.#log(asked, wanted, !outcome.isComplete);
         return;
       }
       if (outcome.kind === 'conflict')

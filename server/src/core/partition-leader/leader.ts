@@ -144,7 +144,7 @@ export class Leader implements RowObserver {
     return this.#context.load.work;
   }
 
-  /** Says where the partition should split. */
+  /** Decides where the partition should split. */
   planSplit(request: PlanSplit): Omit<SplitPlanned, 'kind'> {
     return planSplit(this.#context, request);
   }

@@ -242,6 +242,7 @@ export class Mutations {
     const { state, budgets } = this.#context;
     const row = state.tuples.rowOf(tuple);
     // Y5: another partition may have completed the claim, so those that have joined it must not return.
+    // An extension of a missing claim only reports it as lost.
     if (settlement.kind === 'release' && row === noRow && !state.family.isOnlyHolder(claim))
       return { ...claim, settlement: { kind: 'extend', timeoutMs: 1 } };
     if (settlement.kind !== 'fail') return claim;

@@ -209,8 +209,8 @@ export class PartitionState {
       this.takeLimits.endPostponing();
       this.jobs.forgetAttempts((space) => !this.finished.spaces.has(space));
     }
-    if (entry.level < featureLevels.splits && this.level >= featureLevels.splits)
-      this.definitions.forgetUses();
+    const hasSplits = entry.level >= featureLevels.splits;
+    if (hasSplits !== this.level >= featureLevels.splits) this.definitions.setUsedWhole(hasSplits);
     if (entry.level >= featureLevels.jobLife && this.level < featureLevels.jobLife)
       for (const row of this.jobs.rows()) this.jobs.set(row, withoutOldSteps(this.jobs.of(row)));
     this.level = entry.level;

@@ -93,7 +93,7 @@ export interface GatewayOptions {
   /** The source of the cluster topology. */
   readonly view: ClusterView;
   readonly clock: Clock;
-  /** Whether this node has lost quorum. Undefined on a single node. */
+  /** Whether this node has lost quorum. Default: never. */
   readonly hasLostQuorum?: (() => boolean) | undefined;
   /** `host:port`. Port 0 picks any free port. */
   readonly listen: string;

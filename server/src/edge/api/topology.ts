@@ -53,7 +53,8 @@ export class TopologyFeed {
 
 function messageOf(view: ClusterView): contract.TopologyInit {
   const leaders: contract.PartitionLeaderInit[] = [];
-  for (const partition of partitionIds(view.partitions)) {
+  // A child has its first leader before the map has the child.
+  for (const partition of partitionIds(view.partitions + 1)) {
     const leader = view.leaderOf(partition);
     if (leader !== undefined) leaders.push({ partition, ...leader });
   }

@@ -187,7 +187,7 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
   // The leader of the cluster map raises it.
   CANNOT_SPLIT: {
     poll: () => undefined,
-    fix: 'change the definition with tuplet define, or the program; until then, more nodes do not help',
+    fix: 'follow the advice in the message; more nodes do not help until the tag can split',
   },
   // The message is the same on all nodes, so that the status of the cluster shows it once.
   CPU_STARVED: {

@@ -17,9 +17,9 @@ export interface HostOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly checksum: Checksum;
-  /** Number of partitions. For existing data it must not change. Undefined: 16 in a new cluster. */
+  /** Initial number of partitions. For existing data it must not change. */
   readonly partitions?: number;
-  /** Number of partitions of a new cluster if `partitions` is undefined. Default: 16. */
+  /** Number of partitions of a new cluster if `partitions` is undefined. Default: one for each initial member. */
   readonly partitionsDefault?: number | undefined;
   /**
    * Connection to the other nodes. Undefined for a single node, where every group has one replica.

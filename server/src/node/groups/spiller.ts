@@ -82,7 +82,7 @@ export class Spiller {
     await this.#running;
   }
 
-  /** Resolves when the current step has ended, if it can be for this group. Later ones leave out a state that is being divided. */
+  /** Waits for a running step that may move this group's tuples. Later steps skip a state that is being divided. */
   async idle(group: PartitionGroup): Promise<void> {
     if (group.state.tuples.largeBytes + group.state.tuples.spilledBytes > 0) await this.#running;
   }

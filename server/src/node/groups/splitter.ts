@@ -86,7 +86,7 @@ export class Splitter {
     }
   }
 
-  /** Whether this node has never had data or a vote of the child. It has if it applies the entry again after a start. */
+  /** Whether this node must still create the child. It has it already if it replays the entry after a restart. */
   #lacks(child: PartitionId, replica: number): boolean {
     const { storage, groups } = this.#parts;
     const known = storage.log.replicaOf(child);

@@ -1,7 +1,7 @@
 /** Splits partitions that stay busy or grow large. Runs on the leader of the cluster map. */
 import type { Clock } from '../../base/environment.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
-import { type SplitWish, splitWishes } from '../../core/cluster/plan-splits.ts';
+import { type SplitCandidate, splitCandidates } from '../../core/cluster/plan-splits.ts';
 import { featureLevels } from '../../schema/levels.ts';
 import type { MapPort } from '../groups/map-port.ts';
 import type { PeerTransport } from '../peer-transport/peer-transport.ts';
@@ -41,31 +41,32 @@ export class AutoSplit {
     if (this.#state !== 'idle' || loads === 'unknown') return;
     if (cluster.level < featureLevels.splits || cluster.pendingSplit !== undefined) return;
     this.#state = 'planning';
-    for (const wish of splitWishes(cluster, loads, nodes)) {
-      const key = `${wish.partition} ${wish.byLoad} ${wish.isUseful}`;
+    for (const candidate of splitCandidates(cluster, loads, nodes)) {
+      const key = `${candidate.partition} ${candidate.byLoad} ${candidate.isUseful}`;
       if (
         clock.monotonicMs() < (this.#againAtMs.get(key) ?? 0) ||
-        !(wish.isUseful || wish.isUrgent)
+        !(candidate.isUseful || candidate.isUrgent)
       )
         continue;
       this.#againAtMs.set(key, clock.monotonicMs() + againMs);
-      watch.expect(wish.partition, wish.percent / 100);
-      if ((await this.#try(wish)) || this.#state !== 'planning') break;
+      watch.expect(candidate.partition, candidate.percent / 100);
+      if ((await this.#try(candidate)) || this.#state !== 'planning') break;
     }
     if (this.#state === 'planning') this.#state = 'idle';
   }
 
   /** Resolves with whether it has asked the map for the split. */
-  async #try({ isUseful, isUrgent, ...request }: SplitWish): Promise<boolean> {
+  async #try({ isUseful, isUrgent, blocker, ...request }: SplitCandidate): Promise<boolean> {
     const { planSplit, change, onPlanned, onBlocked } = this.#options;
-    const planned = await planSplit(request);
+    const planned = blocker === undefined ? await planSplit(request) : { cut: undefined, problem: blocker };
     if (planned === undefined || this.#state === 'closed') return false;
     const { cut, problem } = planned;
     const cause = `partition ${request.partition} is too ${request.byLoad ? 'busy' : 'large'}`;
     if (cut === undefined && isUrgent) onBlocked(`${cause}, and ${problem}`);
     if (cut === undefined || !isUseful) return false;
-    change({ kind: 'begin-split', parent: request.partition, cut }, ({ kind }) => {
-      if (kind !== 'rejected') onPlanned(`${cause}: splitting it`);
+    change({ kind: 'begin-split', parent: request.partition, cut }, (outcome) => {
+      if (outcome.kind !== 'rejected') onPlanned(`${cause}: splitting it`);
+      else if (outcome.problem.reason === 'CANNOT_SPLIT') onBlocked(`${cause}, and ${outcome.problem.message}`);
     });
     return true;
   }

@@ -9,7 +9,9 @@ import type { NodeStatus } from '../../schema/gen/coordination.ts';
 
 const pollMs = 2_000;
 /** Each round keeps this share of all earlier measurements, so they lose half their weight in 10 s. */
-const kept = 0.87;
+const decay = 0.87;
+/** The second round gives the first rates. When the third begins, its answers have arrived. */
+const roundsMin = 3;
 
 interface LoadWatchOptions {
   readonly clock: Clock;
@@ -33,7 +35,7 @@ class Rate {
     this.#last = { run, count };
     if (last === undefined) return;
     const added = run === last.run && count >= last.count ? count - last.count : count;
-    this.perMs += ((1 - kept) * added) / pollMs;
+    this.perMs += ((1 - decay) * added) / pollMs;
   }
 }
 
@@ -58,9 +60,9 @@ export class LoadWatch {
     this.#cancel();
   }
 
-  /** Unknown until the second round has had time for its answers. */
+  /** Unknown in the first seconds. */
   get loads(): ReadonlyMap<PartitionId, PartitionLoad> | 'unknown' {
-    if (this.#rounds < 3) return 'unknown';
+    if (this.#rounds < roundsMin) return 'unknown';
     this.#divideParents();
     return new Map(
       Array.from(this.#partitions, ([partition, { bytes, work }]) => [
@@ -91,8 +93,8 @@ export class LoadWatch {
     this.#rounds = asked.size === 0 ? 0 : this.#rounds + 1;
     if (asked.size === 0) this.#partitions.clear();
     else onRound();
-    for (const { work } of this.#partitions.values()) work.perMs *= kept;
-    for (const { busy } of this.#nodes.values()) busy.perMs *= kept;
+    for (const { work } of this.#partitions.values()) work.perMs *= decay;
+    for (const { busy } of this.#nodes.values()) busy.perMs *= decay;
     for (const node of asked) statusOf(node, (status) => status && this.#add(node, status));
   }
 
@@ -115,7 +117,7 @@ export class LoadWatch {
   #divideParents(): void {
     for (const { parent, child } of this.#options.cluster.splits) {
       const load = this.#partitions.get(parent);
-      if (load === undefined || this.#partitions.has(child) || this.#rounds < 3) continue;
+      if (load === undefined || this.#partitions.has(child) || this.#rounds < roundsMin) continue;
       const share = this.#expected.get(parent) ?? 0.5;
       this.#expected.delete(parent);
       const work = new Rate();

@@ -4,7 +4,7 @@ import type { GroupId, NodeId, PartitionId } from '../../../base/ids.ts';
 import type { PartitionLoad } from '../balance.ts';
 import { nextLeaderMove } from '../plan-leaders.ts';
 import { nextMove } from '../plan-replica-moves.ts';
-import { type NodeUse, splitWishes } from '../plan-splits.ts';
+import { type NodeUse, splitCandidates } from '../plan-splits.ts';
 import { PlannedCluster } from './testing-placement.ts';
 
 const mib = 1_024 * 1_024;
@@ -106,14 +106,14 @@ function wishes(
   const { map, alive } = new PlannedCluster(times(nodes, ''), loads.length, 3);
   const usual = { busyShare: 0, memoryUsedBytes: 0, memoryLimitBytes: 16_000 * mib };
   const uses = new Map([...alive].map((node) => [node, { ...usual, ...use }]));
-  return splitWishes(map, loadsOf(...loads), uses).map(
-    ({ partition, percent, byLoad, isUseful, isUrgent }) =>
+  return splitCandidates(map, loadsOf(...loads), uses).map(
+    ({ partition, percent, byLoad, isUseful, isUrgent, blocker }) =>
       [
         partition,
         `${percent}%`,
         byLoad ? 'busy' : 'large',
         isUseful && 'useful',
-        isUrgent && 'urgent',
+        isUrgent && 'urgent', blocker && 'blocked',
       ]
         .filter(Boolean)
         .join(' '),
@@ -143,8 +143,6 @@ test('a large partition splits, sooner with little memory or with nodes that cou
   t.deepEqual(wishes(5, {}, { bytes: 100 * mib }), ['1 50% large useful']);
   const small = { memoryLimitBytes: 1_000 * mib };
   t.deepEqual(wishes(3, small, { bytes: 100 * mib }), ['1 50% large useful']);
-  t.deepEqual(wishes(3, { ...small, memoryUsedBytes: 1_001 * mib }, { bytes: 100 * mib }), [
-    '1 50% large urgent',
-  ]);
+  t.deepEqual(wishes(3, { ...small, memoryUsedBytes: 950 * mib }, { bytes: 800 * mib }), ['1 50% large useful urgent blocked']);
   t.deepEqual(wishes(3, {}, ...times(100, { bytes: 300 * mib })), []);
 });

@@ -37,7 +37,8 @@ export function planSplit(context: LeaderContext, { only, byLoad, percent }: Pla
   const [first] = heaviest;
   if (first === undefined) return { cut: undefined, problem: 'the partition is empty' };
   const definition = first.defined && currentDefinition(context.state, first);
-  const blocker = tagBlocker(context, first.space, definition);
+  // The rules of older versions have become definitions without a look at their programs.
+  const blocker = tagBlocker(context, first.space, definition?.version === 0 ? { ...definition, isUsedWhole: true } : definition);
   const bySlot = bestBoundary(samples, ({ slot }) => slot, total, wanted);
   const byKey = blocker ? undefined : bestBoundary(heaviest, ({ hash }) => hash, total, wanted);
   const missOf = ({ share }: Boundary): number => Math.abs(share - wanted);
@@ -140,13 +141,19 @@ function bestBoundary(
   return best;
 }
 
-/** Samples tuples evenly, each with the weight of its memory. */
+/** Samples evenly by bytes, so that it misses no large tuples among many small ones. */
 function sampleBytes(state: PartitionState): readonly Sample[] {
-  const { rows, count } = state.tuples;
-  const step = Math.ceil(count / samplesMax);
+  const { rows } = state.tuples;
+  const step = (state.dataBytes + state.tuples.count * tupleOverheadBytes) / samplesMax;
   const samples: Sample[] = [];
-  for (let row = 0 as Row; step > 0 && row < rows.rowCount; row = (row + step) as Row)
-    if (!rows.isFree(row)) samples.push(sampleOf(state, row, tupleOverheadBytes + rows.size(row)));
+  let bytes = 0;
+  for (let row = 0 as Row; row < rows.rowCount; row++) {
+    if (rows.isFree(row)) continue;
+    bytes += tupleOverheadBytes + rows.size(row);
+    if (bytes < step) continue;
+    samples.push(sampleOf(state, row, bytes));
+    bytes = 0;
+  }
   return samples;
 }
 

@@ -75,6 +75,7 @@ function encoded(definition: Definition): string {
     version: 0,
     salt: undefined,
     isUsedWhole: undefined,
+    allowsSplit: undefined,
   });
   return writer.view().join();
 }

@@ -133,10 +133,13 @@ export class Definitions implements ContentObserver {
     return takes;
   }
 
-  /** Call it when the level is lowered, because older versions do not know `isUsedWhole`. */
-  forgetUses(): void {
+  /**
+   * Call it when the level begins or ceases to have splits. Older versions do not know `isUsedWhole`, and so have not
+   * noticed which tags need it.
+   */
+  setUsedWhole(isSo: boolean): void {
     for (const { space, definition, keys } of this.all())
-      if (definition.isUsedWhole) this.set(space, { ...definition, isUsedWhole: undefined }, keys);
+      if (definition.key.length > 0) this.set(space, { ...definition, isUsedWhole: isSo || undefined }, keys);
   }
 
   drop(space: SpaceId): void {

@@ -1,4 +1,4 @@
-/** Says why a partition cannot split now, or not in some place. */
+/** Decides whether a partition can split now, and in some place. */
 import type { TupleId } from '../../../base/ids.ts';
 import type { Definition } from '../../../schema/gen/log.ts';
 import type { Cut } from '../../../schema/gen/map.ts';
@@ -13,7 +13,7 @@ export function isQuiet({ outbox, readers }: PartitionState): boolean {
   return outbox.count === 0 && readers.bytes === 0;
 }
 
-/** Why the tuples with a tag must stay in one partition, and the cure. Undefined if they need not. */
+/** Why the tuples with a tag must stay in one partition, and the fix. Undefined if they need not. */
 export function definitionBlocker(definition: Definition | undefined): string | undefined {
   if (definition === undefined || definition.key.length === 0)
     return 'it has no key; define one, such as the field with the id of a job';
@@ -21,7 +21,7 @@ export function definitionBlocker(definition: Definition | undefined): string | 
     return 'it has a total limit, which one partition must count; use limits for each key instead';
   if (definition.forbidsSplit) return 'its definition has split: false';
   if (definition.isUsedWhole)
-    return `a call has needed all its tuples in one partition; put the key into the templates of replace, increment, writeIfAbsent, replaces, min and count, and define it with version ${definition.version + 1}`;
+    return `its programs may need it in one partition; make sure that the templates of replace, increment, writeIfAbsent, replaces and waits for several tuples contain the key, then define it with split: true and version ${definition.version + 1}`;
   return undefined;
 }
 

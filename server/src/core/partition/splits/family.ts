@@ -10,7 +10,7 @@ import {
 } from '../../../base/ids.ts';
 import type { ClaimKey } from '../../../schema/gen/log.ts';
 import type { KeyCut, Split } from '../../../schema/gen/map.ts';
-import { ancestry } from '../../cluster/lineage.ts';
+import { ancestry, rootOf } from '../../cluster/lineage.ts';
 
 export class Family {
   /** The splits of this partition, and the earlier ones of its ancestors. The oldest first. */
@@ -32,7 +32,7 @@ export class Family {
 
   /** The initial partition from which this one descends. */
   get root(): PartitionId {
-    return this.#ancestry[0]?.parent ?? this.#partition;
+    return rootOf(this.splits, this.#partition);
   }
 
   addChild(split: Split): void {

@@ -1,7 +1,7 @@
 /** Passes on the parts of an outbox message that belong to children of its receiver (protocol Y6). */
 import { FieldOffsets, KeyedTags } from '@tuplet/proto';
 import { unreachable } from '../../../base/assert.ts';
-import type { PartitionId, SpaceId } from '../../../base/ids.ts';
+import type { PartitionId } from '../../../base/ids.ts';
 import type {
   JoinedClaims,
   NewTuple,
@@ -23,7 +23,7 @@ export function forward(
   let staying = message.tuples;
   for (const { child, cut } of state.family.children) {
     if (child <= (layout ?? 0) || (cut.keys !== undefined && cut.keys.space !== space)) continue;
-    const tuples = movedBy(cut, space, staying);
+    const tuples = movedBy(cut, staying);
     staying = staying.filter((tuple) => !tuples.has(tuple));
     const ifInherited = (named: JoinedClaims | undefined): JoinedClaims | undefined =>
       named?.claims.some((claim) => state.family.heirsOf(claim).includes(child))
@@ -38,12 +38,12 @@ export function forward(
   return staying;
 }
 
-function movedBy({ slot, keys }: Cut, space: SpaceId, all: readonly NewTuple[]): Set<NewTuple> {
+function movedBy({ slot, keys }: Cut, all: readonly NewTuple[]): Set<NewTuple> {
   if (keys === undefined) return new Set(all.filter((tuple) => tuple.slot >= slot));
   const tags = new KeyedTags(keys);
   const moves = ({ bytes }: NewTuple): boolean =>
     tags.has(bytes, offsets.scan(bytes)) && tags.hashTuple(bytes, offsets) >= keys.hash;
-  return new Set(keys.space === space ? all.filter(moves) : []);
+  return new Set(all.filter(moves));
 }
 
 /** Y8: the child must learn which partitions the message means, because it gets it from another one. */

@@ -187,7 +187,7 @@ const spaceMethods: AdminMethods<
     const record = map.space(name);
     if (failure !== undefined || record === undefined)
       throw new RejectedError(failure ?? noSpace(name, 'name'));
-    const { epoch, partitions, initialPartitions } = map;
+    const { epoch, initialPartitions: partitions } = map;
     const splits = map.splits
       .filter(({ cut }) => (cut.keys?.space ?? record.id) === record.id)
       .map(({ parent, child, cut: { slot, keys } }) => {
@@ -201,7 +201,7 @@ const spaceMethods: AdminMethods<
           hash: keys?.hash,
         };
       });
-    return { space: descriptionOf(record), mapEpoch: epoch, partitions, initialPartitions, splits };
+    return { space: descriptionOf(record), mapEpoch: epoch, partitions, splits };
   },
 };
 

@@ -19,7 +19,7 @@ import {
   reachableProblem,
 } from '../../../core/cluster/nodes.ts';
 import { partitionIds } from '../../../core/cluster/partition-ids.ts';
-import type { StatusDetails } from '../../../node/peer-rpc/handlers.ts';
+import { noDetails, type StatusDetails } from '../../../node/peer-rpc/handlers.ts';
 import type { PeerTransport } from '../../../node/peer-transport/peer-transport.ts';
 import { type Failure, invalid } from '../../../node/router/failure.ts';
 import type { Full, NodeStatus, SpaceLoad } from '../../../schema/gen/coordination.ts';
@@ -143,7 +143,7 @@ export const clusterMethods: AdminMethods<
     return { level };
   },
   splitPartition: async (request, { cluster, spaces }, { changed }) => {
-    const { parent, child } = await splitByHand(request, cluster, spaces);
+    const { parent, child } = await splitByHand(request, cluster, spaces, await askAll(cluster, noDetails));
     changed(`split partition ${child} off partition ${parent}`);
     return { parent, child };
   },

@@ -1,12 +1,13 @@
 /** Splits a partition because an operator wants it. */
 
+import { memoryBlocker } from '../../../core/cluster/plan-splits.ts';
 import { decodeValue, KeyedTags, keyOf, type Value } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
 import type { Cancel } from '../../../base/environment.ts';
-import type { PartitionId } from '../../../base/ids.ts';
+import type { NodeId, PartitionId } from '../../../base/ids.ts';
 import { invalid, isFailure, noLeader } from '../../../node/router/failure.ts';
 import type { RoutedSpace } from '../../../node/router/routing.ts';
-import type { PlanSplit } from '../../../schema/gen/coordination.ts';
+import type { NodeStatus, PlanSplit } from '../../../schema/gen/coordination.ts';
 import type { Split } from '../../../schema/gen/map.ts';
 import { featureLevels, oldClusterAdvice } from '../../../schema/levels.ts';
 import { RejectedError, reject } from '../rejected.ts';
@@ -17,16 +18,21 @@ import { catchUp, changeMap } from './map-failure.ts';
 /** How long the call waits for the new partition, in ms. A million tuples take a few seconds. */
 const splitMsMax = 120_000;
 
-/** Resolves when the split is published. Rejects with RejectedError. */
+/** Resolves when the split is published. `said`: the status of all nodes. Rejects with RejectedError. */
 export async function splitByHand(
   request: contract.SplitPartitionRequest,
   { clock, map, peerTransport }: ClusterPorts,
   spaces: AdminPorts['spaces'],
+  said: readonly (NodeStatus & { readonly node: NodeId })[],
 ): Promise<Split> {
   await catchUp(spaces);
   if (map.level < featureLevels.splits)
     reject('NEEDS_UPGRADE', '', `splits need level ${featureLevels.splits}; ${oldClusterAdvice}`);
   const { partition: parent, only } = chosen(request, spaces, map.partitions);
+  const { bytes = 0 } = said.flatMap(({ groups }) => groups).find(({ group }) => group === parent) ?? {};
+  const holders = said.filter(({ node }) => map.placement(parent)?.replicas.some((each) => each.node === node));
+  const blocker = memoryBlocker(bytes, holders.map(({ health }) => health));
+  if (blocker !== undefined) reject('CANNOT_SPLIT', '', `partition ${parent} cannot split: ${blocker}`);
   const planned = await peerTransport.planSplit({
     partition: parent,
     only,

@@ -173,14 +173,14 @@ export async function loadLastCopy(
     if (isNothing(entry)) apply(entry.index, undefined);
     else {
       dataLevel = Math.max(dataLevel, apply(entry.index, entry.payload));
-      if (group !== mapGroup) addChild(state, state.stateOfPartition(group as PartitionId));
+      if (group !== mapGroup) completeSplit(state, state.stateOfPartition(group as PartitionId));
     }
   state.pasts.set(group, { ...noPast, dataLevel });
   return state;
 }
 
 /** Completes a split at once, if the last entry has begun one. The child shares the files of its parent. */
-export function addChild({ states }: RecoveredState, parent: PartitionState): void {
+export function completeSplit({ states }: RecoveredState, parent: PartitionState): void {
   if (parent.division === undefined) return;
   const steps = divide(parent, parent.division, new Map());
   let step = steps.next();

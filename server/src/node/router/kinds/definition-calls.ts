@@ -57,12 +57,11 @@ export class DefinitionsCall extends RepeatableCall {
 
   protected override gather(message: FromLeader): Answer | undefined {
     if (message.kind !== 'definitions') return undefined;
-    for (const definition of message.definitions) {
-      const name = identityOfValue(definition.tags[0] ?? null);
-      if (definition.version >= (this.#found.get(name)?.version ?? 0))
-        this.#found.set(name, definition);
-    }
-    const all = this.open.size > 1 ? [] : [...this.#found.values()];
+    // After a split, a partition can have an outdated copy.
+    for (const definition of message.definitions)
+      for (const name of definition.tags.map(identityOfValue))
+        if (definition.version > (this.#found.get(name)?.version ?? -1)) this.#found.set(name, definition);
+    const all = this.open.size > 1 ? [] : [...new Set(this.#found.values())];
     return { kind: 'definitions', definitions: byName(all) };
   }
 }

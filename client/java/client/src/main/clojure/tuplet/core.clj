@@ -231,7 +231,7 @@
                      unique (.unique)
                      ordered (.ordered)
                      fair (.fair)
-                     (false? split) (.noSplit)
+                     (some? split) (.split (boolean split))
                      priority (.priority (str priority))
                      (:total concurrency) (.concurrency (:total concurrency))
                      (:per-key concurrency) (.concurrencyPerKey (:per-key concurrency))

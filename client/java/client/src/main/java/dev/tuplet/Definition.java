@@ -53,9 +53,12 @@ public final class Definition {
     return with(copy -> copy.setFair(true));
   }
 
-  /** Keeps the tag in one partition. By default, a busy or large tag splits between its keys. */
-  public Definition noSplit() {
-    return with(copy -> copy.setForbidsSplit(true));
+  /**
+   * False keeps the tag in one partition. By default, a busy or large tag splits between its keys. True is only needed
+   * if the alarm CANNOT_SPLIT says so.
+   */
+  public Definition split(boolean split) {
+    return with(copy -> copy.setForbidsSplit(!split).setAllowsSplit(split));
   }
 
   /** With {@link #fair}: sets the share of a key, by its first field, to 1 to 1,000. Default: 1. */

@@ -290,7 +290,6 @@ public final class Driver {
     if (c.has("unique")) result = result.unique();
     if (c.has("ordered")) result = result.ordered();
     if (c.has("fair")) result = result.fair();
-    if (c.has("split")) result = result.noSplit();
     if (c.has("priority")) result = result.priority(c.text("priority"));
     if (c.has("version")) result = result.version((int) c.number("version"));
     Command weights = c.part("weights"), running = c.part("concurrency"), rate = c.part("rate");
