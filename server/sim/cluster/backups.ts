@@ -77,7 +77,8 @@ export class Backups {
       if (state === undefined) return undefined;
       restored.set(partition, state);
     }
-    return restored;
+    // A real node serves no backup before it has the map.
+    return restored.size === 0 ? undefined : restored;
   }
 
   async #restored(
