@@ -55,6 +55,7 @@ const groups: Record<string, (string | [title: string, path: string])[]> = {
     'docs/guides/console.md',
     'docs/guides/run.md',
     'docs/guides/cluster.md',
+    'docs/guides/scale.md',
     'docs/guides/secure.md',
     'docs/guides/quotas.md',
     'docs/guides/monitor.md',
