@@ -1,7 +1,7 @@
 import test from 'ava';
 import { Prng } from '../../../../test/prng.ts';
 import { present } from '../../../base/assert.ts';
-import type { GroupId, LogIndex, NodeId } from '../../../base/ids.ts';
+import type { GroupId, LogIndex, NodeId, PartitionId, Slot } from '../../../base/ids.ts';
 import { nodesMax, nodeTextBytesMax } from '../../../base/limits.ts';
 import type {
   GroupPlacement,
@@ -917,4 +917,20 @@ test('a removed node cannot rejoin with its key, and numbers and texts are limit
   t.like(cluster.apply({ ...add, key: 'ef'.repeat(16), name: 'more' }), {
     problem: { reason: 'NODES_EXHAUSTED', limit: nodesMax },
   });
+});
+
+test('a partition either splits or moves a replica, never both [6.17]', (t) => {
+  const [group, cut] = [1 as PartitionId, { slot: 9 as Slot }];
+  const split = { kind: 'begin-split', parent: group, cut } as const;
+  const move = { kind: 'begin-move', group, add: undefined, remove: 1 } as const;
+  for (const commands of [
+    [split, move],
+    [move, split],
+  ]) {
+    const cluster = new PlannedCluster(['', '', ''], 1, 3);
+    t.like(
+      commands.map((command) => cluster.apply(command)),
+      [{ kind: 'done' }, { problem: { reason: 'MOVE_IN_PROGRESS' } }],
+    );
+  }
 });

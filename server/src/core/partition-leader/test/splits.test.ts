@@ -1,0 +1,66 @@
+/** What the leader of a parent does for the tuples that its child may have (protocol Y5 to Y7). */
+import test from 'ava';
+import type { LogIndex, PartitionId, TupleId } from '../../../base/ids.ts';
+import type { ClaimKey } from '../../../schema/gen/log.ts';
+import {
+  mutate,
+  newGroup,
+  newTuple,
+  type TestingPartition,
+  testSlot,
+  testSpace,
+} from './testing-bed.ts';
+
+const [other, child] = [2, 3] as [PartitionId, PartitionId];
+
+function claimIn(partition: number): ClaimKey {
+  return { tuple: (partition * 2 ** 44 + 1) as TupleId, revision: 1 as LogIndex };
+}
+
+/** The anchor began in the parent, and has moved to the child. */
+const [anchor, joined] = [claimIn(1), claimIn(other)];
+
+function newParent(): TestingPartition {
+  const group = newGroup(1);
+  const { partition: parent, state } = group;
+  state.family.addChild({
+    parent,
+    child,
+    cut: { slot: testSlot },
+    index: state.appliedIndex,
+    counter: 1,
+  });
+  return group;
+}
+
+test('a release does not return joined claims if its anchor can be in a child [6.17]', (t) => {
+  const group = newParent();
+  const settlement = { kind: 'release', retryMs: 0 } as const;
+  const claims = [{ ...anchor, settlement, joined: { claims: [joined] } }];
+  const settle = mutate(group, undefined, { kind: 'settle', space: testSpace, claims });
+  group.receive(1, { ...settle, layout: child });
+  group.settle();
+  t.is(group.state.outbox.count, 0);
+  t.deepEqual(group.kinds(), ['result']);
+});
+
+test('a parent confirms a message only after its child has the forwarded part [6.17]', (t) => {
+  const group = newParent();
+  const sent = (): string[] => {
+    group.settle();
+    return group.between.splice(0).map(({ to, message }) => `${message.kind} ${to}`);
+  };
+  const outboxMessages = [{ number: 1, space: testSpace, tuples: [newTuple('result')] }];
+  group.receiveLeader({ kind: 'deliver', from: other, outboxMessages });
+  t.deepEqual(sent(), [`deliver ${child}`]);
+  group.receiveLeader({ kind: 'delivered', from: child, number: 1 });
+  group.pass(200);
+  t.deepEqual(sent(), [`delivered ${other}`]);
+});
+
+test('the question about an anchor that is gone goes on to the child [6.17]', (t) => {
+  const group = newParent();
+  group.receiveLeader({ kind: 'claims-query', from: other, claims: [{ claim: joined, anchor }] });
+  group.settle();
+  t.like(group.between[0], { to: child, message: { kind: 'claims-query', from: other } });
+});
