@@ -15,7 +15,10 @@ export interface RealTimeNode {
 }
 
 /** Starts a node on real time. It keeps events for `eventAgeMs`, by default for 10 minutes. */
-export async function startRealTimeNode(eventAgeMs = 600_000, partitions = 1): Promise<RealTimeNode> {
+export async function startRealTimeNode(
+  eventAgeMs = 600_000,
+  partitions = 1,
+): Promise<RealTimeNode> {
   const disk = new MemoryDisk();
   const listen = '127.0.0.1:0';
   const node = await startNode({ disk, listen, segmentBytes: 8_388_608, eventAgeMs, partitions });

@@ -98,8 +98,18 @@ export function toDefinitionMessage(
 }
 
 export function toTagDefinition(message: contract.Definition): TagDefinition {
-  const { tags, key, weights, priority, concurrency, rate, forbidsSplit, allowsSplit: _, version, ...flags } =
-    message;
+  const {
+    tags,
+    key,
+    weights,
+    priority,
+    concurrency,
+    rate,
+    forbidsSplit,
+    allowsSplit: _,
+    version,
+    ...flags
+  } = message;
   const fields = key.map(toField);
   const options = {
     key: fields.length > 1 ? fields : fields[0],

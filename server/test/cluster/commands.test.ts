@@ -31,7 +31,7 @@ async function transfers(t: ExecutionContext, servers: ServerCluster): Promise<v
     await cluster(servers, 'transfer', '3', 'node-2'),
     /node 2 has no voting replica of partition 3/,
   );
-  failed(t, await cluster(servers, 'transfer', '17', 'fourth'), /no partition 17: choose 1 to 16/);
+  failed(t, await cluster(servers, 'transfer', '4', 'fourth'), /no partition 4: choose 1 to 3/);
 }
 
 test.serial(
@@ -129,7 +129,7 @@ test.serial(
       t.is(waiting.code, 0, 'the node is already down');
       const stop = await ask('--can-stop', 'node-1');
       t.is(stop.code, 1);
-      t.regex(stop.out, /^no: .*partitions 1-16 would lose their majority\n/);
+      t.regex(stop.out, /^no: .*partitions 1-3 would lose their majority\n/);
       let status = await ask('--wait', '1s');
       // Elections of new leaders can take longer.
       while (!/^1 problem:/.test(status.out) || !/^waiting: node-3/.test(status.said[0] ?? ''))

@@ -221,13 +221,28 @@ test('a split by bytes divides a few large tuples, and not many small ones [6.20
 
 test('after a split between tags, the list has only the newest definition of each [6.19]', async (t) => {
   const { client } = await start(t);
-  await client.admin.createSpace('pairs', { together: [['a', 'b'], ['c', 'd']] });
+  await client.admin.createSpace('pairs', {
+    together: [
+      ['a', 'b'],
+      ['c', 'd'],
+    ],
+  });
   const space = client.space('pairs');
   for (const tag of 'abcd') await space.define(tag, { key: 1, split: false });
-  await space.writeMany([['a', 1], ['c', 1]]);
+  await space.writeMany([
+    ['a', 1],
+    ['c', 1],
+  ]);
   await client.admin.splitPartition({ partition: 1 });
-  for (const tags of [['a', 'b'], ['c', 'd']]) await space.define(tags, { key: 1, version: 2 });
-  t.deepEqual((await space.definitions()).map(({ tags }) => tags.join('')), ['ab', 'cd']);
+  for (const tags of [
+    ['a', 'b'],
+    ['c', 'd'],
+  ])
+    await space.define(tags, { key: 1, version: 2 });
+  t.deepEqual(
+    (await space.definitions()).map(({ tags }) => tags.join('')),
+    ['ab', 'cd'],
+  );
 });
 
 test('a tag that has split keeps its key, and can change all else in each partition [6.19]', async (t) => {

@@ -1,10 +1,12 @@
 /** Compares an import and a mirror with their original, in everything that a worker can see. */
+
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { type Client, connect, float, t as m, metaOf, type Space } from '@tuplet/client';
+import { DefinitionMirror } from '@tuplet/tools/mirror/definition-mirror';
 import { mirrorSpace } from '@tuplet/tools/mirror/space-mirror';
 import test, { type ExecutionContext } from 'ava';
 import { exportCluster } from '../../src/cli/backup/export-file.ts';
@@ -298,6 +300,49 @@ test('a mirror that was down keeps the order, and the copies that are still righ
   await source.take(['job', 'a']);
   await mirror(t, spaces);
   t.deepEqual(metaOf(await target.read(['limited', 0])), metaOf(kept));
+});
+
+test('a mirror that was down keeps the order of a key whose jobs are from before and after a split [6.17]', async (t) => {
+  const spaces = await newClusters(t);
+  const { from, source, target } = spaces;
+  const keys = [1, 2, 3, 4, 5, 6, 7, 8];
+  await source.define('job', { key: 1 });
+  await source.writeMany(keys.map((key) => ['job', key, 'first']));
+  await from.admin.splitPartition({ space: 'jobs', tag: 'job' });
+  await source.writeMany(keys.map((key) => ['job', key, 'second']));
+  const mirrorUntil = async (text: string): Promise<void> => {
+    const end = new AbortController();
+    await target.writeIfAbsent(['tuplet/mirror', null], ['tuplet/mirror', m.rest]);
+    const mirroring = mirrorSpace({
+      source,
+      target,
+      signal: end.signal,
+      originOf,
+      onProgress() {},
+    });
+    const count = async (last: unknown): Promise<number> =>
+      await target.count(['job', m.int, last as string]);
+    while ((await count(text)) < 8 || (await count(m.string)) !== 16) await pause(20);
+    end.abort();
+    await mirroring;
+  };
+  await mirrorUntil('first');
+  for (const key of keys) await source.replace(['job', key, 'first'], ['job', key, 'changed']);
+  await mirrorUntil('changed');
+  for (const key of keys)
+    t.deepEqual(await target.take(['job', key, m.string]), ['job', key, 'changed']);
+});
+
+test('a copy whose tag has split gives up its unique key with its source [6.19]', async (t) => {
+  const spaces = await newClusters(t);
+  const { to, source, target } = spaces;
+  await source.define('user', { key: 1, unique: true });
+  await source.put(['user', 1, 'ann']);
+  await mirror(t, spaces);
+  await to.admin.splitPartition({ space: 'jobs', tag: 'user' });
+  await source.define('user', { key: 2, version: 2 });
+  await new DefinitionMirror(source, target, {}).follow();
+  t.like(await target.definitions(), [{ key: 1, unique: undefined }]);
 });
 
 test('a mirror keeps the copy of a tuple that its source has lost, also after a restart [4.31]', async (t) => {

@@ -2,7 +2,7 @@
  * Finds the tuples in the target that a mirror can keep when it starts. Takes return the oldest tuple
  * first, so it only keeps those that are in the same order as their originals.
  */
-import { formatValue } from '../language/language.ts';
+
 import { createHash } from 'node:crypto';
 import { metaOf, type TupleMeta, templateBytes, type Writable } from '@tuplet/client';
 
@@ -46,8 +46,11 @@ export class EarlierCopies {
       const { id, partition, state } = equal.all[equal.next] as EarlierCopy;
       equal.next += 1;
       // Copies that different partitions have written can be in the same one, if their tag has split.
-      const routes = [`${source}/${partition}`, `${source} ${formatValue(tuple[0] as Writable)}`];
-      if (!this.#diverged.has(source) && routes.every((route) => id > (this.#newest.get(route) ?? 0))) {
+      const routes = [`${source}/${partition}`, `${source} ${contentHash(tuple.slice(0, 1))}`];
+      if (
+        !this.#diverged.has(source) &&
+        routes.every((route) => id > (this.#newest.get(route) ?? 0))
+      ) {
         for (const route of routes) this.#newest.set(route, id);
         return { id, isEqual: state === stateHash(original) };
       }

@@ -77,7 +77,9 @@ interface MirrorOptions {
 }
 
 type Tuple = readonly Writable[];
-type Event = Pick<TupleEvent<Tuple, EventKind | SyncKind>, 'kind' | 'tuple' | 'at'>;
+type Event = Pick<TupleEvent<Tuple, EventKind | SyncKind>, 'kind' | 'tuple' | 'at'> & {
+  readonly place?: { readonly partition: number } | undefined;
+};
 
 /** What the events of a batch say about one tuple. */
 interface Change {
@@ -248,7 +250,9 @@ class SpaceMirror {
     const changes = await Promise.all(changesOf(events).map((change) => this.#current(change)));
     const ends = events.filter(({ kind }) => kind === 'completed');
     const completed = new Set(ends.map(({ tuple }) => metaOf(tuple)?.id));
-    const partitions = new Map(events.map(({ tuple, place }) => [metaOf(tuple)?.id, place?.partition]));
+    const partitions = new Map(
+      events.map(({ tuple, place }) => [metaOf(tuple)?.id, place?.partition]),
+    );
     const gone: number[] = [];
     const copies: (Copy & { readonly id: number })[] = [];
     for (const change of changes.filter((each) => each !== undefined)) {
@@ -268,7 +272,8 @@ class SpaceMirror {
       // It would take the place of the newer tuple with its key.
       if (original.job?.replaced && this.#definitions.isUnique(tuple[0] ?? null)) continue;
       const partition = partitions.get(id) ?? original.partition;
-      const earlier = replaces === undefined ? this.#earlier.match(tuple, original, partition) : undefined;
+      const earlier =
+        replaces === undefined ? this.#earlier.match(tuple, original, partition) : undefined;
       replaces ??= earlier?.id;
       if (earlier?.isEqual === true) this.#copies.set(id, earlier.id);
       else copies.push({ id, tuple, original, replaces });

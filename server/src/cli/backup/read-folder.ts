@@ -11,7 +11,11 @@ import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import { mapGroup } from '../../core/cluster/placements.ts';
 import { removeTuple } from '../../core/partition/jobs/job-life.ts';
 import { PartitionState } from '../../core/partition/partition-state.ts';
-import { completeSplit, loadLastCopy, RecoveredState } from '../../node/groups/recovery/recovery.ts';
+import {
+  completeSplit,
+  loadLastCopy,
+  RecoveredState,
+} from '../../node/groups/recovery/recovery.ts';
 import { spilledIn } from '../../node/groups/repair/records.ts';
 import { withRecords } from '../../node/groups/snapshots/snapshot-records.ts';
 import { FileDamaged, SnapshotDamaged } from '../../node/storage/damage.ts';

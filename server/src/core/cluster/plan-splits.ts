@@ -77,23 +77,36 @@ export function splitCandidates(
         byLoad: true,
         percent: movingPercent(shares),
         isUseful,
-        isUrgent, blocker,
+        isUrgent,
+        blocker,
       });
     }
     const memoryBytes =
       memoryShare * Math.min(...uses.map((use) => use.memoryLimitBytes || Infinity));
     if (bytes > Math.max(dataShare * total.bytes, Math.min(bytesMax, memoryBytes, evenBytes))) {
       const isUrgent = uses.some((use) => use.memoryUsedBytes >= tightShare * use.memoryLimitBytes);
-      candidates.push({ partition, only: undefined, byLoad: false, percent: 50, isUseful: true, isUrgent, blocker });
+      candidates.push({
+        partition,
+        only: undefined,
+        byLoad: false,
+        percent: 50,
+        isUseful: true,
+        isUrgent,
+        blocker,
+      });
     }
   }
   return candidates;
 }
 
 /** Why a partition of this size must not split on these nodes. The moving tuples exist twice for a moment. */
-export function memoryBlocker(bytes: number, uses: readonly Omit<NodeUse, 'busyShare'>[]): string | undefined {
+export function memoryBlocker(
+  bytes: number,
+  uses: readonly Omit<NodeUse, 'busyShare'>[],
+): string | undefined {
   const isShort = uses.some(
-    ({ memoryUsedBytes: used, memoryLimitBytes }) => used + Math.min(bytes, used) / 2 > peakFactor * (memoryLimitBytes || Infinity),
+    ({ memoryUsedBytes: used, memoryLimitBytes }) =>
+      used + Math.min(bytes, used) / 2 > peakFactor * (memoryLimitBytes || Infinity),
   );
   return isShort ? 'its nodes lack the memory for a split; raise --memory-bytes' : undefined;
 }

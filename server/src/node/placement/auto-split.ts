@@ -58,7 +58,8 @@ export class AutoSplit {
   /** Resolves with whether it has asked the map for the split. */
   async #try({ isUseful, isUrgent, blocker, ...request }: SplitCandidate): Promise<boolean> {
     const { planSplit, change, onPlanned, onBlocked } = this.#options;
-    const planned = blocker === undefined ? await planSplit(request) : { cut: undefined, problem: blocker };
+    const planned =
+      blocker === undefined ? await planSplit(request) : { cut: undefined, problem: blocker };
     if (planned === undefined || this.#state === 'closed') return false;
     const { cut, problem } = planned;
     const cause = `partition ${request.partition} is too ${request.byLoad ? 'busy' : 'large'}`;
@@ -66,7 +67,8 @@ export class AutoSplit {
     if (cut === undefined || !isUseful) return false;
     change({ kind: 'begin-split', parent: request.partition, cut }, (outcome) => {
       if (outcome.kind !== 'rejected') onPlanned(`${cause}: splitting it`);
-      else if (outcome.problem.reason === 'CANNOT_SPLIT') onBlocked(`${cause}, and ${outcome.problem.message}`);
+      else if (outcome.problem.reason === 'CANNOT_SPLIT')
+        onBlocked(`${cause}, and ${outcome.problem.message}`);
     });
     return true;
   }

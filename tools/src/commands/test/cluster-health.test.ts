@@ -109,14 +109,20 @@ test('a cluster without problems is healthy, and any one node can be stopped', (
 
 test('full disks and full memory are problems, each with a fix', (t) => {
   const described = cluster({
-    2: { writesRejected: 'DISK_FULL', alarms: [{ kind: 'DISK_FULL', message: '', fix: 'add 2 nodes' }] },
+    2: {
+      writesRejected: 'DISK_FULL',
+      alarms: [{ kind: 'DISK_FULL', message: '', fix: 'add 2 nodes' }],
+    },
     3: { writesRejected: 'MEMORY_FULL' },
   });
   t.deepEqual(
     problemsOf(described).map(({ message }) => message),
     ['node-2 rejects writes: the disk is full', 'node-3 rejects writes: the memory is full'],
   );
-  t.deepEqual(problemsOf(described).map(({ fix }) => fix), ['add 2 nodes', 'take tuples that are no longer needed']);
+  t.deepEqual(
+    problemsOf(described).map(({ fix }) => fix),
+    ['add 2 nodes', 'take tuples that are no longer needed'],
+  );
 });
 
 test('an unreachable node is one problem, not one for each of its replicas', (t) => {

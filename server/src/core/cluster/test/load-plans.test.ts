@@ -113,7 +113,8 @@ function wishes(
         `${percent}%`,
         byLoad ? 'busy' : 'large',
         isUseful && 'useful',
-        isUrgent && 'urgent', blocker && 'blocked',
+        isUrgent && 'urgent',
+        blocker && 'blocked',
       ]
         .filter(Boolean)
         .join(' '),
@@ -143,6 +144,8 @@ test('a large partition splits, sooner with little memory or with nodes that cou
   t.deepEqual(wishes(5, {}, { bytes: 100 * mib }), ['1 50% large useful']);
   const small = { memoryLimitBytes: 1_000 * mib };
   t.deepEqual(wishes(3, small, { bytes: 100 * mib }), ['1 50% large useful']);
-  t.deepEqual(wishes(3, { ...small, memoryUsedBytes: 950 * mib }, { bytes: 800 * mib }), ['1 50% large useful urgent blocked']);
+  t.deepEqual(wishes(3, { ...small, memoryUsedBytes: 950 * mib }, { bytes: 800 * mib }), [
+    '1 50% large useful urgent blocked',
+  ]);
   t.deepEqual(wishes(3, {}, ...times(100, { bytes: 300 * mib })), []);
 });

@@ -38,7 +38,11 @@ export function planSplit(context: LeaderContext, { only, byLoad, percent }: Pla
   if (first === undefined) return { cut: undefined, problem: 'the partition is empty' };
   const definition = first.defined && currentDefinition(context.state, first);
   // The rules of older versions have become definitions without a look at their programs.
-  const blocker = tagBlocker(context, first.space, definition?.version === 0 ? { ...definition, isUsedWhole: true } : definition);
+  const blocker = tagBlocker(
+    context,
+    first.space,
+    definition?.version === 0 ? { ...definition, isUsedWhole: true } : definition,
+  );
   const bySlot = bestBoundary(samples, ({ slot }) => slot, total, wanted);
   const byKey = blocker ? undefined : bestBoundary(heaviest, ({ hash }) => hash, total, wanted);
   const missOf = ({ share }: Boundary): number => Math.abs(share - wanted);

@@ -139,7 +139,8 @@ export class Definitions implements ContentObserver {
    */
   setUsedWhole(isSo: boolean): void {
     for (const { space, definition, keys } of this.all())
-      if (definition.key.length > 0) this.set(space, { ...definition, isUsedWhole: isSo || undefined }, keys);
+      if (definition.key.length > 0)
+        this.set(space, { ...definition, isUsedWhole: isSo || undefined }, keys);
   }
 
   drop(space: SpaceId): void {

@@ -143,7 +143,12 @@ export const clusterMethods: AdminMethods<
     return { level };
   },
   splitPartition: async (request, { cluster, spaces }, { changed }) => {
-    const { parent, child } = await splitByHand(request, cluster, spaces, await askAll(cluster, noDetails));
+    const { parent, child } = await splitByHand(
+      request,
+      cluster,
+      spaces,
+      await askAll(cluster, noDetails),
+    );
     changed(`split partition ${child} off partition ${parent}`);
     return { parent, child };
   },

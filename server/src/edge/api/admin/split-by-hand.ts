@@ -1,10 +1,10 @@
 /** Splits a partition because an operator wants it. */
 
-import { memoryBlocker } from '../../../core/cluster/plan-splits.ts';
 import { decodeValue, KeyedTags, keyOf, type Value } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
 import type { Cancel } from '../../../base/environment.ts';
 import type { NodeId, PartitionId } from '../../../base/ids.ts';
+import { memoryBlocker } from '../../../core/cluster/plan-splits.ts';
 import { invalid, isFailure, noLeader } from '../../../node/router/failure.ts';
 import type { RoutedSpace } from '../../../node/router/routing.ts';
 import type { NodeStatus, PlanSplit } from '../../../schema/gen/coordination.ts';
@@ -29,10 +29,17 @@ export async function splitByHand(
   if (map.level < featureLevels.splits)
     reject('NEEDS_UPGRADE', '', `splits need level ${featureLevels.splits}; ${oldClusterAdvice}`);
   const { partition: parent, only } = chosen(request, spaces, map.partitions);
-  const { bytes = 0 } = said.flatMap(({ groups }) => groups).find(({ group }) => group === parent) ?? {};
-  const holders = said.filter(({ node }) => map.placement(parent)?.replicas.some((each) => each.node === node));
-  const blocker = memoryBlocker(bytes, holders.map(({ health }) => health));
-  if (blocker !== undefined) reject('CANNOT_SPLIT', '', `partition ${parent} cannot split: ${blocker}`);
+  const { bytes = 0 } =
+    said.flatMap(({ groups }) => groups).find(({ group }) => group === parent) ?? {};
+  const holders = said.filter(({ node }) =>
+    map.placement(parent)?.replicas.some((each) => each.node === node),
+  );
+  const blocker = memoryBlocker(
+    bytes,
+    holders.map(({ health }) => health),
+  );
+  if (blocker !== undefined)
+    reject('CANNOT_SPLIT', '', `partition ${parent} cannot split: ${blocker}`);
   const planned = await peerTransport.planSplit({
     partition: parent,
     only,

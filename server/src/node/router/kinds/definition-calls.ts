@@ -60,7 +60,8 @@ export class DefinitionsCall extends RepeatableCall {
     // After a split, a partition can have an outdated copy.
     for (const definition of message.definitions)
       for (const name of definition.tags.map(identityOfValue))
-        if (definition.version > (this.#found.get(name)?.version ?? -1)) this.#found.set(name, definition);
+        if (definition.version > (this.#found.get(name)?.version ?? -1))
+          this.#found.set(name, definition);
     const all = this.open.size > 1 ? [] : [...new Set(this.#found.values())];
     return { kind: 'definitions', definitions: byName(all) };
   }
