@@ -60,7 +60,9 @@ async function firstEvents(space: Space, rounds: number): Promise<unknown[]> {
 test.serial(
   'each node reports the events of all partitions once and in order while replicas move',
   async (t) => {
-    const cluster = await ServerCluster.start(3, { bootstrapArguments: ['--replicas', '1'] });
+    const cluster = await ServerCluster.start(3, {
+      bootstrapArguments: ['--replicas', '1', '--partitions', '16'],
+    });
     const clients: Client[] = [];
     try {
       clients.push(

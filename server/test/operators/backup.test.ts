@@ -92,7 +92,7 @@ test.serial(
     await load.stop();
     const manifest = manifestOf(folder);
     t.true(manifest.tuples >= 200);
-    t.is(manifest.partitions, 16);
+    t.is(manifest.partitions, 3);
     await cluster.dispose();
 
     const restore = ['--restore', folder];
