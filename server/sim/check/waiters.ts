@@ -6,7 +6,7 @@ import { heldKeyOf, isTake, mayBeHeldBack, peersOf } from './held-back.ts';
 import type { Checker, History, Operation, Violation } from './history.ts';
 import { claimedBy, receivedBy, waiting } from './history.ts';
 import { type Interval, type Line, timelineOf } from './timeline.ts';
-import { matches } from './values.ts';
+import { matches, type PatternJson } from './values.ts';
 
 const nsPerMs = 1_000_000;
 /** A tuple that was written this long before the end must have found its waiters. */
@@ -152,6 +152,16 @@ function mayMissOffer({ operation, arguments: { pinned, waitMs } }: Operation): 
   return waitMs === 0 && pinned === false && /^(take|claim)/.test(operation);
 }
 
+/** Semantics 7.10: how long a take without a wait can wait for the receipt of a job that holds others back, in ms. */
+function receiptWaitMs(history: History, operation: Operation): number {
+  const { space = '', template, waitMs } = operation.arguments;
+  const isHeld = ({ matchers: [tag] }: PatternJson): boolean =>
+    tag !== undefined &&
+    'actual' in tag &&
+    heldKeyOf(history, { space, tuple: [tag.actual] }) !== undefined;
+  return waitMs === 0 && isTake(operation) && template?.some(isHeld) ? 1_000 : 0;
+}
+
 /** Semantics 3.20: a call is answered within 50 ms after its wait. Not checked near faults. */
 export const waitEnds: Checker = {
   name: 'wait-ends',
@@ -165,7 +175,8 @@ export const waitEnds: Checker = {
       // The first call of a session is sent when the session is open.
       const isFirst = (firstAnswers.get(sessionOf(operation)) ?? 0) >= operation.invoked;
       const ways = 1 + Number(isFirst) + Number(mayMissOffer(operation));
-      const due = operation.invoked + (waitMs + endAnsweredMs + ways * history.wayMs) * nsPerMs;
+      const lateMs = endAnsweredMs + ways * history.wayMs + receiptWaitMs(history, operation);
+      const due = operation.invoked + (waitMs + lateMs) * nsPerMs;
       if (
         operation.completed <= due ||
         disturbed(history, operation.invoked, due, [operation.process])
