@@ -2,7 +2,14 @@ import test from 'ava';
 import { defaultSpace, tupleOf } from '../../../../sim/host-world.ts';
 import { Prng } from '../../../../test/prng.ts';
 import type { Clock } from '../../../base/environment.ts';
-import type { LogIndex, PartitionId, SessionId, Term, TimestampMs } from '../../../base/ids.ts';
+import type {
+  LogIndex,
+  PartitionId,
+  SessionId,
+  Slot,
+  Term,
+  TimestampMs,
+} from '../../../base/ids.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
 import { Message, MessageKind } from '../../../core/raft/message.ts';
 import type { FromLeader, Full } from '../../../schema/gen/coordination.ts';
@@ -341,4 +348,12 @@ test('a leader does not search while other replicas may have applied more (I5)',
   members.tick(1);
   const counted = sent.find(({ call }) => call === 2);
   t.is(counted?.kind === 'counted' ? counted.count : undefined, 1);
+});
+
+test('a parent writes no snapshot until the map has its child [6.17]', (t) => {
+  const { group } = new Fixture();
+  t.true(group.canSnapshot);
+  const split = { parent: partition, child: 2 as PartitionId, cut: { slot: 9 as Slot } };
+  group.state.family.addChild({ ...split, index: 1 as LogIndex, counter: 0 });
+  t.false(group.canSnapshot);
 });

@@ -984,3 +984,17 @@ for (const kind of ['close-session', 'acknowledge'] as const) {
     t.deepEqual(rejected.answers.map(reasonOf), ['NO_LEADER']);
   });
 }
+
+test('the router asks for the map before it rejects a revision of an unknown child [6.17]', (t) => {
+  const bench = new RouterBench();
+  bench.looks = [];
+  const claim = { tuple: stored(1, 1, tuple('job')).id, revision: (5 * 2 ** 44 + 1) as LogIndex };
+  const { answers } = bench.call({
+    kind: 'watch-claim',
+    space: { name: 'jobs' },
+    ...claim,
+    waitMs: 0,
+  });
+  t.deepEqual(answers, []);
+  t.is(bench.looks.length, 1);
+});

@@ -50,3 +50,17 @@ test('each changed bit, a bad sector, a cut and the loss of a file are named [4.
   disk.loseSector(name, 0);
   t.throws(readAll, named);
 });
+
+test('the link of a child survives a power failure [6.17]', async (t) => {
+  // A crash keeps some unsynced names by chance.
+  for (const seed of [1, 2, 3, 4, 5, 6, 7, 8]) {
+    const { disk, time } = new DiskWorld(seed);
+    const store = await time.until(FileStore.open(disk, { checksum: hostChecksum }));
+    await time.until(
+      new FileWriter(store, 3 as GroupId).append([packRecord(0, text, hostChecksum)]),
+    );
+    await time.until(store.link(1, 4 as GroupId, new Set()));
+    disk.crash();
+    t.truthy(disk.contents('files/004-0000000002'));
+  }
+});
