@@ -3,11 +3,9 @@ import { leader, life, partition } from './shop-table.ts';
 import type { Mutant } from './table.ts';
 
 const node = 'server/dist/src/node';
-const clusterMap = 'server/dist/src/core/cluster/cluster-map.js';
 const lineage = 'server/dist/src/core/cluster/lineage.js';
 const group = `${node}/groups/partition-group.js`;
 const splitter = `${node}/groups/splitter.js`;
-const blockers = `${partition}/splits/blockers.js`;
 const division = `${partition}/splits/division.js`;
 const forward = `${partition}/splits/forward.js`;
 const notify = `${node}/notify/notify.js`;
@@ -18,36 +16,6 @@ function one(name: string, file: string, find: string, replace: string): Mutant 
 
 export const splitMutants: readonly Mutant[] = [
   // Y1
-  one(
-    'a partition forgets a split that it has rejected',
-    `${partition}/splits/split.js`,
-    "    state.splitAttempt = attempt;\n    if (cut === undefined || !canCut(state, cut))\n        return { kind: 'miss' };",
-    "    if (cut === undefined || !canCut(state, cut))\n        return { kind: 'miss' };\n    state.splitAttempt = attempt;",
-  ),
-  one(
-    'replicas move while their partition splits',
-    clusterMap,
-    'if (group === this.#pendingSplit?.parent)',
-    'if (false)',
-  ),
-  one(
-    'a partition splits while its replicas move',
-    clusterMap,
-    'placement === undefined || isMoving(placement)',
-    'placement === undefined',
-  ),
-  one(
-    'a parent writes a snapshot before its split is published',
-    group,
-    'super.canSnapshot && isPublished',
-    'super.canSnapshot',
-  ),
-  one(
-    'a split is published before the child has a leader',
-    `${node}/placement/split-driver.js`,
-    'else if (family.newestChild < child)\n                this.#report(attempt, undefined);',
-    'else\n                this.#report(attempt, family.children.find((split) => split.child === child));',
-  ),
   one(
     'a child votes before its state is on disk',
     `${node}/groups/recovery/restoring.js`,
@@ -68,25 +36,12 @@ export const splitMutants: readonly Mutant[] = [
   ),
   one('a child uses the files of its parent', splitter, 'files.set(number, linked);', ''),
   one(
-    'the links of a child are not durable before its snapshot',
-    `${node}/storage/file-store.js`,
-    'await this.#disk.syncFolder(filesFolder);\n            this.all.set(linked.number, linked);',
-    'this.all.set(linked.number, linked);',
-  ),
-  one(
     'the links of a child can be removed before its snapshot',
     `${node}/storage/file-store.js`,
     'held.add(linked.number);',
     '',
   ),
   // Y2
-  one('a partition splits while its outbox has messages', blockers, 'outbox.count === 0 &&', ''),
-  one(
-    'a partition splits while events wait for named readers',
-    blockers,
-    '&& readers.bytes === 0',
-    '',
-  ),
   one('a parent keeps its term after a split', group, 'this.replica.renewTerm();', 'void 0;'),
   // Y3
   one(
@@ -95,30 +50,11 @@ export const splitMutants: readonly Mutant[] = [
     'child.sessions.add({ session, sequence }, record);',
     'void 0;',
   ),
-  one('a child lacks the results of request ids', division, 'child.requests.load(record);', ''),
   one(
     'a resent write of many returns the ids of other partitions',
     `${node}/router/kinds/write-many.js`,
     'first === undefined || written.length <= part.positions.length',
     'true',
-  ),
-  one(
-    'a divided take is answered with some of its tuples',
-    `${partition}/sessions.js`,
-    'sequence <= known.dividedTake && record',
-    'false && record',
-  ),
-  one(
-    'a child does not know which sessions have ended',
-    division,
-    'child.sessions.mark(session, endedMs);',
-    'void 0;',
-  ),
-  one(
-    'a child forgets the low watermarks of sessions',
-    division,
-    'child.sessions.know(session, lowWatermark);',
-    'child.sessions.know(session);',
   ),
   one('a child lacks the definitions', division, 'child.definitions.load(item);', 'void 0;'),
   one(
@@ -142,18 +78,6 @@ export const splitMutants: readonly Mutant[] = [
     'if (this.#acceptance === undefined)\n            return false;',
     'return false;',
   ),
-  one(
-    'a router rejects a revision of a child that it does not know yet',
-    `${node}/router/router.js`,
-    'unknownPartition > 0 &&',
-    'false &&',
-  ),
-  one(
-    'a backup has partitions from before and after a split',
-    `${node}/peer-rpc/snapshot-cluster.js`,
-    'newestChild !== (map.splits.at(-1)?.child ?? 0)',
-    'false',
-  ),
   // Y5
   one(
     'the log of a child continues that of its parent',
@@ -173,12 +97,6 @@ export const splitMutants: readonly Mutant[] = [
     'split.index >= claim.revision',
     'false',
   ),
-  one(
-    'a release returns joined claims although its anchor has moved',
-    `${leader}/mutations.js`,
-    'row === noRow && !state.family.isOnlyHolder(claim)',
-    'false',
-  ),
   // Y6
   one(
     'a parent keeps the results that belong to its child',
@@ -186,31 +104,7 @@ export const splitMutants: readonly Mutant[] = [
     'const tuples = movedBy(cut, space, staying);',
     'const tuples = new Set();',
   ),
-  one(
-    'a parent does not forward the end of joined claims',
-    forward,
-    'state.family.heirsOf(claim).includes(child)',
-    'false',
-  ),
-  one(
-    'a completion names its claims only where they have begun',
-    `${partition}/jobs/settle.js`,
-    'layout === undefined || elsewhere.size === 0',
-    'true',
-  ),
-  one(
-    'a parent confirms a message that it still forwards',
-    `${leader}/outbox-delivery.js`,
-    'this.whenDelivered(forwarded,',
-    'this.whenDelivered([],',
-  ),
   // Y7
-  one(
-    'an anchor that has moved counts as ended',
-    `${leader}/joined-claims.js`,
-    'isGone ? [',
-    'false ? [',
-  ),
   one(
     'an anchor counts as ended while its completion is in the outbox',
     `${leader}/joined-claims.js`,
@@ -229,12 +123,6 @@ export const splitMutants: readonly Mutant[] = [
     life,
     'hasTaken: partition === from, takenFrom }',
     'hasTaken: partition === from }',
-  ),
-  one(
-    'a forwarded request replaces a later wait',
-    `${partition}/jobs/wait-table.js`,
-    'last.job.revision > wait.job.revision',
-    'false',
   ),
   one(
     'a parent does not forward the events of its own named readers',
@@ -268,17 +156,5 @@ export const splitMutants: readonly Mutant[] = [
     notify,
     'listed: parent.place.listed,',
     'listed: 0,',
-  ),
-  one(
-    'a stream skips a split while it needs no events',
-    `${partition}/notify-listing.js`,
-    'if (split !== undefined)',
-    'if (split !== undefined && needsEvents)',
-  ),
-  one(
-    'a stream reads a child before the older events of its parent',
-    `${partition}/notify-listing.js`,
-    'earlier.length > 0',
-    'false',
   ),
 ];

@@ -28,7 +28,7 @@ export interface ClusterNodeOptions {
   /** Whether a node with an empty disk bootstraps a cluster or joins one. */
   readonly ifEmpty: 'bootstrap' | 'join';
   readonly partitions: number;
-  /** How many partitions splits can add. Default: none. */
+  /** The most partitions that splits can add. Default: none. */
   readonly splitsMax?: number;
   /** The backup that the node restores. */
   readonly restore?: Restore;

@@ -154,7 +154,8 @@ export class Machines {
       ifEmpty:
         this.#meshes !== undefined && id > this.#settings.initialMembers ? 'join' : 'bootstrap',
       partitions,
-      splitsMax,
+      // Late commands can begin a few more splits.
+      splitsMax: 2 * splitsMax,
       raft,
       snapshotTailBytes: base.snapshotTailBytes,
       spilling: spillingOf(base.seed),

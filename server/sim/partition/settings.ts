@@ -74,7 +74,7 @@ export interface ClusterSettings {
   readonly backupEveryMs: number;
   /** Whether the clients of `../shop` run, too. */
   readonly hasShop: boolean;
-  /** The most splits of a run, and the average time between two attempts. */
+  /** The number of splits after which a run ends, and the average time between two attempts. */
   readonly splitsMax: number;
   readonly splitEveryMs: number;
   /** Whether tags have definitions with keys instead of the rules of older versions, so that they can split. */
