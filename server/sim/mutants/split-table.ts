@@ -101,7 +101,7 @@ export const splitMutants: readonly Mutant[] = [
   one(
     'a parent keeps the results that belong to its child',
     forward,
-    'const tuples = movedBy(cut, space, staying);',
+    'const tuples = movedBy(cut, staying);',
     'const tuples = new Set();',
   ),
   // Y7

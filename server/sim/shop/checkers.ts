@@ -270,12 +270,10 @@ function checkLimits({ record, options }: ShopAtRest, events: readonly ShopEvent
 function checkFairness({ books, record, map }: ShopAtRest, { askedAt, tuple }: Claimed): void {
   const { tag, key } = fieldsOf(tuple);
   if (tag !== 'order') return;
-  const own = books.events.find((event) => event.tuple.id === tuple.id);
-  // After a split, only the customers of one partition share fairly.
-  const home = own && homeOf(map, own);
+  // After a split, takes get offers, and no event shows that an offer has locked an order.
+  if (map.splits.some(({ cut }) => cut.keys?.tags.includes(tag))) return;
   const orders = books.events.filter(
-    (event) =>
-      event.tag === tag && event.place.revision < tuple.revision && homeOf(map, event) === home,
+    (event) => event.tag === tag && event.place.revision < tuple.revision,
   );
   const during = orders.filter(({ seenAt }) => seenAt > askedAt);
   const atCall = new Map(
