@@ -101,6 +101,9 @@ Buffer.from = ((value: unknown, encoding: unknown, length: unknown) =>
     length,
   ])) as typeof from;
 
+// A browser does not tell how busy its event loop is.
+Object.assign(performance, { eventLoopUtilization: () => ({ active: 0, utilization: 0 }) });
+
 // Safari has no such symbol.
 if (!Object.hasOwn(Symbol, 'asyncDispose'))
   Object.assign(Symbol, { asyncDispose: Symbol.for('Symbol.asyncDispose') });

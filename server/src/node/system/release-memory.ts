@@ -11,6 +11,8 @@ const freedBytesMin = 32 * 1_024 * 1_024;
 const freedMemoryPollMs = 5_000;
 /** A node counts as idle if it uses at most this share of a CPU. */
 const idleShareMax = 0.1;
+/** Without any calls, a node uses less than this share of a CPU. */
+const restingShareMax = 0.03;
 /** Approximate memory of a node without data, in bytes. */
 const emptyNodeBytes = 96 * 1_024 * 1_024;
 /** After this idle time, `freedBytesMin` applies, in ms. */
@@ -33,6 +35,8 @@ const collectedHeapBytesMax = 256 * 1_024 * 1_024;
 
 /** How often a node compares its resident memory with its limit, in ms. */
 const limitPollMs = 50;
+/** Memory only grows with work, so it skips this until it has used this many ms of CPU, or a second has passed. */
+const limitPollCpuMs = 15;
 /**
  * Garbage is collected above this share of the limit. So that happens before the node rejects writes
  * because of it.
@@ -68,7 +72,7 @@ const releasesInRow = 2;
 interface ProcessMemory {
   /** Resident memory in bytes. */
   residentBytes(): number;
-  /** CPU time since the last call, as a share of the time that has passed. */
+  /** The share of the time since the last call in which the process has worked. */
   busyShare(): number;
   /** `isQuick`: does not compact the heap, so that calls wait less. */
   release(isQuick: boolean): void;
@@ -137,9 +141,13 @@ export function releaseFreedMemory(
   const memory = new FreedMemory(thisProcess());
   const limitHeap = heapLimiter(Math.min(youngBytesMax, youngShare * bytesMax));
   const collectBuffers = bufferCollector();
+  let checked = { cpu: process.cpuUsage(), atMs: performance.now() };
   limitHeap();
   setInterval(() => memory.poll(dataBytes()), freedMemoryPollMs).unref();
   setInterval(() => {
+    if (cpuMsSince(checked.cpu) < limitPollCpuMs && performance.now() - checked.atMs < 1_000)
+      return;
+    checked = { cpu: process.cpuUsage(), atMs: performance.now() };
     limitHeap();
     collectBuffers();
     memory.keepWithin(bytesMax, dataBytes(), othersBytes?.());
@@ -178,20 +186,28 @@ function bufferCollector(): () => void {
   };
 }
 
+function cpuMsSince(earlier: NodeJS.CpuUsage): number {
+  const { user, system } = process.cpuUsage(earlier);
+  return (user + system) / 1_000;
+}
+
 function thisProcess(): ProcessMemory {
-  let lastMs = performance.now();
-  let lastCpu = process.cpuUsage();
+  const measure = () => ({
+    cpu: process.cpuUsage(),
+    loop: performance.eventLoopUtilization(),
+    atMs: performance.now(),
+  });
+  let last = measure();
   let trim: (() => void) | undefined;
   return {
     residentBytes: () => process.memoryUsage.rss(),
     busyShare: () => {
-      // Not the utilization of the event loop: on a busy machine, that is high even without work.
-      const { user, system } = process.cpuUsage(lastCpu);
-      const nowMs = performance.now();
-      const share = (user + system) / 1_000 / (nowMs - lastMs);
-      lastMs = nowMs;
-      lastCpu = process.cpuUsage();
-      return share;
+      const share = cpuMsSince(last.cpu) / (performance.now() - last.atMs);
+      const { utilization } = performance.eventLoopUtilization(last.loop);
+      last = measure();
+      // A process with a CPU limit can be busy with a small share. But on a crowded machine, the
+      // utilization of the event loop is high even without work.
+      return share > restingShareMax ? Math.max(share, utilization) : share;
     },
     release: (isQuick) => {
       trim ??= heapTrimmer();
