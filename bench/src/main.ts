@@ -69,6 +69,8 @@ interface Options {
   readonly stores: KilledStore[];
   readonly grids: GridName[];
   readonly loads: ScaleLoad[];
+  readonly calls: number;
+  readonly settle: number;
   readonly warmUp: number;
   readonly json?: string;
 }
@@ -344,7 +346,14 @@ const program = new Command('bench')
   .addOption(
     new Option('--loads <names...>', 'programs in scale').choices(scaleLoads).default(scaleLoads),
   )
-  .option('--warm-up <seconds>', 'in grid, grids and scale: time to compile the code', positive, 60)
+  .option('--calls <count>', 'number of open calls in scale', positive, 512)
+  .option(
+    '--settle <seconds>',
+    'in scale: time from adding nodes to the measurement',
+    positive,
+    130,
+  )
+  .option('--warm-up <seconds>', 'in grid and grids: time to compile the code', positive, 60)
   .option('--json <file>', 'also write all results to this file')
   .addHelpText('after', help)
   .action((names: string[], options: Options) => main(names, options));

@@ -2,12 +2,10 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Client, connect, type Space, t } from '@tuplet/client';
 
-/** Calls that the program has open at the same time. */
-const laneCount = 512;
 /** A worker talks to one node, so there are more workers than nodes. */
-const workers = { count: 27, concurrency: 96 };
-/** Producers pause at this backlog. */
-const backlogMax = 8_192;
+const workerCount = 27;
+/** For each open call, the workers have so many slots, and producers pause at this backlog. */
+const perCall = { slots: 5, backlog: 16 };
 const payload = 'x'.repeat(60);
 const patiently = { timeoutMs: 120_000 };
 
@@ -21,6 +19,7 @@ export class Load {
   /** The longest call since the caller has last reset it, in ms. */
   longestMs = 0;
   readonly #kind: ScaleLoad;
+  readonly #calls: number;
   readonly #client: Client;
   readonly #space: Space;
   readonly #lanes: Promise<void>[] = [];
@@ -29,17 +28,18 @@ export class Load {
   readonly #waiting: (() => void)[] = [];
   #isRunning = true;
 
-  private constructor(kind: ScaleLoad, client: Client) {
+  private constructor(kind: ScaleLoad, calls: number, client: Client) {
+    this.#calls = calls;
     this.#kind = kind;
     this.#client = client;
     this.#space = client.space('default');
   }
 
-  static async start(url: string, kind: ScaleLoad): Promise<Load> {
-    const load = new Load(kind, await connect(url, { sessionLeaseMs: 60_000 }));
+  static async start(url: string, kind: ScaleLoad, calls: number): Promise<Load> {
+    const load = new Load(kind, calls, await connect(url, { sessionLeaseMs: 60_000 }));
     await load.#space.define(kind, { key: 1, unique: kind === 'grid' });
-    const { count, concurrency } = workers;
-    for (let worker = 0; kind === 'jobs' && worker < count; worker += 1)
+    const concurrency = Math.ceil((perCall.slots * calls) / workerCount);
+    for (let worker = 0; kind === 'jobs' && worker < workerCount; worker += 1)
       load.#space.worker(['jobs', t.int, t.string], ([, id]) => load.#ran(id), { concurrency });
     load.addLanes(1);
     return load;
@@ -47,7 +47,7 @@ export class Load {
 
   /** Adds as many open calls as the program has at first, so many times. */
   addLanes(times: number): void {
-    for (let lane = 0; lane < times * laneCount; lane += 1)
+    for (let lane = 0; lane < times * this.#calls; lane += 1)
       this.#lanes.push(
         this.#kind === 'jobs' ? this.#produce(this.#space) : this.#putAndGet(this.#space),
       );
@@ -79,7 +79,7 @@ export class Load {
 
   async #produce(space: Space): Promise<void> {
     while (this.#isRunning) {
-      if (this.#counts.length - this.done >= backlogMax + this.#lanes.length)
+      if (this.#counts.length - this.done >= perCall.backlog * this.#calls + this.#lanes.length)
         await new Promise<void>((resume) => this.#waiting.push(resume));
       else await this.#timed(space.write(['jobs', this.#counts.push(0) - 1, payload], patiently));
     }

@@ -7,7 +7,7 @@ import { Load, type ScaleLoad } from './scale-loads.ts';
 /** The share of a core that each node gets. Nine nodes and the program fit on two cores. */
 const coreShare = 0.12;
 /** A node with so little CPU answers late. */
-const serveOptions = ['--heartbeat', '500ms', '--log-level', 'error'];
+const serveOptions = ['--heartbeat', '500ms', '--log-level', process.env['DBG'] ? 'info' : 'error'];
 const sampleMs = 5_000;
 /** Each size is measured for this long, in ms. */
 const measuredMs = 20_000;
@@ -19,8 +19,10 @@ const aims = new Map([
 
 export interface ScaleOptions {
   readonly loads: readonly ScaleLoad[];
-  /** Seconds from a change of the size to its measurement. New nodes must also compile their code. */
-  readonly warmUp: number;
+  /** How many calls the program has open. */
+  readonly calls: number;
+  /** Seconds from a change of the size to its measurement. With so little CPU, new nodes compile for long. */
+  readonly settle: number;
 }
 
 /** What has happened in some time. */
@@ -35,15 +37,18 @@ interface Sample {
   readonly allUs: number;
 }
 
-export async function scale(folder: string, { loads, warmUp }: ScaleOptions): Promise<unknown> {
+export async function scale(
+  folder: string,
+  { loads, calls, settle }: ScaleOptions,
+): Promise<unknown> {
   const results: Record<string, unknown> = {};
   for (const kind of loads) {
     const cluster = await GrowingCluster.start(folder, serveOptions);
     try {
       results[kind] = await new Run(
         cluster,
-        await Load.start(cluster.url, kind),
-        1_000 * warmUp,
+        await Load.start(cluster.url, kind, calls),
+        1_000 * settle,
       ).run(kind);
     } finally {
       await cluster.close();
@@ -55,25 +60,25 @@ export async function scale(folder: string, { loads, warmUp }: ScaleOptions): Pr
 class Run {
   readonly #cluster: GrowingCluster;
   readonly #load: Load;
-  readonly #warmUpMs: number;
+  readonly #settleMs: number;
   readonly #beganMs = performance.now();
   readonly #curve: Sample[] = [];
 
-  constructor(cluster: GrowingCluster, load: Load, warmUpMs: number) {
+  constructor(cluster: GrowingCluster, load: Load, settleMs: number) {
     this.#cluster = cluster;
     this.#load = load;
-    this.#warmUpMs = warmUpMs;
+    this.#settleMs = settleMs;
   }
 
   async run(kind: ScaleLoad): Promise<unknown> {
     const cluster = this.#cluster;
     // Otherwise three nodes would still be compiling, and look slower than they are.
-    await delay(this.#warmUpMs / 3);
+    await delay(this.#settleMs / 2);
     const isLimited = cluster.limit(coreShare);
     say(
       `${kind}: ${isLimited ? `each node has ${100 * coreShare}% of a core` : 'cannot limit the CPU, so the busiest node counts'}`,
     );
-    await this.#watch(delay(this.#warmUpMs / 4));
+    await this.#watch(delay(this.#settleMs / 4));
     const sizes = [await this.#measure()];
     for (const size of aims.keys()) {
       const grow = async (): Promise<void> => {
@@ -81,7 +86,7 @@ class Run {
           await cluster.join();
           cluster.limit(coreShare);
         }
-        await delay(this.#warmUpMs);
+        await delay(this.#settleMs);
       };
       await this.#watch(grow());
       sizes.push(await this.#measure());

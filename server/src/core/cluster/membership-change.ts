@@ -34,11 +34,15 @@ export type NextChange =
   | PlacedCommand
   | undefined;
 
-/** Returns the next step of a group's leader towards the placement in the map. */
+/**
+ * Returns the next step of a group's leader towards the placement in the map. `lagging`: the replicas that
+ * still have many entries to apply.
+ */
 export function nextChange(
   placement: GroupPlacement,
   status: LeaderStatus,
   isRemoved: (node: NodeId) => boolean,
+  lagging: ReadonlySet<number> = new Set(),
 ): NextChange {
   const { voters, learners } = status.configuration;
   if (isJoint(status.configuration) || status.isChangePending) return undefined;
@@ -57,7 +61,9 @@ export function nextChange(
   if (idle !== undefined) return change({ removed: [idle] });
   const leaving = voters.filter((replica) => !wanted.includes(replica));
   if (missing.length === 0 && leaving.length === 0) return report(placement, status, isRemoved);
-  if (!missing.every((replica) => isCaughtUp(status, replica))) return undefined;
+  const isReady = (replica: number): boolean =>
+    isCaughtUp(status, replica) && !lagging.has(replica);
+  if (!missing.every(isReady)) return undefined;
   const active = status.members.filter(({ id, active }) => id === status.id || active);
   if (active.filter(({ id }) => wanted.includes(id)).length * 2 <= wanted.length) return undefined;
   if (leaving.includes(status.id)) {
@@ -65,7 +71,7 @@ export function nextChange(
     // leader.
     return missing.length === wanted.length
       ? change({ voters: missing })
-      : handOver(wanted, status);
+      : handOver(wanted.filter(isReady), status);
   }
   return change({
     voters: missing,
@@ -95,10 +101,10 @@ function staysAsLearner({ group, replicas }: GroupPlacement, replica: number): b
  * Hands the leadership over to the replica with the most complete log. The group cannot answer
  * until the new leader has caught up.
  */
-function handOver(wanted: readonly number[], status: LeaderStatus): NextChange {
+function handOver(ready: readonly number[], status: LeaderStatus): NextChange {
   const { voters } = status.configuration;
   const [to] = status.members
-    .filter(({ id }) => wanted.includes(id) && voters.includes(id) && isCaughtUp(status, id))
+    .filter(({ id }) => ready.includes(id) && voters.includes(id))
     .sort((one, other) => other.match - one.match);
   return to === undefined ? undefined : { kind: 'hand-over', to: to.id };
 }

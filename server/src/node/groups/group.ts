@@ -29,6 +29,11 @@ const handOverWaitMs = 200;
  * to elect another leader.
  */
 const unreadableMs = 10_000;
+/**
+ * A follower with more unapplied entries must not get the leadership, because it would answer no calls until it
+ * has applied them. A new replica often has many: it stores the log after its snapshot faster than it applies it.
+ */
+const unappliedEntriesMax = 1_000;
 
 /**
  * A snapshot of a group's state at one index, read in chunks. The group continues to work while it
@@ -173,6 +178,8 @@ export abstract class Group<Command, Outcome = unknown> {
   olderFileBytes = 0;
   /** The index that each follower has applied, by replica, as far as it has told this one. */
   readonly appliedThere: Map<number, number> = new Map();
+  /** The followers that had more than `unappliedEntriesMax` at their last answer to a heartbeat. */
+  readonly lagging: Set<number> = new Set();
   /** Whether a snapshot from the leader is about to replace a tainted state. */
   isReplacing = false;
   /** Number of entries applied. */
@@ -404,6 +411,8 @@ export abstract class Group<Command, Outcome = unknown> {
   /** Stores what a follower has told with its answer to a heartbeat. */
   onHeartbeatAnswer({ from, index, reject, hint }: Message): void {
     this.appliedThere.set(from, index);
+    if (this.appliedIndex - index > unappliedEntriesMax) this.lagging.add(from);
+    else this.lagging.delete(from);
     if (reject) this.#damagedThere.set(from, hint > 0 ? 'state' : 'files');
     else this.#damagedThere.delete(from);
   }
@@ -678,6 +687,7 @@ export abstract class Group<Command, Outcome = unknown> {
     const { term } = this.#leading();
     this.#leadership = undefined;
     this.#handOver = undefined;
+    this.lagging.clear();
     this.inFlightBytes = 0;
     this.replica.reads.drop();
     const requests = [...this.#indexRequests];

@@ -290,11 +290,30 @@ export class PartitionHost {
     return isSettled;
   }
 
+  /**
+   * Writes a snapshot if a new replica would load it much sooner than the last one with the entries after it.
+   * Otherwise returns undefined. Also resolves if the snapshot fails.
+   */
+  renewSnapshot(group: GroupId): Promise<void> | undefined {
+    const { groups, snapshotter } = this.#parts;
+    const known = groups.find(group);
+    if (known === undefined || !snapshotter.hasLongTail(known)) return undefined;
+    return snapshotter
+      .next(known)
+      .then((file) => file?.close())
+      .catch(() => undefined);
+  }
+
+  /** The followers of a group that this node leads, if they still have many entries to apply. */
+  laggingReplicas(group: GroupId): ReadonlySet<number> {
+    return this.#parts.groups.find(group)?.lagging ?? new Set();
+  }
+
   /** Whether this node leads the group and the other replica could take over without a pause. */
   isCaughtUp(group: GroupId, replica: number): boolean {
     const known = this.#parts.groups.find(group);
     if (known?.replica.leads !== true || known.isDamagedAt(replica)) return false;
-    return isCaughtUp(known.replica.status(), replica);
+    return !known.lagging.has(replica) && isCaughtUp(known.replica.status(), replica);
   }
 
   /**

@@ -8,8 +8,11 @@ import type { NodeUse } from '../../core/cluster/plan-splits.ts';
 import type { NodeStatus } from '../../schema/gen/coordination.ts';
 
 const pollMs = 2_000;
-/** Each round keeps this share of all earlier measurements, so they lose half their weight in 10 s. */
-const decay = 0.87;
+/**
+ * Each round keeps this share of all earlier measurements. Those of a node's CPU lose half their weight in 10 s.
+ * Those of work need 45 s, because a partition that catches up after a pause must not look larger than it is.
+ */
+const decays = { busy: 0.87, work: 0.97 };
 /** The second round gives the first rates. When the third begins, its answers have arrived. */
 const roundsMin = 3;
 
@@ -27,7 +30,17 @@ interface LoadWatchOptions {
 /** The average speed of a counter. It begins at 0, so only a lasting load becomes high. */
 class Rate {
   perMs = 0;
+  readonly #decay: number;
   #last: { readonly run: number; readonly count: number } | undefined;
+
+  constructor(decay: number) {
+    this.#decay = decay;
+  }
+
+  /** Call it once in each round. */
+  age(): void {
+    this.perMs *= this.#decay;
+  }
 
   /** The counter starts again in each `run`. */
   add(run: number, count: number): void {
@@ -35,7 +48,7 @@ class Rate {
     this.#last = { run, count };
     if (last === undefined) return;
     const added = run === last.run && count >= last.count ? count - last.count : count;
-    this.perMs += ((1 - decay) * added) / pollMs;
+    this.perMs += ((1 - this.#decay) * added) / pollMs;
   }
 }
 
@@ -93,21 +106,21 @@ export class LoadWatch {
     this.#rounds = asked.size === 0 ? 0 : this.#rounds + 1;
     if (asked.size === 0) this.#partitions.clear();
     else onRound();
-    for (const { work } of this.#partitions.values()) work.perMs *= decay;
-    for (const { busy } of this.#nodes.values()) busy.perMs *= decay;
+    for (const { work } of this.#partitions.values()) work.age();
+    for (const { busy } of this.#nodes.values()) busy.age();
     for (const node of asked) statusOf(node, (status) => status && this.#add(node, status));
   }
 
   /** Older versions report no load. */
   #add(node: NodeId, status: NodeStatus): void {
     this.version += 1;
-    const busy = this.#nodes.get(node)?.busy ?? new Rate();
+    const busy = this.#nodes.get(node)?.busy ?? new Rate(decays.busy);
     busy.add(0, status.health.busyMs ?? 0);
     this.#nodes.set(node, { status, busy });
     this.#divideParents();
     for (const { group, term, bytes, work: count = 0 } of status.groups) {
       if (bytes === undefined || group > this.#options.cluster.partitions) continue;
-      const work = this.#partitions.get(group as PartitionId)?.work ?? new Rate();
+      const work = this.#partitions.get(group as PartitionId)?.work ?? new Rate(decays.work);
       work.add(term, count);
       this.#partitions.set(group as PartitionId, { bytes, work });
     }
@@ -120,7 +133,7 @@ export class LoadWatch {
       if (load === undefined || this.#partitions.has(child) || this.#rounds < roundsMin) continue;
       const share = this.#expected.get(parent) ?? 0.5;
       this.#expected.delete(parent);
-      const work = new Rate();
+      const work = new Rate(decays.work);
       work.add(0, 0);
       work.perMs = share * load.work.perMs;
       this.#partitions.set(child, { bytes: share * load.bytes, work });

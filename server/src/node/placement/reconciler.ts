@@ -26,6 +26,8 @@ export type ReconciledHost = Pick<
   | 'replicaOf'
   | 'proposeChange'
   | 'handOver'
+  | 'laggingReplicas'
+  | 'renewSnapshot'
   | 'isConfigurationSettled'
   | 'createReplica'
   | 'removeReplica'
@@ -60,6 +62,8 @@ export class Reconciler {
   #newsAtMs = 0;
   /** Groups with a running step. */
   readonly #busy = new Set<GroupId>();
+  /** Groups that have just written a snapshot for their new replica. */
+  readonly #renewed = new Set<GroupId>();
   #isClosed = false;
 
   constructor(options: ReconcilerOptions) {
@@ -175,12 +179,36 @@ export class Reconciler {
 
   #lead(placement: GroupPlacement, replica: Replica): void {
     const isRemoved = (node: NodeId): boolean => this.#cluster.node(node)?.state === 'removed';
-    const next = nextChange(placement, replica.status(), isRemoved);
-    if (next === undefined) return;
     const { host } = this.#options;
+    const next = nextChange(
+      placement,
+      replica.status(),
+      isRemoved,
+      host.laggingReplicas(placement.group),
+    );
+    if (next === undefined) return;
     if (next.kind === 'hand-over') host.handOver(placement.group, next.to);
     else if (next.kind === 'placed') this.#report(next);
-    else host.proposeChange(placement.group, changeOf(next));
+    else if (
+      next.voters.length > 0 ||
+      next.learners.length === 0 ||
+      this.#hasSnapshot(placement.group)
+    )
+      host.proposeChange(placement.group, changeOf(next));
+  }
+
+  /** Whether a new replica can begin to copy. If not, writes a newer snapshot for it, but only once. */
+  #hasSnapshot(group: GroupId): boolean {
+    const renewal = this.#renewed.delete(group)
+      ? undefined
+      : this.#options.host.renewSnapshot(group);
+    if (renewal === undefined) return true;
+    this.#busy.add(group);
+    void renewal.then(() => {
+      this.#busy.delete(group);
+      this.#renewed.add(group);
+    });
+    return false;
   }
 
   #report(placed: PlacedCommand): void {

@@ -24,6 +24,11 @@ const inFlightBytesTotalMax = 128 * 1_024 * 1_024;
  */
 const groupShareMax = 64;
 /**
+ * While entries remain after each turn, the slice for applying them doubles, up to this many ms. Otherwise an
+ * overloaded node would accept entries faster than it applies them, and its lag would grow without a limit.
+ */
+const applySliceMsMax = 16 * turnSliceMs;
+/**
  * A tick comes soon after this many answers and log entries. On a quiet node, ticks would cost more
  * than the calls.
  */
@@ -133,6 +138,7 @@ export class TurnLoop {
    * of partitions. Each tick looks at all groups and renews this list.
    */
   #active: AnyGroup[] = [];
+  #applySliceMs = turnSliceMs;
   /** How long this turn has flushed groups, in ms. */
   #flushedMs = 0;
   #scheduled = false;
@@ -305,8 +311,10 @@ export class TurnLoop {
   }
 
   #apply(): void {
-    this.#slice.begin(turnSliceMs);
+    this.#slice.begin(this.#applySliceMs);
     this.#firstToApply = inTurn(this.#active, this.#firstToApply, this.#slice, applier);
+    const isBehind = this.#active.some(applier.wants);
+    this.#applySliceMs = isBehind ? Math.min(applySliceMsMax, 2 * this.#applySliceMs) : turnSliceMs;
   }
 
   /**

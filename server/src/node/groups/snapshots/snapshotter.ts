@@ -73,6 +73,8 @@ const logSegmentsWanted = 2;
  */
 const logBytesShare = 3;
 
+/** Applying an entry takes about as long as writing and loading this many bytes of a snapshot. */
+const replayedEntryBytes = 2_048;
 /**
  * How often an idle node checks whether a snapshot is due, in ms. The check reads all groups, so it
  * costs more than the rest of a tick.
@@ -200,6 +202,12 @@ export class Snapshotter {
         if (this.#begun.size > 0) this.poke();
         else this.#clock.after(tickMs, () => this.poke());
       });
+  }
+
+  /** Whether it takes longer to apply the entries after the newest snapshot than to write and load another one. */
+  hasLongTail({ id, appliedIndex, stateBytes }: AnyGroup): boolean {
+    const entries = appliedIndex - (this.#storage.snapshots.newest(id)?.mark.index ?? 0);
+    return entries * replayedEntryBytes > stateBytes + this.#tailBytes;
   }
 
   /** Like `begin`, but first waits until an earlier snapshot of the group is written. */

@@ -27,6 +27,8 @@ class FakeHost {
   readonly planned = new PlannedCluster(['', '', ''], 1, 3);
   readonly clock = new HandClock();
   replica: FakeReplica | undefined;
+  lagging = new Set<number>();
+  renewal: Promise<void> | undefined;
   isSettled = true;
   readonly made: number[] = [];
   readonly buried: number[] = [];
@@ -54,6 +56,8 @@ class FakeHost {
         return { kind: 'appended' };
       },
       handOver: (_group, to) => void this.handOvers.push(to),
+      laggingReplicas: () => this.lagging,
+      renewSnapshot: () => this.renewal,
       isConfigurationSettled: () => this.isSettled,
       createReplica: (_partition, replica, made) => {
         this.made.push(replica);
