@@ -69,7 +69,8 @@ interface Options {
   readonly stores: KilledStore[];
   readonly grids: GridName[];
   readonly loads: ScaleLoad[];
-  readonly calls: number;
+  readonly answerMs: number;
+  readonly cpu: number;
   readonly settle: number;
   readonly warmUp: number;
   readonly json?: string;
@@ -346,12 +347,13 @@ const program = new Command('bench')
   .addOption(
     new Option('--loads <names...>', 'programs in scale').choices(scaleLoads).default(scaleLoads),
   )
-  .option('--calls <count>', 'number of open calls in scale', positive, 512)
+  .option('--answer-ms <ms>', 'in scale: average time of a call', positive, 600)
+  .option('--cpu <percent>', 'in scale: share of a core for each node', positive, 12)
   .option(
     '--settle <seconds>',
     'in scale: time from adding nodes to the measurement',
     positive,
-    130,
+    100,
   )
   .option('--warm-up <seconds>', 'in grid and grids: time to compile the code', positive, 60)
   .option('--json <file>', 'also write all results to this file')

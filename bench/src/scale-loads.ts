@@ -3,59 +3,76 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { type Client, connect, type Space, t } from '@tuplet/client';
 
 /** A worker talks to one node, so there are more workers than nodes. */
-const workerCount = 27;
-/** For each open call, the workers have so many slots, and producers pause at this backlog. */
-const perCall = { slots: 5, backlog: 16 };
+const workers = { count: 27, concurrency: 192 };
+/** Producers pause at this backlog, in addition to their open calls. */
+const backlogMax = 16_384;
+/** The program has at least so many calls open, and adjusts their number in this interval. */
+const callsMin = 16;
+const adjustMs = 1_000;
+/** Each lane of the grid has so many records of its own. */
+const laneRecords = 4;
 const payload = 'x'.repeat(60);
 const patiently = { timeoutMs: 120_000 };
 
 export const scaleLoads = ['jobs', 'grid'] as const;
 export type ScaleLoad = (typeof scaleLoads)[number];
 
-/** Runs as fast as the cluster lets it. */
+/**
+ * Opens as many calls as the cluster can answer in `answerMs` on average. With a fixed number, a larger cluster
+ * would answer sooner instead of doing more.
+ */
 export class Load {
   /** Completed jobs, or puts and gets. */
   done = 0;
   /** The longest call since the caller has last reset it, in ms. */
   longestMs = 0;
   readonly #kind: ScaleLoad;
-  readonly #calls: number;
   readonly #client: Client;
   readonly #space: Space;
-  readonly #lanes: Promise<void>[] = [];
+  /** Each lane has one open call. Undefined if it rests. */
+  readonly #lanes: (Promise<void> | undefined)[] = [];
+  readonly #timer: NodeJS.Timeout;
   /** For each job, how often it has run. For each record, its last version. */
   readonly #counts: number[] = [];
   readonly #waiting: (() => void)[] = [];
-  #isRunning = true;
+  #wanted = callsMin;
+  #doneBefore = 0;
 
-  private constructor(kind: ScaleLoad, calls: number, client: Client) {
-    this.#calls = calls;
+  private constructor(kind: ScaleLoad, answerMs: number, client: Client) {
     this.#kind = kind;
     this.#client = client;
     this.#space = client.space('default');
+    this.#timer = setInterval(() => {
+      const fitting = ((this.done - this.#doneBefore) * answerMs) / adjustMs;
+      this.#doneBefore = this.done;
+      this.#open(Math.max(callsMin, Math.round(0.8 * this.#wanted + 0.2 * fitting)));
+    }, adjustMs);
   }
 
-  static async start(url: string, kind: ScaleLoad, calls: number): Promise<Load> {
-    const load = new Load(kind, calls, await connect(url, { sessionLeaseMs: 60_000 }));
-    await load.#space.define(kind, { key: 1, unique: kind === 'grid' });
-    const concurrency = Math.ceil((perCall.slots * calls) / workerCount);
-    for (let worker = 0; kind === 'jobs' && worker < workerCount; worker += 1)
+  static async start(url: string, kind: ScaleLoad, answerMs: number): Promise<Load> {
+    const client = await connect(url, { sessionLeaseMs: 60_000 });
+    await client.space('default').define(kind, { key: 1, unique: kind === 'grid' });
+    const load = new Load(kind, answerMs, client);
+    const { count, concurrency } = workers;
+    for (let worker = 0; kind === 'jobs' && worker < count; worker += 1)
       load.#space.worker(['jobs', t.int, t.string], ([, id]) => load.#ran(id), { concurrency });
-    load.addLanes(1);
     return load;
   }
 
-  /** Adds as many open calls as the program has at first, so many times. */
-  addLanes(times: number): void {
-    for (let lane = 0; lane < times * this.#calls; lane += 1)
-      this.#lanes.push(
-        this.#kind === 'jobs' ? this.#produce(this.#space) : this.#putAndGet(this.#space),
-      );
+  /** From now on, keeps so many times the present calls open, however long they take. */
+  overload(times: number): void {
+    clearInterval(this.#timer);
+    this.#open(times * this.#wanted);
+  }
+
+  #open(wanted: number): void {
+    this.#wanted = wanted;
+    for (let lane = 0; lane < wanted; lane += 1) this.#lanes[lane] ??= this.#run(lane);
   }
 
   /** Ends the program, and returns how many jobs or records are lost, and how many jobs have run twice. */
   async stop(): Promise<{ readonly lost: number; readonly repeated: number }> {
-    this.#isRunning = false;
+    this.overload(0);
     for (const resume of this.#waiting.splice(0)) resume();
     await Promise.all(this.#lanes);
     const space = this.#space;
@@ -77,12 +94,17 @@ export class Load {
     };
   }
 
-  async #produce(space: Space): Promise<void> {
-    while (this.#isRunning) {
-      if (this.#counts.length - this.done >= perCall.backlog * this.#calls + this.#lanes.length)
-        await new Promise<void>((resume) => this.#waiting.push(resume));
-      else await this.#timed(space.write(['jobs', this.#counts.push(0) - 1, payload], patiently));
-    }
+  async #run(lane: number): Promise<void> {
+    while (lane < this.#wanted)
+      await (this.#kind === 'jobs' ? this.#produce() : this.#putAndGet(lane));
+    this.#lanes[lane] = undefined;
+  }
+
+  async #produce(): Promise<void> {
+    if (this.#counts.length - this.done >= backlogMax + this.#wanted)
+      await new Promise<void>((resume) => this.#waiting.push(resume));
+    else
+      await this.#timed(this.#space.write(['jobs', this.#counts.push(0) - 1, payload], patiently));
   }
 
   #ran(id: number): void {
@@ -91,19 +113,15 @@ export class Load {
     this.#waiting.pop()?.();
   }
 
-  /** Each lane has 16 records of its own. */
-  async #putAndGet(space: Space): Promise<void> {
-    const first = this.#counts.length;
-    this.#counts.push(...Array.from({ length: 16 }, () => 0));
-    for (let version = 1; this.#isRunning; version += 1) {
-      const id = first + (version % 16);
-      await this.#timed(space.put(['grid', id, version, payload], patiently));
-      this.#counts[id] = version;
-      const record = await this.#timed(space.get('grid', id, patiently));
-      if (record?.[2] !== version)
-        throw new Error(`record ${id} has version ${record?.[2]}, not ${version}`);
-      this.done += 2;
-    }
+  async #putAndGet(lane: number): Promise<void> {
+    const id = lane * laneRecords + Math.floor(Math.random() * laneRecords);
+    const version = (this.#counts[id] ?? 0) + 1;
+    await this.#timed(this.#space.put(['grid', id, version, payload], patiently));
+    this.#counts[id] = version;
+    const record = await this.#timed(this.#space.get('grid', id, patiently));
+    if (record?.[2] !== version)
+      throw new Error(`record ${id} has version ${record?.[2]}, not ${version}`);
+    this.done += 2;
   }
 
   async #timed<Result>(call: Promise<Result>): Promise<Result> {

@@ -4,13 +4,11 @@ import { GrowingCluster } from './growing-cluster.ts';
 import { say, verdict } from './report.ts';
 import { Load, type ScaleLoad } from './scale-loads.ts';
 
-/** The share of a core that each node gets. Nine nodes and the program fit on two cores. */
-const coreShare = 0.12;
 /** A node with so little CPU answers late. */
 const serveOptions = ['--heartbeat', '500ms', '--log-level', process.env['DBG'] ? 'info' : 'error'];
 const sampleMs = 5_000;
 /** Each size is measured for this long, in ms. */
-const measuredMs = 20_000;
+const measuredMs = 40_000;
 /** How much faster than three nodes each size must be. */
 const aims = new Map([
   [6, 1.7],
@@ -19,8 +17,10 @@ const aims = new Map([
 
 export interface ScaleOptions {
   readonly loads: readonly ScaleLoad[];
-  /** How many calls the program has open. */
-  readonly calls: number;
+  /** How long the program lets an average call take, in ms. */
+  readonly answerMs: number;
+  /** The percent of a core that each node gets. */
+  readonly cpu: number;
   /** Seconds from a change of the size to its measurement. With so little CPU, new nodes compile for long. */
   readonly settle: number;
 }
@@ -37,18 +37,15 @@ interface Sample {
   readonly allUs: number;
 }
 
-export async function scale(
-  folder: string,
-  { loads, calls, settle }: ScaleOptions,
-): Promise<unknown> {
+export async function scale(folder: string, options: ScaleOptions): Promise<unknown> {
   const results: Record<string, unknown> = {};
-  for (const kind of loads) {
+  for (const kind of options.loads) {
     const cluster = await GrowingCluster.start(folder, serveOptions);
     try {
       results[kind] = await new Run(
         cluster,
-        await Load.start(cluster.url, kind, calls),
-        1_000 * settle,
+        await Load.start(cluster.url, kind, options.answerMs),
+        options,
       ).run(kind);
     } finally {
       await cluster.close();
@@ -61,22 +58,24 @@ class Run {
   readonly #cluster: GrowingCluster;
   readonly #load: Load;
   readonly #settleMs: number;
+  readonly #coreShare: number;
   readonly #beganMs = performance.now();
   readonly #curve: Sample[] = [];
 
-  constructor(cluster: GrowingCluster, load: Load, settleMs: number) {
+  constructor(cluster: GrowingCluster, load: Load, { settle, cpu }: ScaleOptions) {
+    this.#coreShare = cpu / 100;
     this.#cluster = cluster;
     this.#load = load;
-    this.#settleMs = settleMs;
+    this.#settleMs = 1_000 * settle;
   }
 
   async run(kind: ScaleLoad): Promise<unknown> {
     const cluster = this.#cluster;
     // Otherwise three nodes would still be compiling, and look slower than they are.
     await delay(this.#settleMs / 2);
-    const isLimited = cluster.limit(coreShare);
+    const isLimited = cluster.limit(this.#coreShare);
     say(
-      `${kind}: ${isLimited ? `each node has ${100 * coreShare}% of a core` : 'cannot limit the CPU, so the busiest node counts'}`,
+      `${kind}: ${isLimited ? `each node has ${100 * this.#coreShare}% of a core` : 'cannot limit the CPU, so the busiest node counts'}`,
     );
     await this.#watch(delay(this.#settleMs / 4));
     const sizes = [await this.#measure()];
@@ -84,7 +83,7 @@ class Run {
       const grow = async (): Promise<void> => {
         while (cluster.cpuUs().length < size) {
           await cluster.join();
-          cluster.limit(coreShare);
+          cluster.limit(this.#coreShare);
         }
         await delay(this.#settleMs);
       };
@@ -93,8 +92,9 @@ class Run {
     }
     await this.#watch(cluster.shrink());
     const longestMs = Math.max(...this.#curve.map((sample) => sample.longestMs));
+    await this.#watch(delay(4 * sampleMs));
     const usual = await this.#measure();
-    this.#load.addLanes(9);
+    this.#load.overload(10);
     await this.#watch(delay(2 * sampleMs));
     const overloaded = await this.#measure();
     const account = await this.#load.stop();

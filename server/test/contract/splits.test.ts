@@ -155,6 +155,20 @@ test('a stream gets each event of a key in order, also if it resumes from before
   }
 });
 
+test('a cursor stays valid if a tag of another space splits [6.17]', async (t) => {
+  const { client, space, split } = await start(t);
+  const other = client.space('default');
+  await using live = other.notify([m.rest]);
+  await live.ready;
+  await fillUsers(space, 10);
+  await split('user');
+  await other.write(['first']);
+  await live.next();
+  await using resumed = other.notify([m.rest], { from: live.position ?? t.fail() });
+  await other.write(['second']);
+  t.like((await resumed.next()).value, { tuple: ['second'] });
+});
+
 test('the new partitions and their large tuples survive a restart [6.17]', async (t) => {
   const disk = new MemoryDisk();
   const payload = 'large '.repeat(20_000);

@@ -494,8 +494,9 @@ export async function emptied(session: Session, unit: Unit, called: string): Pro
     }
     if (!isMember && nodes.every(({ node }) => isEmpty(described, node)))
       return told(session, { ...unit, nodes }, 'is empty and can be removed');
+    const count = partitionsOn(described, ...numbersOf(unit));
     return {
-      text: `${titleOf(unit)} still has replicas of ${partitionsOn(described, ...numbersOf(unit))} partitions`,
+      text: `${titleOf(unit)} still has replicas of ${count} partition${count === 1 ? '' : 's'}`,
       toCopy: described.groups.filter((group) => isOn(group, numbersOf(unit))),
     };
   });

@@ -2,6 +2,7 @@
 import type { NodeId, PartitionId } from '../../base/ids.ts';
 import type { PlanSplit } from '../../schema/gen/coordination.ts';
 import type { PartitionLoad } from './balance.ts';
+import type { ClusterMap } from './cluster-map.ts';
 import { countMachines } from './machines.ts';
 import { isMoving } from './placements.ts';
 import type { PlannedMap } from './plan-replica-moves.ts';
@@ -20,6 +21,11 @@ const balancedBytesMin = 32 * 1_024 * 1_024;
 const memoryShare = 1 / 16;
 /** Partitions are at least this share of all data, so that their numbers last. */
 const dataShare = 1 / 64;
+/**
+ * Beyond so many splits for each node, none is for load. Otherwise hot spots that come and go, or one hostile user,
+ * would use up the numbers of partitions, and new nodes could no longer help.
+ */
+const splitsPerNodeMax = 8;
 /** A partition that cannot split is reported if one of its nodes uses this share of its memory. */
 const tightShare = 0.7;
 
@@ -45,7 +51,7 @@ export interface SplitCandidate extends Omit<PlanSplit, 'kind'> {
 
 /** The partitions that are too busy or too large. */
 export function splitCandidates(
-  map: PlannedMap,
+  map: PlannedMap & Pick<ClusterMap, 'splits'>,
   loads: ReadonlyMap<PartitionId, PartitionLoad>,
   nodes: ReadonlyMap<NodeId, NodeUse>,
 ): readonly SplitCandidate[] {
@@ -59,6 +65,10 @@ export function splitCandidates(
   const evenBytes = canSpread
     ? Math.max(balancedBytesMin, (coarseness * total.bytes) / members.length)
     : bytesMax;
+  const loadBlocker =
+    map.splits.length >= splitsPerNodeMax * members.length
+      ? `the cluster has split ${splitsPerNodeMax} times for each node; add a node, or run \`tuplet cluster split\``
+      : undefined;
   const candidates: SplitCandidate[] = [];
   for (const [partition, { workPerS, bytes }] of loads) {
     const placement = map.placement(partition);
@@ -78,7 +88,7 @@ export function splitCandidates(
         percent: movingPercent(shares),
         isUseful,
         isUrgent,
-        blocker,
+        blocker: blocker ?? loadBlocker,
       });
     }
     const memoryBytes =

@@ -159,7 +159,10 @@ const settledClaim = fc.record({
     fc.record({
       kind: fc.constant('complete' as const),
       tuples: fc.array(newTuple, { maxLength: 5 }),
-      outboxMessages: fc.array(fc.record({ partition, tuples: written }), { maxLength: 3 }),
+      outboxMessages: fc.array(
+        fc.record({ partition, tuples: fc.array(newTuple, { maxLength: 2 }) }),
+        { maxLength: 3 },
+      ),
     }),
     fc.record({
       ...{ kind: fc.constant('fail' as const), reason: fc.string() },

@@ -134,6 +134,17 @@ test('a busy partition splits until each node can lead an equal part, and no fur
   t.is(wishes(9, busy, ...times(6, { workPerS: 1_000 }))[0], '1 33% busy useful');
 });
 
+test('splits for load end at eight for each node, so that a new node always allows more [6.20]', (t) => {
+  const isBlocked = (nodes: number): boolean => {
+    const { map, alive } = new PlannedCluster(times(nodes, ''), 1, 3);
+    const use = { busyShare: 1, memoryUsedBytes: 0, memoryLimitBytes: 0 };
+    const uses = new Map([...alive].map((node) => [node, use]));
+    Object.defineProperty(map, 'splits', { value: times(24, {}) });
+    return splitCandidates(map, loadsOf({ workPerS: 3_000 }), uses)[0]?.blocker !== undefined;
+  };
+  t.deepEqual([isBlocked(3), isBlocked(4)], [true, false]);
+});
+
 test('a single overloaded node does not split, but finds out whether more nodes would help [6.20]', (t) => {
   t.deepEqual(wishes(1, { busyShare: 0.95 }, { workPerS: 3_000 }), ['1 20% busy urgent']);
 });

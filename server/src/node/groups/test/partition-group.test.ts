@@ -357,3 +357,15 @@ test('a parent writes no snapshot until the map has its child [6.17]', (t) => {
   group.state.family.addChild({ ...split, index: 1 as LogIndex, counter: 0 });
   t.false(group.canSnapshot);
 });
+
+test('a follower lags until it has applied most of what its leader has', (t) => {
+  const { group } = new Fixture();
+  while (group.appliedIndex < 5_000) group.state.pass((group.appliedIndex + 1) as LogIndex);
+  const laggingAfter = (index: number): number[] => {
+    group.onHeartbeatAnswer(
+      Object.assign(new Message(MessageKind.heartbeatAnswer, 2, 1, 1), { index }),
+    );
+    return [...group.lagging];
+  };
+  t.deepEqual([laggingAfter(100), laggingAfter(4_900)], [[2], []]);
+});

@@ -174,6 +174,25 @@ test('a replica with a number that the map has not assigned yet is left alone', 
   t.deepEqual(host.buried, []);
 });
 
+test('a new replica waits for one fresh snapshot, and gets its vote when it has applied the log', async (t) => {
+  const host = new FakeHost();
+  host.begin(1);
+  host.replica = leader(1);
+  host.renewal = Promise.resolve();
+  host.apply(move);
+  t.is(host.changes.length, 0);
+  await host.renewal;
+  host.clock.advance(100);
+  t.is(host.changes.length, 1);
+  host.replica.members.set(256, { match: 5_000, learner: true });
+  host.lagging.add(256);
+  host.clock.advance(1_000);
+  t.is(host.changes.length, 1);
+  host.lagging.clear();
+  host.clock.advance(100);
+  t.is(host.changes.length, 2);
+});
+
 test('a leader adds a learner, waits for it, and replaces the leaving replica in one joint change', (t) => {
   const host = new FakeHost();
   host.begin(1);

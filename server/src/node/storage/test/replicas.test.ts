@@ -263,3 +263,15 @@ test('a removed replica keeps no segment once its tombstone is durable', async (
   world.crash();
   t.is((await world.open()).recovered[1]?.replica?.state, 'removed');
 });
+
+test('asking for the replica of an unknown group leaves a log that opens again', async (t) => {
+  const world = new DiskWorld();
+  const { storage } = await world.openStorage();
+  await world.write(storage.log, { group, replica: living(1) });
+  t.is(storage.log.replicaOf(200 as GroupId), undefined);
+  for (let index = 1; index <= 40; index++)
+    await world.append(storage.log, entryOf(1, index, 1, new Uint8Array(4000)));
+  world.crash();
+  const { storage: next } = await world.openStorage();
+  t.deepEqual(next.log.replicaOf(group), living(1));
+});
