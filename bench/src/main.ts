@@ -353,7 +353,7 @@ const program = new Command('bench')
     '--settle <seconds>',
     'in scale: time from adding nodes to the measurement',
     positive,
-    100,
+    150,
   )
   .option('--warm-up <seconds>', 'in grid and grids: time to compile the code', positive, 60)
   .option('--json <file>', 'also write all results to this file')

@@ -5,7 +5,7 @@ import { say, verdict } from './report.ts';
 import { Load, type ScaleLoad } from './scale-loads.ts';
 
 /** A node with so little CPU answers late. */
-const serveOptions = ['--heartbeat', '500ms', '--log-level', process.env['DBG'] ? 'info' : 'error'];
+const serveOptions = ['--heartbeat', '500ms', '--log-level', 'error'];
 const sampleMs = 5_000;
 /** Each size is measured for this long, in ms. */
 const measuredMs = 40_000;
@@ -26,7 +26,7 @@ export interface ScaleOptions {
 }
 
 /** What has happened in some time. */
-interface Sample {
+export interface Sample {
   readonly second: number;
   readonly nodes: number;
   readonly partitions: number;
@@ -72,12 +72,14 @@ class Run {
   async run(kind: ScaleLoad): Promise<unknown> {
     const cluster = this.#cluster;
     // Otherwise three nodes would still be compiling, and look slower than they are.
-    await delay(this.#settleMs / 2);
+    await delay(this.#settleMs / 3);
     const isLimited = cluster.limit(this.#coreShare);
     say(
       `${kind}: ${isLimited ? `each node has ${100 * this.#coreShare}% of a core` : 'cannot limit the CPU, so the busiest node counts'}`,
     );
-    await this.#watch(delay(this.#settleMs / 4));
+    // The program must adjust to the limit.
+    await delay(4 * sampleMs);
+    this.#load.longestMs = 0;
     const sizes = [await this.#measure()];
     for (const size of aims.keys()) {
       const grow = async (): Promise<void> => {
@@ -90,15 +92,18 @@ class Run {
       await this.#watch(grow());
       sizes.push(await this.#measure());
     }
+    const growth = [...this.#curve];
+    const longestMs = Math.max(...growth.map((sample) => sample.longestMs));
     await this.#watch(cluster.shrink());
-    const longestMs = Math.max(...this.#curve.map((sample) => sample.longestMs));
     await this.#watch(delay(4 * sampleMs));
     const usual = await this.#measure();
     this.#load.overload(10);
     await this.#watch(delay(2 * sampleMs));
     const overloaded = await this.#measure();
     const account = await this.#load.stop();
-    const [three = usual] = sizes;
+    // The better of both measurements, so that a noisy moment cannot make more nodes look good.
+    const [first = usual] = sizes;
+    const three = first.perSecond > usual.perSecond ? first : usual;
     for (const size of sizes.slice(1)) {
       const factor = isLimited
         ? size.perSecond / three.perSecond
@@ -109,12 +114,22 @@ class Run {
       );
     }
     const kept = overloaded.perSecond / usual.perSecond;
-    say(`the longest call took ${longestMs} ms (at most 1000): ${verdict(longestMs <= 1_000)}`);
+    say(
+      `the longest call while nodes were added took ${longestMs} ms (at most 1000): ${verdict(longestMs <= 1_000)}`,
+    );
     say(
       `ten times the open calls: ${kept.toFixed(2)} of the throughput (at least 0.8): ${verdict(kept >= 0.8)}`,
     );
     say(`${account.lost} lost, ${account.repeated} repeated: ${verdict(account.lost === 0)}`);
-    return { isLimited, sizes, usual, overloaded, ...account, curve: this.#curve };
+    return {
+      isLimited,
+      sizes,
+      usual,
+      overloaded,
+      ...account,
+      growth,
+      afterwards: this.#curve.slice(growth.length),
+    };
   }
 
   /** Prints samples until something has happened. */
@@ -165,13 +180,6 @@ class Run {
     say(
       `${second} s: ${nodes} nodes, ${partitions} partitions, ${perSecond}/s, longest call ${longestMs} ms, CPU ${busiestUs} µs on the busiest node and ${allUs} on all`,
     );
-    if (process.env['DBG'])
-      say(
-        `   ${used.map((us) => Math.round((us * perSecond) / 1e4)).join(' ')} | ${groups
-          .slice(1)
-          .map((g) => `${g.leader}(${g.replicas.map((r) => r.node).join('')})`)
-          .join(' ')}`,
-      );
     return sample;
   }
 }

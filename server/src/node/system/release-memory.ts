@@ -35,8 +35,8 @@ const collectedHeapBytesMax = 256 * 1_024 * 1_024;
 
 /** How often a node compares its resident memory with its limit, in ms. */
 const limitPollMs = 50;
-/** Memory only grows with work, so it skips this until it has used this many ms of CPU, or a second has passed. */
-const limitPollCpuMs = 15;
+/** Memory only grows with work. So below this share of a CPU, the node compares less often, and sleeps longer. */
+const quiet = { shareMax: 0.15, pollMs: 250 };
 /**
  * Garbage is collected above this share of the limit. So that happens before the node rejects writes
  * because of it.
@@ -141,17 +141,15 @@ export function releaseFreedMemory(
   const memory = new FreedMemory(thisProcess());
   const limitHeap = heapLimiter(Math.min(youngBytesMax, youngShare * bytesMax));
   const collectBuffers = bufferCollector();
-  let checked = { cpu: process.cpuUsage(), atMs: performance.now() };
-  limitHeap();
   setInterval(() => memory.poll(dataBytes()), freedMemoryPollMs).unref();
-  setInterval(() => {
-    if (cpuMsSince(checked.cpu) < limitPollCpuMs && performance.now() - checked.atMs < 1_000)
-      return;
-    checked = { cpu: process.cpuUsage(), atMs: performance.now() };
+  const cpuShare = cpuMeter();
+  const poll = (): void => {
     limitHeap();
     collectBuffers();
     memory.keepWithin(bytesMax, dataBytes(), othersBytes?.());
-  }, limitPollMs).unref();
+    setTimeout(poll, cpuShare() < quiet.shareMax ? quiet.pollMs : limitPollMs).unref();
+  };
+  poll();
 }
 
 /**
@@ -186,25 +184,28 @@ function bufferCollector(): () => void {
   };
 }
 
-function cpuMsSince(earlier: NodeJS.CpuUsage): number {
-  const { user, system } = process.cpuUsage(earlier);
-  return (user + system) / 1_000;
+/** Returns a function that tells the CPU time since its last call, as a share of the time that has passed. */
+function cpuMeter(): () => number {
+  let last = { cpuMs: 0, atMs: 0 };
+  return () => {
+    const { user, system } = process.cpuUsage();
+    const now = { cpuMs: (user + system) / 1_000, atMs: performance.now() };
+    const share = (now.cpuMs - last.cpuMs) / (now.atMs - last.atMs);
+    last = now;
+    return share;
+  };
 }
 
 function thisProcess(): ProcessMemory {
-  const measure = () => ({
-    cpu: process.cpuUsage(),
-    loop: performance.eventLoopUtilization(),
-    atMs: performance.now(),
-  });
-  let last = measure();
+  const cpuShare = cpuMeter();
+  let loopUse = performance.eventLoopUtilization();
   let trim: (() => void) | undefined;
   return {
     residentBytes: () => process.memoryUsage.rss(),
     busyShare: () => {
-      const share = cpuMsSince(last.cpu) / (performance.now() - last.atMs);
-      const { utilization } = performance.eventLoopUtilization(last.loop);
-      last = measure();
+      const share = cpuShare();
+      const { utilization } = performance.eventLoopUtilization(loopUse);
+      loopUse = performance.eventLoopUtilization();
       // A process with a CPU limit can be busy with a small share. But on a crowded machine, the
       // utilization of the event loop is high even without work.
       return share > restingShareMax ? Math.max(share, utilization) : share;
