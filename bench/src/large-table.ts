@@ -6,6 +6,8 @@ import { say, verdict } from './report.ts';
 
 /** Smaller than 1 KiB, so that the records stay in memory. */
 const payload = 'x'.repeat(900);
+/** The memory of a record, see docs/guides/cluster.md. */
+const recordBytes = payload.length + 140;
 const batch = 500;
 const lanes = 4;
 /** If the nodes reject a write for so long, the table does not fit, in ms. */
@@ -19,7 +21,7 @@ export async function largeTable(folder: string, memoryMb: number): Promise<unkn
     '--log-level',
     'error',
   ]);
-  const records = batch * Math.ceil((2 * memoryMb * 1e6) / payload.length / batch);
+  const records = batch * Math.ceil((2 * memoryMb * 1e6) / recordBytes / batch);
   let [next, fullMs] = [0, 0];
   const describe = async (): Promise<string> => {
     const { nodes, groups } = await cluster.describe();

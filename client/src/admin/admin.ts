@@ -226,7 +226,7 @@ export class Admin {
 
   /**
    * Sets the number of replicas of each partition, 1 to 7. The cluster then adds or deletes replicas,
-   * which takes a while. Rejects with TOO_FEW_MACHINES if you raise it above the number of machines.
+   * which takes a while. Rejects with TOO_FEW_MACHINES if you raise it above 3 and above the number of machines.
    */
   async setReplicaCount(count: number, options?: CallOptions): Promise<void> {
     await this.#call('setReplicaCount', () => ({ count }), options);

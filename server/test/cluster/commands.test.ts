@@ -56,7 +56,7 @@ test.serial(
       const env = { ...process.env, TUPLET_SERVER: servers.url() };
       const waiting = startCommand(['cluster', 'drain', 'node-2'], { env });
       const [progress = ''] = await waiting.lines(1);
-      t.regex(progress, /node-2 still has replicas of 3 partitions, 0 moving, .*B left/);
+      t.regex(progress, /node-2 still has replicas of 3 partitions, 0 moving; /);
       waiting.child.kill('SIGINT');
       failed(
         t,

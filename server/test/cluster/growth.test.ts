@@ -78,9 +78,9 @@ test.serial('nodes with numbers above 255 get and give up replicas [6.22, 6.24]'
     (await client.admin.describeCluster()).groups.slice(1).map((each) => each.replicas.length);
 
   t.is((await cluster(first, 'replicas', '1')).code, 0);
-  const early = await cluster(first, 'replicas', '3');
+  const early = await cluster(first, 'replicas', '5');
   t.is(early.code, 1);
-  t.regex(early.said.join('\n'), /3 replicas need 3 machines, but the cluster has 1/);
+  t.regex(early.said.join('\n'), /5 replicas need 5 machines, but the cluster has 1/);
   for (const count of [0, 8])
     await t.throwsAsync(client.admin.setReplicaCount(count), { message: /must be 1 to 7/ });
 

@@ -195,7 +195,7 @@ test('a tag that cannot split is named with the cure [6.18]', async (t) => {
   await space.write(['counted', 1, 0]);
   await space.increment(['counted', m.int, m.int], 2);
   const cures = {
-    plain: /no key; define one/,
+    plain: /no definition; check its name/,
     limited: /total limit/,
     whole: /split: false/,
     counted: /contain the key, then define it with split: true and version 2/,
@@ -263,15 +263,15 @@ test('a tag that has split keeps its key, and can change all else in each partit
   const { space, split } = await start(t);
   await space.define('job', { key: 1 });
   await split('job', 2);
-  for (const changed of [
-    { key: 2 },
-    { key: 1, unique: true },
-    { key: 1, rate: { total: '5/s' } },
-    { key: 1, split: false },
-  ])
-    t.like(await t.throwsAsync(space.define('job', { ...changed, version: 2 })), {
-      reason: 'DEFINITION_INVALID',
-    });
+  for (const [changed, message] of [
+    [{ key: 2 }, /cannot change their key/],
+    [{ key: 1, unique: true }, /cannot become unique/],
+    [{ key: 1, rate: { total: '5/s' } }, /cannot get a total limit/],
+    [{ key: 1, split: false }, /split: false/],
+  ] as const) {
+    const error = await t.throwsAsync(space.define('job', { ...changed, version: 2 }), { message });
+    t.like(error, { reason: 'DEFINITION_INVALID' });
+  }
   await space.define('job', { key: 1, ordered: true, version: 2 });
   t.deepEqual(await space.definitions(), [{ tags: ['job'], key: 1, ordered: true, version: 2 }]);
   await space.writeMany(numbers(40).map((at) => ['job', at % 20, at]));

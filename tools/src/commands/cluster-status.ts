@@ -3,7 +3,7 @@
  * for example if nodes run different versions.
  */
 import type { ClusterDescription, ClusterGroup, ClusterNode, ClusterReplica } from '@tuplet/client';
-import { groupsText } from '@tuplet/proto';
+import { countersPerPartition, groupsText } from '@tuplet/proto';
 import { formatAge, formatSize } from '../duration.ts';
 import { exitCodes } from '../exit.ts';
 import {
@@ -370,7 +370,8 @@ function groupRow(group: ClusterGroup, names: ReadonlyMap<number, string>): stri
     group.group === 0 ? 'map' : String(group.group),
     leader === undefined ? '-' : (names.get(leader) ?? String(leader)),
     String(term),
-    String(committed),
+    // The log of a partition that has split off begins at a high index.
+    String(committed % countersPerPartition),
     group.group === 0 ? '-' : formatSize(group.bytes),
     replicas.map((replica) => replicaText(group, replica, names)).join(', '),
   ];

@@ -143,11 +143,16 @@ function addReplicas(cluster: Command): void {
         const { admin } = session.client;
         const { replicaCount: before, nodes } = await admin.describeCluster();
         await admin.setReplicaCount(count);
-        if (count < before)
+        const machines = byMachine(nodes.filter(({ state }) => state === 'member')).length;
+        const risk =
+          count === 1
+            ? 'loses its tuples if that disk fails'
+            : `stops if ${Math.ceil(count / 2)} of them ${count > 2 ? 'fail' : 'fails'}`;
+        if (count < Math.min(before, machines))
           say(
-            `the cluster gives up copies: each partition keeps ${count} instead of ${before}, and stops if ${Math.ceil(count / 2)} of them ${count > 2 ? 'fail' : 'fails'}`,
+            `the cluster gives up copies: each partition keeps ${count} instead of ${before}, and ${risk}`,
           );
-        const hasRoom = byMachine(nodes.filter(({ state }) => state === 'member')).length >= count;
+        const hasRoom = machines >= count;
         if (wait && hasRoom) return await untilReplicas(session, count);
         const when = hasRoom ? '' : ` when the cluster has ${count} machines`;
         session.show(
@@ -520,7 +525,7 @@ async function watchMoves(
   try {
     for (;;) {
       const described = await session.client.admin.describeCluster({ signal });
-      session.progress();
+      if (described.groups.some(isMoving)) session.progress();
       const waiting = check(described);
       if (typeof waiting === 'number') return waiting;
       const bytes = bytesToCopy(waiting.toCopy);
@@ -545,5 +550,5 @@ function progressOf(described: ClusterDescription, text: string, rest: string): 
   const moving = described.groups.filter(isMoving).length;
   // If no replica is moving, print the problem that prevents it.
   const blockers = moving > 0 ? [] : problemsOf(described).map(({ message }) => message);
-  return [`${text}, ${moving} moving, ${rest}`, ...blockers].join('; ');
+  return [`${text}, ${moving} moving${moving > 0 ? `, ${rest}` : ''}`, ...blockers].join('; ');
 }

@@ -244,10 +244,14 @@ function needsOnePartition(
   const [cut] = definition.tags.flatMap((tag) => state.family.keyCutsOf(space, tag));
   if (cut === undefined) return undefined;
   const isNewlyUnique = definition.isUnique && existingKeys(state, space, definition) === undefined;
-  if (hasKeyOf(definition, cut) && !isNewlyUnique && definitionBlocker(definition) === undefined)
-    return undefined;
+  const broken = [
+    !hasKeyOf(definition, cut) && 'change their key',
+    isNewlyUnique && 'become unique',
+    definitionBlocker(definition) !== undefined && 'get a total limit or split: false',
+  ].find((text) => text !== false);
+  if (broken === undefined) return undefined;
   const key = cut.key.map(({ text }) => text).join(', ');
-  const message = `the tuples of ${tagsText({ ...definition, tags: cut.tags })} have split over several partitions by the key ${key}, so that key must stay, and cannot become unique or get a total limit or split: false; use a new tag, or copy the space with \`tuplet export\` and \`tuplet import\``;
+  const message = `the tuples of ${tagsText({ ...definition, tags: cut.tags })} have split over several partitions by the key ${key}, so they cannot ${broken}; use a new tag, or copy the space with \`tuplet export\` and \`tuplet import\``;
   return { reason: 'DEFINITION_INVALID', message };
 }
 

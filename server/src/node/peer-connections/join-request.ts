@@ -68,6 +68,11 @@ function outcomeOf(
       return { kind: 'rejected', message: error instanceof Error ? error.message : String(error) };
     }
   }
+  if (code === status.UNIMPLEMENTED) {
+    const message =
+      'this port is not the one for other nodes; `tuplet cluster add` prints the right address';
+    return { kind: 'unavailable', message };
+  }
   const reason = metadata.get(rejectionTrailer)[0];
   const isRejected =
     code === status.FAILED_PRECONDITION && rejectionReasons.some((r) => r === reason);

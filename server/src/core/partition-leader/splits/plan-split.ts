@@ -18,6 +18,9 @@ const usefulShare = 1 / 3;
 /** A cut between slots changes no promise, so it wins even if its share is worse by this much. */
 const slotBonus = 0.1;
 
+/** Fewer samples say nothing about the keys. */
+const samplesMin = 8;
+
 type Plan = Omit<SplitPlanned, 'kind'>;
 
 /** A place for a cut, and the share of all samples that is at or after it. */
@@ -50,7 +53,10 @@ export function planSplit(context: LeaderContext, { only, byLoad, percent }: Pla
     return { cut: { slot: bySlot.at as Slot }, problem: '' };
   if (byKey && definition) return { cut: keyCut(first, definition, byKey.at), problem: '' };
   const why =
-    blocker ?? `one of its keys has most ${byLoad ? 'work' : 'bytes'}; use a key with more values`;
+    blocker ??
+    (samples.length < samplesMin
+      ? 'it has too few tuples here; name the tag instead of the partition'
+      : `one of its keys has most ${byLoad ? 'work' : 'bytes'}; use a key with more values`);
   return cannotSplit(context, first.space, first.tag && valueText(decodeValue(first.tag)), why);
 }
 
@@ -60,7 +66,10 @@ function halveKeys(context: LeaderContext, { space, tag }: SpaceTag): Plan {
   const record = ports.map.spaceById(space);
   const definition = state.definitions.ofTag(space, tag)?.definition;
   const [from, to] = state.family.hashesOf(space, tag);
-  const blocker = tagBlocker(context, space, definition);
+  const blocker =
+    definition === undefined
+      ? 'it has no definition; check its name, or define it with a key'
+      : tagBlocker(context, space, definition);
   if (blocker !== undefined || record === undefined || definition === undefined || to - from < 2)
     return cannotSplit(context, space, valueText(tag), blocker ?? 'it has split too often');
   const slot = routingOf(record).slotsOfTag(tag)[0] as Slot;

@@ -193,8 +193,9 @@ export class Slabs {
   }
 
   /**
-   * Shared chunks that should be compacted, because at most half of each is used. Empty while less
-   * than a quarter of all bytes is unused, so that compaction stays cheap.
+   * Shared chunks that should be compacted, because a quarter of each is unused. Empty while less
+   * than a quarter of all bytes is unused, so that compaction stays cheap. With a limit of one half, a
+   * split would leave half of the parent's chunks just above it.
    */
   victims(): Set<number> {
     const victims = new Set<number>();
@@ -204,7 +205,7 @@ export class Slabs {
       const bytes = this.#chunks[chunk];
       // A chunk of another size contains a single tuple, so it has no unused part.
       if (bytes?.length !== chunkBytes || this.#isOpen(chunk)) continue;
-      if (live > 0 && live * 2 <= chunkBytes) victims.add(chunk);
+      if (live > 0 && live <= chunkBytes - sharedBytesMax) victims.add(chunk);
     }
     return victims;
   }

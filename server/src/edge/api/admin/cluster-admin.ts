@@ -9,7 +9,7 @@ import { ReplicaRole as WireRole, NodeState as WireState } from '@tuplet/proto/c
 import { addressOf, isNodeAddress } from '../../../base/address.ts';
 import type { Clock } from '../../../base/environment.ts';
 import type { GroupId, NodeId, SessionId } from '../../../base/ids.ts';
-import { replicasMax } from '../../../base/limits.ts';
+import { replicasDefault, replicasMax } from '../../../base/limits.ts';
 import type { ClusterMap } from '../../../core/cluster/cluster-map.ts';
 import { countMachines } from '../../../core/cluster/machines.ts';
 import {
@@ -103,8 +103,9 @@ export const clusterMethods: AdminMethods<
     }
     await catchUp(spaces);
     const machines = countMachines(map.nodes().filter(({ state }) => state === 'member'));
-    if (count > map.replicaCount && count > machines) {
-      const message = `${count} replicas need ${count} machines, but the cluster has ${machines}: first add nodes, see \`tuplet cluster add\``;
+    // A new cluster plans for the default number, too, however small it is.
+    if (count > Math.max(map.replicaCount, machines, replicasDefault)) {
+      const message = `${count} replicas need ${count} machines, but the cluster has ${machines} that are not draining or gone: first add nodes, see \`tuplet cluster add\``;
       throw new RejectedError(invalid('TOO_FEW_MACHINES', '', message));
     }
     await changeMap(peerTransport, { kind: 'set-replicas', count }, 'done');

@@ -371,7 +371,7 @@ export class Snapshotter {
   }
 
   /**
-   * If the entries of all groups would make a restart too slow: the group with the most entries
+   * If the entries of all groups would make a restart too slow, or use memory that is lacking: the group with the most entries
    * since its snapshot.
    */
   #largest(groups: readonly AnyGroup[]): AnyGroup | undefined {
@@ -385,7 +385,8 @@ export class Snapshotter {
       largest = group;
       largestBytes = bytes;
     }
-    return allBytes > this.#tailsMemoryBytes ? largest : undefined;
+    const share = this.#isMemoryFull() ? tidySnapshotShare : 1;
+    return allBytes > share * this.#tailsMemoryBytes ? largest : undefined;
   }
 
   /** The group that exceeds its allowance by the most bytes. */

@@ -168,7 +168,12 @@ test('the logs of all groups in memory share a limit, beyond which the largest g
   const world = new HostWorld();
   // The entries of one tuple use about 450 bytes of memory. The size of the log alone requires no
   // snapshot.
-  const options = { segmentBytes: 2 ** 20, snapshotTailsMemoryBytes: 400_000 };
+  let isFull = false;
+  const options = {
+    segmentBytes: 2 ** 20,
+    snapshotTailsMemoryBytes: 400_000,
+    isMemoryFull: () => isFull,
+  };
   const host = await world.start({ partitions: 2, ...options });
   const router = world.router(host);
   const write = async (to: PartitionId, count: number): Promise<void> => {
@@ -182,6 +187,9 @@ test('the logs of all groups in memory share a limit, beyond which the largest g
   await write(p2, 200);
   t.deepEqual([snapshotsOf(world, 1).length, snapshotsOf(world, 2).length], [1, 0]);
   t.is(host.stats().snapshots, 1, 'the rest is within the limit');
+  isFull = true;
+  await world.time.run(2_000);
+  t.is(host.stats().snapshots, 2, 'the limit is lower while the memory is full');
   await world.close(host);
 });
 
