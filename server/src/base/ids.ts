@@ -45,6 +45,11 @@ export function idIn(partition: PartitionId, counter: number): number {
   return partition * countersPerPartition + counter;
 }
 
+/** Returns the counter in an id. `%` would be many times slower with such large numbers. */
+export function counterOf(id: number): number {
+  return id - partitionOfId(id) * countersPerPartition;
+}
+
 /** Returns the home of a session, or the partition that has written a tuple. */
 export function partitionOf(id: TupleId | SessionId): PartitionId {
   return partitionOfId(id) as PartitionId;

@@ -1,6 +1,11 @@
 /** Finds the partitions to which splits can have moved a tuple (protocol Y5). */
-import { countersPerPartition } from '@tuplet/proto';
-import { originOf, type PartitionId, partitionOf, type TupleId } from '../../base/ids.ts';
+import {
+  counterOf,
+  originOf,
+  type PartitionId,
+  partitionOf,
+  type TupleId,
+} from '../../base/ids.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
 import type { Split } from '../../schema/gen/map.ts';
 
@@ -18,7 +23,7 @@ export function descendants(
 
 /** The partitions that can have a tuple. */
 export function holdersOfTuple(splits: readonly Split[], tuple: TupleId): readonly PartitionId[] {
-  const counter = tuple % countersPerPartition;
+  const counter = counterOf(tuple);
   return descendants(splits, partitionOf(tuple), (split) => split.counter >= counter);
 }
 

@@ -53,6 +53,8 @@ export class Fetcher {
   /** The number of partitions when `#target` was found. */
   #layout = 0;
   #isBackingOff = false;
+  /** Whether the last take with jobs has got as many as it wanted. */
+  #hasBacklog = false;
   readonly #batch: WaitingBatch;
   /** How many jobs this batch can have. Until it has one, the size of the last batch is a good guess. */
   #batchSize: number;
@@ -111,7 +113,9 @@ export class Fetcher {
       count === 1 || lackedRoom ? undefined : this.#backlogs.next(count, takesTurns, nowMs);
     // Several takes would share the jobs of a batch, or multiply the offers.
     const isExclusive = claim.batch !== undefined || (count > 1 && partition === undefined);
-    const openShare = isExclusive ? free : Math.ceil(free / (takesMax - this.#takes.size));
+    // Several takes ask several partitions, or wait for several writes. One backlog needs neither.
+    const takesAll = isExclusive || (count === 1 && this.#hasBacklog);
+    const openShare = takesAll ? free : Math.ceil(free / (takesMax - this.#takes.size));
     // Otherwise the tenants of a few partitions would fill all slots.
     const fairShare = this.#target?.isFair ? Math.ceil(options.concurrency / count) : Infinity;
     const share = Math.min(openShare, fairShare);
@@ -154,6 +158,7 @@ export class Fetcher {
     const { id, revision, writtenAtMs } = tuples.at(-1) as StoredTuple;
     const partition = originOf({ tuple: id, revision });
     const isEmptied = tuples.length < take.max;
+    this.#hasBacklog = !isEmptied;
     this.#backlogs.served(partition, writtenAtMs, isEmptied);
     if (declined !== undefined) {
       const backlogs = isEmptied ? declined : [...declined, partition];

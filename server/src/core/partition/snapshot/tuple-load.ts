@@ -2,9 +2,15 @@
  * Reads the tuples of a snapshot without creating an object for each, because there can be a
  * million.
  */
-import { countersPerPartition, limits, malformed, type Reader } from '@tuplet/proto';
+import { limits, malformed, type Reader } from '@tuplet/proto';
 import { addressBytes, type FileAddress } from '../../../base/file-address.ts';
-import type { LogIndex, Slot, SpaceId, TimestampMs } from '../../../base/ids.ts';
+import {
+  counterOf,
+  type LogIndex,
+  type Slot,
+  type SpaceId,
+  type TimestampMs,
+} from '../../../base/ids.ts';
 import {
   lengthTag,
   nextTag,
@@ -143,7 +149,7 @@ export function readTupleFields(reader: Reader, tuple: LoadedTuple): void {
     } else throw unknownField();
   }
   tuple.id = id;
-  tuple.counter = positive(id) % countersPerPartition;
+  tuple.counter = counterOf(positive(id));
   tuple.revision = positive(revision) as LogIndex;
   tuple.space = positive(space) as SpaceId;
   tuple.slot = slot as Slot;

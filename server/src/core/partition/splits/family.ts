@@ -1,6 +1,7 @@
 /** What a partition knows about its ancestors and its children. */
 import { countersPerPartition, KeyedTags, keyOf, type Value } from '@tuplet/proto';
 import {
+  counterOf,
   idIn,
   originOf,
   type PartitionId,
@@ -53,7 +54,7 @@ export class Family {
 
   /** The counter of the newest tuple of this partition whose id can be at most this one, which can be from anywhere. */
   counterUpTo(id: number): number {
-    const [writer, counter] = [partitionOf(id as TupleId), id % countersPerPartition];
+    const [writer, counter] = [partitionOf(id as TupleId), counterOf(id)];
     let older = 0;
     for (const split of this.#ancestry) {
       if (writer < split.parent) return older;

@@ -4,7 +4,6 @@
  */
 
 import {
-  countersPerPartition,
   FieldOffsets,
   type FieldPath,
   fieldPaths,
@@ -18,7 +17,13 @@ import {
 } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
 import { addressBytes, type FileAddress, placeAt } from '../../../base/file-address.ts';
-import type { LogIndex, SpaceId, TimestampMs, TupleId } from '../../../base/ids.ts';
+import {
+  counterOf,
+  type LogIndex,
+  type SpaceId,
+  type TimestampMs,
+  type TupleId,
+} from '../../../base/ids.ts';
 import { limits } from '../../../base/limits.ts';
 import type { Order, Position } from '../../../schema/gen/coordination.ts';
 import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
@@ -170,7 +175,7 @@ export class TupleStore {
   }
 
   rowOf(id: TupleId): Row {
-    const counter = id % countersPerPartition;
+    const counter = counterOf(id);
     return counter > 0 && this.#family.idOf(counter) === id ? this.#index.find(counter) : noRow;
   }
 
