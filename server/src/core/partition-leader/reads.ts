@@ -55,6 +55,8 @@ export class Reads implements RowObserver {
    * search for it.
    */
   readonly #awake = new Set<WaitingRead>();
+  /** The states that reads have waited for since none waited. Most wait for ready tuples, and not for each claim. */
+  readonly #states = new Set<TupleState>();
   readonly #offsets = new FieldOffsets();
   /** Size of all tuples that reads have got, in bytes. Each answer is copied and encoded. */
   #answeredBytes = 0;
@@ -181,6 +183,7 @@ export class Reads implements RowObserver {
   changed(row: Row): void {
     const { state } = this.#context;
     const { rows } = state.tuples;
+    if (!this.#states.has(rows.state(row))) return;
     // Read a spilled tuple only if a read may want it: one entry can change very many tuples.
     if (rows.stubBytes(row) > 0) {
       if (!this.#waiting.wantsTuple(rows.space(row))) return;
@@ -273,6 +276,8 @@ export class Reads implements RowObserver {
       this.#context.answer(router, call, rejection);
       return false;
     }
+    if (this.#waiting.count === 0) this.#states.clear();
+    for (const state of waiting.states) this.#states.add(state);
     this.#waiting.add(waiting);
     this.#context.state.tuples.observers.add(this);
     const calls = this.#calls.get(router);

@@ -65,6 +65,12 @@ const youngRoomShare = 0.6;
 /** The young generation is collected when buffers have grown by this many bytes. That takes about 1 ms. */
 const youngBufferBytes = 8 * 1_024 * 1_024;
 
+/**
+ * V8 keeps the shapes that compiled code uses for this many collections after their last object has died. With
+ * its default of 2, each pause between two bursts of jobs discards the code for jobs.
+ */
+const shapesKeptCollections = 1_000;
+
 /** V8 shrinks its heap only in the second of two collections. */
 const releasesInRow = 2;
 
@@ -138,6 +144,7 @@ export function releaseFreedMemory(
   dataBytes: () => number,
   othersBytes?: () => number,
 ): void {
+  setFlagsFromString(`--retain-maps-for-n-gc=${shapesKeptCollections}`);
   const memory = new FreedMemory(thisProcess());
   const limitHeap = heapLimiter(Math.min(youngBytesMax, youngShare * bytesMax));
   const collectBuffers = bufferCollector();

@@ -1,7 +1,8 @@
 /** Builds the indexes that searches ask for, keeps them up to date, and drops those that are not used. */
-import { type FieldPath, matching } from '@tuplet/proto';
+import { type FieldPath, matching, type Run } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { Order } from '../../../schema/gen/coordination.ts';
+import { namesTupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { noRow, type Row } from '../../partition/tuples/rows.ts';
 import { TupleIndex } from '../../partition/tuples/tuple-index.ts';
@@ -78,6 +79,13 @@ export class Indexes implements RowObserver {
   /** Whether a space has so many tuples that an index saves more than it costs. */
   isWorthwhile(space: SpaceId): boolean {
     return this.#all.size > 0 || this.#count(space) >= this.#state.limits.tupleIndexRowsMin;
+  }
+
+  /** Whether a space has so few tuples with other tags that an index of the tag would save nothing. */
+  isDominatedBy(space: SpaceId, tag: Run): boolean {
+    const { tuples, limits } = this.#state;
+    const own = tuples.tags.count(space, tag, this.#isForReady ? ['ready'] : namesTupleState);
+    return own !== undefined && this.#count(space) - own < limits.tupleIndexRowsMin;
   }
 
   /** A complete index, or undefined. */

@@ -147,8 +147,12 @@ export class TupleMatcher {
       if (hasKey && others.every((each) => each === unique)) return unique;
     }
     const index = this.indexes.get(space, fields);
-    if (index === undefined) this.indexes.request(space, fields);
-    return index ?? this.indexes.best(space, fields);
+    if (index !== undefined) return index;
+    const [tag] = pattern.matchers;
+    const isNeedless =
+      fields.length === 1 && tag?.kind === 'actual' && this.indexes.isDominatedBy(space, tag);
+    if (!isNeedless) this.indexes.request(space, fields);
+    return this.indexes.best(space, fields);
   }
 
   #all(space: SpaceId, after: Position | undefined): Candidates {

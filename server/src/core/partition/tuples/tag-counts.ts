@@ -102,12 +102,12 @@ export class TagCounts {
     this.#spaces.delete(space);
   }
 
-  /** Number of tuples with a stored tag in these states, without expired ones. Undefined if it is unknown. */
+  /** Number of tuples with a stored tag in these states, without those expired at that time. Undefined if unknown. */
   count(
     space: SpaceId,
     { bytes, start, end }: Run,
     states: readonly TupleState[],
-    timestampMs: TimestampMs,
+    timestampMs = 0 as TimestampMs,
   ): number | undefined {
     const { rows, deadlines } = this.#store;
     const { all = [], positions } = this.#spaces.get(space) ?? {};
