@@ -34,6 +34,8 @@ interface Take {
   readonly max: number;
   /** Set if the take asks only one of several partitions. It then does not wait. */
   readonly partition: PartitionId | undefined;
+  /** Whether no other partition can have a match. */
+  readonly isOnlyPartition: boolean;
   /** Whether no other take can begin beside it. */
   readonly isExclusive: boolean;
   /** Whether results waited for room when it began. */
@@ -53,8 +55,8 @@ export class Fetcher {
   /** The number of partitions when `#target` was found. */
   #layout = 0;
   #isBackingOff = false;
-  /** Whether the last take with jobs has got as many as it wanted. */
-  #hasBacklog = false;
+  /** Whether only one partition can have jobs for the worker, and has filled its last take. */
+  #hasOneBacklog = false;
   readonly #batch: WaitingBatch;
   /** How many jobs this batch can have. Until it has one, the size of the last batch is a good guess. */
   #batchSize: number;
@@ -83,8 +85,9 @@ export class Fetcher {
     while (!this.#isBackingOff && this.#takes.size < takesMax) {
       let free = this.#host.free();
       for (const { max, isExclusive } of this.#takes) free -= isExclusive ? Infinity : max;
-      if (free <= 0 || !this.#sessions.prepare()) return;
+      if (free < this.#shareMin || !this.#sessions.prepare()) return;
       this.#take(free);
+      if (this.#hasOneBacklog) return;
     }
   }
 
@@ -113,9 +116,7 @@ export class Fetcher {
       count === 1 || lackedRoom ? undefined : this.#backlogs.next(count, takesTurns, nowMs);
     // Several takes would share the jobs of a batch, or multiply the offers.
     const isExclusive = claim.batch !== undefined || (count > 1 && partition === undefined);
-    // Several takes ask several partitions, or wait for several writes. One backlog needs neither.
-    const takesAll = isExclusive || (count === 1 && this.#hasBacklog);
-    const openShare = takesAll ? free : Math.ceil(free / (takesMax - this.#takes.size));
+    const openShare = isExclusive ? free : this.#shareOf(free);
     // Otherwise the tenants of a few partitions would fill all slots.
     const fairShare = this.#target?.isFair ? Math.ceil(options.concurrency / count) : Infinity;
     const share = Math.min(openShare, fairShare);
@@ -134,8 +135,31 @@ export class Fetcher {
         this.#answered(take, answer);
       },
     );
-    const take = { operation, max, partition, isExclusive, lackedRoom, cancel };
+    const take = {
+      operation,
+      max,
+      partition,
+      isOnlyPartition: count === 1,
+      isExclusive,
+      lackedRoom,
+      cancel,
+    };
     this.#takes.add(take);
+  }
+
+  /** A few slots wait for the open take of a backlog. Otherwise they would keep a take of their own forever. */
+  get #shareMin(): number {
+    const canWait = this.#hasOneBacklog && this.#takes.size > 0;
+    return canWait ? this.#context.options.concurrency / 4 : 1;
+  }
+
+  /**
+   * Several takes can ask several partitions, or wait for several writes. One backlog is taken in two halves,
+   * one after the other, so that the worker runs one half while the partition claims the other.
+   */
+  #shareOf(free: number): number {
+    if (!this.#hasOneBacklog) return Math.ceil(free / (takesMax - this.#takes.size));
+    return Math.min(free, Math.ceil(this.#context.options.concurrency / 2));
   }
 
   #answered(take: Take, answer: Answer): void {
@@ -158,7 +182,7 @@ export class Fetcher {
     const { id, revision, writtenAtMs } = tuples.at(-1) as StoredTuple;
     const partition = originOf({ tuple: id, revision });
     const isEmptied = tuples.length < take.max;
-    this.#hasBacklog = !isEmptied;
+    this.#hasOneBacklog = !isEmptied && take.isOnlyPartition;
     this.#backlogs.served(partition, writtenAtMs, isEmptied);
     if (declined !== undefined) {
       const backlogs = isEmptied ? declined : [...declined, partition];
