@@ -350,10 +350,22 @@ test('a read that has finished its search waits for new tuples, not for those th
   t.is(group.take('found').length, 1);
 });
 
+test('a tag gets an index only when its space has enough other tuples', (t) => {
+  const group = newGroup(1, { tupleIndexRowsMin: 2 });
+  put(group, ...Array.from({ length: 10 }, (_, value) => newTuple('job', value)));
+  const indexes = [1, 2].map((call) => {
+    put(group, newTuple('other', call));
+    count(group, call, template('job', any));
+    group.settle();
+    return group.leader?.stats().indexes;
+  });
+  t.deepEqual(indexes, [0, 1]);
+});
+
 test('a count that uses an index continues at the right row while that index grows', (t) => {
   const group = newGroup(1, { searchSliceRows: 10, tupleIndexRowsMin: 1 });
   const job = template('job', any);
-  put(group, newTuple('job', 0));
+  put(group, newTuple('job', 0), newTuple('other', 0));
   count(group, 1, job);
   group.settle();
   t.is(group.leader?.stats().indexes, 1);
@@ -373,7 +385,7 @@ test('a count finds all matches if its last alternative evicts the index of its 
   const limits = { searchSliceRows: 1, tupleIndexRowsMin: 1, tupleIndexesMax: 2 };
   const group = newGroup(1, limits);
   const tuples = Array.from({ length: 30 }, (_, value) => newTuple('a', value, 'b'));
-  put(group, ...tuples);
+  put(group, ...tuples, newTuple('other', 99, 'b'));
   for (const fields of [
     ['a', any, any],
     [any, 1, any],
