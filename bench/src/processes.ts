@@ -96,7 +96,7 @@ async function startServers(
   machines: number,
   count: number,
 ): Promise<MeasuredServer[]> {
-  const common = ['--processes', String(count)];
+  const common = ['--processes', String(count), '--partitions', '16'];
   if (machines === 1) return [await MeasuredServer.start(folder, { arguments: common })];
   const ports = await freePorts(machines);
   const initialMembers = ports.map((port, at) => `${at + 1}=127.0.0.1:${port}`).join(',');

@@ -59,7 +59,10 @@ export interface WaitersOptions {
  * unpinned.
  */
 export async function waiters(folder: string, options: WaitersOptions): Promise<WaitersResult> {
-  const server = await MeasuredServer.start(folder, { probe: true });
+  const server = await MeasuredServer.start(folder, {
+    probe: true,
+    arguments: ['--partitions', `${partitionCount}`],
+  });
   const client = await connect(`tuplet://${server.address}`);
   try {
     const bed = await Bed.open(server.address, client);

@@ -20,18 +20,19 @@ export interface TupletClusterOptions {
   readonly before?: string;
   /** A folder for the CPU profile of each node, which is written when it ends. */
   readonly profiles?: string;
+  /** More arguments for `tuplet serve`. */
+  readonly arguments?: readonly string[];
 }
 
-/** Starts a cluster with the default options (16 partitions, three replicas). */
+/** Starts a cluster with the default options (one partition for each node, three replicas). */
 export async function startTupletNodes(
   folder: string,
-  { nodes: count, before, profiles }: TupletClusterOptions,
+  { nodes: count, before, profiles, arguments: more = [] }: TupletClusterOptions,
 ): Promise<MeasuredServer[]> {
   const ports = await freePorts(count);
   const initialMembers = ports.map((port, at) => `${at + 1}=127.0.0.1:${port}`).join(',');
-  // The old name of --initial-members, which the servers of `--before` know too.
   // The old name of --initial-members, because `before` can be a checkout of 0.8.0.
-  const bootstrap = ['--founders', initialMembers, '--insecure'];
+  const bootstrap = ['--founders', initialMembers, '--insecure', ...more];
   return await Promise.all(
     ports.map((_port, at) =>
       MeasuredServer.start(folder, {

@@ -8,10 +8,13 @@ import { accounts, anyAccount, jobs, type Lanes, type Ledger, twoAccounts } from
 /** Tags whose tuples are in three different partitions. */
 const [here, there, job] = ['account', 'other-account', 'job'];
 
-/** Tuplet with its default options. All lanes share a client. */
+/** Tuplet with 16 partitions. All lanes share a client. */
 export async function startTupletLedger(folder: string, nodes: number): Promise<Ledger> {
+  const options = { arguments: ['--partitions', '16'] };
   const servers =
-    nodes === 1 ? [await MeasuredServer.start(folder)] : await startTupletNodes(folder, { nodes });
+    nodes === 1
+      ? [await MeasuredServer.start(folder, options)]
+      : await startTupletNodes(folder, { nodes, ...options });
   const client = await connect(`tuplet://${servers.map(({ address }) => address).join(',')}`);
   const space = client.space('default');
   await fill(space);

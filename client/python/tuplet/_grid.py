@@ -67,7 +67,7 @@ class Grid(ABC):
             concurrency: how many jobs can run at the same time: `{"total": 50, "per_key": 2}`.
             rate: how many jobs can start within any period: `{"total": "100/s", "per_key": "5/m"}`.
             split: False keeps the tag in one partition. By default, a busy or large tag splits.
-                True is only needed if the alarm CANNOT_SPLIT says so.
+                Set True, with a higher version, only if the alarm CANNOT_SPLIT says so.
             version: only a higher version replaces a definition. With the same version, the call
                 raises DEFINITION_DIFFERS. With a lower one, it changes nothing, and logs a warning.
         """

@@ -58,7 +58,7 @@ const roleNumbers = numbersByName(contract.ReplicaRole);
 const accessTriesMax = 50;
 const accessPauseMs = 50;
 
-/** A space, with the number of partitions of the cluster. */
+/** A space, with the initial number of partitions. */
 interface RoutedSpaceDescription extends SpaceDescription {
   /** Number of partitions before the first split, 1 to 256. */
   readonly partitions: number;

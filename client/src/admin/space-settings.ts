@@ -76,7 +76,8 @@ export interface SpaceSettings
     Partial<Pick<contract.SpaceSettings, 'like' | 'tupleBytesMax'>> {
   /**
    * Keeps all tags in one partition, or each of these lists of tags. They can then share a definition, and the
-   * results of a worker appear in one step. This cannot change later, nor be combined with `like`. Default: false.
+   * results of a worker appear in one step. A list that shares a definition can still split
+   * between its keys. This cannot change later, nor be combined with `like`. Default: false.
    */
   readonly together?: boolean | readonly (readonly Writable[])[];
   /**

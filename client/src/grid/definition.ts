@@ -38,7 +38,7 @@ export interface Definition {
   readonly rate?: Limits<string>;
   /**
    * False keeps the tag in one partition. By default, a busy or large tag splits between its keys, and age,
-   * priority and fairness then become approximate. True is only needed if the alarm CANNOT_SPLIT says so.
+   * priority and fairness then become approximate. Set true, with a higher version, only if the alarm CANNOT_SPLIT says so.
    */
   readonly split?: boolean;
   /** Only a higher version replaces a definition. Default: 1. */

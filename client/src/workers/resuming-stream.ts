@@ -43,7 +43,7 @@ export interface StreamHost {
   readonly leaseMs: number;
   readonly random: EngineRandom;
   openWork(events: CallEvents, address?: string): WorkChannel;
-  /** The address of the node that a number stands for. Undefined until it is known to answer. */
+  /** The address of the node that a seed selects. Undefined until that node has answered. */
   chooseNode(seed: number): string | undefined;
 }
 
@@ -99,7 +99,7 @@ export class ResumingStream {
   #heardMs = 0;
   /** The first jobs of a batch that continues in the next message. */
   #batch: Assignment[] = [];
-  /** Chooses its own node. */
+  /** Decides to which node this worker moves when it is busy. */
   readonly #seed: number;
   /** Number of jobs that this channel has brought. */
   #jobs = 0;

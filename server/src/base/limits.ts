@@ -227,7 +227,7 @@ export const limits = {
   tupleIndexRowsMin: 64,
   /**
    * How many rows the searches of a partition check in one step. This takes 0.2 ms, and can happen
-   * twice per turn in each of 16 partitions.
+   * twice per turn in each partition.
    */
   searchSliceRows: 1_000,
   /**

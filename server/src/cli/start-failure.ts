@@ -108,8 +108,6 @@ function dataFailure(error: unknown, { dataDir }: StartPlace): string {
   if (error instanceof DiskError && error.kind === 'locked')
     return `${message}; stop it, or ${otherFolder}`;
   if (error instanceof StartError && elsewhere.has(error.reason)) return message;
-  if (error instanceof StartError && error.reason === 'PARTITIONS_RANGE')
-    return `${message}; choose another number with --partitions`;
   const fix = fixOf(error);
   return `data folder ${dataDir}: ${message}${fix === undefined ? '' : `; ${fix}`}`;
 }

@@ -723,7 +723,7 @@ function eventLimits(options: NodeOptions): Pick<HostOptions, 'stateLimits' | 'a
   if (eventBytesMax !== undefined) return { stateLimits: { ...age, eventBytesMax } };
   // Takes add events, which must not keep a node full. So events get an eighth of the memory.
   const allEventsBytesMax = memoryBytesMax / 8;
-  // A start replays the log before it knows the number of partitions. There are usually 16.
+  // A start replays the log before it knows the number of partitions. Up to 16 of them fit.
   const eachBytes = Math.min(limits.eventBytesMax, Math.floor(allEventsBytesMax / 16));
   return { stateLimits: { ...age, eventBytesMax: eachBytes }, allEventsBytesMax };
 }

@@ -1,5 +1,5 @@
 /** Opens the peer port of a running single node, for `tuplet cluster add`. See DESIGN.md. */
-import { addressOf, advertisedAddress, withPort } from '../base/address.ts';
+import { addressOf, advertisedAddress, isLoopback, withPort } from '../base/address.ts';
 import { InvariantError } from '../base/assert.ts';
 import { raftTickMs } from '../base/limits.ts';
 import type { ClusterPorts } from '../edge/api/admin/cluster-admin.ts';
@@ -42,6 +42,10 @@ async function open(options: OpenerOptions, wanted: string | undefined): Promise
   const advertise = wanted ?? advertisedAddress(withPort(clients, addressOf(clients).port + 1));
   if (advertise === undefined)
     return cannot(`this node listens at ${clients}: name its address with --advertise-peer`);
+  if (isLoopback(clients) && !isLoopback(advertise))
+    return cannot(
+      `this node listens only at ${clients}: restart it with a --listen that other machines can reach`,
+    );
   // The host is that for clients, so a node on loopback stays there.
   const listen = withPort(clients, addressOf(advertise).port);
   try {

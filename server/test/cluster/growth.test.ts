@@ -49,6 +49,8 @@ test.serial(
 
     const taken = await cluster(first, 'add', '--advertise-peer', first.address);
     t.regex(taken.said.join('\n'), /is in use: choose a port with --advertise-peer/);
+    const remote = await cluster(first, 'add', '--advertise-peer', '192.0.2.1:7448');
+    t.regex(remote.said.join('\n'), /listens only at 127.0.0.1/);
     const seed = `127.0.0.1:${port + 1}`;
     t.true((await cluster(first, 'add')).out.includes(`--join ${seed} `));
     t.is(await client.admin.openPeerPort(), seed);
@@ -88,7 +90,7 @@ test.serial('nodes with numbers above 255 get and give up replicas [6.22, 6.24]'
   t.regex((await cluster(first, 'replicas', '3')).out, /each partition has 3 replicas/);
   t.deepEqual(await replicas(), [3, 3, 3]);
   const fewer = await cluster(first, 'replicas', '2');
-  t.regex(fewer.said.join('\n'), /gives up copies: each partition keeps 2 instead of 3/);
+  t.regex(fewer.said.join('\n'), /deletes replicas: each partition keeps 2 instead of 3/);
   t.deepEqual(await replicas(), [2, 2, 2]);
 
   await writer.end();

@@ -150,7 +150,7 @@ function addReplicas(cluster: Command): void {
             : `stops if ${Math.ceil(count / 2)} of them ${count > 2 ? 'fail' : 'fails'}`;
         if (count < Math.min(before, machines))
           say(
-            `the cluster gives up copies: each partition keeps ${count} instead of ${before}, and ${risk}`,
+            `the cluster deletes replicas: each partition keeps ${count} instead of ${before}, and ${risk}`,
           );
         const hasRoom = machines >= count;
         if (wait && hasRoom) return await untilReplicas(session, count);

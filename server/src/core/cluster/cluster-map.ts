@@ -225,7 +225,7 @@ export class ClusterMap {
     return this.#placementVersion;
   }
 
-  /** All nodes, sorted by id. Includes removed ones, as far as there is room. */
+  /** All nodes, sorted by id. Includes removed ones, until a full map forgets them. */
   nodes(): readonly NodeRecord[] {
     return this.#nodes.all();
   }

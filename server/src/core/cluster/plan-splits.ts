@@ -19,10 +19,10 @@ const bytesMax = 256 * 1_024 * 1_024;
 const balancedBytesMin = 32 * 1_024 * 1_024;
 /** A partition can have this share of a node's memory. For a moment, a split needs half as much again. */
 const memoryShare = 1 / 16;
-/** Partitions are at least this share of all data, so that their numbers last. */
+/** A partition with less than this share of all bytes does not split for its size, so that 255 are enough. */
 const dataShare = 1 / 64;
 /**
- * Beyond so many splits for each node, none is for load. Otherwise hot spots that come and go, or one hostile user,
+ * After this many splits for each node, the cluster no longer splits for load. Otherwise hot spots that come and go, or one hostile user,
  * would use up the numbers of partitions, and new nodes could no longer help.
  */
 const splitsPerNodeMax = 8;

@@ -88,7 +88,7 @@ export interface HomeSession {
   readonly touched: ReadonlySet<PartitionId>;
 }
 
-/** The sets of all partitions, by their number. A node has one or two of them. */
+/** The sets of all partitions, by their number. Each split can add one. */
 const everyPartition = new Map<number, ReadonlySet<PartitionId>>();
 
 /** Returns the partitions 1 to `count`. */

@@ -187,7 +187,7 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
   // The leader of the cluster map raises it.
   CANNOT_SPLIT: {
     poll: () => undefined,
-    fix: 'follow the advice in the message; more nodes do not help until the tag can split',
+    fix: 'follow the advice in the message',
   },
   // The message is the same on all nodes, so that the status of the cluster shows it once.
   CPU_STARVED: {

@@ -9,6 +9,8 @@ import type { LoadWatch } from './load-watch.ts';
 
 /** Pause before the same partition is asked again for the same reason, in ms. Each attempt can delay its calls. */
 const againMs = 8_000;
+/** The same for a large partition that can wait. Its leader must scan all its tuples for each attempt. */
+const againLargeMs = 60_000;
 
 interface AutoSplitOptions {
   readonly clock: Clock;
@@ -49,8 +51,13 @@ export class AutoSplit {
       )
         continue;
       this.#againAtMs.set(key, clock.monotonicMs() + againMs);
-      watch.expect(candidate.partition, candidate.percent / 100);
-      if ((await this.#try(candidate)) || this.#state !== 'planning') break;
+      if (await this.#try(candidate)) {
+        watch.expect(candidate.partition, candidate.percent / 100);
+        break;
+      }
+      if (!candidate.byLoad && !candidate.isUrgent)
+        this.#againAtMs.set(key, clock.monotonicMs() + againLargeMs);
+      if (this.#state !== 'planning') break;
     }
     if (this.#state === 'planning') this.#state = 'idle';
   }

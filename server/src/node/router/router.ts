@@ -800,7 +800,7 @@ const visitsPerTurn = 1_024;
 
 /**
  * Maximum size of the messages that these calls send in one turn, in bytes. A large template goes
- * to all 16 partitions, and each copy must be encoded and decoded.
+ * to all partitions, and each copy must be encoded and decoded.
  */
 const visitBytesPerTurn = 1_048_576;
 

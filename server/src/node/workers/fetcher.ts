@@ -147,7 +147,7 @@ export class Fetcher {
     this.#takes.add(take);
   }
 
-  /** A few slots wait for the open take of a backlog. Otherwise they would keep a take of their own forever. */
+  /** With one backlog, a second take needs a quarter of the concurrency. Otherwise small takes would never merge. */
   get #shareMin(): number {
     const canWait = this.#hasOneBacklog && this.#takes.size > 0;
     return canWait ? this.#context.options.concurrency / 4 : 1;

@@ -7,7 +7,7 @@ import type { Row } from '../../partition/tuples/rows.ts';
 
 /** So many samples find a share of the work to within about 2%. */
 export const samplesMax = 512;
-/** One of this many tuples is sampled. It is a prime, so that it meets all steps of a job. */
+/** One of this many tuples is sampled. A prime, so that the samples meet all steps of a job. */
 const sampleEvery = 37;
 /** Samples keep at most this many bytes of a tag. */
 const tagBytesMax = 256;

@@ -40,7 +40,7 @@ export function planSplit(context: LeaderContext, { only, byLoad, percent }: Pla
   const [first] = heaviest;
   if (first === undefined) return { cut: undefined, problem: 'the partition is empty' };
   const definition = first.defined && currentDefinition(context.state, first);
-  // The rules of older versions have become definitions without a look at their programs.
+  // Version 0 was converted from an old rule, so its programs may need the tag in one partition.
   const blocker = tagBlocker(
     context,
     first.space,

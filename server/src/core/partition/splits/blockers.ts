@@ -1,4 +1,4 @@
-/** Decides whether a partition can split now, and in some place. */
+/** Decides whether a partition can split now, and at a given cut. */
 import type { TupleId } from '../../../base/ids.ts';
 import type { Definition } from '../../../schema/gen/log.ts';
 import type { Cut } from '../../../schema/gen/map.ts';
@@ -8,7 +8,7 @@ import type { PartitionState } from '../partition-state.ts';
 import { noRow } from '../tuples/rows.ts';
 import { sideOf } from './division.ts';
 
-/** Y2: whether everything that the partition has caused has arrived in other partitions. */
+/** Y2: whether the outbox is empty, and no events wait for named readers. */
 export function isQuiet({ outbox, readers }: PartitionState): boolean {
   return outbox.count === 0 && readers.bytes === 0;
 }

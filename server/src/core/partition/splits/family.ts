@@ -52,7 +52,7 @@ export class Family {
     return idIn(this.#partition, counter) as TupleId;
   }
 
-  /** The counter of the newest tuple of this partition whose id can be at most this one, which can be from anywhere. */
+  /** The highest counter in this partition whose id is at most `id`. Any partition can have written `id`. */
   counterUpTo(id: number): number {
     const [writer, counter] = [partitionOf(id as TupleId), counterOf(id)];
     let older = 0;
@@ -65,7 +65,7 @@ export class Family {
     return writer < this.#partition ? older : countersPerPartition;
   }
 
-  /** The children that can have got the tuple of a claim. */
+  /** The children to which the tuple of a claim may have moved. */
   heirsOf(claim: ClaimKey): readonly PartitionId[] {
     const origin = originOf(claim);
     const wasHere =

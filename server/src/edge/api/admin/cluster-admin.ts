@@ -187,7 +187,7 @@ function visibleTo(
   };
 }
 
-/** The message of one alarm names a tag, which is a field of tuples. */
+/** CANNOT_SPLIT names a tag, which is tuple data, so only administrators see its message. */
 function alarmFor(caller: Caller, alarm: contract.NodeAlarmInit): contract.NodeAlarmInit {
   if (alarm.kind !== 'CANNOT_SPLIT' || caller.permissions.isAdmin) return alarm;
   return {

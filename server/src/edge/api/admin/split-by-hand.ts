@@ -18,20 +18,20 @@ import { catchUp, changeMap } from './map-failure.ts';
 /** How long the call waits for the new partition, in ms. A million tuples take a few seconds. */
 const splitMsMax = 120_000;
 
-/** Resolves when the split is published. `said`: the status of all nodes. Rejects with RejectedError. */
+/** Resolves when the split is published. `statuses`: the status of all nodes. Rejects with RejectedError. */
 export async function splitByHand(
   request: contract.SplitPartitionRequest,
   { clock, map, peerTransport }: ClusterPorts,
   spaces: AdminPorts['spaces'],
-  said: readonly (NodeStatus & { readonly node: NodeId })[],
+  statuses: readonly (NodeStatus & { readonly node: NodeId })[],
 ): Promise<Split> {
   await catchUp(spaces);
   if (map.level < featureLevels.splits)
     reject('NEEDS_UPGRADE', '', `splits need level ${featureLevels.splits}; ${oldClusterAdvice}`);
   const { partition: parent, only } = chosen(request, spaces, map.partitions);
   const { bytes = 0 } =
-    said.flatMap(({ groups }) => groups).find(({ group }) => group === parent) ?? {};
-  const holders = said.filter(({ node }) =>
+    statuses.flatMap(({ groups }) => groups).find(({ group }) => group === parent) ?? {};
+  const holders = statuses.filter(({ node }) =>
     map.placement(parent)?.replicas.some((each) => each.node === node),
   );
   const blocker = memoryBlocker(

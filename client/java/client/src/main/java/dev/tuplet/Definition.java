@@ -54,8 +54,8 @@ public final class Definition {
   }
 
   /**
-   * False keeps the tag in one partition. By default, a busy or large tag splits between its keys. True is only needed
-   * if the alarm CANNOT_SPLIT says so.
+   * False keeps the tag in one partition. By default, a busy or large tag splits between its keys. Set true, with a
+   * higher version, only if the alarm CANNOT_SPLIT says so.
    */
   public Definition split(boolean split) {
     return with(copy -> copy.setForbidsSplit(!split).setAllowsSplit(split));

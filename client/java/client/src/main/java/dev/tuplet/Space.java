@@ -73,7 +73,7 @@ public final class Space extends Grid {
   }
 
   /**
-   * Writes up to 1,000 tuples. Those of one partition, such as all with the same tag, are written
+   * Writes up to 1,000 tuples. Those of one partition, such as all with the same tag and key, are written
    * together or not at all. If only some are written, the exception is not definite.
    */
   public void writeMany(List<? extends Record> tuples) {
