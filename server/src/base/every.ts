@@ -58,7 +58,8 @@ class Tasks {
   #run(): void {
     const nowMs = this.#clock.monotonicMs();
     const due = [...this.#all].filter(({ dueMs, ms }) => dueMs - nowMs <= earlyShare * ms);
-    for (const task of due) task.dueMs = nowMs + task.ms;
+    // At multiples of their intervals. Otherwise tasks that have begun at different times would never meet.
+    for (const task of due) task.dueMs = task.ms * Math.round(nowMs / task.ms + 1);
     this.#arm(nowMs);
     for (const task of due) if (this.#all.has(task)) task.run();
   }

@@ -1,6 +1,7 @@
 /** Publishes the name, zone, machine and address of this node in the cluster map. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Cancel, Clock } from '../base/environment.ts';
+import { every } from '../base/every.ts';
 import type { NodeId } from '../base/ids.ts';
 import type { ClusterMap } from '../core/cluster/cluster-map.ts';
 import type { MapPort } from '../node/groups/map-port.ts';
@@ -29,12 +30,9 @@ export interface SelfDescriptionOptions {
  */
 export function describeSelf(options: SelfDescriptionOptions): Cancel {
   const { clock, change, onRejected } = options;
-  let cancel: Cancel = () => undefined;
   let isRejected = false;
   const poll = (): void => {
     const next = isRejected ? undefined : nextCommand(options);
-    // Never finished: this node's copy of the map may be outdated.
-    cancel = clock.after(describeAgainMs, poll);
     if (next === undefined || next === 'unknown') return;
     change(next, (outcome) => {
       if (outcome.kind !== 'rejected' || !outcome.problem.reason.startsWith('NODE_')) return;
@@ -45,7 +43,8 @@ export function describeSelf(options: SelfDescriptionOptions): Cancel {
     });
   };
   poll();
-  return () => cancel();
+  // Never finished: this node's copy of the map may be outdated.
+  return every(clock, describeAgainMs, poll);
 }
 
 /** The next missing change of the map. `unknown`: the map does not contain this node yet. */

@@ -51,6 +51,17 @@ test('tasks run at their intervals, and share timers', (t) => {
   t.is(clock.timers(), 0);
 });
 
+test('tasks that begin half an interval apart soon share their timer', (t) => {
+  const clock = testClock();
+  every(clock, 200, () => undefined);
+  clock.pass(90);
+  every(clock, 200, () => undefined);
+  clock.pass(400);
+  const before = clock.wakes();
+  clock.pass(2_400);
+  t.is(clock.wakes() - before, 10);
+});
+
 test('a task can end itself or others', (t) => {
   const clock = testClock();
   let count = 0;

@@ -266,12 +266,12 @@ export class Leader implements RowObserver {
 
   /**
    * Whether no sessions, waiting calls or messages to other partitions need ticks. One tick per second
-   * is then enough.
+   * is then enough. Waiting reads need none, and the one for schedules always waits.
    */
   get rests(): boolean {
     const { sessions, outbox, jobs } = this.#context.state;
     const { known, home } = sessions.counts;
-    const calls = this.#takes.count + this.#reads.count + this.#admission.parkedCount;
+    const calls = this.#takes.count + this.#admission.parkedCount;
     const others = this.#sweeps.count + this.#permits.count + this.#context.busy.count;
     return known + home + calls + others + jobs.joined.size + outbox.receivers().length === 0;
   }

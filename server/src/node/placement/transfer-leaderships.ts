@@ -1,5 +1,6 @@
 /** Transfers the leaderships of a node to other nodes before it shuts down. */
 import type { Cancel, Clock } from '../../base/environment.ts';
+import { every } from '../../base/every.ts';
 import type { GroupId } from '../../base/ids.ts';
 import type { PartitionHost } from '../groups/partition-host.ts';
 
@@ -112,15 +113,14 @@ export function handOverWhile(
   options: HandOverOptions,
 ): Cancel {
   let end: Cancel | undefined;
-  let cancel: Cancel = () => undefined;
   const poll = (): void => {
     if (!isDue()) {
       end?.();
       end = undefined;
     } else end ??= handOverAll(options).end;
-    cancel = options.clock.after(pollMs, poll);
   };
   poll();
+  const cancel = every(options.clock, pollMs, poll);
   return () => {
     cancel();
     end?.();
