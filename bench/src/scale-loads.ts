@@ -118,10 +118,11 @@ export class Load {
     const version = (this.#counts[id] ?? 0) + 1;
     await this.#timed(this.#space.put(['grid', id, version, payload], patiently));
     this.#counts[id] = version;
+    this.done += 1;
     const record = await this.#timed(this.#space.get('grid', id, patiently));
     if (record?.[2] !== version)
       throw new Error(`record ${id} has version ${record?.[2]}, not ${version}`);
-    this.done += 2;
+    this.done += 1;
   }
 
   async #timed<Result>(call: Promise<Result>): Promise<Result> {

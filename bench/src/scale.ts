@@ -79,8 +79,8 @@ class Run {
     );
     // The program must adjust to the limit.
     await delay(4 * sampleMs);
-    this.#load.longestMs = 0;
     const sizes = [await this.#measure()];
+    const firstJoin = this.#curve.length;
     for (const size of aims.keys()) {
       const grow = async (): Promise<void> => {
         while (cluster.cpuUs().length < size) {
@@ -93,12 +93,13 @@ class Run {
       sizes.push(await this.#measure());
     }
     const growth = [...this.#curve];
-    const longestMs = Math.max(...growth.map((sample) => sample.longestMs));
+    const longestMs = Math.max(...growth.slice(firstJoin).map((sample) => sample.longestMs));
     await this.#watch(cluster.shrink());
     await this.#watch(delay(4 * sampleMs));
     const usual = await this.#measure();
     this.#load.overload(10);
-    await this.#watch(delay(2 * sampleMs));
+    // Until the new lanes have had their first answers, and have created their records.
+    await this.#watch(delay(6 * sampleMs));
     const overloaded = await this.#measure();
     const account = await this.#load.stop();
     // The better of both measurements, so that a noisy moment cannot make more nodes look good.
