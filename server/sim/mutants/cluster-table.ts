@@ -76,8 +76,8 @@ export const clusterMutants: readonly Mutant[] = [
   one(
     'a move removes the old replica before the new one has caught up',
     change,
-    'if (!missing.every((replica) => isCaughtUp(status, replica)))',
-    'if (leaving.length > 0 && !leaving.includes(status.id)) return change({ removed: leaving });\n    if (!missing.every((replica) => isCaughtUp(status, replica)))',
+    'if (!missing.every(isReady))',
+    'if (leaving.length > 0 && !leaving.includes(status.id)) return change({ removed: leaving });\n    if (!missing.every(isReady))',
   ),
   focused(
     'moves',

@@ -4,7 +4,7 @@ import type { Cancel, Clock } from './environment.ts';
 const earlyShare = 0.2;
 
 /**
- * Calls `run` about every `ms`, the first time after `ms`. Returns a function that ends this. Tasks
+ * Calls `run` about every `ms`, the first time within `ms`. Returns a function that ends this. Tasks
  * of a clock that are due at about the same time run together, because each wake-up of an idle
  * process costs more than the task.
  */
@@ -39,7 +39,9 @@ class Tasks {
 
   add(ms: number, run: () => void): Cancel {
     const nowMs = this.#clock.monotonicMs();
-    const task = { ms, run, dueMs: nowMs + ms };
+    // Otherwise two tasks with the same interval would never meet.
+    const alike = [...this.#all].find((other) => other.ms === ms);
+    const task = { ms, run, dueMs: alike?.dueMs ?? nowMs + ms };
     this.#all.add(task);
     this.#arm(nowMs);
     return () => {
@@ -58,8 +60,7 @@ class Tasks {
   #run(): void {
     const nowMs = this.#clock.monotonicMs();
     const due = [...this.#all].filter(({ dueMs, ms }) => dueMs - nowMs <= earlyShare * ms);
-    // At multiples of their intervals. Otherwise tasks that have begun at different times would never meet.
-    for (const task of due) task.dueMs = task.ms * Math.round(nowMs / task.ms + 1);
+    for (const task of due) task.dueMs = nowMs + task.ms;
     this.#arm(nowMs);
     for (const task of due) if (this.#all.has(task)) task.run();
   }

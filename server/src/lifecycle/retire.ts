@@ -5,7 +5,7 @@ import type { NodeId } from '../base/ids.ts';
 import type { MapPort } from '../node/groups/map-port.ts';
 
 /** How often the node checks whether it can take the next step, in ms. */
-const retirePollMs = 400;
+const retirePollMs = 200;
 
 /**
  * Drains a node and then removes it. The map rejects the removal while the node has replicas. Runs
