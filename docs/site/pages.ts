@@ -61,7 +61,7 @@ export function copyPages(): ReadonlyMap<string, string> {
     const text = withLinks(pageText(path), (target) => {
       const linked = pathOf(join(dirname(path), target));
       if (extname(linked) === '.json') copyFile(linked, 'public');
-      else if (extname(linked) === '.png') copyFile(linked);
+      else if (['.png', '.svg'].includes(extname(linked))) copyFile(linked);
       else paths.add(linked);
       const link = relative(dirname(siteName(path)), siteName(linked));
       return link.startsWith('.') ? link : `./${link}`;
@@ -99,7 +99,7 @@ function copyFile(path: string, folder = ''): void {
 
 /** The path of the page that shows a file or folder. */
 function pathOf(path: string): string {
-  if (['.md', '.json', '.png'].includes(extname(path))) return path;
+  if (['.md', '.json', '.png', '.svg'].includes(extname(path))) return path;
   if (!statSync(join(checkout, path)).isDirectory()) return `${path}.md`;
   return join(path, 'README.md');
 }
