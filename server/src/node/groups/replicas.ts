@@ -39,7 +39,12 @@ export class Replicas {
       this.#parts.groups.partition(partition) === undefined,
       'a node must have only one replica of a partition',
     );
-    const burial = this.#burials.get(partition);
+    // After a crash during a split, the log can have an empty replica already. The map may have replaced it since.
+    const known = this.#parts.storage.log.replicaOf(partition);
+    const isReplaced = known?.state === 'living' && known.replica < replica;
+    const burial =
+      this.#burials.get(partition) ??
+      (isReplaced ? this.#bury(partition, known.replica) : undefined);
     if (burial !== undefined) {
       // Wait for the removal. If it fails, the caller of `remove` gets the error.
       const again = (): void => this.create(partition, replica, made);
@@ -47,8 +52,7 @@ export class Replicas {
       return;
     }
     if (!this.#parts.life.runs) return;
-    // After a crash during a split, the log can have the empty replica already.
-    const isKnown = this.#parts.storage.log.replicaOf(partition)?.replica === replica;
+    const isKnown = known?.replica === replica;
     this.#parts.storage.log.append(isKnown ? [] : [joiningWrite(partition, replica)], () => {
       if (!this.#parts.life.runs) return;
       this.add({ start: joiningStart(partition, replica), past: noPast });
