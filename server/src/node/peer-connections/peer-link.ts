@@ -25,11 +25,13 @@ const linkWelcomeMs = 10_000;
  * cause.
  */
 const linkRejectedMs = 5_000;
-/**
- * How often a node checks each link, in ms. If no group has sent a heartbeat since the last check,
- * it sends a keepalive. Waking up is most of the work of an idle node.
- */
+/** How often a node checks each link, in ms. Waking up is most of the work of an idle node. */
 export const linkTickMs = 200;
+/**
+ * A link sends a keepalive after this many of the peer's `--heartbeat` intervals, unless a group has sent a
+ * heartbeat since then.
+ */
+const keepaliveHeartbeats = 2;
 /**
  * After this many failed connection attempts in a row, the node logs a warning. They take about a
  * second, so that a starting cluster logs nothing.
@@ -158,6 +160,7 @@ export class PeerLink {
   #cancelDial: Cancel | undefined;
   #dialTicks = 0;
   #silentTicks = 0;
+  #keepaliveTicks = 0;
   #failures = 0;
   /**
    * When this node was first rejected for a reason that makes it exit. Undefined after any other
@@ -279,7 +282,7 @@ export class PeerLink {
 
   /** Call this every `linkTickMs`. */
   tick(): void {
-    if (this.#welcome !== undefined) this.#out?.beat();
+    if (this.#welcome !== undefined) this.#keepAlive();
     else if (this.#out !== undefined) {
       this.#dialTicks += 1;
       const timeoutMs = this.#out.isAccepted ? linkWelcomeMs : linkDialMs;
@@ -293,6 +296,14 @@ export class PeerLink {
     const silentMs = electionTicks * this.#ports.heartbeatMs();
     if (this.#silentTicks * linkTickMs >= silentMs)
       this.#lose(`the peer was silent for ${silentMs} ms`);
+  }
+
+  /** Uses the peer's own interval, because the peer may not know of a node with a longer one. */
+  #keepAlive(): void {
+    this.#keepaliveTicks += 1;
+    if (this.#keepaliveTicks * linkTickMs < keepaliveHeartbeats * this.heartbeatMs) return;
+    this.#keepaliveTicks = 0;
+    this.#out?.beat();
   }
 
   /** Closes the link without calling `broken`. */

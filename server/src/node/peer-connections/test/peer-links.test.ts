@@ -406,6 +406,28 @@ test('nodes with different heartbeats use the larger one, and give each other as
   await closeAll(a, b);
 });
 
+test('a peer with a longer heartbeat gets fewer keepalives', async (t) => {
+  const idleBytes = async (heartbeatMs: number): Promise<number> => {
+    const a = await TestNode.open({ node: 1 });
+    const b = await TestNode.open({ node: 2, heartbeatMs });
+    const wire = await TestWire.before(b);
+    a.know([b, wire.address]);
+    b.know(a);
+    await a.heard('connected 2');
+    const connected = a.ticks;
+    await a.until(() => a.ticks >= connected + 2);
+    wire.bytes = 0;
+    await a.until(() => a.ticks >= connected + 12);
+    const { bytes } = wire;
+    t.deepEqual(b.events, ['connected 1']);
+    wire.close();
+    await closeAll(a, b);
+    return bytes;
+  };
+  const [usual, rare] = await Promise.all([idleBytes(100), idleBytes(500)]);
+  t.true(rare > 0 && 2 * rare < usual, `${rare} and ${usual} bytes`);
+});
+
 test('an idle link stays connected', async (t) => {
   const [a, b] = await pair();
   await a.until(() => a.ticks >= 8);
