@@ -13,10 +13,15 @@ export function judgePlacement(
   record: RunRecord,
   isLost: (node: ClusterNode) => boolean,
 ): void {
-  const map = cluster.leaderOf(0 as GroupId)?.host?.map.cluster;
-  if (map === undefined) return;
+  const leader = cluster.leaderOf(0 as GroupId);
+  const map = leader?.host?.map.cluster;
+  if (leader === undefined || map === undefined) return;
   const up = cluster.nodes.filter(({ host }) => host !== undefined);
-  const due = nextMove(map, new Set(up.map(({ id }) => id as NodeId)));
+  const reachable = new Set(up.map(({ id }) => id as NodeId));
+  // A partition with recent work does not move only to even out the numbers. But measurements keep changing, so a
+  // move that only they justify may have become due just now.
+  const due =
+    nextMove(map, reachable) && nextMove(map, reachable, undefined, cluster.loadsAt(leader));
   if (due !== undefined) record.say('placement', `a move is still due: ${JSON.stringify(due)}`);
   const lost = cluster.nodes.filter(isLost).map(({ id }) => id as NodeId);
   for (const id of lost) {

@@ -37,6 +37,7 @@ interface Life {
   readonly places: Places;
   /** Functions that stop placing replicas. */
   readonly ends: (() => void)[];
+  watch?: LoadWatch;
 }
 
 /** See the top of the file. */
@@ -93,6 +94,11 @@ export class MeshCluster extends Cluster {
   /** The peer transport of a process, once it is open. */
   meshOf(node: ClusterNode): PeerTransport | undefined {
     return this.#lives.get(node)?.mesh;
+  }
+
+  /** What a node has measured while it has led the map. */
+  loadsAt(node: ClusterNode): LoadWatch['loads'] {
+    return this.#lives.get(node)?.watch?.loads ?? 'unknown';
   }
 
   /** Transfers all leaderships of a node, and stops changing the map, as far as time allows. */
@@ -385,6 +391,7 @@ export class MeshCluster extends Cluster {
       statusOf: (asked, answer) => mesh.statusOf(asked, answer),
       onRound: () => undefined,
     });
+    life.watch = watch;
     const allocator = new Allocator({
       self,
       watch,
