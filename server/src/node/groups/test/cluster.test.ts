@@ -325,6 +325,26 @@ test('a follower can continue from the log even if the leader has written anothe
   t.deepEqual(cluster.fatal, []);
 });
 
+test('a node can get a partition of which a crash during a split has left an empty replica', async (t) => {
+  const cluster = await HostCluster.start({ nodes: 3 });
+  const [node, child] = [cluster.node(3), 9 as PartitionId];
+  const create = async (replica: number): Promise<void> => {
+    let isMade = false;
+    cluster.host(node).createReplica(child, replica, () => {
+      isMade = true;
+    });
+    await cluster.until(() => isMade, 'the replica is created');
+  };
+  await cluster.leaderOf(p1);
+  await create(3);
+  node.crash(true);
+  await cluster.boot(node);
+  t.is(cluster.host(node).replicaOf(child), undefined, 'an empty child does not start');
+  await create(4);
+  t.is(cluster.host(node).replicaOf(child)?.id, 4);
+  t.deepEqual(cluster.fatal, []);
+});
+
 test('a replica can be added as a learner, promoted, and removed without leaving files', async (t) => {
   const cluster = await HostCluster.start({
     nodes: 4,

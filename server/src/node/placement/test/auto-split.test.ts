@@ -1,0 +1,48 @@
+import test from 'ava';
+import { HandClock } from '../../../../test/router/bench.ts';
+import type { NodeId, PartitionId } from '../../../base/ids.ts';
+import { PlannedCluster } from '../../../core/cluster/test/testing-placement.ts';
+import { AutoSplit } from '../auto-split.ts';
+import type { LoadWatch } from '../load-watch.ts';
+
+const gib = 1_024 ** 3;
+
+/** Watches a large partition without a cut for two minutes. Returns at which seconds it was asked and reported. */
+async function watchLarge(
+  memoryUsedBytes: number,
+): Promise<Record<'asked' | 'reported', number[]>> {
+  const cluster = new PlannedCluster([''], 1, 1);
+  const clock = new HandClock();
+  const seen = { asked: [] as number[], reported: [] as number[] };
+  let second = 0;
+  const autoSplit = new AutoSplit({
+    clock,
+    cluster: cluster.map,
+    planSplit: async () => {
+      seen.asked.push(second);
+      return { kind: 'plan-split', cut: undefined, problem: 'its tag has no key' };
+    },
+    change: (command, answer) => answer(cluster.apply(command)),
+    onPlanned: () => undefined,
+    onBlocked: () => seen.reported.push(second),
+  });
+  const watch = {
+    loads: new Map([[1 as PartitionId, { bytes: gib, workPerS: 0 }]]),
+    nodes: new Map([[1 as NodeId, { busyShare: 0, memoryUsedBytes, memoryLimitBytes: 10 * gib }]]),
+  } as Partial<LoadWatch> as LoadWatch;
+  for (; second < 120; second += 2) {
+    await autoSplit.poll(watch);
+    clock.advance(2_000);
+  }
+  return seen;
+}
+
+test('a large partition that cannot split is scanned only once a minute', async (t) => {
+  t.deepEqual(await watchLarge(2 * gib), { asked: [0, 60], reported: [] });
+});
+
+test('it is reported every few seconds when memory gets short [6.20]', async (t) => {
+  const { asked, reported } = await watchLarge(8 * gib);
+  t.deepEqual(reported.slice(0, 3), [0, 8, 16]);
+  t.deepEqual(asked, reported);
+});
