@@ -1,6 +1,7 @@
 /** What programs see while partitions split, over a real node (semantics 6.17 to 6.21). */
 
 import { connect, t as m, type Space } from '@tuplet/client';
+import { countersPerPartition } from '@tuplet/proto';
 import test, { type ExecutionContext } from 'ava';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import type { TestNodeOptions } from '../../src/testing.ts';
@@ -153,6 +154,69 @@ test('a stream gets each event of a key in order, also if it resumes from before
       numbers(10).map(() => numbers(4)),
     );
   }
+});
+
+/** The turns of each key in the oldest events, until each of these keys has had the last turn. */
+async function oldestTurns(space: Space, keys: number[], last: number): Promise<number[][]> {
+  const template = ['user', keys.length === 1 ? (keys[0] ?? 0) : m.int, m.int, m.any] as const;
+  await using events = space.notify(template, { from: 'oldest' });
+  const turns = new Map(keys.map((key): [number, number[]] => [key, []]));
+  for await (const { tuple } of events) {
+    turns.get(Number(tuple[1]))?.push(Number(tuple[2]));
+    if ([...turns.values()].every((each) => each.includes(last))) break;
+  }
+  return [...turns.values()];
+}
+
+test('a stream of the oldest events gets those of each key in order, also from before a split [6.17]', async (t) => {
+  const { space, split } = await start(t);
+  await space.define('user', { key: 1, unique: true });
+  // More than one message can hold.
+  const payload = 'x'.repeat(30_000);
+  for (const turn of numbers(4)) {
+    for (const id of numbers(10)) await space.put(['user', id, turn, payload]);
+    await split('user');
+  }
+  const all = numbers(10).map(() => numbers(4));
+  t.deepEqual(await oldestTurns(space, numbers(10), 3), all);
+  for (const id of numbers(10)) t.deepEqual(await oldestTurns(space, [id], 3), [numbers(4)]);
+});
+
+test('the oldest events of a key have no gap if only its new partition has removed some [6.17]', async (t) => {
+  const { space, split } = await start(t);
+  await space.define('user', { key: 1, unique: true });
+  for (const id of numbers(10)) await space.put(['user', id, 0, '']);
+  await split('user');
+  const moved: number[] = [];
+  for (const id of numbers(10))
+    if ((await space.put(['user', id, 1, ''])).revision > countersPerPartition) moved.push(id);
+  const [busy = t.fail()] = moved;
+  for (const turn of numbers(40).slice(2))
+    await space.put(['user', busy, turn, 'x'.repeat(500_000)]);
+  for (const id of numbers(10)) await space.put(['user', id, 40, '']);
+  const turns = await oldestTurns(space, numbers(10), 40);
+  const kept = turns[busy] ?? [];
+  t.true(kept.length > 1 && kept.length < 20, `${kept}`);
+  t.deepEqual(kept, numbers(41).slice(-kept.length));
+  for (const [id, each] of turns.entries())
+    if (id !== busy) t.deepEqual(each, moved.includes(id) ? [40] : [1, 40]);
+});
+
+test('the history has each job once, whether it has ended before or after a split [6.17]', async (t) => {
+  const { client, space, split } = await start(t);
+  await client.admin.setSpaceQuotas('jobs', { keepDone: '30d' });
+  await space.define('user', { key: 1 });
+  await space.writeMany(numbers(30).map((id) => ['user', id]));
+  for (const id of numbers(30)) {
+    if (id % 10 === 9) await split('user');
+    await (await space.claim(['user', id])).complete();
+  }
+  const ended: number[] = [];
+  for await (const { tuple } of space.jobs.history(users)) ended.push(tuple[1]);
+  t.deepEqual(
+    ended.sort((one, other) => one - other),
+    numbers(30),
+  );
 });
 
 test('a cursor stays valid if a tag of another space splits [6.17]', async (t) => {

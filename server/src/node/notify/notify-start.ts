@@ -3,6 +3,7 @@
  * after a cursor and the events that the client has received since then.
  */
 
+import { countersPerPartition } from '@tuplet/proto';
 import type { PartitionId, SpaceId } from '../../base/ids.ts';
 import { notifyMessageBytes, splitPartitionsMax } from '../../base/limits.ts';
 import { ancestry } from '../../core/cluster/lineage.ts';
@@ -54,6 +55,8 @@ type Places = ReadonlyMap<PartitionId, After>;
 interface Start {
   readonly partition: PartitionId;
   readonly place: Place;
+  /** The partition's newest event. */
+  readonly last: EventPlace;
   readonly eventLog: EventReader;
 }
 
@@ -129,7 +132,8 @@ export function openNotify(
       opened(starts);
       return;
     }
-    const parts = { space: space.id, template, kinds, present, places: starts, woken, openChild };
+    const first = request.cursor === 'oldest' ? parentsFirst(starts, space.splits) : starts;
+    const parts = { space: space.id, template, kinds, present, places: first, woken, openChild };
     opened(new NotifyStream(eventSources, parts));
   });
 }
@@ -158,7 +162,13 @@ function placesOf(
 ): Places | Failure {
   const { clusterId, space, partitions, splits } = addressed;
   const { cursor: given } = request;
-  if (given === undefined || typeof given === 'string')
+  const lineOf = (partition: PartitionId): PartitionId[] => [
+    ...ancestry(splits, partition).map(({ parent }) => parent),
+    partition,
+  ];
+  // The oldest events of a key can be in a partition that it has left.
+  if (given === 'oldest') return new Map(partitions.flatMap(lineOf).map((each) => [each, given]));
+  if (given === undefined || given === 'all')
     return new Map(partitions.map((each) => [each, given]));
   const cursor = decodeCursor(given);
   if (cursor === undefined || cursor.clusterId !== clusterId || cursor.space !== space) {
@@ -168,7 +178,7 @@ function placesOf(
   const places = new Map<PartitionId, Place>();
   for (const each of partitions) {
     // Y10: the stream finds a child when it has read the parent up to their split.
-    const line = [...ancestry(splits, each).map(({ parent }) => parent), each];
+    const line = lineOf(each);
     const known = line.findLast((partition) => cursor.places.has(partition));
     const place = known && cursor.places.get(known);
     const heir = known && line[line.indexOf(known) + 1];
@@ -227,25 +237,52 @@ function openEventSources(
   }));
   const starts: Start[] = [];
   let isOver = false;
+  const fail = (failure: Failure): void => {
+    isOver = true;
+    for (const { eventLog } of readers) eventLog.close();
+    opened(failure);
+  };
   for (const { partition, after, eventLog } of readers) {
     // An earlier partition may already have failed the stream.
     if (isOver) return;
     const seen = typeof after === 'object' && needsEvents(after, follows) ? after : undefined;
     eventLog.bounds(seen, (bounds) => {
       if (isOver) return;
+      if (bounds === undefined) {
+        fail(eventsUnavailable(partition));
+        return;
+      }
       const newestChild = splits.findLast(({ parent }) => parent === partition)?.child ?? 0;
       const knownChild = typeof after === 'object' ? after.knownChild : newestChild;
       const place = startOf(partition, { after, seen, knownChild }, bounds);
-      if (isFailure(place)) {
-        isOver = true;
-        for (const each of readers) each.eventLog.close();
-        opened(place);
-        return;
-      }
-      starts.push({ partition, place, eventLog });
+      if (isFailure(place)) fail(place);
+      else starts.push({ partition, place, last: bounds.last, eventLog });
       if (starts.length === readers.length) opened(starts);
     });
   }
+}
+
+/**
+ * Y10: a stream of the oldest events opens a child only at its split. But if the child has already removed events,
+ * the parent begins after that split, so that the events of a key have no gap. Closes the logs that must wait.
+ */
+function parentsFirst(starts: readonly Start[], splits: readonly Split[]): Start[] {
+  const open = new Map(starts.map((start) => [start.partition, start]));
+  for (const { parent, child, index } of splits.toReversed()) {
+    const [before, after] = [open.get(parent), open.get(child)];
+    if (before === undefined || after === undefined || before.place.knownChild > child) continue;
+    const { revision, knownChild } = after.place;
+    if (revision === child * countersPerPartition && knownChild === 0) continue;
+    const atSplit = before.last.revision < index ? before.last : { revision: index, position: 0 };
+    const from = isBefore(before.place, atSplit) ? atSplit : before.place;
+    open.set(parent, { ...before, place: { ...from, listed: allListed, knownChild: child } });
+  }
+  for (const { parent, child } of splits) {
+    if (child <= (open.get(parent)?.place.knownChild ?? 0)) continue;
+    open.get(child)?.eventLog.close();
+    open.delete(child);
+  }
+  return [...open.values()];
 }
 
 /** A stream that has sent no tuple of a partition, or that sends only tuples, skips old events. */
@@ -261,11 +298,9 @@ function startOf(
     seen,
     knownChild,
   }: { readonly after: After; readonly seen: Place | undefined; readonly knownChild: number },
-  bounds: EventsBounds | undefined,
+  { cut, last }: EventsBounds,
 ): Place | Failure {
-  if (bounds === undefined) return eventsUnavailable(partition);
-  const { cut, last } = bounds;
-  if (after === 'oldest') return { ...cut, listed: allListed, knownChild };
+  if (after === 'oldest') return { ...cut, listed: allListed, knownChild: 0 };
   if (seen === undefined) {
     const listed = after === 'all' ? 0 : (after?.listed ?? allListed);
     return { ...last, listed, knownChild };
