@@ -17,7 +17,10 @@ function cell(text: string): string {
 }
 
 function rowOf({ mutant, outcome, seed, checker }: Verdict): string {
-  const killer = outcome === 'killed' ? `${checker} | ${seed}` : `${outcome} | `;
+  const killer =
+    outcome === 'killed'
+      ? `${checker} | ${mutant.test === undefined ? seed : '–'}`
+      : `${outcome} | `;
   return `${rowStart(mutant)} ${killer} |\n`;
 }
 
@@ -26,9 +29,12 @@ export type Kill = Pick<Verdict, 'checker' | 'seed'>;
 
 /** The killed mutants of an earlier page, by the start of their rows. */
 export function killsIn(page: string): ReadonlyMap<string, Kill> {
-  const rows = page.matchAll(/^(\| .* \| [\w-]+ \|) ([^|]+) \| (\d+) \|$/gm);
+  const rows = page.matchAll(/^(\| .* \| [\w-]+ \|) ([^|]+) \| (\d+|–) \|$/gm);
   return new Map(
-    Array.from(rows, ([, row = '', checker = '', seed]) => [row, { checker, seed: Number(seed) }]),
+    Array.from(rows, ([, row = '', checker = '', seed]) => [
+      row,
+      { checker, seed: Number(seed) || 0 },
+    ]),
   );
 }
 
@@ -46,7 +52,8 @@ export function tableOf(verdicts: readonly Verdict[]): string {
 
 This page shows that the simulator finds bugs. Each row is a deliberate mistake in a copy of the build, most of
 them known from other systems or papers. *Killed by* names the checker that reported it, and *seed* is a seed of
-the simulator that shows it. The correct build passes at the same seed. A *profile* is the kind of faults and calls that the
+the simulator that shows it. The correct build passes at the same seed. Seeds shift when the code changes. Mistakes that seeds
+hardly ever reach are killed by a test instead. A *profile* is the kind of faults and calls that the
 seeds concentrate on. See [how consistency is tested](../guides/consistency.md#mutants). To write this page, run
 
 \`\`\`sh

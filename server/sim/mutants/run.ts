@@ -5,7 +5,7 @@
 import { spawn } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { linkModules, repositoryRoot as root } from '../../test/repository.ts';
 import { type WorldName, worldNames } from '../worlds.ts';
@@ -48,6 +48,8 @@ class Copy {
     }
     for (const name of ['errors.json', 'tuplet', 'google'])
       cpSync(join(root, 'proto', name), join(this.folder, 'proto', name), { recursive: true });
+    for (const name of ['package.json', 'ava.config.js', 'server/test/exit.mjs'])
+      cpSync(join(root, name), join(this.folder, name));
     linkModules(this.folder);
   }
 
@@ -78,7 +80,8 @@ class Copy {
   }
 
   async #run(mutant: Mutant): Promise<Omit<Verdict, 'mutant'>> {
-    const { world = 'node', profile } = mutant;
+    const { world = 'node', profile, test } = mutant;
+    if (test !== undefined) return failTest(this.folder, test);
     const known = earlier.get(rowStart(mutant));
     if (known !== undefined) {
       const again = await this.#hunt({ world, seed: known.seed, seeds: 1, profile });
@@ -135,7 +138,30 @@ async function hunt(
   ];
   args.push('--seeds', String(seeds), '--minutes', String(secondsMax / 60));
   if (profile !== undefined) args.push('--profile', profile);
-  const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] });
+  const { output, errors } = await runNode(folder, args);
+  const found = /^HUNT (\d+) ([^:]+): (.*)$/m.exec(output);
+  if (found !== null) {
+    const [, killing, checker = '', message = ''] = found;
+    return { outcome: 'killed', seed: Number(killing), checker, message };
+  }
+  const survived = /^HUNT none (.*)$/m.exec(output);
+  const message = survived?.[1] ?? errors.slice(-300).replaceAll('\n', ' ');
+  return { outcome: survived ? 'alive' : 'broken', seed: 0, checker: '', message };
+}
+
+/** Runs a test file of the build in a folder. */
+async function failTest(folder: string, test: string): Promise<Omit<Verdict, 'mutant'>> {
+  const ava = join(root, 'node_modules/.bin/ava');
+  const { output } = await runNode(folder, [ava, '--timeout', '30s', test]);
+  const [, message] = /✘ \[fail\]: (.*)/.exec(output) ?? [];
+  if (message !== undefined)
+    return { outcome: 'killed', seed: 0, checker: basename(test, '.js'), message };
+  const outcome = output.includes('✘') ? 'broken' : 'alive';
+  return { outcome, seed: 0, checker: '', message: output.slice(-300).replaceAll('\n', ' ') };
+}
+
+async function runNode(cwd: string, args: string[]): Promise<Record<'output' | 'errors', string>> {
+  const child = spawn(process.execPath, args, { cwd, stdio: ['ignore', 'pipe', 'pipe'] });
   let output = '';
   let errors = '';
   child.stdout.on('data', (bytes: Buffer) => {
@@ -148,20 +174,14 @@ async function hunt(
   const stop = setTimeout(() => child.kill('SIGKILL'), (secondsMax + 60) * 1000);
   await new Promise((resolve) => child.on('close', resolve));
   clearTimeout(stop);
-  const found = /^HUNT (\d+) ([^:]+): (.*)$/m.exec(output);
-  if (found !== null) {
-    const [, killing, checker = '', message = ''] = found;
-    return { outcome: 'killed', seed: Number(killing), checker, message };
-  }
-  const survived = /^HUNT none (.*)$/m.exec(output);
-  const message = survived?.[1] ?? errors.slice(-300).replaceAll('\n', ' ');
-  return { outcome: survived ? 'alive' : 'broken', seed: 0, checker: '', message };
+  return { output, errors };
 }
 
 function rowOf({ mutant, outcome, seed, checker, message }: Verdict): string {
-  const killer = `seed ${String(seed).padEnd(4)} ${checker.padEnd(24)} ${message.slice(0, 60)}`;
+  const by = mutant.test === undefined ? `seed ${seed}` : 'test';
+  const killer = `${by.padEnd(9)} ${checker.padEnd(24)} ${message.slice(0, 60)}`;
   const what = outcome === 'killed' ? killer : `${outcome} ${message}`;
-  return `  ${mutant.name.padEnd(60)}${what}\n`;
+  return `  ${mutant.name.padEnd(59)} ${what}\n`;
 }
 
 const help = `

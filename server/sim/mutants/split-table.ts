@@ -8,10 +8,17 @@ const group = `${node}/groups/partition-group.js`;
 const splitter = `${node}/groups/splitter.js`;
 const division = `${partition}/splits/division.js`;
 const forward = `${partition}/splits/forward.js`;
+const clusterMap = 'server/dist/src/core/cluster/cluster-map.js';
+const blockers = `${partition}/splits/blockers.js`;
+const notifyStart = `${node}/notify/notify-start.js`;
 const notify = `${node}/notify/notify.js`;
 
 function one(name: string, file: string, find: string, replace: string): Mutant {
   return { name, world: 'cluster', profile: 'splits', edits: [{ file, find, replace }] };
+}
+
+function killedBy(test: string, mutants: readonly Mutant[]): Mutant[] {
+  return mutants.map(({ name, edits }) => ({ name, edits, world: 'cluster', test }));
 }
 
 export const splitMutants: readonly Mutant[] = [
@@ -40,6 +47,12 @@ export const splitMutants: readonly Mutant[] = [
     `${node}/storage/file-store.js`,
     'held.add(linked.number);',
     '',
+  ),
+  one(
+    'a parent applies entries while it links its files and divides',
+    group,
+    'super.hasCommitted && this.#state.division === undefined',
+    'super.hasCommitted',
   ),
   // Y2
   one('a parent keeps its term after a split', group, 'this.replica.renewTerm();', 'void 0;'),
@@ -157,4 +170,189 @@ export const splitMutants: readonly Mutant[] = [
     'listed: parent.place.listed,',
     'listed: 0,',
   ),
+  // These need a narrow race or a second failure, or the simulator lacks their calls.
+  ...killedBy(`${partition}/test/splits.test.js`, [
+    one(
+      'a partition forgets a split that it has rejected',
+      `${partition}/splits/split.js`,
+      "    state.splitAttempt = attempt;\n    if (cut === undefined || !canCut(state, cut))\n        return { kind: 'miss' };",
+      "    if (cut === undefined || !canCut(state, cut))\n        return { kind: 'miss' };\n    state.splitAttempt = attempt;",
+    ),
+    one('a partition splits while its outbox has messages', blockers, 'outbox.count === 0 &&', ''),
+    one(
+      'a partition splits while events wait for named readers',
+      blockers,
+      '&& readers.bytes === 0',
+      '',
+    ),
+    one('a child lacks the results of request ids', division, 'child.requests.load(record);', ''),
+    one(
+      'a divided take is answered with some of its tuples',
+      `${partition}/sessions.js`,
+      'sequence <= known.dividedTake && record',
+      'false && record',
+    ),
+    one(
+      'a child does not know which sessions have ended',
+      division,
+      'child.sessions.mark(session, endedMs);',
+      'void 0;',
+    ),
+    one(
+      'a child forgets the low watermarks of sessions',
+      division,
+      'child.sessions.know(session, lowWatermark);',
+      'child.sessions.know(session);',
+    ),
+    one(
+      'a parent does not forward the end of joined claims',
+      forward,
+      'state.family.heirsOf(claim).includes(child)',
+      'false',
+    ),
+    one(
+      'a completion names its claims only where they have begun',
+      `${partition}/jobs/settle.js`,
+      'layout === undefined || elsewhere.size === 0',
+      'true',
+    ),
+    one(
+      'a forwarded request replaces a later wait',
+      `${partition}/jobs/wait-table.js`,
+      'last.job.revision > wait.job.revision',
+      'false',
+    ),
+    one(
+      'a stream skips a split while it needs no events',
+      `${partition}/notify-listing.js`,
+      'if (split !== undefined)',
+      'if (split !== undefined && needsEvents)',
+    ),
+    one(
+      'a stream reads a child before the older events of its parent',
+      `${partition}/notify-listing.js`,
+      'earlier.length > 0',
+      'false',
+    ),
+  ]),
+  ...killedBy('server/dist/src/core/cluster/test/plans.test.js', [
+    one(
+      'replicas move while their partition splits',
+      clusterMap,
+      'if (group === this.#pendingSplit?.parent)',
+      'if (false)',
+    ),
+    one(
+      'a partition splits while its replicas move',
+      clusterMap,
+      'placement === undefined || isMoving(placement)',
+      'placement === undefined',
+    ),
+  ]),
+  ...killedBy(`${node}/groups/test/partition-group.test.js`, [
+    one(
+      'a parent writes a snapshot before its split is published',
+      group,
+      'super.canSnapshot && isPublished',
+      'super.canSnapshot',
+    ),
+    one(
+      'a parent writes a snapshot before its node has stored the child',
+      group,
+      '&& this.unstoredChildren === 0',
+      '',
+    ),
+  ]),
+  ...killedBy(`${node}/placement/test/split-driver.test.js`, [
+    one(
+      'a split is published before the child has a leader',
+      `${node}/placement/split-driver.js`,
+      'else if (family.newestChild < child)\n                this.#report(attempt, undefined);',
+      'else\n                this.#report(attempt, family.children.find((split) => split.child === child));',
+    ),
+  ]),
+  ...killedBy(`${node}/storage/test/file-store.test.js`, [
+    one(
+      'the links of a child are not durable before its snapshot',
+      `${node}/storage/file-store.js`,
+      'await this.#disk.syncFolder(filesFolder);\n            this.all.set(linked.number, linked);',
+      'this.all.set(linked.number, linked);',
+    ),
+  ]),
+  ...killedBy(`${node}/router/test/router.test.js`, [
+    one(
+      'a router rejects a revision of a child that it does not know yet',
+      `${node}/router/router.js`,
+      'unknownPartition > 0 &&',
+      'false &&',
+    ),
+  ]),
+  ...killedBy(`${node}/peer-rpc/test/snapshot-cluster.test.js`, [
+    one(
+      'a backup has partitions from before and after a split',
+      `${node}/peer-rpc/snapshot-cluster.js`,
+      'newestChild !== (map.splits.at(-1)?.child ?? 0)',
+      'false',
+    ),
+  ]),
+  ...killedBy(`${leader}/test/splits.test.js`, [
+    one(
+      'a release returns joined claims although its anchor has moved',
+      `${leader}/mutations.js`,
+      'row === noRow && !state.family.isOnlyHolder(claim)',
+      'false',
+    ),
+    one(
+      'a parent confirms a message that it still forwards',
+      `${leader}/outbox-delivery.js`,
+      'this.whenDelivered(forwarded,',
+      'this.whenDelivered([],',
+    ),
+    one(
+      'an anchor that has moved counts as ended',
+      `${leader}/joined-claims.js`,
+      'isGone ? [',
+      'false ? [',
+    ),
+  ]),
+  ...killedBy('server/dist/src/core/raft/test/membership.test.js', [
+    one(
+      'an empty replica does not vote',
+      'server/dist/src/core/raft/election.js',
+      'const granted = free &&',
+      'const granted = free && raft.self() !== undefined &&',
+    ),
+  ]),
+  ...killedBy('server/dist/test/contract/splits.test.js', [
+    one(
+      'a child has the history of its parent',
+      division,
+      'child.finished.inherit(options);',
+      'child.finished.spaces.set(space, parent.finished.spaces.get(space));',
+    ),
+    one(
+      'a search of the history asks only the newer partitions',
+      `${node}/job-history/history-page.js`,
+      'partitionIds(partitions).map(',
+      'partitionIds(partitions).map((each) => Math.min(partitions, each + 1)).map(',
+    ),
+    one(
+      'a stream of the oldest events reads a child beside its parent',
+      notifyStart,
+      'child <= (open.get(parent)?.place.knownChild ?? 0)',
+      'true',
+    ),
+    one(
+      'a stream of the oldest events asks only the present partition of a key',
+      notifyStart,
+      'partitions.flatMap(lineOf)',
+      'partitions',
+    ),
+    one(
+      'a stream of the oldest events has a gap at a split',
+      notifyStart,
+      'isBefore(before.place, atSplit) ? atSplit : before.place',
+      'before.place',
+    ),
+  ]),
 ];

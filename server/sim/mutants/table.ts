@@ -27,6 +27,8 @@ export interface Mutant {
   readonly edits: readonly Edit[];
   /** The profile that exercises the changed code most; undefined: each seed draws its own. */
   readonly profile?: Profile | RaftProfile | ClusterProfile;
+  /** The built test that must notice the bug, if seeds hardly ever reach it. Path from the repository root. */
+  readonly test?: string;
 }
 
 /** Gives a mutant the profile that finds its bug soon. Other runs seldom find it. */

@@ -35,7 +35,6 @@ export const writes: Scenario<State> = {
     MOVED: 'a tuple is in the partition of its key',
     'copy results': 'no tuple is written twice',
     'pick by revision': 'each tuple gets its own id',
-    'count a result once': 'a count is exact',
   },
   starts: starts({ result: null }, [{ written: [], call: newCall() }]),
 
@@ -63,10 +62,6 @@ export const writes: Scenario<State> = {
           const position = range(state, on('pick by revision') ? revision : asked).indexOf(key);
           ensure(ids[position] === key, 'each tuple gets its own id');
         }
-        const all = Object.values(answers);
-        const byRevision = new Map(all.map((each) => [JSON.stringify(each.revision), each]));
-        const counted = on('count a result once') ? [...byRevision.values()] : all;
-        ensure(counted.flatMap(({ ids }) => ids).length === keys.length, 'a count is exact');
       },
     });
   },

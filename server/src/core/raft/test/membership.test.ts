@@ -39,6 +39,21 @@ test('a learner gets the log but has no vote', (t) => {
   t.is(group.replica(2).node.campaign(), 'not-promotable');
 });
 
+test('a replica without a configuration votes, because a node that has missed a split has one [6.17]', (t) => {
+  const group = new TestGroup(1);
+  const one = group.elect(1);
+  group.join(2);
+  group.cut.add(2);
+  one.node.proposeChange(change([add(2)]));
+  group.settle();
+  group.tick(30);
+  t.not(one.node.role, Role.leader);
+  t.deepEqual(group.replica(2).configuration.voters, []);
+  group.cut.clear();
+  group.tick(30);
+  t.is(one.node.role, Role.leader);
+});
+
 test('a new member counts as active, so its leader does not step down before it can answer', (t) => {
   const group = new TestGroup(1);
   const one = group.elect(1);

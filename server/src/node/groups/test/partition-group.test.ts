@@ -358,6 +358,12 @@ test('a parent writes no snapshot until the map has its child [6.17]', (t) => {
   t.false(group.canSnapshot);
 });
 
+test('a parent writes no snapshot until its node has stored the child [6.17]', (t) => {
+  const { group } = new Fixture();
+  group.unstoredChildren = 1;
+  t.false(group.canSnapshot);
+});
+
 test('a follower lags until it has applied most of what its leader has', (t) => {
   const { group } = new Fixture();
   while (group.appliedIndex < 5_000) group.state.pass((group.appliedIndex + 1) as LogIndex);
