@@ -103,7 +103,8 @@ export class NodeLog {
   }
 
   rejectedBy(peer: NodeId, { reason, message }: Rejection): void {
-    this.#logger.error(
+    // A busy peer can learn of a new node late. The node then tries again.
+    this.#logger[reason === 'UNKNOWN_NODE' ? 'warn' : 'error'](
       { peer: this.name(peer), reason },
       `${this.node(peer)} rejected this node: ${message}`,
     );
