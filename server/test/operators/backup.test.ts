@@ -276,7 +276,7 @@ test('a damaged or incomplete backup is not restored', async (t) => {
   const check = ['serve', '--check', '--restore', folder, '--data', temporaryFolder(t)];
   t.is((await runCommand(check)).code, 0);
 
-  const file = join(folder, 'partition-003.snapshot');
+  const file = join(folder, 'partition-001.snapshot');
   const whole = readFileSync(file);
   appendFileSync(file, 'x');
   const data = join(temporaryFolder(t), 'data');
@@ -284,7 +284,7 @@ test('a damaged or incomplete backup is not restored', async (t) => {
   t.is(rejected.code, 78);
   t.regex(
     rejected.said.join('\n'),
-    /cannot serve: cannot restore the backup: .*partition-003.snapshot is damaged/,
+    /cannot serve: cannot restore the backup: .*partition-001.snapshot is damaged/,
   );
   t.is((await runCommand(check)).code, 78);
 

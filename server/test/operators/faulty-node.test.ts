@@ -100,7 +100,7 @@ const commands: {
   'cluster replace': () => [['none'], 1],
   'cluster remove': () => [['none'], 1],
   'cluster transfer': () => [['1', 'none'], 1],
-  'cluster split': () => [['1']],
+  'cluster split': () => [['--tag', 'keyed']],
   'cluster accept-loss': () => [[]],
   'cluster upgrade': () => [['--check']],
   'cluster downgrade': () => [['--to', '1'], 1],
@@ -269,6 +269,8 @@ test('every command and a program do their work and end while one node is faulty
   };
   writeFileSync(join(folder, 'spaces.yaml'), 'spaces: { default: {} }');
   await prepare('write', 'kept');
+  await prepare('define', 'keyed', '--key', '1');
+  for (const key of [1, 2]) await prepare('write', `keyed,${key}`);
   await prepare('space', 'set', 'default', '--keep-done', '1d');
   await prepare('export', join(folder, 'exported'));
   const wrong: string[] = [];

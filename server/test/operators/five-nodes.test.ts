@@ -18,8 +18,8 @@ test.serial('five nodes bootstrap a cluster, and each serves all partitions', as
         .sort()
         .join();
     };
-    // Three replicas per partition. On a busy machine, one may be moving.
-    while ((await replicas()) !== '10,10,10,9,9') await pause(100);
+    // A partition for each node, with three replicas. On a busy machine, one may be moving.
+    while ((await replicas()) !== '3,3,3,3,3') await pause(100);
     await Promise.all(clients.map((client) => client.close()));
   } finally {
     await cluster.dispose();
