@@ -236,6 +236,21 @@ test.serial('alerts fire for full memory, and for the calls that fail because of
   });
 });
 
+test.serial('an alert fires for a tag without a key that fills the memory', async (t) => {
+  const { server, watch } = await watchedNode(t, {
+    arguments: ['--memory-bytes', '300MB', '--large-memory-bytes', '1GB'],
+  });
+  await using client = await connect(`tuplet://${server.address}`);
+  const tuples = Array.from({ length: 100 }, () => ['scan', 'x'.repeat(20_000)] as const);
+  await watch.fire(['TupletCannotSplit'], {
+    again: () =>
+      client
+        .space('default')
+        .writeMany(tuples, { timeoutMs: 1_000 })
+        .catch(() => undefined),
+  });
+});
+
 const hasDisk = testOnDisk('alerts fire for a full disk', 600, async (t, disk) => {
   const { server, watch } = await watchedNode(t, { folder: join(disk.folder, 'data') });
   try {
