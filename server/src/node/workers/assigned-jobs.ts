@@ -9,6 +9,12 @@ import type { WorkerContext } from './worker-context.ts';
 
 /** Only a job that runs for this many ms is watched, because that needs a call. */
 export const watchAfterMs = 50;
+/**
+ * On a busy node, short jobs look long, and their watches would make it busier. So a watch also waits for some
+ * round trips to the worker, but at most so many ms.
+ */
+const watchAfterMsMax = 2_000;
+const watchAfterRoundTrips = 4;
 /** A partition answers the watch of a stopped job at once. It is repeated after this many ms. */
 export const watchAgainMs = 1_000;
 /** Maximum number of watches that begin in one tick. */
@@ -61,6 +67,7 @@ export class AssignedJobs {
   readonly #slots: Record<JobState, number> = { running: 0, reported: 0, blocked: 0 };
   /** The last slot that was beyond the concurrency. */
   #spare: Slot | undefined;
+  #watchAfterMs = watchAfterMs;
 
   constructor(context: WorkerContext) {
     this.#context = context;
@@ -118,7 +125,7 @@ export class AssignedJobs {
         state: 'running',
         interruption: undefined,
         ping,
-        watch: nowMs + watchAfterMs,
+        watch: nowMs + this.#watchAfterMs,
         timeoutAtMs: nowMs + (options.claim.timeoutMs ?? Infinity) - options.batchWaitMs,
         roomDueMs: 0,
         // The claim of a new job includes the whole wait for its batch. That pause ends now.
@@ -157,6 +164,12 @@ export class AssignedJobs {
     job.interruption = why;
     if (job.state === 'running')
       this.#context.ports.send({ kind: 'interruption', claim: job.assignment, why });
+  }
+
+  /** The worker has answered a ping after so many ms. The wait for a watch grows at once, and shrinks slowly. */
+  measuredRoundTrip(ms: number): void {
+    const fitting = Math.min(watchAfterMs + watchAfterRoundTrips * ms, watchAfterMsMax);
+    this.#watchAfterMs = Math.max(fitting, this.#watchAfterMs / 2);
   }
 
   /** Begins the watches that are due. */

@@ -59,6 +59,8 @@ export class Worker {
   #batchId = 0;
   #ping = 0;
   #pong = 0;
+  /** When the first ping since the last pong was sent. */
+  #pingedAtMs: number | undefined;
   /** Regular pings since the last pong. Unlike a time, this does not count a pause of the node. */
   #unanswered = 0;
   #unconfirmedBytes = 0;
@@ -125,6 +127,9 @@ export class Worker {
   pong(number: number): void {
     const ping = Math.min(number, this.#ping);
     this.#unanswered = 0;
+    if (this.#pingedAtMs !== undefined)
+      this.#jobs.measuredRoundTrip(this.#context.nowMs - this.#pingedAtMs);
+    this.#pingedAtMs = undefined;
     this.#sessions.renew();
     const confirmed: Assignment[] = [];
     for (const job of ping > this.#pong ? this.#jobs.all() : []) {
@@ -207,6 +212,7 @@ export class Worker {
 
   #sendPing(): void {
     this.#ping += 1;
+    this.#pingedAtMs ??= this.#context.nowMs;
     this.#unconfirmedBytes = 0;
     this.#context.ports.send({ kind: 'ping', number: this.#ping });
   }
