@@ -6,8 +6,11 @@ import { type Client, connect, type Space, t } from '@tuplet/client';
 const workers = { count: 27, concurrency: 192 };
 /** Producers pause at this backlog, in addition to their open calls. */
 const backlogMax = 16_384;
-/** The program has at least so many calls open, and adjusts their number in this interval. */
-const callsMin = 16;
+/**
+ * The program has at least so many calls open. With fewer, they hardly get faster, so one slow moment would
+ * throttle the program for minutes.
+ */
+const callsMin = 384;
 const adjustMs = 1_000;
 /** Each lane of the grid has so many records of its own. */
 const laneRecords = 4;
