@@ -1,6 +1,6 @@
 /**
- * Draws the curves that `npm run bench -- scale --json FILE` has saved:
- * `node bench/dist/src/scale-chart.js FILE > bench/results/scale.svg`
+ * Draws the curves that `npm run bench -- scale --json FILE` has saved. For each load, the last file counts:
+ * `node bench/dist/src/scale-chart.js FILE… > bench/results/scale.svg`
  */
 import { readFileSync } from 'node:fs';
 import type { Sample } from './scale.ts';
@@ -38,8 +38,10 @@ function panelOf(kind: string, curve: readonly Sample[]): string {
   return parts.join('\n');
 }
 
-const saved = JSON.parse(readFileSync(process.argv[2] ?? 0, 'utf8'));
-const runs: Record<string, { readonly growth: readonly Sample[] }> = saved.scale.result;
+const saved = process.argv
+  .slice(2)
+  .map((file) => JSON.parse(readFileSync(file, 'utf8')).scale.result);
+const runs: Record<string, { readonly growth: readonly Sample[] }> = Object.assign({}, ...saved);
 const outer = {
   width: panel.left + panel.width + 20,
   height: panel.top + panel.height + panel.bottom,
