@@ -12,8 +12,8 @@ export interface LevelRange {
   readonly levelMax: number;
 }
 
-/** The levels that this version supports. Version 0.8.0 has level 16, 0.9.0 level 17, 0.11.0 level 18, 0.13.0 level 19, and 0.14.0 level 20. */
-export const levels: LevelRange = { levelMin: 16, levelMax: 20 };
+/** The levels that this version supports. Version 0.8.0 has level 16, 0.9.0 level 17, 0.11.0 level 18, 0.13.0 level 19, 0.14.0 level 20, and 0.15.0 level 21. */
+export const levels: LevelRange = { levelMin: 16, levelMax: 21 };
 /** The simulator changes `levels`, but not what the code can write. */
 const { levelMax: newest } = levels;
 
@@ -22,6 +22,8 @@ const { levelMax: newest } = levels;
  * messages have the option `(since)` instead.
  */
 export const featureLevels = {
+  /** Entries can run statements, and definitions can have an index. */
+  atomic: 21,
   /** The events of a dropped space lose their content. */
   blankDroppedEvents: 17,
   /** Entries leave out or postpone work that grows with the backlog of a space. */

@@ -74,7 +74,8 @@ function lackOfRoomFor(
   for (const row of replaced)
     growth -= tupleOverheadBytes + ((full === 'disk' && rows.stubBytes(row)) || rows.size(row));
   const usedBytes = ports.usedReserveBytes() + state.outbox.bytes;
-  const leftBytes = settledOf(change).length > 0 ? limits.workReserveBytes - usedBytes : 0;
+  const isWork = change.kind === 'atomic' ? change.isWork : settledOf(change).length > 0;
+  const leftBytes = isWork ? limits.workReserveBytes - usedBytes : 0;
   const fits = Number.isFinite(usedBytes) && growth <= Math.max(0, leftBytes);
   return fits ? undefined : lackOfRoom(context);
 }
@@ -84,6 +85,10 @@ function addedBytes(change: Change): number {
   if (change.kind === 'increment') return 0;
   if (change.kind === 'replace') return tupleOverheadBytes + change.bytes.length;
   if (change.kind === 'put') return tupleOverheadBytes + change.tuple.bytes.length;
+  if (change.kind === 'atomic') {
+    const { tuples = 0, bytes = 0 } = change.growthMax ?? {};
+    return tuples * tupleOverheadBytes + bytes;
+  }
   if (change.kind !== 'settle') return Number.POSITIVE_INFINITY;
   let bytes = 0;
   for (const { settlement } of change.claims) {

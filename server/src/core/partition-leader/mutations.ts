@@ -18,6 +18,7 @@ import { isLeftToUndo } from '../partition/jobs/job-life.ts';
 import type { Outcome } from '../partition/outcome.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
 import { rejectionOfChange, rejectionOfGrowth, tooManyDeliveries } from './admission.ts';
+import { AtomicCalls } from './atomic-calls.ts';
 import { busyMsMax } from './busy-tuples.ts';
 import { tooMuchToSettle } from './entry-size.ts';
 import type { LeaderContext } from './leader-context.ts';
@@ -54,6 +55,7 @@ export class Mutations {
   readonly #context: LeaderContext;
   readonly #takes: Takes;
   readonly #replaces: Replaces;
+  readonly #atomics: AtomicCalls;
   readonly #outboxMessages: OutboxMessages;
 
   constructor(context: LeaderContext, takes: Takes, outboxMessages: OutboxMessages) {
@@ -61,6 +63,7 @@ export class Mutations {
     this.#takes = takes;
     this.#outboxMessages = outboxMessages;
     this.#replaces = new Replaces(context, takes, this);
+    this.#atomics = new AtomicCalls(context, takes, this);
   }
 
   /**
@@ -93,6 +96,9 @@ export class Mutations {
       case 'put':
       case 'delete':
         this.#replaces.changeByKey(sent, change);
+        return;
+      case 'atomic':
+        this.#atomics.begin(sent, change);
         return;
       case 'settle': {
         const tooMuch = tooMuchToSettle(this.#context.state, change.claims);

@@ -61,6 +61,8 @@ export const rules: Readonly<Record<MethodName, Rule>> = {
   // This removes the old tuple.
   put: ['take', 'write'],
   delete: ['take'],
+  // Changes also need `take` and `write`.
+  atomic: ['read'],
   // A change also needs `take` and `write`.
   define: 'any',
   listDefinitions: 'any',

@@ -6,7 +6,6 @@
 import {
   canonicalTuple,
   canonicalValue,
-  durationMsMax,
   failureLimitMax,
   isProblem,
   isTraceparent,
@@ -58,7 +57,8 @@ import { textLengthMax } from '../../node/schedules/schedule.ts';
 import type { ClaimKey, JobChange, Original, Step } from '../../schema/gen/log.ts';
 import { namesTupleState } from '../../schema/gen/results.ts';
 import { definitionOf, fieldPathOf, orderOf, positionOf } from './definition-codec.ts';
-import { RejectedError, reject } from './rejected.ts';
+import { durationMs, RejectedError, reject } from './rejected.ts';
+import { statementsOf } from './statement-codec.ts';
 
 /** Maximum length of the name of a step, in characters. */
 const stepNameMax = 200;
@@ -134,6 +134,16 @@ export function requestOf(call: RouterCall): Request {
     }
     case 'get':
       return getOf(call.value);
+    case 'atomic': {
+      const { space, operation, statements, isWork } = call.value;
+      return {
+        kind: 'atomic',
+        space: spaceOf(space),
+        operation: operationOf(operation),
+        statements: statementsOf(statements),
+        isWork,
+      };
+    }
     case 'read':
     case 'readMany':
       return readOf(call);
@@ -158,6 +168,7 @@ function shortRequestOf(
         | 'writeIfAbsent'
         | 'put'
         | 'get'
+        | 'atomic'
         | 'read'
         | 'readMany'
         | 'take'
@@ -888,23 +899,6 @@ const stateOf: ReadonlyMap<contract.TupleState, States[number]> = new Map([
 
 const visible: States = [...ready, 'claimed'];
 const unfinished: States = [...visible, 'delayed', 'dead'];
-
-/**
- * Converts a duration to ms, rounded up. Throws RejectedError if it is below `leastMs` or above 100
- * years.
- */
-export function durationMs(
-  { seconds, nanos }: contract.DurationMessage,
-  field: string,
-  leastMs: number,
-): number {
-  const ms = seconds * 1_000 + Math.ceil(nanos / 1_000_000);
-  const whole = nanos >= 0 && nanos <= 999_999_999 && seconds >= 0;
-  if (whole && ms >= leastMs && ms <= durationMsMax) return ms;
-  const message = `must be ${leastMs} ms to 100 years, got ${seconds} s and ${nanos} ns`;
-  const reason = field === 'wait' ? 'WAIT_OUT_OF_RANGE' : 'LEASE_OUT_OF_RANGE';
-  return reject(reason, field, message, durationMsMax);
-}
 
 /** Returns an id, sequence number or revision. Throws RejectedError if it is missing. */
 export function positive<Id extends LogIndex | Sequence | SessionId | TupleId>(

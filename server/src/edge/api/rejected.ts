@@ -1,5 +1,6 @@
 /** How the checks of requests reject one. */
-import type { ErrorReason } from '@tuplet/proto';
+import { durationMsMax, type ErrorReason } from '@tuplet/proto';
+import type * as contract from '@tuplet/proto/contract';
 import { type Failure, invalid } from '../../node/router/failure.ts';
 
 /** Thrown for a request with an invalid field, and caught where calls start. */
@@ -15,4 +16,21 @@ export class RejectedError extends Error {
 /** Throws RejectedError for an invalid argument. */
 export function reject(reason: ErrorReason, field: string, message: string, limit?: number): never {
   throw new RejectedError(invalid(reason, field, message, limit));
+}
+
+/**
+ * Converts a duration to ms, rounded up. Throws RejectedError if it is below `leastMs` or above 100
+ * years.
+ */
+export function durationMs(
+  { seconds, nanos }: contract.DurationMessage,
+  field: string,
+  leastMs: number,
+): number {
+  const ms = seconds * 1_000 + Math.ceil(nanos / 1_000_000);
+  const whole = nanos >= 0 && nanos <= 999_999_999 && seconds >= 0;
+  if (whole && ms >= leastMs && ms <= durationMsMax) return ms;
+  const message = `must be ${leastMs} ms to 100 years, got ${seconds} s and ${nanos} ns`;
+  const reason = field === 'wait' ? 'WAIT_OUT_OF_RANGE' : 'LEASE_OUT_OF_RANGE';
+  return reject(reason, field, message, durationMsMax);
 }

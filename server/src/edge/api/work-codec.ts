@@ -15,7 +15,6 @@ import type { ClaimKey } from '../../schema/gen/log.ts';
 import {
   claimKeyOf,
   claimOf,
-  durationMs,
   positive,
   required,
   sessionLeaseOf,
@@ -23,7 +22,7 @@ import {
   textOf,
 } from './decode.ts';
 import { stored } from './encode.ts';
-import { RejectedError, reject } from './rejected.ts';
+import { durationMs, RejectedError, reject } from './rejected.ts';
 import { statusOf } from './status.ts';
 
 const concurrencyMax = 4_096;

@@ -78,13 +78,13 @@ export class Quotas {
     if (record === undefined || quotas === undefined || growth === undefined) return undefined;
     const { name, id } = record;
     const { writeRateMax } = quotas;
-    const isWrite =
-      change.kind === 'write' || change.kind === 'write-if-absent' || change.kind === 'put';
+    const isWork = change.kind === 'atomic' && change.isWork;
+    const isWrite = ['write', 'write-if-absent', 'put', 'atomic'].includes(change.kind) && !isWork;
     const full = this.#fullness(record, quotas, growth, isWrite ? 1 : workShare);
     if (full !== undefined) return full;
     // The results of workers count, but are always accepted: otherwise finished work would be lost.
     const isSave = change.kind === 'replace' && change.target.kind === 'claim';
-    if (change.kind === 'settle' || isSave || writeRateMax === 0) return undefined;
+    if (change.kind === 'settle' || isSave || isWork || writeRateMax === 0) return undefined;
     if (this.#leftOf(id, writeRateMax).count >= 1) return undefined;
     const message = `space ${name} has reached its quota of ${writeRateMax} writes per second; write more slowly, or raise the quota with \`tuplet space set ${name} --max-write-rate NUMBER\``;
     return { reason: 'WRITE_RATE', message };
@@ -309,6 +309,13 @@ function growthOf(
     case 'replace':
       if ('change' in change) return growthOf(change.change, replacedBytes);
       return { tuples: 0, bytes: Math.max(0, change.bytes.length - replacedBytes), writes: 1 };
+    case 'atomic': {
+      if ('change' in change) return growthOf(change.change);
+      const writes = change.statements.filter(
+        ({ action }) => action === 'put' || action === 'update',
+      ).length;
+      return change.growthMax && { ...change.growthMax, writes };
+    }
     case 'increment':
       return { tuples: 0, bytes: 0, writes: 1 };
     case 'settle': {
@@ -344,7 +351,9 @@ function countRemoved({ tuple, joined, returned }: SettledClaim): number {
 /** The space in which a command writes tuples. */
 function spaceOf(command: Command): SpaceId | undefined {
   if (command.kind === 'write' || command.kind === 'settle') return command.space;
-  return command.kind === 'replace' || command.kind === 'keyed' ? command.change.space : undefined;
+  const hasChange =
+    command.kind === 'replace' || command.kind === 'keyed' || command.kind === 'atomic';
+  return hasChange ? command.change.space : undefined;
 }
 
 function sizeOf(tuples: readonly NewTuple[]): number {

@@ -23,6 +23,7 @@ import type {
   SearchPlan,
 } from '../../schema/gen/coordination.ts';
 import type {
+  AtomicChange,
   ClaimOptions,
   ClaimTarget,
   Definition,
@@ -37,11 +38,13 @@ import type {
   Wait,
 } from '../../schema/gen/log.ts';
 import type {
+  AtomicResult,
   SettledResult,
   StoredTuple,
   TupleState,
   WrittenTuple,
 } from '../../schema/gen/results.ts';
+import { statementsBytes } from '../../schema/statements.ts';
 import type { Failure } from './failure.ts';
 
 /** Identifies the operation. The router adds the space to a request id. */
@@ -120,6 +123,12 @@ export interface DeleteRequest
   extends Omit<GetRequest, 'kind'>,
     Pick<PutRequest, 'operation' | 'revision'> {
   readonly kind: 'delete';
+}
+
+/** The gateway has checked the statements. */
+export interface AtomicRequest extends Pick<AtomicChange, 'kind' | 'statements' | 'isWork'> {
+  readonly space: SpaceRef;
+  readonly operation: Identity | undefined;
 }
 
 export interface DefineRequest {
@@ -360,6 +369,7 @@ export type Request =
   | TakeRequest
   | ReplaceRequest
   | IncrementRequest
+  | AtomicRequest
   | CountRequest
   | RenewRequest
   | CancelRequest
@@ -404,6 +414,8 @@ export function requestBytes(request: Request): number {
     case 'get':
     case 'delete':
       return request.keys.reduce((sum, key) => sum + request.tag.length + key.length + idBytes, 0);
+    case 'atomic':
+      return statementsBytes(request.statements);
     case 'set-schedule':
       return request.tuple.length;
     case 'count':
@@ -482,6 +494,7 @@ export type Answer =
     }
   /** A sum, a minimum or a maximum, as an encoded `Value` message. Undefined if there is none. */
   | { readonly kind: 'aggregated'; readonly value: Uint8Array | undefined }
+  | AtomicResult
   /** define, list-definitions. */
   | DefinitionsAnswer
   /** read, take. */

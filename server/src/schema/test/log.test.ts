@@ -30,6 +30,7 @@ import type {
 import type { Command, Entry, NewTuple, Operation, SessionOperation } from '../gen/log.ts';
 import { type ReaderChange, readEntry, writeEntry } from '../gen/log.ts';
 import { levels, levelsText } from '../levels.ts';
+import { atomicChange } from './testing-atomic.ts';
 
 /** The loader's codecs are those of the protobufjs runtime. */
 const includeDirs = [fileURLToPath(new URL('../../../../../proto/', import.meta.url))];
@@ -212,6 +213,11 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
     definitions: fc.array(
       fc.record({ kind: fc.constant('definition' as const), space, definition }),
     ),
+  }),
+  atomic: fc.record({
+    kind: fc.constant('atomic' as const),
+    operation,
+    change: fc.constant(atomicChange),
   }),
   keyed: fc.record({
     ...{ kind: fc.constant('keyed' as const), operation: session },

@@ -79,6 +79,7 @@ import type {
   StoredTuple,
   TupleState,
 } from '../../../schema/gen/results.ts';
+import { atomicChange } from '../../../schema/test/testing-atomic.ts';
 
 /** For each kind of a union, a function that creates a random example. */
 type Makers<U extends { readonly kind: string }> = {
@@ -209,6 +210,21 @@ function storedTuple(prng: Prng): StoredTuple {
 
 /** Outcomes by kind. */
 export const results: Makers<Result> = {
+  atomic: (prng) => ({
+    kind: 'atomic',
+    space: space(prng),
+    counts: several(prng, 1, orZero),
+    tuples: several(prng, 0, (inner) => ({
+      statement: 2,
+      bytes: key(inner),
+      revision: orZero(inner),
+      leaseMs: 7,
+      isClaimed: true,
+    })),
+    isUnmet: true,
+    revision: orZero(prng),
+    timestampUs: orZero(prng),
+  }),
   handed: (prng) => ({ kind: 'handed', tuples: several(prng, 1, storedTuple) }),
   written: (prng) => ({
     kind: 'written',
@@ -276,6 +292,7 @@ function definition(prng: Prng): Definition {
 
 /** Changes by kind. */
 export const changes: Makers<Change> = {
+  atomic: (prng) => ({ ...atomicChange, space: space(prng) }),
   put: (prng) => ({
     kind: 'put',
     space: space(prng),

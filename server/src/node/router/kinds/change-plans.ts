@@ -25,6 +25,7 @@ import type { Call, CallPorts } from '../call.ts';
 import { type Failure, identityReused, invalid, isFailure, rejectedBy } from '../failure.ts';
 import type {
   Answer,
+  AtomicRequest,
   CancelRequest,
   DeleteRequest,
   IncrementRequest,
@@ -68,6 +69,7 @@ type ChangeRequest =
   | DeleteRequest
   | ReplaceRequest
   | IncrementRequest
+  | AtomicRequest
   | CancelRequest
   | RenewRequest
   | SettleRequest;
@@ -138,6 +140,8 @@ function planOf(request: ChangeRequest, space: RoutedSpace): Plan | Failure {
       return replace(request, space);
     case 'increment':
       return increment(request, space);
+    case 'atomic':
+      return atomic(request, space);
     case 'settle':
       return settle(request, space);
     default:
@@ -239,6 +243,30 @@ function increment(request: IncrementRequest, space: RoutedSpace): Plan | Failur
   const { template } = target;
   const by = delta.slice();
   const change: Change = { kind: 'increment', space: space.id, template, field, delta: by };
+  return planFor(space, [partition], change);
+}
+
+/** All tags must be in one slot, and none of them may have split. */
+function atomic({ statements, isWork }: AtomicRequest, space: RoutedSpace): Plan | Failure {
+  const places = statements.map(({ tuple }) => space.placeOfTag(tuple));
+  const [first] = places;
+  const apart = places.findIndex((place) => place === undefined || place.slot !== first?.slot);
+  if (first === undefined || apart >= 0) {
+    const message = places[apart]
+      ? "its tag is not together with that of the first statement; create the space with { together: [['a', 'b']] }, or with { together: true }"
+      : 'its tag has split over several partitions; use a new tag, and define it with split: false';
+    return invalid('NOT_PINNED', `statements[${apart}].tuple`, message);
+  }
+  const { slot, partition } = first;
+  const { tupleBytesMax } = space.record.settings;
+  const change = {
+    kind: 'atomic',
+    space: space.id,
+    slot,
+    statements,
+    tupleBytesMax,
+    isWork,
+  } as const;
   return planFor(space, [partition], change);
 }
 
@@ -417,6 +445,7 @@ const resultsOf: Readonly<Record<ChangeRequest['kind'], readonly Result['kind'][
   'write-if-absent': ['written', 'unchanged'],
   replace: ['replaced', 'unchanged'],
   increment: ['replaced', 'unchanged'],
+  atomic: ['atomic', 'unchanged'],
   cancel: ['cancelled'],
   renew: ['renewed'],
   settle: ['settled', 'unchanged'],
