@@ -1,282 +1,220 @@
-/** Adds jobs: one, many, or whole flows. */
-import type { JobJson } from 'bullmq';
-import { writeAlarm, writeJob } from './alarm.ts';
-import { changeJob } from './calls.ts';
-import type { QueueConnection } from './connection.ts';
+/** Adds jobs and flows. */
+import { computed } from '@tuplet/client';
+import type { JobJson, ParentKeyOpts } from 'bullmq';
 import { deduplicate } from './deduplication.ts';
-import { publish } from './event.ts';
+import { placeholder, placeholderOffset } from './events.ts';
 import { type Code, codes } from './failure.ts';
+import { addChild, childKey, parentOf, releaseIfDone } from './flows.ts';
+import { checkSize, delay, emitWaiting, enqueue, park } from './states.ts';
+import type { Store } from './store.ts';
+import { inChunks, type Transaction } from './transaction.ts';
 import {
-  afterChildren,
-  type Family,
-  familyOf,
-  familyTuple,
-  noFamily,
-  parentOf,
-  readFamily,
-  resume,
-  settleChild,
-} from './flows.ts';
-import {
-  delayed,
-  detailsWith,
+  column,
+  type EntryKey,
+  entryColumn,
+  entryKey,
+  idValue,
   type Job,
-  type JobPlace,
-  keyOf,
-  tupleOf,
-  waiting,
-  withId,
-} from './job.ts';
-import { notePriority } from './priority.ts';
-import { findJob } from './queries.ts';
-import { takenId, withReserved } from './reservation.ts';
-import { Step } from './step.ts';
+  type JobKey,
+  jobTag,
+  keyText,
+  parts,
+  wellFormed,
+} from './tuples.ts';
 
 export interface Addition {
   readonly queue: string;
   readonly job: JobJson;
-  /** Empty if the job gets the next number. */
-  readonly id: string;
-  /** True if no other job can have this id. */
-  readonly isRandomId?: boolean;
-  readonly parentKey?: string | undefined;
-  readonly waitsForChildren?: boolean | undefined;
+  /** Empty or undefined: the next number of the queue. */
+  readonly jobId: string | undefined;
+  readonly parentKeyOpts?: ParentKeyOpts | undefined;
+}
+
+type Template = Pick<JobJson, 'name' | 'data' | 'opts' | 'timestamp'> & Partial<JobJson>;
+
+/** A job that is in no list yet. */
+export function newJob({ queue, id }: JobKey, template: Template): Job {
+  const { name, data, opts, timestamp, parent, parentKey, repeatJobKey } = template;
+  const { delay = 0, priority = 0, deduplication } = opts;
+  const deduplicationId = deduplication?.id;
+  const details = {
+    opts,
+    timestamp,
+    delay,
+    priority,
+    parent,
+    parentKey,
+    repeatJobKey,
+    deduplicationId,
+    bytes: Buffer.byteLength(String(name)) + Buffer.byteLength(data),
+  };
+  return {
+    ...{ queue, id, state: 'waiting', rank: 0, place: null, token: null, lockedUs: 0, lockMs: 0 },
+    ...{ processedOn: null, processedBy: null, attemptsStarted: 0, name: wellFormed(name), data },
+    details: details as Job['details'],
+  };
+}
+
+/** Puts a new job into its first list. */
+export async function insert(transaction: Transaction, job: Job, isParent = false): Promise<void> {
+  const { queue, id: jobId, name, details } = job;
+  transaction.emit(queue, { event: 'added', jobId, name });
+  if (isParent) {
+    park(transaction, job, 'waiting-children', details.timestamp);
+    transaction.emit(queue, { event: 'waiting-children', jobId });
+  } else if (details.delay > 0) delay(transaction, job, details.timestamp, details.delay);
+  else {
+    enqueue(transaction, job, details.opts.lifo ? 'lifo' : 'back');
+    emitWaiting(transaction, job);
+  }
+  const parent = parentOf(job);
+  if (parent !== undefined) await addChild(transaction, parent, job);
+}
+
+/** Takes the next ids of a queue in a call of its own, and returns the last one. */
+export async function reserveIds(store: Store, queue: string, count: number): Promise<number> {
+  const key = entryKey(queue, 'counter');
+  const set = { [entryColumn.number]: computed.add(count) };
+  const update = { update: key, set, fields: entryColumn.number + 1 };
+  const result = await store.atomic([update, { put: [...key, count, ''], ifNone: [update] }]);
+  return (result.tuples(update)[0]?.fields[entryColumn.number] as number | undefined) ?? count;
+}
+
+const sizeOf = ({ job }: Addition): number => job.data.length;
+
+/** Adds jobs to one queue. Returns for each its id, or BullMQ's code for why it was not added. */
+export function addJobs(
+  store: Store,
+  queue: string,
+  all: readonly Addition[],
+): Promise<(string | Code)[]> {
+  /** The ids that are reserved, by position. A further attempt uses them again. */
+  const reserved: string[] = [];
+  return inChunks<Addition, string | Code>(
+    store,
+    all,
+    async (transaction, chunk, start) => {
+      transaction.isWork = false;
+      const isCounted = chunk.some(({ jobId }) => !jobId);
+      // Only the tuple of a job and its events can have a placeholder.
+      const isPlain = chunk.every(
+        ({ job }) => (job.parentKey ?? job.opts.deduplication) === undefined,
+      );
+      const counts =
+        isCounted && isPlain && transaction.isGuessing && reserved[start] === undefined;
+      const counter = counts ? transaction.countIds(queue, chunk.length) : undefined;
+      const nextId = async (at: number): Promise<string> => {
+        const left = chunk.length - at;
+        if (counter !== undefined) return placeholder(left - 1);
+        if (!isCounted) transaction.skipId(queue);
+        else if (reserved[start + at] === undefined) {
+          const last = await reserveIds(store, queue, left);
+          for (let each = 0; each < left; each += 1)
+            reserved[start + at + each] = String(last - left + 1 + each);
+        }
+        return reserved[start + at] ?? '';
+      };
+      const ids: (string | Code)[] = [];
+      for (const [at, addition] of chunk.entries())
+        ids.push(await add(transaction, addition, () => nextId(at), false));
+      if (counter === undefined) return ids;
+      return () => {
+        const last = transaction.result.tuples(counter)[0]?.fields[entryColumn.number] as number;
+        return ids.map((id, at) =>
+          chunk[at]?.jobId ? id : String(last + (placeholderOffset(id as string) ?? 0)),
+        );
+      };
+    },
+    sizeOf,
+  );
 }
 
 /**
- * Adds the jobs, in one step if there are up to about 1,000 and 3 MiB. Returns for each its id, or a code
- * if it cannot be added.
+ * Adds the jobs of flows, each parent before its children. If they need several calls, a parent has an extra pending
+ * child until its last real one is added. So it cannot start too early.
  */
-export async function add(
-  connection: QueueConnection,
-  additions: readonly Addition[],
-): Promise<(string | Code)[]> {
-  const ids = await idsFor(connection, additions);
-  const jobs = additions.map((addition, at) => newJob(addition, ids[at] as string));
-  const { space } = connection;
-  const custom = jobs.filter((_, at) => additions[at]?.id !== '' && !additions[at]?.isRandomId);
-  const [only] = custom;
-  if (jobs.length === 1 && only !== undefined && isPlain(only) && (await addOnce(connection, only)))
-    return [only.id];
-  const { adding, results } = await withReserved(space, custom, (found, check) =>
-    new Step(space).run(async (step) => {
-      const adding = new Adding(connection, step, found);
-      const results = await adding.all(jobs, check);
-      return { adding, results };
-    }),
-  );
-  await adding.finish();
-  return results;
-}
-
-/** A step that takes tuples can write 100 others, and each job needs up to 4 of them. */
-const relatedMax = 25;
-
-/** Adds any number of jobs. If they have relations to others, or their own ids, not in one step. */
-export async function addMany(
-  connection: QueueConnection,
-  additions: readonly Addition[],
-): Promise<(string | Code)[]> {
-  const arePlain = additions.every((addition) => isPlain(newJob(addition, '')));
-  if (arePlain && additions.every(({ id }) => id === '')) return await add(connection, additions);
-  const size = arePlain ? 1 : relatedMax;
-  const batches = Array.from({ length: Math.ceil(additions.length / size) }, (_, at) =>
-    additions.slice(at * size, (at + 1) * size),
-  );
-  if (arePlain) return (await Promise.all(batches.map((batch) => add(connection, batch)))).flat();
-  const results: (string | Code)[] = [];
-  for (const batch of batches) results.push(...(await add(connection, batch)));
-  return results;
-}
-
-/** Adds a job with a custom id, unless it exists. Returns false if the id is only reserved. */
-async function addOnce({ space }: QueueConnection, job: Job): Promise<boolean> {
-  const { queue, id } = job;
-  await notePriority(space, job);
-  const written = await space.writeIfAbsent(tupleOf(job), takenId(job));
-  if (written !== undefined && job.state !== 'delayed') return true;
-  if (written === undefined && (await findJob(space, queue, id)) === undefined) return false;
-  await new Step(space).run(async (step) => {
-    if (written === undefined) publish(step, queue, 'duplicated', { jobId: id });
-    // Also for a duplicate: the first call may have failed before its alarm was written.
-    if (job.state === 'delayed') writeAlarm(step, job);
-  });
-  return true;
-}
-
-/** Gives an active job a parent, which already waits for it. */
-async function joinParent(
-  connection: QueueConnection,
-  { queue, id }: Job,
-  details: Record<string, unknown>,
-): Promise<void> {
-  await changeJob(connection, { queue, id }, 'addJob', { details });
-  const now = await findJob(connection.space, queue, id);
-  if (now?.state !== 'completed') return;
-  // It has ended before it knew its parent.
-  const value = now.details.returnvalue ?? 'null';
-  await new Step(connection.space).run((step) =>
-    settleChild(step, now, { kind: 'completed', value }),
+export async function addFlow(store: Store, all: readonly Addition[]): Promise<(string | Code)[]> {
+  const lastChild = new Map(all.map(({ job }, at) => [job.parentKey, at]));
+  /** The parents that lack a child because it has another one. */
+  const incomplete = new Set<string | undefined>();
+  return inChunks<Addition, string | Code>(
+    store,
+    all,
+    async (transaction, chunk, start) => {
+      transaction.isWork = false;
+      const ids: (string | Code)[] = [];
+      const parents = new Map<string, JobKey>();
+      for (const addition of chunk) {
+        const { queue, job, jobId } = addition;
+        const nextId = async (): Promise<string> => {
+          if (!jobId) return String(await reserveIds(store, queue, 1));
+          transaction.skipId(queue);
+          return jobId;
+        };
+        const id = await add(transaction, addition, nextId, true);
+        ids.push(id);
+        if (id === codes.otherParent) incomplete.add(job.parentKey);
+        const parent = parentOf({ details: job as Job['details'] });
+        if (parent !== undefined && id !== codes.missingParent)
+          parents.set(keyText(parent), parent);
+      }
+      for (const [key, parent] of parents) {
+        const more: EntryKey = [...parts(parent, 'child-pending'), ''];
+        const isLast = (lastChild.get(key) ?? 0) < start + chunk.length;
+        if (!isLast) transaction.put(more);
+        else if (start > 0 && (await transaction.has(more, false))) transaction.delete(more);
+        if (isLast && !incomplete.has(key)) await releaseIfDone(transaction, parent, Date.now());
+      }
+      return ids;
+    },
+    sizeOf,
   );
 }
 
-const isPlain = (job: Job): boolean =>
-  !job.details.deduplicationId && parentOf(job) === undefined && job.state !== 'waiting-children';
-
-async function idsFor(
-  connection: QueueConnection,
-  additions: readonly Addition[],
-): Promise<string[]> {
-  const missing = new Map<string, number>();
-  for (const { queue, id } of additions)
-    if (id === '') missing.set(queue, (missing.get(queue) ?? 0) + 1);
-  const found = new Map<string, string[]>();
-  for (const [queue, count] of missing) found.set(queue, await connection.ids(queue, count));
-  return additions.map(({ queue, id }) => (id === '' ? (found.get(queue)?.shift() as string) : id));
+async function add(
+  transaction: Transaction,
+  { queue, job: json, jobId, parentKeyOpts }: Addition,
+  nextId: () => Promise<string>,
+  isInFlow: boolean,
+): Promise<string | Code> {
+  const parent = parentOf({ details: json as Job['details'] });
+  if (parent !== undefined && (await transaction.job(parent)) === undefined)
+    return codes.missingParent;
+  const counted = await nextId();
+  const job = newJob({ queue, id: jobId ? wellFormed(jobId) : counted }, json);
+  const present = jobId ? await transaction.job(job, true) : undefined;
+  if (present !== undefined) return addAgain(transaction, present, job, isInFlow);
+  checkSize(transaction, job);
+  const isParent = parentKeyOpts?.addToWaitingChildren === true;
+  const other = await deduplicate(transaction, job, isParent);
+  if (other === undefined) await insert(transaction, job, isParent);
+  return other ?? job.id;
 }
 
-export function newJob(addition: Addition, id: string): Job {
-  const { queue, job: json, parentKey, waitsForChildren = false } = addition;
-  const { id: _, name, data, priority, ...others } = json;
-  const opts = json.opts ?? {};
-  const delay = json.delay ?? opts.delay ?? 0;
-  const timestamp = json.timestamp ?? Date.now();
-  const details = { ...others, delay, timestamp, ...(parentKey ? { parentKey } : {}) };
-  const job: Job = {
-    queue,
-    id,
-    name,
-    details,
-    state: 'wait',
-    at: timestamp,
-    priority: priority ?? opts.priority ?? 0,
-    data: data ?? '{}',
-  };
-  if (waitsForChildren) return { ...job, state: 'waiting-children' };
-  if (delay > 0) return delayed(job, undefined, timestamp + delay);
-  return waiting(job, undefined, opts.lifo === true);
-}
-
-class Adding {
-  readonly #connection: QueueConnection;
-  readonly #step: Step;
-  readonly #found: ReadonlyMap<string, Job>;
-  readonly #jobs = new Map<string, Job>();
-  readonly #families = new Map<string, readonly [JobPlace, Family]>();
-  /** By deduplication id. */
-  readonly #winners = new Map<string, string>();
-  readonly #later: (() => Promise<void>)[] = [];
-
-  /** `found`: the jobs that already have one of the custom ids. */
-  constructor(connection: QueueConnection, step: Step, found: ReadonlyMap<string, Job>) {
-    this.#found = found;
-    this.#connection = connection;
-    this.#step = step;
+/** A job with this id exists. It only gets the new parent, unless it has another one. */
+async function addAgain(
+  transaction: Transaction,
+  present: Job,
+  job: Job,
+  isInFlow: boolean,
+): Promise<string | Code> {
+  const [parent, oldParent] = [parentOf(job), parentOf(present)];
+  if (parent !== undefined) {
+    const isOther = oldParent !== undefined && keyText(oldParent) !== keyText(parent);
+    if (isOther && (await transaction.job(oldParent)) !== undefined) return codes.otherParent;
+    if (present.state === 'completed') {
+      const stored = transaction.before({ read: [jobTag, job.queue, idValue(job.id)], fields: 0 });
+      transaction.put(childKey(parent, 'processed', job), {
+        text: computed.copy(stored, column.result),
+      });
+      if (!isInFlow) await releaseIfDone(transaction, parent, job.details.timestamp);
+    } else await addChild(transaction, parent, job);
+    Object.assign(present.details, {
+      parent: job.details.parent,
+      parentKey: job.details.parentKey,
+    });
+    transaction.save(present);
   }
-
-  /** What must happen after the step. */
-  async finish(): Promise<void> {
-    for (const each of this.#later) await each();
-  }
-
-  /** Calls `check` before anything is written. */
-  async all(jobs: readonly Job[], check: () => void): Promise<(string | Code)[]> {
-    const results: (string | Code)[] = [];
-    for (const job of jobs) results.push(await this.#one(job));
-    // A large flow does not fit into a step that has taken tuples, so it is written just before.
-    // Jobs that end meanwhile wait for their parent's family, which the step holds.
-    const parents = [...this.#families.keys()].filter((key) => !this.#jobs.has(key));
-    const isLarge =
-      this.#jobs.size > relatedMax && Math.max(this.#winners.size, parents.length) <= relatedMax;
-    const own = isLarge ? new Step(this.#connection.space) : this.#step;
-    // Before the jobs: a child that ends while others are still being written must find its family.
-    for (const [key, [parent, family]] of this.#families)
-      (this.#jobs.has(key) ? own : this.#step).write(familyTuple(parent, family));
-    for (const [key, job] of this.#jobs) {
-      const waits = job.state === 'waiting-children';
-      const isOver = waits && this.#families.get(key)?.[1].pending.length === 0;
-      await writeJob(own, isOver ? afterChildren(job, undefined) : job);
-    }
-    check();
-    if (isLarge) await own.commit();
-    return results;
-  }
-
-  async #one(job: Job): Promise<string | Code> {
-    const winner = await this.#winner(job);
-    if (winner !== undefined) return winner;
-    const parent = parentOf(job);
-    const family = parent && (await this.#family(parent));
-    if (parent !== undefined && family === undefined) return codes.missingParent;
-    const known = this.#found.get(keyOf(job));
-    // Read it again: the job may have ended before this step took the family.
-    const now = known && parent && (await findJob(this.#connection.space, job.queue, job.id));
-    const same = this.#jobs.get(keyOf(job)) ?? now ?? known;
-    if (same !== undefined) return await this.#again(same, job, parent, family);
-    this.#jobs.set(keyOf(job), job);
-    if (job.state === 'waiting-children')
-      this.#families.set(keyOf(job), [{ queue: job.queue, id: job.id }, noFamily()]);
-    family?.pending.push(keyOf(job));
-    return job.id;
-  }
-
-  /** The job that is there already, perhaps among those of this step. */
-  async #winner(job: Job): Promise<string | undefined> {
-    const { deduplicationId } = job.details;
-    const key = keyOf({ queue: job.queue, id: deduplicationId ?? '' });
-    const known = this.#winners.get(key);
-    if (known !== undefined) {
-      const fields = { jobId: known, deduplicationId, deduplicatedJobId: job.id };
-      publish(this.#step, job.queue, 'deduplicated', fields);
-      return known;
-    }
-    const winner = await deduplicate(this.#connection, this.#step, job);
-    if (deduplicationId) this.#winners.set(key, winner ?? job.id);
-    return winner;
-  }
-
-  /** The family of a parent. Undefined if there is no such parent. */
-  async #family(parent: JobPlace): Promise<Family | undefined> {
-    const known = this.#families.get(keyOf(parent))?.[1];
-    if (known !== undefined) return known;
-    const { space } = this.#connection;
-    await this.#connection.mark(parent);
-    const isThere = await findJob(space, parent.queue, parent.id);
-    if (isThere === undefined && !this.#jobs.has(keyOf(parent))) return undefined;
-    const initial = familyTuple(parent, noFamily());
-    const family = readFamily(await this.#step.takeOrCreate(familyOf(parent), initial));
-    this.#families.set(keyOf(parent), [parent, family]);
-    return family;
-  }
-
-  /** A job with this id exists. It can get a parent. */
-  async #again(
-    same: Job,
-    job: Job,
-    parent: JobPlace | undefined,
-    family: Family | undefined,
-  ): Promise<string | Code> {
-    const { queue, id } = same;
-    if (parent !== undefined && family !== undefined) {
-      const { space } = this.#connection;
-      const old = parentOf(same);
-      const isOther = old !== undefined && keyOf(old) !== keyOf(parent);
-      if (isOther && (await space.read(withId(old.queue, old.id))) !== undefined)
-        return codes.otherParent;
-      const key = keyOf(same);
-      if (same.state === 'completed') {
-        family.processed[key] = same.details.returnvalue ?? 'null';
-        if (family.pending.length === 0) await resume(this.#step, parent);
-      } else if (!family.pending.includes(key)) family.pending.push(key);
-      const { parent: link, parentKey } = job.details;
-      const details = detailsWith(same, { parent: link, parentKey });
-      if (this.#jobs.has(key)) this.#jobs.set(key, { ...same, details });
-      else if (same.state === 'active')
-        this.#later.push(() => joinParent(this.#connection, same, { parent: link, parentKey }));
-      else if ((await this.#step.take(withId(queue, id, same.state), 0)) !== undefined)
-        await writeJob(this.#step, { ...same, details: { ...details, from: same.state } });
-    }
-    publish(this.#step, queue, 'duplicated', { jobId: id });
-    return id;
-  }
+  transaction.emit(job.queue, { event: 'duplicated', jobId: job.id });
+  return job.id;
 }

@@ -1,215 +1,234 @@
-/** BullMQ's interface for stores (`IQueueBackend`), on a Tuplet space. This part is what workers call. */
+/** BullMQ's interface for stores. The methods that change data are here, and each one is a transaction. */
+import { computed, TupletError, type Value } from '@tuplet/client';
 import type {
-  FinishedStatus,
   IQueueBackend,
+  JobJson,
+  JobProgress,
+  JobsOptions,
   KeepJobs,
   MinimalJob,
   MoveToDelayedOpts,
   MoveToWaitingChildrenOpts,
+  ParentKeyOpts,
+  RepeatableOptions,
   RetryJobOpts,
+  RetryOptions,
 } from 'bullmq';
-import { batched } from './batch.ts';
-import { call, serve } from './calls.ts';
-import type { Options } from './connected-backend.ts';
-import type { QueueConnection } from './connection.ts';
+import { addFlow, addJobs } from './add.ts';
+import { ownerKey } from './deduplication.ts';
 import { codes, failure } from './failure.ts';
-import { extend, publishDrained, returnStalled, trim } from './finish.ts';
-import type { Job } from './job.ts';
-import { limitedMs } from './limit.ts';
-import { count as countMetrics } from './metrics.ts';
-import { clearLogs, isBare } from './queries.ts';
-import { QueueBackend } from './queue-backend.ts';
-import { giveBack, Taker, type View } from './take.ts';
-import { waitForJob } from './wait.ts';
+import { awaitEnded, awaitMarker, type Fetcher, fetchJob, type Next, promoteDue } from './fetch.ts';
+import { type Finish, finish, keepOf } from './finish.ts';
+import { childKey, childRetried, hasPending } from './flows.ts';
+import { ReadingBackend } from './reading-backend.ts';
+import {
+  clean,
+  detach,
+  isNextOfScheduler,
+  removeAll,
+  removeJob,
+  removeUnprocessedChildren,
+  sweep,
+} from './remove.ts';
+import { advanceScheduler, removeScheduler, upsertScheduler } from './schedulers.ts';
+import { recoverStalled } from './stalled.ts';
+import {
+  checkSize,
+  countAttempt,
+  delay,
+  emitWaiting,
+  endAttempt,
+  enqueue,
+  existing,
+  lockOf,
+  noToken,
+  park,
+  promote,
+  unlock,
+} from './states.ts';
+import { type Transaction, transact } from './transaction.ts';
+import {
+  decodeMeta,
+  type EntryKey,
+  entryKey,
+  idValue,
+  type Job,
+  type JobList,
+  jobTag,
+  keyText,
+  type Meta,
+  parseKey,
+  parts,
+  wellFormed,
+} from './tuples.ts';
 
-interface Ended {
-  readonly connection: QueueConnection;
-  readonly outcome: FinishedStatus;
-  readonly keep: boolean | number | KeepJobs | undefined;
-  readonly finishedOn: number;
-}
+type FinishedState = Finish['state'];
+type Finished = Promise<{ result: Next | []; finishedOn: number }>;
+type Keep = boolean | number | KeepJobs;
+type Added = { job: JobJson; jobId: string; parentKeyOpts?: ParentKeyOpts };
 
-/** True if ending this job cannot make another job ready, or free a concurrency slot. */
-const isIndependent = ({ details }: Job, { settings }: View): boolean =>
-  !details.parent && !details.deduplicationId && settings['concurrency'] === undefined;
-
-export class TupletBackend extends QueueBackend implements IQueueBackend {
+export class TupletBackend extends ReadingBackend implements IQueueBackend {
   readonly minimumBlockTimeout = 0.001;
-  #waiting: AbortController | undefined;
-  #isInterrupted = false;
-  #taker: Taker | undefined;
-  /** Number of jobs that are ending now. The last one checks whether the queue is drained. */
-  #ending = 0;
+  readonly maximumBlockTimeout = 10;
+  /** For a collector: what workers without BullMQ have reported, by the id of the job. */
+  readonly reports: Map<string, Value> = new Map();
 
   forQueue(name: string, prefix: string = this.prefix): IQueueBackend {
-    return new TupletBackend(name, { ...this.options, prefix } as Options, {}, this.opened);
+    return new TupletBackend(name, { ...this.options, prefix }, {}, this.opened);
   }
 
-  protected override interrupt(): void {
-    this.#waiting?.abort();
-    super.interrupt();
+  #transact<Result>(body: (transaction: Transaction) => Promise<Result>): Promise<Result> {
+    return this.with((store) => transact(store, body));
   }
 
-  #takerOf(connection: QueueConnection): Taker {
-    serve(connection);
-    const { lockDuration: lockMs = 30_000, limiter, name: worker } = this.options;
-    const options = {
-      owner: this,
-      worker,
-      lockMs,
-      limiter,
-      isCollector: this.kind.isCollector === true,
-    };
-    this.#taker ??= new Taker(connection, this.qualifiedName, options);
-    return this.#taker;
+  /** A transaction on one job. Those of a job run in the order of their calls. */
+  #onJob<Result>(
+    id: string | undefined,
+    body: (transaction: Transaction) => Promise<Result>,
+  ): Promise<Result> {
+    return this.with((store) => store.inTurn(keyText(this.key(id)), () => transact(store, body)));
   }
 
-  moveToActive(token: string): Promise<unknown[]> {
-    return this.with((connection) => this.#takerOf(connection).take(token));
+  /** The same for a job that must exist. `command` is for the error. */
+  #change<Result>(
+    id: string | undefined,
+    command: string,
+    body: (transaction: Transaction, job: Job) => Result | Promise<Result>,
+  ): Promise<Result> {
+    return this.#onJob(id, async (transaction) =>
+      body(transaction, await existing(transaction, this.key(id), command)),
+    );
   }
 
-  /** What a worker without BullMQ has reported for an active job of this backend. */
-  reportOf(id: string): Promise<unknown> {
-    return this.with(async (connection) => {
-      const held = connection.held(this.qualifiedName, id);
-      if (held === undefined) throw failure(codes.noLock, { command: 'collectResults', id });
-      return held.job.report;
-    });
+  // Add
+
+  async addJob(job: JobJson, jobId: string, parentKeyOpts: ParentKeyOpts = {}): Promise<string> {
+    const [id] = await this.addJobs([{ job, jobId, parentKeyOpts }]);
+    if (typeof id === 'number')
+      throw failure(id, { command: 'addJob', parentKey: parentKeyOpts.parentKey });
+    return id as string;
   }
 
-  moveToCompleted<T, R, N extends string>(
-    job: MinimalJob<T, R, N>,
-    value: R,
-    keep: boolean | number | KeepJobs,
+  /** As with Redis, a job that was not added gets BullMQ's code for the error instead of an id. */
+  async addJobs(all: Added[], onJobAdded?: (index: number, id: string) => void): Promise<string[]> {
+    const queue = this.qualifiedName;
+    const ids = await this.with((store) =>
+      addJobs(
+        store,
+        queue,
+        all.map((each) => ({ ...each, queue })),
+      ),
+    );
+    for (const [index, id] of ids.entries()) if (typeof id === 'string') onJobAdded?.(index, id);
+    return ids as string[];
+  }
+
+  async addFlow(all: Parameters<IQueueBackend['addFlow']>[0]): Promise<[null, string | number][]> {
+    const additions = all.map((each) => ({
+      ...each,
+      job: each.jobData,
+      queue: `${each.prefix}:${each.queueName}`,
+    }));
+    return (await this.with((store) => addFlow(store, additions))).map((id) => [null, id]);
+  }
+
+  // Work
+
+  #fetcher(token: string, name = this.options.name): Fetcher {
+    const { lockDuration: lockMs = 30_000, limiter } = this.options;
+    const reports = this.kind.isCollector ? this.reports : undefined;
+    return { queue: this.qualifiedName, token, name, lockMs, limiter, reports };
+  }
+
+  async moveToActive(token: string, name?: string): Promise<Next> {
+    return (
+      (await this.with((store) => fetchJob(store, this.#fetcher(token, name)))) ?? [null, 0, 0, 0]
+    );
+  }
+
+  async waitForJob(seconds: number): Promise<{ member: string; score: number } | null> {
+    const wait = this.kind.isCollector ? awaitEnded : awaitMarker;
+    const waitMs = Math.ceil(seconds * 1_000);
+    const score = await this.waiting((store, signal) =>
+      wait(store, this.qualifiedName, { waitMs, signal }),
+    );
+    return score === undefined ? null : { member: '0', score };
+  }
+
+  async moveToCompleted<Data, Result, Name extends string>(
+    job: MinimalJob<Data, Result, Name>,
+    result: Result,
+    keep: Keep,
     token: string,
     fetchNext: boolean,
-  ): Promise<{ result: unknown[] | undefined; finishedOn: number }> {
-    const returnvalue = JSON.stringify(value === undefined ? null : value);
-    return this.#finish(job.id, 'completed', { returnvalue }, keep, token, fetchNext);
+  ): Finished {
+    const value = JSON.stringify(result) ?? 'null';
+    try {
+      return await this.#finish(job.id, { state: 'completed', value, token }, keep, fetchNext);
+    } catch (error) {
+      if (!(error instanceof TupletError) || !error.reason.endsWith('_TOO_LARGE')) throw error;
+      // Otherwise the job would stall, and run again in vain.
+      const reason = `cannot store the return value of ${value.length} characters: ${error.message}`;
+      await this.moveToFailed(job, reason, job.opts.removeOnFail as Keep, token, false);
+      throw new Error(reason, { cause: error });
+    }
   }
 
-  moveToFailed<T, R, N extends string>(
-    job: MinimalJob<T, R, N>,
-    failedReason: string,
-    keep: boolean | number | KeepJobs,
+  moveToFailed<Data, Result, Name extends string>(
+    job: MinimalJob<Data, Result, Name>,
+    reason: string,
+    keep: Keep,
     token: string,
     fetchNext: boolean,
-    fields?: Record<string, unknown>,
-  ): Promise<{ result: unknown[] | undefined; finishedOn: number }> {
-    return this.#finish(job.id, 'failed', { ...fields, failedReason }, keep, token, fetchNext);
+    attempt?: object,
+  ): Finished {
+    return this.#finish(
+      job.id,
+      { state: 'failed', value: reason ?? 'null', token, attempt },
+      keep,
+      fetchNext,
+    );
   }
 
   async #finish(
-    id = '',
-    outcome: FinishedStatus,
-    fields: Record<string, unknown>,
-    kept: boolean | number | KeepJobs | undefined,
-    token: string,
+    id: string | undefined,
+    outcome: Pick<Finish, 'state' | 'value' | 'token' | 'attempt'>,
+    keep: Keep,
     fetchNext: boolean,
-  ): Promise<{ result: unknown[] | undefined; finishedOn: number }> {
-    const { removeOnComplete, removeOnFail } = this.options;
-    const keep = kept ?? (outcome === 'completed' ? removeOnComplete : removeOnFail);
-    const queue = this.qualifiedName;
-    this.#ending += 1;
-    const ended = await this.with(async (connection) => {
-      const taker = this.#takerOf(connection);
-      const held = connection.held(queue, id);
-      // A job is marked before this process gives it a log or children.
-      const recent = held?.isMarked === false ? taker.recent : undefined;
-      const view = recent ?? (await taker.poll());
-      const hasParts = view.hasParts && !(await isBare(connection.space, { queue, id }));
-      // Both in one round trip, unless the end of this job can change which one comes next.
-      const isAtOnce =
-        fetchNext && held?.token === token && !hasParts && isIndependent(held.job, view);
-      const early = isAtOnce
-        ? this.#afterwards(() => taker.offer(recent ? undefined : view))
-        : undefined;
-      const ending = { queue, id, token, keep, hasParts };
-      const finishedOn = await call(connection, 'finish', ending, outcome, fields).catch(
-        async (error) => {
-          await giveBack(await early);
-          throw error;
-        },
-      );
-      // The job has ended. If BullMQ got an error now, it would try to end it again.
-      await this.#afterwards(async () => {
-        if (keep === true && hasParts) await clearLogs(connection.space, queue, id);
-        if (typeof keep === 'number' || typeof keep === 'object' || this.options.metrics)
-          await this.#tidy({ connection, outcome, keep, finishedOn });
-      });
-      const offer = await early;
-      let result: unknown[] | undefined;
-      if (!fetchNext || this.closing !== undefined) await giveBack(offer);
-      else result = await this.#afterwards(() => taker.take(token, offer));
-      return { result, finishedOn };
-    }).finally(() => {
-      this.#ending -= 1;
-    });
-    if (!ended.result?.[0] && this.#ending === 0)
-      await this.#afterwards(() => this.with((connection) => publishDrained(connection, queue)));
-    return ended;
-  }
-
-  /** Updates the metrics for jobs that ended together, and removes old jobs over the limits. */
-  readonly #tidy = batched(async (all: readonly Ended[]): Promise<void> => {
-    const queue = this.qualifiedName;
-    const max = this.options.metrics?.maxDataPoints;
-    const kinds = new Map(all.map((each) => [JSON.stringify([each.outcome, each.keep]), each]));
-    const outcomes = new Map(all.map((each) => [each.outcome, each]));
-    for (const { connection, outcome, keep } of kinds.values())
-      if (typeof keep === 'number' || typeof keep === 'object')
-        await trim(connection, queue, outcome, keep, all.length);
-    if (max === undefined) return;
-    for (const { connection, outcome, finishedOn } of outcomes.values()) {
-      const { length } = all.filter((each) => each.outcome === outcome);
-      await countMetrics(connection.space, queue, outcome, length, finishedOn, max);
-    }
-  });
-
-  /** Runs what follows the end of a job. Reports an error as an event. */
-  async #afterwards<Result>(run: () => Promise<Result>): Promise<Result | undefined> {
-    try {
-      return await run();
-    } catch (error) {
-      if (this.listenerCount('error') > 0) this.emit('error', error);
-      return undefined;
-    }
+  ): Finished {
+    const { removeOnComplete, removeOnFail, metrics } = this.options;
+    const ending: Finish = {
+      ...this.key(id),
+      ...outcome,
+      nowMs: Date.now(),
+      keep: keepOf(keep, outcome.state === 'completed' ? removeOnComplete : removeOnFail),
+      metricsMax: metrics?.maxDataPoints || undefined,
+      fetcher: fetchNext && this.closing === undefined ? this.#fetcher(outcome.token) : undefined,
+    };
+    const next = await this.with((store) =>
+      store.inTurn(keyText(ending), () => finish(store, ending)),
+    );
+    return { result: next ?? [], finishedOn: ending.nowMs };
   }
 
   async moveToDelayed(
     id: string,
-    timestamp: number,
-    delay: number,
-    token = '0',
-    opts: MoveToDelayedOpts = {},
-  ): Promise<unknown[]> {
-    const { skipAttempt = false, fieldsToUpdate: fields, fetchNext = false } = opts;
+    nowMs: number,
+    delayMs: number,
+    token: string = noToken,
+    options: MoveToDelayedOpts = {},
+  ): Promise<Next | []> {
     const command = 'moveToDelayed';
-    const again = { queue: this.qualifiedName, id, token, command, fields };
-    const when = { at: timestamp + delay, delay };
-    await this.with((connection) =>
-      call(connection, 'tryAgain', { ...again, countsAttempt: !skipAttempt }, when),
-    );
-    if (!fetchNext || this.closing !== undefined) return [];
-    const next = await this.#afterwards(() => this.moveToActive(token));
-    return next?.[0] ? next : [];
-  }
-
-  async retryJob(id: string, lifo: boolean, token = '0', opts: RetryJobOpts = {}): Promise<void> {
-    const fields = opts.fieldsToUpdate;
-    const again = { queue: this.qualifiedName, id, token, command: 'retryJob', fields };
-    await this.with((connection) =>
-      call(connection, 'tryAgain', { ...again, countsAttempt: true }, { isNext: lifo }),
-    );
-  }
-
-  async moveJobFromActiveToWait(id: string, token = '0'): Promise<number> {
-    const command = 'moveJobFromActiveToWait';
-    return await this.with(async (connection) => {
-      const again = { queue: this.qualifiedName, id, token, command, countsAttempt: false };
-      await call(connection, 'tryAgain', again, { isNext: true });
-      return Math.max(0, await limitedMs(connection.space, this.qualifiedName, {}));
+    await this.#change(id, command, (transaction, job) => {
+      endAttempt(transaction, job, token, command, options.fieldsToUpdate);
+      if (!options.skipAttempt) countAttempt(job);
+      job.details.delay = delayMs;
+      delay(transaction, job, nowMs, delayMs);
     });
+    if (!options.fetchNext || this.closing !== undefined) return [];
+    // The attempt has ended, so BullMQ must not see an error.
+    const next = await this.moveToActive(token).catch(() => undefined);
+    return next?.[0] ? next : [];
   }
 
   moveToWaitingChildren(
@@ -217,65 +236,355 @@ export class TupletBackend extends QueueBackend implements IQueueBackend {
     token: string,
     { child }: MoveToWaitingChildrenOpts = {},
   ): Promise<boolean> {
-    const awaited = child && `${child.queue}:${child.id}`;
-    const place = { queue: this.qualifiedName, id, token, child: awaited };
-    return this.with((connection) => call(connection, 'waitForChildren', place));
-  }
-
-  moveStalledJobsToWait(): Promise<string[]> {
-    const { maxStalledCount = 1 } = this.options;
-    return this.with((connection) =>
-      returnStalled(connection, this.qualifiedName, maxStalledCount),
-    );
-  }
-
-  async extendLock(id: string, token: string, ms: number): Promise<number> {
-    const place = { queue: this.qualifiedName, id, token };
-    return (await this.with((connection) => call(connection, 'extend', place, ms))) ? 1 : 0;
-  }
-
-  /** Workers call it for their own jobs. Resolves with the ids of those that they have lost. */
-  extendLocks(ids: string[], tokens: string[], ms: number): Promise<string[]> {
-    return this.with(async (connection) => {
-      const queue = this.qualifiedName;
-      const extended = ids.map((id, at) =>
-        extend(connection, { queue, id, token: tokens[at] ?? '' }, ms),
-      );
-      const results = await Promise.all(extended);
-      return ids.filter((_, at) => results[at] === false);
+    const command = 'moveToWaitingChildren';
+    return this.#change(id, command, async (transaction, job) => {
+      if (await transaction.hasAny(parts(job, 'child-failed'), false))
+        throw failure(codes.failedChildren, { command, id });
+      const waits = child
+        ? await transaction.has(childKey(job, 'child-pending', child), true)
+        : await hasPending(transaction, job);
+      if (!waits) return false;
+      endAttempt(transaction, job, token, command);
+      park(transaction, job, 'waiting-children', Date.now());
+      transaction.emit(job.queue, { event: 'waiting-children', jobId: id, prev: 'active' });
+      return true;
     });
   }
 
-  async waitForJob(seconds: number): Promise<{ member: string; score: number } | null> {
-    if (this.closing !== undefined || this.#isInterrupted) return null;
-    const waiting = new AbortController();
-    this.#waiting = waiting;
-    const timer = setTimeout(() => waiting.abort(), seconds * 1_000);
-    try {
-      await this.with(({ space }) =>
-        waitForJob(
-          space,
-          this.qualifiedName,
-          this.#taker?.blocker ?? 'none',
-          this.kind.isCollector === true,
-          waiting.signal,
-        ),
-      );
-      return { member: '', score: 0 };
-    } catch (error) {
-      if (waiting.signal.aborted) return null;
-      throw error;
-    } finally {
-      clearTimeout(timer);
-    }
+  /** Resolves with the rest of the rate limit's window, in ms. */
+  async moveJobFromActiveToWait(id: string, token: string = noToken): Promise<number> {
+    const command = 'moveJobFromActiveToWait';
+    await this.#change(id, command, (transaction, job) => {
+      unlock(transaction, job, token, { command, id });
+      transaction.save(job);
+      if (job.state !== 'active') return;
+      enqueue(transaction, job, 'front');
+      emitWaiting(transaction, job, 'active');
+    });
+    return (
+      (await this.with((store) => store.entry(entryKey(this.qualifiedName, 'limiter'))))?.leaseMs ??
+      0
+    );
   }
 
-  async disconnectBlocking(): Promise<void> {
-    this.#isInterrupted = true;
-    this.#waiting?.abort();
+  async retryJob(
+    id: string,
+    lifo: boolean,
+    token: string = noToken,
+    options: RetryJobOpts = {},
+  ): Promise<void> {
+    await this.with((store) => promoteDue(store, this.qualifiedName));
+    await this.#change(id, 'retryJob', (transaction, job) => {
+      endAttempt(transaction, job, token, 'retryJob', options.fieldsToUpdate);
+      countAttempt(job);
+      enqueue(transaction, job, lifo ? 'lifo' : 'back');
+      emitWaiting(transaction, job, 'active');
+    });
   }
 
-  async reconnectBlocking(): Promise<void> {
-    this.#isInterrupted = false;
+  extendLock(id: string, token: string, lockMs: number): Promise<number> {
+    return this.#onJob(id, async (transaction) => {
+      const job = await transaction.job(this.key(id));
+      if (job === undefined || lockOf(transaction.store, job) !== token) return 0;
+      transaction.save({ ...job, lockedUs: computed.timestamp, lockMs });
+      return 1;
+    });
   }
+
+  /** Resolves with the ids of the jobs whose locks are lost. */
+  async extendLocks(ids: string[], tokens: string[], lockMs: number): Promise<string[]> {
+    const extended = await Promise.all(
+      ids.map((id, at) => this.extendLock(id, tokens[at] ?? '', lockMs)),
+    );
+    return ids.filter((_, at) => extended[at] === 0);
+  }
+
+  moveStalledJobsToWait(): Promise<string[]> {
+    const { stalledInterval = 30_000, maxStalledCount = 1 } = this.options;
+    return this.with((store) =>
+      recoverStalled(store, this.qualifiedName, { stalledInterval, maxStalledCount }),
+    );
+  }
+
+  // Change a job
+
+  updateData<Data, Result, Name extends string>(
+    { id, name }: MinimalJob<Data, Result, Name>,
+    data: Data,
+  ): Promise<void> {
+    const json = JSON.stringify(data) ?? '';
+    return this.#change(id, 'updateData', (transaction, job) => {
+      job.details.bytes = Buffer.byteLength(name) + Buffer.byteLength(json);
+      checkSize(transaction, job);
+      transaction.save({ ...job, data: json });
+    });
+  }
+
+  updateProgress(id: string, progress: JobProgress): Promise<void> {
+    const data = JSON.stringify(progress) ?? '0';
+    return this.#change(id, 'updateProgress', (transaction, job) => {
+      job.details.progress = JSON.parse(data);
+      checkSize(transaction, job);
+      transaction.save(job);
+      transaction.emit(job.queue, { event: 'progress', jobId: id, data });
+    });
+  }
+
+  /** Resolves with the number of lines. */
+  addLog(id: string, line: string, keep?: number): Promise<number> {
+    const lines = parts(this.key(id), 'log');
+    return this.with(async (store) => {
+      const job = { read: [jobTag, this.qualifiedName, idValue(id)], fields: 0 };
+      const put = { put: [...lines, computed.timestamp, 0, wellFormed(line)], ifAny: [job] };
+      const [hasJob, before = 0] = await store.count([job, { count: lines }, put]);
+      if (hasJob === 0) throw failure(codes.missing, { command: 'addLog', id });
+      if (keep && before >= keep) await store.clear(lines, { descending: true, skip: keep });
+      return Math.min(before + 1, keep || Number.POSITIVE_INFINITY);
+    });
+  }
+
+  async clearLogs(id: string, keep = 0): Promise<void> {
+    await this.with((store) =>
+      store.clear(parts(this.key(id), 'log'), { descending: true, skip: keep }),
+    );
+  }
+
+  changeDelay(id: string, delayMs: number): Promise<void> {
+    const command = 'changeDelay';
+    return this.#change(id, command, (transaction, job) => {
+      if (job.state !== 'delayed')
+        throw failure(codes.otherState, { command, id, state: 'delayed' });
+      job.details.delay = delayMs;
+      delay(transaction, job, Date.now(), delayMs);
+    });
+  }
+
+  changePriority(id: string, priority = 0, lifo = false): Promise<void> {
+    return this.#change(id, 'changePriority', (transaction, job) => {
+      job.details.priority = priority;
+      if (job.state === 'waiting') enqueue(transaction, job, lifo ? 'front' : 'back');
+      else transaction.save(job);
+    });
+  }
+
+  promote(id: string): Promise<void> {
+    return this.#onJob(id, async (transaction) => {
+      const job = await transaction.job(this.key(id));
+      if (job?.state !== 'delayed')
+        throw failure(codes.otherState, { command: 'promote', id, state: 'delayed' });
+      promote(transaction, job);
+    });
+  }
+
+  retryFinishedJob<Data, Result, Name extends string>(
+    { id, opts }: MinimalJob<Data, Result, Name>,
+    state: FinishedState,
+    options: RetryOptions = {},
+  ): Promise<void> {
+    const command = 'reprocessJob';
+    return this.#change(id, command, async (transaction, job) => {
+      if (job.state !== state) throw failure(codes.otherState, { command, id, state });
+      if (options.resetAttemptsMade) job.details.attemptsMade = 0;
+      if (options.resetAttemptsStarted) job.attemptsStarted = 0;
+      await reopen(transaction, job);
+      enqueue(transaction, job, opts.lifo ? 'lifo' : 'back');
+      emitWaiting(transaction, job, state);
+    });
+  }
+
+  // Remove
+
+  async remove(id: string, withChildren: boolean): Promise<number> {
+    return Number(await this.with((store) => removeJob(store, this.key(id), withChildren)));
+  }
+
+  removeUnprocessedChildren(id: string): Promise<void> {
+    return this.with((store) => removeUnprocessedChildren(store, this.key(id)));
+  }
+
+  removeChildDependency(id: string, parentKey: string): Promise<boolean> {
+    const command = 'removeChildDependency';
+    return this.#change(id, command, async (transaction, job) => {
+      const parent = parentKey ? await transaction.job(parseKey(parentKey)) : undefined;
+      if (parent === undefined) throw failure(codes.missingParent, { command, parentKey });
+      if (!(await detach(transaction, job, parent))) return false;
+      delete job.details.parent;
+      delete job.details.parentKey;
+      transaction.save(job);
+      return true;
+    });
+  }
+
+  removeDeduplicationKey(deduplicationId: string, jobId: string): Promise<number> {
+    const key = ownerKey(this.qualifiedName, deduplicationId);
+    return this.#transact(async (transaction) => {
+      const isOwner = (await transaction.entry(key))?.text === jobId;
+      if (isOwner) transaction.delete(key);
+      return Number(isOwner);
+    });
+  }
+
+  deleteDeduplicationKey(deduplicationId: string): Promise<number> {
+    return this.#delete(ownerKey(this.qualifiedName, deduplicationId));
+  }
+
+  async #delete(key: EntryKey): Promise<number> {
+    return (await this.with((store) => store.count([{ delete: key }])))[0] ?? 0;
+  }
+
+  // Whole lists
+
+  /** This and the next method resolve with 1 if there may be more jobs. BullMQ then calls them again. */
+  retryFinishedJobs(
+    state: FinishedState = 'failed',
+    max = 1_000,
+    untilMs: number = Date.now(),
+  ): Promise<number> {
+    return this.#enqueueAll({ state, to: untilMs }, max);
+  }
+
+  promoteJobs(max = 1_000): Promise<number> {
+    return this.#enqueueAll({ state: 'delayed' }, max);
+  }
+
+  /** As in Redis, the jobs lose their priority for this attempt. */
+  async #enqueueAll(list: JobList, max: number): Promise<number> {
+    const visit = async (transaction: Transaction, job: Job): Promise<boolean> => {
+      if (list.state !== 'delayed') await reopen(transaction, job);
+      enqueue(transaction, job, 'back', 0);
+      emitWaiting(transaction, job, list.state);
+      return true;
+    };
+    const ids = await this.with((store) => sweep(store, this.qualifiedName, list, { max, visit }));
+    return Number(ids.length >= max);
+  }
+
+  drain(withDelayed: boolean): Promise<void> {
+    return this.with(async (store) => {
+      for (const state of withDelayed ? (['waiting', 'delayed'] as const) : (['waiting'] as const))
+        await removeAll(store, this.qualifiedName, { state }, isNextOfScheduler);
+    });
+  }
+
+  cleanJobsByState(name: string, untilMs: number, limit = 0): Promise<string[]> {
+    return this.with((store) => clean(store, this.qualifiedName, name, untilMs, limit));
+  }
+
+  async obliterate({ force }: { force: boolean }): Promise<number> {
+    if (!(await this.hasQueueMetaField('paused')))
+      throw new Error('Cannot obliterate non-paused queue');
+    if (!force && (await this.getCounts(['active']))[0] !== 0)
+      throw new Error('Cannot obliterate queue with active jobs');
+    const states = [
+      'active',
+      'ended',
+      'delayed',
+      'completed',
+      'waiting',
+      'failed',
+      'waiting-children',
+    ] as const;
+    await this.with(async (store) => {
+      for (const state of states) await removeAll(store, this.qualifiedName, { state });
+      await store.clearQueue(this.qualifiedName);
+    });
+    return 0;
+  }
+
+  /** A job is always in a list, because its state is a field of its tuple. */
+  removeOrphanedJobs(): Promise<number> {
+    return Promise.resolve(0);
+  }
+
+  /** Only old versions of BullMQ on Redis had that key. */
+  removeDeprecatedPriorityKey(): Promise<number> {
+    return Promise.resolve(0);
+  }
+
+  // Schedulers
+
+  addJobScheduler(
+    id: string,
+    nextMs: number,
+    data: string,
+    templateOptions: JobsOptions,
+    options: RepeatableOptions,
+    jobOptions: JobsOptions,
+  ): Promise<[string, number]> {
+    const upsert = { nextMs, data, templateOptions, options, jobOptions };
+    return this.#transact((transaction) => upsertScheduler(transaction, this.key(id), upsert));
+  }
+
+  updateJobSchedulerNextMillis(
+    id: string,
+    nextMs: number,
+    _data: string,
+    options: JobsOptions,
+    producerId?: string,
+  ): Promise<string | null> {
+    return this.#transact((transaction) =>
+      advanceScheduler(transaction, this.key(id), nextMs, options, producerId),
+    );
+  }
+
+  /** Resolves with 0 if it existed, as in Redis. */
+  async removeJobScheduler(id: string): Promise<number> {
+    return Number(
+      !(await this.#transact((transaction) => removeScheduler(transaction, this.key(id)))),
+    );
+  }
+
+  // Settings
+
+  /** Resolves with the number of new fields. */
+  setQueueMeta(values: Record<string, string | number>): Promise<number> {
+    const texts = Object.fromEntries(
+      Object.entries(values).map(([name, value]) => [name, String(value)]),
+    );
+    return this.#changeMeta(texts);
+  }
+
+  /** Resolves with the number of removed fields. */
+  removeQueueMetaFields(names: string[]): Promise<number> {
+    return this.#changeMeta(Object.fromEntries(names.map((name) => [name, undefined])));
+  }
+
+  async pause(isPaused: boolean): Promise<void> {
+    await this.#changeMeta({ paused: isPaused ? '1' : undefined }, isPaused ? 'paused' : 'resumed');
+  }
+
+  #changeMeta(changes: Partial<Meta>, event?: string): Promise<number> {
+    const queue = this.qualifiedName;
+    const key = entryKey(queue, 'meta');
+    const body = async (transaction: Transaction): Promise<number> => {
+      const before = decodeMeta(await transaction.entry(key));
+      const text = JSON.stringify({ ...before, ...changes });
+      if (event !== undefined) transaction.emit(queue, { event });
+      if (text === JSON.stringify(before)) return 0;
+      transaction.put(key, { text });
+      // A higher limit, or the end of a pause, can let a job start.
+      if (['paused', 'concurrency', 'max'].some((name) => name in before)) transaction.wake(queue);
+      return Math.abs(Object.keys(JSON.parse(text)).length - Object.keys(before).length);
+    };
+    return this.with((store) => store.inTurn(`meta ${queue}`, () => transact(store, body)));
+  }
+
+  async setRateLimit(leaseMs: number): Promise<void> {
+    // No limit is higher, and adding to it stays exact.
+    const put = [...entryKey(this.qualifiedName, 'limiter'), 2 ** 52, ''];
+    await this.with((store) => store.atomic([{ put, leaseMs }]));
+  }
+
+  removeRateLimitKey(): Promise<number> {
+    return this.#delete(entryKey(this.qualifiedName, 'limiter'));
+  }
+}
+
+/** Forgets how a job has finished, because it will run again. */
+async function reopen(transaction: Transaction, job: Job): Promise<void> {
+  await childRetried(transaction, job);
+  job.processedOn = null;
+  delete job.details.finishedOn;
+  if (job.state === 'failed') delete job.details.failedReason;
+  else job.result = null;
 }

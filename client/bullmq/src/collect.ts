@@ -14,7 +14,9 @@ type Collector = Worker<unknown, unknown, string, TupletBackend, JobProgress, Co
  */
 export function collectResults(queue: string, options: WorkerOptions<Connection>): Collector {
   const collect = async ({ id = '' }: Job): Promise<unknown> => {
-    const report = await worker.getBackend().reportOf(id);
+    const { reports } = worker.getBackend();
+    const report = reports.get(id);
+    reports.delete(id);
     const { result, error } = Object(report) as { result?: unknown; error?: unknown };
     if (error !== undefined) throw new Error(typeof error === 'string' ? error : inspect(error));
     if (result !== undefined) return result;

@@ -1,18 +1,14 @@
 /** The part of a backend that all classes of BullMQ use: names, the connection, and events. */
 import { EventEmitter } from 'node:events';
 import { hostname } from 'node:os';
-import { metaOf, TupletError, t } from '@tuplet/client';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { metaOf, TupletError, t, type Written } from '@tuplet/client';
 import type { WorkerOptions } from 'bullmq';
-import {
-  closedMessage,
-  type Opened,
-  open,
-  type QueueConnection,
-  type TupletConnection,
-} from './connection.ts';
-import { EventReader, publishNow } from './event.ts';
+import { closedMessage, type Opened, open, type TupletConnection } from './connection.ts';
+import { EventBatch, eventId, readEvents, timestampColumn } from './events.ts';
 import { infoOf } from './info.ts';
-import { placeOf } from './queries.ts';
+import type { Store } from './store.ts';
+import { entryKey, parseKey } from './tuples.ts';
 
 export type Options = Partial<WorkerOptions<string | TupletConnection>>;
 
@@ -31,6 +27,8 @@ const clientTag = 'bullmq/client';
 const address = `${hostname()}:${process.pid}`;
 /** For how long other processes see a worker that has died, in ms. */
 const clientLeaseMs = 30_000;
+/** The pause before `QueueEvents` tries again to reach a server, and how long `close` waits for one. In ms. */
+const outagePauseMs = 1_000;
 
 export class ConnectedBackend extends EventEmitter {
   readonly keys = {};
@@ -41,11 +39,13 @@ export class ConnectedBackend extends EventEmitter {
   readonly #name: string;
   protected readonly kind: BackendOptions;
   readonly #isShared: boolean;
-  #ready: Promise<void> | undefined;
-  #events: EventReader | undefined;
+  /** Ends the calls that wait. */
+  #interruption = new AbortController();
+  /** For a `QueueEvents`: the id of the last event before it began to listen. */
+  #startId = '0';
   #named: Promise<void> | undefined;
   #renewing: NodeJS.Timeout | undefined;
-  #client: { readonly id: number } | undefined;
+  #client: Written | undefined;
 
   /** `shared`: the connection of another backend, which closes it. */
   constructor(name: string, options: Options, kind: BackendOptions = {}, shared?: Opened) {
@@ -74,7 +74,7 @@ export class ConnectedBackend extends EventEmitter {
   }
 
   parseNodeKey(key: string): { prefix: string; queueName: string; id: string } {
-    const { queue, id } = placeOf(key);
+    const { queue, id } = parseKey(key);
     const at = queue.lastIndexOf(':');
     return { prefix: queue.slice(0, at), queueName: queue.slice(at + 1), id };
   }
@@ -86,15 +86,13 @@ export class ConnectedBackend extends EventEmitter {
   // The connection
 
   /** Runs a call, and gives errors of the connection the form that BullMQ expects. */
-  protected async with<Result>(
-    call: (connection: QueueConnection) => Promise<Result>,
-  ): Promise<Result> {
+  protected async with<Result>(call: (store: Store) => Promise<Result>): Promise<Result> {
     try {
       return await call(await this.opened.opened());
     } catch (error) {
       if (!(error instanceof TupletError)) throw error;
       if (error.reason === 'CLIENT_CLOSED') throw new Error(closedMessage, { cause: error });
-      if (!error.retryable) throw error;
+      if (!error.retryable && error.reason !== 'NEEDS_UPGRADE') throw error;
       // With this code, a worker repeats the call. Otherwise it would take its job for failed.
       const failure = Object.assign(new Error(error.message, { cause: error }), { code: rejected });
       if (this.kind.withBlockingConnection === true && this.listenerCount('error') > 0)
@@ -103,37 +101,39 @@ export class ConnectedBackend extends EventEmitter {
     }
   }
 
-  waitUntilReady(): Promise<void> {
-    this.#ready ??= this.with(async ({ space }) => {
-      if (this.kind.blocking === true) {
-        const { lastEventId = '$' } = this.options as { lastEventId?: string };
-        this.#events ??= new EventReader(space, this.qualifiedName, lastEventId);
-        await this.#events.ready;
-        await this.setName(this.clientName(':qe'));
-      }
-      const { name } = this.options;
-      if (this.kind.withBlockingConnection === true)
-        await this.setName(this.clientName(name === undefined ? '' : `:w:${name}`));
-    });
-    // The next call tries it again.
-    this.#ready.catch(() => {
-      this.#ready = undefined;
-    });
-    return this.#ready;
+  /** Runs a call that waits. Resolves with undefined if it is interrupted. */
+  protected async waiting<Result>(
+    call: (store: Store, signal: AbortSignal) => Promise<Result>,
+  ): Promise<Result | undefined> {
+    const { signal } = this.#interruption;
+    try {
+      return await this.with((store) => call(store, signal));
+    } catch (error) {
+      if (signal.aborted) return undefined;
+      throw error;
+    }
+  }
+
+  async waitUntilReady(): Promise<void> {
+    const { name } = this.options;
+    if (this.kind.withBlockingConnection === true)
+      await this.#register(this.clientName(name === undefined ? '' : `:w:${name}`));
+    else await this.with(async () => undefined);
+    await this.#named;
   }
 
   close(): Promise<void> {
     if (this.#isShared) return Promise.resolve();
     this.closing ??= (async () => {
-      this.interrupt();
+      this.#interruption.abort();
       await this.#named?.catch(() => undefined);
       clearInterval(this.#renewing);
       const client = this.#client;
+      // Its lease removes it in any case.
       if (client !== undefined)
-        await this.with(async (connection) => {
-          await connection.abandon(this);
-          await connection.space.cancel(client as never);
-        }).catch(() => undefined);
+        await this.with(({ space }) => space.cancel(client, { timeoutMs: outagePauseMs })).catch(
+          () => undefined,
+        );
       await this.opened.close();
       this.emit('close');
     })();
@@ -141,18 +141,40 @@ export class ConnectedBackend extends EventEmitter {
   }
 
   async disconnect(): Promise<void> {
-    this.interrupt();
+    this.#interruption.abort();
   }
 
-  /** Ends all calls that wait. */
-  protected interrupt(): void {
-    this.#events?.stop();
+  disconnectBlocking(): Promise<void> {
+    return this.disconnect();
   }
 
-  /** Other processes see this name in `Queue.getWorkers`. The first name stays. */
-  setName(name: string): Promise<void> {
-    this.#named ??= this.with(async ({ space }) => {
+  async reconnectBlocking(): Promise<void> {
+    if (this.closing === undefined) this.#interruption = new AbortController();
+  }
+
+  /** `QueueEvents` calls it when it begins to listen, and would give up after an error. */
+  async setName(name: string): Promise<void> {
+    while (!this.#interruption.signal.aborted)
+      try {
+        return await this.#register(name);
+      } catch (error) {
+        if (this.#interruption.signal.aborted) return;
+        if ((error as { code?: unknown }).code !== rejected) throw error;
+        await sleep(outagePauseMs);
+      }
+  }
+
+  /** Other processes see this name in `Queue.getWorkers` or `getQueueEvents`. The first name stays. */
+  #register(name: string): Promise<void> {
+    this.#named ??= this.with(async (store) => {
       if (this.closing !== undefined) return;
+      if (this.kind.blocking === true) {
+        const { timestampUs } = await store.atomic([
+          { read: entryKey(this.qualifiedName, 'meta'), fields: 0 },
+        ]);
+        this.#startId = eventId(timestampUs - 1);
+      }
+      const { space } = store;
       const leaseMs = clientLeaseMs;
       const renew = async (): Promise<void> => {
         const renewed = this.#client && (await space.renew(this.#client, leaseMs));
@@ -160,7 +182,8 @@ export class ConnectedBackend extends EventEmitter {
         if (renewed === undefined)
           this.#client = await space.write([clientTag, name, address], { leaseMs });
       };
-      await renew();
+      // A full space must not keep workers from emptying it.
+      await renew().catch(() => undefined);
       this.#renewing = setInterval(() => void renew().catch(() => undefined), leaseMs / 3).unref();
     });
     this.#named.catch(() => {
@@ -172,12 +195,18 @@ export class ConnectedBackend extends EventEmitter {
   /** The clients in the form of Redis, as BullMQ and Bull Board expect it. */
   getClientList(): Promise<string[]> {
     return this.with(async ({ space }) => {
-      const clients = await space.readMany([clientTag, t.string, t.string]);
-      const lines = clients.map((client) => {
+      const lines: string[] = [];
+      for await (const client of space.readEach([
+        clientTag,
+        t.prefix(this.clientName()),
+        t.string,
+      ])) {
         const { id, writtenAt } = metaOf(client) ?? {};
         const ageMs = Date.now() - (writtenAt?.toMilliseconds() ?? Date.now());
-        return `id=${id} addr=${client[2]} name=${client[1]} age=${Math.max(0, Math.round(ageMs / 1_000))}`;
-      });
+        lines.push(
+          `id=${id} addr=${client[2]} name=${client[1]} age=${Math.max(0, Math.round(ageMs / 1_000))}`,
+        );
+      }
       return [lines.join('\n')];
     });
   }
@@ -189,28 +218,33 @@ export class ConnectedBackend extends EventEmitter {
 
   // Events
 
-  /** Always 0: the servers remove old events by themselves. */
-  trimEvents(): Promise<number> {
-    return Promise.resolve(0);
+  trimEvents(max: number): Promise<number> {
+    return this.with((store) => store.trimEvents(this.qualifiedName, max));
   }
 
-  publishEvent(fields: Record<string, string | number>): Promise<string> {
-    const { event, ...others } = fields;
-    return this.with(({ space }) => publishNow(space, this.qualifiedName, `${event}`, others));
+  publishEvent(event: Record<string, string | number>): Promise<string> {
+    const events = new EventBatch(this.qualifiedName);
+    events.add(
+      Object.fromEntries(Object.entries(event).map(([name, value]) => [name, String(value)])),
+    );
+    const statement = { ...events.finish(), fields: timestampColumn + 1 };
+    return this.with(async (store) => {
+      const result = await store.atomic([statement], false);
+      store.emitted(this.qualifiedName);
+      return eventId(result.tuples(statement)[0]?.fields[timestampColumn] as number);
+    });
   }
 
   async readEvents(id: string, waitMs: number): Promise<never> {
-    if (this.closing !== undefined) return null as never;
-    const events = await this.with(async ({ space }) => {
-      this.#events ??= new EventReader(space, this.qualifiedName, id);
-      try {
-        return await this.#events.next(waitMs);
-      } catch (error) {
-        // BullMQ asks again, and names the last event that it got.
-        this.#events = undefined;
-        throw error;
-      }
-    });
-    return (events.length === 0 ? null : [['events', events]]) as never;
+    const lastId = id === '$' ? this.#startId : id;
+    const events = await this.waiting((store, signal) =>
+      readEvents(store, this.qualifiedName, lastId, {
+        waitMs: waitMs > 0 ? waitMs : Number.POSITIVE_INFINITY,
+        signal,
+      }),
+    );
+    // BullMQ calls again at once unless it is closing, and `disconnect` alone does not close it.
+    if (events === undefined && this.closing === undefined) await sleep(10);
+    return (events?.length ? [['events', events]] : null) as never;
   }
 }

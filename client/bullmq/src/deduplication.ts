@@ -1,137 +1,105 @@
-/** Deduplication: one tuple for each id says which job has it, until when, and which one comes next. */
-import { type TupleReference, t } from '@tuplet/client';
-import type { JobJson } from 'bullmq';
-import { writeJob } from './alarm.ts';
-import type { QueueConnection } from './connection.ts';
-import { publish } from './event.ts';
-import { delayed, type Job, waiting, withId } from './job.ts';
-import { findJob } from './queries.ts';
-import type { Space, Tuple } from './space.ts';
-import type { Step } from './step.ts';
+/** BullMQ's option `deduplication`: an entry names the job that has an id, until that job ends or the entry expires. */
+import type { DeduplicationOptions } from 'bullmq';
+import { delay } from './states.ts';
+import type { Transaction } from './transaction.ts';
+import { type EntryKey, entryKey, type Job, type JobKey } from './tuples.ts';
 
-const tag = 'bullmq/deduplication';
+type Options = DeduplicationOptions & { readonly reschedule?: boolean };
 
-interface Options {
-  readonly id: string;
-  readonly ttl?: number;
-  readonly extend?: boolean;
-  readonly replace?: boolean;
-  readonly keepLastIfActive?: boolean;
+export function ownerKey(queue: string, id: string): EntryKey {
+  return entryKey(queue, 'deduplication', id);
 }
 
-const deduplicationOf = (queue: string, id: string): unknown[] => [tag, queue, id, t.rest];
-
-type Entry = readonly [string, string, string, jobId: string, untilMs: number, next: string];
-
-/** If the id belongs to its job only for a time, the tuple expires with it. */
-function write(step: Step, entry: Entry): void {
-  const untilMs = entry[4];
-  step.write(entry, untilMs === 0 ? {} : { leaseMs: Math.max(1, untilMs - Date.now()) });
+function nextKey(queue: string, id: string): EntryKey {
+  return entryKey(queue, 'deduplication-next', id);
 }
 
-/** The job that a deduplication id belongs to now. */
-function ownerIn(tuple: Tuple | undefined): string | undefined {
-  if (tuple === undefined) return undefined;
-  const [, , , winner, untilMs] = tuple as unknown as Entry;
-  return winner !== '' && (untilMs === 0 || untilMs > Date.now()) ? winner : undefined;
+function leaseOf({ ttl = 0, keepLastIfActive }: Options): number | undefined {
+  return ttl > 0 && !keepLastIfActive ? ttl : undefined;
 }
 
-/** Returns the id of the job that has this deduplication id, if there is one. */
-export async function winnerOf(
-  space: Space,
-  queue: string,
-  id: string,
-): Promise<string | undefined> {
-  return ownerIn(await space.read(deduplicationOf(queue, id)));
+export function setOwner(
+  transaction: Transaction,
+  { queue, id }: JobKey,
+  name: string,
+  leaseMs: number | undefined,
+): void {
+  transaction.put(ownerKey(queue, name), { text: id, leaseMs });
 }
 
-/** Frees a deduplication id, if it belongs to `jobId` or that is not given. Resolves with 1 or 0. */
-export async function freeId(
-  space: Space,
-  queue: string,
-  id: string,
-  jobId?: string,
-): Promise<number> {
-  const tuple = await space.read(deduplicationOf(queue, id));
-  const winner = ownerIn(tuple);
-  if (tuple === undefined || winner === undefined) return 0;
-  if (jobId !== undefined && winner !== jobId) return 0;
-  return (await space.cancel(tuple as TupleReference)) ? 1 : 0;
-}
-
-/** Gives a moved job its deduplication id, if the id is free. `ms` is -1 for no time limit. */
-export async function adoptId(step: Step, { queue, id, details }: Job, ms: number): Promise<void> {
-  const key = details.deduplicationId ?? '';
-  const tuple = await step.takeOrCreate(deduplicationOf(queue, key), [tag, queue, key, '', 0, '']);
-  const own: Entry = [tag, queue, key, id, ms < 0 ? 0 : Date.now() + ms, ''];
-  write(step, ownerIn(tuple) === undefined ? own : (tuple as unknown as Entry));
-}
-
-/** Returns the id of the job that is there already, or undefined if `job` is to be added. */
+/** Returns the id of the job that makes a new one unnecessary. Otherwise gives the new one its deduplication id. */
 export async function deduplicate(
-  connection: QueueConnection,
-  step: Step,
+  transaction: Transaction,
   job: Job,
+  isParent: boolean,
 ): Promise<string | undefined> {
-  const { queue, id, details } = job;
-  const key = details.deduplicationId;
-  if (key === undefined || key === '') return undefined;
-  const opts = (details.opts ?? {}) as {
-    deduplication?: Options;
-    debounce?: Options;
-    de?: Options;
+  const { queue, details } = job;
+  const options: Options | undefined = details.opts.deduplication;
+  if (!options?.id) return undefined;
+  const entry = await transaction.entry(ownerKey(queue, options.id));
+  const id = entry?.text ?? '';
+  const owner = entry && (await transaction.job({ queue, id }));
+  if (entry === undefined || (owner === undefined && entry.leaseMs === undefined)) {
+    if (entry !== undefined) transaction.delete(nextKey(queue, options.id));
+    setOwner(transaction, job, options.id, leaseOf(options));
+    return undefined;
+  }
+  const replaces = options.replace === true && !isParent;
+  const event = {
+    event: 'deduplicated',
+    jobId: id,
+    deduplicationId: options.id,
+    deduplicatedJobId: job.id,
   };
-  const options = opts.deduplication ?? opts.debounce ?? opts.de ?? { id: key };
-  const { ttl = 0, extend = false, replace = false, keepLastIfActive = false } = options;
-  const now = Date.now();
-  const freshUntil = ttl > 0 && !keepLastIfActive ? now + ttl : 0;
-  const entry = await step.takeOrCreate(deduplicationOf(queue, key), [tag, queue, key, '', 0, '']);
-  const [, , , winner, untilMs, next] = entry as unknown as Entry;
-  const keep = (jobId: string, until: number, following = ''): void =>
-    write(step, [tag, queue, key, jobId, until, following]);
-  if (winner === '' || (untilMs > 0 && untilMs <= now)) {
-    keep(id, freshUntil);
+  if (replaces && owner?.state === 'delayed') {
+    transaction.remove(owner);
+    transaction.emit(queue, { event: 'removed', jobId: id, prev: 'delayed' });
+    transaction.emit(queue, { ...event, jobId: job.id, deduplicatedJobId: id });
+    transaction.delete(nextKey(queue, options.id));
+    const keepsLease = leaseOf(options) !== undefined && !options.extend;
+    setOwner(transaction, job, options.id, keepsLease ? entry.leaseMs : leaseOf(options));
     return undefined;
   }
-  const told = { deduplicationId: key };
-  if (replace && (await step.take(withId(queue, winner, 'delayed'), 0)) !== undefined) {
-    publish(step, queue, 'removed', { jobId: winner, prev: 'delayed' });
-    publish(step, queue, 'deduplicated', { jobId: id, ...told, deduplicatedJobId: winner });
-    keep(id, !extend && ttl > 0 && !keepLastIfActive ? untilMs : freshUntil);
-    return undefined;
+  const keepsLast = options.keepLastIfActive === true && owner?.state === 'active';
+  if (keepsLast) transaction.put(nextKey(queue, options.id), { text: JSON.stringify(job) });
+  if (keepsLast || (!replaces && options.extend && (options.ttl ?? 0) > 0))
+    setOwner(transaction, { queue, id }, options.id, leaseOf(options));
+  if (keepsLast || !replaces) transaction.emit(queue, event);
+  if (options.reschedule && !replaces && !isParent && owner?.state === 'delayed') {
+    owner.details.delay = details.delay;
+    delay(transaction, owner, details.timestamp, details.delay);
   }
-  const isActive =
-    keepLastIfActive && (await findJob(connection.space, queue, winner))?.state === 'active';
-  if (isActive) keep(winner, 0, JSON.stringify(job));
-  else keep(winner, extend && ttl > 0 && !replace ? freshUntil : untilMs, next);
-  if (!replace)
-    publish(step, queue, 'deduplicated', { jobId: winner, ...told, deduplicatedJobId: id });
-  return winner;
+  return id;
 }
 
-/** A job has ended: its id is free again, or the next job with this id follows. */
-export async function endDeduplication(step: Step, job: Job, isRemoved = false): Promise<void> {
-  const { queue, id, details } = job;
-  const key = details.deduplicationId;
-  if (key === undefined || key === '') return;
-  const tuple = await step.takeIfExists(deduplicationOf(queue, key));
-  if (tuple === undefined) return;
-  const [, , , winner, untilMs, next] = tuple as unknown as Entry;
-  const now = Date.now();
-  if (next !== '' && !isRemoved) {
-    const stored = JSON.parse(next) as Job;
-    const follower = { ...stored, details: { ...stored.details, timestamp: now } };
-    const delay = follower.details.delay ?? 0;
-    const { ttl = 0, keepLastIfActive = false } =
-      (follower.details.opts as { deduplication?: Options }).deduplication ?? {};
-    const isLifo = (follower.details.opts as JobJson['opts']).lifo === true;
-    const added =
-      delay > 0 ? delayed(follower, undefined, now + delay) : waiting(follower, undefined, isLifo);
-    await writeJob(step, added);
-    const until = ttl > 0 && !keepLastIfActive ? now + ttl : 0;
-    write(step, [tag, queue, key, follower.id, until, '']);
-    return;
-  }
-  const isOver = isRemoved ? winner === id : untilMs === 0 ? winner === id : untilMs <= now;
-  if (!isOver) write(step, tuple as unknown as Entry);
+/** Frees the id of a job that has ended, unless it has a lease. Returns the job that `keepLastIfActive` has kept. */
+export async function jobEnded(
+  transaction: Transaction,
+  { queue, id, details }: Job,
+): Promise<Job | undefined> {
+  if (details.deduplicationId === undefined) return undefined;
+  const [key, keyOfNext] = [
+    ownerKey(queue, details.deduplicationId),
+    nextKey(queue, details.deduplicationId),
+  ];
+  const [entry, next] = await Promise.all([transaction.entry(key), transaction.entry(keyOfNext)]);
+  if (entry?.text === id && entry.leaseMs === undefined) transaction.delete(key);
+  if (next === undefined) return undefined;
+  const job: Job = JSON.parse(next.text);
+  transaction.delete(keyOfNext);
+  setOwner(transaction, job, details.deduplicationId, undefined);
+  return job;
+}
+
+/** Frees the id of a job that is removed, also if it has a lease. */
+export async function jobRemoved(
+  transaction: Transaction,
+  { queue, id, details }: Job,
+): Promise<void> {
+  if (details.deduplicationId === undefined) return;
+  const key = ownerKey(queue, details.deduplicationId);
+  const entry = await transaction.entry(key);
+  if (entry?.text !== id) return;
+  transaction.delete(key);
+  transaction.delete(nextKey(queue, details.deduplicationId));
 }

@@ -17,14 +17,17 @@ export const codes = {
 
 export type Code = (typeof codes)[keyof typeof codes];
 
-interface Info {
+export interface FailureInfo {
   readonly command: string;
   readonly id?: string | undefined;
   readonly parentKey?: string | undefined;
   readonly state?: string;
 }
 
-export function failure(code: Code, { command, id, parentKey, state = 'active' }: Info): Error {
+export function failure(
+  code: Code,
+  { command, id, parentKey, state = 'active' }: FailureInfo,
+): Error {
   const texts: Record<Code, string> = {
     [codes.missing]: `Missing key for job ${id}.`,
     [codes.noLock]: `Missing lock for job ${id}.`,
@@ -40,10 +43,6 @@ export function failure(code: Code, { command, id, parentKey, state = 'active' }
       'Cannot create job scheduler iteration - current and next time slots already have jobs.',
   };
   const text = code === codes.otherLock ? texts[code] : `${texts[code]} ${command}`;
-  return errorOf(text, code);
-}
-
-export function errorOf(text: string, code: Code | undefined): Error {
   const error = code === codes.failedChildren ? new UnrecoverableError(text) : new Error(text);
-  return code === undefined ? error : Object.assign(error, { code });
+  return Object.assign(error, { code });
 }

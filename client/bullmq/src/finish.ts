@@ -1,277 +1,207 @@
-/** What a worker does with its job in the end: completes it, fails it, or lets it wait again. */
-import { type Claim, metaOf, t } from '@tuplet/client';
+/** Completes or fails a job, and fetches the next one in the same call. */
+import { computed, type IndexRange, type Statement } from '@tuplet/client';
 import type { KeepJobs } from 'bullmq';
-import { type Held, inTurn, mark, tryMark } from './active-jobs.ts';
-import { ring, writeJob } from './alarm.ts';
-import type { QueueConnection } from './connection.ts';
-import { endDeduplication } from './deduplication.ts';
-import { arrival, publishAll, publishNow } from './event.ts';
+import { insert } from './add.ts';
+import { jobEnded } from './deduplication.ts';
+import { EventBatch } from './events.ts';
 import { codes, failure } from './failure.ts';
-import { familyOf, familyTuple, noFamily, readFamily, settleChild } from './flows.ts';
+import { type Fetcher, fetchJob, type Next, planFetch, upkeepFailuresMax } from './fetch.ts';
+import { childCompleted, childFailed } from './flows.ts';
+import { countFinished } from './metrics.ts';
+import { discard } from './remove.ts';
 import {
-  delayed,
-  detailsWith,
-  inQueue,
-  type Job,
-  type JobPlace,
-  jobOf,
-  readable,
-  seen,
-  tupleOf,
-  waiting,
-  withId,
-  workStates,
-} from './job.ts';
-import { countActive, forget } from './queries.ts';
-import { readSettings } from './settings.ts';
-import { anyOf, readSome, replaced, type Tuple } from './space.ts';
-import { Step } from './step.ts';
+  countAttempt,
+  endAttempt,
+  existing,
+  type FailedAttempt,
+  noteFailure,
+  park,
+} from './states.ts';
+import type { Store } from './store.ts';
+import { type Transaction, transact, wholeRange } from './transaction.ts';
+import { column, entryTag, idValue, type Job, type JobKey, jobTag, parts } from './tuples.ts';
 
-/** An active job, and BullMQ's name for its lock. The name 0 fits every lock. */
-interface LockedPlace extends JobPlace {
+export interface Finish extends JobKey {
+  readonly state: 'completed' | 'failed';
+  /** The return value in JSON, or why the job has failed. */
+  readonly value: string;
+  readonly attempt?: FailedAttempt | undefined;
   readonly token: string;
+  readonly nowMs: number;
+  readonly keep: Keep;
+  /** How many data points the metrics keep. Undefined: there are none. */
+  readonly metricsMax: number | undefined;
+  /** Undefined if the worker wants no further job. */
+  readonly fetcher: Fetcher | undefined;
 }
 
-/** Runs a change of an active job after the ones before, and gives the job up if it has ended. */
-async function ending<Result>(
-  connection: QueueConnection,
-  place: LockedPlace,
-  command: string,
-  change: (step: Step, job: Job, from: 'active' | 'claimed') => Promise<Result>,
-): Promise<Result> {
-  const held = await heldFor(connection, place, command);
-  return await inTurn(held, async () => {
-    const from = held.isMarked ? 'active' : 'claimed';
-    const step = new Step(connection.space, held.claim as Claim);
-    try {
-      const result = await step.run((own) => change(own, held.job, from));
-      connection.drop(held);
-      return result;
-    } catch (error) {
-      if (!held.claim.isLost) {
-        void tryMark(held);
-        throw error;
-      }
-      connection.drop(held);
-      // Says what has become of the job.
-      await heldFor(connection, place, command);
-      throw error;
-    }
+/** How many finished jobs stay, and for how many seconds. `limit`: how many old ones a call removes at most. */
+interface Keep {
+  readonly count?: number;
+  readonly age?: number;
+  readonly limit?: number;
+}
+
+/** Reads BullMQ's options `removeOnComplete` and `removeOnFail`. */
+export function keepOf(
+  ofJob: boolean | number | KeepJobs | undefined,
+  ofWorker: KeepJobs | undefined,
+): Keep {
+  if (typeof ofJob === 'boolean') return ofJob ? { count: 0 } : {};
+  return typeof ofJob === 'number' ? { count: ofJob } : (ofJob ?? ofWorker ?? {});
+}
+
+const command = 'moveToFinished';
+
+export function finish(store: Store, ending: Finish): Promise<Next | undefined> {
+  const { queue, fetcher } = ending;
+  return transact(store, async (transaction) => {
+    const job = await existing(transaction, ending, command);
+    if (ending.state === 'completed') await checkChildren(transaction, job);
+    endAttempt(transaction, job, ending.token, command, ending.attempt);
+    await end(transaction, job, ending);
+    const mustTrim = planTrim(transaction, ending);
+    // Statements do not see the jobs that their own call adds. Those need a second call.
+    const hasAdded = transaction.moves(queue, 'waiting', 'delayed');
+    const fetch =
+      fetcher && !hasAdded
+        ? await planFetch(transaction, fetcher, { promotes: true, isAfterJob: true })
+        : undefined;
+    if (fetch !== undefined) planDrained(transaction, queue, fetch.findings);
+    else if (fetcher === undefined && !transaction.moves(queue, 'waiting'))
+      planDrained(transaction, queue, [
+        transaction.after({ read: [jobTag, queue, 'waiting'], range: { limit: 1 }, fields: 0 }),
+      ]);
+    return async () => {
+      // The job has ended, so BullMQ must not see an error. A later call catches up.
+      if (mustTrim()) await trim(store, ending).catch(() => undefined);
+      return await (fetch?.next() ?? (fetcher && fetchJob(store, fetcher)))?.catch(() => undefined);
+    };
   });
 }
 
-async function heldFor(
-  connection: QueueConnection,
-  { queue, id, token }: LockedPlace,
-  command: string,
-): Promise<Held> {
-  const held = connection.held(queue, id);
-  if (held !== undefined) {
-    if (token !== '0' && held.token !== token) throw failure(codes.otherLock, { command, id });
-    return held;
+async function checkChildren(transaction: Transaction, job: Job): Promise<void> {
+  if (transaction.isGuessing) {
+    const range = { from: 'child-failed', to: 'child-pending', limit: 1 };
+    transaction.guard({ read: [entryTag, job.queue, idValue(job.id)], range, expect: 'none' });
+    return;
   }
-  const tuple = await connection.space.read(withId(queue, id));
-  if (tuple === undefined) throw failure(codes.missing, { command, id });
-  // BullMQ looks for the lock first if the job is to wait for its children. Token 0 needs none.
-  const isLockFirst = command === 'moveToWaitingChildren' && token !== '0';
-  const isLockMissing = seen(tuple).state === 'active' || hasStalled(tuple) || isLockFirst;
-  throw failure(isLockMissing ? codes.noLock : codes.otherState, { command, id });
-}
-
-/** Whether a worker lost the job before marking it. */
-const hasStalled = (tuple: Tuple): boolean =>
-  (metaOf(tuple)?.job?.crashes ?? 0) > (jobOf(tuple).details.stalledCounter ?? 0);
-
-/** Extends the lock of a job. Resolves with false if this process does not have the job. */
-export async function extend(
-  connection: QueueConnection,
-  { queue, id, token }: LockedPlace,
-  ms: number,
-): Promise<boolean> {
-  const held = connection.held(queue, id);
-  if (held === undefined || held.token !== token) return false;
-  void tryMark(held);
-  return await held.claim.extend(Math.max(1, ms)).then(
-    () => true,
-    () => false,
+  const [hasPending, hasFailed] = await Promise.all(
+    (['child-pending', 'child-failed'] as const).map((kind) =>
+      transaction.hasAny(parts(job, kind), false),
+    ),
   );
+  if (hasPending || hasFailed)
+    throw failure(hasPending ? codes.pendingChildren : codes.failedChildren, {
+      command,
+      id: job.id,
+    });
 }
 
-export interface Ending extends LockedPlace {
-  readonly keep: boolean | number | KeepJobs | undefined;
-  /** False if the job has neither a log nor children. */
-  readonly hasParts: boolean;
-}
-
-/** Completes or fails a job. Resolves with the time that is noted in it. */
-export async function finish(
-  connection: QueueConnection,
-  { keep, hasParts, ...place }: Ending,
-  outcome: 'completed' | 'failed',
-  fields: Readonly<Record<string, unknown>>,
-): Promise<number> {
-  const command = 'moveToFinished';
-  const { queue } = place;
-  const finishedOn = Date.now();
-  await ending(connection, place, command, async (step, old, from) => {
-    if (hasParts && outcome === 'completed') await checkChildren(connection, old, command);
-    const attemptsMade = (old.details.attemptsMade ?? 0) + 1;
-    const { deferredFailure: _, ...before } = old.details;
-    const details = { ...before, ...fields, attemptsMade, finishedOn, from };
-    const job: Job = { ...old, state: outcome, at: finishedOn, details };
-    if (keep === true) {
-      publishAll(step, queue, arrival(job));
-      if (hasParts) await step.takeIfExists(familyOf(job));
-    } else await writeJob(step, job);
-    if (outcome === 'completed')
-      await settleChild(step, job, { kind: outcome, value: `${fields['returnvalue']}` });
-    else {
-      await settleChild(step, job, { kind: outcome, reason: `${fields['failedReason']}` });
-      if (keep === true && !settlesOnFailure(job))
-        await settleChild(step, job, { kind: 'removed' });
-    }
-    await endDeduplication(step, job);
-  });
-  return finishedOn;
-}
-
-function settlesOnFailure({ details }: Job): boolean {
-  const opts = (details.opts ?? {}) as Record<string, unknown>;
-  return [
-    'failParentOnFailure',
-    'continueParentOnFailure',
-    'ignoreDependencyOnFailure',
-    'removeDependencyOnFailure',
-  ].some((name) => opts[name] === true);
-}
-
-async function checkChildren({ space }: QueueConnection, job: Job, command: string): Promise<void> {
-  const family = readFamily(await space.read(familyOf(job)));
-  const { id } = job;
-  if (family.pending.length > 0) throw failure(codes.pendingChildren, { command, id });
-  if (family.failed.length > 0) throw failure(codes.failedChildren, { command, id });
-}
-
-/** How often a worker tries to remove the excess of finished jobs. The next job removes what is left. */
-const trimRoundsMax = 8;
-
-/** Removes old finished jobs. `ended` is the number of jobs that have just finished. */
-export async function trim(
-  connection: QueueConnection,
-  queue: string,
-  state: 'completed' | 'failed',
-  keep: number | KeepJobs,
-  ended: number,
-): Promise<void> {
-  const {
-    age,
-    count,
-    limit = 1_000,
-  } = (typeof keep === 'number' ? { count: keep } : keep) as {
-    age?: number;
-    count?: number;
-    limit?: number;
-  };
-  const { space } = connection;
-  const template = inQueue(queue, state);
-  const endedMs = Date.now() - (age ?? 0) * 1_000;
-  // The oldest one is found at once. To compare all of them after each job would take long.
-  const oldest = age === undefined || age < 0 ? undefined : await space.read(template);
-  if (oldest !== undefined && jobOf(oldest).at <= endedMs) {
-    const old = inQueue(queue, state, { at: t.atMost(endedMs) });
-    await forget(space, queue, await readSome(space, old, { max: Math.min(limit, 1_000) }));
+async function end(transaction: Transaction, job: Job, ending: Finish): Promise<void> {
+  const { queue, id: jobId, state, value, nowMs, keep, metricsMax } = ending;
+  const { details } = job;
+  const kept = await jobEnded(transaction, job);
+  if (kept !== undefined) {
+    kept.details.timestamp = nowMs;
+    transaction.skipId(queue);
+    // Another job can have got its custom id meanwhile.
+    if ((await transaction.job(kept, true)) === undefined) await insert(transaction, kept);
   }
-  if (count === undefined || count < 0) return;
-  // Read before counting. Otherwise two workers could each remove the excess, as different jobs.
-  for (let max = ended, round = 0; round < trimRoundsMax; round += 1) {
-    const first = await readSome(space, template, { max: Math.min(max, 1_000) });
-    const excess = (await space.count(template, readable)) - count;
-    // Another worker may have removed some of them before the count. Then others are left.
-    max = excess - (await forget(space, queue, first.slice(0, Math.max(0, excess))));
-    if (max <= 0) return;
+  const attemptsMade = countAttempt(job);
+  details.finishedOn = nowMs;
+  park(transaction, job, state, nowMs);
+  if (state === 'completed') {
+    job.result = transaction.eventsOf(queue).share(value);
+    await childCompleted(transaction, job, job.result, nowMs);
+  } else {
+    delete details.deferredFailure;
+    noteFailure(transaction, job, { failedReason: value });
+    await childFailed(transaction, job, details.failedReason ?? '', nowMs);
   }
+  if (keep.count === 0) await discard(transaction, job);
+  const outcome =
+    state === 'completed' ? { returnvalue: true as const } : { failedReason: details.failedReason };
+  transaction.emit(queue, { event: state, jobId, ...outcome, prev: 'active' });
+  if (state === 'failed' && attemptsMade >= (details.opts.attempts ?? 0))
+    transaction.emit(queue, { event: 'retries-exhausted', jobId, attemptsMade });
+  if (metricsMax !== undefined) await countFinished(transaction, ending, metricsMax);
 }
 
-/** Says that the queue is drained, if no job is active or waits for a worker. */
-export async function publishDrained({ space }: QueueConnection, queue: string): Promise<void> {
-  const [settings, other] = await Promise.all([
-    readSettings(space, queue),
-    space.read(anyOf(workStates.map((state) => inQueue(queue, state)))),
-  ]);
-  const isIdle =
-    other === undefined || (settings['paused'] === '1' && (await countActive(space, queue)) === 0);
-  if (isIdle) await publishNow(space, queue, 'drained');
-}
-
-interface Again extends LockedPlace {
-  readonly command: string;
-  readonly fields?: Readonly<Record<string, unknown>> | undefined;
-  readonly countsAttempt: boolean;
-}
-
-/** Lets an active job wait for its next attempt: until `at`, or for the next worker. */
-export async function tryAgain(
-  connection: QueueConnection,
-  { command, fields, countsAttempt, ...place }: Again,
-  when: { readonly at: number; readonly delay: number } | { readonly isNext: boolean },
-): Promise<void> {
-  const { space } = connection;
-  // Jobs that are due come before this one.
-  if (!('at' in when)) await ring(space, place.queue);
-  await ending(connection, place, command, async (step, old, from) => {
-    const attemptsMade = (old.details.attemptsMade ?? 0) + (countsAttempt ? 1 : 0);
-    const delay = 'at' in when ? { delay: when.delay } : {};
-    const job = { ...old, details: detailsWith(old, { ...fields, ...delay, attemptsMade }) };
-    const next = 'at' in when ? delayed(job, from, when.at) : waiting(job, from, when.isNext);
-    await writeJob(step, next);
-  });
-}
-
-/** Lets a job wait for its children. Resolves with false if they have all ended. */
-export async function waitForChildren(
-  connection: QueueConnection,
-  { child, ...place }: LockedPlace & { readonly child?: string | undefined },
-): Promise<boolean> {
-  const command = 'moveToWaitingChildren';
-  const { space } = connection;
-  const held = await heldFor(connection, place, command);
-  const family = readFamily(await space.read(familyOf(held.job)));
-  if (family.failed.length > 0) throw failure(codes.failedChildren, { command, id: place.id });
-  const awaited =
-    child === undefined ? family.pending : family.pending.filter((key) => key === child);
-  if (awaited.length === 0) return false;
-  await mark(held);
-  return await ending(connection, place, command, async (step, old) => {
-    const tuple = await step.takeOrCreate(familyOf(old), familyTuple(old, noFamily()));
-    step.write(tuple);
-    const job: Job = { ...old, state: 'waiting-children', at: Date.now() };
-    const isOver = readFamily(tuple).pending.length === 0;
-    const details = detailsWith(job, { from: 'active' });
-    // If the last child has ended just now, nothing else would wake this job.
-    await writeJob(step, isOver ? waiting(job, 'waiting-children') : { ...job, details });
-    return true;
-  });
-}
-
-/** Returns jobs whose workers have died to the queue, and says which. */
-export async function returnStalled(
-  connection: QueueConnection,
+/** Emits `drained` if no other job is active, and none of the `findings` selects a tuple. */
+function planDrained(
+  transaction: Transaction,
   queue: string,
-  maxStalled: number,
-): Promise<string[]> {
-  const { space } = connection;
-  const template = inQueue(queue, 'active');
-  const stalled = await readSome(space, template, { states: ['ready'], max: 1_000 });
-  const returned = await Promise.all(
-    stalled.map(async (tuple) => {
-      const old = jobOf(tuple);
-      const stalledCounter = (old.details.stalledCounter ?? 0) + 1;
-      const isOver = stalledCounter > maxStalled && old.details.repeatJobKey === undefined;
-      const deferred = isOver ? { deferredFailure: 'job stalled more than allowable limit' } : {};
-      const job = { ...old, details: detailsWith(old, { ...deferred, stalledCounter }) };
-      const isReturned = await replaced(space, tuple, tupleOf(waiting(job, 'stalled')));
-      return isReturned ? [old.id] : [];
-    }),
-  );
-  return returned.flat();
+  findings: readonly Statement[] | undefined,
+): void {
+  if (findings === undefined) return;
+  const read = [jobTag, queue, 'active'];
+  const other = transaction.after({
+    read,
+    range: { skip: 1, limit: 1 },
+    fields: 0,
+    ifNone: findings,
+  });
+  const events = new EventBatch(queue);
+  events.add({ event: 'drained' });
+  events.statement.ifNone = [...findings, other];
+  transaction.after(events.finish());
+}
+
+/** The ranges with the finished jobs that are too old or too many, while `unseen` newer ones are not stored yet. */
+function surplus(
+  { keep: { count = -1, age, limit = 1_000 }, nowMs }: Finish,
+  unseen: number,
+): IndexRange[] {
+  if (count === 0) return [];
+  const old = age === undefined ? [] : [{ descending: true, to: nowMs - 1_000 * age, limit }];
+  return count < 0 ? old : [...old, { descending: true, skip: count - unseen }];
+}
+
+/**
+ * Usually one job must go for each one that completes, and the same call removes it. Failed jobs need more care,
+ * because a parent can wait for them. Returns a function that tells after the commit whether `trim` has more to do.
+ */
+function planTrim(transaction: Transaction, ending: Finish): () => boolean {
+  const { queue, state, keep } = ending;
+  const ranges = surplus(ending, 1);
+  const isUsual =
+    transaction.limit > 1 && state === 'completed' && keep.limit === undefined && keep.age !== 0;
+  if (!isUsual) return () => ranges.length > 0;
+  const list = [jobTag, queue, state];
+  const removals: Statement[] = [];
+  const more = ranges.map((range) => {
+    const removal = transaction.after({
+      delete: list,
+      range: { ...range, limit: 1 },
+      ifNone: [...removals],
+    });
+    removals.push(removal);
+    transaction.after({
+      delete: [entryTag, queue, computed.copy(removal, column.id)],
+      range: wholeRange,
+      ifAny: [removal],
+    });
+    return transaction.after({
+      read: list,
+      range: { ...range, skip: (range.skip ?? 0) + 1, limit: 1 },
+      fields: 0,
+    });
+  });
+  return () => more.some((statement) => transaction.result.count(statement) > 0);
+}
+
+/** Removes the finished jobs that are too old or too many. */
+function trim(store: Store, ending: Finish): Promise<void> {
+  const { queue, state, keep } = ending;
+  return store.shared(`trim ${queue} ${state} ${JSON.stringify(keep)}`, async () => {
+    for (const range of surplus(ending, 0))
+      for (let left = range.limit ?? Number.POSITIVE_INFINITY; left > 0; )
+        left = await transact(store, async (transaction) => {
+          if (transaction.failures >= upkeepFailuresMax) return 0;
+          const jobs = await transaction.list(queue, { state }, { ...range, limit: left });
+          for (const job of jobs) await discard(transaction, job);
+          return jobs.length < transaction.limit ? 0 : left - jobs.length;
+        });
+  });
 }

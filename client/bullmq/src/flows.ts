@@ -1,123 +1,131 @@
-/** Flows: which children a parent waits for, and what became of the others. One tuple for each parent. */
-import { t } from '@tuplet/client';
-import { writeJob } from './alarm.ts';
+/** What the end of a child means for its parent. A parent has one entry for each child, so siblings do not conflict. */
+import type { Computed } from '@tuplet/client';
+import { delay, emitWaiting, enqueue } from './states.ts';
+import type { Transaction } from './transaction.ts';
 import {
-  delayed,
-  detailsWith,
+  type EntryKey,
   type Job,
-  type JobPlace,
-  jobOf,
-  keyOf,
-  waiting,
-  withId,
-} from './job.ts';
-import type { Step } from './step.ts';
+  type JobKey,
+  keyText,
+  type PartKind,
+  parseKey,
+  parts,
+  wellFormed,
+} from './tuples.ts';
 
-const tag = 'bullmq/family';
-
-/** Children by their key, such as `bull:orders:42`. */
-export interface Family {
-  readonly pending: string[];
-  /** Results, as JSON. */
-  readonly processed: Record<string, string>;
-  /** Reasons of failures that the parent ignores. */
-  readonly ignored: Record<string, string>;
-  readonly failed: string[];
+export function parentOf({
+  details: { parent, parentKey },
+}: Pick<Job, 'details'>): JobKey | undefined {
+  if (parent?.id !== undefined) return { queue: parent.queueKey, id: parent.id };
+  return parentKey === undefined ? undefined : parseKey(parentKey);
 }
 
-export const familyOf = ({
-  queue,
-  id,
-}: {
-  readonly queue: string;
-  readonly id: string | object;
-}): unknown[] => [tag, queue, id, t.string];
-export const noFamily = (): Family => ({ pending: [], processed: {}, ignored: {}, failed: [] });
-export const readFamily = (tuple: readonly unknown[] | undefined): Family =>
-  tuple === undefined ? noFamily() : (JSON.parse(tuple[3] as string) as Family);
-export const familyTuple = ({ queue, id }: JobPlace, family: Family): string[] => [
-  tag,
-  queue,
-  id,
-  JSON.stringify(family),
-];
-
-export function parentOf(job: Job): JobPlace | undefined {
-  const { parent } = job.details;
-  return parent?.id === undefined ? undefined : { queue: parent.queueKey, id: parent.id };
+export function childKey(parent: JobKey, kind: PartKind, child: JobKey): EntryKey {
+  return [...parts(parent, kind), keyText(child)];
 }
 
-export type Outcome =
-  | { readonly kind: 'completed'; readonly value: string }
-  | { readonly kind: 'failed'; readonly reason: string }
-  /** `withParent`: a parent in the same queue that waits for nothing else is removed, too. */
-  | { readonly kind: 'removed'; readonly withParent?: boolean };
+export async function addChild(
+  transaction: Transaction,
+  parent: JobKey,
+  child: JobKey,
+): Promise<void> {
+  const key = childKey(parent, 'child-pending', child);
+  if (!(await transaction.has(key, false))) transaction.put(key);
+}
 
-/** Tells the parent what became of a child, and lets it go on if it waited for nothing else. */
-export async function settleChild(step: Step, child: Job, outcome: Outcome): Promise<void> {
+/** Removes the entry of a child. Returns whether there was one. */
+export async function dropChild(
+  transaction: Transaction,
+  key: EntryKey,
+  guess = true,
+): Promise<boolean> {
+  const isThere = await transaction.has(key, guess);
+  if (isThere) transaction.delete(key);
+  return isThere;
+}
+
+export function hasPending(transaction: Transaction, parent: JobKey): Promise<boolean> {
+  return transaction.hasAny(parts(parent, 'child-pending'), true);
+}
+
+/** Lets a parent run, if it waits for its children and none is pending. */
+export async function releaseIfDone(
+  transaction: Transaction,
+  parent: JobKey,
+  nowMs: number,
+): Promise<void> {
+  if (!(await hasPending(transaction, parent))) await release(transaction, parent, nowMs);
+}
+
+async function release(transaction: Transaction, key: JobKey, nowMs: number): Promise<void> {
+  const parent = await transaction.job(key);
+  if (parent?.state === 'waiting-children') resume(transaction, parent, nowMs);
+}
+
+function resume(transaction: Transaction, parent: Job, nowMs: number): void {
+  if (parent.details.delay > 0) delay(transaction, parent, nowMs, parent.details.delay);
+  else {
+    enqueue(transaction, parent, 'lifo');
+    emitWaiting(transaction, parent, 'waiting-children');
+  }
+}
+
+export async function childCompleted(
+  transaction: Transaction,
+  child: Job,
+  result: Computed,
+  nowMs: number,
+): Promise<void> {
   const parent = parentOf(child);
-  if (parent === undefined) return;
-  const options = (child.details.opts ?? {}) as Record<string, unknown>;
-  const isIgnored =
-    options['continueParentOnFailure'] === true || options['ignoreDependencyOnFailure'] === true;
-  const matters =
-    outcome.kind !== 'failed' ||
-    isIgnored ||
-    options['failParentOnFailure'] === true ||
-    options['removeDependencyOnFailure'] === true;
-  if (!matters) return;
-  const tuple = await step.takeIfExists(familyOf(parent));
-  if (tuple === undefined) return;
-  const family = readFamily(tuple);
-  const key = keyOf(child);
-  const at = family.pending.indexOf(key);
-  if (at < 0) {
-    step.write(tuple);
+  if (!parent || !(await dropChild(transaction, childKey(parent, 'child-pending', child)))) return;
+  transaction.put(childKey(parent, 'processed', child), { text: result });
+  await releaseIfDone(transaction, parent, nowMs);
+}
+
+/** Without one of BullMQ's four options for this, the parent keeps waiting. */
+export async function childFailed(
+  transaction: Transaction,
+  child: Job,
+  reason: string,
+  nowMs: number,
+): Promise<void> {
+  const { fpof: fails, cpof: continues, idof: ignores, rdof: removes } = child.details.parent ?? {};
+  const parent = parentOf(child);
+  if (parent === undefined || !(fails || continues || ignores || removes)) return;
+  if (!(await dropChild(transaction, childKey(parent, 'child-pending', child)))) return;
+  if (fails) {
+    transaction.put(childKey(parent, 'child-failed', child), { number: nowMs });
+    await failParent(transaction, parent, child, nowMs);
     return;
   }
-  family.pending.splice(at, 1);
-  let mustResume = family.pending.length === 0;
-  const dropsParent = outcome.kind === 'removed' && outcome.withParent === true;
-  if (mustResume && dropsParent && parent.queue === child.queue) {
-    const waits = await step.takeIfExists(withId(parent.queue, parent.id, 'waiting-children'));
-    if (waits !== undefined) return await settleChild(step, jobOf(waits), outcome);
-  }
-  let failure: string | undefined;
-  if (outcome.kind === 'completed') family.processed[key] = outcome.value;
-  if (outcome.kind === 'failed') {
-    if (options['failParentOnFailure'] === true) {
-      family.failed.push(key);
-      failure = `child ${key} failed`;
-      mustResume = true;
-    } else if (isIgnored) {
-      family.ignored[key] = outcome.reason;
-      if (options['continueParentOnFailure'] === true) mustResume = true;
-    }
-  }
-  step.write(familyTuple(parent, family));
-  if (mustResume) await resume(step, parent, failure);
+  if (continues || ignores)
+    transaction.put(childKey(parent, 'ignored', child), { text: wellFormed(reason) });
+  await (continues ? release : releaseIfDone)(transaction, parent, nowMs);
 }
 
-/** Moves a parent that waits for its children to the waiting jobs. With a failure, it will fail there. */
-export async function resume(
-  step: Step,
-  parent: JobPlace,
-  deferredFailure?: string,
+/** The next worker that gets the parent fails it. */
+async function failParent(
+  transaction: Transaction,
+  key: JobKey,
+  child: Job,
+  nowMs: number,
 ): Promise<void> {
-  const { queue, id } = parent;
-  const states = ['waiting-children', ...(deferredFailure === undefined ? [] : startable)];
-  const tuple = await step.takeIfExists(withId(queue, id, t.oneOf(...states)));
-  if (tuple === undefined) return;
-  const old = jobOf(tuple);
-  const job = deferredFailure ? { ...old, details: detailsWith(old, { deferredFailure }) } : old;
-  await writeJob(step, afterChildren(job, old.state));
+  const parent = await transaction.job(key);
+  if (parent === undefined || parent.state === 'failed') return;
+  parent.details.deferredFailure = `child ${keyText(child)} failed`;
+  transaction.save(parent);
+  if (parent.state === 'delayed') parent.details.delay = 0;
+  if (parent.state === 'delayed' || parent.state === 'waiting-children')
+    resume(transaction, parent, nowMs);
 }
 
-/** States in which a parent can be if it does not wait for its children, and has not begun. */
-const startable = ['delayed', 'front', 'wait', 'prioritized'];
-
-export function afterChildren(job: Job, from: Job['details']['from']): Job {
-  const delay = job.details.delay ?? 0;
-  const isLate = delay > 0 && job.details.deferredFailure === undefined;
-  return isLate ? delayed(job, from, Date.now() + delay) : waiting(job, from);
+/** Makes a finished child pending again, because it will run again. Call it before its state changes. */
+export async function childRetried(transaction: Transaction, child: Job): Promise<void> {
+  const parent = parentOf(child);
+  if (parent === undefined) return;
+  const kinds =
+    child.state === 'failed' ? (['child-failed', 'ignored'] as const) : (['processed'] as const);
+  for (const kind of kinds)
+    if (await dropChild(transaction, childKey(parent, kind, child), kind === 'processed'))
+      return addChild(transaction, parent, child);
 }

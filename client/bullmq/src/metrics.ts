@@ -1,64 +1,58 @@
-/** How many jobs have ended in each minute. */
+/** BullMQ's option `metrics`: how many jobs have finished in each minute. */
+import type { Store } from './store.ts';
+import type { Transaction } from './transaction.ts';
+import { entryKey } from './tuples.ts';
 
-import { t } from '@tuplet/client';
-import type { Space } from './space.ts';
-import { Step } from './step.ts';
-
-const tag = 'bullmq/metrics';
 const minuteMs = 60_000;
 
-interface Metrics {
+interface Points {
+  /** The count at the time of the newest point. */
   readonly count: number;
-  /** When the last job ended, in ms, and how many had ended before its minute. */
-  readonly lastMs: number;
-  readonly lastCount: number;
-  /** Ended jobs by minute, the newest first. */
-  readonly points: readonly number[];
+  /** The newest first. */
+  readonly data: readonly number[];
 }
 
-const metricsOf = (queue: string, kind: string): unknown[] => [tag, queue, kind, t.string];
-const none: Metrics = { count: 0, lastMs: 0, lastCount: 0, points: [] };
+interface Finished {
+  readonly queue: string;
+  readonly state: string;
+  readonly nowMs: number;
+}
 
-export async function count(
-  space: Space,
-  queue: string,
-  kind: string,
-  ended: number,
-  atMs: number,
+/** Only the first job of a minute reads the count, so the others do not conflict. */
+export async function countFinished(
+  transaction: Transaction,
+  { queue, state, nowMs }: Finished,
   pointsMax: number,
 ): Promise<void> {
-  await new Step(space).run(async (step) => {
-    const initial = [tag, queue, kind, JSON.stringify(none)];
-    const tuple = await step.takeOrCreate(metricsOf(queue, kind), initial);
-    const old = JSON.parse(tuple[3] as string) as Metrics;
-    let next: Metrics = { ...old, count: old.count + ended };
-    if (old.lastMs === 0) next = { ...next, lastMs: atMs };
-    const passed = Math.floor(atMs / minuteMs) - Math.floor(old.lastMs / minuteMs);
-    const minutes = old.lastMs === 0 ? 0 : Math.min(passed, pointsMax);
-    if (minutes > 0) {
-      const idle = Array.from({ length: minutes - 1 }, () => 0);
-      const points = [...idle, old.count - old.lastCount, ...old.points].slice(0, pointsMax);
-      next = { ...next, points, lastMs: atMs, lastCount: old.count };
-    }
-    step.write([tag, queue, kind, JSON.stringify(next)]);
-  });
+  const [countKey, pointsKey] = [
+    entryKey(queue, 'metrics-count', state),
+    entryKey(queue, 'metrics', state),
+  ];
+  transaction.increment(countKey, 1);
+  const last = await transaction.entry(pointsKey, true);
+  let points: Points = { count: 0, data: [] };
+  if (last !== undefined) {
+    const minutes = Math.floor(nowMs / minuteMs) - Math.floor(last.number / minuteMs);
+    if (minutes <= 0) return;
+    const before: Points = JSON.parse(last.text);
+    const count = (await transaction.entry(countKey))?.number ?? 0;
+    const idle = new Array(Math.min(minutes, pointsMax) - 1).fill(0);
+    points = { count, data: [...idle, count - before.count, ...before.data].slice(0, pointsMax) };
+  }
+  transaction.put(pointsKey, { number: nowMs, text: JSON.stringify(points) });
 }
 
-/** As BullMQ expects it: `[count, …]`, the points from `start` to `end`, and the number of all points. */
+/** The count, the time and count of the newest point, and all points. */
 export async function readMetrics(
-  space: Space,
+  store: Store,
   queue: string,
-  kind: string,
-  start: number,
-  end: number,
-): Promise<[string[], string[], number]> {
-  const tuple = await space.read(metricsOf(queue, kind));
-  const {
-    count: total,
-    lastMs,
-    lastCount,
-    points,
-  } = tuple === undefined ? none : (JSON.parse(tuple[3] as string) as Metrics);
-  const some = points.slice(start, end < 0 ? points.length + end + 1 : end + 1);
-  return [[total, lastMs, lastCount].map(String), some.map(String), points.length];
+  state: string,
+): Promise<[string[], string[]]> {
+  const [count, last] = await Promise.all([
+    store.entry(entryKey(queue, 'metrics-count', state)),
+    store.entry(entryKey(queue, 'metrics', state)),
+  ]);
+  if (count === undefined || last === undefined) return [[], []];
+  const points: Points = JSON.parse(last.text);
+  return [[count.number, last.number, points.count].map(String), points.data.map(String)];
 }

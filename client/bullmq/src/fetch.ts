@@ -1,0 +1,204 @@
+/** Gives a worker its next job. The server selects it, so workers do not compete for the first one. */
+import { computed, type Statement, t, type Value } from '@tuplet/client';
+import type { JobJson } from 'bullmq';
+import { placeholder } from './events.ts';
+import { noToken, promote } from './states.ts';
+import { pageTuples, type Store } from './store.ts';
+import { type Transaction, transact } from './transaction.ts';
+import {
+  column,
+  decodeJob,
+  decodeMeta,
+  entries,
+  entryColumn,
+  entryKey,
+  headFields,
+  jobJson,
+  jobTag,
+  keyText,
+} from './tuples.ts';
+
+export interface Fetcher {
+  readonly queue: string;
+  readonly token: string;
+  readonly name: string | undefined;
+  readonly lockMs: number;
+  readonly limiter: { readonly max: number; readonly duration: number } | undefined;
+  /** Set for the worker of `collectResults`, which takes ended jobs. It gets their reports, by their ids. */
+  readonly reports: Map<string, Value> | undefined;
+}
+
+/** What BullMQ expects: a job and its id, or how long a rate limit lasts, or when a delayed job is due. */
+export type Next = [job: JobJson | null, id: string | 0, limitedMs: number, dueMs: number];
+
+/** The statements of a fetch within a transaction. */
+export interface Fetch {
+  /** If one of them selects a tuple, the queue has not drained. Undefined: it is paused. */
+  readonly findings: readonly Statement[] | undefined;
+  /** Call it after the commit. Undefined if the worker has nothing to wait for. */
+  next(): Promise<Next | undefined>;
+}
+
+export function fetchJob(
+  store: Store,
+  fetcher: Fetcher,
+  promotes = true,
+): Promise<Next | undefined> {
+  return transact(store, async (transaction) => {
+    const { next } = await planFetch(transaction, fetcher, { promotes, isAfterJob: false });
+    return next;
+  });
+}
+
+/** `isAfterJob`: the transaction ends an active job of the queue. `promotes`: due jobs get their turn first. */
+export async function planFetch(
+  transaction: Transaction,
+  fetcher: Fetcher,
+  { promotes, isAfterJob }: { readonly promotes: boolean; readonly isAfterJob: boolean },
+): Promise<Fetch> {
+  const { store } = transaction;
+  const { queue, limiter, reports } = fetcher;
+  const nowMs = Date.now();
+  // Ended jobs have passed the limits already.
+  const meta = reports ? {} : decodeMeta(await transaction.entry(entryKey(queue, 'meta'), true));
+  const max = meta['max'] === undefined ? limiter?.max : Number(meta['max']);
+  const find = (read: readonly Value[], range: object, fields = 0): Statement =>
+    transaction.before({ read, range: { ...range, limit: 1 }, fields });
+  const due = promotes ? find([jobTag, queue, 'delayed'], { to: nowMs }) : undefined;
+  const limited = max === undefined ? undefined : find(entries(queue, 'limiter'), { from: max }, 1);
+  const skip = Number(meta['concurrency']) - (isAfterJob ? 0 : 1);
+  const maxed = skip >= 0 ? find([jobTag, queue, 'active'], { skip }) : undefined;
+  const blockers = [due, limited, maxed].filter((each) => each !== undefined);
+  const isOpen = meta['paused'] === undefined && !(skip < 0);
+  const take = isOpen ? planTake(transaction, fetcher, blockers, nowMs, isAfterJob) : undefined;
+  const delayed =
+    take &&
+    transaction.after({
+      read: [jobTag, queue, 'delayed'],
+      range: { limit: 1 },
+      fields: column.rank + 1,
+      ifNone: [take, ...blockers],
+    });
+  if (take !== undefined && max !== undefined) {
+    const leaseMs = Math.max(
+      1,
+      Math.floor(Math.abs(Number(meta['duration'] ?? limiter?.duration))),
+    );
+    transaction.increment(entryKey(queue, 'limiter'), 1, { ifAny: [take], leaseMs });
+  }
+  const next = async (): Promise<Next | undefined> => {
+    const { result } = transaction;
+    const first = (statement: Statement | undefined) => statement && result.tuples(statement)[0];
+    const taken = first(take);
+    if (taken !== undefined) {
+      const job = decodeJob(taken.fields);
+      store.remember(keyText(job), { ...taken, fields: taken.fields.slice(0, headFields) });
+      reports?.set(job.id, job.result as Value);
+      if (max !== undefined && job.details.deferredFailure !== undefined)
+        await refund(store, queue);
+      return [jobJson(job), job.id, 0, 0];
+    }
+    if (due !== undefined && result.count(due) > 0) {
+      await promoteDue(store, queue);
+      return fetchJob(store, fetcher, false);
+    }
+    const limitedMs = first(limited)?.leaseMs;
+    if (limitedMs !== undefined) return [null, 0, limitedMs, 0];
+    if (take === undefined || (maxed !== undefined && result.count(maxed) > 0))
+      return [null, 0, 0, 0];
+    const dueMs = first(delayed)?.fields[column.rank] as number | undefined;
+    return dueMs === undefined ? undefined : [null, 0, 0, dueMs];
+  };
+  return { findings: take && delayed && [take, delayed, ...blockers], next };
+}
+
+function planTake(
+  transaction: Transaction,
+  fetcher: Fetcher,
+  ifNone: Statement[],
+  nowMs: number,
+  isAfterJob: boolean,
+): Statement {
+  const { queue, token, name, lockMs, reports } = fetcher;
+  const set = {
+    [column.state]: 'active',
+    [column.rank]: 0,
+    [column.place]: computed.timestamp,
+    [column.lockedUs]: computed.timestamp,
+    ...(token !== noToken && { [column.token]: token, [column.lockMs]: lockMs }),
+    [column.processedOn]: nowMs,
+    ...(name !== undefined && { [column.processedBy]: name }),
+    [column.attemptsStarted]: computed.add(1),
+  };
+  const update = [jobTag, queue, reports ? 'ended' : 'waiting'];
+  const take = transaction.before({
+    update,
+    range: { limit: 1 },
+    set,
+    ifNone,
+    fields: column.result + 1,
+  });
+  const events = transaction.eventsOf(queue);
+  events.id = computed.copy(take, column.id);
+  events.add({ event: 'active', jobId: placeholder(), prev: 'waiting' });
+  if (!isAfterJob) events.statement.ifAny = [take];
+  // There may be more jobs, for which another worker must wake up.
+  transaction.wake(queue, take);
+  return take;
+}
+
+/** A job that only comes to be failed does not count towards the rate limit. */
+async function refund(store: Store, queue: string): Promise<void> {
+  const set = { [entryColumn.number]: computed.add(-1) };
+  // The worker must get its job in any case.
+  await store.atomic([{ update: entryKey(queue, 'limiter'), set }]).catch(() => undefined);
+}
+
+/** After this many failed attempts, upkeep is left to the other processes that keep causing the conflicts. */
+export const upkeepFailuresMax = 8;
+
+/** Lets the delayed jobs that are due wait for a worker. */
+export function promoteDue(store: Store, queue: string): Promise<void> {
+  return store.shared(`promote ${queue}`, () =>
+    transact(store, async (transaction) => {
+      if (transaction.failures >= upkeepFailuresMax) return;
+      const due = { state: 'delayed', to: Date.now() } as const;
+      for (const job of await transaction.list(queue, due, { limit: pageTuples }))
+        promote(transaction, job);
+    }),
+  );
+}
+
+interface Wait {
+  readonly waitMs: number;
+  readonly signal: AbortSignal;
+}
+
+/** Resolves with 0 when a job may be waiting, or with undefined at the end of the wait. */
+export async function awaitMarker(
+  { space }: Store,
+  queue: string,
+  wait: Wait,
+): Promise<0 | undefined> {
+  const marker = await space.take([...entries(queue, 'marker'), t.rest], wait);
+  return marker && 0;
+}
+
+/**
+ * The same for a collector, which leaves the markers to workers. Also resolves with the time of a delayed job that is
+ * due before the wait ends.
+ */
+export async function awaitEnded(
+  { space }: Store,
+  queue: string,
+  wait: Wait,
+): Promise<number | undefined> {
+  // The next wait ends at that time, and must not find the job again.
+  const early = t.lessThan(Date.now() + wait.waitMs - 10);
+  const template = t.union(
+    [jobTag, queue, 'ended', t.rest],
+    [jobTag, queue, 'delayed', t.any, early, t.rest],
+  );
+  const job = await space.read(template, wait);
+  return job && (job[column.state] === 'ended' ? 0 : (job[column.rank] as number));
+}

@@ -1,0 +1,251 @@
+/** Removes jobs: single ones with their children, and whole lists. */
+import { jobRemoved } from './deduplication.ts';
+import { codes, failure } from './failure.ts';
+import { childKey, dropChild, hasPending, parentOf } from './flows.ts';
+import { emitWaiting, enqueue, lockOf } from './states.ts';
+import type { Store } from './store.ts';
+import { inChunks, type Transaction, transact } from './transaction.ts';
+import {
+  decodeEntry,
+  decodeJob,
+  entryColumn,
+  headFields,
+  idValue,
+  type Job,
+  type JobKey,
+  type JobList,
+  jobTag,
+  keyText,
+  listName,
+  lists,
+  type PartKind,
+  parseKey,
+  parts,
+  scheduledJob,
+  schedulerKey,
+} from './tuples.ts';
+
+/**
+ * Lets a parent no longer wait for a child. Returns whether it did. If that was its last child, the parent runs. With
+ * `isHard`, a parent in the same queue is removed instead.
+ */
+export async function detach(
+  transaction: Transaction,
+  child: JobKey,
+  key: JobKey | undefined,
+  isHard = false,
+): Promise<boolean> {
+  if (!key || !(await dropChild(transaction, childKey(key, 'child-pending', child)))) return false;
+  const parent = (await hasPending(transaction, key)) ? undefined : await transaction.job(key);
+  if (parent?.state !== 'waiting-children') return true;
+  if (isHard && parent.queue === child.queue) await removeHard(transaction, parent);
+  else {
+    enqueue(transaction, parent, 'front', 0);
+    if (!isHard) emitWaiting(transaction, parent, 'waiting-children');
+  }
+  return true;
+}
+
+/** For a finished job that is no longer kept. */
+export async function discard(transaction: Transaction, job: Job): Promise<void> {
+  await detach(transaction, job, parentOf(job));
+  transaction.remove(job);
+}
+
+/** For `drain`, `clean` and `obliterate`, which emit no events for single jobs. */
+export async function removeHard(transaction: Transaction, job: Job): Promise<void> {
+  await detach(transaction, job, parentOf(job), true);
+  await jobRemoved(transaction, job);
+  transaction.remove(job);
+}
+
+/** Such a job cannot be removed, because its scheduler would stop. */
+export async function isNextOfScheduler(
+  transaction: Transaction,
+  { queue, id, details }: Job,
+): Promise<boolean> {
+  if (details.repeatJobKey === undefined) return false;
+  const scheduler = { queue, id: details.repeatJobKey };
+  const entry = await transaction.entry(schedulerKey(scheduler));
+  return entry !== undefined && scheduledJob(scheduler, entry.number).id === id;
+}
+
+export interface Sweep {
+  /** How many jobs to look at, the first of the list first. Default: all. */
+  readonly max?: number | undefined;
+  readonly descending?: boolean;
+  /** Returns whether it has taken the job out of the list. */
+  readonly visit: (transaction: Transaction, job: Job) => Promise<boolean>;
+}
+
+/** Visits the jobs of a list, in as many transactions as that needs. Returns the ids of those that have left it. */
+export async function sweep(
+  store: Store,
+  queue: string,
+  list: JobList,
+  { max, descending = false, visit }: Sweep,
+): Promise<string[]> {
+  const { state, from, to } = list;
+  // Jobs that arrive meanwhile must not keep it going.
+  const [count = 0] = await store.count([{ count: [jobTag, queue, state], range: { from, to } }]);
+  const gone: string[] = [];
+  for (let left = Math.min(count, max ?? count), skip = 0; left > 0; ) {
+    const { ids, seen } = await transact(store, async (transaction) => {
+      // Busy workers keep changing the first jobs. Then begin at the other end.
+      const isTurned = transaction.failures > 6 && transaction.failures % 2 === 1;
+      const range = isTurned ? { descending: !descending } : { descending, skip };
+      const jobs = await transaction.list(queue, list, {
+        ...range,
+        limit: isTurned ? Math.ceil(left / 2) : left,
+      });
+      const ids: string[] = [];
+      for (const job of jobs) if (await visit(transaction, job)) ids.push(job.id);
+      return { ids, seen: jobs.length };
+    });
+    if (seen === 0) break;
+    gone.push(...ids);
+    left -= seen;
+    skip += seen - ids.length;
+  }
+  return gone;
+}
+
+/** Removes the jobs of a list for which `isKept` is false. */
+export function removeAll(
+  store: Store,
+  queue: string,
+  list: JobList,
+  isKept: (transaction: Transaction, job: Job) => Promise<boolean> | boolean = () => false,
+  max?: number,
+): Promise<string[]> {
+  const visit = async (transaction: Transaction, job: Job): Promise<boolean> => {
+    if (await isKept(transaction, job)) return false;
+    await removeHard(transaction, job);
+    return true;
+  };
+  return sweep(store, queue, list, { max, visit });
+}
+
+/** Removes the jobs of a list that are not newer than `untilMs`. Looks at up to `limit` jobs, or with 0 at all. */
+export async function clean(
+  store: Store,
+  queue: string,
+  name: string,
+  untilMs: number,
+  limit: number,
+): Promise<string[]> {
+  const list = lists[name];
+  const isFinished = name === 'completed' || name === 'failed' || name === 'waiting-children';
+  const isKept = async (transaction: Transaction, job: Job): Promise<boolean> => {
+    if (isFinished) return false;
+    const { finishedOn, timestamp } = job.details;
+    const atMs = name === 'prioritized' ? timestamp : (finishedOn ?? job.processedOn ?? timestamp);
+    if (atMs > untilMs || (name === 'active' && lockOf(store, job) !== undefined)) return true;
+    return await isNextOfScheduler(transaction, job);
+  };
+  const ids = list
+    ? await removeAll(
+        store,
+        queue,
+        isFinished ? { ...list, to: untilMs } : list,
+        isKept,
+        limit || undefined,
+      )
+    : [];
+  await transact(store, async (transaction) =>
+    transaction.emit(queue, { event: 'cleaned', count: ids.length }),
+  );
+  // Redis goes through these two from the newest job on.
+  return name === 'wait' || name === 'active' ? ids.reverse() : ids;
+}
+
+/** A job leaves its parent, then its children are removed, and then the job itself. */
+interface Removal {
+  readonly step: 'detach' | 'remove';
+  readonly key: JobKey;
+  readonly parent: JobKey | undefined;
+}
+
+/** Lists the removals for the descendants of a job. `keeps` can exclude a child with its own descendants. */
+async function descendants(
+  store: Store,
+  parent: JobKey,
+  kinds: readonly PartKind[],
+  keeps: (child: Job) => boolean,
+  seen = new Set([keyText(parent)]),
+): Promise<Removal[]> {
+  const removals: Removal[][] = [];
+  for (const kind of kinds) {
+    const tuples = await store.range(parts(parent, kind), {}, entryColumn.name + 1);
+    const names = tuples
+      .map((tuple) => decodeEntry(tuple).name)
+      .filter((name) => name !== '' && !seen.has(name));
+    for (const name of names) seen.add(name);
+    const below = names.map(parseKey).map(async (key): Promise<Removal[]> => {
+      const [stored] = await store.select({
+        read: [jobTag, key.queue, idValue(key.id)],
+        fields: headFields,
+      });
+      if (stored !== undefined && keeps(decodeJob(stored.fields))) return [];
+      const own = await descendants(store, key, kinds, keeps, seen);
+      return [{ step: 'detach', key, parent }, ...own, { step: 'remove', key, parent }];
+    });
+    removals.push((await Promise.all(below)).flat());
+  }
+  return removals.flat();
+}
+
+/** Resolves with false if it has stopped, because a worker has got one of the jobs. */
+async function removeEach(store: Store, removals: readonly Removal[]): Promise<boolean> {
+  let isLocked = false;
+  await inChunks(store, removals, async (transaction, chunk) => {
+    const jobs = await Promise.all(chunk.map(({ key }) => transaction.job(key)));
+    isLocked ||= jobs.some((job) => job?.state === 'active' && lockOf(store, job) !== undefined);
+    if (isLocked) return [];
+    for (const { step, key, parent } of chunk) {
+      const job = await transaction.job(key);
+      if (step === 'detach') await detach(transaction, key, parent ?? (job && parentOf(job)));
+      else if (job !== undefined) {
+        await jobRemoved(transaction, job);
+        transaction.remove(job);
+        transaction.emit(key.queue, { event: 'removed', jobId: key.id, prev: listName(job) });
+      }
+    }
+    return [];
+  });
+  return !isLocked;
+}
+
+/** Resolves with false if a worker has the job, or one of the children that would be removed. */
+export async function removeJob(
+  store: Store,
+  key: JobKey,
+  withChildren: boolean,
+): Promise<boolean> {
+  const job = await transact(store, async (transaction) => {
+    const job = await transaction.job(key);
+    if (job !== undefined && (await isNextOfScheduler(transaction, job)))
+      throw failure(codes.scheduled, { command: 'removeJob', id: key.id });
+    return job;
+  });
+  if (job === undefined) return true;
+  let isLocked = lockOf(store, job) !== undefined;
+  const check = (child: Job): boolean => {
+    isLocked ||= lockOf(store, child) !== undefined;
+    return isLocked;
+  };
+  const kinds = ['processed', 'ignored', 'child-failed', 'child-pending'] as const;
+  const children = withChildren && !isLocked ? await descendants(store, key, kinds, check) : [];
+  const own = { key, parent: undefined };
+  return (
+    !isLocked &&
+    removeEach(store, [{ step: 'detach', ...own }, ...children, { step: 'remove', ...own }])
+  );
+}
+
+/** Leaves out those that are running or have failed. */
+export async function removeUnprocessedChildren(store: Store, key: JobKey): Promise<void> {
+  const keeps = (child: Job): boolean =>
+    child.state === 'failed' || lockOf(store, child) !== undefined;
+  while (!(await removeEach(store, await descendants(store, key, ['child-pending'], keeps))));
+}

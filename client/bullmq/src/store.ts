@@ -1,0 +1,196 @@
+/** A space with BullMQ's data, and what this process remembers about it. */
+import { randomInt } from 'node:crypto';
+import {
+  type AtomicResult,
+  type Client,
+  type IndexRange,
+  type SelectedTuple,
+  type Space,
+  type Statement,
+  TupletError,
+  type Writable,
+} from '@tuplet/client';
+import {
+  decodeEntry,
+  decodeMeta,
+  type Entry,
+  type EntryKey,
+  entryKey,
+  entryTag,
+  eventTag,
+  type Meta,
+} from './tuples.ts';
+
+/** How many tuples a call handles at first. If that is too much data, the next attempt has fewer. */
+export const pageTuples = 1_000;
+/** How many tuples a process remembers. */
+const rememberedMax = 20_000;
+/** Old events are removed after this many calls with events, on average. Redis also trims them in blocks. */
+const trimEveryCalls = 100;
+/** BullMQ's default for `streams.events.maxLen`. */
+const eventsMaxDefault = 10_000;
+
+export function isTooLarge(error: unknown): boolean {
+  return (
+    error instanceof TupletError &&
+    (error.reason === 'REQUEST_TOO_LARGE' || error.reason === 'TUPLE_TOO_LARGE')
+  );
+}
+
+export function shrink(limit: number): number {
+  return Math.ceil(limit / 4);
+}
+
+/** Makes a call with a limit of tuples, and with lower ones as long as it is too large. */
+export async function fitting<Result>(
+  limit: number,
+  call: (limit: number) => Promise<Result>,
+): Promise<[Result, limit: number]> {
+  try {
+    return [await call(limit), limit];
+  } catch (error) {
+    if (limit === 1 || !isTooLarge(error)) throw error;
+    return fitting(shrink(limit), call);
+  }
+}
+
+export class Store {
+  readonly client: Client;
+  readonly space: Space;
+  /** The limit of the space. */
+  readonly tupleBytesMax: number;
+  /** The active jobs of this process, and the settings of queues. Transactions guess that they are unchanged. */
+  readonly #remembered = new Map<string, SelectedTuple | undefined>();
+  /** The last call for each key of `inTurn`. */
+  readonly #turns = new Map<string, Promise<unknown>>();
+  /** The calls of `shared` that have not begun. */
+  readonly #waiting = new Map<string, Promise<void>>();
+  /** The server's time in ms, minus `performance.now()`. */
+  #clockOffsetMs = Number.NEGATIVE_INFINITY;
+
+  constructor(client: Client, space: Space, tupleBytesMax: number) {
+    this.tupleBytesMax = tupleBytesMax;
+    this.client = client;
+    this.space = space;
+  }
+
+  /** The server's time, or a little less. Locks use it, so the clocks of workers need not agree. */
+  get nowMs(): number {
+    return this.#clockOffsetMs + performance.now();
+  }
+
+  /** Only new jobs are not work. */
+  async atomic(statements: readonly Statement[], isWork = true): Promise<AtomicResult> {
+    const result = await this.space.atomic(statements, { isWork });
+    this.#clockOffsetMs = result.timestampUs / 1_000 - performance.now();
+    return result;
+  }
+
+  async select(statement: Statement): Promise<readonly SelectedTuple[]> {
+    return (await this.atomic([statement])).tuples(statement);
+  }
+
+  /** Counts several ranges at the same moment. */
+  async count(statements: readonly Statement[]): Promise<number[]> {
+    if (statements.length === 0) return [];
+    const result = await this.atomic(statements);
+    return statements.map((statement) => result.count(statement));
+  }
+
+  async entry(key: EntryKey): Promise<Entry | undefined> {
+    const [tuple] = await this.select({ read: key });
+    return tuple && decodeEntry(tuple);
+  }
+
+  async meta(queue: string): Promise<Meta> {
+    return decodeMeta(await this.entry(entryKey(queue, 'meta')));
+  }
+
+  /** Reads a range of any size, in as many calls as it needs. Default: all of it. */
+  async range(
+    read: readonly Writable[],
+    range: IndexRange = {},
+    fields?: number,
+  ): Promise<SelectedTuple[]> {
+    const { skip = 0, limit: wanted = Number.POSITIVE_INFINITY } = range;
+    const all: SelectedTuple[] = [];
+    for (let size = pageTuples; all.length < wanted; ) {
+      const [page, limit] = await fitting(Math.min(size, wanted - all.length), (limit) =>
+        this.select({ read, range: { ...range, skip: skip + all.length, limit }, fields }),
+      );
+      all.push(...page);
+      if (page.length < limit) break;
+      size = limit;
+    }
+    return all;
+  }
+
+  /** Removes a range of any size, in as many calls as it needs. Returns the number of its tuples. */
+  async clear(prefix: readonly Writable[], range: IndexRange = {}): Promise<number> {
+    let total = 0;
+    for (let size = pageTuples; ; ) {
+      const [[count = 0], limit] = await fitting(size, (limit) =>
+        this.count([{ delete: prefix, range: { ...range, limit } }]),
+      );
+      total += count;
+      if (count < limit) return total;
+      size = limit;
+    }
+  }
+
+  /** Removes all that a queue has besides its jobs. */
+  async clearQueue(queue: string): Promise<void> {
+    await this.clear([eventTag, queue]);
+    await this.clear([entryTag, queue]);
+  }
+
+  /** Keeps the events of the newest `max` calls. Default: as the queue's settings say. */
+  async trimEvents(queue: string, max?: number): Promise<number> {
+    const skip = max ?? Number((await this.meta(queue))['opts.maxLenEvents'] ?? eventsMaxDefault);
+    return this.clear([eventTag, queue], { descending: true, skip });
+  }
+
+  /** Call it after a queue has got events. Chance decides, because some processes only make one call. */
+  emitted(queue: string): void {
+    if (randomInt(trimEveryCalls) > 0) return;
+    // If this fails, a later call removes the events.
+    this.shared(`events ${queue}`, () => this.trimEvents(queue)).catch(() => undefined);
+  }
+
+  recall(name: string): SelectedTuple | undefined {
+    return this.#remembered.get(name);
+  }
+
+  /** Undefined forgets the tuple. */
+  remember(name: string, tuple: SelectedTuple | undefined): void {
+    const remembered = this.#remembered;
+    remembered.delete(name);
+    if (tuple !== undefined) remembered.set(name, tuple);
+    if (remembered.size > rememberedMax)
+      remembered.delete(remembered.keys().next().value as string);
+  }
+
+  /** Runs the calls with the same key one after the other, so that they keep their order as they do in Redis. */
+  inTurn<Result>(key: string, call: () => Promise<Result>): Promise<Result> {
+    const turn = this.#turns.get(key)?.then(call, call) ?? call();
+    this.#turns.set(key, turn);
+    const end = (): void => {
+      if (this.#turns.get(key) === turn) this.#turns.delete(key);
+    };
+    turn.then(end, end);
+    return turn;
+  }
+
+  /** Like `inTurn`, but all callers that wait share one call. For upkeep that many jobs cause at once. */
+  shared(key: string, call: () => Promise<unknown>): Promise<void> {
+    const waiting = this.#waiting.get(key);
+    if (waiting !== undefined) return waiting;
+    const mustWait = this.#turns.has(key);
+    const turn = this.inTurn(key, async () => {
+      this.#waiting.delete(key);
+      await call();
+    });
+    if (mustWait) this.#waiting.set(key, turn);
+    return turn;
+  }
+}
