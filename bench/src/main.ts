@@ -6,8 +6,9 @@ import { join } from 'node:path';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { backlog } from './backlog.ts';
 import { type ContentKind, contentKinds } from './backlog-contents.ts';
+import { bullmqCosts, type RowName, rowNames } from './bullmq-costs.ts';
 import { bullmqKills, type KilledStore, killedStores } from './bullmq-kills.ts';
-import { bullmqStores } from './bullmq-stores.ts';
+import { type StoreName, storeNames } from './bullmq-stores.ts';
 import {
   type ClusterPeer,
   clusterCases,
@@ -66,7 +67,8 @@ interface Options {
   readonly memoryMb: number;
   readonly content: ContentKind;
   readonly kills: number;
-  readonly stores: KilledStore[];
+  readonly stores?: (KilledStore | StoreName)[];
+  readonly rows: RowName[];
   readonly grids: GridName[];
   readonly loads: ScaleLoad[];
   readonly answerMs: number;
@@ -179,8 +181,9 @@ const inspections: readonly Inspection[] = [
   },
   {
     name: 'bullmq',
-    says: 'the same BullMQ program on Tuplet (one node, three), Redis and PostgreSQL',
-    run: (folder, { rounds }) => bullmqStores(folder, Math.min(rounds, 3)),
+    says: 'CPU, round trips and time for a job of BullMQ on Tuplet, Redis and PostgreSQL',
+    run: (folder, { rows, stores, jobs = 100_000 }) =>
+      bullmqCosts(folder, { rows, stores: chosenStores(stores, storeNames), keptJobs: jobs }),
   },
   {
     name: 'jobs-grouped',
@@ -190,7 +193,8 @@ const inspections: readonly Inspection[] = [
   {
     name: 'bullmq-kills',
     says: 'lost and repeated BullMQ jobs on Tuplet and Redis, while workers and servers are killed',
-    run: (folder, options) => bullmqKills(folder, { jobs: 20_000, ...options }),
+    run: (folder, { jobs = 20_000, kills, stores }) =>
+      bullmqKills(folder, { jobs, kills, stores: chosenStores(stores, killedStores) }),
   },
   {
     name: 'fair',
@@ -247,6 +251,7 @@ Examples:
   $ npm run bench -- backlog --content random          # and RabbitMQ; needs 10 GB of disk
   $ npm run bench -- everyday                          # 15 minutes, or 6 with --minutes 1
   $ npm run bench -- bullmq                            # and Redis, PostgreSQL; 4 minutes
+  $ npm run bench -- bullmq --rows limiter --stores tuplet redis-always
   $ npm run bench -- transactions                      # and PostgreSQL, Redis; 3 minutes
   $ npm run bench -- grid                              # Hazelcast needs JDK 17 and Maven; 8 minutes
   $ npm run bench -- grids                             # needs JDK 17 and Maven; 25 minutes
@@ -323,7 +328,7 @@ const program = new Command('bench')
   .option('--races <count>', 'number of races in waiters', positive, 10_000)
   .option(
     '--jobs <count>',
-    'number of jobs in bullmq-kills (default: 20000), backlog (430000) and waiting (1000000)',
+    'number of jobs in bullmq-kills (default: 20000), backlog (430000) and waiting (1000000); kept jobs in bullmq (100000)',
     positive,
   )
   .option('--memory-mb <count>', 'memory of each node in backlog', positive, 400)
@@ -337,10 +342,12 @@ const program = new Command('bench')
   )
   .option('--kills <count>', 'number of kills in bullmq-kills', positive, 40)
   .addOption(
-    new Option('--stores <names...>', 'stores in bullmq-kills')
-      .choices(killedStores)
-      .default(killedStores),
+    new Option(
+      '--stores <names...>',
+      'stores in bullmq and bullmq-kills (default: all that each has)',
+    ).choices([...new Set([...storeNames, ...killedStores])]),
   )
+  .addOption(new Option('--rows <names...>', 'rows in bullmq').choices(rowNames).default(rowNames))
   .addOption(
     new Option('--grids <names...>', 'systems in grids').choices(gridNames).default(gridNames),
   )
@@ -417,6 +424,17 @@ async function comparison(
     ...older,
     ...profiling,
   });
+}
+
+/** The stores that `--stores` names, or else all that a workload has. */
+function chosenStores<Name extends string>(
+  given: readonly string[] | undefined,
+  known: readonly Name[],
+): readonly Name[] {
+  const unknown = given?.find((name) => !known.some((each) => each === name));
+  if (unknown !== undefined)
+    throw new Error(`this workload has no store ${unknown}: choose from ${known.join(', ')}`);
+  return known.filter((name) => given?.includes(name) ?? true);
 }
 
 function positive(text: string): number {

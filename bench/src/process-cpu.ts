@@ -1,17 +1,34 @@
-import { readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 
 /** User and system time of a process in microseconds, from /proc (in steps of 10 ms). */
 export function processCpuUs(pid: number): number {
+  return cpuUs(pid).own;
+}
+
+/** The same for a process and its descendants, including those that have ended. */
+export function familyCpuUs(pid: number): number {
+  for (;;) {
+    try {
+      const times = familyOf(pid).map(cpuUs);
+      return times.reduce((sum, { own, endedChildren }) => sum + own + endedChildren, 0);
+    } catch (error) {
+      // Read again if a descendant has just ended. PostgreSQL has a process for each connection.
+      const { code } = error as NodeJS.ErrnoException;
+      if (
+        (code !== 'ENOENT' && code !== 'ESRCH') ||
+        !existsSync(`/proc/${pid}/task/${pid}/children`)
+      )
+        throw error;
+    }
+  }
+}
+
+function cpuUs(pid: number): { own: number; endedChildren: number } {
   const fields = readFileSync(`/proc/${pid}/stat`, 'utf8')
     .replace(/^.*\) /, '')
     .split(' ');
-  const ticks = Number(fields[11]) + Number(fields[12]);
-  return (ticks / 100) * 1_000_000;
-}
-
-/** The same for a process and its running descendants. */
-export function familyCpuUs(pid: number): number {
-  return familyOf(pid).reduce((sum, each) => sum + processCpuUs(each), 0);
+  const sumUs = (at: number): number => (Number(fields[at]) + Number(fields[at + 1])) * 10_000;
+  return { own: sumUs(11), endedChildren: sumUs(13) };
 }
 
 /** A process and its running descendants. */

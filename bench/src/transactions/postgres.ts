@@ -15,6 +15,8 @@ const user = process.getuid?.() === 0 ? { uid: 65_534 } : {};
 export interface Postgres {
   readonly url: string;
   open(): Promise<Client>;
+  /** CPU time of all its processes so far. */
+  cpuUs(): number;
   close(): Promise<void>;
 }
 
@@ -55,7 +57,8 @@ export async function startPostgres(folder: string, nodes: number): Promise<Post
     await close();
     throw error;
   }
-  return { url: `postgres://bench@127.0.0.1:${port}/postgres`, open, close };
+  const cpuUs = (): number => started.flatMap((each) => each.cpuUs()).reduce((sum, us) => sum + us);
+  return { url: `postgres://bench@127.0.0.1:${port}/postgres`, open, cpuUs, close };
 }
 
 /** PostgreSQL with a connection for each lane. Undefined if it is not installed. */
