@@ -194,7 +194,9 @@ export type QueueKind =
   | 'metrics-count'
   /** Number: the time of the last data point. Text: the data points in JSON. */
   | 'metrics'
-  /** Progress of `tuplet-bullmq move`. */
+  /** A job that the move has not added. Text: its id. Its name, data and details follow. */
+  | 'duplicate'
+  /** Progress of `tuplet-bullmq move`, and of `upgrade`. */
   | 'move';
 
 export type EntryPrefix =

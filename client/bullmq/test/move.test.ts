@@ -14,6 +14,7 @@ import { Redis } from 'ioredis';
 import { freePorts } from 'tuplet/test/cluster/free-ports';
 import { type RealTimeNode, startRealTimeNode } from 'tuplet/test/example';
 import { repositoryRoot } from 'tuplet/test/repository';
+import { openStore } from '../src/connection.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'tuplet-redis-'));
 const hourMs = 3_600_000;
@@ -78,10 +79,10 @@ async function run(prefix: string, ...more: string[]): Promise<{ code: number; o
   return { code, output: (await Promise.all(texts)).join('') };
 }
 
-/** The command without its process. The space must exist. */
-function moveHere(queues: string[], others: Partial<Move> = {}): Promise<unknown> {
-  const space = client.space('bullmq') as never;
-  return move({ redis, space, queues, tupleBytesMax: 3_145_728, onArrivals: () => {}, ...others });
+/** The command without its process. */
+async function moveHere(queues: string[], others: Partial<Move> = {}): Promise<unknown> {
+  const store = await openStore(client, 'bullmq');
+  return await move({ redis, store, queues, onArrivals: () => {}, ...others });
 }
 
 async function completions(worker: Worker, count: number): Promise<Job[]> {
@@ -134,7 +135,7 @@ test.serial('jobs arrive with their state, order, options, attempts and logs', a
   t.regex(output, /in Redis now( +0){7}\n +in Tuplet now +2 +2 +2 +0 +0 +1 +1\n.*paused/);
   t.deepEqual(await view(to), before);
   t.is(
-    (await client.space('bullmq').read(['bullmq/job', 'all:q', 'delayed', '2', m.rest]))?.[6],
+    (await client.space('bullmq').read(['bull/job', 'all:q', 'delayed', 2, m.rest]))?.[4],
     dueMs,
   );
   t.false(await redis.hexists('tuplet-move', 'parcel').then(Boolean));
@@ -155,7 +156,6 @@ test.serial('jobs arrive with their state, order, options, attempts and logs', a
 test.serial('no job is lost if both sides have given out the same ids', async (t) => {
   const [old, next] = sides(t, 'ids');
   const [from, to] = [old.queue(), next.queue()];
-  // The producer has also reserved some ids that it has not used yet.
   for (let n = 0; n < 4; n += 1) await to.add('new', {});
   await from.addBulk(numbered(200));
   for (const queue of [from, to]) {
@@ -169,11 +169,11 @@ test.serial('no job is lost if both sides have given out the same ids', async (t
   await moveHere(['ids:q']);
   const tuples = await client
     .space('bullmq')
-    .readMany(['bullmq/job', 'ids:q', m.rest], { limit: 1_000 });
+    .readMany(['bull/job', 'ids:q', m.rest], { limit: 1_000 });
   t.is(tuples.length, 4 + 200 + 3 + 200);
   t.is(new Set(tuples.map((tuple) => tuple[3])).size, tuples.length);
   t.is((await to.getJob('200'))?.data, 199, 'ids that are free stay');
-  t.is(await client.space('bullmq').count(['bullmq/duplicate', 'ids:q', m.rest]), 3);
+  t.is(await client.space('bullmq').count(['bull/entry', 'ids:q', '', 'duplicate', m.rest]), 3);
 });
 
 test.serial('a flow stays while a child runs, and then continues on Tuplet', async (t) => {
@@ -234,6 +234,7 @@ test.serial('what Tuplet cannot run stays in Redis, and does not block the rest'
   const [old, next] = sides(t, 'stay');
   const from = old.queue();
   await from.add('large', 'x'.repeat(3_200_000));
+  await from.add('shares the chunk', 'x'.repeat(900_000));
   await from.add('fits', 'x'.repeat(2_900_000));
   await from.add('small', {});
   // A repeatable job of BullMQ 5.
@@ -241,16 +242,17 @@ test.serial('what Tuplet cannot run stays in Redis, and does not block the rest'
   const { code, output } = await run('stay');
   t.is(code, 2, output);
   t.regex(output, /too large.*upsertJobScheduler.*Left in Redis: 2\./s);
-  t.is(await next.queue().count(), 2);
+  t.is(await next.queue().count(), 3);
 });
 
 test.serial('a move that fails before and after each script runs each job once', async (t) => {
   const [old, next] = sides(t, 'fail');
   const from = old.queue();
   await from.addBulk(numbered(200, (n) => (n % 9 ? { priority: n % 2 } : { jobId: `own-${n}` })));
-  // This flow needs several steps.
   const children = numbered(100).map((job) => ({ ...job, data: 200 + job.data, queueName: 'q' }));
-  await old.flows().add({ name: 'job', data: 300, queueName: 'q', children });
+  const flow = await old.flows().add({ name: 'job', data: 300, queueName: 'q', children });
+  // With these, the flow needs two transactions, and each has some of the children.
+  await redis.rpush(`fail:q:${flow.job.id}:logs`, ...new Array(850).fill('line'));
   const ran: number[] = [];
   const worker = next.worker(async ({ data }) => void ran.push(data), {
     concurrency: 4,
@@ -258,7 +260,7 @@ test.serial('a move that fails before and after each script runs each job once',
   });
   await worker.waitUntilReady();
   const done = completions(worker, 301);
-  // Each run gets one step further at most, and its jobs are gone before the next run.
+  // Each run gets one transaction further at most, and its jobs are gone before the next run.
   const to = next.queue();
   const arrived: string[] = [];
   for (let runs = 0, isOver = false; !isOver; runs += 1) {
@@ -297,9 +299,9 @@ test.serial(
     const [from, to] = [old.queue(), next.queue()];
     await from.addBulk(numbered(600));
     await to.waitUntilReady();
-    const written = client.space('bullmq').notify(['bullmq/job', 'kill:q', m.rest]);
+    const written = client.space('bullmq').notify(['bull/job', 'kill:q', m.rest]);
     await written.ready;
-    const unfinished = ['bullmq/job', 'kill:q', m.not('completed'), m.rest];
+    const unfinished = ['bull/job', 'kill:q', m.not('completed'), m.rest];
     const ran: number[] = [];
     const handler = async ({ data }: Job): Promise<void> => void ran.push(data);
     next.worker(handler, { concurrency: 50, removeOnComplete: { count: 0 } });
@@ -322,6 +324,41 @@ test.serial(
   },
 );
 
+for (const moment of ['before', 'after'])
+  test.serial(
+    `a run that another one overtakes ${moment} a script moves each job once`,
+    async (t) => {
+      const [old, next] = sides(t, moment);
+      const [from, to] = [old.queue(), next.queue()];
+      const queues = [`${moment}:q`];
+      await from.addBulk(numbered(200));
+      const arrived: string[] = [];
+      const onArrivals: Move['onArrivals'] = (all) => void arrived.push(...all.map(({ id }) => id));
+      let scripts = 0;
+      const overtake = async (): Promise<void> => {
+        await moveHere(queues, { onArrivals });
+        // Now only the receipt shows that these jobs have arrived.
+        await to.drain();
+        await from.addBulk(numbered(10));
+      };
+      const slow = Object.create(redis) as Redis;
+      slow.eval = (async (...args: [string, number]) => {
+        // The third script replaces the first chunk.
+        const isOvertaken = ++scripts === 3;
+        if (isOvertaken && moment === 'before') await overtake();
+        const answer = await redis.eval(...args);
+        if (isOvertaken && moment === 'after') await overtake();
+        return answer;
+      }) as never;
+      await moveHere(queues, { redis: slow, onArrivals });
+      t.deepEqual(
+        arrived,
+        numbered(210).map(({ data }) => `${data + 1}`),
+      );
+      t.deepEqual([await from.count(), await to.count()], [0, 10]);
+    },
+  );
+
 test.serial('jobs that are under way to one space do not go to another one', async (t) => {
   const [old, next] = sides(t, 'two');
   await next.queue().waitUntilReady();
@@ -330,15 +367,14 @@ test.serial('jobs that are under way to one space do not go to another one', asy
     throw new Error('killed');
   };
   await t.throwsAsync(moveHere(['two:q'], { onArrivals }), { message: 'killed' });
-  await client.admin.createSpace('other', { together: true });
-  const other = client.space('other');
-  await t.throwsAsync(moveHere(['two:q'], { space: other as never }), {
+  const other = await openStore(client, 'other');
+  await t.throwsAsync(moveHere(['two:q'], { store: other }), {
     message: /another space/,
   });
-  t.is(await other.count(['bullmq/job', m.rest]), 0);
+  t.is(await other.space.count(['bull/job', m.rest]), 0);
   await moveHere(['two:q']);
   t.is(await next.queue().getWaitingCount(), 1);
-  await t.notThrowsAsync(moveHere(['two:q'], { space: other as never }));
+  await t.notThrowsAsync(moveHere(['two:q'], { store: other }));
 });
 
 test.serial('damaged jobs and very long times do not stop the move', async (t) => {

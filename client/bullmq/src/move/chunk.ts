@@ -209,11 +209,12 @@ local function addJob(unit, queue, id, depth)
     local value = job.hash[at + 1]
     bytes = bytes + (job.hash[at] == 'data' and #value or #cjson.encode(value))
   end
-  for _, line in ipairs(job.logs or {}) do
-    if #line > wanted.bytesMax then return 'large' end
+  if bytes > wanted.bytesMax then return 'large' end
+  for _, texts in ipairs({job.logs or {}, job.processed or {}, job.failed or {}}) do
+    for _, text in ipairs(texts) do
+      if #text > wanted.bytesMax then return 'large' end
+    end
   end
-  local family = cjson.encode({a = job.dependencies, b = job.processed, c = job.failed, d = job.unsuccessful})
-  if bytes > wanted.bytesMax or #family > wanted.bytesMax then return 'large' end
   unit.bytes = unit.bytes + bytes
   local scheduler, deduplication = unpack(call('HMGET', key, 'rjk', 'deid'))
   local at = scheduler and call('ZSCORE', queue .. ':repeat', scheduler)

@@ -1,14 +1,11 @@
 /** The command `tuplet-bullmq`: its options, progress and final counts. */
-import { connect, TupletError } from '@tuplet/client';
+import { connect, type Space, TupletError, t } from '@tuplet/client';
 import { Command, Option } from 'commander';
 import { Redis } from 'ioredis';
 import { open } from '../connection.ts';
-import { counts } from '../queries.ts';
-import { listSchedulers } from '../schedulers.ts';
-import { readSettings } from '../settings.ts';
-import type { Space } from '../space.ts';
+import { entries, entryTag, jobTag, lists } from '../tuples.ts';
 import { type Blocker, moveKey } from './chunk.ts';
-import { type Arrival, duplicateTag } from './deliver.ts';
+import type { Arrival } from './deliver.ts';
 import { type Blockers, move, otherPrefixesIn, queuesIn, sizeOf } from './move.ts';
 
 interface Options {
@@ -20,8 +17,6 @@ interface Options {
   readonly dryRun?: boolean;
 }
 
-/** How long the next run must wait for the receipt after a kill, in ms. */
-const sessionLeaseMs = 4_000;
 const progressMs = 1_000;
 const exitCodes = { done: 0, failed: 1, jobsLeft: 2 } as const;
 
@@ -98,9 +93,14 @@ async function countsInRedis(redis: Redis, queue: string): Promise<number[]> {
   return [paused + wait, ...others];
 }
 
+/** Uses templates, because a dry run does not define the tags. */
 async function countsInTuplet(space: Space | undefined, queue: string): Promise<number[]> {
-  if (space === undefined) return columns.map(() => 0);
-  return [...(await counts(space, queue, kinds)), (await listSchedulers(space, queue)).length];
+  const templates = kinds.map((kind) => {
+    const { state = '', from = 0, to } = lists[kind] ?? {};
+    return [jobTag, queue, state, t.any, to === undefined ? t.atLeast(from) : t.atMost(to), t.rest];
+  });
+  const all = [...templates, [...entries(queue, 'scheduler'), t.rest]];
+  return await Promise.all(all.map((template) => space?.count(template as never) ?? 0));
 }
 
 function printTable(queue: string, rows: Readonly<Record<string, readonly number[]>>): void {
@@ -119,7 +119,7 @@ async function dryRun(redis: Redis, queues: readonly string[], options: Options)
   const client = await connect(options.to);
   try {
     const space = await client.admin.describeSpace(options.space).then(
-      () => client.space(options.space) as unknown as Space,
+      () => client.space(options.space),
       (error) =>
         TupletError.from(error).reason === 'SPACE_NOT_FOUND' ? undefined : Promise.reject(error),
     );
@@ -176,20 +176,13 @@ class Tally {
 const sum = (counts: readonly number[]): number => counts.reduce((all, count) => all + count, 0);
 
 async function realRun(redis: Redis, queues: readonly string[], options: Options): Promise<number> {
-  const connection = open({ url: options.to, space: options.space, sessionLeaseMs });
+  const connection = open({ url: options.to, space: options.space });
   try {
-    const { client, space } = await connection.opened();
-    const { tupleBytesMax } = await client.admin.describeSpace(options.space);
+    const store = await connection.opened();
     const before = await Promise.all(queues.map((queue) => countsInRedis(redis, queue)));
     const tally = new Tally(sum(before.flatMap((row) => row.slice(0, kinds.length))));
     const onArrivals = (arrivals: readonly Arrival[]): void => tally.add(arrivals);
-    const blockers: Blockers = await move({
-      redis,
-      space,
-      queues,
-      tupleBytesMax,
-      onArrivals,
-    }).catch((error) => {
+    const blockers: Blockers = await move({ redis, store, queues, onArrivals }).catch((error) => {
       throw new Error(`${error.message}\nNo job is lost. Run the same command again to continue.`);
     });
     let left = 0;
@@ -200,16 +193,16 @@ async function realRun(redis: Redis, queues: readonly string[], options: Options
         'in Redis before': before[at] ?? [],
         moved: tally.of(queue),
         'in Redis now': now,
-        'in Tuplet now': await countsInTuplet(space, queue),
+        'in Tuplet now': await countsInTuplet(store.space, queue),
       });
       for (const blocker of blockers.get(queue) ?? []) print(`  ${advice[blocker]}`);
-      if ((await readSettings(space, queue))['paused'] === '1')
+      if ((await store.meta(queue))['paused'] !== undefined)
         print('  It is paused on Tuplet. Workers get its jobs after queue.resume().');
       print();
     }
     if (tally.duplicates > 0)
       print(
-        `Not added, because Tuplet has the same jobId, deduplication id or scheduler: ${number(tally.duplicates)}. They are kept as tuples. To see them, run:\n  tuplet read --space ${options.space} '"${duplicateTag}",...'`,
+        `Not added, because Tuplet has the same jobId, deduplication id or scheduler: ${number(tally.duplicates)}. They are kept as tuples. To see them, run:\n  tuplet read --space ${options.space} '"${entryTag}",?string,"","duplicate",...'`,
       );
     const place = `database ${redis.options.db ?? 0} of Redis with the prefix "${options.prefix}"`;
     const rest =

@@ -1,12 +1,11 @@
 /** Moves the jobs of BullMQ from Redis to a space. Safe to kill and rerun. See DESIGN.md. */
 import { randomUUID } from 'node:crypto';
-import { t } from '@tuplet/client';
+import { computed } from '@tuplet/client';
 import type { Redis } from 'ioredis';
-import { reserveIdsUpTo } from '../connection.ts';
-import { withReserved } from '../reservation.ts';
-import { changeSettings, readSettings } from '../settings.ts';
-import type { Space } from '../space.ts';
-import { Step } from '../step.ts';
+import { noteKey } from '../adopt.ts';
+import type { Store } from '../store.ts';
+import { type Transaction, transact } from '../transaction.ts';
+import { decodeMeta, type Entry, entryColumn, entryKey } from '../tuples.ts';
 import {
   type Blocker,
   type Chunk,
@@ -16,9 +15,8 @@ import {
   sets,
   type Wanted,
 } from './chunk.ts';
-import { type Arrival, deliver, type Receipt, withCustomIds } from './deliver.ts';
+import { type Arrival, deliver, type Receipt } from './deliver.ts';
 
-const tag = 'bullmq/move';
 /** How many jobs producers can add to Redis after the first run, and still keep their ids. */
 const idsAhead = 1_000_000;
 /** One pass can miss jobs that workers move between sets. Without a limit, it might never end. */
@@ -28,11 +26,10 @@ const spareShare = 0.05;
 
 export interface Move {
   readonly redis: Redis;
-  readonly space: Space;
+  readonly store: Store;
   /** Queue names, with their prefixes. */
   readonly queues: readonly string[];
-  readonly tupleBytesMax: number;
-  /** Called after each step. */
+  /** Called after each transaction. */
   readonly onArrivals: (arrivals: readonly Arrival[]) => void;
 }
 
@@ -70,21 +67,24 @@ export async function sizeOf(redis: Redis, queue: string, set: string): Promise<
 
 /** Resolves with the reasons why jobs have stayed. */
 export async function move(options: Move): Promise<Blockers> {
-  const { redis, queues, tupleBytesMax } = options;
+  const { redis, store, queues } = options;
   await redis.hsetnx(moveKey, 'source', randomUUID());
   const source = (await redis.hget(moveKey, 'source')) ?? '';
-  const blocks = new Map<string, Block>();
+  const blocks = new Map<string, Entry | undefined>();
   for (const queue of queues) {
-    await copySettings(options, source, queue);
-    blocks.set(queue, await blockOf(options, source, queue));
+    await transact(store, async (transaction) => {
+      await copySettings(transaction, redis, source, queue);
+      await reserveBlock(transaction, redis, source, queue);
+    });
+    blocks.set(queue, await store.entry(noteKey(source, 'ids', queue)));
   }
-  const courier = new Courier(options, source, await targetOf(options.space, source), blocks);
-  const bytesMax = Math.floor(tupleBytesMax * (1 - spareShare));
+  const courier = new Courier(options, source, await nameSpace(store, source), blocks);
+  const bytesMax = Math.floor(store.tupleBytesMax * (1 - spareShare));
   // An earlier run can have left a chunk.
   await courier.carry();
   const blockers: Blockers = new Map();
-  for (let pass = 0, before = -1; pass < passesMax && before < courier.steps; pass += 1) {
-    before = courier.steps;
+  for (let pass = 0, before = -1; pass < passesMax && before < courier.deliveries; pass += 1) {
+    before = courier.deliveries;
     for (const queue of queues) {
       const found = new Set<Blocker>();
       blockers.set(queue, found);
@@ -104,64 +104,81 @@ export async function move(options: Move): Promise<Blockers> {
 }
 
 /** Copies each setting once, so that a later run does not pause a resumed queue again. */
-async function copySettings({ redis, space }: Move, source: string, queue: string): Promise<void> {
-  const meta = await redis.hgetall(`${queue}:meta`);
-  const own = await readSettings(space, queue);
+async function copySettings(
+  transaction: Transaction,
+  redis: Redis,
+  source: string,
+  queue: string,
+): Promise<void> {
+  const theirs = await redis.hgetall(`${queue}:meta`);
+  const key = entryKey(queue, 'meta');
   for (const name of ['paused', 'concurrency', 'duration', 'max']) {
-    const copied = [tag, source, 'setting', queue, name];
-    if (meta[name] === undefined || (await space.read(copied)) !== undefined) continue;
-    await changeSettings(space, queue, { [name]: own[name] ?? meta[name] });
-    await space.writeIfAbsent(copied, copied);
+    const copied = noteKey(source, name, queue);
+    if (theirs[name] === undefined || (await transaction.has(copied, false))) continue;
+    const own = decodeMeta(await transaction.entry(key));
+    transaction.put(key, { text: JSON.stringify({ [name]: theirs[name], ...own }) });
+    transaction.put(copied);
   }
 }
 
-/** A random name of the space. An address would not do, because a server can have several. */
-async function targetOf(space: Space, source: string): Promise<string> {
-  const template = [tag, source, 'target', t.string];
-  await space.writeIfAbsent([tag, source, 'target', randomUUID()], template);
-  return (await space.read(template))?.at(-1) as string;
+/** Makes the queue's counter skip a block of ids, once. Notes the id before the block, and its size as the text. */
+async function reserveBlock(
+  transaction: Transaction,
+  redis: Redis,
+  source: string,
+  queue: string,
+): Promise<void> {
+  const [key, counter] = [noteKey(source, 'ids', queue), entryKey(queue, 'counter')];
+  if (await transaction.has(key, false)) return;
+  // Busy producers change the counter all the time, so the transaction must not depend on it.
+  const ours = (await transaction.store.entry(counter))?.number ?? 0;
+  const size = Math.max(0, Number(await redis.get(`${queue}:id`)) + idsAhead - ours);
+  const number = computed.copy(transaction.before({ read: counter }), entryColumn.number);
+  transaction.put(key, { number, text: String(size) });
+  transaction.increment(counter, size);
 }
 
-/** Numbers that no producer on Tuplet uses as ids. */
-type Block = readonly [first: number, end: number];
-
-async function blockOf({ redis, space }: Move, source: string, queue: string): Promise<Block> {
-  const noted = [tag, source, 'ids', queue];
-  const template = [...noted, t.int, t.int];
-  const tuple = await space.read(template);
-  if (tuple !== undefined) return tuple.slice(noted.length) as unknown as Block;
-  const last = Number(await redis.get(`${queue}:id`));
-  const block = await reserveIdsUpTo(space, queue, last + idsAhead);
-  await space.writeIfAbsent([...noted, ...block], template);
-  return block;
+/** A random name of the space. An address would not do, because a server can have several. */
+function nameSpace(store: Store, source: string): Promise<string> {
+  const key = noteKey(source, 'target');
+  return transact(store, async (transaction) => {
+    const text = (await transaction.entry(key))?.text ?? randomUUID();
+    transaction.put(key, { text });
+    return text;
+  });
 }
 
 class Courier {
-  /** How many steps have written jobs. */
-  steps = 0;
+  /** How many transactions have written jobs. */
+  deliveries = 0;
   readonly #move: Move;
-  readonly #name: readonly string[];
+  readonly #source: string;
   readonly #target: string;
-  readonly #blocks: ReadonlyMap<string, Block>;
+  readonly #blocks: ReadonlyMap<string, Entry | undefined>;
   #chunk: Chunk | undefined;
 
-  constructor(options: Move, source: string, target: string, blocks: ReadonlyMap<string, Block>) {
+  constructor(
+    options: Move,
+    source: string,
+    target: string,
+    blocks: ReadonlyMap<string, Entry | undefined>,
+  ) {
     this.#move = options;
-    this.#name = [tag, source, 'receipt'];
+    this.#source = source;
     this.#target = target;
     this.#blocks = blocks;
   }
 
   /** Delivers the chunk in transit, and then a new one with the wanted jobs. */
   async carry(wanted?: Wanted): Promise<Scanned> {
-    const { redis, space } = this.#move;
+    const { redis, store, onArrivals } = this.#move;
+    const key = noteKey(this.#source, 'receipt');
     let scanned: Scanned | undefined;
     for (;;) {
-      const step = new Step(space);
-      try {
-        const first = this.#tupleOf({ token: '', isComplete: true, units: 0 });
-        const tuple = await step.takeOrCreate([...this.#name, t.string], first);
-        const last = JSON.parse(tuple.at(-1) as string) as Receipt;
+      const delivery = await transact(store, async (transaction) => {
+        transaction.isWork = false;
+        // The receipt must be read first: with a newer one, a delivered chunk would look new.
+        const last: Receipt = JSON.parse((await transaction.entry(key))?.text ?? '{}');
         const delivered = last.isComplete ? last.token : '';
         const packed = await pack(
           redis,
@@ -172,31 +189,21 @@ class Courier {
         );
         this.#chunk = packed.chunk;
         scanned ??= packed.scanned;
-        if (packed.chunk === undefined) return scanned ?? { count: 0, blockers: [] };
-        const { isComplete } = await this.#commit(step, packed.chunk, last);
-        if (isComplete && scanned !== undefined) return scanned;
-      } finally {
-        await step.undo();
-      }
+        if (packed.chunk === undefined) return undefined;
+        const delivery = await deliver(transaction, packed.chunk, last, this.#isReserved);
+        transaction.put(key, { text: JSON.stringify(delivery.receipt) });
+        return delivery;
+      });
+      if (delivery === undefined) return scanned ?? { count: 0, blockers: [] };
+      this.deliveries += 1;
+      onArrivals(delivery.arrivals);
+      if (delivery.receipt.isComplete && scanned !== undefined) return scanned;
     }
   }
 
-  #commit(step: Step, chunk: Chunk, last: Receipt): Promise<Receipt> {
-    return withReserved(step.space, withCustomIds(chunk, last), async (_, check) => {
-      const { receipt, arrivals } = await deliver(step, chunk, last, (queue, id) => {
-        const [first, end] = this.#blocks.get(queue) ?? [0, 0];
-        return id >= first && id < end;
-      });
-      step.write(this.#tupleOf(receipt));
-      check();
-      await step.commit();
-      this.steps += 1;
-      this.#move.onArrivals(arrivals);
-      return receipt;
-    });
-  }
-
-  #tupleOf(receipt: Receipt): string[] {
-    return [...this.#name, JSON.stringify(receipt)];
-  }
+  readonly #isReserved = (queue: string, id: number): boolean => {
+    const block = this.#blocks.get(queue);
+    const before = block?.number ?? 0;
+    return id > before && id <= before + Number(block?.text);
+  };
 }

@@ -1,6 +1,7 @@
 /** Converts BullMQ's Redis hashes to the jobs and families of this package. */
-import type { Family } from '../flows.ts';
-import { type Details, delayed, type Job, keyOf, parsed, waiting } from '../job.ts';
+import type { JobJson } from 'bullmq';
+import { type Family, parsed, restoreJob } from '../adopt.ts';
+import { type Job, keyText } from '../tuples.ts';
 import type { PackedJob, PackedScheduler, Pairs } from './chunk.ts';
 
 /** New ids by the keys of jobs, such as `bull:orders:42`. */
@@ -15,9 +16,6 @@ const optionNames: Readonly<Record<string, string>> = {
   rdof: 'removeDependencyOnFailure',
   kl: 'keepLogs',
 };
-
-/** The score of a delayed job is its time in ms, times this, plus a counter. */
-const scorePerMs = 0x1000;
 
 function recordOf(pairs: Pairs = []): Record<string, string> {
   return Object.fromEntries(
@@ -36,20 +34,24 @@ function optionsOf(text = '{}'): Record<string, unknown> {
 }
 
 export function unpackJob(packed: PackedJob, newIds: NewIds = {}): Job {
-  const { queue, state, score } = packed;
   const hash = recordOf(packed.hash);
   const number = (name: string): number | undefined =>
     hash[name] ? Number(hash[name]) : undefined;
-  const id = newIds[keyOf(packed)] ?? packed.id;
+  const id = newIds[keyText(packed)] ?? packed.id;
   const opts = optionsOf(hash['opts']);
   if (opts['jobId'] !== undefined) opts['jobId'] = id;
   const parent = hash['parent'] ? JSON.parse(hash['parent']) : undefined;
   if (parent !== undefined) parent.id = newIds[`${parent.queueKey}:${parent.id}`] ?? parent.id;
   if (parent !== undefined && opts['parent'] !== undefined)
     opts['parent'] = { id: parent.id, queue: parent.queueKey };
-  const details = {
+  // Older versions of BullMQ have these only in the options.
+  const { fpof, cpof, idof, rdof } = JSON.parse(hash['opts'] || '{}');
+  const json = {
+    name: hash['name'],
+    data: hash['data'] || '{}',
+    priority: number('priority') ?? 0,
     opts,
-    parent,
+    parent: parent && { fpof, cpof, idof, rdof, ...parent },
     parentKey: parent && `${parent.queueKey}:${parent.id}`,
     progress: parsed(hash['progress'] || '0') ?? hash['progress'],
     delay: number('delay') ?? 0,
@@ -65,24 +67,15 @@ export function unpackJob(packed: PackedJob, newIds: NewIds = {}): Job {
     deferredFailure: hash['defa'],
     failedReason: hash['failedReason'],
     stacktrace: hash['stacktrace'],
-  } as Details;
-  const [name, data, priority] = [
-    hash['name'] ?? '',
-    hash['data'] || '{}',
-    number('priority') ?? 0,
-  ];
-  const job: Job = { queue, id, state, name, data, priority, details, at: Number(score) };
-  if (state === 'delayed') return delayed(job, undefined, Math.floor(job.at / scorePerMs));
-  return state === 'wait' || state === 'prioritized' ? waiting(job, undefined) : job;
+  };
+  return restoreJob({ queue: packed.queue, id }, json as Partial<JobJson>);
 }
 
-/** Undefined if the job has no children. */
 export function unpackFamily(
-  { state, dependencies, processed, failed, unsuccessful }: PackedJob,
-  newKey: (key: string) => string,
-): Family | undefined {
-  const hasChildren = (dependencies ?? processed ?? failed ?? unsuccessful) !== undefined;
-  if (!hasChildren && state !== 'waiting-children') return undefined;
+  { dependencies, processed, failed, unsuccessful }: PackedJob,
+  newKeys: ReadonlyMap<string, string>,
+): Family {
+  const newKey = (key: string): string => newKeys.get(key) ?? key;
   const ignored = Object.entries(recordOf(failed)).map(([key, reason]) => [newKey(key), reason]);
   return {
     pending: (dependencies ?? []).map(newKey),
@@ -92,8 +85,9 @@ export function unpackFamily(
   };
 }
 
-export function unpackScheduler({ hash }: PackedScheduler): Record<string, string> {
-  const info = recordOf(hash);
-  const { opts } = info;
-  return opts === undefined ? info : { ...info, opts: JSON.stringify(optionsOf(opts)) };
+/** Returns the text of its entry. */
+export function unpackScheduler({ hash }: PackedScheduler): string {
+  const fields = recordOf(hash);
+  const opts = fields['opts'] && JSON.stringify(optionsOf(fields['opts']));
+  return JSON.stringify({ ...fields, opts });
 }
