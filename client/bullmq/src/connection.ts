@@ -2,6 +2,7 @@
 import { type Client, type ConnectOptions, connect, TupletError } from '@tuplet/client';
 import { Store } from './store.ts';
 import { definitions } from './tuples.ts';
+import { upgrade } from './upgrade.ts';
 
 export interface TupletConnection extends ConnectOptions {
   /** Default: `TUPLET_SERVER`, or else `tuplet://127.0.0.1:7447`. */
@@ -101,14 +102,16 @@ async function connected(
   }
 }
 
-/** Creates the space and its definitions if they are missing. */
+/** Creates the space and its definitions if they are missing, and converts the tuples of older versions. */
 export async function openStore(client: Client, name: string): Promise<Store> {
   const limits = await prepare(client, name);
   const space = client.space(name);
   await Promise.all(
     Object.entries(definitions).map(([tag, definition]) => space.define(tag, definition)),
   );
-  return new Store(client, space, limits.tupleBytesMax);
+  const store = new Store(client, space, limits.tupleBytesMax);
+  await upgrade(store);
+  return store;
 }
 
 /** Creates the space if it is missing. Only that needs the rights of an administrator. */
