@@ -141,9 +141,9 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
   }
 
   async moveToActive(token: string, name?: string): Promise<Next> {
-    return (
-      (await this.with((store) => fetchJob(store, this.#fetcher(token, name)))) ?? [null, 0, 0, 0]
-    );
+    // `getWorkers` must list a worker before it runs a job.
+    await this.waitUntilReady();
+    return this.with((store) => fetchJob(store, this.#fetcher(token, name)));
   }
 
   async waitForJob(seconds: number): Promise<{ member: string; score: number } | null> {

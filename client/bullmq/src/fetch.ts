@@ -35,15 +35,11 @@ export type Next = [job: JobJson | null, id: string | 0, limitedMs: number, dueM
 export interface Fetch {
   /** If one of them selects a tuple, the queue has not drained. Undefined: it is paused. */
   readonly findings: readonly Statement[] | undefined;
-  /** Call it after the commit. Undefined if the worker has nothing to wait for. */
-  next(): Promise<Next | undefined>;
+  /** Call it after the commit. */
+  next(): Promise<Next>;
 }
 
-export function fetchJob(
-  store: Store,
-  fetcher: Fetcher,
-  promotes = true,
-): Promise<Next | undefined> {
+export function fetchJob(store: Store, fetcher: Fetcher, promotes = true): Promise<Next> {
   return transact(store, async (transaction) => {
     const { next } = await planFetch(transaction, fetcher, { promotes, isAfterJob: false });
     return next;
@@ -71,14 +67,13 @@ export async function planFetch(
   const blockers = [due, limited, maxed].filter((each) => each !== undefined);
   const isOpen = meta['paused'] === undefined && !(skip < 0);
   const take = isOpen ? planTake(transaction, fetcher, blockers, nowMs, isAfterJob) : undefined;
-  const delayed =
-    take &&
-    transaction.after({
-      read: [jobTag, queue, 'delayed'],
-      range: { limit: 1 },
-      fields: column.rank + 1,
-      ifNone: [take, ...blockers],
-    });
+  // Delayed jobs begin to wait on time, also in a paused queue.
+  const delayed = transaction.after({
+    read: [jobTag, queue, 'delayed'],
+    range: { limit: 1 },
+    fields: column.rank + 1,
+    ifNone: take && [take],
+  });
   if (take !== undefined && max !== undefined) {
     const leaseMs = Math.max(
       1,
@@ -86,7 +81,7 @@ export async function planFetch(
     );
     transaction.increment(entryKey(queue, 'limiter'), 1, { ifAny: [take], leaseMs });
   }
-  const next = async (): Promise<Next | undefined> => {
+  const next = async (): Promise<Next> => {
     const { result } = transaction;
     const first = (statement: Statement | undefined) => statement && result.tuples(statement)[0];
     const taken = first(take);
@@ -104,12 +99,9 @@ export async function planFetch(
     }
     const limitedMs = first(limited)?.leaseMs;
     if (limitedMs !== undefined) return [null, 0, limitedMs, 0];
-    if (take === undefined || (maxed !== undefined && result.count(maxed) > 0))
-      return [null, 0, 0, 0];
-    const dueMs = first(delayed)?.fields[column.rank] as number | undefined;
-    return dueMs === undefined ? undefined : [null, 0, 0, dueMs];
+    return [null, 0, 0, (first(delayed)?.fields[column.rank] as number | undefined) ?? 0];
   };
-  return { findings: take && delayed && [take, delayed, ...blockers], next };
+  return { findings: take && [take, delayed, ...blockers], next };
 }
 
 function planTake(

@@ -195,26 +195,40 @@ async function descendants(
   return removals.flat();
 }
 
+/** Returns false, and changes nothing, if a worker has one of the jobs. */
+async function removeAllOrNone(
+  transaction: Transaction,
+  removals: readonly Removal[],
+): Promise<boolean> {
+  const jobs = await Promise.all(removals.map(({ key }) => transaction.job(key)));
+  if (jobs.some((job) => job !== undefined && lockOf(transaction.store, job) !== undefined))
+    return false;
+  for (const { step, key, parent } of removals) {
+    const job = await transaction.job(key);
+    if (step === 'detach') await detach(transaction, key, parent ?? (job && parentOf(job)));
+    else if (job !== undefined) {
+      await jobRemoved(transaction, job);
+      transaction.remove(job);
+      transaction.emit(key.queue, { event: 'removed', jobId: key.id, prev: listName(job) });
+    }
+  }
+  return true;
+}
+
 /** Resolves with false if it has stopped, because a worker has got one of the jobs. */
 async function removeEach(store: Store, removals: readonly Removal[]): Promise<boolean> {
-  let isLocked = false;
+  let isFree = true;
   await inChunks(store, removals, async (transaction, chunk) => {
-    const jobs = await Promise.all(chunk.map(({ key }) => transaction.job(key)));
-    isLocked ||= jobs.some((job) => job?.state === 'active' && lockOf(store, job) !== undefined);
-    if (isLocked) return [];
-    for (const { step, key, parent } of chunk) {
-      const job = await transaction.job(key);
-      if (step === 'detach') await detach(transaction, key, parent ?? (job && parentOf(job)));
-      else if (job !== undefined) {
-        await jobRemoved(transaction, job);
-        transaction.remove(job);
-        transaction.emit(key.queue, { event: 'removed', jobId: key.id, prev: listName(job) });
-      }
-    }
-    return [];
+    const isRemoved = isFree && (await removeAllOrNone(transaction, chunk));
+    return () => {
+      isFree = isRemoved;
+      return [];
+    };
   });
-  return !isLocked;
+  return isFree;
 }
+
+const childKinds = ['processed', 'ignored', 'child-failed', 'child-pending'] as const;
 
 /** Resolves with false if a worker has the job, or one of the children that would be removed. */
 export async function removeJob(
@@ -222,25 +236,26 @@ export async function removeJob(
   key: JobKey,
   withChildren: boolean,
 ): Promise<boolean> {
-  const job = await transact(store, async (transaction) => {
+  const detachment: Removal = { step: 'detach', key, parent: undefined };
+  const removal: Removal = { ...detachment, step: 'remove' };
+  const outcome = await transact(store, async (transaction) => {
     const job = await transaction.job(key);
-    if (job !== undefined && (await isNextOfScheduler(transaction, job)))
+    if (job === undefined) return true;
+    if (await isNextOfScheduler(transaction, job))
       throw failure(codes.scheduled, { command: 'removeJob', id: key.id });
-    return job;
+    const kinds = withChildren && lockOf(store, job) === undefined ? childKinds : [];
+    const has = await Promise.all(kinds.map((kind) => transaction.hasAny(parts(key, kind), false)));
+    return has.includes(true)
+      ? 'has children'
+      : removeAllOrNone(transaction, [detachment, removal]);
   });
-  if (job === undefined) return true;
-  let isLocked = lockOf(store, job) !== undefined;
-  const check = (child: Job): boolean => {
+  if (outcome !== 'has children') return outcome;
+  let isLocked = false;
+  const children = await descendants(store, key, childKinds, (child) => {
     isLocked ||= lockOf(store, child) !== undefined;
     return isLocked;
-  };
-  const kinds = ['processed', 'ignored', 'child-failed', 'child-pending'] as const;
-  const children = withChildren && !isLocked ? await descendants(store, key, kinds, check) : [];
-  const own = { key, parent: undefined };
-  return (
-    !isLocked &&
-    removeEach(store, [{ step: 'detach', ...own }, ...children, { step: 'remove', ...own }])
-  );
+  });
+  return !isLocked && removeEach(store, [detachment, ...children, removal]);
 }
 
 /** Leaves out those that are running or have failed. */

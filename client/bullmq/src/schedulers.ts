@@ -4,7 +4,14 @@ import { insert, newJob } from './add.ts';
 import { codes, failure } from './failure.ts';
 import { removeHard } from './remove.ts';
 import type { Transaction } from './transaction.ts';
-import { type Job, type JobKey, scheduledJob, schedulerKey } from './tuples.ts';
+import {
+  decodeMeta,
+  entryKey,
+  type Job,
+  type JobKey,
+  scheduledJob,
+  schedulerKey,
+} from './tuples.ts';
 
 /** As in Redis: `name`, `every`, `pattern`, the count `ic`, the template's `data` and `opts`, and others. */
 export type SchedulerFields = Record<string, string>;
@@ -85,7 +92,11 @@ export async function upsertScheduler(
       nowMs,
     );
   const last = entry && (await transaction.job(scheduledJob(scheduler, entry.number)));
-  const isReplaced = last?.state === 'delayed' || last?.state === 'waiting';
+  // As in Redis, a paused queue keeps a waiting job without a priority.
+  const isPaused =
+    last?.rank === 0 &&
+    'paused' in decodeMeta(await transaction.entry(entryKey(scheduler.queue, 'meta')));
+  const isReplaced = last?.state === 'delayed' || (last?.state === 'waiting' && !isPaused);
   if (isReplaced) {
     await removeHard(transaction, last);
     atMs = every ? (lastMs ?? atMs) : atMs;
