@@ -32,15 +32,13 @@ export class ObservedQueue {
   readonly queues: [Queue, Queue];
   readonly workers: [Worker, Worker];
   /** The state of each job at the last observation, in the order of the lists. */
-  readonly jobs: Map<string, State> = new Map();
+  jobs: Map<string, State> = new Map();
   /** The objects that `add` and `getNextJob` have returned, by id. They can be outdated. */
   readonly held: Map<string, Job> = new Map();
   readonly #backend: BackendFactory;
   readonly #listener: QueueEvents;
   readonly #producer: QueueEventsProducer;
-  readonly #events: unknown[] = [];
-  /** Each job's state and fields at the last observation. */
-  #seen = new Map<string, string>();
+  readonly #events: { jobId?: string }[] = [];
   #markers = 0;
 
   constructor(name: string, backend: BackendFactory, inputs: Inputs) {
@@ -74,7 +72,7 @@ export class ObservedQueue {
   }
 
   /** Returns the events since the last call. A marker event shows that all have arrived. */
-  async takeEvents(): Promise<unknown[]> {
+  async takeEvents(): Promise<{ jobId?: string }[]> {
     this.#markers += 1;
     const eventName = `marker:${this.#markers}`;
     const arrived = new Promise((resolve) => this.#listener.once(eventName as 'added', resolve));
@@ -86,37 +84,23 @@ export class ObservedQueue {
     return this.#events.splice(0);
   }
 
-  /** Reads all lists and jobs. Without `isThorough`, only the details that may have changed. */
+  /** Reads all lists, and the jobs that have moved or have an event. `isThorough`: all jobs. */
   async observe(isThorough: boolean, target: string | undefined): Promise<unknown> {
     const [queue] = this.queues;
     const [events, counts, ...lists] = await Promise.all([
       this.takeEvents(),
       queue.getJobCounts(),
-      ...states.map((state) => queue.getJobs([state], 0, -1, true)),
+      ...states.map((state) => queue.getRanges([state], 0, -1, true)),
     ]);
-    const order: Record<string, unknown[]> = {};
-    const jobs: Record<string, unknown> = {};
-    const seen = new Map<string, string>();
-    this.jobs.clear();
-    for (const [at, state] of states.entries()) {
-      order[state] = (lists[at] ?? []).map((job) => job?.id);
-      for (const job of lists[at] ?? []) {
-        if (job?.id === undefined) continue;
-        this.jobs.set(job.id, state);
-        seen.set(job.id, state + JSON.stringify(job));
-        if (isThorough || seen.get(job.id) !== this.#seen.get(job.id)) jobs[`#${job.id}`] = job;
-      }
-    }
-    const ids = [...new Set([...this.#seen.keys(), ...seen.keys()])].filter(
-      (id) =>
-        isThorough ||
-        id === target ||
-        seen.get(id) !== this.#seen.get(id) ||
-        this.jobs.get(id) === 'waiting-children',
+    const order = states.map((state, at) => [state, lists[at] ?? []] as const);
+    const before = this.jobs;
+    this.jobs = new Map(order.flatMap(([state, ids]) => ids.map((id) => [id, state])));
+    const named = [target, ...events.map(({ jobId }) => jobId)];
+    const ids = [...new Set([...before.keys(), ...this.jobs.keys(), ...this.held.keys()])].filter(
+      (id) => isThorough || named.includes(id) || before.get(id) !== this.jobs.get(id),
     );
-    this.#seen = seen;
-    const details = await Promise.all(ids.map(async (id) => [`#${id}`, await this.#inspect(id)]));
-    return { order, counts, jobs, details: Object.fromEntries(details), events };
+    const jobs = await Promise.all(ids.map(async (id) => [`#${id}`, await this.#inspect(id)]));
+    return { order: Object.fromEntries(order), counts, jobs: Object.fromEntries(jobs), events };
   }
 
   async close(): Promise<void> {
@@ -134,7 +118,7 @@ export class ObservedQueue {
     const children = await job?.getDependencies();
     // Redis keeps them in a set, which has no order.
     children?.unprocessed?.sort();
-    return { state, logs, children, unlisted: this.jobs.has(id) ? undefined : job };
+    return { state, logs, children, job };
   }
 
   #openQueue(): Queue {

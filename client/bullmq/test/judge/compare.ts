@@ -82,7 +82,7 @@ function isObject(value: unknown): value is Record<string, unknown> {
   return typeof value === 'object' && value !== null;
 }
 
-/** Removes steps and features while the program still differs in the same action. */
+/** Removes steps and features while the program still differs. */
 export async function shrink(
   first: readonly [Program, Difference],
   attempt: (program: Program) => Promise<Verdict>,
@@ -94,13 +94,11 @@ export async function shrink(
     difference,
   ];
   let best = cut(...first);
-  const action = best[0].steps.at(-1)?.action;
   const improve = async (change: Partial<Program>): Promise<void> => {
     if (performance.now() > endMs) return;
     const program = { ...best[0], ...change };
     const { difference } = await attempt(program);
-    if (difference && program.steps[difference.at]?.action === action)
-      best = cut(program, difference);
+    if (difference) best = cut(program, difference);
   };
   for (let size = best[0].steps.length >> 1; size >= 1; size >>= 1)
     for (let end = best[0].steps.length - 1; end > 0; end -= size) {

@@ -68,7 +68,7 @@ export async function* run(program: Program, store: Store): AsyncGenerator<Outco
     await limitTime(Promise.all([flows.waitUntilReady(), ...all.map((each) => each.ready())]));
     for (const [at, step] of program.steps.entries()) {
       const execution = new Execution(step, program, { store, all, flows });
-      const isThorough = at === program.steps.length - 1 || step.action === 'restart';
+      const isThorough = at % 20 === 19 || at === program.steps.length - 1;
       try {
         const seen = await limitTime(execution.perform(isThorough));
         yield { listing: execution.listing, seen };
@@ -194,5 +194,5 @@ function toJson(value: unknown): unknown {
 
 /** One line, with long strings shortened. */
 export function show(value: unknown): string {
-  return inspect(value, { depth: 9, breakLength: Infinity, compact: true, maxStringLength: 200 });
+  return inspect(value, { depth: 9, breakLength: Infinity, compact: true, maxStringLength: 120 });
 }
