@@ -207,8 +207,14 @@ const changing: Table = {
       call(job, 'updateProgress', random.pick([50, true, random.text(), { at: random.data() }])),
     ),
   ],
-  log: [4, onJob(['active'], (s, job) => s.call(job, 'log', s.random.text()))],
-  clearLogs: [1, onJob(['active'], (s, job) => s.call(job, 'clearLogs', s.random.below(3)))],
+  log: [
+    5,
+    onJob([], async ({ random, call }, job) => {
+      for (let lines = random.between(1, 4); lines > 0; lines--)
+        await call(job, 'log', random.text());
+      if (random.chance(1, 4)) await call(job, 'clearLogs', random.below(3));
+    }),
+  ],
   remove: [
     4,
     onJob([], ({ random, call, queue }, job) =>

@@ -116,6 +116,8 @@ export class Inputs extends Prng {
     const count = this.pick([[0, 1, 2, 2, 3], [0, 0, 0, 1, 2], [0]][depth] ?? []);
     const children = Array.from({ length: count }, () => this.flow(queues, depth + 1));
     const job = { name: this.text(), queueName: this.pick(queues), data: this.data(), opts };
+    // BullMQ rejects it on a job with children.
+    if (count > 0) delete opts.deduplication;
     return count === 0 ? job : { ...job, children };
   }
 

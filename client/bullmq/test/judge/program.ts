@@ -32,7 +32,7 @@ export interface Outcome {
 }
 
 /** Long enough for a restart on a busy machine. */
-const stepMsMax = 60_000;
+const stepMsMax = 120_000;
 
 /** `without` names actions and features to leave out, or `cutCall`. */
 export function generate(seed: number, without: readonly string[]): Program {
