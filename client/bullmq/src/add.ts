@@ -34,7 +34,11 @@ type Template = Pick<JobJson, 'name' | 'data' | 'opts' | 'timestamp'> & Partial<
 
 /** A job that is in no list yet. */
 export function newJob({ queue, id }: JobKey, template: Template): Job {
-  const { name, data, opts, timestamp, parent, parentKey, repeatJobKey } = template;
+  const { name, data, timestamp, parent, parentKey, repeatJobKey } = template;
+  // As in Redis, an option that is null is not set.
+  const opts: JobJson['opts'] = JSON.parse(
+    JSON.stringify(template.opts, (_, value) => value ?? undefined),
+  );
   const { delay = 0, priority = 0, deduplication } = opts;
   const deduplicationId = deduplication?.id;
   const details = {
@@ -67,7 +71,7 @@ export async function insert(transaction: Transaction, job: Job, isParent = fals
     enqueue(transaction, job, details.opts.lifo ? 'lifo' : 'back');
     emitWaiting(transaction, job);
   }
-  const parent = parentOf(job);
+  const parent = parentOf(job.details);
   if (parent !== undefined) await addChild(transaction, parent, job);
 }
 
@@ -154,7 +158,7 @@ export async function addFlow(store: Store, all: readonly Addition[]): Promise<(
         const id = await add(transaction, addition, nextId, true);
         ids.push(id);
         if (id === codes.otherParent) incomplete.add(job.parentKey);
-        const parent = parentOf({ details: job as Job['details'] });
+        const parent = parentOf(job);
         if (parent !== undefined && id !== codes.missingParent)
           parents.set(keyText(parent), parent);
       }
@@ -177,7 +181,7 @@ async function add(
   nextId: () => Promise<string>,
   isInFlow: boolean,
 ): Promise<string | Code> {
-  const parent = parentOf({ details: json as Job['details'] });
+  const parent = parentOf(json);
   if (parent !== undefined && (await transaction.job(parent)) === undefined)
     return codes.missingParent;
   const counted = await nextId();
@@ -198,7 +202,7 @@ async function addAgain(
   job: Job,
   isInFlow: boolean,
 ): Promise<string | Code> {
-  const [parent, oldParent] = [parentOf(job), parentOf(present)];
+  const [parent, oldParent] = [parentOf(job.details), parentOf(present.details)];
   if (parent !== undefined) {
     const isOther = oldParent !== undefined && keyText(oldParent) !== keyText(parent);
     if (isOther && (await transaction.job(oldParent)) !== undefined) return codes.otherParent;

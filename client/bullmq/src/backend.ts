@@ -405,7 +405,7 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
   removeChildDependency(id: string, parentKey: string): Promise<boolean> {
     const command = 'removeChildDependency';
     return this.#change(id, command, async (transaction, job) => {
-      const parent = parentKey ? await transaction.job(parseKey(parentKey)) : undefined;
+      const parent = parentKey ? await transaction.job(parseKey(parentKey, job.queue)) : undefined;
       if (parent === undefined) throw failure(codes.missingParent, { command, parentKey });
       if (!(await detach(transaction, job, parent))) return false;
       delete job.details.parent;

@@ -8,16 +8,12 @@ import {
   type JobKey,
   keyText,
   type PartKind,
-  parseKey,
   parts,
   wellFormed,
 } from './tuples.ts';
 
-export function parentOf({
-  details: { parent, parentKey },
-}: Pick<Job, 'details'>): JobKey | undefined {
-  if (parent?.id !== undefined) return { queue: parent.queueKey, id: parent.id };
-  return parentKey === undefined ? undefined : parseKey(parentKey);
+export function parentOf({ parent }: Pick<Job['details'], 'parent'>): JobKey | undefined {
+  return parent?.id === undefined ? undefined : { queue: parent.queueKey, id: parent.id };
 }
 
 export function childKey(parent: JobKey, kind: PartKind, child: JobKey): EntryKey {
@@ -76,7 +72,7 @@ export async function childCompleted(
   result: Computed,
   nowMs: number,
 ): Promise<void> {
-  const parent = parentOf(child);
+  const parent = parentOf(child.details);
   if (!parent || !(await dropChild(transaction, childKey(parent, 'child-pending', child)))) return;
   transaction.put(childKey(parent, 'processed', child), { text: result });
   await releaseIfDone(transaction, parent, nowMs);
@@ -90,7 +86,7 @@ export async function childFailed(
   nowMs: number,
 ): Promise<void> {
   const { fpof: fails, cpof: continues, idof: ignores, rdof: removes } = child.details.parent ?? {};
-  const parent = parentOf(child);
+  const parent = parentOf(child.details);
   if (parent === undefined || !(fails || continues || ignores || removes)) return;
   if (!(await dropChild(transaction, childKey(parent, 'child-pending', child)))) return;
   if (fails) {
@@ -121,7 +117,7 @@ async function failParent(
 
 /** Makes a finished child pending again, because it will run again. Call it before its state changes. */
 export async function childRetried(transaction: Transaction, child: Job): Promise<void> {
-  const parent = parentOf(child);
+  const parent = parentOf(child.details);
   if (parent === undefined) return;
   const kinds =
     child.state === 'failed' ? (['child-failed', 'ignored'] as const) : (['processed'] as const);

@@ -207,7 +207,9 @@ export class ReadingBackend extends ConnectedBackend {
       const [total = 0] = await store.count([{ count: prefix }]);
       const children = (await slice(store, prefix, {}, start, end)).map(decodeEntry);
       const jobs = await Promise.all(
-        (fetchJobs ? children : []).map(({ name }) => readJob(store, parseKey(name))),
+        (fetchJobs ? children : []).map(({ name }) =>
+          readJob(store, parseKey(name, this.qualifiedName)),
+        ),
       );
       const items = children.map(({ name, text }) =>
         isProcessed ? { id: name, v: JSON.parse(text) } : { id: name },

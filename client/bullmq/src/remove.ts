@@ -48,13 +48,13 @@ export async function detach(
 
 /** For a finished job that is no longer kept. */
 export async function discard(transaction: Transaction, job: Job): Promise<void> {
-  await detach(transaction, job, parentOf(job));
+  await detach(transaction, job, parentOf(job.details));
   transaction.remove(job);
 }
 
 /** For `drain`, `clean` and `obliterate`, which emit no events for single jobs. */
 export async function removeHard(transaction: Transaction, job: Job): Promise<void> {
-  await detach(transaction, job, parentOf(job), true);
+  await detach(transaction, job, parentOf(job.details), true);
   await jobRemoved(transaction, job);
   transaction.remove(job);
 }
@@ -181,7 +181,8 @@ async function descendants(
       .map((tuple) => decodeEntry(tuple).name)
       .filter((name) => name !== '' && !seen.has(name));
     for (const name of names) seen.add(name);
-    const below = names.map(parseKey).map(async (key): Promise<Removal[]> => {
+    const below = names.map(async (name): Promise<Removal[]> => {
+      const key = parseKey(name, parent.queue);
       const [stored] = await store.select({
         read: [jobTag, key.queue, idValue(key.id)],
         fields: headFields,
@@ -205,7 +206,7 @@ async function removeAllOrNone(
     return false;
   for (const { step, key, parent } of removals) {
     const job = await transaction.job(key);
-    if (step === 'detach') await detach(transaction, key, parent ?? (job && parentOf(job)));
+    if (step === 'detach') await detach(transaction, key, parent ?? (job && parentOf(job.details)));
     else if (job !== undefined) {
       await jobRemoved(transaction, job);
       transaction.remove(job);

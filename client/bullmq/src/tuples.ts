@@ -129,10 +129,10 @@ export function keyText({ queue, id }: JobKey): string {
   return `${queue}:${id}`;
 }
 
-/** The ids of schedulers' jobs contain colons, too. */
-export function parseKey(key: string): JobKey {
-  const repeat = key.indexOf(':repeat:', key.indexOf(':') + 1);
-  const at = repeat < 0 ? key.lastIndexOf(':') : repeat;
+/** Prefixes and ids can contain colons, but the names of queues cannot. So it helps to know a queue with the same prefix. */
+export function parseKey(key: string, neighbour: string): JobKey {
+  const prefix = neighbour.slice(0, neighbour.lastIndexOf(':') + 1);
+  const at = key.startsWith(prefix) ? key.indexOf(':', prefix.length) : key.lastIndexOf(':');
   return { queue: key.slice(0, at), id: key.slice(at + 1) };
 }
 

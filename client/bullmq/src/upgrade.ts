@@ -101,11 +101,14 @@ const converters: Readonly<Record<string, (...fields: never[]) => Write[]>> = {
 const obsoleteTags = ['alarm', 'priority', 'event', 'ask', 'answer'].map(
   (name) => `bullmq/${name}`,
 );
-const oldTuples = [t.oneOf(...Object.keys(converters), ...obsoleteTags), t.rest] as const;
+const oldTags = [...Object.keys(converters), ...obsoleteTags];
+const oldTuples = [t.oneOf(...oldTags), t.rest] as const;
 
 /** Resolves when the space has no old tuples. */
 export async function upgrade(store: Store): Promise<void> {
-  while ((await store.space.read(oldTuples, { states })) !== undefined) {
+  // Unlike a search, counting a tag needs no index.
+  const count = (tag: string): Promise<number> => store.space.count([tag, t.rest], { states });
+  while ((await Promise.all(oldTags.map(count))).some(Boolean)) {
     await checkStopped(store);
     const converted = await transact(store, convertOldest);
     await Promise.all(converted.map((id) => store.space.cancel(id)));

@@ -2,12 +2,33 @@
 import { type Outcome, type Program, run, show } from './program.ts';
 import type { Store } from './stores.ts';
 
-/** A value is not compared if the step's action and the value's path both match a row. */
-const accepted: readonly { action: RegExp; path: RegExp; reason: string }[] = [
+/** A value is not compared if the step's action, the value's path and Redis's value, if given, match a row. */
+const accepted: readonly { action: RegExp; path: RegExp; redis?: unknown; reason: string }[] = [
+  {
+    action: /./,
+    path: /\.nextDelayedAt$/,
+    redis: 0,
+    reason: 'in a paused or full queue, Redis tells a worker this time only when it waits',
+  },
+  {
+    action: /./,
+    path: /\.maxLenEvents$/,
+    redis: 10_000,
+    reason: 'after obliterate, Redis stores the default of this setting',
+  },
   {
     action: /^obliterate$/,
     path: /\.events$/,
     reason: 'Redis deletes the events of the queue, so a listener may or may not get the last ones',
+  },
+];
+
+/** A program ends before a step if its action and what Redis had before it both match a row. */
+const redisBugs: readonly { action: RegExp; before: RegExp; reason: string }[] = [
+  {
+    action: /^drain$/,
+    before: /"waiting":\[[^\]]*"repeat:/,
+    reason: "beside a scheduler's waiting job, Redis trims the wrong ids from its list",
   },
 ];
 
@@ -34,7 +55,10 @@ export async function judge(program: Program, redis: Store, subject: Store): Pro
   for await (const outcome of run(program, redis)) {
     if (typeof outcome.seen === 'string')
       throw new Error(`seed ${program.seed} on Redis, ${outcome.listing}: ${outcome.seen}`);
-    if (isUndefinedBehavior(outcome)) break;
+    const action = program.steps[expected.length]?.action ?? '';
+    const before = JSON.stringify(expected.findLast(({ listing }) => listing.length > 0) ?? '');
+    const meetsBug = redisBugs.some((row) => row.action.test(action) && row.before.test(before));
+    if (meetsBug || isUndefinedBehavior(outcome)) break;
     expected.push(outcome);
   }
   const listings: (readonly string[])[] = [];
@@ -62,7 +86,8 @@ function compare(
   actual: unknown,
 ): Difference['values'] {
   if (expected === actual) return [];
-  if (accepted.some((row) => row.action.test(action) && row.path.test(path))) return [];
+  const rows = accepted.filter((row) => row.action.test(action) && row.path.test(path));
+  if (rows.some(({ redis = expected }) => redis === expected)) return [];
   const whole = [[path, expected, actual] as const];
   if (!isObject(expected) || !isObject(actual)) return whole;
   if (Array.isArray(expected) !== Array.isArray(actual)) return whole;
