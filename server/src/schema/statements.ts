@@ -11,6 +11,11 @@ export function onlyRead(statements: readonly Statement[]): boolean {
   return statements.every(({ action }) => action === 'read' || action === 'count');
 }
 
+/** How many statements can write tuples. */
+export function countWrites(statements: readonly Statement[]): number {
+  return statements.filter(({ action }) => action === 'put' || action === 'update').length;
+}
+
 /** An upper bound for the size of the encoded statements, in bytes. */
 export function statementsBytes(statements: readonly Statement[]): number {
   let bytes = 0;

@@ -22,13 +22,19 @@ const indexed = { ...unique, index: [2, 3] };
 const orders = ['order', m.rest] as const;
 const allOrders = { read: ['order'], range: { limit: 4_000 } } as const;
 const shop = { name: 'shop' };
+/** Large tuples move to files at once, and erasing makes snapshots. */
+const spilling = { partitions: 2, largeMemoryBytes: 1, eraseMs: 20_000 };
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, at) => at);
 
 /** A node whose `space` has counters, and orders such as `['order', id, state, time]`. */
 async function start(t: ExecutionContext, options: TestNodeOptions = {}): Promise<House> {
   const house = await startHouse(t, { partitions: 2, ...options });
   const tupleBytesMax = 3 * 2 ** 20;
-  await house.client.admin.createSpace('shop', { together: true, tupleBytesMax, ifNotExists: true });
+  await house.client.admin.createSpace('shop', {
+    together: true,
+    tupleBytesMax,
+    ifNotExists: true,
+  });
   const space = house.client.space('shop');
   if (options.disk === undefined) {
     await space.define('counter', unique);
@@ -105,7 +111,10 @@ test('statements see the tuples before the call, and a rejected call changes not
   await fails(t, space.atomic([{ read: ['counter', 'a'], ifAny: [put] }, put]), invalid, /earlier/);
   await fails(t, space.atomic([change({ 2: 2 }), { delete: ['counter', 'a'] }]), invalid);
   const result = await space.atomic([put, change({ 2: 2 }), ...reads]);
-  t.like(reads.flatMap((read) => result.tuples(read)), [{ fields: ['counter', 'a', 1, 'text'] }]);
+  t.like(
+    reads.flatMap((read) => result.tuples(read)),
+    [{ fields: ['counter', 'a', 1, 'text'] }],
+  );
   t.is(result.count(reads[1] as Statement), 0);
   t.is(metaOf(await space.get('counter', 'a'))?.revision, result.revision);
 });
@@ -259,6 +268,31 @@ test('a tuple that is handed over is only counted, and so is a replaced one [7.1
   t.deepEqual(await keys(space, removeAll), [1, 0]);
 });
 
+test('a range leaves out a job that has lost its key, because its `onDead` has failed [7.18, 7.3]', async (t) => {
+  const { space } = await start(t);
+  await space.put(['order', 1, 'old']);
+  const worker = space.worker(orders, (_, claim) => claim.fail('no', { retry: false }), {
+    onDead: (_tuple, _reason, claim) => claim.fail('no undo', { retry: false }),
+  });
+  await space.read(orders, { states: ['dead'], waitMs: 60_000 });
+  await worker.close();
+  await space.write(['order', 1, 'new']);
+  t.is(await count(space, { update: ['order', 'old'], range: { limit: 1 }, set: { 2: 'x' } }), 0);
+  t.deepEqual(await select(space, allOrders), [['order', 1, 'new']]);
+});
+
+test('an update never copies the placeholder of a damaged tuple [7.17, 4.31]', async (t) => {
+  const { node, space } = await start(t, spilling);
+  await putOrders(space, 40, 'x'.repeat(2_000));
+  while ((await node.disk.list('files')).length === 0) await node.advance(200);
+  await node.advance(1_000);
+  const [name] = await node.disk.list('files');
+  await (await node.disk.open(`files/${name}`)).write(20, Uint8Array.of(7, 7, 7, 7));
+  const update = count(space, { update: ['order', 0], set: { 2: 'done' } });
+  t.is(await advanceUntil(node, update), 0);
+  t.is(await space.get('order', 0), undefined);
+});
+
 test('an index sorts by value and then by age, and a missing field comes first [7.18]', async (t) => {
   const { space } = await start(t);
   await space.define('user', { ...unique, index: ['2.rank'] });
@@ -297,10 +331,7 @@ test('an index can be defined, changed and removed while tuples change [7.18, 7.
   t.deepEqual(await keys(space, { read: ['user', 1] }), [1]);
 });
 
-/** Large tuples move to files at once, and erasing makes snapshots. */
-const spilling = { partitions: 2, largeMemoryBytes: 1, eraseMs: 20_000 };
-
-/** Starts the node again from a snapshot. */
+/** Starts the node again with its data. */
 async function restart(t: ExecutionContext, { node, client }: House): Promise<House> {
   await client.close();
   await node.close();
@@ -324,7 +355,10 @@ test('an index is the same after a restart, also with long values of tuples in f
   const { space: again } = await restart(t, house);
   // The index has not read this tuple yet.
   await again.delete('order', 4);
-  t.deepEqual(await select(again, allOrders), before.filter(([, id]) => id !== 4));
+  t.deepEqual(
+    await select(again, allOrders),
+    before.filter(([, id]) => id !== 4),
+  );
   const move = { update: ['order', states[5] as string], range: { limit: 9 }, set: { 2: 'z' } };
   t.deepEqual(await keys(again, move), [29, 23, 17, 11, 5]);
   t.deepEqual(await again.get('order', 5), ['order', 5, 'z', -5, 'x'.repeat(2_000)]);
@@ -344,7 +378,10 @@ test('timestamps rise within a millisecond and across a restart [7.19]', async (
   await house.node.advance(1);
   await note(house);
   await note(await restart(t, house));
-  t.deepEqual(times, [...new Set(times)].sort((one, other) => one - other));
+  t.deepEqual(
+    times,
+    [...new Set(times)].sort((one, other) => one - other),
+  );
   t.is(times[0], Date.UTC(2026, 0) * 1_000);
 });
 
@@ -401,9 +438,8 @@ test('concurrent calls cannot exceed a quota, and work can use twice as much [7.
   t.is(await space.count(), 10);
   await fails(t, put(20), 'SPACE_FULL');
   await space.atomic([{ delete: ['order', 0] }, { put: ['order', 20] }]);
-  for (const id of numbers(8)) await put(30 + id, true);
-  await Promise.allSettled(numbers(5).map((id) => put(40 + id, true)));
-  t.true((await space.count()) <= 20);
+  for (const id of numbers(10)) await put(30 + id, true);
+  await fails(t, put(40, true), 'SPACE_FULL');
   t.is(await count(space, { update: ['order', 0], range: { limit: 5 }, set: { 2: 1 } }), 5);
 });
 
@@ -418,4 +454,36 @@ test('copies of a field count towards the quota of bytes [7.22]', async (t) => {
   const grown = space.put(['counter', 'text', 'x'.repeat(1_200)]);
   await fails(t, space.atomic([source, spread]), 'SPACE_FULL');
   await grown;
+});
+
+test('a job that stays to be undone makes no room for other tuples [7.22]', async (t) => {
+  const { client, space, sdkClient } = await start(t);
+  await space.put(['order', 0, 'open']);
+  const other = await sdkClient();
+  await new Promise((isEnding) => {
+    const onDead = () => new Promise<undefined>(isEnding);
+    other
+      .space('shop')
+      .worker(orders, (_, claim) => claim.fail('no', { retry: false }), { onDead });
+  });
+  await other.close();
+  await space.put(['order', 0, 'again']);
+  await client.admin.setSpaceQuotas('shop', { maxTuples: 2 });
+  await fails(t, space.atomic([{ put: ['order', 0] }, { put: ['order', 1] }]), 'SPACE_FULL');
+  await space.atomic([{ delete: ['order', 0] }, { put: ['order', 1] }, { put: ['order', 2] }]);
+});
+
+test('the write rate limits puts and updates, but not deletes or work [7.22]', async (t) => {
+  const { bare, client, space } = await start(t);
+  await client.admin.setSpaceQuotas('shop', { maxWriteRate: 2 });
+  await putOrders(space, 3);
+  const send = (action: contract.Action, isWork = false) =>
+    bare.call(methods.atomic, {
+      space: shop,
+      statements: [{ action, tuple: tuple('order', 1) }],
+      isWork,
+    });
+  await t.throwsAsync(send(contract.Action.PUT), { message: /writes per second/ });
+  await send(contract.Action.PUT, true);
+  t.like(await send(contract.Action.DELETE), { counts: [1] });
 });

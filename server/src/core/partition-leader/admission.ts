@@ -8,6 +8,7 @@ import type {
   SessionOperation,
   SettledClaim,
 } from '../../schema/gen/log.ts';
+import { countWrites } from '../../schema/statements.ts';
 import { tooMuchJoined } from '../partition/jobs/settle.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import type { Row } from '../partition/tuples/rows.ts';
@@ -68,7 +69,9 @@ function lackOfRoomFor(
   const full = ports.full();
   if (full === undefined) return undefined;
   let growth = addedBytes(change);
-  if (growth === 0) return undefined;
+  // Like a put, such a call fills the log even if its tuples do not grow.
+  const writes = change.kind === 'atomic' && countWrites(change.statements) > 0;
+  if (growth === 0 && !writes) return undefined;
   const { rows } = state.tuples;
   // A file is only removed after all its tuples, so a full disk gains nothing from one of them.
   for (const row of replaced)

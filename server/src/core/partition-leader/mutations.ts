@@ -52,10 +52,10 @@ type WriteIfAbsent = Extract<Change, { readonly kind: 'write-if-absent' }>;
  * repeated message gets the stored result, and a late copy has no effect.
  */
 export class Mutations {
+  readonly atomics: AtomicCalls;
   readonly #context: LeaderContext;
   readonly #takes: Takes;
   readonly #replaces: Replaces;
-  readonly #atomics: AtomicCalls;
   readonly #outboxMessages: OutboxMessages;
 
   constructor(context: LeaderContext, takes: Takes, outboxMessages: OutboxMessages) {
@@ -63,7 +63,7 @@ export class Mutations {
     this.#takes = takes;
     this.#outboxMessages = outboxMessages;
     this.#replaces = new Replaces(context, takes, this);
-    this.#atomics = new AtomicCalls(context, takes, this);
+    this.atomics = new AtomicCalls(context, takes, this);
   }
 
   /**
@@ -98,7 +98,7 @@ export class Mutations {
         this.#replaces.changeByKey(sent, change);
         return;
       case 'atomic':
-        this.#atomics.begin(sent, change);
+        this.atomics.begin(sent, change);
         return;
       case 'settle': {
         const tooMuch = tooMuchToSettle(this.#context.state, change.claims);

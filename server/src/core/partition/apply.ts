@@ -126,6 +126,7 @@ export function applyAtomic(state: PartitionState, { operation, change }: Atomic
   if ('reason' in planned) return finish(state, head, { kind: 'unchanged', rejection: planned });
   const { tuples, bytes } = change.growthMax ?? planned.growth;
   if (planned.growth.tuples > tuples || planned.growth.bytes > bytes) return { kind: 'miss' };
+  if (resultBytes(planned.result) > (change.resultBytesMax ?? Infinity)) return { kind: 'miss' };
   carryOut(state, change, planned);
   return finish(state, head, planned.result);
 }

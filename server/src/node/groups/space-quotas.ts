@@ -5,6 +5,7 @@ import type { TupleUse } from '../../core/partition/tuples/tuple-store.ts';
 import type { Change, SpaceUse } from '../../schema/gen/coordination.ts';
 import type { Command, NewTuple, RequestRejection, SettledClaim } from '../../schema/gen/log.ts';
 import type { SpaceQuotas, SpaceRecord } from '../../schema/gen/map.ts';
+import { countWrites } from '../../schema/statements.ts';
 import type { Peers } from './peers.ts';
 
 /**
@@ -311,10 +312,8 @@ function growthOf(
       return { tuples: 0, bytes: Math.max(0, change.bytes.length - replacedBytes), writes: 1 };
     case 'atomic': {
       if ('change' in change) return growthOf(change.change);
-      const writes = change.statements.filter(
-        ({ action }) => action === 'put' || action === 'update',
-      ).length;
-      return change.growthMax && { ...change.growthMax, writes };
+      const writes = countWrites(change.statements);
+      return writes === 0 ? undefined : change.growthMax && { ...change.growthMax, writes };
     }
     case 'increment':
       return { tuples: 0, bytes: 0, writes: 1 };

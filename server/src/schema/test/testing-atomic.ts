@@ -1,6 +1,17 @@
-import { encodeTuple, encodeValue } from '@tuplet/proto';
+import { encodeTuple, encodeValue, type Value } from '@tuplet/proto';
 import type { Slot, SpaceId } from '../../base/ids.ts';
 import type { AtomicChange, Statement } from '../gen/log.ts';
+
+/** A statement without options, apart from `more`. */
+export function statement(
+  action: Statement['action'],
+  fields: readonly Value[],
+  more: Partial<Statement> = {},
+): Statement {
+  const lists = { computed: [], set: [], ifAny: [], ifNone: [] };
+  const unset = { range: undefined, leaseMs: undefined, revision: undefined, expectsAny: false };
+  return { action, tuple: encodeTuple(fields), ...lists, ...unset, fields: 0, ...more };
+}
 
 const put: Statement = {
   action: 'put',
@@ -39,4 +50,5 @@ export const atomicChange: AtomicChange = {
   tupleBytesMax: 1_024,
   isWork: true,
   growthMax: { tuples: 1, bytes: 20 },
+  resultBytesMax: 99,
 };

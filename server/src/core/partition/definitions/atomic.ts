@@ -9,6 +9,8 @@ import {
   type ErrorReason,
   encodeValue,
   FieldOffsets,
+  locate,
+  located,
   valueText,
   Writer,
   writeFieldKey,
@@ -25,7 +27,7 @@ import type {
 } from '../../../schema/gen/log.ts';
 import type { AtomicResult, SelectedTuple } from '../../../schema/gen/results.ts';
 import { added } from '../increment.ts';
-import { cancelJob } from '../jobs/job-life.ts';
+import { cancelJob, isLeftToUndo, mustBeEnded } from '../jobs/job-life.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { noRow, type Row } from '../tuples/rows.ts';
 import type { Defined } from './definitions.ts';
@@ -35,6 +37,8 @@ import type { UniqueKeys } from './unique-keys.ts';
 
 /** Maximum size of the tuples that a call selects and builds, in bytes. */
 const touchedBytesMax = 32 * 1_024 * 1_024;
+/** Maximum size of the keys and index values that a call looks up or writes, in bytes. Encoding lists is slow. */
+const keyBytesMax = 2 * 1_024 * 1_024;
 /** How many tuples a call can pass because they are taken, claimed or expired. */
 const passedMax = 32_768;
 /** After a call has counted or skipped this many tuples, it cannot select another range. A million take 30 µs. */
@@ -106,7 +110,7 @@ class Planner {
   /** The rows that change, and the keys that get their first tuple. */
   readonly #changed = new Set<Row | string>();
   readonly #growth = { tuples: 0, bytes: 0 };
-  readonly #used = { tuples: 0, bytes: 0, answerBytes: 0, passed: 0, counted: 0 };
+  readonly #used = { tuples: 0, bytes: 0, keyBytes: 0, answerBytes: 0, passed: 0, counted: 0 };
   #nextUs: number;
 
   constructor(state: PartitionState, change: AtomicChange) {
@@ -144,6 +148,8 @@ class Planner {
     const tuple = this.#assign(statement.tuple, statement.computed);
     const defined = definitions.ofTuple(this.#change.space, tuple);
     if (defined?.keys === undefined) throw new Stopped(noUniqueKey(tagOf(tuple), defined));
+    if (action === 'put') this.#useKeysOf(defined, tuple);
+    else this.#useKeyBytes(tuple.length);
     let rows = noRows;
     let versions: readonly Row[] | undefined;
     let count = 0;
@@ -165,7 +171,7 @@ class Planner {
       count = 1;
     } else
       for (const row of rows) {
-        this.#use(1, tuples.rows.size(row));
+        this.#use(1, versions === undefined ? this.#storedBytes(row) : 0);
         if (isMet && action === 'update') this.#update(statement, defined, row, versions ?? [row]);
         else this.#note(statement, row, undefined, this.#leaseMs(row));
         if (isMet && action === 'delete') this.#replace(versions ?? [row], undefined, undefined);
@@ -185,6 +191,7 @@ class Planner {
     const versions =
       action === 'put' ? keys.versionsOf(tuple) : keys.versionsWith(this.#key(defined, tuple));
     if (versions === undefined) throw new Stopped(lacksKey(defined, tuple));
+    for (const row of versions) this.#use(0, this.#storedBytes(row));
     const held = action === 'read' ? undefined : versions.find((row) => tuples.rows.isHeld(row));
     if (held !== undefined) throw new Stopped({ busy: tuples.idOf(held) });
     return versions;
@@ -236,7 +243,8 @@ class Planner {
       const isGone =
         tuples.rows.state(row) === 'handed' ||
         tuples.rows.isExpired(row, timestampMs) ||
-        jobs.of(row).newer !== undefined;
+        jobs.of(row).newer !== undefined ||
+        isLeftToUndo(this.#state, row);
       const isBusy =
         action !== 'read' && (tuples.rows.isHeld(row) || jobs.hasOlder(tuples.idOf(row)));
       if (!isGone && !isBusy) return rows.push(row) < range.limit;
@@ -257,9 +265,9 @@ class Planner {
     this.#note(statement, noRow, bytes, leaseMs);
   }
 
-  #update(statement: Statement, { definition }: Defined, row: Row, versions: readonly Row[]): void {
+  #update(statement: Statement, defined: Defined, row: Row, versions: readonly Row[]): void {
     const ofKey = statement.set.find((each) =>
-      definition.key.some(({ field }) => field === each.field),
+      defined.definition.key.some(({ field }) => field === each.field),
     );
     if (ofKey !== undefined)
       this.#stop(
@@ -267,6 +275,7 @@ class Planner {
         `field ${ofKey.field} belongs to the key; delete the tuple and put a new one`,
       );
     const bytes = this.#assign(this.#state.tuples.bytesOf(row), statement.set);
+    this.#useKeysOf(defined, bytes);
     const leaseMs = this.#leaseMs(row);
     this.#replace(versions, bytes, leaseMs);
     this.#note(statement, row, bytes, leaseMs);
@@ -284,7 +293,7 @@ class Planner {
     for (const row of versions) {
       this.#changeOnce(row);
       // A job that must be undone stays for now.
-      if (this.#state.jobs.get(row)?.steps.length) continue;
+      if (bytes !== undefined && mustBeEnded(this.#state.jobs.of(row))) continue;
       this.#growth.tuples -= 1;
       this.#growth.bytes -= rows.size(row);
     }
@@ -372,6 +381,23 @@ class Planner {
   #leaseMs(row: Row): number | undefined {
     const leaseMs = this.#state.tuples.rows.leaseEndMs(row) - this.#state.timestampMs;
     return Number.isFinite(leaseMs) ? Math.max(1, leaseMs) : undefined;
+  }
+
+  /** The history copies the steps of a tuple that is removed. */
+  #storedBytes(row: Row): number {
+    return this.#state.tuples.rows.size(row) + this.#state.jobs.stepBytesOf(row);
+  }
+
+  #useKeysOf({ definition: { key, index = [] } }: Defined, tuple: Uint8Array): void {
+    offsets.scan(tuple);
+    for (const path of [...key, ...index])
+      if (locate(path, tuple, offsets)) this.#useKeyBytes(located.end - located.start);
+  }
+
+  #useKeyBytes(bytes: number): void {
+    this.#used.keyBytes += bytes;
+    if (this.#used.keyBytes > keyBytesMax)
+      this.#tooLarge(`have more than ${keyBytesMax} bytes in the fields of keys and indexes`);
   }
 
   #use(tuples: number, bytes: number): void {
