@@ -15,8 +15,13 @@ export const space = { name: 'hostile' };
 const callMs = 2_000;
 const hour = { seconds: 3_600, nanos: 0 };
 const large = new Uint8Array(900_000);
-const counter = { space, template: template('counter', any, any) };
+const counter = { space, template: template('counter', any, any, any) };
 const increment = { ...counter, field: 1, delta: encodeValue(1) };
+/** A change whose result has the large tuple three times. */
+const statements = [
+  { action: contract.Action.DELETE, tuple: tuple('counter', 'none') },
+  ...Array(3).fill({ action: contract.Action.READ, tuple: tuple('counter', 'key'), fields: 3 }),
+];
 /** The request of a notify stream that begins with the large tuple. */
 export const allEvents: Buffer = frame(
   methods.notify.request.encode({ space, from: { kind: 'all', value: {} } }),
@@ -117,6 +122,10 @@ export const attacks: Readonly<Record<string, (attacker: Attacker) => unknown>> 
     const operation = await it.operation();
     await it.bare.call(methods.increment, { ...increment, operation }, callMs);
   },
+  async statements(it) {
+    const operation = await it.operation();
+    await it.bare.call(methods.atomic, { space, operation, statements }, callMs);
+  },
   async requestIds(it) {
     const tag = `id ${it.random.below(64)}`;
     const items = Array.from({ length: 1_000 }, () => ({
@@ -192,7 +201,9 @@ export const attacks: Readonly<Record<string, (attacker: Attacker) => unknown>> 
 
 /** Writes the large tuple that several attacks ask for. */
 export async function prepare(bare: BareClient): Promise<void> {
-  await bare.call(methods.write, { space, tuple: tuple('counter', 0, large) });
+  const definition = { tags: [encodeValue('counter')], key: ['3'], unique: true, version: 1 };
+  await bare.call(methods.define, { space, definition });
+  await bare.call(methods.write, { space, tuple: tuple('counter', 0, large, 'key') });
 }
 
 /** The first message of a worker. By default, it matches no jobs. */

@@ -158,6 +158,23 @@ export class Model {
     else this.write(number, { ...version, isDelayed: false, replaces: 'yes' });
   }
 
+  /** Semantics 7.18: the jobs of a tenant that a range finds. */
+  sorted(tenant: string): Job[] {
+    return this.jobs
+      .filter((job) => job.tenant === tenant && !job.isReplaced && this.withKey(job).includes(job))
+      .sort((one, other) => one.number - other.number);
+  }
+
+  /** Semantics 7.17 and 7.18. Returns the job that the range has selected. */
+  update(number: number, version: Version): Job | undefined {
+    const isFree = (job: Job): boolean =>
+      job.claim === undefined && !this.matches(job).some(({ isReplaced }) => isReplaced);
+    const job = this.sorted(version.tenant).find(isFree);
+    if (job !== undefined)
+      this.write(number, { ...version, page: job.page, isDelayed: false, replaces: 'yes' });
+    return job;
+  }
+
   signal(number: number, job: Job): void {
     this.signals.push(['signal', job.number, number]);
     this.#settle();
