@@ -2,7 +2,9 @@
 
 import multiprocessing
 import os
+import subprocess
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timezone
 
@@ -78,3 +80,15 @@ def test_a_handler_can_fork(server, create_space):
         space.write_many([("fork",)] * 40)
         with space.worker(("fork",), handle):
             assert [space.take(("forked", ...)) for _ in range(40)] == [("forked", 0, 0)] * 40
+
+
+def test_a_child_that_closes_its_files_does_not_abort(server):
+    def close_files():
+        # `subprocess` does this too, but runs the program so soon that an abort is rare.
+        os.closerange(3, 1_024)
+        time.sleep(0.02)
+
+    with tuplet.sync.connect(server) as client:
+        for _ in range(30):
+            client.space("default").count()
+            subprocess.run(["true"], preexec_fn=close_files, check=True)

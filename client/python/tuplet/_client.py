@@ -15,6 +15,7 @@ import time
 import weakref
 from collections.abc import Callable, Coroutine, Generator
 from concurrent.futures import Future
+from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, TypeVar
@@ -55,12 +56,30 @@ _OPTIONS = [
 # A fork waits this long until a client makes no calls.
 _FORK_SECONDS = 5
 _WAKE_SECONDS = 0.02
+# A child waits this long until its other threads sleep. Those of another library may stay busy.
+_SETTLE_SECONDS = 1
 _clients: weakref.WeakSet[Client] = weakref.WeakSet()
 
 
 def masked(url: str) -> str:
     """The URL without a password, which may be left from another server."""
     return re.sub(r"^(\w+://)?.*@", r"\1**@", url)
+
+
+def _wait_for_sleeping_threads() -> None:
+    """Waits until the threads that gRPC restarts in a child have nothing left to do.
+
+    `subprocess` closes all files before it runs its program. If a thread of gRPC then calls
+    `epoll_wait`, it aborts the child (grpc/grpc#43055). A call that has already begun is safe.
+    """
+    end, quiet = time.monotonic() + _SETTLE_SECONDS, 0
+    with suppress(OSError):  # Only Linux has this folder, and epoll.
+        # One pass can miss a thread that another one wakes.
+        while quiet < 2 and time.monotonic() < end:
+            time.sleep(0.001)
+            stats = [Path(f"/proc/self/task/{each}/stat") for each in os.listdir("/proc/self/task")]
+            awake = sum(each.read_bytes().rpartition(b") ")[2][:1] != b"S" for each in stats)
+            quiet = quiet + 1 if awake <= 1 else 0
 
 
 @functools.cache
@@ -89,6 +108,7 @@ def _watch_forks() -> None:
         for client in paused:
             client._closed = "the client belongs to the parent process"
         forking.release()
+        _wait_for_sleeping_threads()
 
     os.register_at_fork(
         before=before, after_in_parent=after_in_parent, after_in_child=after_in_child
