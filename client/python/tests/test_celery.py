@@ -294,6 +294,27 @@ def test_a_consumer_can_have_256_queues(url, name):
         assert got[0].payload == 1
 
 
+def test_a_child_uses_an_inherited_connection_but_not_its_claims(url, space, python, queue):
+    # Like gunicorn, it forks without the hooks of `multiprocessing`.
+    program = """if True:
+        import celery, os, sys
+        url, queue = sys.argv[1:]
+        app = celery.Celery(broker=url)
+        app.send_task("parent", queue=queue)
+        simple = app.connection().SimpleQueue(queue)
+        message = simple.get(timeout=120)
+        if os.fork() == 0:
+            message.requeue()
+            app.send_task("child", queue=queue, retry=False)
+            print(simple.get(timeout=120).headers["task"], flush=True)
+            os._exit(0)
+        os.wait()
+        message.ack()
+    """
+    assert python("-c", program, url, queue).communicate()[0] == "child\n"
+    assert space.count((queue, int, "parent", ...)) == 0
+
+
 def test_the_next_url_of_a_list_names_its_own_server_and_space(server):
     with kombu.Connection(f"tuplet://localhost:1;{server}/missing") as connection:
         connection.switch(connection.alt[1])

@@ -70,7 +70,6 @@ class Link:
 
     @property
     def is_closed(self) -> bool:
-        """Also true in a fork, where all claims still belong to the parent."""
         return bool(self.client._closed)
 
     def start(self, work: Coroutine[Any, Any, T]) -> Future[T]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import os
 import socket
 from collections.abc import Coroutine, Iterable
 from concurrent.futures import Future, wait
@@ -17,6 +18,7 @@ from functools import partial
 from importlib.metadata import version
 from queue import Empty, SimpleQueue
 from typing import Any
+from weakref import WeakSet
 
 from celery.worker.consumer.mingle import Mingle
 from kombu.exceptions import ConnectionError, OperationalError
@@ -46,6 +48,17 @@ _HELD_BYTES_MAX = 3_300_000
 
 # A new worker asks the others which tasks are revoked. Celery allows this only for listed brokers.
 Mingle.compatible_transports.add("tuplet")
+_transports: WeakSet[Transport] = WeakSet()
+
+
+def _after_fork() -> None:
+    """Celery resets its connections only in children of `multiprocessing`, not of gunicorn."""
+    for transport in _transports:
+        transport.reset()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_after_fork)
 
 
 def _seconds_until(eta: Any) -> float:
@@ -70,19 +83,27 @@ class Channel(virtual.Channel):
         super().__init__(connection, **kwargs)
         if not 1 <= self.claim_timeout <= 3_600:
             raise ValueError(f"claim_timeout must be 1 to 3600 seconds, got {self.claim_timeout}")
-        self._link = connection.link
+        self._url = connection.url
         self._post = connection.post
-        self._sessions = Sessions(self._link.client, self.claim_timeout, self._on_lost)
+        # Queues that end with the channel that has bound them. Their bindings expire if it is lost.
+        self._temporary: set[str] = set()
+        self.reset()
+
+    def reset(self) -> None:
+        """Begins without claims and calls. After a fork, the old ones belong to the parent."""
+        self._sessions: Sessions | None = None
         # A cancelled take returns its messages before the next one begins.
         self._taking = asyncio.Lock()
         # The claimed messages, by delivery tag.
         self._claims: dict[str, Any] = {}
         # Identifies the call that waits for the next messages.
         self._waiting: object = None
-        self._call: Future[None] = Future()
-        # Queues that end with the channel that has bound them. Their bindings expire if it is lost.
-        self._temporary: set[str] = set()
+        self._call: Future[None] | None = None
         self._bindings: dict[tuple[Any, ...], Future[None]] = {}
+
+    @property
+    def _link(self) -> Link:
+        return link_to(self._url)
 
     def _wait(self, work: Coroutine[Any, Any, Any], kind: type[Exception] = ConnectionError) -> Any:
         try:
@@ -97,7 +118,7 @@ class Channel(virtual.Channel):
         for queue in queues:
             self.state.queue_bindings_delete(queue)
         super().close()  # Returns the messages that are not acknowledged.
-        if not self._link.is_closed:
+        if (self._bindings or self._sessions or self._call) and not self._link.is_closed:
             self._unbind(lambda _: True)
             self._link.client._finish(self._close(self._link.client._settling.copy()))
 
@@ -105,7 +126,8 @@ class Channel(virtual.Channel):
         # A message that is still claimed when the session ends would count a crash.
         async with self._taking:
             released = [self._settle(tag, release={}) for tag in tuple(self._claims)]
-            await self._sessions.close({*pending, *filter(None, released)})
+            if self._sessions:
+                await self._sessions.close({*pending, *filter(None, released)})
 
     def _on_lost(self) -> None:
         if self._claims:
@@ -174,6 +196,8 @@ class Channel(virtual.Channel):
         template = Template(alternatives=alternatives, prefer_first=True)
         request = {"space": {"name": self._link.hasty.name}, "template": template, "max": most}
         async with self._taking:
+            if self._sessions is None:
+                self._sessions = Sessions(self._link.client, self.claim_timeout, self._on_lost)
             found = await self._sessions.take(None if wait else 0, claim={}, **request)
         claims = {f"{stored.tuple_id}-{stored.revision}": stored for stored in found}
         self._claims.update(claims)
@@ -243,7 +267,7 @@ class Channel(virtual.Channel):
     def _listen_again(self) -> None:
         """The queues have changed."""
         self._waiting = None
-        if not self._link.is_closed:
+        if self._call and not self._link.is_closed:
             self._call.cancel()
 
     # Acknowledging
@@ -275,7 +299,8 @@ class Channel(virtual.Channel):
     async def _end(self, stored: Any, outcome: dict[str, Any]) -> None:
         if error := await self._link.patient._settle(stored, **outcome):
             log.warning("another worker may run the same task: %s", error)
-        self._sessions.forget(stored)
+        if self._sessions:
+            self._sessions.forget(stored)
 
     # Queues
 
@@ -360,10 +385,17 @@ class Transport(virtual.Transport):
     implements = virtual.Transport.implements.extend(
         asynchronous=True, exchange_type=frozenset(["direct", "topic", "fanout"])
     )
-    link: Link
+    url: str | None
 
     def __init__(self, client: Any, **kwargs: Any) -> None:
         super().__init__(client, **kwargs)
+        self.reset()
+        _transports.add(self)
+
+    def reset(self) -> None:
+        """Begins without events. After a fork, the old ones belong to the parent."""
+        for channel in self.channels:
+            channel.reset()
         # Functions for the thread that drains the events.
         self._posted: SimpleQueue[Any] = SimpleQueue()
         # The event loop of a worker. A byte in these sockets wakes it.
@@ -383,7 +415,7 @@ class Transport(virtual.Transport):
             scheme = "tuplets" if client.transport_cls == "tuplets" else "tuplet"
             host = f"[{url}]" if ":" in url else url
             url = f"{scheme}://{host}:{client.port or 7447}/{client.virtual_host or ''}"
-        link = self.link = link_to(url)
+        self.url, link = url, link_to(url)
         if not link.is_checked:
             # Fails if no server answers, or if the space does not exist.
             timeout = client.connect_timeout or None
@@ -397,7 +429,7 @@ class Transport(virtual.Transport):
 
     def close_connection(self, connection: Transport) -> None:
         super().close_connection(connection)
-        if self._loop and not self.link.is_closed:
+        if self._loop:
             self._loop.on_tick.discard(self._listen)
             self._loop.remove_reader(self._sockets[0].fileno())
             self._loop = None
