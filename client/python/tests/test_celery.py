@@ -16,15 +16,17 @@ from celery import Celery, chord, group
 from celery.app.task import Context
 from celery.exceptions import ChordError
 from celery.worker.consumer.mingle import Mingle
-from kombu.exceptions import ConnectionError, EncodeError
+from kombu.exceptions import ConnectionError, EncodeError, OperationalError
 from support import examples
 
 import tuplet.sync
 from tuplet._space import Space
 from tuplet._values import template_of
-from tuplet.celery import _chord, _link
+from tuplet.celery import _chord, _link, _pieces
 
 WAIT = 120
+# Over 3 MB, and no two of its pieces are equal.
+LARGE = "".join(map(str, range(550_000)))
 
 
 @pytest.fixture(scope="module")
@@ -68,6 +70,16 @@ def queue(name):
 @pytest.fixture
 def task_id(name):
     return name
+
+
+@pytest.fixture
+def low_limit():
+    with mock.patch.object(_pieces, "_BYTES_MAX", 1_050_000):
+        yield
+
+
+def count_pieces(space, owner):
+    return space.count(("celery/piece", owner, ...))
 
 
 @contextmanager
@@ -155,6 +167,73 @@ def test_a_chord_waits_for_added_tasks_and_needs_no_stored_results(url, app, bac
     assert callbacks(url, queue) == [[1, 2]]
 
 
+@pytest.mark.parametrize("values", [[f"{n:10000}" for n in range(100)], [LARGE, 1]], ids=len)
+def test_the_results_of_a_chord_can_be_larger_than_a_tuple(url, app, backend, space, queue, values):
+    _, requests = start_chord(app, queue, len(values))
+    for each in requests:
+        backend.mark_as_done(each.id, values[each.group_index], each)
+    assert callbacks(url, queue) == [values]
+    assert count_pieces(space, backend.get_key_for_group(requests[0].group)) == 0
+
+
+def test_the_header_of_a_chord_can_be_larger_than_a_tuple(url, app, backend, space, queue):
+    _, (only,) = start_chord(app, queue, 1)
+    space.take(("celery/chord", backend.get_key_for_group(only.group), "header", None))
+    inner = app.GroupResult("inner", [app.AsyncResult(only.id)] * 30_000)
+    backend.apply_chord((only.group, [inner]), None)
+    backend.mark_as_done(only.id, 1, only)
+    assert callbacks(url, queue) == [[[1] * 30_000]]
+
+
+def test_a_large_message_keeps_its_pieces_until_it_is_acknowledged_or_purged(url, space, queue):
+    with opened(url, queue) as simple:
+        simple.put(LARGE)
+        count = count_pieces(space, queue)
+        simple.get_nowait().requeue()
+        message = simple.get_nowait()
+        assert message.payload == LARGE
+        simple.put(LARGE)
+        assert simple.qsize() == simple.queue.purge() == 1
+        assert count_pieces(space, queue) == count > 0
+        message.ack()
+        while count_pieces(space, queue):
+            time.sleep(0.01)
+
+
+def test_a_message_without_its_pieces_is_dead(url, space, queue):
+    with opened(url, queue) as simple:
+        simple.put(LARGE)
+        simple.put(2)
+        space.take(("celery/piece", queue, ...))
+        assert simple.get_nowait().payload == 2
+        assert space.read((queue, ...), states=["dead"], wait=WAIT)
+
+
+def test_a_message_that_does_not_fit_into_the_space_leaves_no_pieces(server, create_space, queue):
+    url = f"{server}/{create_space(max_bytes=2_500_000)}"
+    with opened(url, queue) as simple, pytest.raises(OperationalError, match="SPACE_FULL"):
+        simple.put(LARGE)
+    link = _link.link_to(url)
+    assert link.wait(link.space.count(("celery/piece", ...))) == 0
+
+
+@pytest.mark.parametrize("serializer", ["json", "pickle"])
+def test_a_large_result_keeps_only_its_own_pieces(url, space, task_id, serializer):
+    options = {"result_serializer": serializer, "result_accept_content": [serializer]}
+    app = Celery(backend=url, set_as_current=False, changes=options)
+    key = app.backend.get_key_for_task(task_id)
+    app.backend.store_result(task_id, LARGE, "PROGRESS")
+    count = count_pieces(space, key)
+    assert app.AsyncResult(task_id).info == LARGE
+    app.backend.mark_as_done(task_id, LARGE[::-1])
+    app.backend.mark_as_done(task_id, LARGE)
+    assert app.AsyncResult(task_id).get(timeout=WAIT) == LARGE[::-1]
+    assert count_pieces(space, key) == count > 0
+    app.AsyncResult(task_id).forget()
+    assert count_pieces(space, key) == 0
+
+
+@pytest.mark.usefixtures("low_limit")
 def test_a_chord_fails_if_a_task_fails_or_the_callback_is_too_large(url, app, backend, queue):
     result, (only,) = start_chord(app, queue, 1)
     fail = partial(backend.mark_as_failure, only.id, KeyError("lost"), request=only)
@@ -170,11 +249,10 @@ def test_a_chord_fails_if_a_task_fails_or_the_callback_is_too_large(url, app, ba
     assert callbacks(url, queue) == []
 
 
+@pytest.mark.usefixtures("low_limit")
 def test_a_result_or_an_exception_that_is_too_large_is_a_failure(app, backend, task_id):
     with pytest.raises(EncodeError, match="TUPLE_TOO_LARGE"):
         backend.mark_as_done(task_id, "x" * 1_100_000)
-    with pytest.raises(EncodeError, match="REQUEST_TOO_LARGE"):
-        backend.mark_as_done(task_id, "x" * 20_000_000)
     backend.mark_as_failure(task_id, KeyError("x" * 1_100_000))
     with pytest.raises(EncodeError, match="TUPLE_TOO_LARGE"):
         app.AsyncResult(task_id).get(timeout=WAIT)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from typing import Any
 
 from celery.backends.base import KeyValueStoreBackend
@@ -19,6 +20,7 @@ from .._contract import TupletError, new_id
 from .._values import Matcher, duration_of, plain_tuple, template_of, tuple_of, value_of
 from ._chord import Chord, is_too_large
 from ._link import Link, link_to, remove
+from ._pieces import MissingPiece, discard, pack, pieces, unpack
 
 _RESULT = "celery/result"
 # A matcher accepts up to 256 values.
@@ -54,8 +56,12 @@ class Backend(KeyValueStoreBackend):
         return link_to(self.url)
 
     def get(self, key: str) -> Any:
-        found = self.link.wait(self.link.space.read((_RESULT, key, bool, Any)))
-        return found[3] if found else None
+        link, last = self.link, None
+        while (found := link.wait(link.space.read((_RESULT, key, bool, Any)))) and found != last:
+            with suppress(MissingPiece):  # A new result may have replaced it.
+                return unpack(link, link.space, key, found[3])
+            last = found
+        return None
 
     def mget(self, keys: Iterable[str]) -> list[Any]:
         return [self.get(key) for key in keys]
@@ -95,26 +101,31 @@ class Backend(KeyValueStoreBackend):
     def _store(self, key: str, is_final: bool, value: Any, keep: Callable[[Any], bool]) -> None:
         """Writes a value, unless `keep` is true for the old one."""
         # Celery acknowledges a task even if it cannot store the result.
-        space, wait, lease = self.link.patient, self.link.wait, self.expires or None
-        old, new = (_RESULT, key, bool, Any), (_RESULT, key, is_final, value)
+        link, lease = self.link, self.expires or None
+        space, wait = link.patient, link.wait
+        field = pack(link, space, key, value, lease)
+        old, new = (_RESULT, key, bool, Any), (_RESULT, key, is_final, field)
         while not wait(space.write_if_absent(new, old, lease=lease)):
             found = wait(space._call("Read", template=template_of(old))).found
             if not found.tuple_id:
                 continue
-            if keep(plain_tuple(found.tuple)[3]):
-                return
+            old_field = plain_tuple(found.tuple)[3]
+            with suppress(MissingPiece):
+                if keep(unpack(link, space, key, old_field)):
+                    return discard(link, key, field)
             version = {"tuple_id": found.tuple_id, "revision": found.revision}
             item = {"tuple": tuple_of(new), "lease": duration_of(lease)}
             try:
                 replace = space._call("Replace", operation=new_id(), version=version, **item)
                 if wait(replace).HasField("written"):
-                    return
+                    return discard(link, key, old_field)
             except TupletError as error:
                 if error.reason != "REVISION_CHANGED":
                     raise
 
     def delete(self, key: str) -> None:
-        self.link.wait(remove(self.link.space, (_RESULT, key, bool, Any)))
+        for template in (_RESULT, key, bool, Any), pieces(key):
+            self.link.wait(remove(self.link.space, template))
 
     # Waiting
 
@@ -180,9 +191,12 @@ class Backend(KeyValueStoreBackend):
                 final = bool if on_message else True
                 chunks = (keys[at : at + _KEYS_MAX] for at in range(0, len(keys), _KEYS_MAX))
                 found = [each for chunk in chunks for each in self._read(chunk, final, 0)]
-            for _tag, key, is_final, value in found:
-                if key in pending and progress.get(key) != value:
-                    meta, progress[key] = self.decode_result(value), value
+            for _tag, key, is_final, field in found:
+                if key in pending and progress.get(key) != field:
+                    if (value := self._unpack(key, field)) is None:
+                        time.sleep(interval)  # The next read would return at once.
+                        continue
+                    meta, progress[key] = self.decode_result(value), field
                     if on_message:
                         on_message(meta)
                     if is_final:
@@ -220,6 +234,15 @@ class Backend(KeyValueStoreBackend):
             half = len(keys) // 2
             return self._read(keys[:half], final, 0) + self._read(keys[half:], final, 0)
         return [plain_tuple(each.tuple) for each in answer.found]
+
+    def _unpack(self, key: str, field: Any) -> Any:
+        """The content of a result. None during an outage, and if another one has replaced it."""
+        try:
+            return unpack(self.link, self.link.hasty, key, field)
+        except (MissingPiece, TupletError) as error:
+            if isinstance(error, TupletError) and not error.retryable:
+                raise
+            return None
 
     # Chords
 

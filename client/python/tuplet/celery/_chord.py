@@ -27,6 +27,7 @@ from celery.utils.functional import _regen
 from .._contract import TupletError, log
 from .._values import duration_of, limit_of, template_of, tuple_of
 from ._link import held, read_all, remove
+from ._pieces import pack, pieces, unpack
 
 if TYPE_CHECKING:
     from ._backend import Backend
@@ -162,7 +163,7 @@ class Chord:
         parts.sort(key=lambda part: math.inf if part[4] is None else part[4])
         values = {}
         for *_, task_id, _index, encoded in parts:
-            state, value = backend.decode(encoded)
+            state, value = self._decode(encoded)
             if state in EXCEPTION_STATES:
                 value = backend.exception_to_python(value)
             if state in PROPAGATE_STATES:
@@ -180,13 +181,18 @@ class Chord:
             with allow_join_result():
                 return result.get(timeout=backend.app.conf.result_chord_join_timeout)
 
-        return [value_of(result_from_tuple(r, backend.app)) for r in backend.decode(header[3])]
+        return [value_of(result_from_tuple(r, backend.app)) for r in self._decode(header[3])]
+
+    def _decode(self, field: Any) -> Any:
+        return self._backend.decode(unpack(self._link, self._link.patient, self._key[1], field))
 
     def _write(self, space: Any, name: tuple[str, ...], *content: Any) -> bool:
         """Writes a tuple, unless there is one with this name."""
         key, lease = (*self._key, *name), max(_OPEN_SECONDS, self._backend.expires or 0)
-        return self._wait(space.write_if_absent((*key, *content), (*key, ...), lease=lease))
+        fields = [pack(self._link, space, self._key[1], each, lease) for each in content]
+        return self._wait(space.write_if_absent((*key, *fields), (*key, ...), lease=lease))
 
     def _clear(self, space: Any) -> None:
         """Removes all tuples but "ended", which has only three fields."""
         self._wait(remove(space, (*self._key, str, Any, ...)))
+        self._wait(remove(space, pieces(self._key[1])))

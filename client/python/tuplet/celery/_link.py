@@ -26,7 +26,7 @@ T = TypeVar("T")
 RETRY_SECONDS = 2
 # Errors that an operator or a new token can fix.
 _REPAIRABLE = {"UNAUTHENTICATED", "SPACE_FULL", "MEMORY_FULL", "DISK_FULL"}
-_UNCLAIMED = "ready", "delayed", "dead"
+UNCLAIMED = "ready", "delayed", "dead"
 _links: dict[tuple[int, str, str], Link] = {}
 
 held: ContextVar[tuple[Link, list[dict[str, Any]]] | None] = ContextVar("held", default=None)
@@ -110,4 +110,4 @@ async def read_all(space: Space, template: Any) -> list[Fields]:
 async def remove(space: Space, template: Any) -> int:
     """Removes all matching tuples that are not claimed. Returns their number."""
     # During an outage, `count` fails after 30 s, but `cancel` only after minutes.
-    return await space.count(template) and await space.cancel(template, states=_UNCLAIMED)
+    return await space.count(template) and await space.cancel(template, states=UNCLAIMED)

@@ -1,7 +1,7 @@
 """A transport for Kombu, whose queues are in a space.
 
-A message is the tuple (queue, priority, task, id, message), with the message as JSON. A worker
-claims it until Celery acknowledges it.
+A message is the tuple (queue, priority, task, id, message), with the message as JSON, or in pieces.
+A worker claims it until Celery acknowledges it.
 """
 
 from __future__ import annotations
@@ -29,7 +29,8 @@ from .._client import masked
 from .._contract import TupletError, log, new_id, pause_after
 from .._session import Sessions
 from .._values import Matcher, Template, duration_of, plain_tuple, template_of, tuple_of, value_of
-from ._link import Link, held, link_to, read_all, remove
+from ._link import UNCLAIMED, Link, held, link_to, read_all, remove
+from ._pieces import discard, pack, pieces, unpack
 
 _BINDING = "celery/binding"
 # A matcher accepts up to 256 values.
@@ -105,11 +106,11 @@ class Channel(virtual.Channel):
     def _link(self) -> Link:
         return link_to(self._url)
 
-    def _wait(self, work: Coroutine[Any, Any, Any], kind: type[Exception] = ConnectionError) -> Any:
+    def _wait(self, work: Coroutine[Any, Any, Any]) -> Any:
         try:
             return self._link.wait(work)
         except TupletError as error:
-            raise kind(str(error)) from error
+            raise ConnectionError(str(error)) from error
 
     def close(self) -> None:
         if self.closed:
@@ -146,22 +147,34 @@ class Channel(virtual.Channel):
     def _put(self, queue: str, message: dict[str, Any], **_: Any) -> None:
         headers = message.get("headers") or {}
         task, task_id = str(headers.get("task") or ""), str(headers.get("id") or "")
-        fields = (queue, self._get_message_priority(message), task, task_id, dumps(message))
         delay, lease = _seconds_until(headers.get("eta")) if task else 0, None
         if queue in self._temporary:
             lease = delay + _TEMPORARY_SECONDS if task else self.claim_timeout
         # A worker must get an expired task, or its result and its chord would wait forever.
         if not task and (expiration := message["properties"].get("expiration")):
             lease = max(float(expiration), 1) / 1000
-        item = {"tuple": tuple_of(fields), "lease": duration_of(lease)}
-        item["delay"] = duration_of(delay or None)
+        link, content = self._link, None
+        try:
+            content = pack(link, link.space, queue, dumps(message), lease)
+            fields = (queue, self._get_message_priority(message), task, task_id, content)
+            item = {"tuple": tuple_of(fields), "lease": duration_of(lease)}
+            item["delay"] = duration_of(delay or None)
+            if not (task and self._hold(item)):
+                link.wait(link.space._call("Write", operation=new_id(), **item))
+        except TupletError as error:
+            if error.definite:
+                discard(link, queue, content)
+            # Kombu does not retry this error. Its retries could double the message, and ours cannot.
+            raise OperationalError(str(error)) from error
+
+    def _hold(self, item: dict[str, Any]) -> bool:
+        """Whether a chord that is ending will write this task."""
         link, items = held.get() or (None, [])
-        can_hold = task and link is self._link and len(items) < _HELD_MAX
+        can_hold = link is self._link and len(items) < _HELD_MAX
         if can_hold and sum(each["tuple"].ByteSize() for each in (*items, item)) < _HELD_BYTES_MAX:
             items.append(item)
-            return
-        # Kombu does not retry this error. Its retries could double the message, and ours cannot.
-        self._wait(self._link.space._call("Write", operation=new_id(), **item), OperationalError)
+            return True
+        return False
 
     def _put_fanout(self, exchange: str, message: Any, routing_key: str, **_: Any) -> None:
         for queue in {queue for _, _, queue in self.get_table(exchange)}:
@@ -191,7 +204,7 @@ class Channel(virtual.Channel):
     async def _claim(self, queues: Iterable[str], most: int, wait: bool) -> list[str]:
         """Claims the oldest messages of the highest priority, and returns their delivery tags."""
         names = Matcher(any_of={"values": map(value_of, set(queues))})
-        levels = [(names, level, str, str, str) for level in range(self.max_priority, -1, -1)]
+        levels = [(names, level, str, str, Any) for level in range(self.max_priority, -1, -1)]
         alternatives = [template_of(level).alternatives[0] for level in levels]
         template = Template(alternatives=alternatives, prefer_first=True)
         request = {"space": {"name": self._link.hasty.name}, "template": template, "max": most}
@@ -206,13 +219,19 @@ class Channel(virtual.Channel):
     def _message(self, tag: str) -> tuple[str, dict[str, Any] | None]:
         """The queue and the content of a claimed message. An invalid one is dead from now on."""
         stored = self._claims[tag]
-        queue, _, _, _, text = plain_tuple(stored.tuple)
+        queue, _, _, _, content = plain_tuple(stored.tuple)
         try:
-            message = loads(text)
+            message = loads(unpack(self._link, self._link.hasty, queue, content))
             message["properties"]["delivery_tag"] = tag
             was_delivered = stored.deliveries + stored.failures > 0
             message["properties"]["delivery_info"]["redelivered"] = was_delivered
             self.Message(message, channel=self)
+        except TupletError as error:
+            log.warning(
+                "cannot read the pieces of tuple %s, will retry: %s", stored.tuple_id, error
+            )
+            self._settle(tag, release={})
+            return queue, None
         except Exception as error:
             reason = f"not a message of Kombu: {error!r}"
             # The error can quote the message, so only the dead tuple gets it.
@@ -301,14 +320,24 @@ class Channel(virtual.Channel):
             log.warning("another worker may run the same task: %s", error)
         if self._sessions:
             self._sessions.forget(stored)
+        if not error and "complete" in outcome and stored.tuple.fields[4].HasField("record_value"):
+            queue, *_, content = plain_tuple(stored.tuple)
+            await remove(self._link.patient, pieces(queue, content))
 
     # Queues
 
     def _size(self, queue: str) -> int:
-        return self._wait(self._link.space.count((queue, int, str, str, str), states=["ready"]))
+        return self._wait(self._link.space.count((queue, int, str, str, Any), states=["ready"]))
 
     def _purge(self, queue: str) -> int:
-        return self._wait(remove(self._link.space, (queue, int, str, str, str)))
+        space, head = self._link.space, (queue, int, str, str)
+        count: int = self._wait(remove(space, (*head, str)))
+        while large := self._wait(space.read((*head, dict), states=UNCLAIMED)):
+            # A worker may have claimed it since.
+            if self._wait(remove(space, large)):
+                discard(self._link, queue, large[4])
+                count += 1
+        return count
 
     def _new_queue(self, queue: str, auto_delete: bool = False, **_: Any) -> None:
         if auto_delete:
