@@ -17,7 +17,7 @@ from ._link import Link, remove
 _PIECE = "celery/piece"
 # A tuple has up to 1 MiB, with its other fields.
 _PIECE_BYTES = 1_000_000
-# Every replica keeps the pieces in memory, and a worker reads them in its event loop.
+# A worker reads the pieces of a message in its event loop, which does nothing else meanwhile.
 _BYTES_MAX = 100_000_000
 # The lease of the owner begins later than that of its pieces.
 _OUTLIVE_SECONDS = 3_600
