@@ -16,7 +16,7 @@ import {
   type Entry,
   type EntryKey,
   entryKey,
-  entryTag,
+  entries,
   eventTag,
   type Meta,
 } from './tuples.ts';
@@ -138,10 +138,11 @@ export class Store {
     }
   }
 
-  /** Removes all that a queue has besides its jobs. */
+  /** Removes what a queue has besides its jobs. As in Redis, a rate limit and deduplication ids last until they expire. */
   async clearQueue(queue: string): Promise<void> {
     await this.clear([eventTag, queue]);
-    await this.clear([entryTag, queue]);
+    const kinds = ['scheduler', 'metrics', 'metrics-count', 'marker', 'stalled-check', 'move', 'duplicate', 'counter', 'meta'] as const;
+    await Promise.all(kinds.map((kind) => this.clear(entries(queue, kind))));
   }
 
   /** Keeps the events of the newest `max` calls. Default: as the queue's settings say. */

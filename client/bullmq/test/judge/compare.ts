@@ -30,6 +30,11 @@ const redisBugs: readonly { action: RegExp; before: RegExp; reason: string }[] =
     before: /"waiting":\[[^\]]*"repeat:/,
     reason: "beside a scheduler's waiting job, Redis trims the wrong ids from its list",
   },
+  {
+    action: /^obliterate$/,
+    before: /"waiting-children":\["/,
+    reason: 'Redis leaves the jobs behind that wait for children',
+  },
 ];
 
 /** Redis removes children in the order of a set, which changes with each start. */

@@ -1,13 +1,14 @@
 """A transport for Kombu, whose queues are in a space.
 
-A message is the tuple (queue, priority, task, id, message), with the message as JSON. A worker
-claims it until Celery acknowledges it.
+A message is the tuple (queue, priority, task, id, message), with the message as JSON, or in pieces.
+A worker claims it until Celery acknowledges it.
 """
 
 from __future__ import annotations
 
 import asyncio
 import itertools
+import os
 import socket
 from collections.abc import Coroutine, Iterable
 from concurrent.futures import Future, wait
@@ -17,6 +18,7 @@ from functools import partial
 from importlib.metadata import version
 from queue import Empty, SimpleQueue
 from typing import Any
+from weakref import WeakSet
 
 from celery.worker.consumer.mingle import Mingle
 from kombu.exceptions import ConnectionError, OperationalError
@@ -27,7 +29,8 @@ from .._client import masked
 from .._contract import TupletError, log, new_id, pause_after
 from .._session import Sessions
 from .._values import Matcher, Template, duration_of, plain_tuple, template_of, tuple_of, value_of
-from ._link import Link, held, link_to, read_all, remove
+from ._link import UNCLAIMED, Link, held, link_to, read_all, remove
+from ._pieces import discard, pack, pieces, unpack
 
 _BINDING = "celery/binding"
 # A matcher accepts up to 256 values.
@@ -46,6 +49,17 @@ _HELD_BYTES_MAX = 3_300_000
 
 # A new worker asks the others which tasks are revoked. Celery allows this only for listed brokers.
 Mingle.compatible_transports.add("tuplet")
+_transports: WeakSet[Transport] = WeakSet()
+
+
+def _after_fork() -> None:
+    """Celery resets its connections only in children of `multiprocessing`, not of gunicorn."""
+    for transport in _transports:
+        transport.reset()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_after_fork)
 
 
 def _seconds_until(eta: Any) -> float:
@@ -70,25 +84,33 @@ class Channel(virtual.Channel):
         super().__init__(connection, **kwargs)
         if not 1 <= self.claim_timeout <= 3_600:
             raise ValueError(f"claim_timeout must be 1 to 3600 seconds, got {self.claim_timeout}")
-        self._link = connection.link
+        self._url = connection.url
         self._post = connection.post
-        self._sessions = Sessions(self._link.client, self.claim_timeout, self._on_lost)
+        # Queues that end with the channel that has bound them. Their bindings expire if it is lost.
+        self._temporary: set[str] = set()
+        self.reset()
+
+    def reset(self) -> None:
+        """Begins without claims and calls. After a fork, the old ones belong to the parent."""
+        self._sessions: Sessions | None = None
         # A cancelled take returns its messages before the next one begins.
         self._taking = asyncio.Lock()
         # The claimed messages, by delivery tag.
         self._claims: dict[str, Any] = {}
         # Identifies the call that waits for the next messages.
         self._waiting: object = None
-        self._call: Future[None] = Future()
-        # Queues that end with the channel that has bound them. Their bindings expire if it is lost.
-        self._temporary: set[str] = set()
+        self._call: Future[None] | None = None
         self._bindings: dict[tuple[Any, ...], Future[None]] = {}
 
-    def _wait(self, work: Coroutine[Any, Any, Any], kind: type[Exception] = ConnectionError) -> Any:
+    @property
+    def _link(self) -> Link:
+        return link_to(self._url)
+
+    def _wait(self, work: Coroutine[Any, Any, Any]) -> Any:
         try:
             return self._link.wait(work)
         except TupletError as error:
-            raise kind(str(error)) from error
+            raise ConnectionError(str(error)) from error
 
     def close(self) -> None:
         if self.closed:
@@ -97,7 +119,7 @@ class Channel(virtual.Channel):
         for queue in queues:
             self.state.queue_bindings_delete(queue)
         super().close()  # Returns the messages that are not acknowledged.
-        if not self._link.is_closed:
+        if (self._bindings or self._sessions or self._call) and not self._link.is_closed:
             self._unbind(lambda _: True)
             self._link.client._finish(self._close(self._link.client._settling.copy()))
 
@@ -105,7 +127,8 @@ class Channel(virtual.Channel):
         # A message that is still claimed when the session ends would count a crash.
         async with self._taking:
             released = [self._settle(tag, release={}) for tag in tuple(self._claims)]
-            await self._sessions.close({*pending, *filter(None, released)})
+            if self._sessions:
+                await self._sessions.close({*pending, *filter(None, released)})
 
     def _on_lost(self) -> None:
         if self._claims:
@@ -124,22 +147,34 @@ class Channel(virtual.Channel):
     def _put(self, queue: str, message: dict[str, Any], **_: Any) -> None:
         headers = message.get("headers") or {}
         task, task_id = str(headers.get("task") or ""), str(headers.get("id") or "")
-        fields = (queue, self._get_message_priority(message), task, task_id, dumps(message))
         delay, lease = _seconds_until(headers.get("eta")) if task else 0, None
         if queue in self._temporary:
             lease = delay + _TEMPORARY_SECONDS if task else self.claim_timeout
         # A worker must get an expired task, or its result and its chord would wait forever.
         if not task and (expiration := message["properties"].get("expiration")):
             lease = max(float(expiration), 1) / 1000
-        item = {"tuple": tuple_of(fields), "lease": duration_of(lease)}
-        item["delay"] = duration_of(delay or None)
+        link, content = self._link, None
+        try:
+            content = pack(link, link.space, queue, dumps(message), lease)
+            fields = (queue, self._get_message_priority(message), task, task_id, content)
+            item = {"tuple": tuple_of(fields), "lease": duration_of(lease)}
+            item["delay"] = duration_of(delay or None)
+            if not (task and self._hold(item)):
+                link.wait(link.space._call("Write", operation=new_id(), **item))
+        except TupletError as error:
+            if error.definite:
+                discard(link, queue, content)
+            # Kombu does not retry this error. Its retries could double the message, and ours cannot.
+            raise OperationalError(str(error)) from error
+
+    def _hold(self, item: dict[str, Any]) -> bool:
+        """Whether a chord that is ending will write this task."""
         link, items = held.get() or (None, [])
-        can_hold = task and link is self._link and len(items) < _HELD_MAX
+        can_hold = link is self._link and len(items) < _HELD_MAX
         if can_hold and sum(each["tuple"].ByteSize() for each in (*items, item)) < _HELD_BYTES_MAX:
             items.append(item)
-            return
-        # Kombu does not retry this error. Its retries could double the message, and ours cannot.
-        self._wait(self._link.space._call("Write", operation=new_id(), **item), OperationalError)
+            return True
+        return False
 
     def _put_fanout(self, exchange: str, message: Any, routing_key: str, **_: Any) -> None:
         for queue in {queue for _, _, queue in self.get_table(exchange)}:
@@ -169,11 +204,13 @@ class Channel(virtual.Channel):
     async def _claim(self, queues: Iterable[str], most: int, wait: bool) -> list[str]:
         """Claims the oldest messages of the highest priority, and returns their delivery tags."""
         names = Matcher(any_of={"values": map(value_of, set(queues))})
-        levels = [(names, level, str, str, str) for level in range(self.max_priority, -1, -1)]
+        levels = [(names, level, str, str, Any) for level in range(self.max_priority, -1, -1)]
         alternatives = [template_of(level).alternatives[0] for level in levels]
         template = Template(alternatives=alternatives, prefer_first=True)
         request = {"space": {"name": self._link.hasty.name}, "template": template, "max": most}
         async with self._taking:
+            if self._sessions is None:
+                self._sessions = Sessions(self._link.client, self.claim_timeout, self._on_lost)
             found = await self._sessions.take(None if wait else 0, claim={}, **request)
         claims = {f"{stored.tuple_id}-{stored.revision}": stored for stored in found}
         self._claims.update(claims)
@@ -182,13 +219,19 @@ class Channel(virtual.Channel):
     def _message(self, tag: str) -> tuple[str, dict[str, Any] | None]:
         """The queue and the content of a claimed message. An invalid one is dead from now on."""
         stored = self._claims[tag]
-        queue, _, _, _, text = plain_tuple(stored.tuple)
+        queue, _, _, _, content = plain_tuple(stored.tuple)
         try:
-            message = loads(text)
+            message = loads(unpack(self._link, self._link.hasty, queue, content))
             message["properties"]["delivery_tag"] = tag
             was_delivered = stored.deliveries + stored.failures > 0
             message["properties"]["delivery_info"]["redelivered"] = was_delivered
             self.Message(message, channel=self)
+        except TupletError as error:
+            log.warning(
+                "cannot read the pieces of tuple %s, will retry: %s", stored.tuple_id, error
+            )
+            self._settle(tag, release={})
+            return queue, None
         except Exception as error:
             reason = f"not a message of Kombu: {error!r}"
             # The error can quote the message, so only the dead tuple gets it.
@@ -243,7 +286,7 @@ class Channel(virtual.Channel):
     def _listen_again(self) -> None:
         """The queues have changed."""
         self._waiting = None
-        if not self._link.is_closed:
+        if self._call and not self._link.is_closed:
             self._call.cancel()
 
     # Acknowledging
@@ -275,15 +318,26 @@ class Channel(virtual.Channel):
     async def _end(self, stored: Any, outcome: dict[str, Any]) -> None:
         if error := await self._link.patient._settle(stored, **outcome):
             log.warning("another worker may run the same task: %s", error)
-        self._sessions.forget(stored)
+        if self._sessions:
+            self._sessions.forget(stored)
+        if not error and "complete" in outcome and stored.tuple.fields[4].HasField("record_value"):
+            queue, *_, content = plain_tuple(stored.tuple)
+            await remove(self._link.patient, pieces(queue, content))
 
     # Queues
 
     def _size(self, queue: str) -> int:
-        return self._wait(self._link.space.count((queue, int, str, str, str), states=["ready"]))
+        return self._wait(self._link.space.count((queue, int, str, str, Any), states=["ready"]))
 
     def _purge(self, queue: str) -> int:
-        return self._wait(remove(self._link.space, (queue, int, str, str, str)))
+        space, head = self._link.space, (queue, int, str, str)
+        count: int = self._wait(remove(space, (*head, str)))
+        while large := self._wait(space.read((*head, dict), states=UNCLAIMED)):
+            # A worker may have claimed it since.
+            if self._wait(remove(space, large)):
+                discard(self._link, queue, large[4])
+                count += 1
+        return count
 
     def _new_queue(self, queue: str, auto_delete: bool = False, **_: Any) -> None:
         if auto_delete:
@@ -360,10 +414,17 @@ class Transport(virtual.Transport):
     implements = virtual.Transport.implements.extend(
         asynchronous=True, exchange_type=frozenset(["direct", "topic", "fanout"])
     )
-    link: Link
+    url: str | None
 
     def __init__(self, client: Any, **kwargs: Any) -> None:
         super().__init__(client, **kwargs)
+        self.reset()
+        _transports.add(self)
+
+    def reset(self) -> None:
+        """Begins without events. After a fork, the old ones belong to the parent."""
+        for channel in self.channels:
+            channel.reset()
         # Functions for the thread that drains the events.
         self._posted: SimpleQueue[Any] = SimpleQueue()
         # The event loop of a worker. A byte in these sockets wakes it.
@@ -383,7 +444,7 @@ class Transport(virtual.Transport):
             scheme = "tuplets" if client.transport_cls == "tuplets" else "tuplet"
             host = f"[{url}]" if ":" in url else url
             url = f"{scheme}://{host}:{client.port or 7447}/{client.virtual_host or ''}"
-        link = self.link = link_to(url)
+        self.url, link = url, link_to(url)
         if not link.is_checked:
             # Fails if no server answers, or if the space does not exist.
             timeout = client.connect_timeout or None
@@ -397,7 +458,7 @@ class Transport(virtual.Transport):
 
     def close_connection(self, connection: Transport) -> None:
         super().close_connection(connection)
-        if self._loop and not self.link.is_closed:
+        if self._loop:
             self._loop.on_tick.discard(self._listen)
             self._loop.remove_reader(self._sockets[0].fileno())
             self._loop = None
