@@ -169,7 +169,11 @@ function planTrim(transaction: Transaction, ending: Finish): () => boolean {
     transaction.limit > 1 && state === 'completed' && keep.limit === undefined && keep.age !== 0;
   if (!isUsual) return () => ranges.length > 0;
   const list = [jobTag, queue, state];
-  const removals: Statement[] = [];
+  // A call can remove each job only once. And if enough jobs have the same time, this one itself may have to go.
+  const { count = -1 } = keep;
+  const sameTime = { from: ending.nowMs, skip: count - 1, limit: 1 };
+  const tie = count > 0 ? [transaction.after({ read: list, range: sameTime, fields: 0 })] : [];
+  const removals = [...tie];
   const more = ranges.map((range) => {
     const removal = transaction.after({
       delete: list,
@@ -188,7 +192,7 @@ function planTrim(transaction: Transaction, ending: Finish): () => boolean {
       fields: 0,
     });
   });
-  return () => more.some((statement) => transaction.result.count(statement) > 0);
+  return () => [...tie, ...more].some((statement) => transaction.result.count(statement) > 0);
 }
 
 /** Removes the finished jobs that are too old or too many. */

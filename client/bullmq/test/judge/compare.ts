@@ -79,9 +79,14 @@ export async function judge(program: Program, redis: Store, subject: Store): Pro
   return { steps };
 }
 
-/** A script of BullMQ has crashed halfway, or Redis has ordered stalled jobs at random. */
+/** A script of BullMQ has crashed or failed halfway, or Redis has ordered stalled jobs at random. */
 function isUndefinedBehavior({ seen }: Outcome): boolean {
-  return /user_script|"stalled":\["[^"]*",/.test(JSON.stringify(Object(seen).calls ?? ''));
+  const calls = JSON.stringify(Object(seen).calls ?? '');
+  // Redis stores the reason of a failure before it checks the state.
+  const isHalfDone = /moveToFailed":\{"error":\{"message":"[^"]*not in the active state/.test(
+    calls,
+  );
+  return isHalfDone || /user_script|"stalled":\["[^"]*",/.test(calls);
 }
 
 function compare(
