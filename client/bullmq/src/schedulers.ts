@@ -102,13 +102,10 @@ export async function upsertScheduler(
     atMs = every ? (lastMs ?? atMs) : atMs;
   }
   for (let slots = 0; await transaction.job(scheduledJob(scheduler, atMs)); slots += 1) {
-    if (!every && isReplaced) {
-      transaction.remove((await transaction.job(scheduledJob(scheduler, atMs))) as Job);
-      break;
-    }
-    if (!every || slots === slotsMax)
+    if (!(every || isReplaced) || slots === slotsMax)
       throw failure(every ? codes.slotsTaken : codes.idTaken, { command: 'addJobScheduler' });
-    atMs += every;
+    // With a pattern, Redis would write over the other job, even while it runs.
+    atMs += every || 1;
   }
   const { name, tz, limit, pattern, endDate } = options;
   const all = {

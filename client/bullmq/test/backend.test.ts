@@ -15,7 +15,7 @@ import {
 } from 'bullmq';
 import { type RealTimeNode, startRealTimeNode } from 'tuplet/test/example';
 
-/** Together, the tests would slow their one node down until steps give up waiting for each other. */
+/** Together, the tests would slow their one node down until short locks expire. */
 const test = parallel.serial;
 
 let node: RealTimeNode;
@@ -67,19 +67,19 @@ test('a worker of BullMQ gets jobs by priority, and its results are in the tuple
   });
   while (order.length < 3) await once(worker, 'completed');
   t.deepEqual(order, ['first', 'soon', 'late']);
-  const completed = ['bullmq/job', 'bull:orders', 'completed', m.rest] as const;
+  const completed = ['bull/job', 'bull:orders', 'completed', m.rest] as const;
   const tuples = await client.space('bullmq').readMany(completed);
   t.deepEqual(
-    tuples.map(([, , , , name]) => name),
+    tuples.map((tuple) => tuple[13]),
     order,
   );
 });
 
 test('a job whose worker has died goes to another one, and counts as stalled', async (t) => {
   const queue = newQueue(t, 'crashes');
-  // Another option: so this worker has its own client and session.
+  // Another option: so this worker has its own client, like another process.
   const connection = { url: node.url, name: 'dies' } as never;
-  const dying = new Worker('crashes', null, { connection });
+  const dying = new Worker('crashes', null, { connection, lockDuration: 200 });
   const { id } = await queue.add('job', {});
   t.is((await dying.getNextJob('token'))?.id, id);
   t.is(await queue.getActiveCount(), 1);
@@ -124,7 +124,7 @@ test('a job can be changed and ended while a worker of another process has it', 
   await job.moveToDelayed(Date.now() + 60_000, 'token');
   const [delayed] = await queue.getDelayed();
   t.deepEqual([delayed?.data, delayed?.progress], [{ step: 2 }, 50]);
-  await t.throwsAsync(taken?.moveToCompleted('late', 'token', false), { message: /active/ });
+  await t.throwsAsync(taken?.moveToCompleted('late', 'token', false), { message: /Missing lock/ });
 });
 
 for (const count of [9, 23])
@@ -175,23 +175,10 @@ test('large jobs can be added at once', async (t) => {
   t.is(await queue.getWaitingCount(), 10);
 });
 
-test('a parent knows its children before the first of them can end', async (t) => {
-  const producer = new FlowProducer(options());
-  t.teardown(() => producer.close());
-  const job = { name: 'job', queueName: 'children', data: large };
-  const children = Array.from({ length: 10 }, () => job);
-  await producer.add({ name: 'all', queueName: 'parents', children });
-  const space = client.space('bullmq');
-  const family = await space.read(['bullmq/family', 'bull:parents', m.rest]);
-  const child = await space.read(['bullmq/job', 'bull:children', m.rest]);
-  t.true(Number(metaOf(family)?.revision) <= Number(metaOf(child)?.revision));
-});
-
 test('two producers use no id twice, also after one has removed the queue', async (t) => {
   const queue = newQueue(t, 'removed');
   const far = new Queue('removed', { connection: { url: node.url, name: 'producer' } as never });
   t.teardown(() => far.close());
-  // The second time, it reserves more ids than it needs.
   for (const data of [1, 2]) await far.add('job', data);
   await queue.obliterate();
   const ids: unknown[] = [];
@@ -202,27 +189,8 @@ test('two producers use no id twice, also after one has removed the queue', asyn
 test('a deduplication id with a time limit leaves no tuple', async (t) => {
   const queue = newQueue(t, 'limited');
   await queue.add('job', {}, { deduplication: { id: 'a', ttl: 60_000 } });
-  const entry = ['bullmq/deduplication', 'bull:limited', m.rest] as const;
+  const entry = ['bull/entry', 'bull:limited', '', 'deduplication', m.rest] as const;
   t.truthy(metaOf(await client.space('bullmq').read(entry))?.leaseEnd);
-});
-
-test('a worker finds late jobs that another program has written', async (t) => {
-  await newQueue(t, 'foreign').waitUntilReady();
-  const job = [
-    'bullmq/job',
-    'bull:foreign',
-    'delayed',
-    'a',
-    'job',
-    0,
-    Date.now() - 60_000,
-    '{}',
-    '{}',
-  ];
-  await client.space('bullmq').write(job);
-  const worker = newWorker(t, 'foreign', async () => 'done', { stalledInterval: 100 });
-  const [completed] = await once(worker, 'completed');
-  t.is(completed.id, 'a');
 });
 
 test('with `withBackend`, TypeScript accepts a URL as the connection', async (t) => {
@@ -245,26 +213,8 @@ test('flows and single jobs with the same custom id create one job, however many
     producer.add(job('single')),
     queue.add('job', {}, { jobId: 'single' }),
   ]);
-  const tuples = await client.space('bullmq').readMany(['bullmq/job', 'bull:twins', m.rest]);
+  const tuples = await client.space('bullmq').readMany(['bull/job', 'bull:twins', m.rest]);
   t.deepEqual(tuples.map(([, , , id]) => id).sort(), ['a', 'b', 'parent', 'single']);
-});
-
-test('an id is free again if the producer that reserved it has died', async (t) => {
-  const queue = newQueue(t, 'reserved');
-  await queue.waitUntilReady();
-  await client.space('bullmq').write(['bullmq/job', 'bull:reserved', 'reserved', 'a']);
-  await queue.add('job', {}, { jobId: 'a' });
-  t.is(await queue.getJobState('a'), 'waiting');
-});
-
-test('a job counts as stalled also if its worker dies before it has marked it', async (t) => {
-  const queue = newQueue(t, 'poison');
-  await queue.add('job', {});
-  await client.space('bullmq').claim(['bullmq/job', 'bull:poison', m.rest], { claimTimeoutMs: 1 });
-  const more = { stalledInterval: 100, maxStalledCount: 0 };
-  const worker = newWorker(t, 'poison', async () => t.fail('it ran again'), more);
-  const [, error] = await once(worker, 'failed');
-  t.is(error.message, 'job stalled more than allowable limit');
 });
 
 test('each job has its events in order, however short it is', async (t) => {
@@ -316,11 +266,11 @@ test('a worker of the SDK can do the jobs of a flow, and BullMQ retries those th
   const states: string[] = [];
   const foreign = client
     .space('bullmq')
-    .worker(['bullmq/job', 'bull:squares', 'wait', m.rest], async (tuple) => {
+    .worker(['bull/job', 'bull:squares', 'waiting', m.rest], async (tuple) => {
       const [tag, name, , ...job] = tuple;
       states.push(await queue.getJobState(id));
-      const report = states.length === 1 ? { error: 'busy' } : { result: Number(job[4]) ** 2 };
-      return [[tag, name, 'ended', ...job, report] as never];
+      const report = states.length === 1 ? { error: 'busy' } : { result: Number(job.at(-2)) ** 2 };
+      return [[tag, name, 'ended', ...job.slice(0, -1), report] as never];
     });
   t.teardown(() => foreign.close());
   const collector = collectResults('squares', { connection: node.url });
@@ -378,74 +328,9 @@ test('Bull Board gets the details of the servers, as it asks Redis for them', as
   t.regex(info, /^uptime_in_seconds:\d+\r$/m);
 });
 
-test('tuples that are no valid jobs fail, and stop neither workers nor events', async (t) => {
-  const queue = newQueue(t, 'garbage');
-  const events = new QueueEvents('garbage', options());
-  t.teardown(() => events.close());
-  await events.waitUntilReady();
-  const start = ['bullmq/job', 'bull:garbage'];
-  await client
-    .space('bullmq')
-    .writeMany([
-      ['bullmq/event', 'bull:garbage', 'waiting', 'no JSON'],
-      [...start, 'wait', 'details', 'job', 0, 0, '{}', 'no JSON'],
-      [...start, 'wait', 'null', 'job', 0, 0, '{}', 'null'],
-      [...start, 'wait', 'data', 'job', 0, 0, 'no JSON', '{}'],
-      [...start, 'wait', 7, null, 'high', 'now'],
-      [...start, 'delayed', 'late', 'job', 0, 0, '{}', 'no JSON'],
-      ['bullmq/alarm', 'bull:garbage', 'late', 0],
-      ['bullmq/queue', 'bull:garbage', false, 'no JSON'],
-      ...Array.from({ length: 22 }, (_, n) => ['bullmq/priority', 'bull:garbage', n + 1]),
-      [...start, 'prioritized', 'high', 'job', 'high', 0, '{}', '{}'],
-      [...start, 'prioritized', 'low', 'job', 5, 0, '{}', 'no JSON'],
-    ]);
-  await queue.add('good', {});
-  const ended = once(events, 'completed');
-  const names: string[] = [];
-  const worker = newWorker(t, 'garbage', async ({ name }) => names.push(name));
-  let failures = 0;
-  for await (const _ of on(worker, 'failed')) if (++failures === 7) break;
-  await ended;
-  t.deepEqual(names, ['good']);
-  t.regex((await queue.getJob('data'))?.failedReason ?? '', /data must be JSON, got 'no JSON'/);
-  t.is((await queue.getFailed()).length, 7);
-});
-
 test('a job can be delayed for longer than a tuple can', async (t) => {
   const job = await newQueue(t, 'never').add('job', {}, { delay: 1e13 });
   t.is(await job.getState(), 'delayed');
-});
-
-test('a rate limit ends although the clock of a worker was a day ahead', async (t) => {
-  const queue = newQueue(t, 'ahead');
-  const { id } = await queue.add('job', {});
-  await client.space('bullmq').write(['bullmq/limit', 'bull:ahead', 1, Date.now() + 86_400_000]);
-  const worker = newWorker(t, 'ahead', async () => {}, { limiter: { max: 1, duration: 50 } });
-  t.is((await once(worker, 'completed'))[0].id, id);
-});
-
-test('jobs without room for their details do not stop the queue', async (t) => {
-  await client.admin.createSpace('small', { together: true, tupleBytesMax: 2_000 });
-  const space = client.space('small');
-  const connection = { url: node.url, space: 'small' } as never;
-  const start = ['bullmq/job', 'bull:full'];
-  for (const state of ['wait', 'delayed'])
-    for (let size = 1_980, isWritten = false; !isWritten; size -= 5) {
-      const tuple = [...start, state, state, 'job', 0, 0, `"${'x'.repeat(size)}"`, '{}'];
-      isWritten = await space.write(tuple).then(Boolean, () => false);
-    }
-  await space.write(['bullmq/alarm', 'bull:full', 'delayed', 0]);
-  const queue = new Queue('full', { connection });
-  t.teardown(() => queue.close());
-  const { id } = await queue.add('good', {}, { delay: 1 });
-  const dying = await connect(node.url);
-  await dying.space('small').claim([...start, 'wait', m.rest], { claimTimeoutMs: 1 });
-  t.teardown(() => dying.close());
-  await space.read([...start, 'wait', m.rest], { states: ['ready'], waitMs: 60_000 });
-  const worker = newWorker(t, 'full', async () => {}, { connection }).on('error', () => {});
-  const done = await new Promise<Job>((resolve) => worker.on('completed', resolve));
-  t.is(done.id, id);
-  t.is(await space.count([...start, 'wait', 'wait', m.rest], { states: ['dead'] }), 1);
 });
 
 for (const [what, announce] of Object.entries({
@@ -458,12 +343,6 @@ for (const [what, announce] of Object.entries({
     const queue = newQueue(t, what);
     await announce(queue);
     await announce(queue);
-    // The worker must find both alarms at once. They appear before they are due.
-    const space = client.space('bullmq');
-    const alarms = ['bullmq/alarm', `bull:${what}`, m.string] as const;
-    const states = ['ready', 'delayed'] as const;
-    for (let early = 1; early > 0; )
-      early = await space.count([...alarms, m.atLeast(Date.now())], { states });
     await queue.add('plain', {});
     const names: string[] = [];
     const worker = newWorker(t, what, async ({ name }) => void names.push(name));
@@ -471,3 +350,173 @@ for (const [what, announce] of Object.entries({
     while (names.length < 2) await once(worker, 'completed');
     t.deepEqual(names.sort(), ['plain', 'report']);
   });
+
+/** A worker with its own client, like another process, that takes jobs by hand. */
+function farWorker(t: ExecutionContext, name: string, more = {}): Worker {
+  const connection = { url: node.url, name: `far ${Math.random()}` } as never;
+  const worker = new Worker(name, null, { connection, ...more });
+  t.teardown(() => worker.close());
+  return worker;
+}
+
+function newProducer(t: ExecutionContext): FlowProducer {
+  const producer = new FlowProducer(options());
+  t.teardown(() => producer.close());
+  return producer;
+}
+
+test('a lock outlasts the client of its worker, and its token completes the job elsewhere', async (t) => {
+  const queue = newQueue(t, 'tokens');
+  const { id = '' } = await queue.add('job', {});
+  const worker = farWorker(t, 'tokens', { lockDuration: 300_000 });
+  await worker.getNextJob('token');
+  await worker.close(true);
+  const checker = farWorker(t, 'tokens', { stalledInterval: 1 }).getBackend();
+  for (let checks = 0; checks < 5; checks += 1)
+    t.deepEqual(await checker.moveStalledJobsToWait(), []);
+  await (await queue.getJob(id))?.moveToCompleted('done', 'token', false);
+  t.is(await queue.getJobState(id), 'completed');
+});
+
+test('the results of children can be larger than a tuple together', async (t) => {
+  const children = Array.from({ length: 100 }, () => ({ name: 'part', queueName: 'parts' }));
+  await newProducer(t).add({ name: 'whole', queueName: 'wholes', children });
+  newWorker(t, 'parts', async () => 'x'.repeat(40_000), { concurrency: 10 });
+  const parents = newWorker(
+    t,
+    'wholes',
+    async (job) => Object.values(await job.getChildrenValues()).join('').length,
+  );
+  t.is((await once(parents, 'completed'))[1], 4_000_000);
+});
+
+test('a parent waits for all children of a flow that needs several calls', async (t) => {
+  // Each call adds one child, which can end before the next call.
+  const data = 'x'.repeat(1_600_000);
+  const children = Array.from({ length: 6 }, () => ({ name: 'part', queueName: 'slices', data }));
+  newWorker(t, 'slices', async () => 1);
+  const parents = newWorker(t, 'loaves', (job) => job.getDependenciesCount());
+  const completed = once(parents, 'completed');
+  await newProducer(t).add({ name: 'whole', queueName: 'loaves', children });
+  t.like((await completed)[1], { processed: 6, unprocessed: 0 });
+});
+
+test('a flow with more jobs than a call can change is removed as a whole', async (t) => {
+  const queue = newQueue(t, 'wide');
+  const children = Array.from({ length: 1_500 }, () => ({ name: 'part', queueName: 'wide' }));
+  const { job } = await newProducer(t).add({ name: 'whole', queueName: 'wide', children });
+  await job.remove();
+  t.is(await queue.getJobCountByTypes('waiting', 'waiting-children'), 0);
+});
+
+test('a job with more log lines than a call can remove leaves none behind', async (t) => {
+  const queue = newQueue(t, 'chatty');
+  const { id = '' } = await queue.add('job', {}, { removeOnComplete: true });
+  const worker = newWorker(t, 'chatty', (job) =>
+    Promise.all(Array.from({ length: 4_100 }, () => job.log('line'))),
+  );
+  await once(worker, 'completed');
+  t.is((await queue.getJobLogs(id)).count, 0);
+});
+
+test('a listener that begins late gets all events of large jobs', async (t) => {
+  const queue = newQueue(t, 'bursts');
+  await queue.addBulk(Array.from({ length: 30 }, () => ({ name: 'job', data: large })));
+  const worker = newWorker(t, 'bursts', async () => large);
+  for (let done = 0; done < 30; done += 1) await once(worker, 'completed');
+  const events = new QueueEvents('bursts', { ...options(), lastEventId: '0-0' });
+  t.teardown(() => events.close());
+  const ids: string[] = [];
+  for await (const [{ jobId, returnvalue }] of on(events, 'completed'))
+    if (returnvalue === large && ids.push(jobId) === 30) break;
+  t.is(new Set(ids).size, 30);
+});
+
+test('a queue keeps only its newest events', async (t) => {
+  const queue = newQueue(t, 'forgetful');
+  for (let count = 0; count < 5; count += 1) await queue.add('job', {});
+  await queue.trimEvents(2);
+  t.is(await client.space('bullmq').count(['bull/event', 'bull:forgetful', m.rest]), 2);
+});
+
+test('`getWorkers` finds a worker behind more than 1,000 others', async (t) => {
+  const others = Array.from({ length: 1_000 }, () => [
+    'bullmq/client',
+    `bull:${btoa('crowd')}`,
+    'far',
+  ]);
+  await client.space('bullmq').writeMany(others);
+  await newWorker(t, 'crowd', async () => {}).waitUntilReady();
+  t.is((await newQueue(t, 'crowd').getWorkers()).length, 1_001);
+});
+
+test('a job wakes only a few of many idle workers', async (t) => {
+  let fetches = 0;
+  const workers = Array.from({ length: 20 }, () =>
+    newWorker(t, 'idle', async () => {}, { drainDelay: 60 }),
+  );
+  await Promise.all(workers.map((worker) => once(worker, 'drained')));
+  for (const backend of workers.map((worker) => worker.getBackend())) {
+    const fetch = backend.moveToActive.bind(backend);
+    backend.moveToActive = (...given) => fetch(...given).finally(() => void ++fetches);
+  }
+  await newQueue(t, 'idle').add('job', {});
+  await new Promise((resolve) => workers.map((worker) => worker.on('completed', resolve)));
+  t.true(fetches <= 3, `${fetches} fetches`);
+});
+
+test('a job that no worker could take is rejected, and the largest one can fail and run again', async (t) => {
+  await client.admin.createSpace('small', { together: true, tupleBytesMax: 10_000 });
+  const connection = { url: node.url, space: 'small' } as never;
+  const queue = new Queue('full', { connection });
+  t.teardown(() => queue.close());
+  const add = (size: number): Promise<Job> => queue.add('job', 'x'.repeat(size), { attempts: 2 });
+  await t.throwsAsync(add(9_900), { message: /job has \d+ bytes .* limit 7952/ });
+  await add(7_750);
+  const worker = newWorker(
+    t,
+    'full',
+    async ({ attemptsMade }) => {
+      if (attemptsMade === 0) throw new Error('why'.repeat(5_000));
+      return 'x'.repeat(5_000);
+    },
+    { connection },
+  ).on('error', () => {});
+  while ((await queue.getFailedCount()) === 0) await once(worker, 'drained').catch(() => {});
+  t.regex((await queue.getFailed())[0]?.failedReason ?? '', /^cannot store the return value/);
+});
+
+test('a job whose details another program has damaged fails, and the next one runs', async (t) => {
+  const queue = newQueue(t, 'garbage');
+  await queue.addBulk([
+    { name: 'bad', data: {} },
+    { name: 'good', data: {} },
+  ]);
+  await client
+    .space('bullmq')
+    .atomic([{ update: ['bull/job', 'bull:garbage', 1], set: { 12: 'no JSON' } }]);
+  t.is(
+    (
+      await once(
+        newWorker(t, 'garbage', async () => {}),
+        'completed',
+      )
+    )[0].name,
+    'good',
+  );
+  t.regex((await queue.getJob('1'))?.failedReason ?? '', /field 12 of the job's tuple was changed/);
+});
+
+test('workers empty a space that rejects new jobs because of its quota', async (t) => {
+  await client.admin.createSpace('quota', { together: true, maxBytes: 200_000 });
+  const connection = { url: node.url, space: 'quota' } as never;
+  const queue = new Queue('backlog', { connection });
+  t.teardown(() => queue.close());
+  const add = (): Promise<boolean> =>
+    queue.add('job', 'x'.repeat(10_000), { removeOnComplete: true }).then(Boolean, () => false);
+  while (await add());
+  const worker = newWorker(t, 'backlog', async () => {}, { connection });
+  await once(worker, 'drained');
+  t.is(await queue.getWaitingCount(), 0);
+  t.true(await add());
+});

@@ -27,7 +27,7 @@ test('no job is lost or completed twice, although workers and servers are killed
   const client = await connect(url);
   t.teardown(() => client.close());
   const space = client.space('bullmq');
-  const completed = ['bullmq/job', 'bull:kills', 'completed', m.rest] as const;
+  const completed = ['bull/job', 'bull:kills', 'completed', m.rest] as const;
   const events = space.notify(completed, { kinds: ['written'] });
   await events.ready;
   const start = (): ChildProcess =>
@@ -55,5 +55,5 @@ test('no job is lost or completed twice, although workers and servers are killed
   const ids = new Set<unknown>();
   for await (const [, , , id] of space.readEach(completed)) ids.add(id);
   t.is(ids.size, jobs, 'each job is completed');
-  t.is(await space.count(['bullmq/job', 'bull:kills', m.rest]), jobs, 'and only once');
+  t.is(await space.count(['bull/job', 'bull:kills', m.rest]), jobs, 'and only once');
 });
