@@ -8,7 +8,7 @@ import { closedMessage, type Opened, open, type TupletConnection } from './conne
 import { EventBatch, eventId, readEvents, timestampColumn } from './events.ts';
 import { infoOf } from './info.ts';
 import type { Store } from './store.ts';
-import { entryKey } from './tuples.ts';
+import { entryKey, parseKey } from './tuples.ts';
 
 export type Options = Partial<WorkerOptions<string | TupletConnection>>;
 
@@ -74,8 +74,9 @@ export class ConnectedBackend extends EventEmitter {
   }
 
   parseNodeKey(key: string): { prefix: string; queueName: string; id: string } {
-    const [id = '', queueName = '', ...prefix] = key.split(':').reverse();
-    return { prefix: prefix.reverse().join(':'), queueName, id };
+    const { queue, id } = parseKey(key, this.qualifiedName);
+    const at = queue.lastIndexOf(':');
+    return { prefix: queue.slice(0, at), queueName: queue.slice(at + 1), id };
   }
 
   clientName(suffix = ''): string {

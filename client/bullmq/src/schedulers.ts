@@ -4,14 +4,7 @@ import { insert, newJob } from './add.ts';
 import { codes, failure } from './failure.ts';
 import { removeHard } from './remove.ts';
 import type { Transaction } from './transaction.ts';
-import {
-  decodeMeta,
-  entryKey,
-  type Job,
-  type JobKey,
-  scheduledJob,
-  schedulerKey,
-} from './tuples.ts';
+import { decodeMeta, entryKey, type JobKey, scheduledJob, schedulerKey } from './tuples.ts';
 
 /** As in Redis: `name`, `every`, `pattern`, the count `ic`, the template's `data` and `opts`, and others. */
 export type SchedulerFields = Record<string, string>;

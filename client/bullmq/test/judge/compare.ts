@@ -17,6 +17,11 @@ const accepted: readonly { action: RegExp; path: RegExp; redis?: unknown; reason
     reason: 'after obliterate, Redis stores the default of this setting',
   },
   {
+    action: /./,
+    path: /getFlow.*:z\b/,
+    reason: 'Redis gives a child with colons in its id another id and queue',
+  },
+  {
     action: /^obliterate$/,
     path: /\.events$/,
     reason: 'Redis deletes the events of the queue, so a listener may or may not get the last ones',
