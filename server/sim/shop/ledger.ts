@@ -26,7 +26,7 @@ const pursesCount = 4;
 const label = '.'.repeat(200);
 const fields = 4;
 
-export class Ledger {
+export class LedgerClients {
   readonly #place: ShopPlace;
   readonly #clients: ShopClients;
   readonly #random: Prng;

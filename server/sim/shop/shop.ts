@@ -18,7 +18,7 @@ import { settingsIn } from '../workload.ts';
 import { Books, fieldsOf } from './books.ts';
 import { checkShop } from './checkers.ts';
 import { Keyed } from './keyed.ts';
-import { Ledger } from './ledger.ts';
+import { LedgerClients } from './ledger.ts';
 import { LimitedCalls } from './permits.ts';
 import { Readers } from './readers.ts';
 import {
@@ -68,7 +68,7 @@ export class Shop {
   readonly #workflows: Workflows;
   readonly #workers: Workers;
   readonly #keyed: Keyed;
-  readonly #ledger: Ledger;
+  readonly #ledger: LedgerClients;
   /** Recent jobs, of which some are stopped. */
   readonly #recent: TupleId[] = [];
   #lastCopy: { readonly id: TupleId; readonly tag: string; readonly key: number } | undefined;
@@ -87,7 +87,7 @@ export class Shop {
     this.#workflows = new Workflows(place, clients);
     this.#workers = new Workers(place, clients);
     this.#keyed = new Keyed(place, clients);
-    this.#ledger = new Ledger(place, clients);
+    this.#ledger = new LedgerClients(place, clients);
     place.tap.follow(shopName, (partition, event) => {
       const { kind, tuple, timestampMs: endedAtMs } = event;
       if (kind !== 'changed' && fieldsOf(tuple).tag === eventTag) {

@@ -126,8 +126,11 @@ export class Model {
   }
 
   /** Semantics 3.35 and 7.1. */
-  write(number: number, version: Version): void {
-    const replaced = version.replaces === 'no' ? [] : this.matches(version);
+  write(
+    number: number,
+    version: Version,
+    replaced: Job[] = version.replaces === 'no' ? [] : this.matches(version),
+  ): void {
     let writtenMs = this.#nowMs;
     let dueMs = this.#nowMs + (version.isDelayed ? times.delayMs : 0);
     if (version.replaces === 'withMaxDelay') {
@@ -171,7 +174,7 @@ export class Model {
       job.claim === undefined && !this.matches(job).some(({ isReplaced }) => isReplaced);
     const job = this.sorted(version.tenant).find(isFree);
     if (job !== undefined)
-      this.write(number, { ...version, page: job.page, isDelayed: false, replaces: 'yes' });
+      this.write(number, { ...version, page: job.page, isDelayed: false, replaces: 'yes' }, [job]);
     return job;
   }
 
