@@ -191,6 +191,7 @@ const limit = fc.record({ atOnce: fc.nat(), max: fc.nat(), perMs: fc.nat() });
 const definition = fc.record({
   tags: fc.subarray(['mail', 7], { minLength: 1 }),
   ...{ key: fc.array(path, { maxLength: 8 }), priority: fc.option(path, { nil: undefined }) },
+  index: fc.array(path, { maxLength: 8 }),
   ...{ isUnique: fc.boolean(), isOrdered: fc.boolean(), isFair: fc.boolean() },
   weights: fc.array(fc.record({ key: fc.string(), weight: fc.integer({ min: 1, max: 1_000 }) })),
   ...{ total: limit, perKey: limit, version: fc.nat() },

@@ -285,6 +285,7 @@ function definition(prng: Prng): Definition {
   return {
     ...{ tags: several(prng, 1, shortWord), key: [path(prng)], priority: maybe(prng, path) },
     ...{ isUnique: flag(prng), isOrdered: flag(prng), isFair: flag(prng) },
+    index: several(prng, 0, path),
     weights: several(prng, 0, () => ({ key: shortWord(prng), weight: prng.between(1, 1_000) })),
     ...{ total: limit(), perKey: limit(), version: prng.uint32() },
   };
