@@ -4,7 +4,7 @@ import type { JobJson } from 'bullmq';
 import { placeholder } from './events.ts';
 import { noToken, promote } from './states.ts';
 import { pageTuples, type Store } from './store.ts';
-import { type Transaction, transact } from './transaction.ts';
+import { findMarker, newMarker, type Transaction, transact } from './transaction.ts';
 import {
   column,
   decodeJob,
@@ -67,13 +67,7 @@ export async function planFetch(
   const blockers = [due, limited, maxed].filter((each) => each !== undefined);
   const isOpen = meta['paused'] === undefined && !(skip < 0);
   const take = isOpen ? planTake(transaction, fetcher, blockers, nowMs, isAfterJob) : undefined;
-  // Delayed jobs begin to wait on time, also in a paused queue.
-  const delayed = transaction.after({
-    read: [jobTag, queue, 'delayed'],
-    range: { limit: 1 },
-    fields: column.rank + 1,
-    ifNone: take && [take],
-  });
+  const delayed = planRest(transaction, queue, take);
   if (take !== undefined && max !== undefined) {
     const leaseMs = Math.max(
       1,
@@ -134,9 +128,32 @@ function planTake(
   events.id = computed.copy(take, column.id);
   events.add({ event: 'active', jobId: placeholder(), prev: 'waiting' });
   if (!isAfterJob) events.statement.ifAny = [take];
-  // There may be more jobs, for which another worker must wake up.
-  transaction.wake(queue, take);
   return take;
+}
+
+/**
+ * If further jobs wait or are delayed, the worker that gets a job wakes another one. A worker that gets none learns
+ * when the next one is due, also in a paused queue. Returns the statement for that.
+ */
+function planRest(transaction: Transaction, queue: string, take: Statement | undefined): Statement {
+  const firstDelayed = {
+    read: [jobTag, queue, 'delayed'],
+    range: { limit: 1 },
+    fields: column.rank + 1,
+  };
+  if (take === undefined) return transaction.after(firstDelayed);
+  const marker = transaction.after({ ...findMarker(queue), ifAny: [take] });
+  const delayed = transaction.after({ ...firstDelayed, ifNone: [marker] });
+  const read = [jobTag, queue, 'waiting'];
+  const waiting = transaction.after({
+    read,
+    range: { skip: 1, limit: 1 },
+    fields: 0,
+    ifNone: [marker, delayed],
+  });
+  for (const other of [delayed, waiting])
+    transaction.after({ put: newMarker(queue), ifAny: [take, other] });
+  return delayed;
 }
 
 /** A job that only comes to be failed does not count towards the rate limit. */

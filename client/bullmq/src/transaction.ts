@@ -97,8 +97,7 @@ export class Transaction implements Attempt {
   readonly #first: Statement[] = [];
   readonly #last: Statement[] = [];
   readonly #events = new Map<string, EventBatch>();
-  /** The queues whose idle workers must look for jobs, with the statement that this depends on. */
-  readonly #woken = new Map<string, Statement | undefined>();
+  readonly #woken = new Set<string>();
   /** How many ids each queue's counter skips. */
   readonly #usedIds = new Map<string, number>();
   /** Returns the last id for the placeholders. */
@@ -289,9 +288,9 @@ export class Transaction implements Attempt {
     return batch;
   }
 
-  /** Lets one idle worker look for a job. With `cause`, only if that statement selects a tuple. */
-  wake(queue: string, cause?: Statement): void {
-    if (cause === undefined || !this.#woken.has(queue)) this.#woken.set(queue, cause);
+  /** Lets one idle worker look for a job. */
+  wake(queue: string): void {
+    this.#woken.add(queue);
   }
 
   /** Whether the transaction puts a job into one of these states. */
@@ -345,7 +344,8 @@ export class Transaction implements Attempt {
   /** Rejects like `validate`. */
   async commit(): Promise<void> {
     for (const [queue, count] of this.#usedIds) this.increment(entryKey(queue, 'counter'), count);
-    for (const [queue, cause] of this.#woken) this.#mark(queue, cause && [cause]);
+    for (const queue of this.#woken)
+      this.after({ put: newMarker(queue), ifNone: [this.after(findMarker(queue))] });
     const statements = [...this.#guards, ...this.#first];
     for (const batch of this.#events.values()) statements.push(batch.finish());
     const changes = new Map<string, Statement>();
@@ -388,13 +388,6 @@ export class Transaction implements Attempt {
     return count > 0;
   }
 
-  /** A queue has at most one marker that no worker has taken. */
-  #mark(queue: string, ifAny: Statement[] | undefined): void {
-    const markers = entries(queue, 'marker');
-    const marker = this.after({ read: markers, range: { limit: 1 }, fields: 0, ifAny });
-    this.after({ put: [...markers, computed.timestamp, 0, ''], ifAny, ifNone: [marker] });
-  }
-
   #jobKey({ queue, id }: JobKey): (Writable | Computed)[] {
     return [jobTag, queue, this.#idField(id)];
   }
@@ -424,6 +417,15 @@ export class Transaction implements Attempt {
       fields: job.state === 'active' ? headFields : 0,
     };
   }
+}
+
+/** A queue needs only one marker that no worker has taken. */
+export function findMarker(queue: string): Statement {
+  return { read: entries(queue, 'marker'), range: { limit: 1 }, fields: 0 };
+}
+
+export function newMarker(queue: string): (Writable | Computed)[] {
+  return [...entries(queue, 'marker'), computed.timestamp, 0, ''];
 }
 
 function ownedBy({ queue, id }: JobKey): Writable[] {
