@@ -1,4 +1,4 @@
-/** Adds jobs and flows. */
+/** Adds single jobs, lists of jobs and flows to their queues. */
 import { computed } from '@tuplet/client';
 import type { JobJson, ParentKeyOpts } from 'bullmq';
 import { deduplicate } from './deduplication.ts';
@@ -53,8 +53,19 @@ export function newJob({ queue, id }: JobKey, template: Template): Job {
     bytes: Buffer.byteLength(String(name)) + Buffer.byteLength(data),
   };
   return {
-    ...{ queue, id, state: 'waiting', rank: 0, place: null, token: null, lockedUs: 0, lockMs: 0 },
-    ...{ processedOn: null, processedBy: null, attemptsStarted: 0, name: wellFormed(name), data },
+    queue,
+    id,
+    state: 'waiting',
+    rank: 0,
+    place: null,
+    token: null,
+    lockedUs: 0,
+    lockMs: 0,
+    processedOn: null,
+    processedBy: null,
+    attemptsStarted: 0,
+    name: wellFormed(name),
+    data,
     details: details as Job['details'],
   };
 }
@@ -182,8 +193,12 @@ async function add(
   isInFlow: boolean,
 ): Promise<string | Code> {
   const parent = parentOf(json);
-  if (parent !== undefined && (await transaction.job(parent)) === undefined)
-    return codes.missingParent;
+  const parentJob = parent && (await transaction.job(parent));
+  if (parent !== undefined && parentJob === undefined) return codes.missingParent;
+  if (parentJob !== undefined && !parentJob.details.hasChildren) {
+    parentJob.details.hasChildren = true;
+    transaction.save(parentJob);
+  }
   const counted = await nextId();
   const job = newJob({ queue, id: jobId ? wellFormed(jobId) : counted }, json);
   const present = jobId ? await transaction.job(job, true) : undefined;

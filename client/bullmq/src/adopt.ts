@@ -26,12 +26,12 @@ export function parsed(text: string): unknown {
   }
 }
 
-/** A job with its history. It is in no list yet. */
+/** A job with its history, and perhaps with children. It is in no list yet. */
 export function restoreJob(key: JobKey, json: Partial<JobJson>): Job {
   const { name = '', data = '{}', opts = {}, timestamp = 0, returnvalue, ...rest } = json;
   const { processedOn = null, processedBy = null, attemptsStarted = 0, ...history } = rest;
   const job = newJob(key, { name, data, opts, timestamp });
-  const details = { ...job.details, ...history };
+  const details = { ...job.details, ...history, hasChildren: true };
   return {
     ...job,
     processedOn,

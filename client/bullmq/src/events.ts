@@ -1,6 +1,6 @@
 /**
- * The events of a queue. Each call writes one tuple with all of its events: `[tag, queue, timestamp, events in JSON,
- * id, result]`. They stay until newer ones push them out, so a reader that is late or slow misses none.
+ * Writes and reads the events of a queue. Each call has one tuple for all of its events: `[tag, queue, timestamp,
+ * events in JSON, id, result]`. They stay until newer ones push them out, so a late or slow reader misses none.
  */
 import {
   type Computed,

@@ -1,7 +1,15 @@
-/** Gives a worker its next job. The server selects it, so workers do not compete for the first one. */
-import { computed, type Statement, t, type Value } from '@tuplet/client';
+/** Gives a worker its next job, which the server selects, so that workers do not compete for the first one. */
+import {
+  type Computed,
+  computed,
+  type IndexRange,
+  type SelectedTuple,
+  type Statement,
+  t,
+  type Value,
+} from '@tuplet/client';
 import type { JobJson } from 'bullmq';
-import { placeholder } from './events.ts';
+import { EventBatch, placeholder } from './events.ts';
 import { noToken, promote } from './states.ts';
 import { pageTuples, type Store } from './store.ts';
 import { findMarker, newMarker, type Transaction, transact } from './transaction.ts';
@@ -31,71 +39,67 @@ export interface Fetcher {
 /** What BullMQ expects: a job and its id, or how long a rate limit lasts, or when a delayed job is due. */
 export type Next = [job: JobJson | null, id: string | 0, limitedMs: number, dueMs: number];
 
-/** The statements of a fetch within a transaction. */
-export interface Fetch {
-  /** If one of them selects a tuple, the queue has not drained. Undefined: it is paused. */
-  readonly findings: readonly Statement[] | undefined;
-  /** Call it after the commit. */
-  next(): Promise<Next>;
+/** What has happened before a fetch. */
+interface Occasion {
+  /** `ending`: the same transaction ends an active job of the queue. `ended`: the call before has done that. */
+  readonly job?: 'ending' | 'ended';
+  /** The delayed jobs that were due have just begun to wait. */
+  readonly isPromoted?: boolean;
 }
 
-export function fetchJob(store: Store, fetcher: Fetcher, promotes = true): Promise<Next> {
-  return transact(store, async (transaction) => {
-    const { next } = await planFetch(transaction, fetcher, { promotes, isAfterJob: false });
-    return next;
-  });
+export function fetchJob(store: Store, fetcher: Fetcher, occasion: Occasion = {}): Promise<Next> {
+  return transact(store, (transaction) => planFetch(transaction, fetcher, occasion));
 }
 
-/** `isAfterJob`: the transaction ends an active job of the queue. `promotes`: due jobs get their turn first. */
+/** Adds the statements of a fetch. Returns the function that reads their result after the commit. */
 export async function planFetch(
   transaction: Transaction,
   fetcher: Fetcher,
-  { promotes, isAfterJob }: { readonly promotes: boolean; readonly isAfterJob: boolean },
-): Promise<Fetch> {
+  occasion: Occasion,
+): Promise<() => Promise<Next>> {
   const { store } = transaction;
   const { queue, limiter, reports } = fetcher;
+  const isEnding = occasion.job === 'ending';
   const nowMs = Date.now();
   // Ended jobs have passed the limits already.
   const meta = reports ? {} : decodeMeta(await transaction.entry(entryKey(queue, 'meta'), true));
   const max = meta['max'] === undefined ? limiter?.max : Number(meta['max']);
-  const find = (read: readonly Value[], range: object, fields = 0): Statement =>
-    transaction.before({ read, range: { ...range, limit: 1 }, fields });
-  const due = promotes ? find([jobTag, queue, 'delayed'], { to: nowMs }) : undefined;
-  const limited = max === undefined ? undefined : find(entries(queue, 'limiter'), { from: max }, 1);
-  const skip = Number(meta['concurrency']) - (isAfterJob ? 0 : 1);
-  const maxed = skip >= 0 ? find([jobTag, queue, 'active'], { skip }) : undefined;
+  const find = (read: readonly Value[], range: IndexRange, fields = 0): Statement =>
+    transaction.before({ read, range, fields });
+  const due = occasion.isPromoted
+    ? undefined
+    : find([jobTag, queue, 'delayed'], { to: nowMs, limit: 1 });
+  const limited =
+    max === undefined ? undefined : find(entries(queue, 'limiter'), { from: max, limit: 1 }, 1);
+  const skip = Number(meta['concurrency']) - (isEnding ? 0 : 1);
+  const maxed = skip >= 0 ? find([jobTag, queue, 'active'], { skip, limit: 1 }) : undefined;
   const blockers = [due, limited, maxed].filter((each) => each !== undefined);
   const isOpen = meta['paused'] === undefined && !(skip < 0);
-  const take = isOpen ? planTake(transaction, fetcher, blockers, nowMs, isAfterJob) : undefined;
-  const delayed = planRest(transaction, queue, take);
+  const take = isOpen ? planTake(transaction, fetcher, blockers, nowMs, isEnding) : undefined;
   if (take !== undefined && max !== undefined) {
-    const leaseMs = Math.max(
-      1,
-      Math.floor(Math.abs(Number(meta['duration'] ?? limiter?.duration))),
-    );
+    const leaseMs = Math.floor(Math.abs(Number(meta['duration'] ?? limiter?.duration))) || 1;
     transaction.increment(entryKey(queue, 'limiter'), 1, { ifAny: [take], leaseMs });
   }
-  const next = async (): Promise<Next> => {
-    const { result } = transaction;
-    const first = (statement: Statement | undefined) => statement && result.tuples(statement)[0];
+  // In a backlog, most statements would be for nothing. Then a second call handles the case that there is no job.
+  const isBrief = isEnding && store.backlogs.has(queue);
+  const delayed = isBrief ? undefined : planRest(transaction, queue, take);
+  if (occasion.job !== undefined && take !== undefined && delayed !== undefined)
+    planDrained(transaction, queue, [take, delayed, ...blockers], isEnding);
+  return async () => {
+    const first = (statement: Statement | undefined) =>
+      statement && transaction.result.tuples(statement)[0];
     const taken = first(take);
-    if (taken !== undefined) {
-      const job = decodeJob(taken.fields);
-      store.remember(keyText(job), { ...taken, fields: taken.fields.slice(0, headFields) });
-      reports?.set(job.id, job.result as Value);
-      if (max !== undefined && job.details.deferredFailure !== undefined)
-        await refund(store, queue);
-      return [jobJson(job), job.id, 0, 0];
-    }
-    if (due !== undefined && result.count(due) > 0) {
+    if (isEnding) store.backlogs[taken === undefined ? 'delete' : 'add'](queue);
+    if (taken !== undefined) return await receive(store, fetcher, taken, max !== undefined);
+    if (due !== undefined && transaction.result.count(due) > 0) {
       await promoteDue(store, queue);
-      return fetchJob(store, fetcher, false);
+      return await fetchJob(store, fetcher, { isPromoted: true });
     }
     const limitedMs = first(limited)?.leaseMs;
     if (limitedMs !== undefined) return [null, 0, limitedMs, 0];
+    if (isBrief) return await fetchJob(store, fetcher, { job: 'ended' });
     return [null, 0, 0, (first(delayed)?.fields[column.rank] as number | undefined) ?? 0];
   };
-  return { findings: take && [take, delayed, ...blockers], next };
 }
 
 function planTake(
@@ -103,19 +107,20 @@ function planTake(
   fetcher: Fetcher,
   ifNone: Statement[],
   nowMs: number,
-  isAfterJob: boolean,
+  isEnding: boolean,
 ): Statement {
   const { queue, token, name, lockMs, reports } = fetcher;
-  const set = {
+  const set: Record<number, Value | Computed> = {
     [column.state]: 'active',
     [column.rank]: 0,
     [column.place]: computed.timestamp,
+    [column.token]: token === noToken ? null : token,
     [column.lockedUs]: computed.timestamp,
-    ...(token !== noToken && { [column.token]: token, [column.lockMs]: lockMs }),
+    [column.lockMs]: lockMs,
     [column.processedOn]: nowMs,
-    ...(name !== undefined && { [column.processedBy]: name }),
     [column.attemptsStarted]: computed.add(1),
   };
+  if (name !== undefined) set[column.processedBy] = name;
   const update = [jobTag, queue, reports ? 'ended' : 'waiting'];
   const take = transaction.before({
     update,
@@ -127,7 +132,7 @@ function planTake(
   const events = transaction.eventsOf(queue);
   events.id = computed.copy(take, column.id);
   events.add({ event: 'active', jobId: placeholder(), prev: 'waiting' });
-  if (!isAfterJob) events.statement.ifAny = [take];
+  if (!isEnding) events.statement.ifAny = [take];
   return take;
 }
 
@@ -156,11 +161,41 @@ function planRest(transaction: Transaction, queue: string, take: Statement | und
   return delayed;
 }
 
-/** A job that only comes to be failed does not count towards the rate limit. */
-async function refund(store: Store, queue: string): Promise<void> {
-  const set = { [entryColumn.number]: computed.add(-1) };
-  // The worker must get its job in any case.
-  await store.atomic([{ update: entryKey(queue, 'limiter'), set }]).catch(() => undefined);
+/** Emits `drained` if none of the `findings` selects a tuple, and no job is active but the one that is ending. */
+export function planDrained(
+  transaction: Transaction,
+  queue: string,
+  findings: readonly Statement[],
+  isEnding: boolean,
+): void {
+  const range = { skip: Number(isEnding), limit: 1 };
+  const active = transaction.after({
+    read: [jobTag, queue, 'active'],
+    range,
+    fields: 0,
+    ifNone: findings,
+  });
+  const events = new EventBatch(queue);
+  events.add({ event: 'drained' });
+  events.statement.ifNone = [...findings, active];
+  transaction.after(events.finish());
+}
+
+async function receive(
+  store: Store,
+  { queue, reports }: Fetcher,
+  taken: SelectedTuple,
+  isLimited: boolean,
+): Promise<Next> {
+  const job = decodeJob(taken.fields);
+  store.remember(keyText(job), { ...taken, fields: taken.fields.slice(0, headFields) });
+  reports?.set(job.id, job.result as Value);
+  // A job that only comes to be failed does not count towards the rate limit. The worker must get it in any case.
+  if (isLimited && job.details.deferredFailure !== undefined) {
+    const set = { [entryColumn.number]: computed.add(-1) };
+    await store.atomic([{ update: entryKey(queue, 'limiter'), set }]).catch(() => undefined);
+  }
+  return [jobJson(job), job.id, 0, 0];
 }
 
 /** After this many failed attempts, upkeep is left to the other processes that keep causing the conflicts. */

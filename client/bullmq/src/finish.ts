@@ -1,11 +1,17 @@
 /** Completes or fails a job, and fetches the next one in the same call. */
-import { computed, type IndexRange, type Statement } from '@tuplet/client';
+import { computed, type IndexRange } from '@tuplet/client';
 import type { KeepJobs } from 'bullmq';
 import { insert } from './add.ts';
 import { jobEnded } from './deduplication.ts';
-import { EventBatch } from './events.ts';
 import { codes, failure } from './failure.ts';
-import { type Fetcher, fetchJob, type Next, planFetch, upkeepFailuresMax } from './fetch.ts';
+import {
+  type Fetcher,
+  fetchJob,
+  type Next,
+  planDrained,
+  planFetch,
+  upkeepFailuresMax,
+} from './fetch.ts';
 import { childCompleted, childFailed } from './flows.ts';
 import { countFinished } from './metrics.ts';
 import { discard } from './remove.ts';
@@ -19,7 +25,7 @@ import {
 } from './states.ts';
 import type { Store } from './store.ts';
 import { type Transaction, transact, wholeRange } from './transaction.ts';
-import { column, entryTag, idValue, type Job, type JobKey, jobTag, parts } from './tuples.ts';
+import { column, entryTag, type Job, type JobKey, jobTag, parts } from './tuples.ts';
 
 export interface Finish extends JobKey {
   readonly state: 'completed' | 'failed';
@@ -57,35 +63,28 @@ export function finish(store: Store, ending: Finish): Promise<Next | undefined> 
   const { queue, fetcher } = ending;
   return transact(store, async (transaction) => {
     const job = await existing(transaction, ending, command);
-    if (ending.state === 'completed') await checkChildren(transaction, job);
+    if (ending.state === 'completed' && job.details.hasChildren)
+      await checkChildren(transaction, job);
     endAttempt(transaction, job, ending.token, command, ending.attempt);
     await end(transaction, job, ending);
     const mustTrim = planTrim(transaction, ending);
     // Statements do not see the jobs that their own call adds. Those need a second call.
     const hasAdded = transaction.moves(queue, 'waiting', 'delayed');
-    const fetch =
-      fetcher && !hasAdded
-        ? await planFetch(transaction, fetcher, { promotes: true, isAfterJob: true })
-        : undefined;
-    if (fetch !== undefined) planDrained(transaction, queue, fetch.findings);
-    else if (fetcher === undefined && !transaction.moves(queue, 'waiting'))
-      planDrained(transaction, queue, [
-        transaction.after({ read: [jobTag, queue, 'waiting'], range: { limit: 1 }, fields: 0 }),
-      ]);
+    const next =
+      fetcher && !hasAdded ? await planFetch(transaction, fetcher, { job: 'ending' }) : undefined;
+    if (fetcher === undefined && !transaction.moves(queue, 'waiting')) {
+      const waiting = { read: [jobTag, queue, 'waiting'], range: { limit: 1 }, fields: 0 };
+      planDrained(transaction, queue, [transaction.after(waiting)], true);
+    }
     return async () => {
       // The job has ended, so BullMQ must not see an error. A later call catches up.
       if (mustTrim()) await trim(store, ending).catch(() => undefined);
-      return await (fetch?.next() ?? (fetcher && fetchJob(store, fetcher)))?.catch(() => undefined);
+      return await (next?.() ?? (fetcher && fetchJob(store, fetcher)))?.catch(() => undefined);
     };
   });
 }
 
 async function checkChildren(transaction: Transaction, job: Job): Promise<void> {
-  if (transaction.isGuessing) {
-    const range = { from: 'child-failed', to: 'child-pending', limit: 1 };
-    transaction.guard({ read: [entryTag, job.queue, idValue(job.id)], range, expect: 'none' });
-    return;
-  }
   const [hasPending, hasFailed] = await Promise.all(
     (['child-pending', 'child-failed'] as const).map((kind) =>
       transaction.hasAny(parts(job, kind), false),
@@ -126,26 +125,6 @@ async function end(transaction: Transaction, job: Job, ending: Finish): Promise<
   if (state === 'failed' && attemptsMade >= (details.opts.attempts ?? 0))
     transaction.emit(queue, { event: 'retries-exhausted', jobId, attemptsMade });
   if (metricsMax !== undefined) await countFinished(transaction, ending, metricsMax);
-}
-
-/** Emits `drained` if no other job is active, and none of the `findings` selects a tuple. */
-function planDrained(
-  transaction: Transaction,
-  queue: string,
-  findings: readonly Statement[] | undefined,
-): void {
-  if (findings === undefined) return;
-  const read = [jobTag, queue, 'active'];
-  const other = transaction.after({
-    read,
-    range: { skip: 1, limit: 1 },
-    fields: 0,
-    ifNone: findings,
-  });
-  const events = new EventBatch(queue);
-  events.add({ event: 'drained' });
-  events.statement.ifNone = [...findings, other];
-  transaction.after(events.finish());
 }
 
 /** The ranges with the finished jobs that are too old or too many, while `unseen` newer ones are not stored yet. */

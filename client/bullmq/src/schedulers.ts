@@ -1,4 +1,4 @@
-/** BullMQ's job schedulers. Each has one job that waits for its time. The worker that starts it adds the next one. */
+/** Stores BullMQ's job schedulers, each with one job that waits for its time. The worker that starts it adds the next one. */
 import type { JobsOptions, RepeatableOptions } from 'bullmq';
 import { insert, newJob } from './add.ts';
 import { codes, failure } from './failure.ts';
@@ -102,7 +102,14 @@ export async function upsertScheduler(
   }
   const { name, tz, limit, pattern, endDate } = options;
   const all = {
-    ...{ name, tz, limit, pattern, startDate, endDate, every, ic: old['ic'] ?? 1 },
+    name,
+    tz,
+    limit,
+    pattern,
+    startDate,
+    endDate,
+    every,
+    ic: old['ic'] ?? 1,
     offset: isReplaced ? (options.offset ?? old['offset']) : offset,
     opts: JSON.stringify(upsert.templateOptions),
     data: upsert.data,

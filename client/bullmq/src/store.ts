@@ -15,8 +15,8 @@ import {
   decodeMeta,
   type Entry,
   type EntryKey,
-  entryKey,
   entries,
+  entryKey,
   eventTag,
   type Meta,
 } from './tuples.ts';
@@ -59,6 +59,8 @@ export class Store {
   readonly space: Space;
   /** The limit of the space. */
   readonly tupleBytesMax: number;
+  /** The queues in which the last job that ended was directly followed by another one. */
+  readonly backlogs: Set<string> = new Set();
   /** The active jobs of this process, and the settings of queues. Transactions guess that they are unchanged. */
   readonly #remembered = new Map<string, SelectedTuple | undefined>();
   /** The last call for each key of `inTurn`. */
@@ -141,7 +143,17 @@ export class Store {
   /** Removes what a queue has besides its jobs. As in Redis, a rate limit and deduplication ids last until they expire. */
   async clearQueue(queue: string): Promise<void> {
     await this.clear([eventTag, queue]);
-    const kinds = ['scheduler', 'metrics', 'metrics-count', 'marker', 'stalled-check', 'move', 'duplicate', 'counter', 'meta'] as const;
+    const kinds = [
+      'scheduler',
+      'metrics',
+      'metrics-count',
+      'marker',
+      'stalled-check',
+      'move',
+      'duplicate',
+      'counter',
+      'meta',
+    ] as const;
     await Promise.all(kinds.map((kind) => this.clear(entries(queue, kind))));
   }
 

@@ -37,6 +37,8 @@ export type Details = Pick<JobJson, 'opts' | 'timestamp'> &
     priority: number;
     /** The size of its name and data. */
     bytes: number;
+    /** Set once it has got a child. Other jobs complete without looking for children. */
+    hasChildren?: boolean;
   };
 
 /** A transaction changes these properties, and then saves the job. */
