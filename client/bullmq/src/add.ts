@@ -13,10 +13,9 @@ import {
   type EntryKey,
   entryColumn,
   entryKey,
-  idValue,
   type Job,
   type JobKey,
-  jobTag,
+  jobKey,
   keyText,
   parts,
   wellFormed,
@@ -95,7 +94,7 @@ export async function reserveIds(store: Store, queue: string, count: number): Pr
   return (result.tuples(update)[0]?.fields[entryColumn.number] as number | undefined) ?? count;
 }
 
-const sizeOf = ({ job }: Addition): number => job.data.length;
+const dataLength = ({ job }: Addition): number => job.data.length;
 
 /** Adds jobs to one queue. Returns for each its id, or BullMQ's code for why it was not added. */
 export function addJobs(
@@ -140,7 +139,7 @@ export function addJobs(
         );
       };
     },
-    sizeOf,
+    dataLength,
   );
 }
 
@@ -182,7 +181,7 @@ export async function addFlow(store: Store, all: readonly Addition[]): Promise<(
       }
       return ids;
     },
-    sizeOf,
+    dataLength,
   );
 }
 
@@ -222,7 +221,7 @@ async function addAgain(
     const isOther = oldParent !== undefined && keyText(oldParent) !== keyText(parent);
     if (isOther && (await transaction.job(oldParent)) !== undefined) return codes.otherParent;
     if (present.state === 'completed') {
-      const stored = transaction.before({ read: [jobTag, job.queue, idValue(job.id)], fields: 0 });
+      const stored = transaction.before({ read: jobKey(job), fields: 0 });
       transaction.put(childKey(parent, 'processed', job), {
         text: computed.copy(stored, column.result),
       });

@@ -1,4 +1,4 @@
-/** BullMQ's interface for stores. The methods that change data are here, and each one is a transaction. */
+/** Implements BullMQ's interface for stores: here are the methods that change data. */
 import { computed, TupletError, type Value } from '@tuplet/client';
 import type {
   IQueueBackend,
@@ -51,10 +51,9 @@ import {
   decodeMeta,
   type EntryKey,
   entryKey,
-  idValue,
   type Job,
   type JobList,
-  jobTag,
+  jobKey,
   keyText,
   type Meta,
   parseKey,
@@ -334,7 +333,7 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
   addLog(id: string, line: string, keep?: number): Promise<number> {
     const lines = parts(this.key(id), 'log');
     return this.with(async (store) => {
-      const job = { read: [jobTag, this.qualifiedName, idValue(id)], fields: 0 };
+      const job = { read: jobKey(this.key(id)), fields: 0 };
       const put = { put: [...lines, computed.timestamp, 0, wellFormed(line)], ifAny: [job] };
       const [hasJob, before = 0] = await store.count([job, { count: lines }, put]);
       if (hasJob === 0) throw failure(codes.missing, { command: 'addLog', id });

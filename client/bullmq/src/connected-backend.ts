@@ -21,7 +21,8 @@ export interface BackendOptions {
   readonly isCollector?: boolean;
 }
 
-const rejected = 'ECONNREFUSED';
+/** BullMQ repeats a call whose error has this code. */
+const connectionErrorCode = 'ECONNREFUSED';
 const clientTag = 'bullmq/client';
 /** Where the workers of this process run. */
 const address = `${hostname()}:${process.pid}`;
@@ -92,9 +93,15 @@ export class ConnectedBackend extends EventEmitter {
     } catch (error) {
       if (!(error instanceof TupletError)) throw error;
       if (error.reason === 'CLIENT_CLOSED') throw new Error(closedMessage, { cause: error });
+      if (error.reason === 'TUPLE_BUSY')
+        throw new Error('a worker without BullMQ has the job; try again when it has ended', {
+          cause: error,
+        });
       if (!error.retryable && error.reason !== 'NEEDS_UPGRADE') throw error;
       // With this code, a worker repeats the call. Otherwise it would take its job for failed.
-      const failure = Object.assign(new Error(error.message, { cause: error }), { code: rejected });
+      const failure = Object.assign(new Error(error.message, { cause: error }), {
+        code: connectionErrorCode,
+      });
       if (this.kind.withBlockingConnection === true && this.listenerCount('error') > 0)
         this.emit('error', failure);
       throw failure;
@@ -159,7 +166,7 @@ export class ConnectedBackend extends EventEmitter {
         return await this.#register(name);
       } catch (error) {
         if (this.#interruption.signal.aborted) return;
-        if ((error as { code?: unknown }).code !== rejected) throw error;
+        if ((error as { code?: unknown }).code !== connectionErrorCode) throw error;
         await sleep(outagePauseMs);
       }
   }

@@ -1,6 +1,6 @@
 /**
  * Writes and reads the events of a queue. Each call has one tuple for all of its events: `[tag, queue, timestamp,
- * events in JSON, id, result]`. They stay until newer ones push them out, so a late or slow reader misses none.
+ * events in JSON, id, result]`. A reader misses events only if it lags by more calls than the queue keeps.
  */
 import {
   type Computed,

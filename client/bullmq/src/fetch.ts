@@ -40,33 +40,37 @@ export interface Fetcher {
 export type Next = [job: JobJson | null, id: string | 0, limitedMs: number, dueMs: number];
 
 /** What has happened before a fetch. */
-interface Occasion {
+interface FetchContext {
   /** `ending`: the same transaction ends an active job of the queue. `ended`: the call before has done that. */
   readonly job?: 'ending' | 'ended';
   /** The delayed jobs that were due have just begun to wait. */
   readonly isPromoted?: boolean;
 }
 
-export function fetchJob(store: Store, fetcher: Fetcher, occasion: Occasion = {}): Promise<Next> {
-  return transact(store, (transaction) => planFetch(transaction, fetcher, occasion));
+export function fetchJob(
+  store: Store,
+  fetcher: Fetcher,
+  context: FetchContext = {},
+): Promise<Next> {
+  return transact(store, (transaction) => planFetch(transaction, fetcher, context));
 }
 
 /** Adds the statements of a fetch. Returns the function that reads their result after the commit. */
 export async function planFetch(
   transaction: Transaction,
   fetcher: Fetcher,
-  occasion: Occasion,
+  context: FetchContext,
 ): Promise<() => Promise<Next>> {
   const { store } = transaction;
   const { queue, limiter, reports } = fetcher;
-  const isEnding = occasion.job === 'ending';
+  const isEnding = context.job === 'ending';
   const nowMs = Date.now();
   // Ended jobs have passed the limits already.
   const meta = reports ? {} : decodeMeta(await transaction.entry(entryKey(queue, 'meta'), true));
   const max = meta['max'] === undefined ? limiter?.max : Number(meta['max']);
   const find = (read: readonly Value[], range: IndexRange, fields = 0): Statement =>
     transaction.before({ read, range, fields });
-  const due = occasion.isPromoted
+  const due = context.isPromoted
     ? undefined
     : find([jobTag, queue, 'delayed'], { to: nowMs, limit: 1 });
   const limited =
@@ -80,10 +84,10 @@ export async function planFetch(
     const leaseMs = Math.floor(Math.abs(Number(meta['duration'] ?? limiter?.duration))) || 1;
     transaction.increment(entryKey(queue, 'limiter'), 1, { ifAny: [take], leaseMs });
   }
-  // In a backlog, most statements would be for nothing. Then a second call handles the case that there is no job.
+  // In a backlog, skip the statements for an empty queue. A second call runs them if there was no job.
   const isBrief = isEnding && store.backlogs.has(queue);
-  const delayed = isBrief ? undefined : planRest(transaction, queue, take);
-  if (occasion.job !== undefined && take !== undefined && delayed !== undefined)
+  const delayed = isBrief ? undefined : planWakeUp(transaction, queue, take);
+  if (context.job !== undefined && take !== undefined && delayed !== undefined)
     planDrained(transaction, queue, [take, delayed, ...blockers], isEnding);
   return async () => {
     const first = (statement: Statement | undefined) =>
@@ -140,7 +144,11 @@ function planTake(
  * If further jobs wait or are delayed, the worker that gets a job wakes another one. A worker that gets none learns
  * when the next one is due, also in a paused queue. Returns the statement for that.
  */
-function planRest(transaction: Transaction, queue: string, take: Statement | undefined): Statement {
+function planWakeUp(
+  transaction: Transaction,
+  queue: string,
+  take: Statement | undefined,
+): Statement {
   const firstDelayed = {
     read: [jobTag, queue, 'delayed'],
     range: { limit: 1 },
@@ -190,7 +198,7 @@ async function receive(
   const job = decodeJob(taken.fields);
   store.remember(keyText(job), { ...taken, fields: taken.fields.slice(0, headFields) });
   reports?.set(job.id, job.result as Value);
-  // A job that only comes to be failed does not count towards the rate limit. The worker must get it in any case.
+  // A job with a deferred failure does not count towards the rate limit. The worker must get it in any case.
   if (isLimited && job.details.deferredFailure !== undefined) {
     const set = { [entryColumn.number]: computed.add(-1) };
     await store.atomic([{ update: entryKey(queue, 'limiter'), set }]).catch(() => undefined);

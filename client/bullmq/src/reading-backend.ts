@@ -16,10 +16,10 @@ import {
   entryKey,
   frontRank,
   headFields,
-  idValue,
   type Job,
   type JobKey,
   jobJson,
+  jobKey,
   jobTag,
   listName,
   lists,
@@ -55,7 +55,7 @@ export class ReadingBackend extends ConnectedBackend {
   }
 
   async getState(id: string): Promise<JobState | 'unknown'> {
-    const read = [jobTag, this.qualifiedName, idValue(String(id))];
+    const read = jobKey(this.key(id));
     const [tuple] = await this.with((store) => store.select({ read, fields: headFields }));
     if (tuple === undefined) return 'unknown';
     // A worker without BullMQ has it.
@@ -304,8 +304,8 @@ export class ReadingBackend extends ConnectedBackend {
   }
 }
 
-async function readJob(store: Store, { queue, id }: JobKey): Promise<Job | undefined> {
-  const [tuple] = await store.select({ read: [jobTag, queue, idValue(id)] });
+async function readJob(store: Store, key: JobKey): Promise<Job | undefined> {
+  const [tuple] = await store.select({ read: jobKey(key) });
   return tuple && decodeJob(tuple.fields);
 }
 

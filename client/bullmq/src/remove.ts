@@ -10,10 +10,10 @@ import {
   decodeJob,
   entryColumn,
   headFields,
-  idValue,
   type Job,
   type JobKey,
   type JobList,
+  jobKey,
   jobTag,
   keyText,
   listName,
@@ -26,22 +26,22 @@ import {
 } from './tuples.ts';
 
 /**
- * Lets a parent no longer wait for a child. Returns whether it did. If that was its last child, the parent runs. With
- * `isHard`, a parent in the same queue is removed instead.
+ * Removes a child from its parent's pending ones, and returns whether it was there. If that was its last child, the parent runs. With
+ * `removesParent`, a parent in the same queue is removed instead.
  */
 export async function detach(
   transaction: Transaction,
   child: JobKey,
   key: JobKey | undefined,
-  isHard = false,
+  removesParent = false,
 ): Promise<boolean> {
   if (!key || !(await dropChild(transaction, childKey(key, 'child-pending', child)))) return false;
   const parent = (await hasPending(transaction, key)) ? undefined : await transaction.job(key);
   if (parent?.state !== 'waiting-children') return true;
-  if (isHard && parent.queue === child.queue) await removeHard(transaction, parent);
+  if (removesParent && parent.queue === child.queue) await removeHard(transaction, parent);
   else {
     enqueue(transaction, parent, 'front', 0);
-    if (!isHard) emitWaiting(transaction, parent, 'waiting-children');
+    if (!removesParent) emitWaiting(transaction, parent, 'waiting-children');
   }
   return true;
 }
@@ -99,7 +99,8 @@ export async function sweep(
         limit: isTurned ? Math.ceil(left / 2) : left,
       });
       const ids: string[] = [];
-      for (const job of jobs) if (await visit(transaction, job)) ids.push(job.id);
+      for (const job of jobs)
+        if (!transaction.isClaimed(job) && (await visit(transaction, job))) ids.push(job.id);
       return { ids, seen: jobs.length };
     });
     if (seen === 0) break;
@@ -171,7 +172,7 @@ async function descendants(
   store: Store,
   parent: JobKey,
   kinds: readonly PartKind[],
-  keeps: (child: Job) => boolean,
+  keeps: (child: Job, isClaimed: boolean) => boolean,
   seen = new Set([keyText(parent)]),
 ): Promise<Removal[]> {
   const removals: Removal[][] = [];
@@ -184,10 +185,10 @@ async function descendants(
     const below = names.map(async (name): Promise<Removal[]> => {
       const key = parseKey(name, parent.queue);
       const [stored] = await store.select({
-        read: [jobTag, key.queue, idValue(key.id)],
+        read: jobKey(key),
         fields: headFields,
       });
-      if (stored !== undefined && keeps(decodeJob(stored.fields))) return [];
+      if (stored !== undefined && keeps(decodeJob(stored.fields), stored.isClaimed)) return [];
       const own = await descendants(store, key, kinds, keeps, seen);
       return [{ step: 'detach', key, parent }, ...own, { step: 'remove', key, parent }];
     });
@@ -202,8 +203,9 @@ async function removeAllOrNone(
   removals: readonly Removal[],
 ): Promise<boolean> {
   const jobs = await Promise.all(removals.map(({ key }) => transaction.job(key)));
-  if (jobs.some((job) => job !== undefined && lockOf(transaction.store, job) !== undefined))
-    return false;
+  const isRunning = (job: Job): boolean =>
+    transaction.isClaimed(job) || lockOf(transaction.store, job) !== undefined;
+  if (jobs.some((job) => job !== undefined && isRunning(job))) return false;
   for (const { step, key, parent } of removals) {
     const job = await transaction.job(key);
     if (step === 'detach') await detach(transaction, key, parent ?? (job && parentOf(job.details)));
@@ -229,7 +231,7 @@ async function removeEach(store: Store, removals: readonly Removal[]): Promise<b
   return isFree;
 }
 
-const childKinds = ['processed', 'ignored', 'child-failed', 'child-pending'] as const;
+const allChildren = ['processed', 'ignored', 'child-failed', 'child-pending'] as const;
 
 /** Resolves with false if a worker has the job, or one of the children that would be removed. */
 export async function removeJob(
@@ -244,7 +246,7 @@ export async function removeJob(
     if (job === undefined) return true;
     if (await isNextOfScheduler(transaction, job))
       throw failure(codes.scheduled, { command: 'removeJob', id: key.id });
-    const kinds = withChildren && lockOf(store, job) === undefined ? childKinds : [];
+    const kinds = withChildren && lockOf(store, job) === undefined ? allChildren : [];
     const has = await Promise.all(kinds.map((kind) => transaction.hasAny(parts(key, kind), false)));
     return has.includes(true)
       ? 'has children'
@@ -252,8 +254,8 @@ export async function removeJob(
   });
   if (outcome !== 'has children') return outcome;
   let isLocked = false;
-  const children = await descendants(store, key, childKinds, (child) => {
-    isLocked ||= lockOf(store, child) !== undefined;
+  const children = await descendants(store, key, allChildren, (child, isClaimed) => {
+    isLocked ||= isClaimed || lockOf(store, child) !== undefined;
     return isLocked;
   });
   return !isLocked && removeEach(store, [detachment, ...children, removal]);
@@ -261,7 +263,7 @@ export async function removeJob(
 
 /** Leaves out those that are running or have failed. */
 export async function removeUnprocessedChildren(store: Store, key: JobKey): Promise<void> {
-  const keeps = (child: Job): boolean =>
-    child.state === 'failed' || lockOf(store, child) !== undefined;
+  const keeps = (child: Job, isClaimed: boolean): boolean =>
+    isClaimed || child.state === 'failed' || lockOf(store, child) !== undefined;
   while (!(await removeEach(store, await descendants(store, key, ['child-pending'], keeps))));
 }

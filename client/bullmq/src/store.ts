@@ -81,7 +81,7 @@ export class Store {
     return this.#clockOffsetMs + performance.now();
   }
 
-  /** Only new jobs are not work. */
+  /** `isWork`: the call can use the reserve of a full space. */
   async atomic(statements: readonly Statement[], isWork = true): Promise<AtomicResult> {
     const result = await this.space.atomic(statements, { isWork });
     this.#clockOffsetMs = result.timestampUs / 1_000 - performance.now();
@@ -163,7 +163,7 @@ export class Store {
     return this.clear([eventTag, queue], { descending: true, skip });
   }
 
-  /** Call it after a queue has got events. Chance decides, because some processes only make one call. */
+  /** Call it after a queue has got events. Trims at random, because a short-lived process would never reach a count. */
   emitted(queue: string): void {
     if (randomInt(trimEveryCalls) > 0) return;
     // If this fails, a later call removes the events.

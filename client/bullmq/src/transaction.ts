@@ -41,10 +41,12 @@ import {
 
 /** The server's limit for the tuples of a call. A range with this limit is complete, or else the call fails. */
 export const wholeRange = { limit: 4_000 } as const;
-/** More data would not fit into a request. In characters. */
-const chunkBytesMax = 3_000_000;
+/** More data would not fit into a request. */
+const chunkCharactersMax = 3_000_000;
 /** Maximum pause after a conflict, in ms. */
 const pauseMsMax = 100;
+/** With these pauses, a transaction gives up after about a minute. */
+const failuresMax = 1_000;
 
 interface KnownJob {
   readonly key: JobKey;
@@ -147,6 +149,11 @@ export class Transaction implements Attempt {
     return tuples.flatMap(
       (tuple) => this.#know({ queue, id: String(tuple.fields[column.id]) }, tuple).job ?? [],
     );
+  }
+
+  /** Whether a worker without BullMQ has a job that this transaction has read. */
+  isClaimed(job: JobKey): boolean {
+    return this.#jobs.get(keyText(job))?.stored?.isClaimed === true;
   }
 
   /** Writes a job that this transaction has read, or a new one. */
@@ -462,6 +469,11 @@ export async function transact<Result>(
       return typeof outcome === 'function' ? (outcome as () => Result)() : outcome;
     } catch (error) {
       if (error instanceof UnmetExpectation) {
+        if (failures === failuresMax)
+          throw new Error(
+            `other calls have changed the same jobs during ${failures} attempts; try again`,
+            { cause: error },
+          );
         if (failures > 1) await sleep(Math.random() * Math.min(2 ** failures, pauseMsMax));
       } else if (!isTooLarge(error)) throw error;
       else if (limit > 1) limit = shrink(limit);
@@ -479,16 +491,16 @@ export async function inChunks<Item, Result>(
     chunk: readonly Item[],
     start: number,
   ) => Promise<Result[] | (() => Result[])>,
-  bytesOf: (item: Item) => number = () => 0,
+  lengthOf: (item: Item) => number = () => 0,
 ): Promise<Result[]> {
   const results: Result[] = [];
   for (let start = 0, end = 0; start < items.length; start = end) {
     const done = await transact<Result[]>(store, (transaction) => {
       const endMax = Math.min(items.length, start + transaction.limit);
-      let bytes = bytesOf(items[start] as Item);
+      let characters = lengthOf(items[start] as Item);
       for (end = start + 1; end < endMax; end += 1) {
-        bytes += bytesOf(items[end] as Item);
-        if (bytes > chunkBytesMax) break;
+        characters += lengthOf(items[end] as Item);
+        if (characters > chunkCharactersMax) break;
       }
       return body(transaction, items.slice(start, end), start);
     });

@@ -30,7 +30,7 @@ export interface JobKey {
   readonly id: string;
 }
 
-/** What the server need not know about a job. */
+/** The properties that no statement reads, stored as JSON. */
 export type Details = Pick<JobJson, 'opts' | 'timestamp'> &
   Partial<JobJson> & {
     delay: number;
@@ -109,6 +109,11 @@ export function idValue(id: string): string | number {
   return /^[1-9]\d{0,14}$/.test(id) ? Number(id) : id;
 }
 
+/** Names a job in a statement. */
+export function jobKey({ queue, id }: JobKey): (string | number)[] {
+  return [jobTag, queue, idValue(id)];
+}
+
 export function jobJson(job: Job): JobJson {
   const { id, name, data, result, details, attemptsStarted } = job;
   return {
@@ -168,10 +173,7 @@ export function listName({ state, rank }: Job): string {
 
 // Entries: `[tag, queue, job id or '', kind, name, number, text]`
 
-/**
- * The entries of a job: its log lines, and its children by their keys. The first two keep it from completing, and
- * are neighbours in the index.
- */
+/** The entries of a job: its log lines, and its children by their keys. The first two keep it from completing. */
 export type PartKind = 'child-failed' | 'child-pending' | 'ignored' | 'processed' | 'log';
 
 /** The entries of a queue. */

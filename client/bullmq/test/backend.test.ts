@@ -521,3 +521,30 @@ test('workers empty a space that rejects new jobs because of its quota', async (
   t.is(await queue.getWaitingCount(), 0);
   t.true(await add());
 });
+
+test('a collector uses the servers of the default factory, and accepts a job that returns nothing', async (t) => {
+  setDefaultBackendFactory(tupletBackend(node.url));
+  t.teardown(() => setDefaultBackendFactory(createTupletBackend));
+  const queue = newQueue(t, 'void');
+  await queue.add('job', {});
+  const foreign = client
+    .space('bullmq')
+    .worker(['bull/job', 'bull:void', 'waiting', m.rest], async ([tag, name, , ...job]) => [
+      [tag, name, 'ended', ...job.slice(0, -1), { error: null }] as never,
+    ]);
+  t.teardown(() => foreign.close());
+  const collector = collectResults('void', { connection: { host: 'localhost', port: 6379 } });
+  t.teardown(() => collector.close());
+  t.is((await once(collector, 'completed'))[0].attemptsMade, 1);
+});
+
+test('`drain` and `remove` leave the job that a worker of the SDK has', async (t) => {
+  const queue = newQueue(t, 'claimed');
+  await queue.addBulk([1, 2, 3].map((data) => ({ name: 'job', data })));
+  const claim = await client.space('bullmq').claim(['bull/job', 'bull:claimed', m.rest]);
+  await queue.drain();
+  t.is(await queue.remove('1'), 0);
+  await claim.release();
+  t.like(await queue.getWaiting(), [{ id: '1' }]);
+  t.is(await queue.getWaitingCount(), 1);
+});

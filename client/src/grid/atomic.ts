@@ -34,7 +34,7 @@ export class Computed {
 export const computed = {
   /** The present value of the field, plus a number, as with `increment`. */
   add: (delta: number | bigint): Computed => new Computed(Source.SAME, delta),
-  /** A field of the first tuple of an earlier statement, after its change, plus a number. Null if it has none. */
+  /** A field of the first tuple of an earlier statement, after its change, plus a number. If it has none: null, or with a number FIELD_NOT_NUMERIC. */
   copy: (statement: Statement, field: number, plus?: number | bigint): Computed =>
     new Computed(Source.COPY, plus, [statement, field]),
   /** The server's time in µs since 1970. Each one is higher than the one before, so it orders a queue or a log. */
@@ -75,12 +75,12 @@ export type Statement = (
     }
   | { readonly delete: Fields; readonly range?: IndexRange }
 ) & {
-  /** Skips the statement unless each of these earlier ones has selected or put a tuple. */
+  /** Runs only if each of these earlier statements has selected or put a tuple. */
   readonly ifAny?: readonly Statement[] | undefined;
-  /** Skips the statement unless none of these earlier ones has. A skipped statement has selected none. */
+  /** Runs only if none of these earlier statements has. A skipped statement has selected none. */
   readonly ifNone?: readonly Statement[] | undefined;
   /**
-   * The call has no effect unless the statement selects `any` tuple, `none`, or first one with this revision. For
+   * The call has no effect unless the statement selects `any` tuple or `none`, or its first one has this revision. For
    * `put`, this applies to the present tuple of the key.
    */
   readonly expect?: 'any' | 'none' | number | undefined;

@@ -7,7 +7,7 @@ import type { Assignment, Statement } from './gen/log.ts';
 const statementOverheadBytes = 64;
 const assignmentOverheadBytes = 20;
 
-export function onlyRead(statements: readonly Statement[]): boolean {
+export function isReadOnly(statements: readonly Statement[]): boolean {
   return statements.every(({ action }) => action === 'read' || action === 'count');
 }
 
@@ -50,7 +50,7 @@ function actionProblem(statement: Statement): string | undefined {
     return fields > 0 || revision ? 'count finds no fields or revisions; use read' : undefined;
   }
   if (range !== undefined && (range.limit < 1 || range.limit > atomicTuplesMax))
-    return `the limit of a range must be from 1 to ${atomicTuplesMax}, got ${range.limit}`;
+    return `a range needs a limit from 1 to ${atomicTuplesMax}, got ${range.limit || 'none'}`;
   return undefined;
 }
 

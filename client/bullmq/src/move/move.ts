@@ -78,7 +78,7 @@ export async function move(options: Move): Promise<Blockers> {
     });
     blocks.set(queue, await store.entry(noteKey(source, 'ids', queue)));
   }
-  const courier = new Courier(options, source, await nameSpace(store, source), blocks);
+  const courier = new Courier(options, source, await targetId(store, source), blocks);
   const bytesMax = Math.floor(store.tupleBytesMax * (1 - spareShare));
   // An earlier run can have left a chunk.
   await courier.carry();
@@ -139,7 +139,7 @@ async function reserveBlock(
 }
 
 /** A random name of the space. An address would not do, because a server can have several. */
-function nameSpace(store: Store, source: string): Promise<string> {
+function targetId(store: Store, source: string): Promise<string> {
   const key = noteKey(source, 'target');
   return transact(store, async (transaction) => {
     const text = (await transaction.entry(key))?.text ?? randomUUID();

@@ -1,5 +1,5 @@
 /** Converts BullMQ's Redis hashes to the jobs and families of this package. */
-import type { JobJson } from 'bullmq';
+import { Job as BullJob, type JobJson } from 'bullmq';
 import { type Family, parsed, restoreJob } from '../adopt.ts';
 import { type Job, keyText } from '../tuples.ts';
 import type { PackedJob, PackedScheduler, Pairs } from './chunk.ts';
@@ -7,30 +7,10 @@ import type { PackedJob, PackedScheduler, Pairs } from './chunk.ts';
 /** New ids by the keys of jobs, such as `bull:orders:42`. */
 export type NewIds = Readonly<Record<string, string>>;
 
-/** BullMQ shortens these options in Redis. */
-const optionNames: Readonly<Record<string, string>> = {
-  de: 'deduplication',
-  fpof: 'failParentOnFailure',
-  cpof: 'continueParentOnFailure',
-  idof: 'ignoreDependencyOnFailure',
-  rdof: 'removeDependencyOnFailure',
-  kl: 'keepLogs',
-};
-
 function recordOf(pairs: Pairs = []): Record<string, string> {
   return Object.fromEntries(
     pairs.flatMap((name, at) => (at % 2 ? [] : [[name, pairs[at + 1] ?? '']])),
   );
-}
-
-function optionsOf(text = '{}'): Record<string, unknown> {
-  const { tm: metadata, omc: omitContext, ...short } = JSON.parse(text || '{}');
-  const options = Object.entries(short).map(([name, value]) => [optionNames[name] ?? name, value]);
-  const isTraced = metadata !== undefined || omitContext !== undefined;
-  return {
-    ...Object.fromEntries(options),
-    ...(isTraced && { telemetry: { metadata, omitContext } }),
-  };
 }
 
 export function unpackJob(packed: PackedJob, newIds: NewIds = {}): Job {
@@ -38,7 +18,7 @@ export function unpackJob(packed: PackedJob, newIds: NewIds = {}): Job {
   const number = (name: string): number | undefined =>
     hash[name] ? Number(hash[name]) : undefined;
   const id = newIds[keyText(packed)] ?? packed.id;
-  const opts = optionsOf(hash['opts']);
+  const opts = BullJob.optsFromJSON(hash['opts']);
   if (opts['jobId'] !== undefined) opts['jobId'] = id;
   const parent = hash['parent'] ? JSON.parse(hash['parent']) : undefined;
   if (parent !== undefined) parent.id = newIds[`${parent.queueKey}:${parent.id}`] ?? parent.id;
@@ -88,6 +68,6 @@ export function unpackFamily(
 /** Returns the text of its entry. */
 export function unpackScheduler({ hash }: PackedScheduler): string {
   const fields = recordOf(hash);
-  const opts = fields['opts'] && JSON.stringify(optionsOf(fields['opts']));
+  const opts = fields['opts'] && JSON.stringify(BullJob.optsFromJSON(fields['opts']));
   return JSON.stringify({ ...fields, opts });
 }

@@ -78,6 +78,7 @@ export async function judge(program: Program, redis: Store, subject: Store): Pro
     const at = listings.push(listing) - 1;
     if (listing.length > 0) steps += 1;
     const values = compare(program.steps[at]?.action ?? '', '', expected[at]?.seen, seen);
+    if (values.length > 0 && values.every((value) => isParentsPlace(listing, value))) break;
     if (values.length > 0) return { steps, difference: { at, listings, values } };
     if (listings.length === expected.length) break;
   }
@@ -85,13 +86,22 @@ export async function judge(program: Program, redis: Store, subject: Store): Pro
 }
 
 /** A script of BullMQ has crashed or failed halfway, or Redis has ordered stalled jobs at random. */
-function isUndefinedBehavior({ seen }: Outcome): boolean {
+function isUndefinedBehavior({ seen, listing }: Outcome): boolean {
   const calls = JSON.stringify(Object(seen).calls ?? '');
-  // Redis stores the reason of a failure before it checks the state.
-  const isHalfDone = /moveToFailed":\{"error":\{"message":"[^"]*not in the active state/.test(
-    calls,
-  );
+  // Redis removes the lock and stores the reason of a failure before it checks the state.
+  const changesFirst = listing.some((call) => /moveToFailed|'token-/.test(call));
+  const isHalfDone = changesFirst && calls.includes('not in the active state');
   return isHalfDone || /user_script|"stalled":\["[^"]*",/.test(calls);
+}
+
+/** Among the jobs that are due in the same ms, Redis puts a parent whose last child has just ended near the front. */
+function isParentsPlace(
+  listing: readonly string[],
+  [path, expected, actual]: Difference['values'][number],
+): boolean {
+  const endsChild = listing.some((call) => /moveToCompleted|moveToFailed/.test(call));
+  if (!endsChild || !path.endsWith('.order.delayed')) return false;
+  return String((expected as string[]).toSorted()) === String((actual as string[]).toSorted());
 }
 
 function compare(

@@ -2,7 +2,7 @@ import { assert } from '../../base/assert.ts';
 import type { Answer } from '../../schema/gen/coordination.ts';
 import type { AtomicChange, Growth } from '../../schema/gen/log.ts';
 import type { AtomicResult } from '../../schema/gen/results.ts';
-import { onlyRead } from '../../schema/statements.ts';
+import { isReadOnly } from '../../schema/statements.ts';
 import { plan } from '../partition/definitions/atomic.ts';
 import { resultBytes } from '../partition/sessions.ts';
 import { rejectionOfGrowth } from './admission.ts';
@@ -10,10 +10,7 @@ import type { LeaderContext } from './leader-context.ts';
 import type { Mutations, SentChange } from './mutations.ts';
 import type { Takes } from './takes.ts';
 
-/**
- * Work that adds anything can add this much more than in its trial, if there is room. Otherwise each entry
- * before it could make it start again.
- */
+/** Work can grow this much more than in its trial, so that the entries in flight do not force a retry. */
 const spare = { tuples: 2, bytes: 1_024 };
 /** A result can have twice the size of its trial, and this many bytes more. */
 const spareResultBytes = 8_192;
@@ -43,7 +40,7 @@ export class AtomicCalls {
     defines.keepTogether(
       statements.flatMap(({ tuple }) => state.definitions.ofTuple(space, tuple) ?? []),
     );
-    if (onlyRead(statements)) this.#read(sent, change);
+    if (isReadOnly(statements)) this.#read(sent, change);
     else if (this.#paused !== undefined) {
       const rejection = this.#context.keep(sent.message);
       if (rejection === undefined) this.#paused.push(sent);
@@ -51,7 +48,7 @@ export class AtomicCalls {
     } else if (ports.full() !== undefined || ports.map.quotas.has(space))
       this.#logIfItFits(sent, change);
     else {
-      // The trial finds a damaged file. The entry would copy the placeholder into a new tuple.
+      // A trial detects a damaged file, before the entry copies its placeholder into a new tuple.
       if (state.tuples.spilledBytes > 0) plan(state, change);
       this.#log(sent, change, 0);
     }

@@ -18,7 +18,7 @@ import type { Failure } from '../../node/router/failure.ts';
 import { SessionOwner } from '../../node/router/kinds/session-owner.ts';
 import type { Request, SpaceRef } from '../../node/router/request.ts';
 import type { Account } from '../../node/router/user-account.ts';
-import { onlyRead } from '../../schema/statements.ts';
+import { isReadOnly } from '../../schema/statements.ts';
 import { hashOf } from './admin-tokens.ts';
 import { type MethodName, rules } from './method-rights.ts';
 import { covers, type Permissions } from './users-and-roles.ts';
@@ -110,7 +110,8 @@ export class Caller {
       );
     const needed = needs.get(method);
     if (needed === undefined) return this.rejectionOf(method, request.space);
-    const changes = request.kind === 'atomic' && !onlyRead(request.statements) ? writes | takes : 0;
+    const changes =
+      request.kind === 'atomic' && !isReadOnly(request.statements) ? writes | takes : 0;
     return this.#rejection(
       needed | changes | (hasResults ? writes : 0) | (replacesTuples(request) ? takes : 0),
       request.space,

@@ -101,7 +101,7 @@ class Stopped {
 class Planner {
   readonly #state: PartitionState;
   readonly #change: AtomicChange;
-  /** The present statement is the one after these. */
+  /** One count for each finished statement. */
   readonly #counts: number[] = [];
   /** For each statement, its first tuple: the row, or its new contents. */
   readonly #firsts: (Row | Uint8Array | undefined)[] = [];
