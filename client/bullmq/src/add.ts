@@ -1,13 +1,13 @@
 /** Adds single jobs, lists of jobs and flows to their queues. */
 import { computed } from '@tuplet/client';
 import type { JobJson, ParentKeyOpts } from 'bullmq';
-import { deduplicate } from './deduplication.ts';
+import { deduplicate, ownerKey } from './deduplication.ts';
 import { placeholder, placeholderOffset } from './events.ts';
 import { type Code, codes } from './failure.ts';
 import { addChild, childKey, parentOf, releaseIfDone } from './flows.ts';
 import { checkSize, delay, emitWaiting, enqueue, park } from './states.ts';
 import type { Store } from './store.ts';
-import { inChunks, type Transaction } from './transaction.ts';
+import { inChunks, type Transaction, transact } from './transaction.ts';
 import {
   column,
   type EntryKey,
@@ -96,8 +96,48 @@ export async function reserveIds(store: Store, queue: string, count: number): Pr
 
 const dataLength = ({ job }: Addition): number => job.data.length;
 
-/** Adds jobs to one queue. Returns for each its id, or BullMQ's code for why it was not added. */
-export function addJobs(
+/** Only the tuple of a job and its events can have a placeholder. Other jobs need several round trips. */
+const isPlain = ({ job }: Addition): boolean =>
+  (job.parentKey ?? job.opts.deduplication) === undefined;
+
+/** No job of a call is added if one is too large. */
+function checkSizes(store: Store, all: readonly Addition[]): void {
+  for (const { queue, job, jobId = '' } of all) checkSize(store, newJob({ queue, id: jobId }, job));
+}
+
+/**
+ * Adds jobs to one queue. Returns for each its id, or BullMQ's code for why it was not added. Calls that need several
+ * round trips are not overtaken, and those that wait for them share a transaction.
+ */
+export function addInOrder(
+  store: Store,
+  queue: string,
+  all: readonly Addition[],
+): Promise<(string | Code)[]> {
+  checkSizes(store, all);
+  const key = `add ${queue}`;
+  if (all.every(isPlain) && !store.isBusy(key)) return addJobs(store, queue, all);
+  return store.batched(key, all, async (calls) => {
+    const ids = await addJobs(store, queue, calls.flat());
+    return calls.map(({ length }) => ids.splice(0, length));
+  });
+}
+
+/** Reads what the jobs depend on at once, instead of one after the other. */
+async function prefetch(transaction: Transaction, chunk: readonly Addition[]): Promise<void> {
+  const keys = chunk.flatMap(({ queue, jobId }) => (jobId ? { queue, id: wellFormed(jobId) } : []));
+  const owners = chunk.map(async ({ queue, job: { opts } }) => {
+    const owner =
+      opts.deduplication?.id && (await transaction.entry(ownerKey(queue, opts.deduplication.id)));
+    return owner ? { queue, id: owner.text } : [];
+  });
+  await transaction.load([
+    ...(transaction.isGuessing ? [] : keys),
+    ...(await Promise.all(owners)).flat(),
+  ]);
+}
+
+function addJobs(
   store: Store,
   queue: string,
   all: readonly Addition[],
@@ -110,23 +150,31 @@ export function addJobs(
     async (transaction, chunk, start) => {
       transaction.isWork = false;
       const isCounted = chunk.some(({ jobId }) => !jobId);
-      // Only the tuple of a job and its events can have a placeholder.
-      const isPlain = chunk.every(
-        ({ job }) => (job.parentKey ?? job.opts.deduplication) === undefined,
-      );
+      await prefetch(transaction, chunk);
       const counts =
-        isCounted && isPlain && transaction.isGuessing && reserved[start] === undefined;
+        isCounted &&
+        chunk.every(isPlain) &&
+        transaction.isGuessing &&
+        reserved[start] === undefined;
       const counter = counts ? transaction.countIds(queue, chunk.length) : undefined;
       const nextId = async (at: number): Promise<string> => {
         const left = chunk.length - at;
         if (counter !== undefined) return placeholder(left - 1);
-        if (!isCounted) transaction.skipId(queue);
-        else if (reserved[start + at] === undefined) {
+        if (!isCounted) {
+          transaction.skipId(queue);
+          return '';
+        }
+        if (reserved[start + at] === undefined) {
           const last = await reserveIds(store, queue, left);
           for (let each = 0; each < left; each += 1)
             reserved[start + at + each] = String(last - left + 1 + each);
         }
-        return reserved[start + at] ?? '';
+        const id = reserved[start + at] ?? '';
+        // An `obliterate` can have removed the counter, but not a job that was added meanwhile.
+        if (transaction.failures < 2 || (await transaction.find({ queue, id })) === undefined)
+          return id;
+        delete reserved[start + at];
+        return await nextId(at);
       };
       const ids: (string | Code)[] = [];
       for (const [at, addition] of chunk.entries())
@@ -148,6 +196,7 @@ export function addJobs(
  * child until its last real one is added. So it cannot start too early.
  */
 export async function addFlow(store: Store, all: readonly Addition[]): Promise<(string | Code)[]> {
+  checkSizes(store, all);
   const lastChild = new Map(all.map(({ job }, at) => [job.parentKey, at]));
   /** The parents that lack a child because it has another one. */
   const incomplete = new Set<string | undefined>();
@@ -157,6 +206,7 @@ export async function addFlow(store: Store, all: readonly Addition[]): Promise<(
     async (transaction, chunk, start) => {
       transaction.isWork = false;
       const ids: (string | Code)[] = [];
+      await prefetch(transaction, chunk);
       const parents = new Map<string, JobKey>();
       for (const addition of chunk) {
         const { queue, job, jobId } = addition;
@@ -192,21 +242,29 @@ async function add(
   isInFlow: boolean,
 ): Promise<string | Code> {
   const parent = parentOf(json);
-  const parentJob = parent && (await transaction.job(parent));
-  if (parent !== undefined && parentJob === undefined) return codes.missingParent;
-  if (parentJob !== undefined && !parentJob.details.hasChildren) {
-    parentJob.details.hasChildren = true;
-    transaction.save(parentJob);
-  }
+  if (parent !== undefined && !(await markParent(transaction, parent))) return codes.missingParent;
   const counted = await nextId();
   const job = newJob({ queue, id: jobId ? wellFormed(jobId) : counted }, json);
-  const present = jobId ? await transaction.job(job, true) : undefined;
+  const present = jobId ? await transaction.find(job, true) : undefined;
   if (present !== undefined) return addAgain(transaction, present, job, isInFlow);
-  checkSize(transaction, job);
   const isParent = parentKeyOpts?.addToWaitingChildren === true;
   const other = await deduplicate(transaction, job, isParent);
   if (other === undefined) await insert(transaction, job, isParent);
   return other ?? job.id;
+}
+
+/** Returns whether the parent exists. A running one can keep changing, so many children must not depend on more. */
+async function markParent(transaction: Transaction, key: JobKey): Promise<boolean> {
+  const parent = await transaction.find(key);
+  if (parent === undefined || parent.details.hasChildren) return parent !== undefined;
+  parent.details.hasChildren = true;
+  if (transaction.isStored(key))
+    await transact(transaction.store, async (marking) => {
+      const stored = await marking.job(key);
+      if (stored !== undefined)
+        marking.save({ ...stored, details: { ...stored.details, hasChildren: true } });
+    });
+  return true;
 }
 
 /** A job with this id exists. It only gets the new parent, unless it has another one. */

@@ -14,7 +14,7 @@ import type {
   RetryJobOpts,
   RetryOptions,
 } from 'bullmq';
-import { addFlow, addJobs } from './add.ts';
+import { addFlow, addInOrder } from './add.ts';
 import { ownerKey } from './deduplication.ts';
 import { codes, failure } from './failure.ts';
 import { awaitEnded, awaitMarker, type Fetcher, fetchJob, type Next, promoteDue } from './fetch.ts';
@@ -46,7 +46,7 @@ import {
   promote,
   unlock,
 } from './states.ts';
-import { type Transaction, transact } from './transaction.ts';
+import { inChunks, type Transaction, transact } from './transaction.ts';
 import {
   decodeMeta,
   type EntryKey,
@@ -111,13 +111,8 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
   /** As with Redis, a job that was not added gets BullMQ's code for the error instead of an id. */
   async addJobs(all: Added[], onJobAdded?: (index: number, id: string) => void): Promise<string[]> {
     const queue = this.qualifiedName;
-    const ids = await this.with((store) =>
-      addJobs(
-        store,
-        queue,
-        all.map((each) => ({ ...each, queue })),
-      ),
-    );
+    const additions = all.map((each) => ({ ...each, queue }));
+    const ids = await this.with((store) => addInOrder(store, queue, additions));
     for (const [index, id] of ids.entries()) if (typeof id === 'string') onJobAdded?.(index, id);
     return ids as string[];
   }
@@ -314,19 +309,26 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
     const json = JSON.stringify(data) ?? '';
     return this.#change(id, 'updateData', (transaction, job) => {
       job.details.bytes = Buffer.byteLength(name) + Buffer.byteLength(json);
-      checkSize(transaction, job);
+      checkSize(transaction.store, job);
       transaction.save({ ...job, data: json });
     });
   }
 
+  /** Calls that the program does not await share a transaction, so that they cannot delay the renewal of the lock. */
   updateProgress(id: string, progress: JobProgress): Promise<void> {
-    const data = JSON.stringify(progress) ?? '0';
-    return this.#change(id, 'updateProgress', (transaction, job) => {
-      job.details.progress = JSON.parse(data);
-      checkSize(transaction, job);
+    const key = this.key(id);
+    const update = async (transaction: Transaction, all: readonly string[]): Promise<[]> => {
+      const job = await existing(transaction, key, 'updateProgress');
+      job.details.progress = JSON.parse(all.at(-1) as string);
+      checkSize(transaction.store, job);
       transaction.save(job);
-      transaction.emit(job.queue, { event: 'progress', jobId: id, data });
-    });
+      for (const data of all) transaction.emit(job.queue, { event: 'progress', jobId: id, data });
+      return [];
+    };
+    const json = JSON.stringify(progress) ?? '0';
+    return this.with((store) =>
+      store.batched(keyText(key), json, (all) => inChunks<string, undefined>(store, all, update)),
+    );
   }
 
   /** Resolves with the number of lines. */

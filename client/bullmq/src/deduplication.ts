@@ -38,7 +38,10 @@ export async function deduplicate(
   if (!options?.id) return undefined;
   const entry = await transaction.entry(ownerKey(queue, options.id));
   const id = entry?.text ?? '';
-  const owner = entry && (await transaction.job({ queue, id }));
+  const needsState = options.replace || options.keepLastIfActive || options.reschedule;
+  const owner =
+    entry &&
+    (await (needsState ? transaction.job({ queue, id }) : transaction.find({ queue, id })));
   if (entry === undefined || (owner === undefined && entry.leaseMs === undefined)) {
     if (entry !== undefined) transaction.delete(nextKey(queue, options.id));
     setOwner(transaction, job, options.id, leaseOf(options));
@@ -62,7 +65,8 @@ export async function deduplicate(
   }
   const keepsLast = options.keepLastIfActive === true && owner?.state === 'active';
   if (keepsLast) transaction.put(nextKey(queue, options.id), { text: JSON.stringify(job) });
-  if (keepsLast || (!replaces && options.extend && (options.ttl ?? 0) > 0))
+  const isExtended = !replaces && options.extend && (options.ttl ?? 0) > 0;
+  if (keepsLast ? entry.leaseMs !== undefined : isExtended)
     setOwner(transaction, { queue, id }, options.id, leaseOf(options));
   if (keepsLast || !replaces) transaction.emit(queue, event);
   if (options.reschedule && !replaces && !isParent && owner?.state === 'delayed') {

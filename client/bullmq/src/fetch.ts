@@ -210,7 +210,7 @@ async function receive(
 export const upkeepFailuresMax = 8;
 
 /** Lets the delayed jobs that are due wait for a worker. */
-export function promoteDue(store: Store, queue: string): Promise<void> {
+export function promoteDue(store: Store, queue: string): Promise<unknown> {
   return store.shared(`promote ${queue}`, () =>
     transact(store, async (transaction) => {
       if (transaction.failures >= upkeepFailuresMax) return;

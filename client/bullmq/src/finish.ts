@@ -1,4 +1,5 @@
 /** Completes or fails a job, and fetches the next one in the same call. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { computed, type IndexRange } from '@tuplet/client';
 import type { KeepJobs } from 'bullmq';
 import { insert } from './add.ts';
@@ -60,16 +61,18 @@ export function keepOf(
 const command = 'moveToFinished';
 
 export function finish(store: Store, ending: Finish): Promise<Next | undefined> {
-  const { queue, fetcher } = ending;
+  const { queue, state, fetcher } = ending;
   return transact(store, async (transaction) => {
     const job = await existing(transaction, ending, command);
-    if (ending.state === 'completed' && job.details.hasChildren)
-      await checkChildren(transaction, job);
+    if (state === 'completed' && job.details.hasChildren) await checkChildren(transaction, job);
     endAttempt(transaction, job, ending.token, command, ending.attempt);
     await end(transaction, job, ending);
-    const mustTrim = planTrim(transaction, ending);
-    // Statements do not see the jobs that their own call adds. Those need a second call.
-    const hasAdded = transaction.moves(queue, 'waiting', 'delayed');
+    const trims = surplus(ending, 0).length > 0;
+    const hasMore =
+      trims && canTrimAlong(transaction, job, ending) ? planTrim(transaction, ending) : undefined;
+    // Statements do not see the jobs that their own call adds, or the parents that `trim` releases.
+    const hasAdded =
+      transaction.moves(queue, 'waiting', 'delayed') || (trims && state === 'failed');
     const next =
       fetcher && !hasAdded ? await planFetch(transaction, fetcher, { job: 'ending' }) : undefined;
     if (fetcher === undefined && !transaction.moves(queue, 'waiting')) {
@@ -78,8 +81,16 @@ export function finish(store: Store, ending: Finish): Promise<Next | undefined> 
     }
     return async () => {
       // The job has ended, so BullMQ must not see an error. A later call catches up.
-      if (mustTrim()) await trim(store, ending).catch(() => undefined);
-      return await (next?.() ?? (fetcher && fetchJob(store, fetcher)))?.catch(() => undefined);
+      if (hasMore?.() ?? trims) {
+        const trimmed = trim(store, ending).catch(() => undefined);
+        // BullMQ renews the lock of the next job only when it has got it.
+        await (next && fetcher
+          ? Promise.race([trimmed, sleep(fetcher.lockMs / 4, 0, { ref: false })])
+          : trimmed);
+      }
+      return await (next?.() ?? (fetcher && fetchJob(store, fetcher, { job: 'ended' })))?.catch(
+        () => undefined,
+      );
     };
   });
 }
@@ -137,16 +148,23 @@ function surplus(
   return count < 0 ? old : [...old, { descending: true, skip: count - unseen }];
 }
 
+/** Removing a failed job can release its parent. And the job's own parent can be the one that must go. */
+function canTrimAlong(
+  { limit }: Transaction,
+  { queue, details }: Job,
+  { state, keep }: Finish,
+): boolean {
+  const isUsual = state === 'completed' && keep.limit === undefined && keep.age !== 0;
+  return isUsual && limit > 1 && details.parent?.queueKey !== queue;
+}
+
 /**
- * Usually one job must go for each one that completes, and the same call removes it. Failed jobs need more care,
- * because a parent can wait for them. Returns a function that tells after the commit whether `trim` has more to do.
+ * Usually one job must go for each one that completes, and the same call removes it. Returns a function that tells
+ * after the commit whether `trim` has more to do.
  */
 function planTrim(transaction: Transaction, ending: Finish): () => boolean {
   const { queue, state, keep } = ending;
   const ranges = surplus(ending, 1);
-  const isUsual =
-    transaction.limit > 1 && state === 'completed' && keep.limit === undefined && keep.age !== 0;
-  if (!isUsual) return () => ranges.length > 0;
   const list = [jobTag, queue, state];
   // A call can remove each job only once. And if enough jobs have the same time, this one itself may have to go.
   const { count = -1 } = keep;
@@ -175,7 +193,7 @@ function planTrim(transaction: Transaction, ending: Finish): () => boolean {
 }
 
 /** Removes the finished jobs that are too old or too many. */
-function trim(store: Store, ending: Finish): Promise<void> {
+function trim(store: Store, ending: Finish): Promise<unknown> {
   const { queue, state, keep } = ending;
   return store.shared(`trim ${queue} ${state} ${JSON.stringify(keep)}`, async () => {
     for (const range of surplus(ending, 0))

@@ -18,7 +18,7 @@ interface Finished {
   readonly nowMs: number;
 }
 
-/** Only the first job of a minute reads the count, so the others do not conflict. */
+/** No transaction depends on the count, so jobs that finish at once do not conflict. */
 export async function countFinished(
   transaction: Transaction,
   { queue, state, nowMs }: Finished,
@@ -35,7 +35,7 @@ export async function countFinished(
     const minutes = Math.floor(nowMs / minuteMs) - Math.floor(last.number / minuteMs);
     if (minutes <= 0) return;
     const before: Points = JSON.parse(last.text);
-    const count = (await transaction.entry(countKey))?.number ?? 0;
+    const count = (await transaction.store.entry(countKey))?.number ?? 0;
     const idle = new Array(Math.min(minutes, pointsMax) - 1).fill(0);
     points = { count, data: [...idle, count - before.count, ...before.data].slice(0, pointsMax) };
   }

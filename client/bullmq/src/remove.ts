@@ -6,6 +6,7 @@ import { emitWaiting, enqueue, lockOf } from './states.ts';
 import type { Store } from './store.ts';
 import { inChunks, type Transaction, transact } from './transaction.ts';
 import {
+  column,
   decodeEntry,
   decodeJob,
   entryColumn,
@@ -70,10 +71,14 @@ export async function isNextOfScheduler(
   return entry !== undefined && scheduledJob(scheduler, entry.number).id === id;
 }
 
+/** A list of up to this many jobs is always visited in its order. */
+const shortListMax = 100;
+
 export interface Sweep {
   /** How many jobs to look at, the first of the list first. Default: all. */
   readonly max?: number | undefined;
-  readonly descending?: boolean;
+  /** Whether a long list can be visited from its end, away from the workers that keep changing its beginning. */
+  readonly isReversible?: boolean;
   /** Returns whether it has taken the job out of the list. */
   readonly visit: (transaction: Transaction, job: Job) => Promise<boolean>;
 }
@@ -83,32 +88,35 @@ export async function sweep(
   store: Store,
   queue: string,
   list: JobList,
-  { max, descending = false, visit }: Sweep,
+  { max, isReversible = false, visit }: Sweep,
 ): Promise<string[]> {
   const { state, from, to } = list;
-  // Jobs that arrive meanwhile must not keep it going.
-  const [count = 0] = await store.count([{ count: [jobTag, queue, state], range: { from, to } }]);
-  const gone: string[] = [];
-  for (let left = Math.min(count, max ?? count), skip = 0; left > 0; ) {
-    const { ids, seen } = await transact(store, async (transaction) => {
-      // Busy workers keep changing the first jobs. Then begin at the other end.
-      const isTurned = transaction.failures > 6 && transaction.failures % 2 === 1;
-      const range = isTurned ? { descending: !descending } : { descending, skip };
-      const jobs = await transaction.list(queue, list, {
-        ...range,
-        limit: isTurned ? Math.ceil(left / 2) : left,
-      });
-      const ids: string[] = [];
-      for (const job of jobs)
-        if (!transaction.isClaimed(job) && (await visit(transaction, job))) ids.push(job.id);
-      return { ids, seen: jobs.length };
-    });
-    if (seen === 0) break;
-    gone.push(...ids);
-    left -= seen;
-    skip += seen - ids.length;
-  }
-  return gone;
+  // Later jobs do not count. Reading from the end misses none while workers take the first ones.
+  const range = {
+    from,
+    to,
+    descending: max === undefined,
+    ...(max !== undefined && { limit: max }),
+  };
+  const tuples = await store.range([jobTag, queue, state], range, column.id + 1);
+  const ids = [...new Set(tuples.map(({ fields }) => String(fields[column.id])))];
+  if (range.descending) ids.reverse();
+  const keys = (isReversible && ids.length > shortListMax ? ids.toReversed() : ids).map((id) => ({
+    queue,
+    id,
+  }));
+  const gone = await inChunks(store, keys, async (transaction, chunk) => {
+    const visited: string[] = [];
+    for (const job of await transaction.load(chunk)) {
+      const isListed =
+        job.state === state && job.rank >= (from ?? job.rank) && job.rank <= (to ?? job.rank);
+      if (isListed && !transaction.isClaimed(job) && (await visit(transaction, job)))
+        visited.push(job.id);
+    }
+    return visited;
+  });
+  const set = new Set(gone);
+  return ids.filter((id) => set.has(id));
 }
 
 /** Removes the jobs of a list for which `isKept` is false. */
@@ -124,7 +132,7 @@ export function removeAll(
     await removeHard(transaction, job);
     return true;
   };
-  return sweep(store, queue, list, { max, visit });
+  return sweep(store, queue, list, { max, isReversible: true, visit });
 }
 
 /** Removes the jobs of a list that are not newer than `untilMs`. Looks at up to `limit` jobs, or with 0 at all. */
@@ -202,6 +210,7 @@ async function removeAllOrNone(
   transaction: Transaction,
   removals: readonly Removal[],
 ): Promise<boolean> {
+  if (removals.length > 2) await transaction.load(removals.map(({ key }) => key));
   const jobs = await Promise.all(removals.map(({ key }) => transaction.job(key)));
   const isRunning = (job: Job): boolean =>
     transaction.isClaimed(job) || lockOf(transaction.store, job) !== undefined;

@@ -1,9 +1,18 @@
 /** Returns the jobs of dead workers to their queue. */
 import { computed } from '@tuplet/client';
+import { upkeepFailuresMax } from './fetch.ts';
 import { emitWaiting, enqueue, lockOf } from './states.ts';
 import type { Store } from './store.ts';
-import { inChunks, transact } from './transaction.ts';
-import { decodeJob, entryKey, headFields, type Job, jobTag, schedulerKey } from './tuples.ts';
+import { type Transaction, transact } from './transaction.ts';
+import {
+  decodeJob,
+  entryKey,
+  headFields,
+  type Job,
+  type JobKey,
+  jobTag,
+  schedulerKey,
+} from './tuples.ts';
 
 export interface StalledOptions {
   readonly stalledInterval: number;
@@ -34,21 +43,26 @@ export async function recoverStalled(
     lockOf(store, job) === undefined;
   const active = await store.range([jobTag, queue, 'active'], {}, headFields);
   const suspects = active.map(({ fields }) => decodeJob(fields)).filter(hasStalled);
-  return inChunks(store, suspects, async (transaction, chunk) => {
-    const jobs = (await Promise.all(chunk.map((job) => transaction.job(job)))).filter(hasStalled);
-    for (const job of jobs) {
-      const { details } = job;
-      const { repeatJobKey: id } = details;
-      const isScheduled =
-        id !== undefined && (await transaction.has(schedulerKey({ queue, id }), true));
-      details.stalledCounter = (details.stalledCounter ?? 0) + 1;
-      if (details.stalledCounter > maxStalledCount && !isScheduled)
-        details.deferredFailure = 'job stalled more than allowable limit';
-      job.token = null;
-      enqueue(transaction, job, 'front', 0);
-      emitWaiting(transaction, job, 'active');
-      transaction.emit(queue, { event: 'stalled', jobId: job.id });
-    }
-    return jobs.map(({ id }) => id);
-  });
+  // Each job has its own transaction, so that one that keeps changing cannot hold up the others.
+  const recover = async (transaction: Transaction, key: JobKey): Promise<string[]> => {
+    const job = transaction.failures < upkeepFailuresMax ? await transaction.job(key) : undefined;
+    if (!hasStalled(job)) return [];
+    const { details } = job;
+    const { repeatJobKey: id } = details;
+    const isScheduled =
+      id !== undefined && (await transaction.has(schedulerKey({ queue, id }), true));
+    details.stalledCounter = (details.stalledCounter ?? 0) + 1;
+    if (details.stalledCounter > maxStalledCount && !isScheduled)
+      details.deferredFailure = 'job stalled more than allowable limit';
+    job.token = null;
+    enqueue(transaction, job, 'front', 0);
+    emitWaiting(transaction, job, 'active');
+    transaction.emit(queue, { event: 'stalled', jobId: job.id });
+    return [job.id];
+  };
+  return (
+    await Promise.all(
+      suspects.map((job) => transact(store, (transaction) => recover(transaction, job))),
+    )
+  ).flat();
 }

@@ -84,6 +84,8 @@ export function unlock({ store }: Transaction, job: Job, token: string, info: Fa
  * worker could take the job, and it would stop its queue.
  */
 const spareBytes = 2_048;
+/** Maximum size of the reason of a failure with its stack traces, in bytes. */
+const failureBytesMax = 1_000_000;
 
 /** How many bytes a job can still grow. */
 function roomOf({ tupleBytesMax }: Store, { queue, id, details }: Job): number {
@@ -96,7 +98,7 @@ function roomOf({ tupleBytesMax }: Store, { queue, id, details }: Job): number {
 }
 
 /** Call it when a program has given a job new contents. */
-export function checkSize({ store }: Transaction, job: Job): void {
+export function checkSize(store: Store, job: Job): void {
   const room = roomOf(store, job);
   if (room >= 0) return;
   const limit = store.tupleBytesMax - spareBytes;
@@ -114,7 +116,9 @@ export function noteFailure(
   const { details } = job;
   if (failedReason !== undefined) details.failedReason = failedReason;
   if (stacktrace !== undefined) details.stacktrace = stacktrace;
-  if (roomOf(store, job) < 0)
+  // A request has the reason up to three times: in the job, its event, and its parent.
+  const isLong = Buffer.byteLength(JSON.stringify([failedReason, stacktrace])) > failureBytesMax;
+  if (isLong || roomOf(store, job) < 0)
     Object.assign(details, {
       failedReason: details.failedReason?.slice(0, 200),
       stacktrace: undefined,

@@ -65,8 +65,8 @@ export class Store {
   readonly #remembered = new Map<string, SelectedTuple | undefined>();
   /** The last call for each key of `inTurn`. */
   readonly #turns = new Map<string, Promise<unknown>>();
-  /** The calls of `shared` that have not begun. */
-  readonly #waiting = new Map<string, Promise<void>>();
+  /** The calls of `batched` that have not begun. */
+  readonly #batches = new Map<string, { items: unknown[]; results: Promise<unknown[]> }>();
   /** The server's time in ms, minus `performance.now()`. */
   #clockOffsetMs = Number.NEGATIVE_INFINITY;
 
@@ -194,16 +194,35 @@ export class Store {
     return turn;
   }
 
-  /** Like `inTurn`, but all callers that wait share one call. For upkeep that many jobs cause at once. */
-  shared(key: string, call: () => Promise<unknown>): Promise<void> {
-    const waiting = this.#waiting.get(key);
-    if (waiting !== undefined) return waiting;
-    const mustWait = this.#turns.has(key);
-    const turn = this.inTurn(key, async () => {
-      this.#waiting.delete(key);
-      await call();
-    });
-    if (mustWait) this.#waiting.set(key, turn);
-    return turn;
+  /** Like `inTurn`, but the items that wait for a turn share it. `call` returns a result for each of them. */
+  async batched<Item, Result>(
+    key: string,
+    item: Item,
+    call: (items: Item[]) => Promise<Result[]>,
+  ): Promise<Result> {
+    let batch = this.#batches.get(key);
+    if (batch === undefined) {
+      const items: Item[] = [];
+      const results = this.inTurn(key, async () => {
+        // The caller adds its item first.
+        await undefined;
+        this.#batches.delete(key);
+        return await call(items);
+      });
+      batch = { items, results };
+      this.#batches.set(key, batch);
+    }
+    const position = batch.items.push(item) - 1;
+    return (await batch.results)[position] as Result;
+  }
+
+  /** Whether a call of `inTurn` with this key has not ended. */
+  isBusy(key: string): boolean {
+    return this.#turns.has(key);
+  }
+
+  /** For upkeep that many jobs cause at once: all callers that wait share one call. */
+  shared(key: string, call: () => Promise<unknown>): Promise<unknown> {
+    return this.batched(key, undefined, () => call().then(() => []));
   }
 }

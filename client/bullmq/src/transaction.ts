@@ -34,6 +34,7 @@ import {
   type Job,
   type JobKey,
   type JobList,
+  jobKey,
   jobTag,
   keyText,
   properties,
@@ -54,8 +55,8 @@ interface KnownJob {
   readonly stored: SelectedTuple | undefined;
   /** As it is in the transaction. */
   job: Job | undefined;
-  /** `listed`: the transaction does not depend on it. */
-  use: 'listed' | 'read' | 'changed';
+  /** `listed`: the transaction does not depend on it. `found`: only on whether it exists. */
+  use: 'listed' | 'found' | 'read' | 'changed';
   /** Whether the stored job was removed, with its entries. Another one can have its id now. */
   isRemoved: boolean;
 }
@@ -125,16 +126,44 @@ export class Transaction implements Attempt {
 
   /** Undefined if there is none. `isNew` guesses that. */
   async job(key: JobKey, isNew = false): Promise<Job | undefined> {
-    const name = keyText(key);
-    let known = this.#jobs.get(name);
-    if (known === undefined) {
-      let stored = this.isGuessing ? this.store.recall(name) : undefined;
-      if (stored === undefined && !(isNew && this.isGuessing))
-        [stored] = await this.store.select({ read: this.#jobKey(key), fields: headFields });
-      known = this.#know(key, stored);
-    }
-    if (known.use === 'listed') known.use = 'read';
+    const known = await this.#find(key, isNew);
+    if (known.use === 'found') known.use = 'read';
     return known.job;
+  }
+
+  /** Like `job`, but the job can change meanwhile. The transaction only depends on whether it exists. */
+  async find(key: JobKey, isNew = false): Promise<Job | undefined> {
+    return (await this.#find(key, isNew)).job;
+  }
+
+  async #find(key: JobKey, isNew: boolean): Promise<KnownJob> {
+    const name = keyText(key);
+    if (!this.#jobs.has(name)) {
+      const guess = this.isGuessing ? this.store.recall(name) : undefined;
+      if (guess !== undefined || (isNew && this.isGuessing)) this.#know(key, guess);
+      else await this.load([key]);
+    }
+    const known = this.#jobs.get(name) as KnownJob;
+    if (known.use === 'listed') known.use = 'found';
+    return known;
+  }
+
+  /** Reads jobs in one call, so that the methods above need none. Returns those that exist. */
+  async load(keys: readonly JobKey[]): Promise<Job[]> {
+    const reads = keys.map((key) => ({
+      key,
+      statement: { read: jobKey(key), fields: headFields },
+    }));
+    if (reads.length === 0) return [];
+    const result = await this.store.atomic(reads.map(({ statement }) => statement));
+    return reads.flatMap(
+      ({ key, statement }) => this.#know(key, result.tuples(statement)[0]).job ?? [],
+    );
+  }
+
+  /** Whether a job that the transaction knows is in the space already. */
+  isStored(job: JobKey): boolean {
+    return this.#jobs.get(keyText(job))?.stored !== undefined;
   }
 
   /** Reads up to `limit` jobs of a list. Only changing them makes the transaction depend on them. */
@@ -357,7 +386,7 @@ export class Transaction implements Attempt {
     for (const batch of this.#events.values()) statements.push(batch.finish());
     const changes = new Map<string, Statement>();
     for (const [name, known] of this.#jobs) {
-      if (known.use === 'read') statements.push(...this.#jobGuard(known));
+      if (known.use === 'read' || known.use === 'found') statements.push(...this.#jobGuard(known));
       if (known.use !== 'changed') continue;
       const change = this.#jobChange(known);
       statements.push(change);
@@ -399,10 +428,11 @@ export class Transaction implements Attempt {
     return [jobTag, queue, this.#idField(id)];
   }
 
-  #jobGuard({ key, stored }: KnownJob): Statement[] {
+  #jobGuard({ key, stored, use }: KnownJob): Statement[] {
     // No stored job has an id that the counter has yet to give.
     if (typeof this.#idField(key.id) === 'object') return [];
-    return [{ read: this.#jobKey(key), fields: 0, expect: stored?.revision ?? 'none' }];
+    const expect = stored && (use === 'found' ? 'any' : stored.revision);
+    return [{ read: this.#jobKey(key), fields: 0, expect: expect ?? 'none' }];
   }
 
   #jobChange({ key, stored, job, isRemoved }: KnownJob): Statement {
@@ -455,8 +485,9 @@ function entryChange({ key, expect, entry }: KnownEntry): Statement {
 export async function transact<Result>(
   store: Store,
   body: (transaction: Transaction) => Promise<Result | (() => Result | Promise<Result>)>,
+  firstLimit: number = pageTuples,
 ): Promise<Result> {
-  for (let [limit, failures] = [pageTuples, 0]; ; failures += 1) {
+  for (let [limit, failures] = [firstLimit, 0]; ; failures += 1) {
     const transaction = new Transaction(store, { limit, failures });
     try {
       const outcome = await body(transaction).catch(async (error) => {
@@ -474,6 +505,8 @@ export async function transact<Result>(
             `other calls have changed the same jobs during ${failures} attempts; try again`,
             { cause: error },
           );
+        // Fewer jobs meet fewer conflicts.
+        if (failures > 2) limit = shrink(limit);
         if (failures > 1) await sleep(Math.random() * Math.min(2 ** failures, pauseMsMax));
       } else if (!isTooLarge(error)) throw error;
       else if (limit > 1) limit = shrink(limit);
@@ -494,16 +527,17 @@ export async function inChunks<Item, Result>(
   lengthOf: (item: Item) => number = () => 0,
 ): Promise<Result[]> {
   const results: Result[] = [];
-  for (let start = 0, end = 0; start < items.length; start = end) {
-    const done = await transact<Result[]>(store, (transaction) => {
-      const endMax = Math.min(items.length, start + transaction.limit);
+  for (let start = 0, end = 0, limit = pageTuples; start < items.length; start = end) {
+    const attempt = (transaction: Transaction): ReturnType<typeof body> => {
+      limit = transaction.limit;
       let characters = lengthOf(items[start] as Item);
-      for (end = start + 1; end < endMax; end += 1) {
+      for (end = start + 1; end < Math.min(items.length, start + limit); end += 1) {
         characters += lengthOf(items[end] as Item);
         if (characters > chunkCharactersMax) break;
       }
       return body(transaction, items.slice(start, end), start);
-    });
+    };
+    const done = await transact<Result[]>(store, attempt, Math.min(pageTuples, 2 * limit));
     results.push(...done);
   }
   return results;

@@ -116,7 +116,12 @@ function compare(
   const whole = [[path, expected, actual] as const];
   if (!isObject(expected) || !isObject(actual)) return whole;
   if (Array.isArray(expected) !== Array.isArray(actual)) return whole;
-  if (path.endsWith('.events') && hasUnorderedEvents.test(action))
+  // Redis removes old failed jobs, which can release a parent, before it reports the new failure.
+  const releases = /"prev":"waiting-children".*"event":"failed"/;
+  if (
+    path.endsWith('.events') &&
+    (hasUnorderedEvents.test(action) || releases.test(JSON.stringify(expected)))
+  )
     for (const events of [expected, actual] as unknown as { event: string; jobId?: string }[][])
       events.sort((a, b) => (`${a.event} ${a.jobId}` < `${b.event} ${b.jobId}` ? -1 : 1));
   const keys = [...new Set([...Object.keys(expected), ...Object.keys(actual)])];
