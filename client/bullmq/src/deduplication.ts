@@ -1,10 +1,18 @@
 /** BullMQ's option `deduplication`: an entry names the job that has an id, until that job ends or the entry expires. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { computed } from '@tuplet/client';
 import type { DeduplicationOptions } from 'bullmq';
 import { delay } from './states.ts';
 import type { Transaction } from './transaction.ts';
-import { type EntryKey, entryKey, type Job, type JobKey } from './tuples.ts';
+import { type EntryKey, entryColumn, entryKey, type Job, type JobKey } from './tuples.ts';
 
 type Options = DeduplicationOptions & { readonly reschedule?: boolean };
+
+/**
+ * Producers that keep replacing the kept job could stop a worker from ending its own. So after conflicts, the worker
+ * stamps the entry, and producers then wait this long, in ms.
+ */
+const yieldMs = 100;
 
 export function ownerKey(queue: string, id: string): EntryKey {
   return entryKey(queue, 'deduplication', id);
@@ -37,6 +45,8 @@ export async function deduplicate(
   const options: Options | undefined = details.opts.deduplication;
   if (!options?.id) return undefined;
   const entry = await transaction.entry(ownerKey(queue, options.id));
+  if (entry !== undefined && transaction.store.nowMs - entry.number / 1_000 < yieldMs)
+    await sleep(yieldMs);
   const id = entry?.text ?? '';
   const needsState = options.replace || options.keepLastIfActive || options.reschedule;
   const owner =
@@ -86,6 +96,10 @@ export async function jobEnded(
     ownerKey(queue, details.deduplicationId),
     nextKey(queue, details.deduplicationId),
   ];
+  if (transaction.failures > 1)
+    await transaction.store.atomic([
+      { update: key, set: { [entryColumn.number]: computed.timestamp } },
+    ]);
   const [entry, next] = await Promise.all([transaction.entry(key), transaction.entry(keyOfNext)]);
   if (entry?.text === id && entry.leaseMs === undefined) transaction.delete(key);
   if (next === undefined) return undefined;

@@ -188,7 +188,7 @@ export type QueueKind =
   | 'marker'
   /** Number: the timestamp of the last check. Text: the interval in ms. */
   | 'stalled-check'
-  /** Text: the id of the job that has a deduplication id. */
+  /** Text: the id of the job that has a deduplication id. Number: when its worker last asked for a pause. */
   | 'deduplication'
   /** Text: the job to add when that one has ended, in JSON. */
   | 'deduplication-next'
