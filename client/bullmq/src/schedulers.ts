@@ -45,7 +45,7 @@ async function schedule(
 ): Promise<number> {
   transaction.put(schedulerKey(scheduler), { number: atMs, text: JSON.stringify(fields) });
   const key = scheduledJob(scheduler, atMs);
-  const delay = Math.max(0, atMs - nowMs);
+  const delay = Math.max(0, Math.floor(atMs) - nowMs);
   const { name = '', data = '{}' } = fields;
   const opts = { ...options, delay, jobId: key.id };
   transaction.skipId(key.queue);
@@ -97,8 +97,8 @@ export async function upsertScheduler(
   for (let slots = 0; await transaction.job(scheduledJob(scheduler, atMs)); slots += 1) {
     if (!(every || isReplaced) || slots === slotsMax)
       throw failure(every ? codes.slotsTaken : codes.idTaken, { command: 'addJobScheduler' });
-    // With a pattern, Redis would write over the other job, even while it runs.
-    atMs += every || 1;
+    // With a pattern, Redis would write over the other job, even while it runs. A fraction only changes the id.
+    atMs += every || 0.5 / slotsMax;
   }
   const { name, tz, limit, pattern, endDate } = options;
   const all = {

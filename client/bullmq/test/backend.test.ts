@@ -306,8 +306,7 @@ test('a scheduler can be changed while its job for the same time is active', asy
   });
   await once(worker, 'completed');
   t.like(await queue.getDelayed(), [{ data: 'new' }]);
-  // The id of the job contains its time.
-  t.is((await queue.getJobScheduler('new year'))?.next, Number(before?.next) + 1);
+  t.is((await queue.getJobScheduler('new year'))?.next, before?.next);
 });
 
 test('a job can get a flow with many jobs as its child', async (t) => {
