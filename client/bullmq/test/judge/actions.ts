@@ -252,7 +252,8 @@ const managing: Table = {
     2,
     ({ random, call, queue }) =>
       random.flag()
-        ? call(queue, 'setGlobalRateLimit', random.between(1, 5), 2 * longMs)
+        ? // As long as a worker's: since BullMQ 6.9, this duration wins, and before that the other.
+          call(queue, 'setGlobalRateLimit', random.between(1, 5), longMs)
         : call(queue, 'removeGlobalRateLimit'),
   ],
   rateLimit: [
