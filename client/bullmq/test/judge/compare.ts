@@ -31,6 +31,11 @@ const accepted: readonly { action: RegExp; path: RegExp; redis?: unknown; reason
 /** A program ends before a step if its action and what Redis had before it both match a row. */
 const redisBugs: readonly { action: RegExp; before: RegExp; reason: string }[] = [
   {
+    action: /^remove(UnprocessedChildren)?$/,
+    before: /"#([^"]+)":\{[^#]*"unprocessed":\[[^\]]*:\1"/,
+    reason: 'a job is its own child, so Redis removes it with its children',
+  },
+  {
     action: /^drain$/,
     before: /"waiting":\[[^\]]*"repeat:/,
     reason: "beside a scheduler's waiting job, Redis trims the wrong ids from its list",
