@@ -31,11 +31,6 @@ const accepted: readonly { action: RegExp; path: RegExp; redis?: unknown; reason
 /** A program ends before a step if its action and what Redis had before it both match a row. */
 const redisBugs: readonly { action: RegExp; before: RegExp; reason: string }[] = [
   {
-    action: /^remove(UnprocessedChildren)?$/,
-    before: /"#([^"]+)":\{[^#]*"unprocessed":\[[^\]]*:\1"/,
-    reason: 'a job is its own child, so Redis removes it with its children',
-  },
-  {
     action: /^drain$/,
     before: /"waiting":\[[^\]]*"repeat:/,
     reason: "beside a scheduler's waiting job, Redis trims the wrong ids from its list",
@@ -73,7 +68,7 @@ export async function judge(program: Program, redis: Store, subject: Store): Pro
     const action = program.steps[expected.length]?.action ?? '';
     const before = JSON.stringify(expected.findLast(({ listing }) => listing.length > 0) ?? '');
     const meetsBug = redisBugs.some((row) => row.action.test(action) && row.before.test(before));
-    if (meetsBug || isUndefinedBehavior(outcome)) break;
+    if (meetsBug || isUndefinedBehavior(outcome) || removesItself(outcome)) break;
     expected.push(outcome);
   }
   const listings: (readonly string[])[] = [];
@@ -97,6 +92,12 @@ function isUndefinedBehavior({ seen, listing }: Outcome): boolean {
   const changesFirst = listing.some((call) => /moveToFailed|'token-/.test(call));
   const isHalfDone = changesFirst && calls.includes('not in the active state');
   return isHalfDone || /user_script|"stalled":\["[^"]*",/.test(calls);
+}
+
+/** A job is its own child, so Redis has removed it with its children. */
+function removesItself({ seen, listing }: Outcome): boolean {
+  const id = /job\('([^']+)'\)\.removeUnprocessedChildren/.exec(listing.join())?.[1];
+  return id !== undefined && JSON.stringify(seen).includes(`"removed","jobId":"${id}"`);
 }
 
 /** Among the jobs that are due in the same ms, Redis puts a parent whose last child has just ended near the front. */
