@@ -24,6 +24,7 @@ export const releases: Readonly<Record<string, string>> = {
   '0.12.0': 'd18b1ce08befe98303315f5609fcabd8b7c61c09',
   '0.13.0': 'c3d9567fb3a165a450861370bb8c9d17342878d9',
   '0.14.0': '6b248aab62ba63c4b7d1f8007587c335cb71b716',
+  '0.15.0': '8aedc430404cd9b868659afd9e38af9b38d2bc5a',
 };
 
 /** Has a folder for each version, with `data` and the `contents.txt` that clients see in it. */
