@@ -15,7 +15,11 @@ export const space = { name: 'hostile' };
 const callMs = 2_000;
 const hour = { seconds: 3_600, nanos: 0 };
 const large = new Uint8Array(900_000);
-const counter = { space, template: template('counter', any, any, any) };
+/** Matches the large tuple. */
+export const counter: { space: typeof space; template: ReturnType<typeof template> } = {
+  space,
+  template: template('counter', any, any, any),
+};
 const increment = { ...counter, field: 1, delta: encodeValue(1) };
 /** A change whose result has the large tuple three times. */
 const statements = [

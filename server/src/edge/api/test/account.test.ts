@@ -12,6 +12,7 @@ import {
   Attacker,
   allEvents,
   attacks,
+  counter,
   frame,
   prepare,
   space,
@@ -26,7 +27,6 @@ import { Account } from '../../../node/router/user-account.ts';
 const { methods } = contract.TupleSpaceService;
 const mebibyte = 2 ** 20;
 const rights = ['read', 'write', 'take', 'notify'] as const;
-const counter = { space, template: template('counter', any, any) };
 
 /** The bytes in the account of each user, and the users whose account has been full. */
 const counted = new Map<string, number>();
