@@ -206,6 +206,9 @@ class Driver {
 
   async #restartServer(): Promise<Affected> {
     await this.#server.restart();
+    const restartedMs = performance.now();
+    // A worker that is closed while it has no stream keeps its jobs until its lease ends.
+    for (const { worker } of this.#running) await worker.connectedAfter(restartedMs);
     // The clients must be connected again before the clock moves.
     await Promise.all([this.#space.count(), this.#workerClient?.space('jobs').count()]);
     return this.model.jobs;

@@ -1,4 +1,5 @@
 /** A real worker whose handler runs once, and does only what the test tells it. */
+import { setImmediate as turn } from 'node:timers/promises';
 import { type BatchSteps, type Claim, Failure, type Space, t, type Worker } from '@tuplet/client';
 import { failuresMax, type Outcome, times, type WorkerSettings } from './programs.ts';
 
@@ -67,6 +68,13 @@ export class HeldWorker {
       ...alone.map((claim) => claim.step(name, () => run(claim.tuple))),
     ]);
     return { name, ran };
+  }
+
+  /** Resolves when a node has answered the worker after this time of `performance`. */
+  async connectedAfter(timeMs: number): Promise<void> {
+    // The public API does not show the state of a worker's stream.
+    const { stream } = this.#worker as Worker & { stream: { renewedMs: number } };
+    while (stream.renewedMs <= timeMs) await turn();
   }
 
   /** Lets the handler end, and resolves when the server knows its outcome. */
