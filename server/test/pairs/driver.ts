@@ -336,9 +336,12 @@ class Driver {
   async #finish(running: Running, outcome: Outcome): Promise<Affected> {
     const { worker, claim, jobs } = running;
     this.#running = this.#running.filter((other) => other !== running);
-    const aborted = jobs.filter((job) => worker.claimOf(job)?.signal.aborted);
+    const aborted = () => jobs.filter((job) => worker.claimOf(job)?.signal.aborted);
+    const before = aborted();
     await worker.finish(outcome);
-    this.model.finish(claim, outcome, aborted);
+    // A failure does not count if an interruption was on its way to the worker. It arrives before the reply.
+    const hasFailed = outcome === 'retry' || outcome === 'giveUp';
+    this.model.finish(claim, outcome, hasFailed ? aborted() : before);
     return jobs;
   }
 
