@@ -130,7 +130,8 @@ export interface Client extends AsyncDisposable {
   status(): ClientStatus;
   /**
    * Closes the client. Close workers first: the claims of running handlers end, and other workers get
-   * their tuples at once. Workers and `for await` loops over `notify` end normally.
+   * their tuples at once, or after `sessionLeaseMs` if the client is disconnected.
+   * Workers and `for await` loops over `notify` end normally.
    * Other calls that wait for a tuple reject with CLIENT_CLOSED. Calls that do not wait are completed
    * first, for up to 30 s, or until no server has answered for 2 s. If a server has not yet confirmed
    * that your program has received a tuple, `close` waits up to 30 s for it. Never rejects.
