@@ -38,9 +38,7 @@ export async function runHostileUser(
   writeFileSync(tokenFile, adminToken, { mode: 0o600 });
   let isAttacked = false;
   const node = await ServerProcess.start({
-    // All spaces share the recent events, and any traffic fills them: by default up to 128 MiB. This is
-    // what a node with 300 MB keeps.
-    arguments: ['--admin-token-file', tokenFile, '--event-bytes', '2MiB'],
+    arguments: ['--admin-token-file', tokenFile],
     log: (text) => isAttacked && log(text),
   });
   const other = await connect(`tuplet://${node.address}`, { token: adminToken });
