@@ -7,7 +7,7 @@ import { TupleState } from '@tuplet/proto/contract';
 import test from 'ava';
 import { startTestNode } from '../../src/testing.ts';
 import { any, template, tuple } from '../router/bench.ts';
-import { BareSession, countOf, ifExists, jobs, startHouse } from './house.ts';
+import { countOf, ifExists, jobs, startHouse } from './house.ts';
 import { createOldSpace } from './old-spaces.ts';
 
 const { methods } = contract.TupleSpaceService;
@@ -326,21 +326,6 @@ test('a space can keep all its tuples in one slot [6.14]', async (t) => {
     [{ together: true, like: 'shop' }, /either like or together/],
   ] as const)
     t.regex((await t.throwsAsync(client.admin.createSpace('bad', settings))).message, message);
-});
-
-test('a take returns its tuples, even if an older SDK names another partition [4.12, 6.14]', async (t) => {
-  const { bare, client } = await startHouse(t);
-  await client.admin.createSpace('shop', { together: true });
-  const shop = client.space('shop');
-  const { partition } = await shop.write(['order', 1]);
-  const session = await BareSession.open(bare);
-  const operation = session.operation(1);
-  const request = { space: { name: 'shop' }, template: template('order', any), operation };
-  t.not((await bare.call(methods.take, { ...request, wait: ifExists })).found, null);
-  t.is(await shop.count(), 0);
-  const returned = [{ sequence: 1, partition: (partition % 16) + 1 }];
-  await bare.call(methods.acknowledge, { sessionId: session.id, lowWatermark: 1, returned });
-  t.is(await shop.count(), 1);
 });
 
 test('`increment` changes any field that cannot move a tuple to another slot or ordered group [3.11, 6.14]', async (t) => {

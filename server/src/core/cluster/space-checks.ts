@@ -170,17 +170,6 @@ export function fairProblem(
   return { reason: 'ROUTING_RULE', field: `${field}.fair`, message, limit: routingRulesMax };
 }
 
-/** Whether a space has tuples with different tags in one slot. */
-export function joinsTags({
-  settings,
-  rules = settings.rules,
-}: {
-  readonly settings: SpaceSettings;
-  readonly rules?: readonly RoutingRule[];
-}): boolean {
-  return settings.together === true || rules.some((rule) => tagsOfRule(rule).length > 1);
-}
-
 /**
  * A lower limit would not hold a few events. A higher one would mean millions of objects for the
  * garbage collector.

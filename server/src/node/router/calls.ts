@@ -309,10 +309,8 @@ function acknowledge(
     for (const holder of holdersOfTuple(splits, receipt.tuple))
       partOf(holder).receipts.push(receipt);
   }
-  // An older SDK can name the wrong partition.
-  const isUnsure = request.returned.length > 0 && spaces.joinsTags;
   for (const [position, take] of request.returned.entries()) {
-    const partition = isUnsure ? 0 : take.partition;
+    const { partition } = take;
     if (partition !== 0 && !spaces.hasPartition(partition)) {
       const field = `returned[${position}].partition`;
       const failure = invalid('REQUEST_INVALID', field, `there is no partition ${partition}`);

@@ -34,7 +34,7 @@ import {
 } from '../../base/ids.ts';
 import { holdersOfClaim, holdersOfTuple } from '../../core/cluster/lineage.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
-import { joinsTags, keysOf, routingOf, spaceNameProblem } from '../../core/cluster/space-checks.ts';
+import { keysOf, routingOf, spaceNameProblem } from '../../core/cluster/space-checks.ts';
 import { templates } from '../../schema/fields.ts';
 import type { ClaimKey, NewTuple } from '../../schema/gen/log.ts';
 import type { Cut, SpaceRecord, Split } from '../../schema/gen/map.ts';
@@ -291,11 +291,6 @@ export class SpaceDirectory {
 
   hasPartition(partition: number): boolean {
     return partition >= 1 && partition <= this.#map.partitions;
-  }
-
-  /** Whether a space has different tags in one slot. SDKs before 0.4 look for them elsewhere. */
-  get joinsTags(): boolean {
-    return this.#map.spaces().some(joinsTags);
   }
 
   /** Finds a space in this node's map, which can be outdated: see `mayLag`. */
