@@ -143,3 +143,9 @@ export const identityReused: Failure = {
   reason: 'OPERATION_MISMATCH',
   message: 'this sequence number or request id was already used for a different operation',
 };
+
+export const claimLost: Failure = {
+  reason: 'CLAIM_LOST',
+  message:
+    'the claim has ended: it was already settled, its tuple was cancelled, it timed out, or its session ended',
+};

@@ -4,7 +4,7 @@ import { groupBy } from '../../base/group-by.ts';
 import { originOf } from '../../base/ids.ts';
 import { batchShrinking } from '../../core/partition/jobs/job-life.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
-import { type Failure, isFailure } from '../router/failure.ts';
+import { claimLost, type Failure, isFailure } from '../router/failure.ts';
 import { type Answer, type SettleItem, settledBytes, shortened } from '../router/request.ts';
 import { type AssignedJob, type AssignedJobs, interruptionIn } from './assigned-jobs.ts';
 import type { BatchSizes } from './batch-sizes.ts';
@@ -25,11 +25,6 @@ const extendEveryMs = 1_000;
 /** Each of these extensions outlasts an outage of this many ms. The end of the pause takes them back. */
 const outageMsMax = 600_000;
 
-const claimLost: Failure = {
-  reason: 'CLAIM_LOST',
-  message:
-    'the claim has ended: it was already settled, its tuple was cancelled, it timed out, or its session ended',
-};
 const jobStopped: Failure = { reason: 'TUPLE_STOPPED', message: 'the job was stopped' };
 
 /** A report on its way to a partition. */

@@ -22,7 +22,14 @@ import type { Change } from '../../../schema/gen/coordination.ts';
 import type { NewTuple, Operation, SettledClaim, Settlement } from '../../../schema/gen/log.ts';
 import type { Result } from '../../../schema/gen/results.ts';
 import type { Call, CallPorts } from '../call.ts';
-import { type Failure, identityReused, invalid, isFailure, rejectedBy } from '../failure.ts';
+import {
+  claimLost,
+  type Failure,
+  identityReused,
+  invalid,
+  isFailure,
+  rejectedBy,
+} from '../failure.ts';
 import type {
   Answer,
   AtomicRequest,
@@ -373,11 +380,7 @@ function settlementOf(
   const others = layout === undefined ? noPartitions : at.others;
   if (outcome.kind === 'fail')
     return { settlement: outcome, bytes: Buffer.byteLength(outcome.reason) };
-  if (outcome.kind === 'step' && outcome.result !== undefined) {
-    const result = canonicalValue(outcome.result);
-    if (isProblem(result)) return rejectedArgument(result, `${field}step.result`);
-    return { settlement: { ...outcome, result }, bytes: result.length };
-  }
+  if (outcome.kind === 'step') return { settlement: outcome, bytes: outcome.result?.length ?? 0 };
   if (outcome.kind === 'wait') return waitOf(outcome, space, `${field}wait.template`);
   if (outcome.kind !== 'complete') return { settlement: outcome, bytes: 0 };
   if (outcome.results.length + others.length === 0) return completedAlone;
@@ -525,10 +528,4 @@ function answerForOne(answer: Settled, outcome: SettleItem['outcome']['kind']): 
 const jobStopped: Failure = {
   reason: 'TUPLE_STOPPED',
   message: 'the job was stopped or has missed its deadline, so its work must not go on',
-};
-
-const claimLost: Failure = {
-  reason: 'CLAIM_LOST',
-  message:
-    'the claim has ended: it was already settled, its tuple was cancelled, it timed out, or its session ended',
 };
