@@ -57,7 +57,14 @@ import { textLengthMax } from '../../node/schedules/schedule.ts';
 import type { ClaimKey, JobChange, Original, Step } from '../../schema/gen/log.ts';
 import { namesTupleState } from '../../schema/gen/results.ts';
 import { definitionOf, fieldPathOf, orderOf, positionOf } from './definition-codec.ts';
-import { durationMs, RejectedError, reject } from './rejected.ts';
+import {
+  checkCount,
+  checkLength,
+  checkSize,
+  durationMs,
+  RejectedError,
+  reject,
+} from './rejected.ts';
 import { statementsOf } from './statement-codec.ts';
 
 /** Maximum length of the name of a step, in characters. */
@@ -84,6 +91,7 @@ export type RouterCall = Exclude<contract.CallRequest, { readonly kind: 'endCall
  * Frequent requests list their properties one by one. Spreading an object into a larger one costs
  * 1.5 µs for each property that follows (V8 11).
  */
+// biome-ignore lint/complexity/noExcessiveLinesPerFunction: one case for each call.
 export function requestOf(call: RouterCall): Request {
   switch (call.kind) {
     case 'write': {
@@ -152,32 +160,6 @@ export function requestOf(call: RouterCall): Request {
       return takeOf(call);
     case 'replace':
       return replaceOf(call.value);
-    default:
-      return shortRequestOf(call);
-  }
-}
-
-// biome-ignore lint/complexity/noExcessiveLinesPerFunction: one case for each call.
-function shortRequestOf(
-  call: Exclude<
-    RouterCall,
-    {
-      readonly kind:
-        | 'write'
-        | 'writeMany'
-        | 'writeIfAbsent'
-        | 'put'
-        | 'get'
-        | 'atomic'
-        | 'read'
-        | 'readMany'
-        | 'take'
-        | 'takeMany'
-        | 'replace';
-    }
-  >,
-): Request {
-  switch (call.kind) {
     case 'increment':
       return {
         kind: 'increment',
@@ -268,13 +250,7 @@ function head(message: {
 }
 
 function getOf({ space, tag, keys }: contract.GetRequest): Request {
-  if (keys.length < 1 || keys.length > manyMax)
-    reject(
-      'REQUEST_INVALID',
-      'keys',
-      `must have 1 to ${manyMax} keys, got ${keys.length}`,
-      manyMax,
-    );
+  checkLength('keys', keys.length, [1, manyMax], 'keys');
   return { kind: 'get', space: spaceOf(space), tag: required(tag, 'tag'), keys };
 }
 
@@ -446,8 +422,7 @@ export function claimOf(options: contract.ClaimOptions): ClaimRequest {
 }
 
 function batchSizeOf(size: number, field: string): number | undefined {
-  if (size > manyMax)
-    reject('REQUEST_INVALID', field, `must be 1 to ${manyMax}, got ${size}`, manyMax);
+  checkCount(field, size, manyMax);
   return size || undefined;
 }
 
@@ -485,11 +460,7 @@ function searchOf(
 }
 
 function itemsOf({ items, trace }: contract.WriteManyRequest): readonly RequestedTuple[] {
-  if (items.length < 1 || items.length > manyMax) {
-    const message = `must have 1 to ${manyMax} tuples, got ${items.length}`;
-    const reason = items.length < 1 ? 'REQUEST_INVALID' : 'REQUEST_TOO_LARGE';
-    reject(reason, 'items', message, manyMax);
-  }
+  checkSize('items', items.length, [1, manyMax], 'tuples');
   const shared = traceOf(trace, '');
   return items.map((item, position) => {
     const path = `items[${position}].`;
@@ -555,7 +526,7 @@ function copiedSteps(job: contract.Job, tupleBytes: number, field: string): read
       const bytes = canonicalTuple(tuple, limits);
       return isProblem(bytes) ? reject(bytes.reason, `${path}.tuples`, bytes.message) : bytes;
     });
-    if (tuples.length > resultsMax) rejectCount(`${path}.tuples`, tuples.length);
+    checkSize(`${path}.tuples`, tuples.length, [0, resultsMax], 'tuples');
     return { ...stepOf(step, path), ...(tuples.length > 0 && { tuples }) };
   });
   const begun = job.begunSteps.map((name, at): Step => {
@@ -572,11 +543,6 @@ function copiedSteps(job: contract.Job, tupleBytes: number, field: string): read
   return steps;
 }
 
-function rejectCount(field: string, count: number): never {
-  const message = `must have at most ${resultsMax} tuples, got ${count}`;
-  return reject('REQUEST_TOO_LARGE', field, message, resultsMax);
-}
-
 /** Converts a time to Unix ms. Throws RejectedError if a partition cannot store it. */
 function instantMs(time: contract.TimestampMessage | null, field: string): TimestampMs | undefined {
   if (time === null) return undefined;
@@ -587,11 +553,7 @@ function instantMs(time: contract.TimestampMessage | null, field: string): Times
 
 function settleManyOf(message: contract.SettleManyRequest): Request {
   const { items } = message;
-  if (items.length < 1 || items.length > manyMax) {
-    const text = `must have 1 to ${manyMax} claims, got ${items.length}`;
-    const reason = items.length < 1 ? 'REQUEST_INVALID' : 'REQUEST_TOO_LARGE';
-    reject(reason, 'items', text, manyMax);
-  }
+  checkSize('items', items.length, [1, manyMax], 'claims');
   let results = 0;
   // Each joined or returned claim can become a message to another partition.
   let others = 0;
@@ -599,14 +561,8 @@ function settleManyOf(message: contract.SettleManyRequest): Request {
     if (outcome?.kind === 'complete') results += outcome.value.results.length;
     others += joined.length + returned.length;
   }
-  for (const [what, count, max] of [
-    ['results', results, resultsMax],
-    ['joined and returned claims', others, manyMax],
-  ] as const)
-    if (count > max) {
-      const text = `must have at most ${max} ${what} in total, got ${count}`;
-      reject('REQUEST_TOO_LARGE', 'items', text, max);
-    }
+  checkSize('items', results, [0, resultsMax], 'results in total');
+  checkSize('items', others, [0, manyMax], 'joined and returned claims in total');
   const settled = items.map((item, position) => settleItemOf(item, `items[${position}].`));
   return { kind: 'settle', ...head(message), items: settled, many: true };
 }
@@ -625,10 +581,7 @@ export function settleItemOf(
   const returned = claimsOf(item.returned, `${path}returned`);
   const others = returned.filter(({ tuple }) => tuple !== key.tuple);
   const count = joined.length + others.length;
-  if (count > joinedMax) {
-    const text = `joined and returned must have at most ${joinedMax} claims, got ${count}`;
-    reject('REQUEST_TOO_LARGE', `${path}joined`, text, joinedMax);
-  }
+  checkSize(`${path}joined`, count, [0, joinedMax], 'joined and returned claims');
   const settled = outcomeOf(outcome, path);
   const hasResults = settled.kind === 'complete' && settled.results.length > 0;
   // The usual item needs none of the checks and copies below.
@@ -674,7 +627,7 @@ function outcomeOf(
   switch (outcome.kind) {
     case 'complete': {
       const { results } = outcome.value;
-      if (results.length > resultsMax) rejectCount(`${path}complete.results`, results.length);
+      checkSize(`${path}complete.results`, results.length, [0, resultsMax], 'tuples');
       const trace = traceOf(outcome.value.trace, `${path}complete.`);
       if (results.some(({ original }) => original !== null))
         reject('REQUEST_INVALID', `${path}complete.results`, 'a result cannot be a copy');
@@ -710,14 +663,8 @@ function outcomeOf(
 function waitOf({ name, template, count, timeout }: contract.Wait, path: string): RequestedWait {
   if (template === null && timeout === null)
     reject('REQUEST_INVALID', path, 'needs a template, a timeout or both');
-  if (template !== null && template.length > waitTemplateBytesMax) {
-    const message = `must have at most ${waitTemplateBytesMax} bytes, got ${template.length}`;
-    reject('REQUEST_TOO_LARGE', `${path}.template`, message, waitTemplateBytesMax);
-  }
-  if (count > resultsMax) {
-    const message = `must be 1 to ${resultsMax}, got ${count}`;
-    reject('REQUEST_INVALID', `${path}.count`, message, resultsMax);
-  }
+  checkSize(`${path}.template`, template?.length ?? 0, [0, waitTemplateBytesMax], 'bytes');
+  checkCount(`${path}.count`, count, resultsMax);
   return {
     kind: 'wait',
     name: stepNameOf(name, `${path}.name`),
@@ -728,9 +675,8 @@ function waitOf({ name, template, count, timeout }: contract.Wait, path: string)
 }
 
 function stepNameOf(name: string, field: string): string {
-  if (name.length >= 1 && name.length <= stepNameMax) return name;
-  const message = `must have 1 to ${stepNameMax} characters, got ${name.length}`;
-  return reject('REQUEST_INVALID', field, message, stepNameMax);
+  checkLength(field, name.length, [1, stepNameMax], 'characters');
+  return name;
 }
 
 function stepOf({ name, result }: contract.Step, path: string): Step {
@@ -760,11 +706,8 @@ function replaceOf(message: contract.ReplaceRequest): ReplaceRequest {
 
 function acknowledgeOf(message: contract.AcknowledgeRequest): Request {
   const { receipts, returned } = message;
-  for (const [field, { length }] of Object.entries({ receipts, returned }))
-    if (length > manyMax) {
-      const text = `must have at most ${manyMax} entries, got ${length}`;
-      reject('REQUEST_TOO_LARGE', field, text, manyMax);
-    }
+  checkSize('receipts', receipts.length, [0, manyMax], 'entries');
+  checkSize('returned', returned.length, [0, manyMax], 'entries');
   return {
     kind: 'acknowledge',
     session: positive(message.sessionId, 'session_id'),
@@ -792,10 +735,7 @@ export function sessionLeaseOf(lease: contract.DurationMessage | null): number {
 
 function openSessionOf({ lease, name }: contract.OpenSessionRequest): Request {
   const leaseMs = sessionLeaseOf(lease);
-  if (Buffer.byteLength(name) > nameBytesMax) {
-    const message = `must have at most ${nameBytesMax} bytes, got ${Buffer.byteLength(name)}`;
-    reject('REQUEST_INVALID', 'name', message, nameBytesMax);
-  }
+  checkLength('name', Buffer.byteLength(name), [0, nameBytesMax], 'bytes');
   return { kind: 'open-session', leaseMs, name };
 }
 
@@ -834,11 +774,7 @@ function operationOf(id: contract.OperationId | null): Identity | undefined {
 
 /** Converts a request id to hex digits. Throws RejectedError. */
 export function requestIdOf(bytes: Uint8Array, field: string): string {
-  const { length } = bytes;
-  if (length < 1 || length > requestIdBytesMax) {
-    const message = `must have 1 to ${requestIdBytesMax} bytes, got ${length}`;
-    reject('REQUEST_INVALID', field, message, requestIdBytesMax);
-  }
+  checkLength(field, bytes.length, [1, requestIdBytesMax], 'bytes');
   return Buffer.from(bytes).toString('hex');
 }
 

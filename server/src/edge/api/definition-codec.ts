@@ -21,7 +21,7 @@ import { routingRulesMax, sortKeyBytesMax, tagBytesMax } from '../../base/limits
 import { isLimit } from '../../core/partition/definitions/definition.ts';
 import type { Order, Position } from '../../schema/gen/coordination.ts';
 import type { Definition, Limit, Weight } from '../../schema/gen/log.ts';
-import { reject } from './rejected.ts';
+import { checkLength, reject } from './rejected.ts';
 
 /** Maximum number of fields in a key or an index. */
 const keyFieldsMax = 8;
@@ -63,8 +63,7 @@ export function positionOf(cursor: string, order: Order | undefined): Position |
 /** Decodes tags that definitions and groups can name. Throws RejectedError. */
 export function tagsOf(encoded: readonly Uint8Array[], field: string): readonly Value[] {
   const fail = (message: string): never => reject('REQUEST_INVALID', field, message);
-  if (encoded.length < 1 || encoded.length > routingRulesMax)
-    fail(`must have 1 to ${routingRulesMax} tags, got ${encoded.length}`);
+  checkLength(field, encoded.length, [1, routingRulesMax], 'tags');
   const names = new Set<string>();
   return encoded.map((bytes) => {
     if (bytes.length > tagBytesMax) fail(`a tag has ${bytes.length} bytes, limit ${tagBytesMax}`);

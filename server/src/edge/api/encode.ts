@@ -36,6 +36,7 @@ export function withOwnMemory(answer: Success): Success {
 }
 
 /** Encodes the reply to a call. */
+// biome-ignore lint/complexity/noExcessiveLinesPerFunction: one case for each call.
 export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
   switch (kind) {
     case 'read':
@@ -75,25 +76,6 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
         kind,
         value: { definitions: only(answer, 'definitions').definitions.map(definitionMessage) },
       };
-    default:
-      return changeReplyOf(kind, answer);
-  }
-}
-
-type SearchKind =
-  | 'read'
-  | 'readMany'
-  | 'take'
-  | 'takeMany'
-  | 'count'
-  | 'get'
-  | 'atomic'
-  | 'aggregate'
-  | 'define'
-  | 'listDefinitions';
-
-function changeReplyOf(kind: Exclude<RouterCall['kind'], SearchKind>, answer: Success): ReplyInit {
-  switch (kind) {
     case 'write':
     case 'put':
     case 'writeIfAbsent': {

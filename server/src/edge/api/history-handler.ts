@@ -14,7 +14,7 @@ import { callerOf } from './authenticate.ts';
 import { receivedBytes, spaceOf } from './decode.ts';
 import { instant, stored } from './encode.ts';
 import { receiverOf, type UnsentBytes } from './limits/unsent-bytes.ts';
-import { RejectedError, reject } from './rejected.ts';
+import { checkCount, checkLength, RejectedError, reject } from './rejected.ts';
 import { failureOf, grpcErrorOf, isRejection } from './status.ts';
 
 /** How many pages a node searches at the same time, and how many of them for one user or host. */
@@ -133,16 +133,9 @@ function pageRequestOf(
 ): Omit<PageRequest, 'isCancelled'> {
   const { name, settings } = space.record;
   const { max, cursor, reason, containing } = request;
-  if (max > manyMax)
-    reject('REQUEST_INVALID', 'max', `must be 1 to ${manyMax}, got ${max}`, manyMax);
-  if (reason.length > reasonLengthMax) {
-    const message = `can have at most ${reasonLengthMax} characters, got ${reason.length}`;
-    reject('REQUEST_INVALID', 'reason', message, reasonLengthMax);
-  }
-  if (containing.length > valuesMax) {
-    const message = `can have at most ${valuesMax} values, got ${containing.length}`;
-    reject('REQUEST_INVALID', 'containing', message, valuesMax);
-  }
+  checkCount('max', max, manyMax);
+  checkLength('reason', reason.length, [0, reasonLengthMax], 'characters');
+  checkLength('containing', containing.length, [0, valuesMax], 'values');
   // A search asks all partitions, so it only needs the template of the target.
   const target = request.template && space.target(request.template.slice(), 'template');
   if (target !== null && isFailure(target)) throw new RejectedError(target);

@@ -18,6 +18,33 @@ export function reject(reason: ErrorReason, field: string, message: string, limi
   throw new RejectedError(invalid(reason, field, message, limit));
 }
 
+/** Throws RejectedError if a number is above `max`. */
+export function checkCount(field: string, count: number, max: number, unit = ''): void {
+  if (count > max)
+    reject('REQUEST_INVALID', field, `must be at most ${max}${unit}, got ${count}`, max);
+}
+
+type Range = readonly [min: number, max: number];
+
+/** Throws RejectedError if the length of a list, a text or bytes is out of range. */
+export function checkLength(
+  field: string,
+  length: number,
+  range: Range,
+  unit: string,
+  reason: ErrorReason = 'REQUEST_INVALID',
+): void {
+  const [min, max] = range;
+  if (length >= min && length <= max) return;
+  const allowed = min === 0 ? `at most ${max}` : `${min} to ${max}`;
+  reject(reason, field, `must have ${allowed} ${unit}, got ${length}`, max);
+}
+
+/** Like `checkLength`, but too much is REQUEST_TOO_LARGE. */
+export function checkSize(field: string, size: number, range: Range, unit: string): void {
+  checkLength(field, size, range, unit, size > range[1] ? 'REQUEST_TOO_LARGE' : 'REQUEST_INVALID');
+}
+
 /**
  * Converts a duration to ms, rounded up. Throws RejectedError if it is below `leastMs` or above 100
  * years.

@@ -6,7 +6,7 @@ import { atomicTuplesMax } from '../../base/limits.ts';
 import type { Assignment, Statement } from '../../schema/gen/log.ts';
 import type { AtomicResult } from '../../schema/gen/results.ts';
 import { statementsBytes, statementsProblem } from '../../schema/statements.ts';
-import { durationMs, reject } from './rejected.ts';
+import { checkSize, durationMs, reject } from './rejected.ts';
 
 const actions: Readonly<Record<Action, Statement['action'] | undefined>> = {
   [Action.UNSPECIFIED]: undefined,
@@ -27,11 +27,7 @@ const sources: Readonly<Record<Source, Assignment['source']>> = {
 
 /** Throws RejectedError. */
 export function statementsOf(messages: readonly contract.Statement[]): readonly Statement[] {
-  const { length } = messages;
-  if (length < 1 || length > atomicTuplesMax) {
-    const message = `must have 1 to ${atomicTuplesMax} statements, got ${length}`;
-    reject(length < 1 ? 'REQUEST_INVALID' : 'REQUEST_TOO_LARGE', 'statements', message);
-  }
+  checkSize('statements', messages.length, [1, atomicTuplesMax], 'statements');
   const statements = messages.map(statementOf);
   const problem = statementsProblem(statements);
   if (problem !== undefined) reject('REQUEST_INVALID', problem.field, problem.message);

@@ -22,7 +22,7 @@ import {
   textOf,
 } from './decode.ts';
 import { stored } from './encode.ts';
-import { durationMs, RejectedError, reject } from './rejected.ts';
+import { checkCount, durationMs, RejectedError, reject } from './rejected.ts';
 import { statusOf } from './status.ts';
 
 const concurrencyMax = 4_096;
@@ -77,11 +77,6 @@ export function decodeRunning({ running }: contract.WorkStart): readonly Assignm
       batchId,
     };
   });
-}
-
-export function checkCount(field: string, count: number, max: number, unit = ''): void {
-  if (count > max)
-    reject('REQUEST_INVALID', field, `must be at most ${max}${unit}, got ${count}`, max);
 }
 
 /** Throws RejectedError, unless the report can still end its job. */

@@ -21,15 +21,9 @@ import { receivedBytes } from './decode.ts';
 import type { ExchangePorts, ExchangeStream } from './exchange.ts';
 import { replyOverheadBytes } from './limits/reply-budget.ts';
 import { type Receiver, receiverOf } from './limits/unsent-bytes.ts';
-import { RejectedError, reject } from './rejected.ts';
+import { checkCount, RejectedError, reject } from './rejected.ts';
 import { failureOf, grpcErrorOf, isRejection } from './status.ts';
-import {
-  checkCount,
-  decodeOptions,
-  decodeReport,
-  decodeRunning,
-  encodeResponse,
-} from './work-codec.ts';
+import { decodeOptions, decodeReport, decodeRunning, encodeResponse } from './work-codec.ts';
 
 /** Functions of the gateway that a worker's stream uses. */
 export interface WorkPorts extends Omit<ExchangePorts, 'router' | 'topology' | 'streams'> {
