@@ -84,7 +84,7 @@ export interface GatewayOptions {
   readonly router: Router;
   readonly eventSources: EventSources;
   readonly historyPage: HistoryPorts['page'];
-  readonly admin: Omit<AdminPorts, 'call' | 'failed' | 'spaces'>;
+  readonly admin: Omit<AdminPorts, 'call' | 'failed' | 'spaces' | keyof StreamPorts>;
   /** The data of groups, for backups. */
   readonly stateOf: StreamPorts['stateOf'];
   readonly snapshotCluster: StreamPorts['snapshotCluster'];
@@ -361,9 +361,6 @@ export class Gateway {
         ...options.admin,
         spaces: router.spaces,
         call: (...call) => router.call(...call),
-        failed,
-      },
-      streams: {
         stateOf,
         snapshotCluster,
         view,

@@ -5,7 +5,7 @@ import type { PartitionHost } from '../../node/groups/partition-host.ts';
 import { ReadBroken } from '../../node/peer-rpc/group-reads.ts';
 import { type Failure, invalid } from '../../node/router/failure.ts';
 import { FileDamaged, SnapshotDamaged } from '../../node/storage/damage.ts';
-import type { AdminStreams } from './admin/admin-streams.ts';
+import type { AdminMethods } from './admin/admin.ts';
 import { RejectedError } from './rejected.ts';
 
 /** Size of the messages of ReadGroup, in bytes. */
@@ -24,7 +24,7 @@ export interface ReadGroupPorts {
 }
 
 /** Returns the method. It serves at most `groupReadsMax` clients at a time. */
-export function readGroupMethod(): AdminStreams['readGroup'] {
+export function readGroupMethod(): AdminMethods<'readGroup'>['readGroup'] {
   let reads = 0;
   return async function* readGroup(request, { view, stateOf }) {
     if (reads >= groupReadsMax) {

@@ -8,7 +8,6 @@ import type {
 } from '@grpc/grpc-js';
 import * as contract from '@tuplet/proto/contract';
 import { type AdminPorts, adminHandlers } from './admin/admin.ts';
-import { adminStreams, type StreamPorts } from './admin/admin-streams.ts';
 import { type RouterCall, receivedBytes } from './decode.ts';
 import { Exchange, type ExchangePorts } from './exchange.ts';
 import { exchangeInterceptor } from './exchange-call.ts';
@@ -24,7 +23,6 @@ interface ServicePorts {
   readonly notify: NotifyPorts;
   readonly history: HistoryPorts;
   readonly admin: AdminPorts;
-  readonly streams: StreamPorts;
 }
 
 /** The properties of an API method that its handler needs. */
@@ -48,12 +46,9 @@ export function addServices(server: Server, ports: ServicePorts): void {
   const { methods: history } = contract.HistoryService;
   for (const name of Object.keys(history) as (keyof typeof history)[])
     add(server, { ...history[name], responseStream: true }, historyHandler(ports.history, name));
-  const handlers: Record<string, unknown> = {
-    ...adminHandlers(ports.admin),
-    ...adminStreams(ports.streams),
-  };
+  const handlers = adminHandlers(ports.admin);
   for (const [name, method] of Object.entries(contract.AdminService.methods))
-    add(server, method, handlers[name] ?? notOffered);
+    add(server, { ...method, responseStream: true }, handlers[name]);
 }
 
 /** Returns the server's interceptors. Exchange and Work bypass the streams of grpc-js. */

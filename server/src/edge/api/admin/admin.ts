@@ -1,6 +1,6 @@
 /** AdminService: manages spaces and reports the state of this node. */
 
-import type { ServerUnaryCall, sendUnaryData } from '@grpc/grpc-js';
+import type { ServerWritableStream } from '@grpc/grpc-js';
 import {
   doneBytesDefault,
   durationOfMs,
@@ -32,9 +32,9 @@ import { callerOf, clientText } from '../authenticate.ts';
 import { receivedBytes, requestIdOf } from '../decode.ts';
 import { orderOf, tagsOf } from '../definition-codec.ts';
 import { durationMs, RejectedError, reject } from '../rejected.ts';
-import { failureOf, grpcStatusOf, isRejection } from '../status.ts';
+import { failureOf, grpcErrorOf, isRejection } from '../status.ts';
 import { accessMethods } from './access-admin.ts';
-import type { StreamName } from './admin-streams.ts';
+import { type StreamName, type StreamPorts, streamMethods } from './admin-streams.ts';
 import { type ClusterPorts, clusterMethods } from './cluster-admin.ts';
 import { catchUp, changeMap, problemFailure } from './map-failure.ts';
 
@@ -53,7 +53,7 @@ interface PartitionState {
 }
 
 /** Functions of the node that AdminService calls. */
-export interface AdminPorts {
+export interface AdminPorts extends StreamPorts {
   readonly map: Pick<AccessMap, 'access' | 'accessRevision'> & {
     readonly clusterId: string;
     readonly partitions: number;
@@ -82,7 +82,8 @@ export interface AdminPorts {
   failed(error: unknown): void;
 }
 
-type Methods = Omit<typeof contract.AdminService.methods, StreamName>;
+type Methods = typeof contract.AdminService.methods;
+type Reply<Name extends keyof Methods> = Parameters<Methods[Name]['response']['encode']>[0];
 
 /** The client that makes a call. */
 interface AdminClient {
@@ -98,18 +99,20 @@ export type AdminMethods<Name extends keyof Methods> = {
     request: ReturnType<Methods[Each]['request']['decode']>,
     ports: AdminPorts,
     client: AdminClient,
-  ) => Promise<Parameters<Methods[Each]['response']['encode']>[0]>;
+  ) => Each extends StreamName ? AsyncIterable<Reply<Each>> : Promise<Reply<Each>>;
 };
 
-type Handler = (call: ServerUnaryCall<Buffer, Buffer>, callback: sendUnaryData<Buffer>) => void;
+type Stream = ServerWritableStream<Buffer, Buffer>;
+type Handler = (stream: Stream) => void;
 
-/** Returns the handlers by method name. */
+/** Returns the handlers by method name. Over the network, a unary reply is a stream of one message. */
 export function adminHandlers(ports: AdminPorts): Record<string, Handler> {
   const methods: AdminMethods<keyof Methods> = {
     ...spaceMethods,
     ...nodeMethods,
     ...clusterMethods,
     ...accessMethods,
+    ...streamMethods(),
   };
   const names = Object.keys(methods) as (keyof Methods)[];
   return Object.fromEntries(names.map((name) => [name, handlerOf(ports, name, methods[name])]));
@@ -121,27 +124,47 @@ function handlerOf<Name extends keyof Methods>(
   run: AdminMethods<Name>[Name],
 ): Handler {
   const { request, response } = contract.AdminService.methods[name];
-  const answer = async (call: ServerUnaryCall<Buffer, Buffer>): Promise<Buffer> => {
-    const decoded = request.decode(receivedBytes(call.request), 'reject');
-    const caller = callerOf(call.metadata);
+  const answer = async (stream: Stream): Promise<void> => {
+    const decoded = request.decode(receivedBytes(stream.request), 'reject');
+    const caller = callerOf(stream.metadata);
     // Clients ask for the routing of a space before they use it, so this needs any right in it.
     const space = name === 'describeSpace' ? (decoded as { name: string }) : undefined;
     const rejection = caller?.rejectionOf(name, space && { name: space.name });
     if (rejection !== undefined) throw new RejectedError(rejection);
-    const client = clientText(caller, call.getPeer());
+    const client = clientText(caller, stream.getPeer());
     const changed = (change: string): void => ports.changed?.(client, change);
-    const found = await run(decoded as never, ports, { caller, changed });
-    const { buffer, byteOffset, length } = response.encode(found as never);
-    return Buffer.from(buffer, byteOffset, length);
+    const result: Promise<unknown> | AsyncIterable<unknown> = run(decoded as never, ports, {
+      caller,
+      changed,
+    });
+    for await (const message of result instanceof Promise ? [await result] : result) {
+      if (stream.cancelled || stream.destroyed) return;
+      const bytes = Buffer.from(response.encode(message as never));
+      if (!stream.write(bytes)) await drained(stream);
+    }
+    stream.end();
   };
-  return (call, callback) =>
-    void answer(call).then(
-      (bytes) => callback(null, bytes),
-      (error: unknown) => {
-        if (!isRejection(error)) ports.failed(error);
-        callback(grpcStatusOf(failureOf(error)));
-      },
-    );
+  return (stream) => {
+    // The client has disconnected, so ignore the error.
+    stream.on('error', () => undefined);
+    answer(stream).catch((error: unknown) => {
+      if (!isRejection(error)) ports.failed(error);
+      stream.emit('error', grpcErrorOf(failureOf(error)));
+    });
+  };
+}
+
+/**
+ * Resolves when the connection has accepted the written data, or when the client has disconnected.
+ */
+function drained(stream: Stream): Promise<void> {
+  return new Promise((resolve) => {
+    const end = (): void => {
+      for (const event of ['drain', 'close', 'cancelled']) stream.off(event, end);
+      resolve();
+    };
+    for (const event of ['drain', 'close', 'cancelled']) stream.on(event, end);
+  });
 }
 
 const spaceMethods: AdminMethods<

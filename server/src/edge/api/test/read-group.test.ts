@@ -6,24 +6,28 @@ import test from 'ava';
 import { failureOf } from '../../../../test/gateway/client.ts';
 import type { ClusterView } from '../../../core/cluster/cluster-view.ts';
 import { SnapshotDamaged } from '../../../node/storage/damage.ts';
-import { adminStreams } from '../admin/admin-streams.ts';
+import { type AdminPorts, adminHandlers } from '../admin/admin.ts';
 
 test('a reader that finds a damaged snapshot has to retry', async (t) => {
   const request = Buffer.from(contract.ReadGroupRequest.encode({ group: 1 }));
-  const stream = Object.assign(new EventEmitter(), { request, write: () => true });
+  const stream = Object.assign(new EventEmitter(), {
+    request,
+    write: () => true,
+    getPeer: () => '',
+  });
   const ended = new Promise<ServiceError>((resolve) => stream.on('error', resolve));
-  adminStreams({
+  const ports: Partial<AdminPorts> = {
     async stateOf() {
       return (async function* () {
         yield new Uint8Array(10);
         throw new SnapshotDamaged('a bad checksum', { file: 'one', offset: 10 });
       })();
     },
-    snapshotCluster: () => t.fail(),
     view: { partitions: 1 } as ClusterView,
     failed: (error) => t.fail(String(error)),
-    diagnostics: async () => [],
-  }).readGroup(stream as unknown as ServerWritableStream<Buffer, Buffer>);
+  };
+  const { readGroup } = adminHandlers(ports as AdminPorts);
+  readGroup?.(stream as unknown as ServerWritableStream<Buffer, Buffer>);
   const { reason = 'INTERNAL', message } = failureOf(await ended);
   t.true(errorRow(reason).retryable, reason);
   t.regex(message, /is damaged; the node is repairing it/);
