@@ -157,15 +157,6 @@ export class Writer {
     this.position = position + 4;
   }
 
-  /** Writes a safe integer of 0 or more as eight bytes, little-endian. */
-  fixed64(value: number): void {
-    if (!Number.isSafeInteger(value) || value < 0) {
-      throw rejectValue(`${value} is not an integer in 0..2^53-1`);
-    }
-    this.fixed32(value >>> 0);
-    this.fixed32(Math.floor(value / TWO_32));
-  }
-
   /** Writes an IEEE 754 double, little-endian. */
   double(value: number): void {
     scratch.setFloat64(0, value, true);
@@ -358,13 +349,6 @@ export class Reader {
     return unzigzag(this.low, this.high);
   }
 
-  /** Reads a zigzag integer within ±(2^53-1). */
-  sint64Safe(): number {
-    const value = this.sint64();
-    if (typeof value === 'bigint') throw malformed('integer exceeds 2^53-1');
-    return value;
-  }
-
   /** Reads a boolean. As protobuf specifies, every number except 0 is true. */
   bool(): boolean {
     this.lanes();
@@ -379,14 +363,6 @@ export class Reader {
     return (
       upper + (byteAt(bytes, at) | (byteAt(bytes, at + 1) << 8) | (byteAt(bytes, at + 2) << 16))
     );
-  }
-
-  /** Reads eight bytes, little-endian, unsigned. Rejects numbers above 2^53-1. */
-  fixed64(): number {
-    const low = this.fixed32();
-    const high = this.fixed32();
-    if (high > 0x1f_ffff) throw malformed('unsigned integer exceeds 2^53-1');
-    return high * TWO_32 + low;
   }
 
   /** Reads an IEEE 754 double. */

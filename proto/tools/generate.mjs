@@ -89,27 +89,6 @@ const SCALARS = {
     write: (v) => `writer.int64(${v})`,
     read: 'reader.int64()',
   },
-  sint64: {
-    type: 'number',
-    empty: '0',
-    wire: 0,
-    write: (v) => `writer.sint64(${v})`,
-    read: 'reader.sint64Safe()',
-  },
-  fixed32: {
-    type: 'number',
-    empty: '0',
-    wire: 5,
-    write: (v) => `writer.fixed32(${v})`,
-    read: 'reader.fixed32()',
-  },
-  fixed64: {
-    type: 'number',
-    empty: '0',
-    wire: 1,
-    write: (v) => `writer.fixed64(${v})`,
-    read: 'reader.fixed64()',
-  },
   double: {
     type: 'number',
     empty: '0',

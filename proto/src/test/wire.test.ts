@@ -58,7 +58,6 @@ test('integers survive every encoding, and are encoded like the protobuf runtime
       new Reader(sint).sint64() === value,
       new Reader(int).int64() === value,
       new Reader(written((writer) => writer.uint64(size))).uint64() === size,
-      new Reader(written((writer) => writer.fixed64(size))).fixed64() === size,
     ];
     return back.every((one) => one);
   });
@@ -72,7 +71,6 @@ test('a writer rejects numbers that do not fit', (t) => {
     (writer) => writer.uint32(0.5),
     (writer) => writer.uint64(2 ** 53),
     (writer) => writer.uint64(-1),
-    (writer) => writer.fixed64(2 ** 53),
     (writer) => writer.int32(2 ** 31),
     (writer) => writer.int64(2 ** 53),
     (writer) => writer.sint64(Number.NaN),
