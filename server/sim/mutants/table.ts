@@ -169,12 +169,7 @@ const sessionEnds: readonly Mutant[] = [
     '',
     'sessions',
   ),
-  one(
-    'snapshots omit the homes of sessions',
-    snapshot,
-    'counts.home += 1;\n            this.#item((writer) => writeHome(writer, home));',
-    '',
-  ),
+  one('snapshots omit the homes of sessions', snapshot, "yield* this.#put('home', home);", ';'),
 ];
 
 const receipts: readonly Mutant[] = [
@@ -436,7 +431,7 @@ const notification: readonly Mutant[] = [
   one(
     'snapshots omit the recent events',
     snapshot,
-    'for (const run of runsOf(this.#eventLog)) {\n            this.#item((writer) => writeEvents(writer, run));\n            yield;\n        }\n        counts.events = this.#eventLog.count;',
+    'for (const run of runsOf(this.#eventLog)) {\n            this.#item((writer) => writeEvents(writer, run));\n            yield;\n        }\n        counts.add(ItemField.events, this.#eventLog.count);',
     '',
     'snapshots',
   ),

@@ -3,7 +3,7 @@
  */
 import { copyBytes, type Writer } from '@tuplet/proto';
 import { addressBytes } from '../../../base/file-address.ts';
-import type { SessionId, TimestampMs, TupleId } from '../../../base/ids.ts';
+import type { SessionId, TupleId } from '../../../base/ids.ts';
 import {
   decodeMessage,
   lengthTag,
@@ -14,12 +14,16 @@ import {
 import { type WaitRequest, writeWaitRequest } from '../../../schema/gen/log.ts';
 import {
   type DefinitionItem,
+  type EndedSession,
   type HistoryItem,
   type KnownSession,
   type OperationRecord,
   type ReaderItem,
+  type RequestResult,
+  type ReturningTuples,
   readRequestResult,
   type SnapshotEnd,
+  type SnapshotHeader,
   type SnapshotJob,
   type SnapshotOutboxMessage,
   writeDefinitionItem,
@@ -72,38 +76,80 @@ export const ItemField = {
   definition: 18,
 } as const;
 
-/** Number of items of each kind. */
-export type ItemCounts = { -readonly [K in keyof SnapshotEnd]: SnapshotEnd[K] };
+/** Counts the items of a snapshot. Of events and returning tuples, it counts those in the items. */
+export class ItemCounts {
+  readonly #byField: (number | undefined)[] = [];
 
-/** A counter for each kind, starting at 0. */
-export function noItems(): ItemCounts {
-  return {
-    tuples: 0,
-    known: 0,
-    home: 0,
-    ended: 0,
-    requests: 0,
-    events: 0,
-    operations: 0,
-    returning: 0,
-    jobs: 0,
-    outboxMessages: 0,
-    readers: undefined,
-    histories: undefined,
-    waits: undefined,
-    definitions: undefined,
-  };
+  add(field: number, count = 1): void {
+    this.#byField[field] = (this.#byField[field] ?? 0) + count;
+  }
+
+  /** The counts as the last item. Newer kinds are absent if they have no items. */
+  end(): SnapshotEnd {
+    const counts = this.#byField;
+    return {
+      tuples: counts[ItemField.tuple] ?? 0,
+      known: counts[ItemField.known] ?? 0,
+      home: counts[ItemField.home] ?? 0,
+      ended: counts[ItemField.ended] ?? 0,
+      requests: counts[ItemField.request] ?? 0,
+      events: counts[ItemField.events] ?? 0,
+      operations: counts[ItemField.operation] ?? 0,
+      returning: counts[ItemField.returning] ?? 0,
+      jobs: counts[ItemField.job] ?? 0,
+      outboxMessages: counts[ItemField.outboxMessage] ?? 0,
+      readers: counts[ItemField.reader],
+      histories: counts[ItemField.history],
+      waits: counts[ItemField.wait],
+      definitions: counts[ItemField.definition],
+    };
+  }
 }
 
-/** Writes an item as a message. */
-function writeItem<T>(
+/** The content of each kind of item that is one message. */
+export interface ItemContents {
+  header: SnapshotHeader;
+  known: Omit<KnownSession, 'session'> & { readonly id: SessionId };
+  operation: OperationRecord;
+  home: HomeSession;
+  ended: EndedSession;
+  request: RequestResult;
+  returning: ReturningTuples;
+  job: SnapshotJob;
+  outboxMessage: SnapshotOutboxMessage;
+  end: SnapshotEnd;
+  reader: ReaderItem;
+  history: HistoryItem;
+  wait: WaitRequest;
+  definition: DefinitionItem;
+}
+export type ItemKind = keyof ItemContents;
+
+const writers: { [Kind in ItemKind]: (writer: Writer, content: ItemContents[Kind]) => void } = {
+  header: writeSnapshotHeader,
+  known: writeKnown,
+  operation: writeOperationRecord,
+  home: writeHome,
+  ended: writeEndedSession,
+  request: writeRequestResult,
+  returning: writeReturningTuples,
+  job: writeSnapshotJob,
+  outboxMessage: writeSnapshotOutboxMessage,
+  end: writeSnapshotEnd,
+  reader: writeReaderItem,
+  history: writeHistoryItem,
+  wait: writeWait,
+  definition: writeDefinition,
+};
+
+/** Writes an item without its length. */
+export function writeItem<Kind extends ItemKind>(
   writer: Writer,
-  field: number,
-  write: (writer: Writer, content: T) => void,
-  content: T,
+  kind: Kind,
+  content: ItemContents[Kind],
 ): void {
-  const mark = openField(writer, field);
-  write(writer, content);
+  const mark = openField(writer, ItemField[kind]);
+  writers[kind](writer, content);
   writer.close(mark);
 }
 
@@ -120,7 +166,7 @@ export function writeHeader(
   state: PartitionState,
   level: number = state.level,
 ): void {
-  writeItem(writer, ItemField.header, writeSnapshotHeader, {
+  writeItem(writer, 'header', {
     level,
     partition: state.partition,
     appliedIndex: state.appliedIndex,
@@ -216,39 +262,21 @@ export function writeTuple(
   writer.position = at;
 }
 
-export function writeKnown(
-  writer: Writer,
-  {
-    id,
-    lowWatermark,
-    closed,
-    dividedTake,
-  }: Omit<KnownSession, 'session'> & { readonly id: SessionId },
-): void {
-  const known = { session: id, lowWatermark, closed, dividedTake };
-  writeItem(writer, ItemField.known, writeKnownSession, known);
+function writeKnown(writer: Writer, known: ItemContents['known']): void {
+  const { id, lowWatermark, closed, dividedTake } = known;
+  writeKnownSession(writer, { session: id, lowWatermark, closed, dividedTake });
 }
 
-export function writeOperation(writer: Writer, operation: OperationRecord): void {
-  writeItem(writer, ItemField.operation, writeOperationRecord, operation);
-}
-
-export function writeHome(writer: Writer, home: HomeSession): void {
+function writeHome(writer: Writer, home: HomeSession): void {
   const { id: session, leaseMs, name, state, touched, owner } = home;
   const ended = state === 'ended';
-  const content = { session, leaseMs, name, ended, touched: [...touched], owner };
-  writeItem(writer, ItemField.home, writeHomeSession, content);
-}
-
-export function writeEnded(writer: Writer, session: SessionId, endedAtMs: TimestampMs): void {
-  writeItem(writer, ItemField.ended, writeEndedSession, { session, endedAtMs });
+  writeHomeSession(writer, { session, leaseMs, name, ended, touched: [...touched], owner });
 }
 
 /** Writes the result of a request, which is already encoded, but perhaps at a higher level. */
 export function writeRequest(writer: Writer, record: Uint8Array): void {
   if (writer.level < levels.levelMax) {
-    const result = decodeMessage(readRequestResult, record);
-    writeItem(writer, ItemField.request, writeRequestResult, result);
+    writeItem(writer, 'request', decodeMessage(readRequestResult, record));
     return;
   }
   writer.uint32(lengthTag(ItemField.request));
@@ -273,17 +301,9 @@ export function* returningItems(state: PartitionState): Generator<readonly Tuple
   if (ids.length > 0) yield ids;
 }
 
-export function writeReturning(writer: Writer, tuples: readonly TupleId[]): void {
-  writeItem(writer, ItemField.returning, writeReturningTuples, { tuples });
-}
-
 /** The present jobs of a partition in the format of snapshots. */
 export function* jobItems({ jobs, tuples }: PartitionState): Generator<SnapshotJob> {
   for (const row of jobs.rows()) yield savedJob(tuples.idOf(row), jobs.of(row));
-}
-
-export function writeJob(writer: Writer, job: SnapshotJob): void {
-  writeItem(writer, ItemField.job, writeSnapshotJob, job);
 }
 
 /** The messages in the outbox, in order for each receiver. */
@@ -292,28 +312,12 @@ export function* outboxMessageItems({ outbox }: PartitionState): Generator<Snaps
     for (const outboxMessage of outbox.to(to)) yield { to, outboxMessage };
 }
 
-export function writeOutboxMessageItem(writer: Writer, outboxMessage: SnapshotOutboxMessage): void {
-  writeItem(writer, ItemField.outboxMessage, writeSnapshotOutboxMessage, outboxMessage);
-}
-
-export function writeReader(writer: Writer, item: ReaderItem): void {
-  writeItem(writer, ItemField.reader, writeReaderItem, item);
-}
-
-export function writeHistory(writer: Writer, item: HistoryItem): void {
-  writeItem(writer, ItemField.history, writeHistoryItem, item);
-}
-
-export function writeWait(writer: Writer, wait: WaitRequest): void {
+function writeWait(writer: Writer, wait: WaitRequest): void {
   needLevel(writer, featureLevels.jobLife, 'a job that waits');
-  writeItem(writer, ItemField.wait, writeWaitRequest, wait);
+  writeWaitRequest(writer, wait);
 }
 
-export function writeDefinition(writer: Writer, item: DefinitionItem): void {
+function writeDefinition(writer: Writer, item: DefinitionItem): void {
   needLevel(writer, featureLevels.definitions, 'the definition of a tag');
-  writeItem(writer, ItemField.definition, writeDefinitionItem, item);
-}
-
-export function writeEnd(writer: Writer, counts: ItemCounts): void {
-  writeItem(writer, ItemField.end, writeSnapshotEnd, counts);
+  writeDefinitionItem(writer, item);
 }

@@ -22,6 +22,7 @@ import {
   readSnapshotHeader,
   readSnapshotJob,
   readSnapshotOutboxMessage,
+  type SnapshotEnd,
 } from '../../../schema/gen/snapshot.ts';
 import type { ReadRecord } from '../file-references.ts';
 import { loadedJob } from '../jobs/job.ts';
@@ -35,13 +36,13 @@ import {
 } from '../sessions.ts';
 import { noRow, type Row } from '../tuples/rows.ts';
 import { ItemStream } from './item-stream.ts';
-import { type ItemCounts, ItemField, noItems } from './snapshot-items.ts';
+import { ItemCounts, ItemField } from './snapshot-items.ts';
 import { LoadedTuple, readAddress, readTuple } from './tuple-load.ts';
 
 /** Add the chunks of a snapshot in order; they can have any size. */
 export class SnapshotLoader {
   readonly #limits: Partial<StateLimits>;
-  readonly #counts = noItems();
+  readonly #counts = new ItemCounts();
   #state: PartitionState | undefined;
   #last = 0;
   #known: KnownSession | undefined;
@@ -80,7 +81,7 @@ export class SnapshotLoader {
     if (this.#last !== ItemField.end || !this.#stream.isBetweenItems)
       throw malformed('a snapshot ends early');
     const state = required(this.#state);
-    if (this.#counts.tuples !== this.#expected)
+    if (this.#counts.end().tuples !== this.#expected)
       throw malformed('the number of tuples differs from the header');
     while (this.resume());
     const { handed, claimed } = state.tuples.counts();
@@ -124,44 +125,30 @@ export class SnapshotLoader {
       return;
     }
     const state = required(this.#state);
-    if (field === ItemField.tuple) {
-      this.#loadTuple(reader, state);
-      this.#counts.tuples += 1;
-    } else if (field === ItemField.known) this.#loadKnown(reader, state);
+    let count = 1;
+    if (field === ItemField.tuple) this.#loadTuple(reader, state);
+    else if (field === ItemField.known) this.#loadKnown(reader, state);
     else if (field === ItemField.operation) this.#loadOperation(reader, state);
-    else if (field === ItemField.home) {
-      loadHome(reader, state);
-      this.#counts.home += 1;
-    } else if (field === ItemField.ended) {
+    else if (field === ItemField.home) loadHome(reader, state);
+    else if (field === ItemField.ended) {
       const { session, endedAtMs } = readEndedSession(reader);
       state.sessions.mark(session, endedAtMs);
-      this.#counts.ended += 1;
-    } else if (field === ItemField.request) {
-      state.requests.load(rest(reader));
-      this.#counts.requests += 1;
-    } else if (field === ItemField.events) {
-      this.#counts.events += state.eventLog.load(reader);
-    } else if (field === ItemField.returning) this.#loadReturning(reader, state);
+    } else if (field === ItemField.request) state.requests.load(rest(reader));
+    else if (field === ItemField.events) count = state.eventLog.load(reader);
+    else if (field === ItemField.returning) count = this.#loadReturning(reader, state);
     else if (field === ItemField.job) this.#loadJob(reader, state);
     else if (field === ItemField.outboxMessage) {
-      // Copy the outbox message, because the memory of the chunk is reused.
-      const { to, outboxMessage } = readSnapshotOutboxMessage(new Reader(rest(reader).slice()));
+      const { to, outboxMessage } = readSnapshotOutboxMessage(copied(reader));
       state.outbox.load(to, outboxMessage);
-      this.#counts.outboxMessages += 1;
-    } else if (field === ItemField.reader) {
-      state.readers.load(readReaderItem(reader));
-      this.#counts.readers = (this.#counts.readers ?? 0) + 1;
-    } else if (field === ItemField.history) {
+    } else if (field === ItemField.reader) state.readers.load(readReaderItem(reader));
+    else if (field === ItemField.history)
       state.finished.load({ item: readHistoryItem(reader), address: this.#takeAddress() });
-      this.#counts.histories = (this.#counts.histories ?? 0) + 1;
-    } else if (field === ItemField.wait) {
-      state.waits.add(readWaitRequest(reader));
-      this.#counts.waits = (this.#counts.waits ?? 0) + 1;
-    } else if (field === ItemField.definition) {
-      state.definitions.load(readDefinitionItem(new Reader(rest(reader).slice())));
-      this.#counts.definitions = (this.#counts.definitions ?? 0) + 1;
-    } else if (field === ItemField.end) checkEnd(reader, this.#counts);
+    else if (field === ItemField.wait) state.waits.add(readWaitRequest(reader));
+    else if (field === ItemField.definition)
+      state.definitions.load(readDefinitionItem(copied(reader)));
+    else if (field === ItemField.end) checkEnd(reader, this.#counts.end());
     else throw malformed(`an item of the snapshot has the unknown kind ${field}`);
+    this.#counts.add(field, count);
   }
 
   #loadTuple(reader: Reader, state: PartitionState): void {
@@ -179,32 +166,29 @@ export class SnapshotLoader {
     state.sessions.divideTake(session, dividedTake);
     this.#known = required(state.sessions.known(session));
     for (const sequence of closed) this.#known.operations.set(sequence, closedOperation);
-    this.#counts.known += 1;
   }
 
-  #loadReturning(reader: Reader, state: PartitionState): void {
+  /** Returns the number of tuples. */
+  #loadReturning(reader: Reader, state: PartitionState): number {
     const { tuples } = readReturningTuples(reader);
     state.returns.add(tuples.map((id) => heldRow(state, id)));
     this.#handed += tuples.length;
-    this.#counts.returning += tuples.length;
+    return tuples.length;
   }
 
   #loadJob(reader: Reader, state: PartitionState): void {
-    // Copy the job, because the memory of the chunk is reused.
-    const job = readSnapshotJob(new Reader(rest(reader).slice()));
+    const job = readSnapshotJob(copied(reader));
     const { tuple, claimedAtMs } = job;
     const row = state.tuples.rowOf(tuple);
     if (row === noRow || state.tuples.rows.isClaimed(row) !== (claimedAtMs !== undefined))
       throw malformed('a job has no tuple, or one in another state');
     state.jobs.set(row, loadedJob(job));
     if (claimedAtMs !== undefined) this.#claimed += 1;
-    this.#counts.jobs += 1;
   }
 
   #loadOperation(reader: Reader, state: PartitionState): void {
     const known = required(this.#known);
-    // Copy the result, because the memory of the chunk is reused.
-    const record = readOperationRecord(new Reader(rest(reader).slice()));
+    const record = readOperationRecord(copied(reader));
     const { sequence, handed: ids, change, atMs } = record;
     if (change?.kind === 'handed')
       throw malformed('the result of an operation contains handed-over tuples');
@@ -218,7 +202,6 @@ export class SnapshotLoader {
     const space = row === noRow ? named : state.tuples.rows.space(row);
     state.sessions.add({ session: known.id, sequence }, { handed, change, bytes, space, atMs });
     this.#handed += handed.filter((row) => !state.tuples.rows.isClaimed(row)).length;
-    this.#counts.operations += 1;
   }
 }
 
@@ -279,12 +262,17 @@ function rest(reader: Reader): Uint8Array {
   return reader.bytes.subarray(start, reader.end);
 }
 
-function checkEnd(reader: Reader, counts: ItemCounts): void {
+/** Copies the rest of an item whose bytes the state keeps, because the memory of the chunk is reused. */
+function copied(reader: Reader): Reader {
+  return new Reader(rest(reader).slice());
+}
+
+function checkEnd(reader: Reader, counts: SnapshotEnd): void {
   const expected = readSnapshotEnd(reader);
   for (const [kind, count] of Object.entries(counts)) {
-    if (count !== expected[kind as keyof ItemCounts]) {
+    if (count !== expected[kind as keyof SnapshotEnd]) {
       throw malformed(
-        `a snapshot has ${count} ${kind} items, but its end says ${expected[kind as keyof ItemCounts]}`,
+        `a snapshot has ${count} ${kind} items, but its end says ${expected[kind as keyof SnapshotEnd]}`,
       );
     }
   }

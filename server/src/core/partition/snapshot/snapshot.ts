@@ -7,7 +7,7 @@
 
 import { type NumberMap, Writer } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
-import type { Sequence, SessionId, TupleId } from '../../../base/ids.ts';
+import type { Sequence, SessionId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import type { WaitRequest } from '../../../schema/gen/log.ts';
 import type {
   DefinitionItem,
@@ -23,28 +23,19 @@ import type { PartitionState } from '../partition-state.ts';
 import { closedOperation, type HomeSession, type KnownSession } from '../sessions.ts';
 import { type PageColumns, pageRows, RowContent, readCell } from '../tuples/rows.ts';
 import {
+  type ItemContents,
+  ItemCounts,
   ItemField,
+  type ItemKind,
   jobItems,
-  noItems,
   outboxMessageItems,
   returningItems,
-  writeDefinition,
-  writeEnd,
-  writeEnded,
   writeEvents,
   writeHeader,
-  writeHistory,
-  writeHome,
-  writeJob,
-  writeKnown,
-  writeOperation,
-  writeOutboxMessageItem,
+  writeItem,
   writeRawItem,
-  writeReader,
   writeRequest,
-  writeReturning,
   writeTuple,
-  writeWait,
 } from './snapshot-items.ts';
 
 /** Default size of a chunk, in bytes. It takes about a millisecond. */
@@ -87,6 +78,7 @@ export class SnapshotCut {
   readonly #waits: readonly WaitRequest[];
   readonly #definitions: readonly DefinitionItem[];
   readonly #items: Generator<void>;
+  readonly #counts = new ItemCounts();
   readonly #content = new RowContent();
   /** The current slice is full at this size. */
   #sliceBytes = 0;
@@ -162,86 +154,59 @@ export class SnapshotCut {
     this.#writer.close(mark);
   }
 
+  /** Writes and counts an item, and yields. */
+  *#put<Kind extends ItemKind>(
+    kind: Kind,
+    content: ItemContents[Kind],
+    count = 1,
+  ): Generator<void> {
+    this.#counts.add(ItemField[kind], count);
+    this.#item((writer) => writeItem(writer, kind, content));
+    yield;
+  }
+
   /** Writes the items. Yields when the slice is full, and after each item of a session or log. */
   *#write(): Generator<void> {
-    const counts = noItems();
+    const counts = this.#counts;
     for (const [index, page] of this.#pages.entries()) {
-      counts.tuples += yield* this.#writePage(page, index * pageRows);
+      counts.add(ItemField.tuple, yield* this.#writePage(page, index * pageRows));
       this.#state.tuples.rows.cutHasRead(index);
     }
     this.#releaseTuples();
     for (const session of this.#known) {
       const known = this.#saved.get(session) ?? saveKnown(this.#state, session);
       this.#saved.set(session, undefined);
-      counts.known += 1;
-      this.#item((writer) => writeKnown(writer, known));
-      yield;
-      counts.operations += known.operations.length;
-      for (const operation of known.operations) {
-        this.#item((writer) => writeOperation(writer, operation));
-        yield;
-      }
+      yield* this.#put('known', known);
+      for (const operation of known.operations) yield* this.#put('operation', operation);
     }
-    for (const home of this.#home) {
-      counts.home += 1;
-      this.#item((writer) => writeHome(writer, home));
-      yield;
-    }
+    for (const home of this.#home) yield* this.#put('home', home);
     for (const [i, session] of this.#endedIds.entries()) {
-      counts.ended += 1;
-      const endedMs = this.#endedTimestamps[i];
-      this.#item((writer) => writeEnded(writer, session as SessionId, endedMs as never));
-      yield;
+      const endedAtMs = this.#endedTimestamps[i] as TimestampMs;
+      yield* this.#put('ended', { session: session as SessionId, endedAtMs });
     }
     for (const share of this.#requests) {
       for (const record of recordsOf(share)) {
         this.#item((writer) => writeRequest(writer, record));
         yield;
       }
-      counts.requests += share.count;
+      counts.add(ItemField.request, share.count);
     }
     for (const run of runsOf(this.#eventLog)) {
       this.#item((writer) => writeEvents(writer, run));
       yield;
     }
-    counts.events = this.#eventLog.count;
-    for (const ids of this.#returning) {
-      counts.returning += ids.length;
-      this.#item((writer) => writeReturning(writer, ids));
-      yield;
-    }
-    for (const { id, job } of this.#jobs) {
-      counts.jobs += 1;
-      this.#item((writer) => writeJob(writer, savedJob(id, job)));
-      yield;
-    }
-    counts.outboxMessages = this.#outboxMessages.length;
-    for (const outboxMessage of this.#outboxMessages) {
-      this.#item((writer) => writeOutboxMessageItem(writer, outboxMessage));
-      yield;
-    }
-    for (const item of this.#readers) {
-      counts.readers = (counts.readers ?? 0) + 1;
-      this.#item((writer) => writeReader(writer, item));
-      yield;
-    }
+    counts.add(ItemField.events, this.#eventLog.count);
+    for (const tuples of this.#returning) yield* this.#put('returning', { tuples }, tuples.length);
+    for (const { id, job } of this.#jobs) yield* this.#put('job', savedJob(id, job));
+    for (const message of this.#outboxMessages) yield* this.#put('outboxMessage', message);
+    for (const item of this.#readers) yield* this.#put('reader', item);
     for (const { item, address } of this.#histories) {
-      counts.histories = (counts.histories ?? 0) + 1;
       if (address !== undefined) writeRawItem(this.#writer, ItemField.address, address);
-      this.#item((writer) => writeHistory(writer, item));
-      yield;
+      yield* this.#put('history', item);
     }
-    if (this.#waits.length > 0) counts.waits = this.#waits.length;
-    for (const wait of this.#waits) {
-      this.#item((writer) => writeWait(writer, wait));
-      yield;
-    }
-    if (this.#definitions.length > 0) counts.definitions = this.#definitions.length;
-    for (const item of this.#definitions) {
-      this.#item((writer) => writeDefinition(writer, item));
-      yield;
-    }
-    this.#item((writer) => writeEnd(writer, counts));
+    for (const wait of this.#waits) yield* this.#put('wait', wait);
+    for (const item of this.#definitions) yield* this.#put('definition', item);
+    this.#item((writer) => writeItem(writer, 'end', counts.end()));
   }
 
   *#writePage(page: PageColumns, firstRow: number): Generator<void, number> {
@@ -286,16 +251,17 @@ function checkWritable(
 ): void {
   const writer = new Writer();
   writer.level = level;
-  if (wait !== undefined) writeWait(writer, wait);
+  if (wait !== undefined) writeItem(writer, 'wait', wait);
   for (const { space, definition } of state.definitions.all())
-    writeDefinition(writer, { kind: 'definition', space, definition });
-  for (const item of state.readers.items()) if (item.kind === 'readers') writeReader(writer, item);
+    writeItem(writer, 'definition', { kind: 'definition', space, definition });
+  for (const item of state.readers.items())
+    if (item.kind === 'readers') writeItem(writer, 'reader', item);
   for (const job of jobItems(state)) {
     writer.reset();
-    writeJob(writer, job);
+    writeItem(writer, 'job', job);
   }
   for (const outboxMessage of outboxMessages) {
     writer.reset();
-    writeOutboxMessageItem(writer, outboxMessage);
+    writeItem(writer, 'outboxMessage', outboxMessage);
   }
 }

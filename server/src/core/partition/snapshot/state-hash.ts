@@ -14,19 +14,9 @@ import {
   jobItems,
   outboxMessageItems,
   returningItems,
-  writeDefinition,
-  writeEnded,
   writeHeader,
-  writeHistory,
-  writeHome,
-  writeJob,
-  writeKnown,
-  writeOperation,
-  writeOutboxMessageItem,
-  writeReader,
-  writeReturning,
+  writeItem,
   writeTuple,
-  writeWait,
 } from './snapshot-items.ts';
 
 /** A 64-bit sum in two halves. */
@@ -61,14 +51,15 @@ export function stateHashOf(state: PartitionState): bigint {
   addTuples(sum, state);
   for (const known of state.sessions.allKnown()) {
     const saved = saveKnown(state, known);
-    sum.add(0, (writer) => writeKnown(writer, saved));
+    sum.add(0, (writer) => writeItem(writer, 'known', saved));
     for (const each of saved.operations)
-      sum.add(known.id, (writer) => writeOperation(writer, each));
+      sum.add(known.id, (writer) => writeItem(writer, 'operation', each));
   }
-  for (const home of state.sessions.allHome()) sum.add(0, (writer) => writeHome(writer, home));
+  for (const home of state.sessions.allHome())
+    sum.add(0, (writer) => writeItem(writer, 'home', home));
   let position = 0;
-  for (const [session, endedMs] of state.sessions.allEnded()) {
-    sum.add(position, (writer) => writeEnded(writer, session, endedMs));
+  for (const [session, endedAtMs] of state.sessions.allEnded()) {
+    sum.add(position, (writer) => writeItem(writer, 'ended', { session, endedAtMs }));
     position += 1;
   }
   for (const record of state.requests.cut().flatMap((share) => [...recordsOf(share)])) {
@@ -79,17 +70,18 @@ export function stateHashOf(state: PartitionState): bigint {
     sum.add(position, (writer) => writer.lengthDelimited(record));
     position += 1;
   }
-  for (const ids of returningItems(state)) {
-    sum.add(position, (writer) => writeReturning(writer, ids));
+  for (const tuples of returningItems(state)) {
+    sum.add(position, (writer) => writeItem(writer, 'returning', { tuples }));
     position += 1;
   }
-  for (const job of jobItems(state)) sum.add(0, (writer) => writeJob(writer, job));
+  for (const job of jobItems(state)) sum.add(0, (writer) => writeItem(writer, 'job', job));
   for (const outboxMessage of outboxMessageItems(state))
-    sum.add(0, (writer) => writeOutboxMessageItem(writer, outboxMessage));
-  for (const item of state.readers.items()) sum.add(0, (writer) => writeReader(writer, item));
-  for (const wait of state.waits.all()) sum.add(0, (writer) => writeWait(writer, wait));
+    sum.add(0, (writer) => writeItem(writer, 'outboxMessage', outboxMessage));
+  for (const item of state.readers.items())
+    sum.add(0, (writer) => writeItem(writer, 'reader', item));
+  for (const wait of state.waits.all()) sum.add(0, (writer) => writeItem(writer, 'wait', wait));
   for (const item of state.definitions.items()) {
-    sum.add(position, (writer) => writeDefinition(writer, item));
+    sum.add(position, (writer) => writeItem(writer, 'definition', item));
     position += 1;
   }
   addHistories(sum, state);
@@ -103,7 +95,7 @@ function addHistories(sum: Sum, { finished, files }: PartitionState): void {
     if (item.kind === 'history') space = item.options.space;
     if (item.kind === 'filter') continue;
     const whole = item.kind === 'block' && address ? { ...item, jobs: files.read(address) } : item;
-    sum.add(space, (writer) => writeHistory(writer, whole));
+    sum.add(space, (writer) => writeItem(writer, 'history', whole));
   }
 }
 
