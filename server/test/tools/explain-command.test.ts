@@ -19,11 +19,11 @@ test('explain names the condition that keeps tuples out', async (t) => {
     { fields: [1, 2, 'length'], count: 1 },
   ]);
   const { text } = await explained(client, space, 'job,6,us');
-  t.regex(text, /\nthe number of fields +1 +job,6,us,extra\n/);
+  t.regex(text, /\n1 +job,6,us,extra +it has 4 fields, but the template asks for 3\n/);
   await space.write(['size', '640']);
   t.regex(
     (await explained(client, space, 'size,?int')).text,
-    /\nfield 1 +1 +size,"640" +"640" \(string\)$/,
+    /\n1 +size,"640" +field 1 is a text \("640"\), but the template asks for a whole number$/,
   );
 });
 
@@ -33,7 +33,7 @@ test('explain does not look for failed conditions if the template matches a read
   t.notRegex((await explained(client, space, 'job,?int')).text, /NO MATCH BECAUSE/);
   const claim = await space.claim(['job', 5]);
   await space.write(['job', 6]);
-  t.regex((await explained(client, space, 'job,5')).text, /\nfield 1 +1 +job,6 /);
+  t.regex((await explained(client, space, 'job,5')).text, /\n1 +job,6 +field 1 is 6, /);
   await claim.release();
 });
 
@@ -56,7 +56,7 @@ test('explain compares tuples with another first field if there are no others', 
   await space.write(['mail', 1]);
   t.regex(
     (await explained(client, space, 'fax,"5"; fax,7,>1')).text,
-    /\n\nNO MATCH BECAUSE OF .*\nfields 0, 1 +1 +mail,1$/,
+    /NO MATCH BECAUSE\n1 +mail,1 +field 0 is mail, [^;]*; field 1 is a whole number [^;]*$/,
   );
 });
 

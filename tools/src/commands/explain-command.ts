@@ -15,19 +15,15 @@ import { clientCommand, examples, withClient } from '../client-command.ts';
 import { defined } from '../defined.ts';
 import { definitionJson, definitionText } from '../definitions.ts';
 import { definitionsHoldingBack } from '../jobs/held-back.ts';
-import { type Compared, compared, type Subject } from '../jobs/mismatch.ts';
-import { formatTuple, formatValue } from '../language/format.ts';
-import { matcherKind } from '../language/format-template.ts';
+import { type Compared, compared, mismatchOf } from '../jobs/mismatch.ts';
+import { formatTuple } from '../language/format.ts';
 import { parseTemplate } from '../language/language.ts';
 import { shortened, type Tuple, table, tupleJson, tupleStates } from '../output.ts';
 import { causeFor, causeText } from './job-command.ts';
 import { addOrderOptions } from './tuple-commands.ts';
 
-/** Ready tuples that fail on the same conditions of a template. */
-interface Miss {
-  readonly fields: readonly Subject[];
-  /** The oldest of them. */
-  readonly example: Tuple;
+/** The oldest of the ready tuples that fail on the same conditions of a template, and their number. */
+interface Miss extends Compared {
   count: number;
 }
 
@@ -84,7 +80,7 @@ export async function explained(
   const matches = await countsOf(space, template);
   const searches = await admin.explainTake(space.name, template, order).catch(notPermitted);
   const limited = matches.ready === 0 ? [] : await definitionsHoldingBack(space, template);
-  const misses = matches.ready > 0 ? [] : nearestMisses(await compared(space, template));
+  const misses = matches.ready > 0 ? [] : groupMisses(await compared(space, template));
   const oldest =
     matches.ready === 0
       ? undefined
@@ -110,7 +106,11 @@ export async function explained(
       limited: limited.map(definitionJson),
       cause: cause?.text ?? null,
       searches,
-      misses: misses.map(({ example, ...miss }) => ({ ...miss, example: tupleJson(example) })),
+      misses: misses.map(({ fields, count, tuple }) => ({
+        fields,
+        count,
+        example: tupleJson(tuple),
+      })),
     },
     text: parts.join('\n\n'),
   };
@@ -152,38 +152,19 @@ function showSearches(searches: readonly PartitionSearch[] | undefined): string 
   );
 }
 
-const missHeads = ['NO MATCH BECAUSE OF', 'READY', 'SUCH AS', 'ITS VALUE'];
+const missHeads = ['READY', 'SUCH AS', 'NO MATCH BECAUSE'];
 
-function missRow({ fields, example, count }: Miss): readonly string[] {
-  const [field] = fields;
-  const isValue = fields.length === 1 && typeof field === 'number';
-  const tuple = shortened(formatTuple(example as readonly Writable[]));
-  const value = isValue ? valueText(example[field] as Writable) : '';
-  return [fieldsText(fields), String(count), tuple, value];
+function missRow(miss: Miss): readonly string[] {
+  const example = shortened(formatTuple(miss.tuple as readonly Writable[]));
+  return [String(miss.count), example, mismatchOf(miss).why];
 }
 
-/** A value with its kind, because `5` and `5.0` look alike. */
-function valueText(value: Writable): string {
-  return `${shortened(formatValue(value))} (${matcherKind(value)})`;
-}
-
-/** Formats subjects, such as `field 2` or `fields 2, 3 and the number of fields`. */
-function fieldsText(fields: readonly Subject[]): string {
-  const numbers = fields.filter((field) => field !== 'length');
-  const some =
-    numbers.length === 0 ? [] : [`field${numbers.length === 1 ? '' : 's'} ${numbers.join(', ')}`];
-  return [...some, ...(fields.includes('length') ? ['the number of fields'] : [])].join(' and ');
-}
-
-/** Those that fail on the fewest conditions come first. */
-function nearestMisses(all: readonly Compared[]): readonly Miss[] {
+function groupMisses(all: readonly Compared[]): readonly Miss[] {
   const misses = new Map<string, Miss>();
-  for (const { tuple, fields } of all) {
-    const miss = misses.get(String(fields)) ?? { fields, example: tuple, count: 0 };
+  for (const each of all) {
+    const miss = misses.get(String(each.fields)) ?? { ...each, count: 0 };
     miss.count += 1;
-    misses.set(String(fields), miss);
+    misses.set(String(each.fields), miss);
   }
-  return [...misses.values()]
-    .sort((one, other) => one.fields.length - other.fields.length)
-    .slice(0, missesShown);
+  return [...misses.values()].slice(0, missesShown);
 }

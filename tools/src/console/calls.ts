@@ -62,9 +62,7 @@ export function consoleCalls(client: Client, feed: Known): ConsoleCalls {
         countsOf(space, template),
         compared(space, template),
       ]);
-      const nearest = found
-        .toSorted((one, other) => one.fields.length - other.fields.length)
-        .slice(0, missesShown);
+      const nearest = found.slice(0, missesShown);
       const tuples = nearest.map(({ tuple }) => tuple);
       const shown = await shownTuples(client, tuples, listedLength);
       const misses = nearest.map((each) => mismatchOf(each));

@@ -20,7 +20,7 @@ import { shortened, type Tuple } from '../output.ts';
 import { readSome } from './find.ts';
 
 /** What a condition is about: the field at a position, from 0, or the number of fields. */
-export type Subject = number | 'length';
+type Subject = number | 'length';
 
 /** A tuple, and the conditions of a template on which it fails. */
 export interface Compared {
@@ -60,7 +60,7 @@ function failedFields(
 
 /**
  * Compares a template with ready tuples that have the same first field, or with any if there are none.
- * Returns those that do not match.
+ * Returns those that do not match: the nearest first, and of equally near ones the oldest.
  */
 export async function compared(space: Space, template: Template): Promise<readonly Compared[]> {
   const patterns = patternsOf(templateBytes(template));
@@ -71,7 +71,8 @@ export async function compared(space: Space, template: Template): Promise<readon
   const tuples = alike.length > 0 ? alike : await read([t.rest]);
   return tuples
     .flatMap((tuple) => compare(patterns, tuple) ?? [])
-    .filter(({ fields }) => fields.length > 0);
+    .filter(({ fields }) => fields.length > 0)
+    .sort((one, other) => one.fields.length - other.fields.length);
 }
 
 /** The texts that some patterns name as their first field. */

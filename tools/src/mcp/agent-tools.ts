@@ -286,13 +286,10 @@ function addCountingTools(host: Host): void {
         countsOf(space, wanted),
         compared(space, wanted),
       ]);
-      const closest = misses
-        .toSorted((one, other) => one.fields.length - other.fields.length)
-        .slice(0, missesShown)
-        .map((miss) => ({
-          tuple: shortened(formatTuple(miss.tuple as readonly Value[]), missLength),
-          why: mismatchOf(miss).why,
-        }));
+      const closest = misses.slice(0, missesShown).map((miss) => ({
+        tuple: shortened(formatTuple(miss.tuple as readonly Value[]), missLength),
+        why: mismatchOf(miss).why,
+      }));
       return { counts: matches, closest };
     },
   });
