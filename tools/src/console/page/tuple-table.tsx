@@ -1,6 +1,6 @@
 /** The table of tuples with their states and failures. On a phone, each row is a card. */
 import type { JSX } from 'preact';
-import type { ShownTuple } from '../api.ts';
+import type { Miss, ShownTuple } from '../api.ts';
 import { Details, Fields, State, Time, useRows } from './parts.tsx';
 import { linkTo } from './place.ts';
 
@@ -16,7 +16,8 @@ export function TupleTable({
   choice,
 }: {
   readonly space: string;
-  readonly shown: readonly ShownTuple[];
+  /** Tuples that miss a template show the reason instead of their details. */
+  readonly shown: readonly (ShownTuple & Partial<Miss>)[];
   /** Undefined: rows cannot be selected. */
   readonly choice?: Choice | undefined;
 }): JSX.Element {
@@ -41,7 +42,7 @@ export function TupleTable({
             )}
             <th scope="col">Tuple</th>
             <th scope="col">State</th>
-            <th scope="col">Details</th>
+            <th scope="col">{shown[0]?.why === undefined ? 'Details' : 'Why it does not match'}</th>
             <th scope="col">Written</th>
           </tr>
         </thead>
@@ -64,15 +65,13 @@ export function TupleTable({
               )}
               <td class="tuple">
                 <a data-row href={linkTo('tuples', space, { template: tuple.template }, tuple.id)}>
-                  <Fields fields={tuple.fields} />
+                  <Fields fields={tuple.fields} differs={tuple.differs} />
                 </a>
               </td>
               <td>
                 <State state={tuple.state} />
               </td>
-              <td class="details">
-                <Details tuple={tuple} />
-              </td>
+              <td class="details">{tuple.why ?? <Details tuple={tuple} />}</td>
               <td data-label="written">
                 <Time ms={tuple.writtenMs} />
               </td>

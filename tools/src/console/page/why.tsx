@@ -1,17 +1,16 @@
 import type { JSX } from 'preact';
-import type { Miss, Sample, ShownTuple } from '../api.ts';
+import type { Sample } from '../api.ts';
 import {
   duration,
-  Fields,
   Loading,
   OtherSpaces,
   StateLinks,
   some,
   TemplateField,
-  Time,
   useCall,
 } from './parts.tsx';
 import { linkTo } from './place.ts';
+import { TupleTable } from './tuple-table.tsx';
 
 /** Waiting calls beside ready tuples, and which field keeps them apart. */
 export function Why({
@@ -108,7 +107,7 @@ function Ready({
           <code>tuplet write --space {space} 'job,42'</code>
         </p>
       )}
-      {tuples.length > 0 && <Table space={space} tuples={tuples} />}
+      {tuples.length > 0 && <TupleTable space={space} shown={tuples} />}
     </section>
   );
 }
@@ -150,45 +149,7 @@ function Explanation({
           )}
         </p>
       )}
-      {misses.length > 0 && <Table space={space} tuples={misses} />}
+      {misses.length > 0 && <TupleTable space={space} shown={misses} />}
     </section>
-  );
-}
-
-function Table({
-  space,
-  tuples,
-}: {
-  readonly space: string;
-  readonly tuples: readonly (ShownTuple & Partial<Miss>)[];
-}): JSX.Element {
-  const isCompared = tuples.some(({ why }) => why !== undefined);
-  return (
-    <div class="table cards">
-      <table>
-        <thead>
-          <tr>
-            <th scope="col">Tuple</th>
-            {isCompared && <th scope="col">Why it does not match</th>}
-            <th scope="col">Written</th>
-          </tr>
-        </thead>
-        <tbody>
-          {tuples.map((tuple) => (
-            <tr key={tuple.id}>
-              <td class="tuple">
-                <a data-row href={linkTo('tuples', space, { template: tuple.template }, tuple.id)}>
-                  <Fields fields={tuple.fields} differs={tuple.differs} />
-                </a>
-              </td>
-              {isCompared && <td class="details">{tuple.why}</td>}
-              <td data-label="written">
-                <Time ms={tuple.writtenMs} />
-              </td>
-            </tr>
-          ))}
-        </tbody>
-      </table>
-    </div>
   );
 }
