@@ -12,8 +12,8 @@ export interface LevelRange {
   readonly levelMax: number;
 }
 
-/** The levels that this version supports. Version 0.8.0 has level 16, 0.9.0 level 17, 0.11.0 level 18, 0.13.0 level 19, 0.14.0 level 20, and 0.15.0 level 21. */
-export const levels: LevelRange = { levelMin: 16, levelMax: 21 };
+/** The levels that this version supports. Version 0.8.0 has level 16, 0.9.0 level 17, 0.11.0 level 18, 0.13.0 level 19, 0.14.0 level 20, 0.15.0 level 21, and 0.16.0 level 22. */
+export const levels: LevelRange = { levelMin: 16, levelMax: 22 };
 /** The simulator changes `levels`, but not what the code can write. */
 const { levelMax: newest } = levels;
 
@@ -48,6 +48,8 @@ export const featureLevels = {
   requeuedEvent: 17,
   /** Stored results that contain tuples have a time, after which the tuples are erased. */
   resultTimes: 17,
+  /** Ranges leave out a revived job whose unique key has gone to another tuple. */
+  revivedWithoutKey: 22,
   /** The clock of a partition can be set (semantics 4.33). */
   setClock: 17,
   /** The budget of a space also limits the events of its named readers, and the steps of its jobs. */

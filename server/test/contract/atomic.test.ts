@@ -277,7 +277,12 @@ test('a range leaves out a job that has lost its key, because its `onDead` has f
   await space.read(orders, { states: ['dead'], waitMs: 60_000 });
   await worker.close();
   await space.write(['order', 1, 'new']);
-  t.is(await count(space, { update: ['order', 'old'], range: { limit: 1 }, set: { 2: 'x' } }), 0);
+  const update = { update: ['order', 'old'], range: { limit: 1 }, set: { 2: 'x' } };
+  t.is(await count(space, update), 0);
+  t.deepEqual(await select(space, allOrders), [['order', 1, 'new']]);
+
+  t.is(await space.jobs.redrive(orders), 1);
+  t.is(await count(space, update), 0, 'the key would have two tuples');
   t.deepEqual(await select(space, allOrders), [['order', 1, 'new']]);
 });
 

@@ -164,7 +164,7 @@ export class Model {
   /** Semantics 7.18: the jobs of a tenant that a range finds. */
   sorted(tenant: string): Job[] {
     return this.jobs
-      .filter((job) => job.tenant === tenant && !job.isReplaced && this.withKey(job).includes(job))
+      .filter((job) => job.tenant === tenant && this.present(job) === job)
       .sort((one, other) => one.number - other.number);
   }
 

@@ -27,7 +27,7 @@ import type {
 } from '../../../schema/gen/log.ts';
 import type { AtomicResult, SelectedTuple } from '../../../schema/gen/results.ts';
 import { added } from '../increment.ts';
-import { cancelJob, isLeftToUndo, mustBeEnded } from '../jobs/job-life.ts';
+import { cancelJob, mustBeEnded } from '../jobs/job-life.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { noRow, type Row } from '../tuples/rows.ts';
 import type { Defined } from './definitions.ts';
@@ -214,9 +214,10 @@ class Planner {
   #range(
     { action }: Statement,
     range: IndexRange,
-    { sorted }: UniqueKeys,
+    keys: UniqueKeys,
     prefix: Uint8Array,
   ): [readonly Row[], number] {
+    const { sorted } = keys;
     const { tuples, jobs, timestampMs } = this.#state;
     const used = this.#used;
     if (sorted === undefined)
@@ -243,8 +244,7 @@ class Planner {
       const isGone =
         tuples.rows.state(row) === 'handed' ||
         tuples.rows.isExpired(row, timestampMs) ||
-        jobs.of(row).newer !== undefined ||
-        isLeftToUndo(this.#state, row);
+        !keys.hasKey(row);
       const isBusy =
         action !== 'read' && (tuples.rows.isHeld(row) || jobs.hasOlder(tuples.idOf(row)));
       if (!isGone && !isBusy) return rows.push(row) < range.limit;

@@ -9,6 +9,7 @@ import {
   writePathKey,
 } from '@tuplet/proto';
 import type { Definition } from '../../../schema/gen/log.ts';
+import { featureLevels } from '../../../schema/levels.ts';
 import { isLeftToUndo } from '../jobs/job-life.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { noRow, type Row } from '../tuples/rows.ts';
@@ -70,6 +71,15 @@ export class UniqueKeys {
   /** The present tuple among some versions, or `noRow`. */
   presentOf(versions: readonly Row[]): Row {
     return versions.findLast((row) => this.#isPresent(row)) ?? noRow;
+  }
+
+  /** Whether a row is the present tuple of its key. */
+  hasKey(row: Row): boolean {
+    const { jobs, level } = this.#state;
+    if (!this.#isPresent(row) || isLeftToUndo(this.#state, row)) return false;
+    if (jobs.of(row).ending === undefined || level < featureLevels.revivedWithoutKey) return true;
+    // An operator can revive a job whose `onDead` has failed, and another tuple can have its key by then.
+    return this.#writeRow(wanted, row) && this.presentOf(this.#lookUp()) === row;
   }
 
   /** Whether another row has the same hash as this one, or it lacks a field of the key. */
