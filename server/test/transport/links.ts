@@ -53,6 +53,10 @@ export class TestNode {
    */
   readonly events: string[] = [];
   readonly frames: ReceivedFrame[] = [];
+  /** The text of the last rejection that was reported to it. */
+  rejectionText = '';
+  /** The address in the last report of an unreached peer. */
+  unreachedAt = '';
   /** Milliseconds of each timer that the links have set. */
   readonly delaysMs: number[] = [];
   /**
@@ -89,10 +93,16 @@ export class TestNode {
       onSnapshot: options.onSnapshot ?? (() => Promise.reject(new Error('not wanted'))),
       onConnected: (peer) => test.#note(`connected ${peer}`),
       onBroken: (peer) => test.#note(`broken ${peer}`),
-      onRejected: (peer, { reason }) => test.#note(`rejected ${peer} ${reason}`),
+      onRejected: (peer, { reason, message }) => {
+        test.rejectionText = message;
+        test.#note(`rejected ${peer} ${reason}`);
+      },
       onRejecting: (caller, { reason }) => test.#note(`rejecting ${caller?.from} ${reason}`),
       onExpelled: ({ reason }) => test.#note(`expelled ${reason}`),
-      onUnreached: (peer, _address, message) => test.#note(`unreached ${peer}: ${message}`),
+      onUnreached: (peer, address, message) => {
+        test.unreachedAt = address;
+        test.#note(`unreached ${peer}: ${message}`);
+      },
       onStranger: (_host, message) => test.#note(`stranger: ${message}`),
     });
     return test;

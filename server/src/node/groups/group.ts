@@ -182,8 +182,6 @@ export abstract class Group<Command, Outcome = unknown> {
   readonly lagging: Set<number> = new Set();
   /** Whether a snapshot from the leader is about to replace a tainted state. */
   isReplacing = false;
-  /** Number of entries applied. */
-  appliedCount = 0;
   /** Number of proposals that were still pending when a leadership ended. */
   lostCount = 0;
   /** How often a snapshot from the leader has replaced the state. */
@@ -631,7 +629,6 @@ export abstract class Group<Command, Outcome = unknown> {
       this.settleRole(nowMs);
     }
     this.#appliedTerm = entry.term;
-    this.appliedCount += 1;
     this.moved = true;
     if (index === this.#leadership?.leadIndex && !this.isDamaged) this.beginServing();
   }

@@ -10,7 +10,6 @@ export interface GroupsLoad {
   readonly inboxMessages: number;
   readonly inboxBytes: number;
   readonly inFlightEntries: number;
-  readonly inFlightBytes: number;
 }
 
 /** Any group of this node. */
@@ -72,12 +71,10 @@ export class Groups {
   load(): GroupsLoad {
     let inboxMessages = 0;
     let inFlightEntries = 0;
-    let inFlightBytes = 0;
     for (const group of this.#partitions) {
       inboxMessages += group.waitingCount;
       inFlightEntries += group.inFlightEntries;
-      inFlightBytes += group.inFlightBytes;
     }
-    return { inboxMessages, inboxBytes: this.inboxTotal.bytes, inFlightEntries, inFlightBytes };
+    return { inboxMessages, inboxBytes: this.inboxTotal.bytes, inFlightEntries };
   }
 }

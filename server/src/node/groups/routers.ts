@@ -28,10 +28,6 @@ export class Routers {
   /** Routers with pending answers, sorted by the time of their first answer. */
   #due: Attached[] = [];
 
-  get size(): number {
-    return this.#attached.size;
-  }
-
   add(port: RouterPort): void {
     assert(!this.#attached.has(port.id), 'a router id must be unique');
     this.#attached.set(port.id, { port, outbox: [] });

@@ -124,13 +124,6 @@ export class Dialled {
     return this.#isAccepted;
   }
 
-  /** Size of the frames that wait or are being written in all lanes, in bytes. */
-  get bytes(): number {
-    let bytes = 0;
-    for (const { queue } of this.#senders.values()) bytes += queue.bytes;
-    return bytes;
-  }
-
   /** How full a lane's queue is, from 0 to 1. */
   fullness(lane: Lane): number {
     return this.#senders.get(lane)?.queue.fullness ?? 0;

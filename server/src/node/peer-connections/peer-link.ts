@@ -121,17 +121,6 @@ export interface LinkPorts extends LinkOptions {
   heartbeatMs(): number;
 }
 
-/** The state of a link, for operators and metrics. */
-export interface LinkState {
-  readonly node: NodeId;
-  readonly address: string;
-  readonly isConnected: boolean;
-  /** Size of the frames that wait for the peer, in bytes. */
-  readonly bytes: number;
-  /** Why the link last broke or could not connect. */
-  readonly failure: string | undefined;
-}
-
 /** One or more addresses (`host:port`) at which a peer may be reached, the most likely first. */
 export type Places = readonly [string, ...string[]];
 
@@ -168,7 +157,6 @@ export class PeerLink {
    */
   #expelledSinceMs: number | undefined;
   #connectedAtMs = 0;
-  #failure: string | undefined;
   /** The reasons reported to the operator since the peer was last reached. */
   readonly #told = new Set<string>();
   #isOver = false;
@@ -198,16 +186,6 @@ export class PeerLink {
   /** The peer's `--heartbeat`, in ms. 0 while it has no connection to this node. */
   get heartbeatMs(): number {
     return this.#in?.heartbeatMs ?? 0;
-  }
-
-  get state(): LinkState {
-    return {
-      node: this.node,
-      address: this.#address,
-      isConnected: this.isConnected,
-      bytes: this.#out?.bytes ?? 0,
-      failure: this.#failure,
-    };
   }
 
   /**
@@ -242,7 +220,7 @@ export class PeerLink {
    */
   break(message: string): void {
     if (!this.isConnected) return;
-    this.#fall(message);
+    this.#fall();
     this.#ports.clock.soon(() => this.#ports.onBroken(this.node, message));
   }
 
@@ -310,7 +288,7 @@ export class PeerLink {
   close(): void {
     this.#isOver = true;
     this.#cancelDial?.();
-    this.#fall('the link was closed');
+    this.#fall();
   }
 
   /**
@@ -396,7 +374,6 @@ export class PeerLink {
     this.#snapshots = new OutgoingSnapshots(this.#out);
     this.#isProven = true;
     this.#connectedAtMs = clock.monotonicMs();
-    this.#failure = undefined;
     this.#ports.onConnected(this.node);
     // Deliver the messages that have arrived in the meantime.
     this.#in?.open();
@@ -411,7 +388,6 @@ export class PeerLink {
   }
 
   #dialFailed({ message, rejection }: DialEnd): void {
-    this.#failure = message;
     const isExpelled = rejection?.reason === 'TWICE' || rejection?.reason === 'OLD_COPY';
     if (!isExpelled) this.#expelledSinceMs = undefined;
     if (rejection === undefined) {
@@ -452,16 +428,15 @@ export class PeerLink {
       this.#dropIn();
       return;
     }
-    this.#fall(message);
+    this.#fall();
     this.#ports.onBroken(this.node, message);
   }
 
   /** Closes both connections and reconnects after the back-off. */
-  #fall(message: string): void {
+  #fall(): void {
     if (this.isConnected) {
       const stoodMs = this.#ports.clock.monotonicMs() - this.#connectedAtMs;
       this.#failures = stoodMs < linkStableMs ? this.#failures + 1 : 1;
-      this.#failure = message;
     }
     const snapshots = this.#snapshots;
     this.#snapshots = undefined;

@@ -10,7 +10,6 @@ import type { SnapshotEnd } from './outgoing-snapshot.ts';
 import {
   type LinkOptions,
   type LinkPorts,
-  type LinkState,
   linkTickMs,
   PeerLink,
   type Places,
@@ -99,11 +98,6 @@ export class PeerLinks {
 
   get port(): number {
     return this.#server?.port ?? 0;
-  }
-
-  /** The state of all links, in the order in which their peers were added. */
-  get states(): readonly LinkState[] {
-    return [...this.#links.values()].map(({ state }) => state);
   }
 
   /**

@@ -42,8 +42,6 @@ interface Staged {
  * group's state.
  */
 export class SnapshotInstaller {
-  /** Number of installed snapshots. */
-  count = 0;
   readonly #clock: Clock;
   readonly #storage: Storage;
   readonly #limits: Partial<StateLimits>;
@@ -335,7 +333,6 @@ export class SnapshotInstaller {
     tellRaft();
     records.close();
     this.#staged.delete(group.id);
-    this.count += 1;
     this.#wake(group);
     await this.#storage.snapshots.retire(group.id);
   }

@@ -38,7 +38,7 @@ test('nodes of different clusters reject each other, and retry with long pauses'
   await Promise.all([a.heard('rejected 2 CLUSTER'), b.heard('rejected 1 CLUSTER')]);
   await Promise.all([a.heard('rejecting 2 CLUSTER'), b.heard('rejecting 1 CLUSTER')]);
   await staysRejected(t, a);
-  t.regex(a.links.states[0]?.failure ?? '', /the nodes belong to different clusters, c1 and c2/);
+  t.regex(a.rejectionText, /the nodes belong to different clusters, c1 and c2/);
   await closeAll(a, b);
 });
 
@@ -78,7 +78,7 @@ test('a node that is not the expected one is rejected', async (t) => {
   await a.until(() => a.ticks >= ticks + 10);
   t.is(a.rejections.length, 1, 'it tries again, but reports this once');
   t.false(a.links.isConnected(two));
-  t.is(a.links.states[0]?.failure, 'this is node 3, not node 2');
+  t.is(a.rejectionText, 'this is node 3, not node 2');
   await closeAll(a, b, three);
 });
 
@@ -89,7 +89,9 @@ test("another node at a peer's first address is reported, but not while the peer
   const [first, second] = [await TestWire.before(undefined), await TestWire.before(three)];
   three.know(a);
   a.know([b, first.address, second.address]);
-  await a.until(() => a.links.states[0]?.failure === 'this is node 3, not node 2');
+  await three.heard('rejecting 1 WRONG_NODE');
+  const { accepted } = first;
+  await a.until(() => first.accepted > accepted);
   t.is(a.count('rejected 2 WRONG_NODE'), 0);
   first.target = three;
   await a.heard('rejected 2 WRONG_NODE');
