@@ -8,7 +8,6 @@ import { Entry, EntryKind } from '../src/core/raft/message.ts';
 import type { LogWrite, SnapshotMark } from '../src/node/storage/entry.ts';
 import { type LogOptions, type OpenedLog, WriteAheadLog } from '../src/node/storage/log.ts';
 import { type OpenedStorage, Storage } from '../src/node/storage/storage.ts';
-import { hostChecksum } from '../src/node/system/checksum.ts';
 import { SimDisk, type SimDiskOptions } from './disk.ts';
 
 /** A small random generator: mulberry32. */
@@ -119,7 +118,6 @@ export class DiskWorld {
 
   options(more: Partial<LogOptions> = {}): LogOptions {
     return {
-      checksum: hostChecksum,
       random: this.random,
       segmentBytes: 64 * 1024,
       onFatal: (error) => this.fatal.push(error),

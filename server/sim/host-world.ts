@@ -20,7 +20,6 @@ import type { HostOptions } from '../src/node/groups/host-options.ts';
 import { PartitionHost } from '../src/node/groups/partition-host.ts';
 import type { RouterPort } from '../src/node/groups/routers.ts';
 import { DroppedSpaces } from '../src/node/router/dropped-spaces.ts';
-import { hostChecksum } from '../src/node/system/checksum.ts';
 import type { Change, FromLeader, MapOutcome, ToLeader } from '../src/schema/gen/coordination.ts';
 import type { NewTuple, SessionOperation } from '../src/schema/gen/log.ts';
 import type { SpaceSettings } from '../src/schema/gen/map.ts';
@@ -187,7 +186,6 @@ export class HostWorld extends DiskWorld {
       disk: this.disk,
       clock: this.clock,
       random: this.random,
-      checksum: hostChecksum,
       segmentBytes: 64 * 1024,
       reserveBytesMin: 16 * 1024,
       onFatal: (error) => this.fatal.push(error),

@@ -7,7 +7,6 @@ import { assert, present } from '../src/base/assert.ts';
 import type { PartitionId } from '../src/base/ids.ts';
 import type { PartitionState } from '../src/core/partition/partition-state.ts';
 import { PartitionHost } from '../src/node/groups/partition-host.ts';
-import { hostChecksum } from '../src/node/system/checksum.ts';
 import type { Prng } from '../test/prng.ts';
 import { type BusOptions, type BusWatch, busFor } from './bus.ts';
 import type { SimDisk } from './disk.ts';
@@ -99,7 +98,6 @@ export class SimNode {
       disk,
       clock: process.clock,
       random: random.fork(`node/${life}`),
-      checksum: hostChecksum,
       partitions: this.#options.partitions,
       segmentBytes,
       reserveBytesMin: 65_536,

@@ -8,7 +8,7 @@ import type { GroupId, Term } from '../src/base/ids.ts';
 import type { Entry, HardState } from '../src/core/raft/message.ts';
 import type { LogWrite, SnapshotMark } from '../src/node/storage/entry.ts';
 import type { OpenedStorage } from '../src/node/storage/storage.ts';
-import { hostChecksum } from '../src/node/system/checksum.ts';
+import { checksum } from '../src/node/system/checksum.ts';
 
 /** The groups of the model. The first has no replicas, as on a single node. */
 export const modelGroups: readonly GroupId[] = [0, 1, 256] as GroupId[];
@@ -263,7 +263,7 @@ function clone(state: ModelGroup): ModelGroup {
 
 /** The checksum of all entries up to this one. `before` is that of the previous entry. */
 export function chained(before: number, { term, kind, payload }: Entry): number {
-  return hostChecksum(payload, (before + 2 * term + kind) >>> 0);
+  return checksum(payload, (before + 2 * term + kind) >>> 0);
 }
 
 function push(model: ModelGroup, entry: Entry): void {

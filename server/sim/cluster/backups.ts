@@ -9,7 +9,6 @@ import { withAddresses } from '../../src/node/groups/snapshots/snapshot-records.
 import type { ClusterSnapshot } from '../../src/node/peer-rpc/snapshot-cluster.ts';
 import { FileDamaged, SnapshotDamaged } from '../../src/node/storage/damage.ts';
 import { FileStore, FileWriter } from '../../src/node/storage/file-store.ts';
-import { hostChecksum } from '../../src/node/system/checksum.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import type { Prng } from '../../test/prng.ts';
 import type { TupleJson } from '../check/values.ts';
@@ -89,7 +88,7 @@ export class Backups {
     const chunks = await host?.stateOf(partition, snapshot);
     if (chunks === undefined || typeof chunks === 'string') return undefined;
     const spaces = new Set(host?.map.cluster.spaces().map(({ id }) => id));
-    const files = await FileStore.open(new MemoryDisk(), { checksum: hostChecksum });
+    const files = await FileStore.open(new MemoryDisk());
     const storage = { files, snapshots: { withReserve: <T>(write: () => Promise<T>) => write() } };
     const restoring = new RestoredState(spaces, {}, (address) => files.read(address));
     // A restore drops the requests of waits, so its outboxes do not show what the snapshot has.

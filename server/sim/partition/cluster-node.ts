@@ -8,7 +8,6 @@ import { PartitionHost } from '../../src/node/groups/partition-host.ts';
 import type { Peers } from '../../src/node/groups/peers.ts';
 import type { Bootstrap } from '../../src/node/groups/recovery/bootstrap.ts';
 import type { Restore } from '../../src/node/groups/recovery/restoring.ts';
-import { hostChecksum } from '../../src/node/system/checksum.ts';
 import type { Prng } from '../../test/prng.ts';
 import type { SimDisk } from '../disk.ts';
 import { type ClockSkew, type Scheduler, SimProcess } from '../scheduler.ts';
@@ -112,7 +111,6 @@ export class ClusterNode {
       disk,
       clock: process.clock,
       random: random.fork(`life/${this.lives}`),
-      checksum: hostChecksum,
       partitions,
       peers,
       bootstrap: bootstrap(),

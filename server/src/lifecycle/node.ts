@@ -42,7 +42,6 @@ import { Router } from '../node/router/router.ts';
 import { Schedules } from '../node/schedules/schedules.ts';
 import { checkAddresses } from '../node/system/check-addresses.ts';
 import { checkFolder } from '../node/system/check-folder.ts';
-import { hostChecksum } from '../node/system/checksum.ts';
 import { hostClock } from '../node/system/clock.ts';
 import { HostDisk } from '../node/system/disk.ts';
 import { diskBytesOf, smallDiskWarning } from '../node/system/disk-size.ts';
@@ -510,7 +509,6 @@ async function openHost(
     disk,
     clock,
     random,
-    checksum: hostChecksum,
     segmentBytes: options.segmentBytes ?? logSegmentBytes,
     ...(options.partitions === undefined ? {} : { partitions: options.partitions }),
     partitionsDefault: options.partitionsDefault,

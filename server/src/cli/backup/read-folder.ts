@@ -21,7 +21,6 @@ import { withRecords } from '../../node/groups/snapshots/snapshot-records.ts';
 import { FileDamaged, SnapshotDamaged } from '../../node/storage/damage.ts';
 import { FileStore, unpackRecord } from '../../node/storage/file-store.ts';
 import { type KeptGroup, NothingToSurvey, survey } from '../../node/storage/survey.ts';
-import { hostChecksum } from '../../node/system/checksum.ts';
 import { HostDisk } from '../../node/system/disk.ts';
 import { type Split, writeClusterMapState } from '../../schema/gen/map.ts';
 import { folderOf, furtherProcessesIn } from '../processes/folders.ts';
@@ -66,15 +65,14 @@ async function readGroups(
   reader: ClusterReader,
 ): Promise<ClusterRead> {
   const { kept, damage } = await surveyAll(disks);
-  const options = { checksum: hostChecksum };
-  const stores = await Promise.all(disks.map((disk) => FileStore.open(disk, options)));
+  const stores = await Promise.all(disks.map((disk) => FileStore.open(disk)));
   /** Each process has its own files. A missing group needs none. */
   const filesOf = (group: GroupId): FileStore =>
     stores[Math.max(0, disks.indexOf(kept.get(group)?.disk as Disk))] as FileStore;
   const load = async (group: GroupId): Promise<RecoveredState> => {
     const found = kept.get(group);
     if (found === undefined) return new RecoveredState();
-    return await loadLastCopy(found.disk, hostChecksum, found, (at) => filesOf(group).read(at));
+    return await loadLastCopy(found.disk, found, (at) => filesOf(group).read(at));
   };
   const known = (await load(mapGroup)).map.state();
   const { epoch, nextSpaceId } = known;
@@ -156,7 +154,7 @@ async function surveyAll(disks: readonly Disk[]): Promise<{
   const kept = new Map<GroupId, KeptGroup & { readonly disk: Disk }>();
   let damage: string | undefined;
   for (const disk of disks) {
-    const found = await survey(disk, hostChecksum).catch((error: unknown) => {
+    const found = await survey(disk).catch((error: unknown) => {
       // The partitions of this process are reported as missing, if it had any.
       if (disks.length > 1 && error instanceof NothingToSurvey) return undefined;
       throw error;

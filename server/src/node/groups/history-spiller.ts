@@ -9,7 +9,6 @@ import { filterOf } from '../../core/partition/job-history/block-filter.ts';
 import type { Block, SpaceHistory } from '../../core/partition/job-history/space-history.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import { readHistoryItem, type SavedBlock } from '../../schema/gen/snapshot.ts';
-import type { Checksum } from '../storage/entry.ts';
 import { type FileWriter, packRecord } from '../storage/file-store.ts';
 import type { PartitionGroup } from './partition-group.ts';
 
@@ -36,7 +35,6 @@ export function fullestHistory(
 export async function spillBlocks(
   history: SpaceHistory,
   append: FileWriter['append'],
-  checksum: Checksum,
   pause: () => Promise<boolean>,
 ): Promise<void> {
   const { space } = history.options;
@@ -45,7 +43,7 @@ export async function spillBlocks(
   const perTurn = 1 + Math.floor(history.unspilledBytes / behindBytes);
   for (const [at, { place }] of blocks.entries()) {
     const jobs = place.jobs as Uint8Array;
-    records.push(packRecord(space, jobs, checksum), packRecord(space, filterOf(jobs), checksum));
+    records.push(packRecord(space, jobs), packRecord(space, filterOf(jobs)));
     if (at % perTurn === 0 && !(await pause())) return;
   }
   const addresses = await append(records);
@@ -80,7 +78,6 @@ export class SavedBlocks {
   own(
     state: PartitionState | undefined,
     isLost: boolean,
-    checksum: Checksum,
   ): { readonly address?: FileAddress | undefined; readonly record?: Uint8Array } {
     const { first = 0, closedAt } = this.#block ?? {};
     const block: Block | undefined = state?.finished.spaces
@@ -93,6 +90,6 @@ export class SavedBlocks {
     const { place } = block;
     if (place.kind === 'files') return { address: this.#isFilter ? place.filter : place.jobs };
     const contents = this.#isFilter ? filterOf(place.jobs) : place.jobs;
-    return { record: packRecord(this.#space, contents, checksum) };
+    return { record: packRecord(this.#space, contents) };
   }
 }

@@ -2,7 +2,6 @@ import type { Durations } from '../../base/durations.ts';
 import type { Clock, Disk, Random } from '../../base/environment.ts';
 import type { StateLimits } from '../../base/limits.ts';
 import type { RaftOptions } from '../../core/raft/options.ts';
-import type { Checksum } from '../storage/entry.ts';
 import type { HostEvent } from './host-event.ts';
 import type { Peers } from './peers.ts';
 import type { Bootstrap } from './recovery/bootstrap.ts';
@@ -16,7 +15,6 @@ export interface HostOptions {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly random: Random;
-  readonly checksum: Checksum;
   /** Initial number of partitions. For existing data it must not change. */
   readonly partitions?: number;
   /** Number of partitions of a new cluster if `partitions` is undefined. Default: one for each initial member. */

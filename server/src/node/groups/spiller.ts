@@ -188,7 +188,7 @@ export class Spiller {
       await new Promise<void>((resolve) => this.#clock.soon(resolve));
       return this.#isCurrent(group, state);
     };
-    return spillBlocks(history, append, this.#parts.storage.files.checksum, pause);
+    return spillBlocks(history, append, pause);
   }
 
   /** If too little of a partition's files is used: those that it should empty, the emptiest first. */
@@ -240,9 +240,7 @@ export class Spiller {
         positions.set(row, records.length);
         records.push(
           // A copy, because a record can share a large buffer.
-          address
-            ? new Uint8Array(files.record(address))
-            : packRecord(0, tuples.bytesOf(row), files.checksum),
+          address ? new Uint8Array(files.record(address)) : packRecord(0, tuples.bytesOf(row)),
         );
       });
       if (!this.#isCurrent(group, state)) return;

@@ -1,7 +1,6 @@
 /** Checks a segment of a log that is in use, a little at a time. */
 import { type Disk, DiskError, type DiskFile } from '../../base/environment.ts';
 import { LogDamaged } from './damage.ts';
-import type { Checksum } from './entry.ts';
 import { frameAt, frameBytesAt } from './frame.ts';
 import { segmentName } from './segments.ts';
 
@@ -22,7 +21,6 @@ export interface ExpectedSegment {
 /** Yields the size of each read in bytes. Returns the first damage, or undefined if there is none. */
 export async function* checkSegment(
   disk: Disk,
-  checksum: Checksum,
   { number, end, bytes: bytesMin, seed }: ExpectedSegment,
 ): AsyncGenerator<number, LogDamaged | undefined> {
   const name = segmentName(number);
@@ -38,9 +36,9 @@ export async function* checkSegment(
       yield bytes.length;
       const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
       let at = 0;
-      for (let frame = frameAt(bytes, view, 0, checksum, seed); frame !== undefined; ) {
+      for (let frame = frameAt(bytes, view, 0, seed); frame !== undefined; ) {
         at = frame.end;
-        frame = frameAt(bytes, view, at, checksum, seed);
+        frame = frameAt(bytes, view, at, seed);
       }
       // Either the next frame is larger than what was read, or it is damaged.
       const frameBytes = frameBytesAt(view, at);

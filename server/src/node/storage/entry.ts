@@ -69,8 +69,5 @@ export interface RecoveredGroup {
   readonly lastIndex: LogIndex;
 }
 
-/** Computes a 32-bit checksum that continues from a seed: CRC-32 (`zlib.crc32`). */
-export type Checksum = (bytes: Uint8Array, seed: number) => number;
-
 /** The index before the first entry. */
 export const indexZero: LogIndex = 0 as LogIndex;

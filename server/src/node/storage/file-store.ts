@@ -11,8 +11,8 @@ import { addressOf, type FileAddress, placeAt } from '../../base/file-address.ts
 import type { GroupId } from '../../base/ids.ts';
 import { logPayloadBytesMax } from '../../base/limits.ts';
 import { compress, decompress } from '../system/brotli.ts';
+import { checksum } from '../system/checksum.ts';
 import { FileDamaged } from './damage.ts';
-import type { Checksum } from './entry.ts';
 import { removeIfThere } from './segments.ts';
 
 /**
@@ -48,7 +48,7 @@ const brotli = 1;
 export type NamedFiles = ReadonlyMap<number, number>;
 
 /** Returns a record. Each lane of a group has its own files. Tuples use lane 0. */
-export function packRecord(lane: number, contents: Uint8Array, checksum: Checksum): Uint8Array {
+export function packRecord(lane: number, contents: Uint8Array): Uint8Array {
   assert(contents.length <= contentBytesMax, 'the contents of a record exceed their limit');
   const compressed = compress(contents);
   const isSmaller = compressed.length <= compressedShareMax * contents.length;
@@ -63,7 +63,7 @@ export function packRecord(lane: number, contents: Uint8Array, checksum: Checksu
 }
 
 /** Whether a record is complete and has the right checksum. */
-export function isIntact(record: Uint8Array, checksum: Checksum): boolean {
+export function isIntact(record: Uint8Array): boolean {
   return record.length >= headBytes && word(record, 0) === checksum(record.subarray(laneAt), 0);
 }
 
@@ -90,7 +90,6 @@ export interface StoredFile {
 }
 
 export interface FileStoreOptions {
-  readonly checksum: Checksum;
   /** Replaces `fileBytesDefault` in tests. */
   readonly fileBytes?: number;
 }
@@ -102,7 +101,6 @@ export class FileStore {
   /** The damage that was found and is not repaired yet, by group and file. Has no empty maps. */
   readonly damaged: Map<GroupId, Map<number, FileDamaged>> = new Map();
   readonly fileBytes: number;
-  readonly checksum: Checksum;
   readonly #disk: Disk;
   readonly #holds = new Set<{ readonly files: Pick<NamedFiles, 'has'> }>();
   /** The last read of each recently used file. */
@@ -112,12 +110,11 @@ export class FileStore {
 
   private constructor(disk: Disk, options: FileStoreOptions) {
     this.#disk = disk;
-    this.checksum = options.checksum;
     this.fileBytes = options.fileBytes ?? fileBytesDefault;
   }
 
   /** Lists the files, without reading or changing them. Rejects with DiskError. */
-  static async open(disk: Disk, options: FileStoreOptions): Promise<FileStore> {
+  static async open(disk: Disk, options: FileStoreOptions = {}): Promise<FileStore> {
     const store = new FileStore(disk, options);
     for (const name of await disk.list(filesFolder)) {
       const [, group, digits] = /^(\d{3})-(\d{10})$/.exec(name) ?? [];
@@ -331,7 +328,7 @@ export class FileStore {
 
   /** The checksum of the address also detects an intact record that belongs elsewhere. */
   #isAt(record: Uint8Array, address: FileAddress): boolean {
-    return isIntact(record, this.checksum) && word(record, 0) === placeAt(address).checksum;
+    return isIntact(record) && word(record, 0) === placeAt(address).checksum;
   }
 
   #checked(record: Uint8Array, address: FileAddress): Uint8Array | FileDamaged {

@@ -3,7 +3,7 @@ import type { Disk } from '../../base/environment.ts';
 import { FormatError } from '../../base/format-error.ts';
 import type { GroupId } from '../../base/ids.ts';
 import { SnapshotDamaged } from './damage.ts';
-import type { Checksum, SnapshotMark } from './entry.ts';
+import type { SnapshotMark } from './entry.ts';
 import type { FileStore } from './file-store.ts';
 import {
   type SnapshotOrigin,
@@ -37,14 +37,13 @@ interface FoundSnapshots {
  */
 export async function findSnapshots(
   disk: Disk,
-  checksum: Checksum,
   reading: (mark: SnapshotMark) => SeeChunk,
   files?: FileStore,
 ): Promise<FoundSnapshots> {
   const damaged: DamagedSnapshot[] = [];
   const usable = new Map<GroupId, SnapshotSummary[]>();
   const memory = new Uint8Array(snapshotReadBytes);
-  for (const [group, found] of await readOrigins(disk, checksum, damaged)) {
+  for (const [group, found] of await readOrigins(disk, damaged)) {
     for (const each of found) files?.expect(group, each.files ?? new Map());
     // Replica numbers only grow. Snapshots of earlier replicas must not be restored.
     const replica = Math.max(...found.map((each) => each.replica));
@@ -53,7 +52,7 @@ export async function findSnapshots(
       try {
         const see = reading(mark);
         const read = (reader: SnapshotReader): Promise<SnapshotSummary> => reader.read(mark, see);
-        const newest = await withSnapshot(disk, checksum, mark, read, memory);
+        const newest = await withSnapshot(disk, mark, read, memory);
         usable.set(group, [newest, ...candidates.slice(position + 1)]);
         break;
       } catch (error) {
@@ -68,7 +67,6 @@ export async function findSnapshots(
 /** Lists all snapshots with an intact header, the newest first for each group. */
 async function readOrigins(
   disk: Disk,
-  checksum: Checksum,
   damaged: DamagedSnapshot[],
 ): Promise<ReadonlyMap<GroupId, SnapshotSummary[]>> {
   const found = new Map<GroupId, SnapshotSummary[]>();
@@ -81,7 +79,7 @@ async function readOrigins(
         const origin = await reader.readOrigin(mark);
         return { mark, ...origin, stateHash: 0n, bytes: await reader.fileBytes() };
       };
-      found.set(mark.group, [...known, await withSnapshot(disk, checksum, mark, read)]);
+      found.set(mark.group, [...known, await withSnapshot(disk, mark, read)]);
     } catch (error) {
       // If this version can read the newer snapshot, it does not need an older one in another
       // format.
@@ -94,18 +92,13 @@ async function readOrigins(
 }
 
 /** Reads a snapshot's header. */
-export async function readOrigin(
-  disk: Disk,
-  checksum: Checksum,
-  mark: SnapshotMark,
-): Promise<SnapshotOrigin> {
-  return await withSnapshot(disk, checksum, mark, (reader) => reader.readOrigin(mark));
+export async function readOrigin(disk: Disk, mark: SnapshotMark): Promise<SnapshotOrigin> {
+  return await withSnapshot(disk, mark, (reader) => reader.readOrigin(mark));
 }
 
 /** Opens a snapshot file, calls a function with it and closes it. */
 export async function withSnapshot<T>(
   disk: Disk,
-  checksum: Checksum,
   mark: SnapshotMark,
   run: (reader: SnapshotReader) => Promise<T>,
   memory?: Uint8Array,
@@ -113,7 +106,7 @@ export async function withSnapshot<T>(
   const name = snapshotName(mark);
   const file = await disk.open(name);
   try {
-    return await run(new SnapshotReader(file, name, checksum, memory));
+    return await run(new SnapshotReader(file, name, memory));
   } finally {
     await file.close();
   }

@@ -7,7 +7,8 @@ import { assert } from '../../base/assert.ts';
 import type { GroupId, LogIndex, Term } from '../../base/ids.ts';
 import { groupMax } from '../../base/limits.ts';
 import { Entry, EntryKind, type HardState } from '../../core/raft/message.ts';
-import type { Checksum, ReplicaRecord, SnapshotMark } from './entry.ts';
+import { checksum } from '../system/checksum.ts';
+import type { ReplicaRecord, SnapshotMark } from './entry.ts';
 
 /** Size of a frame's header, in bytes. */
 export const frameHeaderBytes = 32;
@@ -65,12 +66,7 @@ export function aligned(bytes: number): number {
  * Writes the header of a frame. `bytes` is the whole frame, including the header. Its length is a
  * multiple of `frameAlignBytes`. Returns the CRC.
  */
-export function sealFrame(
-  bytes: Uint8Array,
-  header: FrameHeader,
-  checksum: Checksum,
-  seed: number,
-): number {
+export function sealFrame(bytes: Uint8Array, header: FrameHeader, seed: number): number {
   assert(bytes.length % frameAlignBytes === 0, 'the size of a frame must be aligned');
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   view.setUint32(0, frameMagic, true);
@@ -96,7 +92,6 @@ export function frameAt(
   segment: Uint8Array,
   view: DataView,
   offset: number,
-  checksum: Checksum,
   seed: number,
 ): FoundFrame | undefined {
   if (offset + frameHeaderBytes > segment.length) return undefined;

@@ -5,8 +5,8 @@
  */
 import type { Disk, DiskFile, Random } from '../../base/environment.ts';
 import { checkFormat } from '../../base/format-error.ts';
+import { checksum } from '../system/checksum.ts';
 import { LogDamaged } from './damage.ts';
-import type { Checksum } from './entry.ts';
 import { getInteger, putInteger } from './frame.ts';
 import { readAround } from './read-around.ts';
 import { hasSegments, logFolder, removeIfThere } from './segments.ts';
@@ -53,10 +53,7 @@ const unused: Watermark = { sequence: 0, segment: 0, segmentBytes: 0 };
  * Reads the identity. Returns undefined if the folder never had a log. Rejects with LogDamaged or
  * FormatError.
  */
-export async function readIdentity(
-  disk: Disk,
-  checksum: Checksum,
-): Promise<LogIdentity | undefined> {
+export async function readIdentity(disk: Disk): Promise<LogIdentity | undefined> {
   if (!(await hasIdentity(disk))) return undefined;
   const file = await disk.open(identityName);
   const { bytes } = await readAround(file, 0, watermarkOffset + watermarkBytes);
@@ -72,7 +69,7 @@ export async function readIdentity(
     throw damaged('its identity file has other content');
   checkFormat('log', view.getUint32(4, true), formatVersion, identityName);
   const salt = view.getUint32(8, true);
-  return { salt, watermark: decodeWatermark(bytes.subarray(watermarkOffset), checksum, salt) };
+  return { salt, watermark: decodeWatermark(bytes.subarray(watermarkOffset), salt) };
 }
 
 export async function hasIdentity(disk: Disk): Promise<boolean> {
@@ -85,9 +82,9 @@ export async function hasIdentity(disk: Disk): Promise<boolean> {
  */
 export async function openIdentity(
   disk: Disk,
-  { checksum, random }: { readonly checksum: Checksum; readonly random: Random },
+  { random }: { readonly random: Random },
 ): Promise<LogIdentity> {
-  const known = await readIdentity(disk, checksum);
+  const known = await readIdentity(disk);
   if (known !== undefined) {
     // The first start may have ended before the name of the file was on disk.
     await disk.syncFolder(logFolder);
@@ -97,16 +94,11 @@ export async function openIdentity(
   if (await hasSegments(disk))
     throw new LogDamaged('it has segments but no identity', { file: logFolder, offset: 0 });
   const identity = { salt: random.uint32(), watermark: unused };
-  await writeIdentity(disk, checksum, identity.salt, unused);
+  await writeIdentity(disk, identity.salt, unused);
   return identity;
 }
 
-async function writeIdentity(
-  disk: Disk,
-  checksum: Checksum,
-  salt: number,
-  watermark: Watermark,
-): Promise<void> {
+async function writeIdentity(disk: Disk, salt: number, watermark: Watermark): Promise<void> {
   await disk.makeFolder(logFolder);
   await disk.syncFolder('');
   const bytes = new Uint8Array(watermarkOffset + watermarkPageBytes);
@@ -115,7 +107,7 @@ async function writeIdentity(
   view.setUint32(4, formatVersion, true);
   view.setUint32(8, salt, true);
   view.setUint32(identityBytes - 4, checksum(bytes.subarray(0, identityBytes - 4), 0), true);
-  bytes.set(encodeWatermark(watermark, checksum, salt), watermarkOffset);
+  bytes.set(encodeWatermark(watermark, salt), watermarkOffset);
   await removeIfThere(disk, newIdentityName);
   const file: DiskFile = await disk.create(newIdentityName);
   await file.write(0, bytes);
@@ -133,19 +125,17 @@ export class WatermarkFile {
   #file: DiskFile;
   /** The last one that was written. */
   #watermark = unused;
-  readonly #checksum: Checksum;
   readonly #salt: number;
   /** The newest write. Each write waits for the previous one. */
   #writing: Promise<void> = Promise.resolve();
 
-  private constructor(file: DiskFile, checksum: Checksum, salt: number) {
+  private constructor(file: DiskFile, salt: number) {
     this.#file = file;
-    this.#checksum = checksum;
     this.#salt = salt;
   }
 
-  static async open(disk: Disk, checksum: Checksum, salt: number): Promise<WatermarkFile> {
-    return new WatermarkFile(await disk.open(identityName), checksum, salt);
+  static async open(disk: Disk, salt: number): Promise<WatermarkFile> {
+    return new WatermarkFile(await disk.open(identityName), salt);
   }
 
   /**
@@ -154,7 +144,7 @@ export class WatermarkFile {
    * well.
    */
   write(watermark: Watermark): Promise<void> {
-    const bytes = encodeWatermark(watermark, this.#checksum, this.#salt);
+    const bytes = encodeWatermark(watermark, this.#salt);
     this.#watermark = watermark;
     this.#writing = this.#writing.then(async () => {
       await this.#file.write(watermarkOffset, bytes);
@@ -172,7 +162,7 @@ export class WatermarkFile {
     if (damage === undefined) return undefined;
     const watermark = this.#watermark;
     this.#writing = this.#writing.then(async () => {
-      await writeIdentity(disk, this.#checksum, this.#salt, watermark);
+      await writeIdentity(disk, this.#salt, watermark);
       await this.#file.close();
       this.#file = await disk.open(identityName);
     });
@@ -182,7 +172,7 @@ export class WatermarkFile {
 
   async #damageOn(disk: Disk): Promise<LogDamaged | undefined> {
     try {
-      const found = await readIdentity(disk, this.#checksum);
+      const found = await readIdentity(disk);
       if (found?.watermark !== undefined) return undefined;
       const what = found ? 'its watermark cannot be read' : 'its identity is missing';
       return new LogDamaged(what, { file: identityName, offset: 0 });
@@ -199,11 +189,7 @@ export class WatermarkFile {
   }
 }
 
-function encodeWatermark(
-  { sequence, segment, segmentBytes }: Watermark,
-  checksum: Checksum,
-  salt: number,
-): Uint8Array {
+function encodeWatermark({ sequence, segment, segmentBytes }: Watermark, salt: number): Uint8Array {
   const bytes = new Uint8Array(watermarkPageBytes);
   const view = new DataView(bytes.buffer);
   putInteger(view, 0, sequence);
@@ -213,11 +199,7 @@ function encodeWatermark(
   return bytes;
 }
 
-function decodeWatermark(
-  bytes: Uint8Array,
-  checksum: Checksum,
-  salt: number,
-): Watermark | undefined {
+function decodeWatermark(bytes: Uint8Array, salt: number): Watermark | undefined {
   if (bytes.length < watermarkBytes) return undefined;
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   const crc = checksum(bytes.subarray(0, watermarkBytes - 4), salt);

@@ -13,7 +13,6 @@ import { checkSegment } from './check-segment.ts';
 import type { Holder, LogContents } from './contents.ts';
 import type { LogDamaged } from './damage.ts';
 import type {
-  Checksum,
   LogWrite,
   RecoveredGroup,
   ReplicaRecord,
@@ -51,7 +50,6 @@ const slowSyncMs = 50;
 assert(logSegmentBytesMin > groupMax * 88 * 2, 'a head must fit into the smallest segment');
 
 export interface LogOptions {
-  readonly checksum: Checksum;
   /** Used once, for the salt of a new log. */
   readonly random: Random;
   /** Size of new segments in bytes. In production: `logSegmentBytes`. */
@@ -174,10 +172,10 @@ export class WriteAheadLog {
    */
   static async open(disk: Disk, clock: Clock, options: LogOptions): Promise<OpenedLog> {
     assert(options.segmentBytes >= logSegmentBytesMin, 'the segment size is too small');
-    const { checksum, segmentBytes, bases } = options;
+    const { segmentBytes, bases } = options;
     const { salt, watermark } = await openIdentity(disk, options);
-    const found = await recover({ disk, checksum, salt, watermark, segmentBytes, bases });
-    const watermarkFile = await WatermarkFile.open(disk, checksum, salt);
+    const found = await recover({ disk, salt, watermark, segmentBytes, bases });
+    const watermarkFile = await WatermarkFile.open(disk, salt);
     const log = new WriteAheadLog(disk, clock, options, salt, found, watermarkFile);
     try {
       await log.#begin(found.groups);
@@ -329,7 +327,7 @@ export class WriteAheadLog {
       const open = [this.#segment, ...this.#pool.spares].find((each) => each?.number === number);
       const bytes = Math.max(end, open?.bytes ?? 0);
       const expected = { number, end, bytes, seed: seedOf(this.#salt, number) };
-      const damage = yield* checkSegment(this.#disk, this.#options.checksum, expected);
+      const damage = yield* checkSegment(this.#disk, expected);
       // The segment may have been removed meanwhile.
       if (damage === undefined || number < (this.#contents.oldest ?? 0)) continue;
       this.retire(number);
@@ -456,7 +454,6 @@ export class WriteAheadLog {
     this.#previous = sealFrame(
       bytes,
       { sequence: this.#sequence, previous: this.#previous, durable: this.#durableSequence },
-      this.#options.checksum,
       seedOf(this.#salt, number),
     );
     const startMs = this.#clock.monotonicMs();

@@ -7,7 +7,7 @@ import type { Disk } from '../../base/environment.ts';
 import type { GroupId } from '../../base/ids.ts';
 import type { LogContents } from './contents.ts';
 import { LogDamaged } from './damage.ts';
-import type { Checksum, RecoveredGroup, SnapshotBase } from './entry.ts';
+import type { RecoveredGroup, SnapshotBase } from './entry.ts';
 import { type FoundFrame, frameAlignBytes, frameAt, seedOf } from './frame.ts';
 import { identityName, type Watermark } from './identity.ts';
 import { type ReadAround, readAround } from './read-around.ts';
@@ -16,7 +16,6 @@ import { logFolder, removeIfThere, type Segment, segmentName, segmentNumber } fr
 
 interface RecoveryOptions {
   readonly disk: Disk;
-  readonly checksum: Checksum;
   readonly salt: number;
   /** Undefined if it cannot be read. */
   readonly watermark: Watermark | undefined;
@@ -238,10 +237,9 @@ class Walk {
    * none.
    */
   #follow(image: SegmentImage, position: number): number | undefined {
-    const { checksum } = this.#options;
     let offset = 0;
     for (;;) {
-      const frame = frameAt(image.bytes, image.view, offset, checksum, image.seed);
+      const frame = frameAt(image.bytes, image.view, offset, image.seed);
       if (frame === undefined || !this.#continues(frame, image, position, offset)) break;
       this.#take(frame, image, offset);
       offset = frame.end;
@@ -342,7 +340,7 @@ class Walk {
   }
 
   #judge(image: SegmentImage, at: number): void {
-    const frame = frameAt(image.bytes, image.view, at, this.#options.checksum, image.seed);
+    const frame = frameAt(image.bytes, image.view, at, image.seed);
     if (frame !== undefined && frame.durable > this.#sequence) throw this.#lossAtTail();
   }
 }

@@ -11,8 +11,9 @@
 import { assert } from '../../base/assert.ts';
 import type { DiskFile } from '../../base/environment.ts';
 import { checkFormat } from '../../base/format-error.ts';
+import { checksum } from '../system/checksum.ts';
 import { SnapshotDamaged } from './damage.ts';
-import type { Checksum, SnapshotMark } from './entry.ts';
+import type { SnapshotMark } from './entry.ts';
 import type { NamedFiles } from './file-store.ts';
 import { getInteger, putInteger } from './frame.ts';
 import { isUnreadable } from './read-around.ts';
@@ -65,14 +66,9 @@ export interface SnapshotSummary extends SnapshotOrigin {
 
 /** Encodes a snapshot in parts. Write each result directly after the previous one. */
 export class SnapshotEncoder {
-  readonly #checksum: Checksum;
   #crc = 0;
   #pieces = 0;
   #bytes = 0;
-
-  constructor(checksum: Checksum) {
-    this.#checksum = checksum;
-  }
 
   header(mark: SnapshotMark, hasFiles = false): Uint8Array {
     const bytes = new Uint8Array(headerBytes);
@@ -82,7 +78,7 @@ export class SnapshotEncoder {
     view.setUint32(8, mark.group, true);
     putInteger(view, 12, mark.index);
     putInteger(view, 20, mark.term);
-    this.#crc = this.#checksum(bytes.subarray(0, headerBytes - 4), 0);
+    this.#crc = checksum(bytes.subarray(0, headerBytes - 4), 0);
     view.setUint32(headerBytes - 4, this.#crc, true);
     return bytes;
   }
@@ -131,7 +127,7 @@ export class SnapshotEncoder {
   #seal(bytes: Uint8Array, length: number): Uint8Array {
     const view = new DataView(bytes.buffer);
     view.setUint32(4, length, true);
-    this.#crc = this.#checksum(bytes.subarray(4), this.#crc);
+    this.#crc = checksum(bytes.subarray(4), this.#crc);
     view.setUint32(0, this.#crc, true);
     return bytes;
   }
@@ -145,7 +141,6 @@ export class SnapshotEncoder {
 export class SnapshotReader {
   readonly #file: DiskFile;
   readonly #name: string;
-  readonly #checksum: Checksum;
   #window: Uint8Array = new Uint8Array(0);
   /** Memory for reading. Several readers can use it one after the other. */
   readonly #memory: Uint8Array | undefined;
@@ -155,11 +150,10 @@ export class SnapshotReader {
   #pieces = 0;
   #bytes = 0;
 
-  constructor(file: DiskFile, name: string, checksum: Checksum, memory?: Uint8Array) {
+  constructor(file: DiskFile, name: string, memory?: Uint8Array) {
     this.#memory = memory;
     this.#file = file;
     this.#name = name;
-    this.#checksum = checksum;
   }
 
   /** Reads only the header. */
@@ -225,7 +219,7 @@ export class SnapshotReader {
   async #readHeader(expected: SnapshotMark): Promise<boolean> {
     const header = await this.#take(headerBytes);
     const view = viewOf(header);
-    this.#crc = this.#checksum(header.subarray(0, headerBytes - 4), 0);
+    this.#crc = checksum(header.subarray(0, headerBytes - 4), 0);
     if (view.getUint32(headerBytes - 4, true) !== this.#crc)
       throw this.#damaged('the checksum of its header is wrong');
     if (view.getUint32(0, true) !== snapshotMagic)
@@ -263,7 +257,7 @@ export class SnapshotReader {
 
   /** Checks the CRC of the last bytes, and moves past them. */
   #check(bytes: Uint8Array): void {
-    const crc = this.#checksum(bytes.subarray(4), this.#crc);
+    const crc = checksum(bytes.subarray(4), this.#crc);
     if (viewOf(bytes).getUint32(0, true) !== crc) throw this.#damaged('a checksum is wrong');
     this.#crc = crc;
     this.#offset += bytes.length;

@@ -1,6 +1,6 @@
 import { assert } from '../../base/assert.ts';
 import { type Disk, DiskError, type DiskFile } from '../../base/environment.ts';
-import type { Checksum, SnapshotMark } from './entry.ts';
+import type { SnapshotMark } from './entry.ts';
 import { removeIfThere, snapshotSyncBytes } from './segments.ts';
 import {
   SnapshotEncoder,
@@ -15,7 +15,6 @@ export const unfinishedSuffix = '.new';
 
 interface SnapshotWriterOptions {
   readonly disk: Disk;
-  readonly checksum: Checksum;
   readonly reserve: SpaceReserve;
   /** The file, its temporary name, and its folder. */
   readonly name: string;
@@ -49,7 +48,7 @@ export class SnapshotWriter {
 
   private constructor(options: SnapshotWriterOptions, file: DiskFile) {
     this.#options = options;
-    this.#encoder = new SnapshotEncoder(options.checksum);
+    this.#encoder = new SnapshotEncoder();
     this.#file = file;
   }
 

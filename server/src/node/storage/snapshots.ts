@@ -3,7 +3,7 @@ import { type Clock, type Disk, DiskError } from '../../base/environment.ts';
 import { FormatError } from '../../base/format-error.ts';
 import type { GroupId } from '../../base/ids.ts';
 import { SnapshotDamaged } from './damage.ts';
-import type { Checksum, ReplicaRecord, SnapshotBase, SnapshotMark } from './entry.ts';
+import type { ReplicaRecord, SnapshotBase, SnapshotMark } from './entry.ts';
 import type { FileStore, StoredFile } from './file-store.ts';
 import { findSnapshots, readOrigin, type SeeChunk } from './find-snapshots.ts';
 import { OpenSnapshot } from './open-snapshot.ts';
@@ -29,7 +29,6 @@ const reserveName = `${snapshotFolder}/reserve`;
 const reserveShare = 1.5;
 
 export interface SnapshotStoreOptions {
-  readonly checksum: Checksum;
   /** The files that snapshots can name. */
   readonly files?: FileStore;
   /**
@@ -64,7 +63,6 @@ const nowhere: SnapshotOrigin = { replica: 0, context: new Uint8Array(0) };
 
 export class SnapshotStore {
   readonly #disk: Disk;
-  readonly #checksum: Checksum;
   readonly #files: FileStore | undefined;
   readonly #reserveBytesMin: number;
   readonly #reading: (mark: SnapshotMark) => SeeChunk;
@@ -98,7 +96,6 @@ export class SnapshotStore {
 
   private constructor(disk: Disk, clock: Clock, options: SnapshotStoreOptions) {
     this.#disk = disk;
-    this.#checksum = options.checksum;
     this.#files = options.files;
     this.#reserveBytesMin = options.reserveBytesMin;
     this.#reading = options.reading ?? (() => () => undefined);
@@ -130,8 +127,8 @@ export class SnapshotStore {
     for (const name of await disk.list(snapshotFolder)) {
       if (name.endsWith(unfinishedSuffix)) await disk.remove(`${snapshotFolder}/${name}`);
     }
-    const { checksum, files } = options;
-    const { usable, damaged } = await findSnapshots(disk, checksum, store.#reading, files);
+    const { files } = options;
+    const { usable, damaged } = await findSnapshots(disk, store.#reading, files);
     for (const [group, snapshots] of usable) store.#usable.set(group, snapshots);
     const warnings = damaged.map(
       ({ error }) => `${error.message}; an older one is used if the log has all entries since then`,
@@ -193,7 +190,7 @@ export class SnapshotStore {
       throw damage;
     });
     const read = (): AsyncGenerator<Uint8Array> =>
-      new SnapshotReader(file, name, this.#checksum).chunks(summary.mark);
+      new SnapshotReader(file, name).chunks(summary.mark);
     return new OpenSnapshot(file, read, note, release);
   }
 
@@ -269,7 +266,6 @@ export class SnapshotStore {
     try {
       return await SnapshotWriter.begin({
         disk: this.#disk,
-        checksum: this.#checksum,
         reserve: this.#reserve,
         folder: snapshotFolder,
         name,
@@ -351,7 +347,7 @@ export class SnapshotStore {
    */
   async #isOfAnother(mark: SnapshotMark, { replica }: ReplicaRecord): Promise<boolean> {
     try {
-      const origin = await readOrigin(this.#disk, this.#checksum, mark);
+      const origin = await readOrigin(this.#disk, mark);
       return origin.replica !== replica;
     } catch (error) {
       if (error instanceof SnapshotDamaged || error instanceof FormatError) return false;

@@ -5,7 +5,7 @@ import type { Disk } from '../../base/environment.ts';
 import type { GroupId } from '../../base/ids.ts';
 import type { Entry } from '../../core/raft/message.ts';
 import { LogDamaged } from './damage.ts';
-import type { Checksum, SnapshotBase, SnapshotMark } from './entry.ts';
+import type { SnapshotBase, SnapshotMark } from './entry.ts';
 import { findSnapshots } from './find-snapshots.ts';
 import { hasIdentity, readIdentity } from './identity.ts';
 import { readLog } from './recovery.ts';
@@ -35,15 +35,15 @@ export class NothingToSurvey extends Error {
 }
 
 /** Examines a data folder. Rejects with NothingToSurvey, FormatError or DiskError. */
-export async function survey(disk: Disk, checksum: Checksum): Promise<Survey> {
+export async function survey(disk: Disk): Promise<Survey> {
   const isBegun = (await hasIdentity(disk)) || (await hasSegments(disk));
   if (!isBegun && !(await hasSnapshots(disk)))
     throw new NothingToSurvey('it contains no log and no snapshots');
-  const { usable } = await findSnapshots(disk, checksum, () => () => undefined);
+  const { usable } = await findSnapshots(disk, () => () => undefined);
   const bases = new Map<GroupId, SnapshotBase>();
   for (const [group, [newest]] of usable)
     if (newest !== undefined) bases.set(group, { ...newest.mark, replica: newest.replica });
-  const { replay, damage } = await readWith(disk, checksum, bases);
+  const { replay, damage } = await readWith(disk, bases);
   const kept = new Map<GroupId, KeptGroup>();
   const cut: GroupId[] = [];
   for (const group of [...replay.groups()].sort((one, other) => one - other)) {
@@ -68,13 +68,11 @@ export async function survey(disk: Disk, checksum: Checksum): Promise<Survey> {
 /** Reads the log. If that is impossible, only the snapshots are left. */
 async function readWith(
   disk: Disk,
-  checksum: Checksum,
   bases: ReadonlyMap<GroupId, SnapshotBase>,
 ): ReturnType<typeof readLog> {
   try {
-    const identity = await readIdentity(disk, checksum);
-    if (identity !== undefined)
-      return await readLog({ disk, checksum, ...identity, segmentBytes: 0, bases });
+    const identity = await readIdentity(disk);
+    if (identity !== undefined) return await readLog({ disk, ...identity, segmentBytes: 0, bases });
     const place = { file: logFolder, offset: 0 };
     return { replay: new Replay(bases), damage: new LogDamaged('its identity is missing', place) };
   } catch (error) {

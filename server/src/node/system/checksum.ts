@@ -2,4 +2,4 @@
 import { crc32 } from 'node:zlib';
 
 /** CRC-32 (IEEE 802.3), continued from a seed. */
-export const hostChecksum: (bytes: Uint8Array, seed: number) => number = crc32;
+export const checksum: (bytes: Uint8Array, seed: number) => number = crc32;

@@ -23,7 +23,6 @@ import { Entry, EntryKind } from '../../../core/raft/message.ts';
 import { bootstrapTerm, bootstrapWrite, lone } from '../../../node/groups/recovery/bootstrap.ts';
 import type { LogWrite } from '../../../node/storage/entry.ts';
 import { Storage } from '../../../node/storage/storage.ts';
-import { hostChecksum } from '../../../node/system/checksum.ts';
 import { hostClock } from '../../../node/system/clock.ts';
 import { HostDisk } from '../../../node/system/disk.ts';
 import { hostRandom } from '../../../node/system/random.ts';
@@ -53,7 +52,7 @@ async function nodeFolder(
 ): Promise<string> {
   const folder = temporaryFolder(t);
   const { storage } = await Storage.open(await HostDisk.open(folder), hostClock, {
-    ...{ checksum: hostChecksum, random: hostRandom, onFatal: (error) => t.fail(error.message) },
+    ...{ random: hostRandom, onFatal: (error) => t.fail(error.message) },
     ...{ segmentBytes: 1_048_576, reserveBytesMin: 4_096 },
   });
   await fill(storage, (write) => storage.log.save(write));

@@ -153,7 +153,6 @@ export async function openData(
  */
 export async function loadLastCopy(
   disk: Disk,
-  checksum: StorageOptions['checksum'],
   { group, snapshot, entries }: KeptGroup,
   read: ReadRecord = noFiles,
 ): Promise<RecoveredState> {
@@ -161,7 +160,7 @@ export async function loadLastCopy(
   state.read = read;
   if (snapshot !== undefined) {
     const one = loadingOf(group, state);
-    const summary = await withSnapshot(disk, checksum, snapshot, (reader) =>
+    const summary = await withSnapshot(disk, snapshot, (reader) =>
       reader.read(snapshot, (chunk) => one.add(chunk)),
     );
     one.finish(state, summary);

@@ -110,11 +110,11 @@ export function copyOf(state: PartitionState, files: FileStore, { space, id }: C
  * Whether a copy has the contents that were spilled. The replicas may have applied different
  * entries, so either the version or the checksum of the record must prove it.
  */
-export function isCopyOf(spilled: Spilled, { contents, version }: Copy, files: FileStore): boolean {
+export function isCopyOf(spilled: Spilled, { contents, version }: Copy): boolean {
   if (contents.length !== spilled.size) return false;
   if (version > 0 && version === spilled.version) return true;
   const [address] = spilled.addresses;
   if (address === undefined) return false;
-  const record = packRecord(spilled.key.space, contents, files.checksum);
+  const record = packRecord(spilled.key.space, contents);
   return word(record, 0) === placeAt(address).checksum;
 }

@@ -137,7 +137,6 @@ export class Repairer {
 
   /** Asks one voter after the other, until all of a batch is restored. */
   async #fetch(attempt: Attempt, batch: readonly Spilled[]): Promise<void> {
-    const { files } = this.#parts.storage;
     const { replica } = attempt.group;
     // The own copy of a block is enough if only its filter is damaged.
     const sources = new Set([replica.id, ...votersOf(replica.configuration)]);
@@ -149,7 +148,7 @@ export class Repairer {
       if (!this.#isCurrent(attempt)) return;
       for (const [at, spilled] of asked.entries()) {
         const copy = copies?.[at];
-        if (copy !== undefined && isCopyOf(spilled, copy, files)) {
+        if (copy !== undefined && isCopyOf(spilled, copy)) {
           spilled.restore(copy.contents.slice());
           missing.delete(spilled);
           attempt.restored += 1;

@@ -99,10 +99,7 @@ function isUnchanged(reader: Reader, since: number): boolean {
 export async function* withAddresses(
   chunks: Chunks,
   writer: FileWriter,
-  {
-    files,
-    snapshots,
-  }: { readonly files: FileStore; readonly snapshots: Pick<SnapshotStore, 'withReserve'> },
+  { snapshots }: { readonly snapshots: Pick<SnapshotStore, 'withReserve'> },
   own?: () => PartitionState,
 ): AsyncGenerator<Uint8Array, void, undefined> {
   const out = new Writer(chunkBytes);
@@ -125,14 +122,14 @@ export async function* withAddresses(
     if (tuples === undefined || row === noRow || tuples.rows.revision(row) !== tuple.revision)
       throw malformed('it leaves out a tuple that this replica does not have');
     const address = tuples.addressOf(row);
-    if (address === undefined) add(packRecord(0, tuples.bytesOf(row), files.checksum));
+    if (address === undefined) add(packRecord(0, tuples.bytesOf(row)));
     else {
       writer.files.add(placeAt(address).file);
       writeRawItem(out, ItemField.address, address);
     }
   };
   const addOwnBlock = (): void => {
-    const { address, record } = blocks.own(own?.(), missing === 'lost', files.checksum);
+    const { address, record } = blocks.own(own?.(), missing === 'lost');
     if (record !== undefined) add(record);
     if (address === undefined) return;
     writer.files.add(placeAt(address).file);
@@ -146,7 +143,7 @@ export async function* withAddresses(
     else if (missing !== undefined) addOwn(reader);
     missing = field === ItemField.record ? missingOf(content) : undefined;
     if (field !== ItemField.record) writeRawItem(out, field, content);
-    else if (isIntact(content, files.checksum)) add(copyOf(content));
+    else if (isIntact(content)) add(copyOf(content));
     else if (missing === undefined) throw malformed('the checksum of a record is wrong');
   });
   const flush = async (): Promise<Uint8Array> => {

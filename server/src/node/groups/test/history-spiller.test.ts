@@ -6,7 +6,6 @@ import { PartitionState } from '../../../core/partition/partition-state.ts';
 import { SnapshotLoader } from '../../../core/partition/snapshot/snapshot-load.ts';
 import { Driver, home } from '../../../core/partition/test/testing-driver.ts';
 import { FileStore, FileWriter } from '../../storage/file-store.ts';
-import { hostChecksum as checksum } from '../../system/checksum.ts';
 import { MemoryDisk } from '../../system/memory-disk.ts';
 import { lostRecord, spillBlocks } from '../history-spiller.ts';
 import { withAddresses, withRecords } from '../snapshots/snapshot-records.ts';
@@ -18,7 +17,7 @@ const group = 1 as GroupId;
  * A replica that has finished so many jobs. Each is a block, and the first `spilled` are in a file.
  */
 async function replicaOf(jobs: number, spilled: number) {
-  const files = await FileStore.open(new MemoryDisk(), { checksum });
+  const files = await FileStore.open(new MemoryDisk());
   const driver = new Driver();
   const { partition } = driver.state;
   const state = new PartitionState({ partition, limits, read: (address) => files.read(address) });
@@ -37,7 +36,7 @@ async function replicaOf(jobs: number, spilled: number) {
     driver.do({ kind: 'write', space: home, tuples, ...others });
     driver.cancel((2 ** 44 + job) as TupleId);
     const append: FileWriter['append'] = (records) => writer.append(records);
-    if (job <= spilled) await spillBlocks(historyIn(state), append, checksum, async () => true);
+    if (job <= spilled) await spillBlocks(historyIn(state), append, async () => true);
   }
   return { files, state };
 }

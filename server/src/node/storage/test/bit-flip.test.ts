@@ -8,7 +8,6 @@ import { DiskWorld } from '../../../../sim/disk-world.ts';
 import { StorageModel } from '../../../../sim/storage-model.ts';
 import { StorageWorkload } from '../../../../sim/storage-workload.ts';
 import { present } from '../../../base/assert.ts';
-import { hostChecksum } from '../../system/checksum.ts';
 import { LogDamaged } from '../damage.ts';
 import { frameAt, seedOf } from '../frame.ts';
 
@@ -92,7 +91,7 @@ function lastFrame(world: DiskWorld): { file: string; from: number; to: number }
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
     const seed = seedOf(salt, Number(file.slice(4)));
     for (let at = 0; ; ) {
-      const frame = frameAt(bytes, view, at, hostChecksum, seed);
+      const frame = frameAt(bytes, view, at, seed);
       if (frame === undefined) break;
       last = { file, from: at, to: frame.end };
       at = frame.end;

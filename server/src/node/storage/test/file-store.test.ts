@@ -3,7 +3,6 @@ import { DecodeError } from '@tuplet/proto';
 import test from 'ava';
 import { DiskWorld } from '../../../../sim/disk-world.ts';
 import type { GroupId } from '../../../base/ids.ts';
-import { hostChecksum } from '../../system/checksum.ts';
 import { FileDamaged } from '../damage.ts';
 import { FileStore, FileWriter, packRecord, unpackRecord } from '../file-store.ts';
 
@@ -11,15 +10,14 @@ const text = new TextEncoder().encode('a job '.repeat(100));
 const noise = new Uint8Array(createHash('shake256', { outputLength: 60 }).digest());
 
 test('only contents that shrink are compressed', (t) => {
-  t.true(packRecord(0, text, hostChecksum).length < text.length / 10);
-  t.deepEqual([...packRecord(0, noise, hostChecksum).subarray(13)], [...noise]);
-  for (const each of [text, noise])
-    t.deepEqual(unpackRecord(packRecord(0, each, hostChecksum)), each);
+  t.true(packRecord(0, text).length < text.length / 10);
+  t.deepEqual([...packRecord(0, noise).subarray(13)], [...noise]);
+  for (const each of [text, noise]) t.deepEqual(unpackRecord(packRecord(0, each)), each);
 });
 
 test('a record is never decompressed beyond the size that it names, or the limit', (t) => {
   for (const size of [100, 2 ** 31]) {
-    const record = Buffer.from(packRecord(0, new Uint8Array(1_000_000), hostChecksum));
+    const record = Buffer.from(packRecord(0, new Uint8Array(1_000_000)));
     record.writeUInt32LE(size, 8);
     t.throws(() => unpackRecord(record), { instanceOf: DecodeError });
   }
@@ -27,9 +25,8 @@ test('a record is never decompressed beyond the size that it names, or the limit
 
 test('each changed bit, a bad sector, a cut and the loss of a file are named [4.31]', async (t) => {
   const { disk, time } = new DiskWorld();
-  const options = { checksum: hostChecksum };
-  const store = await time.until(FileStore.open(disk, options));
-  const records = [text, noise].map((each) => packRecord(0, each, hostChecksum));
+  const store = await time.until(FileStore.open(disk));
+  const records = [text, noise].map((each) => packRecord(0, each));
   const addresses = await time.until(new FileWriter(store, 3 as GroupId).append(records));
   disk.crash();
   const readAll = () => addresses.map((address) => unpackRecord(store.record(address)));
@@ -55,10 +52,8 @@ test('the link of a child survives a power failure [6.17]', async (t) => {
   // A crash keeps some unsynced names by chance.
   for (const seed of [1, 2, 3, 4, 5, 6, 7, 8]) {
     const { disk, time } = new DiskWorld(seed);
-    const store = await time.until(FileStore.open(disk, { checksum: hostChecksum }));
-    await time.until(
-      new FileWriter(store, 3 as GroupId).append([packRecord(0, text, hostChecksum)]),
-    );
+    const store = await time.until(FileStore.open(disk));
+    await time.until(new FileWriter(store, 3 as GroupId).append([packRecord(0, text)]));
     await time.until(store.link(1, 4 as GroupId, new Set()));
     disk.crash();
     t.truthy(disk.contents('files/004-0000000002'));

@@ -3,7 +3,7 @@ import { DiskWorld, entryOf, markOf, show, writesOf } from '../../../../sim/disk
 import { DiskError } from '../../../base/environment.ts';
 import type { GroupId, LogIndex } from '../../../base/ids.ts';
 import type { Entry } from '../../../core/raft/message.ts';
-import { hostChecksum } from '../../system/checksum.ts';
+import { checksum } from '../../system/checksum.ts';
 import { LogDamaged } from '../damage.ts';
 import type { WriteAheadLog } from '../log.ts';
 
@@ -451,7 +451,7 @@ test("a log of another format is rejected with the format's number", async (t) =
   await world.time.until(log.close());
   const identity = world.disk.contents('log/identity') ?? new Uint8Array();
   identity[4] = 5;
-  new DataView(identity.buffer).setUint32(28, hostChecksum(identity.subarray(0, 28), 0), true);
+  new DataView(identity.buffer).setUint32(28, checksum(identity.subarray(0, 28), 0), true);
   const file = await world.time.until(world.disk.open('log/identity'));
   await world.time.until(file.write(0, identity));
   await t.throwsAsync(world.open(), {

@@ -2,7 +2,6 @@ import test from 'ava';
 import { DiskWorld, entryOf, markOf, show } from '../../../../sim/disk-world.ts';
 import { present } from '../../../base/assert.ts';
 import type { GroupId } from '../../../base/ids.ts';
-import { hostChecksum } from '../../system/checksum.ts';
 import { LogDamaged } from '../damage.ts';
 import { frameAt, frameHeaderBytes, sealFrame, seedOf } from '../frame.ts';
 
@@ -16,7 +15,7 @@ function framesOf(world: DiskWorld): readonly number[] {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   const offsets = [0];
   for (let at = 0; ; ) {
-    const frame = frameAt(bytes, view, at, hostChecksum, seedOf(salt, 1));
+    const frame = frameAt(bytes, view, at, seedOf(salt, 1));
     if (frame === undefined) return offsets;
     at = frame.end;
     offsets.push(at);
@@ -83,7 +82,7 @@ test('a missing page before a later frame counts as damage, even in the last seg
 test("a frame inside a client's payload is not mistaken for a real one, because its salt differs", async (t) => {
   const forged = new Uint8Array(frameHeaderBytes);
   const header = { sequence: 99, previous: 0, durable: 98 };
-  sealFrame(forged, header, hostChecksum, seedOf(0, 1));
+  sealFrame(forged, header, seedOf(0, 1));
   // One copy for each possible alignment with the frames.
   const payload = new Uint8Array(8 * 41);
   for (let copy = 0; copy < 8; copy++) payload.set(forged, copy * 41);
@@ -109,7 +108,7 @@ test('a frame that does not follow the previous one is ignored', async (t) => {
   const bytes = present(world.disk.contents(segment), 'a segment').slice(second, end);
   // Write the second frame again. It is valid except for the hash of its predecessor.
   const header = { sequence: 3, previous: 12345, durable: 2 };
-  sealFrame(bytes, header, hostChecksum, seedOf(salt, 1));
+  sealFrame(bytes, header, seedOf(salt, 1));
   await write(world, segment, present(end, 'an end'), bytes);
   world.crash();
   const { recovered, warnings } = await world.open();

@@ -2,7 +2,6 @@ import test from 'ava';
 import { DiskWorld, isDiskError, markOf } from '../../../../sim/disk-world.ts';
 import { present } from '../../../base/assert.ts';
 import type { GroupId } from '../../../base/ids.ts';
-import { hostChecksum } from '../../system/checksum.ts';
 import { SnapshotDamaged } from '../damage.ts';
 import type { SnapshotMark } from '../entry.ts';
 import { snapshotPieceBytesMax } from '../snapshot-file.ts';
@@ -17,7 +16,7 @@ function open(
   reading: (mark: SnapshotMark) => SeeChunk = () => () => undefined,
 ): Promise<OpenedSnapshots> {
   const onFatal = (error: Error): void => void world.fatal.push(error);
-  const options = { checksum: hostChecksum, reserveBytesMin, onFatal, reading };
+  const options = { reserveBytesMin, onFatal, reading };
   return world.time.until(SnapshotStore.open(world.disk, world.time.clock, options));
 }
 

@@ -4,7 +4,6 @@ import { chained, modelGroups, StorageModel } from '../../../../sim/storage-mode
 import { StorageWorkload } from '../../../../sim/storage-workload.ts';
 import { present } from '../../../base/assert.ts';
 import type { GroupId } from '../../../base/ids.ts';
-import { hostChecksum } from '../../system/checksum.ts';
 import { LogDamaged } from '../damage.ts';
 import { withSnapshot } from '../find-snapshots.ts';
 import { snapshotName } from '../snapshots.ts';
@@ -14,7 +13,7 @@ import { type KeptGroup, type Survey, survey } from '../survey.ts';
 const segment = 'log/000000000001';
 
 async function poll(world: DiskWorld): Promise<Survey> {
-  return await world.time.until(survey(world.disk, hostChecksum));
+  return await world.time.until(survey(world.disk));
 }
 
 /** The index of the last change that is left, by group. */
@@ -200,7 +199,7 @@ async function logText(world: DiskWorld, kept: KeptGroup | undefined): Promise<s
   let chain = 0;
   if (snapshot !== undefined) {
     const chunks: Uint8Array[] = [];
-    const read = withSnapshot(world.disk, hostChecksum, snapshot, (reader) =>
+    const read = withSnapshot(world.disk, snapshot, (reader) =>
       reader.read(snapshot, (chunk) => void chunks.push(chunk.slice())),
     );
     await world.time.until(read);

@@ -7,7 +7,6 @@ import { testDisk } from '../../../../sim/disk-suite.ts';
 import { entryOf, isDiskError, writesOf } from '../../../../sim/disk-world.ts';
 import type { Clock, Disk, DiskFile } from '../../../base/environment.ts';
 import { type OpenedStorage, Storage } from '../../storage/storage.ts';
-import { hostChecksum } from '../checksum.ts';
 import { hostClock } from '../clock.ts';
 import { HostDisk } from '../disk.ts';
 import { hostRandom } from '../random.ts';
@@ -57,7 +56,6 @@ async function openStorage(
 ): Promise<OpenedStorage> {
   const disk = await HostDisk.open(root);
   return await Storage.open(watch?.disk(disk) ?? disk, watch?.clock ?? hostClock, {
-    checksum: hostChecksum,
     random: hostRandom,
     segmentBytes: 1024 * 1024,
     reserveBytesMin: 64 * 1024,

@@ -16,10 +16,9 @@ function appending(root: string): string {
     const { HostDisk } = await import(${module('../disk.js')});
     const { hostClock } = await import(${module('../clock.js')});
     const { hostRandom } = await import(${module('../random.js')});
-    const { hostChecksum } = await import(${module('../checksum.js')});
     const { WriteAheadLog } = await import(${module('../../storage/log.js')});
     const { log } = await WriteAheadLog.open(await HostDisk.open(${JSON.stringify(root)}), hostClock, {
-      checksum: hostChecksum, random: hostRandom, segmentBytes: 256 * 1024,
+      random: hostRandom, segmentBytes: 256 * 1024,
       onFatal: (error) => { throw error; },
     });
     let next = 0;
