@@ -6,7 +6,6 @@ import { isNodeName } from '../core/cluster/nodes.ts';
 import type { PeerCredentials } from '../node/peer-connections/peer-credentials.ts';
 import type { PeerAddresses } from '../node/peer-connections/peer-links.ts';
 import { type JoinVerdict, PeerServer } from '../node/peer-connections/peer-server.ts';
-import type { SocketListeners } from '../node/peer-connections/socket-listeners.ts';
 import type { JoinRequest } from '../schema/gen/peer.ts';
 import { levels } from '../schema/levels.ts';
 import type { NodeIdentity } from './identity.ts';
@@ -17,7 +16,6 @@ interface GatheringOptions {
   readonly machine?: string | undefined;
   readonly initialMembers: PeerAddresses;
   readonly listen: { readonly host: string; readonly port: number };
-  readonly sockets: SocketListeners;
   readonly credentials: PeerCredentials;
   readonly clock: Clock;
   /** Receives progress messages for the operator. */
@@ -40,11 +38,10 @@ export class Gathering {
 
   /** Starts to accept the other initial members. Rejects if the address is not available. */
   async open(): Promise<void> {
-    const { self, listen, sockets, credentials, clock, onWaiting } = this.#options;
+    const { self, listen, credentials, clock, onWaiting } = this.#options;
     const limited = new LogLimit(clock, onWaiting);
     this.#server = await PeerServer.open({
       listen,
-      sockets,
       credentials,
       clock,
       join: (request) => Promise.resolve(this.heard(request)),

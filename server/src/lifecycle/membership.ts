@@ -35,7 +35,6 @@ import {
   handOverAll,
   handOverWhile,
 } from '../node/placement/transfer-leaderships.ts';
-import { hostSockets } from '../node/system/socket-listeners.ts';
 import { isNodeKey } from '../schema/checks.ts';
 import type { Hello, JoinRequest } from '../schema/gen/peer.ts';
 import { levels } from '../schema/levels.ts';
@@ -500,7 +499,6 @@ export class Membership {
         heartbeatMs,
       },
       listen: addressOf(listen),
-      sockets: hostSockets,
       credentials,
       clock,
       random,

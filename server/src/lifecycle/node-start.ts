@@ -5,7 +5,6 @@ import { StartError } from '../node/groups/recovery/start-error.ts';
 import { askToJoin } from '../node/peer-connections/join-request.ts';
 import type { PeerCredentials } from '../node/peer-connections/peer-credentials.ts';
 import type { PeerAddresses } from '../node/peer-connections/peer-links.ts';
-import type { SocketListeners } from '../node/peer-connections/socket-listeners.ts';
 import { type InitialMemberKey, readNodeIdentity } from './identity.ts';
 import { Gathering } from './initial-members.ts';
 import { begun, expelled, type JoinedIdentity, type JoinOptions, join } from './join.ts';
@@ -101,7 +100,6 @@ export interface StartEnvironment {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly random: Random;
-  readonly sockets: SocketListeners;
   readonly onWaiting: (message: string) => void;
 }
 

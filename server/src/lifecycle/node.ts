@@ -48,7 +48,6 @@ import { diskBytesOf, smallDiskWarning } from '../node/system/disk-size.ts';
 import { MemoryRoom, memoryBytesDefault, memoryTaken } from '../node/system/memory-limit.ts';
 import { connectionsAllowed } from '../node/system/open-files.ts';
 import { hostRandom } from '../node/system/random.ts';
-import { hostSockets } from '../node/system/socket-listeners.ts';
 import { type CertificatePaths, certificatesFrom } from '../node/tls/certificate-files.ts';
 import type { GroupPlacement, NodeRecord } from '../schema/gen/map.ts';
 import { version } from '../version.ts';
@@ -474,11 +473,7 @@ async function openOrRejoin(
   const { cluster } = options;
   const { logger, monitor } = parts;
   const self = cluster && (await selfOf(cluster, parts));
-  const environment = {
-    ...parts,
-    sockets: hostSockets,
-    onWaiting: (text: string) => logger.warn(text),
-  };
+  const environment = { ...parts, onWaiting: (text: string) => logger.warn(text) };
   const open = async (): ReturnType<typeof openOrRejoin> => {
     const membership = await membershipOf(cluster, self, environment);
     return { membership, host: await openHost(options, { ...parts, membership }) };

@@ -9,7 +9,6 @@ import type { PeerCredentials } from '../../src/node/peer-connections/peer-crede
 import { linkTickMs } from '../../src/node/peer-connections/peer-link.ts';
 import { type LinksOptions, PeerLinks } from '../../src/node/peer-connections/peer-links.ts';
 import { hostClock } from '../../src/node/system/clock.ts';
-import { hostSockets } from '../../src/node/system/socket-listeners.ts';
 import { levels } from '../../src/schema/levels.ts';
 import { Prng } from '../prng.ts';
 
@@ -80,7 +79,6 @@ export class TestNode {
     test.#links = await PeerLinks.open({
       self: { node: test.node, cluster, life, address, heartbeatMs, level: 0, ...levels },
       listen: { host: '127.0.0.1', port },
-      sockets: hostSockets,
       credentials: options.credentials ?? { kind: 'insecure' },
       clock: test.#clock(),
       random: new Prng(node),

@@ -1,7 +1,6 @@
 import test from 'ava';
 import type { NodeId } from '../../base/ids.ts';
 import { standingClock } from '../../node/groups/test/testing-groups.ts';
-import { hostSockets } from '../../node/system/socket-listeners.ts';
 import { levels } from '../../schema/levels.ts';
 import { Gathering } from '../initial-members.ts';
 
@@ -17,7 +16,6 @@ function gathering(): Gathering {
     self: one,
     initialMembers,
     listen: { host: '127.0.0.1', port: 0 },
-    sockets: hostSockets,
     credentials: { kind: 'insecure' },
     clock: standingClock,
     onWaiting: () => undefined,

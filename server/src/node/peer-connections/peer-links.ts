@@ -15,7 +15,6 @@ import {
   type Places,
 } from './peer-link.ts';
 import { type JoinVerdict, PeerServer } from './peer-server.ts';
-import type { SocketListeners } from './socket-listeners.ts';
 
 /**
  * The addresses of the other nodes, as `host:port`. Host names are resolved on each connection
@@ -31,7 +30,6 @@ export interface LinksOptions extends LinkOptions {
   readonly self: Self;
   /** Where to listen. Port 0 picks any free port. */
   readonly listen: { readonly host: string; readonly port: number };
-  readonly sockets: SocketListeners;
   /** Overrides for `laneRules`. */
   readonly rules?: Partial<LaneRules>;
   /** Called when a connection was closed before a valid hello, with its address and the reason. */
@@ -206,10 +204,9 @@ export class PeerLinks {
   }
 
   async #listen(): Promise<void> {
-    const { listen, sockets, credentials, clock, onRejecting, onStranger } = this.#options;
+    const { listen, credentials, clock, onRejecting, onStranger } = this.#options;
     this.#server = await PeerServer.open({
       listen,
-      sockets,
       credentials,
       clock,
       admits: (hello) =>

@@ -17,6 +17,12 @@ import type {
   SendSnapshotRequest,
   Welcome,
 } from '../../schema/gen/peer.ts';
+import { peersAllowed } from '../system/open-files.ts';
+import {
+  type ListenOptions,
+  listenForPeers,
+  type SocketListener,
+} from '../system/socket-listeners.ts';
 import { ConnectionLimit } from './connection-limit.ts';
 import { type Rejection, rejectionOfError } from './handshake.ts';
 import { type IncomingCall, peerInterceptor } from './incoming-call.ts';
@@ -32,7 +38,6 @@ import {
 } from './peer-codec.ts';
 import { type PeerCredentials, socketFolderOf } from './peer-credentials.ts';
 import { peerService } from './peer-service.ts';
-import type { ListenOptions, SocketListener, SocketListeners } from './socket-listeners.ts';
 
 /**
  * Timeout of a join request, in ms. The cluster map must change before the answer, which can take
@@ -62,7 +67,6 @@ const connectionBytes = (lanes.length - 1 + linkSnapshotsAtOnce) * streamBytes +
 export type JoinVerdict = JoinResponse | Rejection | { readonly unavailable: string };
 
 interface PeerServerOptions {
-  readonly sockets: SocketListeners;
   readonly listen: Pick<ListenOptions, 'host' | 'port'>;
   readonly credentials: PeerCredentials;
   readonly clock: Clock;
@@ -98,10 +102,10 @@ export class PeerServer {
 
   private constructor(options: PeerServerOptions) {
     this.#options = options;
-    const { clock, sockets, onStranger } = options;
+    const { clock, onStranger } = options;
     this.#limit = new ConnectionLimit({
       clock,
-      max: sockets.peersMax,
+      max: peersAllowed(),
       newMs: linkHelloMs,
       // Do not report connections of known peers: after a failed attempt, grpc-js reconnects once,
       // although the peer no longer uses that channel.
@@ -140,8 +144,8 @@ export class PeerServer {
   }
 
   async #listen(): Promise<void> {
-    const { sockets, listen, credentials, onStranger } = this.#options;
-    // `sockets` handles TLS instead of grpc-js, because it can report rejected connections.
+    const { listen, credentials, onStranger } = this.#options;
+    // The listener handles TLS instead of grpc-js, because it can report rejected connections.
     const injector = this.#server.createConnectionInjector(ServerCredentials.createInsecure());
     // grpc-js has no option for the window of a server (github.com/grpc/grpc-node/pull/3058).
     const { http2Servers } = this.#server as unknown as { http2Servers: Map<Http2Server, unknown> };
@@ -157,7 +161,7 @@ export class PeerServer {
       ...(credentials.kind === 'insecure' ? {} : { tls: credentials }),
       socketFolder: socketFolderOf(credentials),
     };
-    this.#listener = await sockets.listen(options, (socket) => {
+    this.#listener = await listenForPeers(options, (socket) => {
       this.#seat(socket);
       injector.injectConnection(socket);
     });
