@@ -73,9 +73,6 @@ export function createHostParts(given: HostOptions, data: OpenedData): HostParts
   const nowMs = (): number => loop.nowMs;
   const wake = (group?: AnyGroup): void => loop.wake(group);
   const isServing = (): boolean => life.isServing;
-  const isMemoryFull = (): boolean => options.isMemoryFull?.() === true;
-  const onFatal = (error: Error): void => life.fail(error);
-  const onWarning = (message: string): void => options.onWarning?.(message);
   // All replicas must get the same limit, so it depends on the splits that the state knows.
   const eventBytesMax = (state?: PartitionState): number => {
     const { allEventsBytesMax = Number.POSITIVE_INFINITY } = options;
@@ -99,7 +96,7 @@ export function createHostParts(given: HostOptions, data: OpenedData): HostParts
   const room: FullNode = new FullNode({
     fullNow: () => {
       if (storage.reserveState() !== 'ok') return 'disk';
-      return isMemoryFull() ? 'memory' : undefined;
+      return options.isMemoryFull?.() ? 'memory' : undefined;
     },
     logRoomBytes: () => storage.log.roomBytes(),
     segmentBytes,
@@ -108,7 +105,7 @@ export function createHostParts(given: HostOptions, data: OpenedData): HostParts
     get peers() {
       return options.peers;
     },
-    onWarning,
+    onWarning: (message) => options.onWarning?.(message),
   });
   const quotas: Quotas = new Quotas({
     cluster,
@@ -160,29 +157,8 @@ export function createHostParts(given: HostOptions, data: OpenedData): HostParts
   const spiller = new Spiller(options, { storage, groups, life, eraser });
   const repairer = new Repairer(options, { storage, groups, life, wake });
   const compactor = new MemoryCompactor(clock, groups.partitions);
-  const snapshotter = new Snapshotter({
-    clock,
-    storage,
-    eraser,
-    segmentBytes,
-    groups: () => groups.all,
-    tailBytes: options.snapshotTailBytes,
-    tailsMemoryBytes: options.snapshotTailsMemoryBytes,
-    level: () => cluster.level,
-    isMemoryFull,
-    onFatal,
-    onWarning,
-    onEvent,
-  });
-  const installer = new SnapshotInstaller({
-    clock,
-    storage,
-    limits: stateLimits,
-    quiet: (group) => snapshotter.idle(group),
-    onFatal,
-    onWarning,
-    wake,
-  });
+  const snapshotter = new Snapshotter(options, { storage, groups, life, eraser });
+  const installer = new SnapshotInstaller(options, { storage, life, snapshotter, wake });
   const work = { eraser, spiller, repairer, compactor, snapshotter, installer };
   const loop = new TurnLoop(options, { storage, payloads, routers, groups, room, quotas, ...work });
 

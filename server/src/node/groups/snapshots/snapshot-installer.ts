@@ -1,8 +1,7 @@
 import { DecodeError, hash64 } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
-import { type Clock, DiskError } from '../../../base/environment.ts';
+import { DiskError } from '../../../base/environment.ts';
 import type { GroupId, LogIndex, Term } from '../../../base/ids.ts';
-import type { StateLimits } from '../../../base/limits.ts';
 import { decodeMessage } from '../../../base/wire-fields.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
 import { SnapshotLoader } from '../../../core/partition/snapshot/snapshot-load.ts';
@@ -13,10 +12,11 @@ import { type ClusterMapState, readClusterMapState } from '../../../schema/gen/m
 import type { SnapshotMark } from '../../storage/entry.ts';
 import { FileWriter } from '../../storage/file-store.ts';
 import type { SnapshotWriter } from '../../storage/snapshot-writer.ts';
-import type { Storage } from '../../storage/storage.ts';
 import { noPast } from '../group.ts';
+import type { AnyGroup } from '../groups.ts';
+import type { HostOptions } from '../host-options.ts';
+import type { HostParts } from '../host-parts.ts';
 import { MapGroup } from '../map-group.ts';
-import type { PartitionGroup } from '../partition-group.ts';
 import type { Installation } from '../replica.ts';
 import { type Chunks, withAddresses } from './snapshot-records.ts';
 
@@ -36,19 +36,19 @@ interface Staged {
   isInstalling: boolean;
 }
 
+interface InstallerParts extends Pick<HostParts, 'storage' | 'life' | 'snapshotter'> {
+  /** Requests a turn, because the Raft core has work. */
+  wake(group: AnyGroup): void;
+}
+
 /**
  * Installs snapshots from leaders. Each one is first saved in a temporary file. If the Raft core
  * accepts it, the file gets its final name, the log gets a mark, and the snapshot replaces the
  * group's state.
  */
 export class SnapshotInstaller {
-  readonly #clock: Clock;
-  readonly #storage: Storage;
-  readonly #limits: Partial<StateLimits>;
-  readonly #quiet: (group: GroupId) => Promise<void>;
-  readonly #onFatal: (error: Error) => void;
-  readonly #onWarning: (message: string) => void;
-  readonly #wake: (group: MapGroup | PartitionGroup) => void;
+  readonly #options: HostOptions;
+  readonly #parts: InstallerParts;
   readonly #staged = new Map<GroupId, Staged>();
   /** The running step of each group: loading or installing a snapshot. */
   readonly #underWay = new Map<GroupId, Promise<void>>();
@@ -59,32 +59,14 @@ export class SnapshotInstaller {
   readonly #next = new Map<GroupId, { readonly offer: () => void } & Received>();
   #isStopping = false;
 
-  constructor(options: {
-    clock: Clock;
-    storage: Storage;
-    limits: Partial<StateLimits>;
-    onFatal: (error: Error) => void;
-    onWarning: (message: string) => void;
-    /**
-     * Resolves when the group is not writing its own snapshot. Otherwise the older mark could
-     * follow the newer one in the log.
-     */
-    quiet: (group: GroupId) => Promise<void>;
-    /** Requests a turn, because the Raft core has work. */
-    wake: (group: MapGroup | PartitionGroup) => void;
-  }) {
-    this.#clock = options.clock;
-    this.#storage = options.storage;
-    this.#limits = options.limits;
-    this.#quiet = options.quiet;
-    this.#onFatal = options.onFatal;
-    this.#onWarning = options.onWarning;
-    this.#wake = options.wake;
+  constructor(options: HostOptions, parts: InstallerParts) {
+    this.#options = options;
+    this.#parts = parts;
   }
 
   /** See `PartitionHost.receiveSnapshot`. */
-  async receive(group: MapGroup | PartitionGroup, message: Message, stream: Chunks): Promise<void> {
-    const records = new FileWriter(this.#storage.files, group.id);
+  async receive(group: AnyGroup, message: Message, stream: Chunks): Promise<void> {
+    const records = new FileWriter(this.#parts.storage.files, group.id);
     const isUseful = (message.snapshot?.index ?? 0) > group.soundIndex;
     const chunks: Uint8Array[] = [];
     // A loop that ends early must not close the stream, because its rest may have to be read.
@@ -96,7 +78,7 @@ export class SnapshotInstaller {
       const stored =
         group instanceof MapGroup || !isUseful
           ? open
-          : withAddresses(open, records, this.#storage, () => group.state);
+          : withAddresses(open, records, this.#parts.storage, () => group.state);
       for await (const chunk of stored) {
         if (this.#isStopping) throw new Error('the node is shutting down');
         if (isUseful) chunks.push(chunk);
@@ -120,7 +102,7 @@ export class SnapshotInstaller {
    * Loads a snapshot, then passes its message to the Raft core. If the group is busy with another
    * one, only the newest waits.
    */
-  #offer(group: MapGroup | PartitionGroup, message: Message, received: Received): void {
+  #offer(group: AnyGroup, message: Message, received: Received): void {
     const snapshot = present(message.snapshot, 'the message must have a snapshot');
     const { id } = group;
     if (this.#isStopping || group.isRemoved) {
@@ -137,12 +119,12 @@ export class SnapshotInstaller {
     if (snapshot.index <= group.soundIndex) {
       received.records.close();
       group.replica.step(message);
-      this.#wake(group);
+      this.#parts.wake(group);
     } else this.#begin(id, this.#take(group, message, { snapshot, ...received }));
   }
 
   /** Installs the snapshot that the core has accepted. Called repeatedly until it is done. */
-  install(group: MapGroup | PartitionGroup): void {
+  install(group: AnyGroup): void {
     if (this.#isStopping) return;
     const staged = this.#staged.get(group.id);
     const installation = present(group.replica.installation, 'there must be a snapshot to install');
@@ -185,7 +167,7 @@ export class SnapshotInstaller {
   }
 
   async #take(
-    group: MapGroup | PartitionGroup,
+    group: AnyGroup,
     message: Message,
     { snapshot, chunks, records }: { readonly snapshot: Snapshot } & Received,
   ): Promise<void> {
@@ -202,7 +184,7 @@ export class SnapshotInstaller {
     this.#staged.set(group.id, staged);
     const { replica } = group;
     replica.step(message);
-    this.#wake(group);
+    this.#parts.wake(group);
     if (replica.log.incoming === snapshot) return;
     const isInLog = replica.log.term(snapshot.index) === snapshot.term;
     if (group.isTainted && isInLog && snapshot.index <= replica.log.appliable)
@@ -212,13 +194,13 @@ export class SnapshotInstaller {
   }
 
   /** Installs a snapshot whose entries the log already has. Only the state is replaced. */
-  async #replaceTainted(group: MapGroup | PartitionGroup, staged: Staged): Promise<void> {
+  async #replaceTainted(group: AnyGroup, staged: Staged): Promise<void> {
     const { snapshot, writer } = staged;
     // Otherwise the group might continue with its own state, because all replicas are tainted.
     group.isReplacing = true;
-    await this.#quiet(group.id);
+    await this.#parts.snapshotter.idle(group.id);
     const { bytes } = await writer.publish();
-    await this.#storage.log.save({ group: group.id, mark: markOf(group.id, snapshot) });
+    await this.#parts.storage.log.save({ group: group.id, mark: markOf(group.id, snapshot) });
     group.isReplacing = false;
     await this.#use(group, staged, bytes, () => group.replica.skipTo(snapshot));
   }
@@ -228,7 +210,7 @@ export class SnapshotInstaller {
    * because the leader runs a newer version.
    */
   async #read(
-    group: MapGroup | PartitionGroup,
+    group: AnyGroup,
     { configuration }: Snapshot,
     chunks: readonly Uint8Array[],
   ): Promise<Staged['state'] | undefined> {
@@ -239,10 +221,11 @@ export class SnapshotInstaller {
           readClusterMapState,
           present(chunks[0], 'the snapshot of the map must be one chunk'),
         );
-      const loader = new SnapshotLoader(this.#limits, (at) => this.#storage.files.read(at));
+      const { clock, stateLimits = {} } = this.#options;
+      const loader = new SnapshotLoader(stateLimits, (at) => this.#parts.storage.files.read(at));
       // Pause between chunks: a large snapshot takes seconds, and the node has other partitions to
       // serve.
-      const pause = () => new Promise<void>((resolve) => this.#clock.soon(resolve));
+      const pause = () => new Promise<void>((resolve) => clock.soon(resolve));
       for (const chunk of chunks) {
         loader.add(chunk);
         await pause();
@@ -257,7 +240,7 @@ export class SnapshotInstaller {
 
   #tellUnreadable(group: GroupId, error: unknown): void {
     const why = error instanceof Error ? error.message : String(error);
-    this.#onWarning(
+    this.#options.onWarning?.(
       `cannot read a snapshot from the leader of group ${group}: ${why}; the leader will send it again`,
     );
   }
@@ -267,17 +250,17 @@ export class SnapshotInstaller {
    * will resend it.
    */
   async #write(
-    group: MapGroup | PartitionGroup,
+    group: AnyGroup,
     snapshot: Snapshot,
     { chunks, records }: Received,
   ): Promise<SnapshotWriter | undefined> {
     const context = encodeConfiguration(snapshot.configuration);
-    const files = this.#storage.files.named(records.files);
+    const files = this.#parts.storage.files.named(records.files);
     const origin = { replica: group.replica.id, context, files };
     const bytes = chunks.reduce((sum, chunk) => sum + chunk.length, 0);
     let writer: SnapshotWriter | undefined;
     try {
-      writer = await this.#storage.snapshots.begin(markOf(group.id, snapshot), origin, bytes);
+      writer = await this.#parts.storage.snapshots.begin(markOf(group.id, snapshot), origin, bytes);
       for (const chunk of chunks) await writer.add(chunk);
       const [first] = chunks;
       // The map is always a single chunk.
@@ -292,13 +275,14 @@ export class SnapshotInstaller {
   }
 
   async #complete(
-    group: MapGroup | PartitionGroup,
+    group: AnyGroup,
     staged: Staged,
     { write, writtenCommit }: Installation,
   ): Promise<void> {
     const { writer, snapshot } = staged;
-    const { log } = this.#storage;
-    await this.#quiet(group.id);
+    const { log } = this.#parts.storage;
+    // Otherwise the older mark of the group's own snapshot could follow the newer one in the log.
+    await this.#parts.snapshotter.idle(group.id);
     // Save the term before the snapshot, because after a crash the log must not end in a later term
     // than the saved one. Do not save the new commit index yet.
     const { entries, hardState } = write;
@@ -311,7 +295,7 @@ export class SnapshotInstaller {
 
   /** Replaces the group's state by a snapshot whose file, of `bytes`, and mark are on disk. */
   async #use(
-    group: MapGroup | PartitionGroup,
+    group: AnyGroup,
     { records, state, snapshot }: Staged,
     bytes: number,
     tellRaft: () => void,
@@ -333,8 +317,8 @@ export class SnapshotInstaller {
     tellRaft();
     records.close();
     this.#staged.delete(group.id);
-    this.#wake(group);
-    await this.#storage.snapshots.retire(group.id);
+    this.#parts.wake(group);
+    await this.#parts.storage.snapshots.retire(group.id);
   }
 
   /** Deletes the loaded snapshot of a group. */
@@ -346,7 +330,7 @@ export class SnapshotInstaller {
   }
 
   #fail(error: unknown): void {
-    this.#onFatal(error instanceof Error ? error : new Error(String(error)));
+    this.#parts.life.fail(error instanceof Error ? error : new Error(String(error)));
   }
 }
 

@@ -22,18 +22,23 @@ const snapshotLostMs = 10_000;
  */
 const snapshotFullWaits = 5;
 
+interface SenderOptions {
+  readonly clock: Clock;
+  readonly snapshots: Pick<SnapshotStore, 'newest' | 'chunksOf'>;
+  readonly files: Pick<FileStore, 'record'>;
+  readonly peers: () => Pick<Peers, 'sendSnapshot' | 'roomAt'>;
+  /** Whether the host runs its groups. */
+  readonly isServing: () => boolean;
+  readonly onEvent?: HostOptions['onEvent'];
+}
+
 /**
  * Sends snapshots from leaders on this node to followers, one at a time to each follower. Tells the
  * Raft core if a snapshot was lost or has timed out, because the follower gets nothing else until
  * then.
  */
 export class SnapshotSender {
-  readonly #clock: Clock;
-  readonly #snapshots: Pick<SnapshotStore, 'newest' | 'chunksOf'>;
-  readonly #files: Pick<FileStore, 'record'>;
-  readonly #peers: () => Pick<Peers, 'sendSnapshot' | 'roomAt'>;
-  readonly #isServing: () => boolean;
-  readonly #onEvent: HostOptions['onEvent'];
+  readonly #options: SenderOptions;
   /** Running transfers by group and replica. The function stops tracking the transfer. */
   readonly #sending = new Map<string, Cancel>();
   /**
@@ -46,21 +51,8 @@ export class SnapshotSender {
   /** How far the running transfers have come. */
   readonly #progress = new Map<string, { bytes: number; readonly beganMs: number }>();
 
-  constructor(options: {
-    clock: Clock;
-    snapshots: Pick<SnapshotStore, 'newest' | 'chunksOf'>;
-    files: Pick<FileStore, 'record'>;
-    peers: () => Pick<Peers, 'sendSnapshot' | 'roomAt'>;
-    /** Whether the host runs its groups. */
-    isServing: () => boolean;
-    onEvent?: HostOptions['onEvent'];
-  }) {
-    this.#clock = options.clock;
-    this.#snapshots = options.snapshots;
-    this.#files = options.files;
-    this.#peers = options.peers;
-    this.#isServing = options.isServing;
-    this.#onEvent = options.onEvent;
+  constructor(options: SenderOptions) {
+    this.#options = options;
   }
 
   /** How far the transfer to a follower has come. Undefined if none is running. */
@@ -72,7 +64,7 @@ export class SnapshotSender {
     return (
       sent && {
         copiedBytes: sent.bytes,
-        copyMs: Math.floor(this.#clock.monotonicMs() - sent.beganMs),
+        copyMs: Math.floor(this.#options.clock.monotonicMs() - sent.beganMs),
       }
     );
   }
@@ -103,6 +95,7 @@ export class SnapshotSender {
   /** Sends the group's newest snapshot with the message that belongs to it. */
   async send(group: AnyGroup, message: Message): Promise<void> {
     const key = `${group.id}/${message.to}`;
+    const { clock, snapshots, peers, isServing, onEvent } = this.#options;
     this.#sending.get(key)?.();
     let cancelLate: Cancel = () => undefined;
     const forget = (): void => {
@@ -114,10 +107,10 @@ export class SnapshotSender {
     };
     const lost = (): void => {
       forget();
-      if (this.#isServing()) group.replica.reportSnapshot(message.to, false);
+      if (isServing()) group.replica.reportSnapshot(message.to, false);
     };
     this.#sending.set(key, forget);
-    const progress = { bytes: 0, beganMs: this.#clock.monotonicMs() };
+    const progress = { bytes: 0, beganMs: clock.monotonicMs() };
     this.#progress.set(key, progress);
     const known = group.appliedThere.get(message.to) ?? 0;
     const applied = this.#tried.get(key) === known ? 0 : known;
@@ -126,18 +119,18 @@ export class SnapshotSender {
       progress.bytes += size;
     });
     // The file is damaged or was deleted. The host will write a new snapshot.
-    const end = await this.#peers()
+    const end = await peers()
       .sendSnapshot(group.id, message, chunks)
       .catch(() => 'lost');
     const { bytes } = progress;
     const sent = { kind: 'snapshot-sent', group: group.id, to: message.to } as const;
-    this.#onEvent?.({ ...sent, bytes, isLost: end === 'lost' });
+    onEvent?.({ ...sent, bytes, isLost: end === 'lost' });
     // A newer transfer to the same follower has replaced this one.
     if (this.#sending.get(key) !== forget) return;
     // The follower has stored the records while it received them.
-    const loadBytes = Math.min(bytes, this.#snapshots.newest(group.id)?.bytes ?? bytes);
+    const loadBytes = Math.min(bytes, snapshots.newest(group.id)?.bytes ?? bytes);
     const wait = (more: number): void => {
-      cancelLate = this.#clock.after(snapshotLostMs + loadBytes / snapshotLoadedBytesMs, () => {
+      cancelLate = clock.after(snapshotLostMs + loadBytes / snapshotLoadedBytesMs, () => {
         if (more > 0 && this.#isTooLarge(group, message)) wait(more - 1);
         else lost();
       });
@@ -152,9 +145,9 @@ export class SnapshotSender {
    * Whether the last snapshot for this follower did not fit on its disk, and there is no newer one.
    */
   #isTooLarge({ id }: AnyGroup, { to, snapshot }: Message): boolean {
+    const { peers, snapshots } = this.#options;
     return (
-      this.#peers().roomAt(id, to) === 'disk' &&
-      this.#snapshots.newest(id)?.mark.index === snapshot?.index
+      peers().roomAt(id, to) === 'disk' && snapshots.newest(id)?.mark.index === snapshot?.index
     );
   }
 
@@ -168,11 +161,12 @@ export class SnapshotSender {
     appliedThere: number,
     read: (bytes: number) => void,
   ): AsyncGenerator<Uint8Array, void, undefined> {
-    const newest = this.#snapshots.newest(group);
+    const { snapshots, files } = this.#options;
+    const newest = snapshots.newest(group);
     if (newest?.mark.index !== snapshot?.index)
       throw new Error('a newer snapshot has replaced this one');
-    const stored = this.#snapshots.chunksOf(group);
-    const chunks = newest?.files?.size ? withRecords(stored, this.#files, appliedThere) : stored;
+    const stored = snapshots.chunksOf(group);
+    const chunks = newest?.files?.size ? withRecords(stored, files, appliedThere) : stored;
     for await (const chunk of chunks) {
       read(chunk.length);
       yield chunk;

@@ -2,7 +2,7 @@ import { assert } from '../../../base/assert.ts';
 import type { Cancel, Clock } from '../../../base/environment.ts';
 import { DiskError } from '../../../base/environment.ts';
 import type { GroupId } from '../../../base/ids.ts';
-import { snapshotTailShare, tickMs } from '../../../base/limits.ts';
+import { logSegmentBytes, snapshotTailShare, tickMs } from '../../../base/limits.ts';
 import { encodeConfiguration } from '../../../core/raft/configuration-codec.ts';
 import { type Entry, entriesBytes, noBytes } from '../../../core/raft/message.ts';
 import { LevelTooLow } from '../../../schema/levels.ts';
@@ -11,10 +11,10 @@ import type { NamedFiles } from '../../storage/file-store.ts';
 import type { OpenSnapshot } from '../../storage/open-snapshot.ts';
 import type { SnapshotWriter } from '../../storage/snapshot-writer.ts';
 import type { Storage } from '../../storage/storage.ts';
-import type { Eraser } from '../erase-deleted-data.ts';
 import type { GroupCut } from '../group.ts';
 import type { AnyGroup } from '../groups.ts';
 import type { HostOptions } from '../host-options.ts';
+import type { HostParts } from '../host-parts.ts';
 import { tailEntryBytes } from '../replica.ts';
 
 /**
@@ -105,6 +105,8 @@ interface Begun {
   readonly opened: ((file: OpenSnapshot | undefined) => void) | undefined;
 }
 
+type SnapshotterParts = Pick<HostParts, 'storage' | 'groups' | 'life' | 'eraser'>;
+
 /**
  * Decides when each group writes a snapshot, and writes them one at a time. It writes the state to
  * a file in short steps, with pauses for other work. Then it adds a mark to the log and deletes the
@@ -115,16 +117,10 @@ export class Snapshotter {
   count = 0;
   readonly #clock: Clock;
   readonly #storage: Storage;
-  readonly #eraser: Pick<Eraser, 'needs'> | undefined;
-  readonly #groups: () => readonly AnyGroup[];
+  readonly #options: HostOptions;
+  readonly #parts: SnapshotterParts;
   readonly #tailBytes: number;
   readonly #tailsMemoryBytes: number;
-  readonly #segmentBytes: number;
-  readonly #level: () => number;
-  readonly #isMemoryFull: () => boolean;
-  readonly #onFatal: (error: Error) => void;
-  readonly #onWarning: (message: string) => void;
-  readonly #onEvent: HostOptions['onEvent'];
   #running: Promise<void> | undefined;
   /** The group of the current or last snapshot. */
   #at: GroupId | undefined;
@@ -142,36 +138,13 @@ export class Snapshotter {
   readonly #begun = new Map<GroupId, Begun>();
   #writing: Begun | undefined;
 
-  constructor(options: {
-    clock: Clock;
-    storage: Storage;
-    eraser?: Pick<Eraser, 'needs'>;
-    /** Size of a log segment in bytes. */
-    segmentBytes: number;
-    groups: () => readonly AnyGroup[];
-    /** Replaces `snapshotTailBytes` in tests. */
-    tailBytes: number | undefined;
-    /** Replaces `snapshotTailsMemoryBytes` in tests. */
-    tailsMemoryBytes: number | undefined;
-    /** The level of the cluster. */
-    level: () => number;
-    isMemoryFull: () => boolean;
-    onFatal: (error: Error) => void;
-    onWarning: (message: string) => void;
-    onEvent?: HostOptions['onEvent'];
-  }) {
+  constructor(options: HostOptions, parts: SnapshotterParts) {
     this.#clock = options.clock;
-    this.#storage = options.storage;
-    this.#eraser = options.eraser;
-    this.#groups = options.groups;
-    this.#segmentBytes = options.segmentBytes;
-    this.#tailBytes = options.tailBytes ?? snapshotTailBytes;
-    this.#tailsMemoryBytes = options.tailsMemoryBytes ?? snapshotTailsMemoryBytes;
-    this.#level = options.level;
-    this.#isMemoryFull = options.isMemoryFull;
-    this.#onFatal = options.onFatal;
-    this.#onWarning = options.onWarning;
-    this.#onEvent = options.onEvent;
+    this.#storage = parts.storage;
+    this.#options = options;
+    this.#parts = parts;
+    this.#tailBytes = options.snapshotTailBytes ?? snapshotTailBytes;
+    this.#tailsMemoryBytes = options.snapshotTailsMemoryBytes ?? snapshotTailsMemoryBytes;
   }
 
   /** Call it after each turn. `writtenBytes`: size of all entries since the start. */
@@ -268,7 +241,7 @@ export class Snapshotter {
    * full, they continue, because a backup must be possible then, too.
    */
   #freeMemory(): void {
-    const isFull = this.#begun.size > 0 && this.#isMemoryFull();
+    const isFull = this.#begun.size > 0 && this.#options.isMemoryFull?.();
     for (const begun of [...this.#begun.values()]) {
       if (!isFull) begun.hadRoom = true;
       else if (begun.hadRoom) this.giveUp(begun.group.id);
@@ -290,7 +263,7 @@ export class Snapshotter {
   #due(): (() => Promise<void>) | undefined {
     const [begun] = this.#begun.values();
     if (begun !== undefined) return () => this.#write(begun);
-    const groups = this.#groups().filter((group) => this.#isReady(group));
+    const groups = this.#parts.groups.all.filter((group) => this.#isReady(group));
     for (const group of groups) {
       const damage = this.#storage.snapshots.damageOf(group.id);
       if (damage !== undefined) return () => this.#replace(group, damage);
@@ -314,8 +287,8 @@ export class Snapshotter {
 
   /** A step that removes deleted data from the snapshots of a group. */
   #erasing(): (() => Promise<void>) | undefined {
-    for (const group of this.#groups()) {
-      const need = this.#isReady(group) ? this.#eraser?.needs(group) : undefined;
+    for (const group of this.#parts.groups.all) {
+      const need = this.#isReady(group) ? this.#parts.eraser.needs(group) : undefined;
       if (need === 'retire') return () => this.#confirm(group);
       if (need === 'snapshot' && this.#hasRoom(group)) return () => this.#cut(group);
     }
@@ -325,7 +298,7 @@ export class Snapshotter {
   /** Whether a snapshot would let older versions read the group's data again. */
   #isAboveLevel({ dataLevel, stateLevel }: AnyGroup): boolean {
     if (this.#clock.monotonicMs() < this.#lowerAtMs) return false;
-    const level = this.#level();
+    const { level } = this.#parts.groups.map.map;
     return dataLevel > level && stateLevel <= level;
   }
 
@@ -349,7 +322,7 @@ export class Snapshotter {
   #neededBytes(): number {
     let largest = 0;
     let growth = 0;
-    for (const { id, stateBytes, drainedBytes } of this.#groups()) {
+    for (const { id, stateBytes, drainedBytes } of this.#parts.groups.all) {
       largest = Math.max(largest, stateBytes);
       growth += Math.max(0, drainedBytes - this.#storage.snapshots.bytesOf(id));
     }
@@ -385,7 +358,7 @@ export class Snapshotter {
       largest = group;
       largestBytes = bytes;
     }
-    const share = this.#isMemoryFull() ? tidySnapshotShare : 1;
+    const share = this.#options.isMemoryFull?.() ? tidySnapshotShare : 1;
     return allBytes > share * this.#tailsMemoryBytes ? largest : undefined;
   }
 
@@ -461,7 +434,7 @@ export class Snapshotter {
 
   /** If the log is too long: a step that lets an idle group release the oldest log segment. */
   #holder(): (() => Promise<void>) | undefined {
-    const groups = this.#groups();
+    const groups = this.#parts.groups.all;
     // Active groups need the entries since their previous snapshot.
     let bytes = 0;
     for (const { tailBytes, olderTailBytes } of groups) bytes += tailBytes + olderTailBytes;
@@ -497,7 +470,8 @@ export class Snapshotter {
    */
   #isLogLong(bytes: number, share = 1): boolean {
     if (this.#storage.log.hasRetired) return true;
-    const wanted = logSegmentsWanted + (logBytesShare * bytes) / this.#segmentBytes;
+    const { segmentBytes = logSegmentBytes } = this.#options;
+    const wanted = logSegmentsWanted + (logBytesShare * bytes) / segmentBytes;
     return this.#storage.log.segmentCount() > wanted * share;
   }
 
@@ -535,8 +509,8 @@ export class Snapshotter {
   }
 
   #tellDamage({ message }: SnapshotDamaged, repair = 'writing a new snapshot'): void {
-    this.#onWarning(`${message}; ${repair}`);
-    this.#onEvent?.({ kind: 'damage', message });
+    this.#options.onWarning?.(`${message}; ${repair}`);
+    this.#options.onEvent?.({ kind: 'damage', message });
   }
 
   /** Writes a snapshot at the level of the cluster, unless the data still needs a higher one. */
@@ -546,7 +520,9 @@ export class Snapshotter {
     } catch (error) {
       if (!(error instanceof LevelTooLow)) throw error;
       this.#lowerAtMs = this.#clock.monotonicMs() + lowerRetryMs;
-      this.#onWarning(`older versions cannot read the data of group ${group.id}: ${error.message}`);
+      this.#options.onWarning?.(
+        `older versions cannot read the data of group ${group.id}: ${error.message}`,
+      );
     }
   }
 
@@ -634,7 +610,7 @@ export class Snapshotter {
       replica.snapshotCut(snapshot, Math.min(keptBytesMax, room));
       this.count += 1;
       const tookMs = this.#clock.monotonicMs() - begun.beganMs;
-      this.#onEvent?.({ kind: 'snapshot-cut', group: group.id, index, bytes, tookMs });
+      this.#options.onEvent?.({ kind: 'snapshot-cut', group: group.id, index, bytes, tookMs });
       opened?.(await this.#storage.snapshots.open(group.id));
     } catch (error) {
       if (error instanceof LevelTooLow) await writer?.abort();
@@ -648,7 +624,7 @@ export class Snapshotter {
 
   /** Size of the entries that other groups keep for lagging followers, in bytes. */
   #keptBytesBeside({ id }: AnyGroup): number {
-    const others = this.#groups().filter((group) => group.id !== id);
+    const others = this.#parts.groups.all.filter((group) => group.id !== id);
     return others.reduce((sum, { replica }) => sum + replica.keptBytes, 0);
   }
 
@@ -661,12 +637,14 @@ export class Snapshotter {
     }
     if (error instanceof LevelTooLow || error instanceof SnapshotDamaged)
       this.#postpone(error.message);
-    else this.#onFatal(error instanceof Error ? error : new Error(String(error)));
+    else this.#parts.life.fail(error instanceof Error ? error : new Error(String(error)));
   }
 
   #postpone(why: string): void {
     this.#notBeforeMs = this.#clock.monotonicMs() + snapshotRetryMs;
-    this.#onWarning(`stopped writing a snapshot of group ${this.#at}: ${why}; will try again`);
+    this.#options.onWarning?.(
+      `stopped writing a snapshot of group ${this.#at}: ${why}; will try again`,
+    );
   }
 }
 

@@ -9,9 +9,9 @@ import type { PartitionId } from '../../../../base/ids.ts';
 import { configurationOf } from '../../../../core/raft/configuration.ts';
 import { Entry, EntryKind, Message, MessageKind, noBytes } from '../../../../core/raft/message.ts';
 import { LevelTooLow } from '../../../../schema/levels.ts';
-import type { Storage } from '../../../storage/storage.ts';
 import type { AnyGroup } from '../../groups.ts';
 import type { HostOptions } from '../../host-options.ts';
+import type { HostParts } from '../../host-parts.ts';
 import type { PartitionHost } from '../../partition-host.ts';
 import { tailEntryBytes } from '../../replica.ts';
 import { Snapshotter } from '../snapshotter.ts';
@@ -239,18 +239,17 @@ class FullDisk {
       confirm: async (id: number) => this.steps.push(`confirm ${id}`),
       complete: async () => ({ bytes: 0 }),
     };
-    this.#snapshotter = new Snapshotter({
-      clock: this.#clock,
-      storage: storage as unknown as Storage,
-      segmentBytes: 2 ** 20,
-      groups: () => this.#groups,
-      tailBytes,
-      tailsMemoryBytes: 2 ** 30,
-      isMemoryFull: () => false,
-      level: () => level,
-      onFatal: (error) => this.steps.push(error.message),
-      onWarning: () => undefined,
-    });
+    const options = { clock: this.#clock, segmentBytes: 2 ** 20, snapshotTailBytes: tailBytes };
+    const parts = {
+      storage,
+      groups: { all: this.#groups, map: { map: { level } } },
+      life: { fail: (error: Error) => this.steps.push(error.message) },
+      eraser: { needs: () => undefined },
+    };
+    this.#snapshotter = new Snapshotter(
+      options as unknown as HostOptions,
+      parts as unknown as HostParts,
+    );
   }
 
   /** Lets the snapshotter take `steps` steps, with enough time after each. */
