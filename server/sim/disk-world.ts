@@ -120,6 +120,7 @@ export class DiskWorld {
     return {
       random: this.random,
       segmentBytes: 64 * 1024,
+      bases: new Map(),
       onFatal: (error) => this.fatal.push(error),
       ...more,
     };
@@ -130,6 +131,11 @@ export class DiskWorld {
     return await this.time.until(
       WriteAheadLog.open(this.disk, this.time.clock, this.options(more)),
     );
+  }
+
+  /** Opens the log like a node that has these snapshots. */
+  async openFrom(...snapshots: readonly SnapshotMark[]): Promise<OpenedLog> {
+    return await this.open({ bases: new Map(snapshots.map((mark) => [mark.group, mark])) });
   }
 
   /** Opens log and snapshots, with this reserve for the first snapshot. */

@@ -56,10 +56,9 @@ export interface LogOptions {
   readonly segmentBytes: number;
   /**
    * The snapshots that the caller will load. Recovery returns the entries after them, and adds
-   * their marks if the log does not contain them. A group without a snapshot starts at index 1. If
-   * undefined, recovery uses the newest marks.
+   * their marks if the log does not contain them. A group without a snapshot starts at index 1.
    */
-  readonly bases?: ReadonlyMap<GroupId, SnapshotBase>;
+  readonly bases: ReadonlyMap<GroupId, SnapshotBase>;
   /**
    * Decides how the log and the snapshots share a full disk. Undefined if there are no snapshots.
    */
@@ -371,7 +370,7 @@ export class WriteAheadLog {
     for (const { group, base, hardState, replica } of groups) {
       if (replica?.state === 'removed') continue;
       const known = this.#contents.of(group);
-      const mark = base === 0 ? { index: base, term: 0 as const } : bases?.get(group);
+      const mark = base === 0 ? { index: base, term: 0 as const } : bases.get(group);
       if (mark !== undefined && base !== known.mark.index) this.#add({ group, mark });
       const { term, commit } = known.hardState;
       if (hardState.term !== term || hardState.commit !== commit) this.#add({ group, hardState });

@@ -20,8 +20,8 @@ interface RecoveryOptions {
   /** Undefined if it cannot be read. */
   readonly watermark: Watermark | undefined;
   readonly segmentBytes: number;
-  /** The snapshots that the caller will load. Undefined uses those of the newest marks. */
-  readonly bases: ReadonlyMap<GroupId, SnapshotBase> | undefined;
+  /** The snapshots that the caller will load. */
+  readonly bases: ReadonlyMap<GroupId, SnapshotBase>;
 }
 
 /** A segment in memory. */

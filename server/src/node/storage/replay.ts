@@ -13,18 +13,15 @@ const copiesBytes = 65_536;
 
 export class Replay {
   readonly contents: LogContents = new LogContents();
-  readonly #bases: ReadonlyMap<GroupId, SnapshotBase> | undefined;
+  readonly #bases: ReadonlyMap<GroupId, SnapshotBase>;
   /** The entries of each group, without gaps. */
   readonly #entries = new Map<GroupId, Entry[]>();
   #headDue = false;
   /** The unused part of the newest shared buffer. */
   #spare = new Uint8Array(copiesBytes);
 
-  /**
-   * Ignores entries that the snapshots in `bases` contain, or without `bases`, those below the
-   * newest marks.
-   */
-  constructor(bases: ReadonlyMap<GroupId, SnapshotBase> | undefined) {
+  /** Ignores entries that the snapshots in `bases` contain. */
+  constructor(bases: ReadonlyMap<GroupId, SnapshotBase>) {
     this.#bases = bases;
   }
 
@@ -59,7 +56,7 @@ export class Replay {
 
   /** The groups with records in the log or a snapshot. */
   groups(): readonly GroupId[] {
-    for (const group of this.#bases?.keys() ?? []) this.contents.of(group);
+    for (const group of this.#bases.keys() ?? []) this.contents.of(group);
     return this.contents.states().map(({ group }) => group);
   }
 
@@ -67,7 +64,7 @@ export class Replay {
   recover(group: GroupId): RecoveredGroup | string {
     const state = this.contents.of(group);
     const base = this.#base(group);
-    const { index = 0, replica: of = 0 } = this.#bases?.get(group) ?? {};
+    const { index = 0, replica: of = 0 } = this.#bases.get(group) ?? {};
     if (index > 0 && this.contents.count === 0)
       return 'the log has no records, although there is a snapshot';
     // The replica record is on disk before the replica can get a snapshot.
@@ -98,8 +95,7 @@ export class Replay {
    * The snapshot that the group continues from, if known. Snapshots of other replicas do not count.
    */
   #base(group: GroupId): SnapshotBase {
-    const { mark, replica } = this.contents.of(group);
-    if (this.#bases === undefined) return mark;
+    const { replica } = this.contents.of(group);
     const base = this.#bases.get(group);
     const counts = replica?.state !== 'removed' && (base?.replica ?? 0) === (replica?.replica ?? 0);
     return base !== undefined && counts ? base : { group, index: indexZero, term: 0 };
@@ -113,10 +109,9 @@ export class Replay {
       case 'entry':
         return this.#seeEntry(record.group, record.entry);
       case 'mark': {
-        const { group, index } = record.mark;
+        const { group } = record.mark;
         if (record.resets) this.#clear(group);
         this.contents.of(group).seeMark(record.mark, record.resets);
-        this.#forget(group, index);
         return undefined;
       }
       case 'hard-state':
@@ -186,17 +181,6 @@ export class Replay {
     this.#spare = this.#spare.subarray(length);
     copy.set(payload);
     return copy;
-  }
-
-  /**
-   * Drops the entries that a mark makes unnecessary. Does nothing if the caller has passed `bases`.
-   */
-  #forget(group: GroupId, index: number): void {
-    if (this.#bases !== undefined) return;
-    const entries = this.#entries.get(group);
-    const first = entries?.[0];
-    if (entries === undefined || first === undefined) return;
-    entries.splice(0, Math.max(0, index + 1 - first.index));
   }
 }
 

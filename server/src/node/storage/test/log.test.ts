@@ -177,7 +177,7 @@ test('hard states and marks are recovered across many segments', async (t) => {
   await world.mark(log, markOf(1, 1));
   t.true(log.segmentCount() > 5);
   world.crash();
-  const { recovered, log: next } = await world.open();
+  const { recovered, log: next } = await world.openFrom(markOf(1, 1));
   t.deepEqual(recovered[0]?.hardState, state);
   t.deepEqual(recovered[0]?.snapshotMark, markOf(1, 1));
   t.deepEqual(recovered[0]?.entries, []);
@@ -202,7 +202,7 @@ test('segments whose entries are older than the older snapshot are removed', asy
   const files = world.disk.files().filter((name) => /\d{12}$/.test(name));
   t.is(files.length, log.segmentCount() + 2);
   world.crash();
-  const { recovered } = await world.open();
+  const { recovered } = await world.openFrom(markOf(1, 190));
   t.deepEqual(
     recovered[0]?.entries.map(({ index }) => index as number),
     [191, 192, 193, 194, 195, 196, 197, 198, 199, 200],
@@ -229,7 +229,7 @@ test('an idle group keeps the oldest segment until its mark is repeated', async 
   await world.mark(log, markOf(9, 1));
   t.true(log.segmentCount() < before);
   world.crash();
-  const { recovered } = await world.open();
+  const { recovered } = await world.openFrom(markOf(1, 120), markOf(9, 1));
   t.deepEqual(recovered[1]?.snapshotMark, markOf(9, 1));
 });
 
@@ -265,7 +265,7 @@ test('old segments can be removed once their entries are appended again', async 
   await world.time.run(100);
   t.is(world.disk.files().filter((name) => /^log\/\d/.test(name)).length, log.segmentCount() + 2);
   for (const end of ['crash', 'close'] as const) {
-    const again = await world.open();
+    const again = await world.openFrom(markOf(1, 1), markOf(2, 39));
     t.deepEqual(show(again.recovered[0]?.entries ?? []), show(tail), end);
     t.like(again.recovered[0]?.hardState, { term: 5, commit: 1 });
     if (end === 'crash') world.crash();
@@ -285,7 +285,7 @@ test('a power cut during a repeated append loses no entry', async (t) => {
     for (let step = 0; step < steps; step += 1) await world.time.step();
     if (!isDurable) early += 1;
     world.crash();
-    const { recovered } = await world.open();
+    const { recovered } = await world.openFrom(markOf(1, 1), markOf(2, 39));
     t.deepEqual(show(recovered[0]?.entries ?? []), show(tail), `after ${steps} steps`);
   }
   t.true(early > 3 && early < 24, `${early} before it was durable`);
@@ -491,7 +491,7 @@ test('a log continues after a received snapshot that is ahead of it', async (t) 
   t.is(recovered[0]?.lastIndex, 500 as LogIndex);
   await world.append(next, entryOf(1, 501, 9));
   world.crash();
-  const third = await world.open();
+  const third = await world.open({ bases });
   t.deepEqual(third.recovered[0]?.snapshotMark, markOf(1, 500, 9));
   t.deepEqual(show(third.recovered[0]?.entries ?? []), show([entryOf(1, 501, 9)]));
 });

@@ -261,7 +261,7 @@ test('a removed replica keeps no segment once its tombstone is durable', async (
   await world.time.run(10);
   t.true(storage.log.segmentCount() < before - 3);
   world.crash();
-  t.is((await world.open()).recovered[1]?.replica?.state, 'removed');
+  t.is((await world.openFrom(markOf(1, 100))).recovered[1]?.replica?.state, 'removed');
 });
 
 test('asking for the replica of an unknown group leaves a log that opens again', async (t) => {

@@ -18,7 +18,7 @@ function appending(root: string): string {
     const { hostRandom } = await import(${module('../random.js')});
     const { WriteAheadLog } = await import(${module('../../storage/log.js')});
     const { log } = await WriteAheadLog.open(await HostDisk.open(${JSON.stringify(root)}), hostClock, {
-      random: hostRandom, segmentBytes: 256 * 1024,
+      random: hostRandom, segmentBytes: 256 * 1024, bases: new Map(),
       onFatal: (error) => { throw error; },
     });
     let next = 0;
