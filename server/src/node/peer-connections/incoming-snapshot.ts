@@ -2,8 +2,9 @@
 import { status } from '@grpc/grpc-js';
 import { malformed } from '@tuplet/proto';
 import { assert, InvariantError } from '../../base/assert.ts';
+import { decodeMessage } from '../../base/wire-fields.ts';
+import { readSendSnapshotRequest } from '../../schema/gen/peer.ts';
 import type { IncomingCall } from './incoming-call.ts';
-import { decodeSnapshotPart } from './peer-codec.ts';
 
 /**
  * Receives a snapshot. It reads the chunks at its own speed and resolves when the whole snapshot is
@@ -81,7 +82,7 @@ export class IncomingSnapshot implements AsyncIterator<Uint8Array, undefined> {
   }
 
   #take(bytes: Buffer): void {
-    const { hello, header, piece, totalBytes } = decodeSnapshotPart(bytes);
+    const { hello, header, piece, totalBytes } = decodeMessage(readSendSnapshotRequest, bytes);
     if (hello !== undefined || header !== undefined) throw malformed('a snapshot has two headers');
     if ((piece === undefined) === (totalBytes === undefined)) {
       throw malformed('a part of a snapshot must be either a piece or the end');

@@ -2,11 +2,17 @@
 
 import { Metadata, type StatusObject, status } from '@grpc/grpc-js';
 import type { Clock } from '../../base/environment.ts';
-import type { JoinRequest, JoinResponse } from '../../schema/gen/peer.ts';
+import { decodeMessage } from '../../base/wire-fields.ts';
+import {
+  type JoinRequest,
+  type JoinResponse,
+  readJoinResponse,
+  writeJoinRequest,
+} from '../../schema/gen/peer.ts';
 import { dialFailure } from './dial-failure.ts';
 import { rejectionReasons } from './handshake.ts';
 import { openChannel } from './peer-client.ts';
-import { decodeJoinResponse, encodeJoinRequest } from './peer-codec.ts';
+import { encodeBuffer } from './peer-codec.ts';
 import type { PeerCredentials } from './peer-credentials.ts';
 import { linkJoinMs } from './peer-server.ts';
 import { joinPath, rejectionTrailer } from './peer-service.ts';
@@ -50,7 +56,7 @@ export function askToJoin(
         resolve(outcomeOf(ended, answer, credentials));
       },
     });
-    call.sendMessageWithContext({}, encodeJoinRequest(request));
+    call.sendMessageWithContext({}, encodeBuffer(writeJoinRequest, request));
     call.halfClose();
     call.startRead();
   });
@@ -63,7 +69,7 @@ function outcomeOf(
 ): JoinOutcome {
   if (code === status.OK && answer !== undefined) {
     try {
-      return { kind: 'joined', answer: decodeJoinResponse(answer) };
+      return { kind: 'joined', answer: decodeMessage(readJoinResponse, answer) };
     } catch (error) {
       return { kind: 'rejected', message: error instanceof Error ? error.message : String(error) };
     }

@@ -2,9 +2,10 @@
 import { status } from '@grpc/grpc-js';
 import { assert } from '../../base/assert.ts';
 import { groupMax } from '../../base/limits.ts';
+import { type SendSnapshotRequest, writeSendSnapshotRequest } from '../../schema/gen/peer.ts';
 import type { OutgoingCall } from './outgoing-call.ts';
 import type { Dialled } from './peer-client.ts';
-import { encodeSnapshotPart } from './peer-codec.ts';
+import { encodeBuffer } from './peer-codec.ts';
 import { linkSnapshotsAtOnce } from './peer-server.ts';
 
 /**
@@ -78,11 +79,11 @@ class OutgoingSnapshot {
   }
 
   /** Resolves when the connection has accepted the part, or when the transfer is over. */
-  #send(part: Parameters<typeof encodeSnapshotPart>[0]): Promise<void> {
+  #send(part: SendSnapshotRequest): Promise<void> {
     if (this.#isOver) return Promise.resolve();
     return new Promise((resolve) => {
       this.#taken = resolve;
-      this.#call?.send(encodeSnapshotPart(part));
+      this.#call?.send(encodeBuffer(writeSendSnapshotRequest, part));
     });
   }
 

@@ -13,19 +13,11 @@ import {
 } from '../../base/wire-fields.ts';
 import {
   type Hello,
-  type JoinRequest,
-  type JoinResponse,
   readHello,
-  readJoinRequest,
-  readJoinResponse,
-  readSendSnapshotRequest,
   readWelcome,
   type SendSnapshotRequest,
   type Welcome,
   writeHello,
-  writeJoinRequest,
-  writeJoinResponse,
-  writeSendSnapshotRequest,
   writeWelcome,
 } from '../../schema/gen/peer.ts';
 import { snapshotLane } from './lane.ts';
@@ -61,7 +53,7 @@ export function readFrames(bytes: Uint8Array): readonly Uint8Array[] {
 
 /** Encodes the first message of a lane. */
 export function encodeHello(hello: Hello): Buffer {
-  return encoded(writeGreeting, (writer) => writeHello(writer, hello));
+  return encodeBuffer(writeGreeting, (writer) => writeHello(writer, hello));
 }
 
 /**
@@ -74,7 +66,7 @@ export function decodeHello(bytes: Uint8Array): Hello {
 
 /** Encodes the answer to a lane's hello. */
 export function encodeWelcome(welcome: Welcome): Buffer {
-  return encoded(writeGreeting, (writer) => writeWelcome(writer, welcome));
+  return encodeBuffer(writeGreeting, (writer) => writeWelcome(writer, welcome));
 }
 
 /**
@@ -85,44 +77,14 @@ export function decodeWelcome(bytes: Uint8Array): Welcome {
   return readGreeting(bytes, readWelcome);
 }
 
-/** Encodes a message of a snapshot's stream. */
-export function encodeSnapshotPart(part: SendSnapshotRequest): Buffer {
-  return encoded(writeSendSnapshotRequest, part);
-}
-
-/**
- * Decodes a message of a snapshot's stream. Throws FormatError for a hello of another format
- * version, otherwise DecodeError.
- */
-export function decodeSnapshotPart(bytes: Uint8Array): SendSnapshotRequest {
-  return readSendSnapshotRequest(new Reader(bytes));
-}
-
 /** The hello in the first message of a snapshot's stream. */
 export function helloOf({ hello }: SendSnapshotRequest): Hello {
   if (hello?.lane !== snapshotLane) throw malformed('a stream must begin with a hello');
   return hello;
 }
 
-export function encodeJoinRequest(request: JoinRequest): Buffer {
-  return encoded(writeJoinRequest, request);
-}
-
-/** Decodes a request. Throws FormatError for another format version, otherwise DecodeError. */
-export function decodeJoinRequest(bytes: Uint8Array): JoinRequest {
-  return readJoinRequest(new Reader(bytes));
-}
-
-export function encodeJoinResponse(answer: JoinResponse): Buffer {
-  return encoded(writeJoinResponse, answer);
-}
-
-/** Decodes an answer. Throws DecodeError. */
-export function decodeJoinResponse(bytes: Uint8Array): JoinResponse {
-  return readJoinResponse(new Reader(bytes));
-}
-
-function encoded<T>(write: (writer: Writer, message: T) => void, message: T): Buffer {
+/** Like `encodeMessage`, but returns the Buffer that gRPC needs. */
+export function encodeBuffer<T>(write: (writer: Writer, message: T) => void, message: T): Buffer {
   const writer = new Writer(256);
   write(writer, message);
   return bufferOf(writer);

@@ -10,12 +10,16 @@ import {
 } from '@grpc/grpc-js';
 import type { Clock } from '../../base/environment.ts';
 import { frameBytesMax, keepalive } from '../../base/limits.ts';
-import type {
-  Hello,
-  JoinRequest,
-  JoinResponse,
-  SendSnapshotRequest,
-  Welcome,
+import { decodeMessage } from '../../base/wire-fields.ts';
+import {
+  type Hello,
+  type JoinRequest,
+  type JoinResponse,
+  readJoinRequest,
+  readSendSnapshotRequest,
+  type SendSnapshotRequest,
+  type Welcome,
+  writeJoinResponse,
 } from '../../schema/gen/peer.ts';
 import { peersAllowed } from '../system/open-files.ts';
 import {
@@ -28,14 +32,7 @@ import { type Rejection, rejectionOfError } from './handshake.ts';
 import { type IncomingCall, peerInterceptor } from './incoming-call.ts';
 import { IncomingConnection } from './incoming-connection.ts';
 import { lanes, snapshotLane } from './lane.ts';
-import {
-  decodeHello,
-  decodeJoinRequest,
-  decodeSnapshotPart,
-  encodeJoinResponse,
-  encodeWelcome,
-  helloOf,
-} from './peer-codec.ts';
+import { decodeHello, encodeBuffer, encodeWelcome, helloOf } from './peer-codec.ts';
 import { type PeerCredentials, socketFolderOf } from './peer-credentials.ts';
 import { peerService } from './peer-service.ts';
 
@@ -191,10 +188,10 @@ export class PeerServer {
         let part: SendSnapshotRequest = {};
         try {
           if (call.kind === 'join') {
-            void this.#join(call, decodeJoinRequest(bytes));
+            void this.#join(call, decodeMessage(readJoinRequest, bytes));
             return;
           }
-          if (call.kind === 'snapshot') part = decodeSnapshotPart(bytes);
+          if (call.kind === 'snapshot') part = decodeMessage(readSendSnapshotRequest, bytes);
           hello = call.kind === 'snapshot' ? helloOf(part) : decodeHello(bytes);
         } catch (error) {
           this.#reject(call, rejectionOfError(error), undefined);
@@ -215,7 +212,7 @@ export class PeerServer {
     if ('reason' in outcome) this.#reject(call, outcome, undefined);
     else if ('unavailable' in outcome) call.end(status.UNAVAILABLE, outcome.unavailable);
     else {
-      call.send(encodeJoinResponse(outcome));
+      call.send(encodeBuffer(writeJoinResponse, outcome));
       call.end(status.OK, 'OK');
     }
   }

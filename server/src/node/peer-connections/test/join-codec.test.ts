@@ -4,14 +4,17 @@ import { loadSync, type MessageTypeDefinition } from '@grpc/proto-loader';
 import { DecodeError } from '@tuplet/proto';
 import test from 'ava';
 import type { NodeId } from '../../../base/ids.ts';
-import type { JoinRequest, JoinResponse } from '../../../schema/gen/peer.ts';
-import { levels } from '../../../schema/levels.ts';
+import { decodeMessage } from '../../../base/wire-fields.ts';
 import {
-  decodeJoinRequest,
-  decodeJoinResponse,
-  encodeJoinRequest,
-  encodeJoinResponse,
-} from '../peer-codec.ts';
+  type JoinRequest,
+  type JoinResponse,
+  readJoinRequest,
+  readJoinResponse,
+  writeJoinRequest,
+  writeJoinResponse,
+} from '../../../schema/gen/peer.ts';
+import { levels } from '../../../schema/levels.ts';
+import { encodeBuffer } from '../peer-codec.ts';
 
 const includeDirs = [fileURLToPath(new URL('../../../../../../proto/', import.meta.url))];
 const loaded = loadSync('tuplet/internal/v1/peer.proto', { includeDirs, longs: Number });
@@ -45,27 +48,30 @@ const answer: JoinResponse = {
 };
 
 test('join requests and answers are decoded unchanged, and follow the contract', (t) => {
-  t.deepEqual(decodeJoinRequest(encodeJoinRequest(request)), request);
-  t.deepEqual(decodeJoinRequest(encodeJoinRequest({ ...request, zone: '' })).zone, '');
-  t.deepEqual(said('JoinRequest', encodeJoinRequest(request)), request);
-  t.deepEqual(decodeJoinResponse(encodeJoinResponse(answer)), answer);
-  t.deepEqual(said('JoinResponse', encodeJoinResponse(answer)), answer);
+  t.deepEqual(decodeMessage(readJoinRequest, encodeBuffer(writeJoinRequest, request)), request);
+  t.deepEqual(
+    decodeMessage(readJoinRequest, encodeBuffer(writeJoinRequest, { ...request, zone: '' })).zone,
+    '',
+  );
+  t.deepEqual(said('JoinRequest', encodeBuffer(writeJoinRequest, request)), request);
+  t.deepEqual(decodeMessage(readJoinResponse, encodeBuffer(writeJoinResponse, answer)), answer);
+  t.deepEqual(said('JoinResponse', encodeBuffer(writeJoinResponse, answer)), answer);
 });
 
 test('invalid join messages are rejected, and unknown fields of a newer version are not', (t) => {
-  const bytes = encodeJoinRequest(request);
+  const bytes = encodeBuffer(writeJoinRequest, request);
   const newer = Uint8Array.of(...bytes, 0x78, 1);
-  t.deepEqual(decodeJoinRequest(newer), request);
-  const long = encodeJoinRequest({ ...request, name: 'n'.repeat(300) });
-  const nobody = encodeJoinResponse({ ...answer, node: 0 as NodeId });
-  const longCluster = encodeJoinResponse({ ...answer, cluster: 'c'.repeat(300) });
+  t.deepEqual(decodeMessage(readJoinRequest, newer), request);
+  const long = encodeBuffer(writeJoinRequest, { ...request, name: 'n'.repeat(300) });
+  const nobody = encodeBuffer(writeJoinResponse, { ...answer, node: 0 as NodeId });
+  const longCluster = encodeBuffer(writeJoinResponse, { ...answer, cluster: 'c'.repeat(300) });
   for (const [read, wrong] of [
-    [decodeJoinRequest, new Uint8Array()],
-    [decodeJoinRequest, bytes.subarray(2)],
-    [decodeJoinRequest, long],
-    [decodeJoinResponse, nobody],
-    [decodeJoinResponse, longCluster],
+    [readJoinRequest, new Uint8Array()],
+    [readJoinRequest, bytes.subarray(2)],
+    [readJoinRequest, long],
+    [readJoinResponse, nobody],
+    [readJoinResponse, longCluster],
   ] as const) {
-    t.throws(() => void read(wrong), { instanceOf: DecodeError });
+    t.throws(() => decodeMessage<unknown>(read, wrong), { instanceOf: DecodeError });
   }
 });

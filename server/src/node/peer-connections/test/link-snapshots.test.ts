@@ -3,10 +3,11 @@ import { status } from '@grpc/grpc-js';
 import test from 'ava';
 import { Prng } from '../../../../test/prng.ts';
 import { nodeId, pair, TestNode, TestWire } from '../../../../test/transport/links.ts';
+import { writeSendSnapshotRequest } from '../../../schema/gen/peer.ts';
 import { levels } from '../../../schema/levels.ts';
 import { Lane, laneRules } from '../lane.ts';
 import { Dialled } from '../peer-client.ts';
-import { encodeSnapshotPart } from '../peer-codec.ts';
+import { encodeBuffer } from '../peer-codec.ts';
 import type { LinksOptions } from '../peer-links.ts';
 
 const one = nodeId(1);
@@ -303,7 +304,7 @@ test('a snapshot that differs from its announced size is incomplete', async (t) 
     { hello: dialled.snapshotHello, header },
     { piece: Uint8Array.of(1, 2, 3) },
     { totalBytes: 4 },
-  ].map(encodeSnapshotPart);
+  ].map((part) => encodeBuffer(writeSendSnapshotRequest, part));
   const code = await new Promise((resolve) => {
     const next = (): void => {
       const part = parts.shift();

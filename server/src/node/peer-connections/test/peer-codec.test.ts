@@ -6,15 +6,21 @@ import test from 'ava';
 import fc from 'fast-check';
 import type { NodeId } from '../../../base/ids.ts';
 import { heartbeatMsMax } from '../../../base/limits.ts';
-import type { Hello, SendSnapshotRequest, Welcome } from '../../../schema/gen/peer.ts';
+import { decodeMessage } from '../../../base/wire-fields.ts';
+import {
+  type Hello,
+  readSendSnapshotRequest,
+  type SendSnapshotRequest,
+  type Welcome,
+  writeSendSnapshotRequest,
+} from '../../../schema/gen/peer.ts';
 import { levels } from '../../../schema/levels.ts';
 import { lanes, snapshotLane } from '../lane.ts';
 import {
   decodeHello,
-  decodeSnapshotPart,
   decodeWelcome,
+  encodeBuffer,
   encodeHello,
-  encodeSnapshotPart,
   encodeWelcome,
   helloOf,
   readFrames,
@@ -132,17 +138,25 @@ test('parts of a snapshot are decoded unchanged, and follow the contract', (t) =
   );
   fc.assert(
     fc.property(part, (each) => {
-      const ours = encodeSnapshotPart(each);
-      deepStrictEqual(structuredClone(decodeSnapshotPart(ours)), { ...absent, ...each });
+      const ours = encodeBuffer(writeSendSnapshotRequest, each);
+      deepStrictEqual(structuredClone(decodeMessage(readSendSnapshotRequest, ours)), {
+        ...absent,
+        ...each,
+      });
       isOfContract('SendSnapshotRequest', ours);
     }),
   );
-  const empty = encodeSnapshotPart({ piece: new Uint8Array(0) });
-  t.throws(() => decodeSnapshotPart(empty), { instanceOf: DecodeError });
+  const empty = encodeBuffer(writeSendSnapshotRequest, { piece: new Uint8Array(0) });
+  t.throws(() => decodeMessage(readSendSnapshotRequest, empty), { instanceOf: DecodeError });
 });
 
 test('foreign bytes are rejected, and cause only errors of the codec', (t) => {
-  const reads = [decodeHello, decodeWelcome, readFrames, decodeSnapshotPart] as const;
+  const reads = [
+    decodeHello,
+    decodeWelcome,
+    readFrames,
+    (bytes: Uint8Array) => decodeMessage(readSendSnapshotRequest, bytes),
+  ] as const;
   const codec = (read: () => unknown): void => {
     try {
       read();
