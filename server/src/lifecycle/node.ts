@@ -5,7 +5,6 @@
 
 import { type Logger, pino } from 'pino';
 import { addressOf, advertisedAddress, defaultListen, isLoopback } from '../base/address.ts';
-import { present } from '../base/assert.ts';
 import { type Cancel, type Clock, type Disk, DiskError, type Random } from '../base/environment.ts';
 import { routerIds } from '../base/ids.ts';
 import {
@@ -311,33 +310,37 @@ export async function startNode(options: NodeOptions): Promise<RunningNode> {
   });
   const { address: http } = monitor;
   if (http !== undefined) logger.info({ http }, `health checks and metrics at http://${http}`);
+  const closers: Closers = [() => monitor.close()];
   try {
-    return await startMonitored(options, { clock, logger, log, memory, monitor });
+    return await startMonitored(options, { clock, logger, log, memory, monitor }, closers);
   } catch (error) {
-    await monitor.close();
+    for (const close of closers.reverse()) await close();
     throw error;
   }
 }
 
+/** How to release the parts that a start has opened so far. If it fails, the last one goes first. */
+type Closers = (() => void | Promise<void>)[];
+
 async function startMonitored(
   options: NodeOptions,
-  parts: {
-    readonly clock: Clock;
-    readonly logger: Logger;
-    readonly log: NodeLog;
-    readonly memory: MemoryRoom;
-    readonly monitor: Monitor;
-  },
+  base: BaseParts,
+  closers: Closers,
 ): Promise<RunningNode> {
-  const { clock, logger, log, monitor } = parts;
-  const { random = hostRandom, closeMs = closeMsMax } = options;
+  const { clock, logger, log, monitor } = base;
+  const { random = hostRandom } = options;
   const tls = await clientTlsOf(options, { clock, logger, monitor });
   const tokenChecks = await tokenChecksOf(options, (message) => log.warning(message));
   const disk = options.disk ?? (await openFolder(dataDirOf(options)));
   const startedMs = clock.monotonicMs();
-  const { membership, host } = await openOrRejoin(options, { ...parts, random, disk });
+  const { membership, host } = await openOrRejoin(options, { ...base, random, disk });
+  closers.push(
+    () => host.close(),
+    () => membership.close(),
+  );
+  const parts = { ...base, host, membership };
   log.nameOf = (node) => host.map.cluster.node(node)?.name;
-  await joined(host, membership);
+  await membership.open(host);
   const { self } = membership;
   // From now on, each log line contains the name of the node.
   logger.setBindings({ node: options.cluster?.name ?? log.nameOf(self) ?? `node-${self}` });
@@ -349,70 +352,62 @@ async function startMonitored(
   const { cluster } = host.map;
   const access = accessControlOf(tokenChecks, { cluster, router, log }, processBytes(options));
   const schedules = new Schedules({ router, map: host.map, clock });
-  let gateway: Gateway | undefined;
-  const openPeerPort = openerOf(options, { ...parts, membership }, () => gateway);
-  try {
-    gateway = await Gateway.open({
-      router,
-      eventSources: membership.peerTransport.eventSources(),
-      historyPage: (request) => membership.peerTransport.historyPage(request),
-      admin: adminOf({ host, membership, openPeerPort, clock, startedMs, log }),
-      stateOf: (...group) => membership.peerTransport.stateOf(...group),
-      snapshotCluster: () => membership.peerTransport.snapshotCluster(),
-      diagnostics: () => monitor.diagnostics(options.diagnostics),
-      clock,
-      view: membership.peerTransport.directory,
-      hasLostQuorum: () => membership.peerTransport.hasLostQuorum(),
-      listen: options.listen ?? defaultListen,
-      tls,
-      access,
-      ...log.gateway,
-      meters: monitor.callMeters,
-      limits: { connectionsMax: connectionsOf(logger), ...options.gatewayLimits },
-    });
-    // Clients of a single node already know its address.
-    if (options.cluster !== undefined)
-      shareGateway(options, { clock, logger, membership }, gateway);
-    tellStart(options, { host, gateway, logger, log });
-    warnOfIgnored(options, host, logger);
-    const watch = new NodeWatch({
-      clock,
-      log,
-      cluster: host.map.cluster,
-      replicaOf: (group) => host.replicaOf(group),
-      isReachable: (node) => membership.peerTransport.reachable().has(node),
-      heartbeatMs: () => membership.heartbeatMs,
-    });
-    const monitored = membership.monitored();
-    const clocks = new ClockWatch({
-      clock,
-      log,
-      host,
-      cluster: host.map.cluster,
-      statusOf: monitored.statusOf,
-      onSet: schedules.clockSet,
-    });
-    monitor.serves({ host, router, gateway, watch, clocks, ...monitored });
-    const parts = { host, router, droppedSpaces, schedules, gateway, membership, watch, logger };
-    return runningNode({ ...parts, clocks, clock, closeMs, monitor });
-  } catch (error) {
+  closers.push(() => {
     access?.close();
-    gateway?.leave();
-    await gateway?.close(0);
     droppedSpaces.close();
     schedules.close();
     router.close();
-    await membership.close();
-    await host.close();
-    throw error;
-  }
+  });
+  const openPeerPort = openerOf(options, parts, () => gateway);
+  const gateway: Gateway = await Gateway.open({
+    router,
+    eventSources: membership.peerTransport.eventSources(),
+    historyPage: (request) => membership.peerTransport.historyPage(request),
+    admin: adminOf(parts, openPeerPort, startedMs),
+    stateOf: (...group) => membership.peerTransport.stateOf(...group),
+    snapshotCluster: () => membership.peerTransport.snapshotCluster(),
+    diagnostics: () => monitor.diagnostics(options.diagnostics),
+    clock,
+    view: membership.peerTransport.directory,
+    hasLostQuorum: () => membership.peerTransport.hasLostQuorum(),
+    listen: options.listen ?? defaultListen,
+    tls,
+    access,
+    ...log.gateway,
+    meters: monitor.callMeters,
+    limits: { connectionsMax: connectionsOf(logger), ...options.gatewayLimits },
+  });
+  closers.push(() => {
+    gateway.leave();
+    return gateway.close(0);
+  });
+  // Clients of a single node already know its address.
+  if (options.cluster !== undefined) shareGateway(options, parts, gateway);
+  tellStart(options, parts, gateway);
+  warnOfIgnored(options, host, logger);
+  const watch = new NodeWatch({
+    clock,
+    log,
+    cluster: host.map.cluster,
+    replicaOf: (group) => host.replicaOf(group),
+    isReachable: (node) => membership.peerTransport.reachable().has(node),
+    heartbeatMs: () => membership.heartbeatMs,
+  });
+  const monitored = membership.monitored();
+  const clocks = new ClockWatch({
+    clock,
+    log,
+    host,
+    cluster: host.map.cluster,
+    statusOf: monitored.statusOf,
+    onSet: schedules.clockSet,
+  });
+  monitor.serves({ host, router, gateway, watch, clocks, ...monitored });
+  return runningNode(options, parts, { router, droppedSpaces, schedules, gateway, watch, clocks });
 }
 
-/** What connects the gateway to the other nodes. */
-type SharingParts = Pick<OpeningParts, 'clock' | 'logger'> & { readonly membership: Membership };
-
 /** Tells the other nodes about the gateway, and the gateway about them. */
-function shareGateway(options: NodeOptions, parts: SharingParts, gateway: Gateway): void {
+function shareGateway(options: NodeOptions, parts: NodeParts, gateway: Gateway): void {
   const { clock, logger, membership } = parts;
   advertise(membership, options, { gateway, logger });
   gateway.watchQuorum(clock, () => membership.peerTransport.hasLostQuorum());
@@ -420,11 +415,10 @@ function shareGateway(options: NodeOptions, parts: SharingParts, gateway: Gatewa
 
 function openerOf(
   options: NodeOptions,
-  parts: SharingParts & CertificateEnvironment,
-  gatewayOf: () => Gateway | undefined,
+  parts: NodeParts,
+  gateway: () => Gateway,
 ): ClusterPorts['openPeerPort'] {
   const { cluster, peerSecurity } = options;
-  const gateway = (): Gateway => present(gatewayOf(), 'the gateway must be open');
   return peerPortOpener({
     membership: parts.membership,
     hasProcesses: cluster !== undefined,
@@ -454,22 +448,26 @@ export function memoryBudgets(
   };
 }
 
-/** What a node uses to open its data. */
-interface OpeningParts {
+/** The parts that a node has before it opens its data. */
+interface BaseParts {
   readonly clock: Clock;
-  readonly random: Random;
-  readonly disk: Disk;
   readonly logger: Logger;
   readonly log: NodeLog;
   readonly memory: MemoryRoom;
   readonly monitor: Monitor;
 }
 
+/** What a node uses to open its data. */
+type OpeningParts = BaseParts & { readonly random: Random; readonly disk: Disk };
+
+/** The parts of a node whose data is open. */
+type NodeParts = BaseParts & { readonly host: PartitionHost; readonly membership: Membership };
+
 /** Opens the data of the node. If it is damaged and other nodes have it, begins again as a new node. */
 async function openOrRejoin(
   options: NodeOptions,
   parts: OpeningParts,
-): Promise<{ readonly membership: Membership; readonly host: PartitionHost }> {
+): Promise<Pick<NodeParts, 'membership' | 'host'>> {
   const { cluster } = options;
   const { logger, monitor } = parts;
   const self = cluster && (await selfOf(cluster, parts));
@@ -571,38 +569,24 @@ function credentialsOf(
   });
 }
 
-/** Connects the host to the other nodes. Resolves when the cluster exists. */
-async function joined(host: PartitionHost, membership: Membership): Promise<void> {
-  try {
-    await membership.open(host);
-  } catch (error) {
-    await membership.close();
-    await host.close();
-    throw error;
-  }
-}
-
-function runningNode(parts: {
-  readonly host: PartitionHost;
-  readonly router: Router;
-  readonly droppedSpaces: DroppedSpaces;
-  readonly schedules: Schedules;
-  readonly gateway: Gateway;
-  readonly membership: Membership;
-  readonly watch: NodeWatch;
-  readonly clocks: ClockWatch;
-  readonly logger: Logger;
-  readonly clock: Clock;
-  readonly closeMs: number;
-  readonly monitor: Monitor;
-}): RunningNode {
-  const { host, router, droppedSpaces, schedules, gateway, membership, watch, logger } = parts;
-  const { clock, closeMs, monitor } = parts;
+function runningNode(
+  { closeMs = closeMsMax }: NodeOptions,
+  { host, membership, clock, logger, monitor }: NodeParts,
+  serving: {
+    readonly router: Router;
+    readonly droppedSpaces: DroppedSpaces;
+    readonly schedules: Schedules;
+    readonly gateway: Gateway;
+    readonly watch: NodeWatch;
+    readonly clocks: ClockWatch;
+  },
+): RunningNode {
+  const { router, droppedSpaces, schedules, gateway, watch, clocks } = serving;
   let closing: Promise<void> | undefined;
   const close = async (): Promise<void> => {
     const endMs = clock.monotonicMs() + shutdownMsMax;
     watch.close();
-    parts.clocks.close();
+    clocks.close();
     monitor.leave();
     gateway.leave();
     droppedSpaces.close();
@@ -727,14 +711,9 @@ function eventLimits(options: NodeOptions): Pick<HostOptions, 'stateLimits' | 'a
  */
 function tellStart(
   { dataDir = 'the disk', disk, restore, eventAgeMs }: NodeOptions,
-  parts: {
-    readonly host: PartitionHost;
-    readonly gateway: Gateway;
-    readonly logger: Logger;
-    readonly log: NodeLog;
-  },
+  { host, logger, log }: NodeParts,
+  gateway: Gateway,
 ): void {
-  const { host, gateway, logger, log } = parts;
   const { clusterId, partitions } = host.map.cluster;
   const { address } = gateway;
   logger.info({ address, clusterId, partitions, version }, 'serving');
@@ -768,15 +747,11 @@ function warnOfIgnored(options: NodeOptions, { map }: PartitionHost, logger: Log
     );
 }
 
-function adminOf(parts: {
-  readonly host: PartitionHost;
-  readonly membership: Membership;
-  readonly openPeerPort: ClusterPorts['openPeerPort'];
-  readonly clock: Clock;
-  readonly startedMs: number;
-  readonly log: NodeLog;
-}): GatewayOptions['admin'] {
-  const { host, membership, openPeerPort, clock, startedMs, log } = parts;
+function adminOf(
+  { host, membership, clock, log }: NodeParts,
+  openPeerPort: ClusterPorts['openPeerPort'],
+  startedMs: number,
+): GatewayOptions['admin'] {
   return {
     map: host.map.cluster,
     version,
