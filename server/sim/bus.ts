@@ -56,17 +56,17 @@ export function busFor(
   return {
     map: host.map.cluster,
     epochOf: (partition) => host.epochOf(partition),
-    ready: (partition) => host.ready(partition),
+    ready: (partition) => host.dispatcher.ready(partition),
     onMapChange: (run) => host.map.onChange(run),
     checkMap: (run) => run(true),
     send: (to, from, message) => {
       there(() => {
         watch.toLeader(to, from, message);
-        host.send(to, from, message);
+        host.dispatcher.send(to, from, message);
       });
     },
     attach: (router): Cancel => {
-      const detach = host.attach({
+      const detach = host.dispatcher.attach({
         id: router.id,
         leadership: (partition, epoch) => back(() => router.leadership(partition, epoch)),
         deliver: (messages) => {

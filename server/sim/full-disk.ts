@@ -38,7 +38,7 @@ export class DiskFiller implements RouterPort {
     this.#host = host;
     this.id = id;
     this.#partitions = partitions;
-    host.attach(this);
+    host.dispatcher.attach(this);
   }
 
   leadership(partition: PartitionId, epoch: Term): void {
@@ -94,7 +94,7 @@ export class DiskFiller implements RouterPort {
     return new Promise((resolve) => {
       this.#waiting.set(call, resolve);
       const message = { kind: 'mutate', operation: undefined, epoch, m: 1, change, call } as const;
-      this.#host.send(partition, this.id, message);
+      this.#host.dispatcher.send(partition, this.id, message);
     });
   }
 }

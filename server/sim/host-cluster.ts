@@ -196,7 +196,7 @@ export class HostCluster {
     this.#routers += 1;
     const host = this.host(node);
     const router = new TestRouter(host, (node.id * 1_000 + this.#routers) as RouterId);
-    router.detach = host.attach(router);
+    router.detach = host.dispatcher.attach(router);
     return router;
   }
 
@@ -276,7 +276,7 @@ export class HostCluster {
       sendLeader: (to, message) => {
         const leader = this.nodes.find((node) => this.#serves(node, to));
         if (leader === undefined) return;
-        this.wires.link(from(), leader, () => leader.host?.receiveLeader(to, message));
+        this.wires.link(from(), leader, () => leader.host?.dispatcher.receiveLeader(to, message));
       },
       readCopies: async (partition, replica, keys) => {
         await new Promise<void>((resolve) => this.scheduler.after(500, resolve));

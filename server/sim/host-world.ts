@@ -64,7 +64,7 @@ export class TestRouter implements RouterPort {
   /** Sends a message, and returns the number of its call. */
   send(to: PartitionId, message: Uncalled<ToLeader>): CallId {
     this.#calls += 1;
-    this.#host.send(to, this.id, { ...message, call: this.#calls });
+    this.#host.dispatcher.send(to, this.id, { ...message, call: this.#calls });
     return this.#calls;
   }
 
@@ -201,8 +201,8 @@ export class HostWorld extends DiskWorld {
     new DroppedSpaces({
       id: this.#routers,
       partitions: {
-        send: (to, from, message) => host.send(to, from, message),
-        attach: (router) => host.attach(router),
+        send: (to, from, message) => host.dispatcher.send(to, from, message),
+        attach: (router) => host.dispatcher.attach(router),
       },
       map: host.map,
       clock: this.clock,
@@ -214,7 +214,7 @@ export class HostWorld extends DiskWorld {
   router(host: PartitionHost): TestRouter {
     this.#routers += 1;
     const router = new TestRouter(host, this.#routers);
-    router.detach = host.attach(router);
+    router.detach = host.dispatcher.attach(router);
     return router;
   }
 

@@ -226,7 +226,7 @@ export class MeshCluster extends Cluster {
     mesh.open(host, links);
     mesh.advertise(node.address);
     this.#observers += 1;
-    host.attach({
+    host.dispatcher.attach({
       id: observerIds + this.#observers,
       deliver: () => undefined,
       leadership: (partition, epoch) => {
@@ -345,7 +345,7 @@ export class MeshCluster extends Cluster {
     const { record } = this.#parts;
     const { clock } = node.process;
     if (host === undefined || this.#lives.get(node) !== life) return;
-    if (!host.hasPartitions) {
+    if (!host.starter.hasPartitions) {
       clock.after(pollMs, () => this.#begin(node, life));
       return;
     }

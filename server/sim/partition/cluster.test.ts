@@ -28,7 +28,12 @@ test('a router that was paused while a node restarted learns what that node lead
       if (epoch !== undefined) port.leadership(partition, epoch);
       return () => undefined;
     };
-    const host = { attach, map: {}, nodeFound: () => undefined, nodeLost: () => undefined };
+    const host = {
+      dispatcher: { attach },
+      map: {},
+      nodeFound: () => undefined,
+      nodeLost: () => undefined,
+    };
     return { id, process, alive: true, lives: 1, host } as unknown as ClusterNode;
   };
   let epoch = 1 as Term;

@@ -164,7 +164,7 @@ export class Cluster {
       sendLeader: (to, message) => {
         const leader = this.leaderOf(to);
         if (leader === undefined) return;
-        this.#wires.link(from(), leader, () => leader.host?.receiveLeader(to, message));
+        this.#wires.link(from(), leader, () => leader.host?.dispatcher.receiveLeader(to, message));
       },
       readCopies: async (partition, replica, keys) =>
         this.nodeOf(partition, replica)?.host?.copiesOf(partition, keys),
@@ -191,7 +191,7 @@ export class Cluster {
         const { node } = leader;
         this.#watch.toLeader(to, from, message);
         if (own === undefined) return;
-        this.#over(own, at, node, () => node.host?.send(to, from, message));
+        this.#over(own, at, node, () => node.host?.dispatcher.send(to, from, message));
       },
       attach: (router) => {
         own = {
@@ -357,7 +357,7 @@ export class Cluster {
     // A new link begins when the router knows that the old one is broken.
     if (remote.lost.has(node)) return;
     const life = node.lives;
-    const detach = host.attach({
+    const detach = host.dispatcher.attach({
       id: router.id,
       leadership: (partition, epoch) => {
         if ((this.epochs.get(partition) ?? 0) < epoch) {

@@ -164,8 +164,8 @@ export class PartitionMembership implements Changes {
     this.#record.count('a replica was removed from its node');
     this.#record.note(`bury ${partition}/${replica}`);
     this.#buriedAt.add(`${partition}@${node.id}`);
-    host
-      .removeReplica(partition)
+    host.replicas
+      .remove(partition)
       // A crash restores the replica until its tombstone is durable; it is then deleted again.
       .then(() => this.#cluster.buried(partition, replica))
       .catch((error: unknown) => this.#record.note(`burial failed ${String(error)}`))
@@ -193,7 +193,7 @@ export class PartitionMembership implements Changes {
     const votes = this.#random.chance(1, 2);
     const life = lifeOf(partition, node);
     this.#making.add(life);
-    node.host?.createReplica(partition, replica, () => {
+    node.host?.replicas.create(partition, replica, () => {
       this.#making.delete(life);
       const kind = votes ? StepKind.voter : StepKind.learner;
       const transition = votes ? Transition.explicit : Transition.auto;

@@ -107,7 +107,7 @@ export class RoomTrial {
       }
       this.#routers += 1;
       const router = new TestRouter(host, (routerIds + this.#routers) as RouterId);
-      router.detach = host.attach(router);
+      router.detach = host.dispatcher.attach(router);
       const call = router.write(partition, [bulk], { leaseMs });
       const answer = (): FromLeader | undefined => router.last(call);
       await scheduler.run(

@@ -182,7 +182,7 @@ export class Membership {
     const links = await this.#openLinks(host, start, peers);
     this.peerTransport.open(host, links);
     this.#dial(host, links);
-    while (!host.hasPartitions) {
+    while (!host.starter.hasPartitions) {
       await new Promise<void>((resolve) => clock.after(bootstrappedPollMs, resolve));
     }
     if (links.clusterId === '') links.joinCluster(cluster.clusterId);

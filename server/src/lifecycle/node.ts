@@ -617,8 +617,8 @@ function runningNode(
   return {
     address: gateway.address,
     clusterId: host.map.cluster.clusterId,
-    isNew: host.isNew,
-    wasRestored: host.wasRestored,
+    isNew: host.starter.isNew,
+    wasRestored: host.starter.wasRestored,
     get dataBytes() {
       return dataBytesOf(host);
     },
@@ -717,9 +717,9 @@ function tellStart(
   const { clusterId, partitions } = host.map.cluster;
   const { address } = gateway;
   logger.info({ address, clusterId, partitions, version }, 'serving');
-  if (host.wasRestored) logger.warn(restoredBefore);
-  if (host.isNew) logger.info(`starting a new cluster, because ${dataDir} is empty`);
-  if (host.isNew && restore !== undefined) log.restored(restore.map);
+  if (host.starter.wasRestored) logger.warn(restoredBefore);
+  if (host.starter.isNew) logger.info(`starting a new cluster, because ${dataDir} is empty`);
+  if (host.starter.isNew && restore !== undefined) log.restored(restore.map);
   const diskBytes = disk === undefined ? diskBytesOf(dataDir) : undefined;
   if (diskBytes === undefined) return;
   const warning = smallDiskWarning({

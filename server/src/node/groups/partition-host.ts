@@ -1,13 +1,6 @@
 import type { Cancel } from '../../base/environment.ts';
 import type { FileAddress } from '../../base/file-address.ts';
-import type {
-  GroupId,
-  LogIndex,
-  PartitionId,
-  RouterId,
-  Term,
-  TimestampMs,
-} from '../../base/ids.ts';
+import type { GroupId, LogIndex, PartitionId, Term, TimestampMs } from '../../base/ids.ts';
 import { logSegmentBytes } from '../../base/limits.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import type { Leader, LeaderStats } from '../../core/partition-leader/leader.ts';
@@ -16,28 +9,28 @@ import type { Change } from '../../core/raft/change.ts';
 import type { ProposeOutcome } from '../../core/raft/membership.ts';
 import { type Message, MessageKind } from '../../core/raft/message.ts';
 import type {
-  BetweenLeaders,
   Copy,
   CopyKey,
   Full,
   GroupStatus,
   PlanSplit,
   SpaceUse,
-  ToLeader,
 } from '../../schema/gen/coordination.ts';
 import type { Command, SplitCommand } from '../../schema/gen/log.ts';
 import type { Split } from '../../schema/gen/map.ts';
 import type { GroupsLoad } from './groups.ts';
 import type { HostOptions } from './host-options.ts';
 import { createHostParts, type HostParts } from './host-parts.ts';
+import type { Dispatcher } from './loop/dispatcher.ts';
 import type { TurnStats } from './loop/turn-loop.ts';
 import type { MapPort } from './map-port.ts';
 import type { Peers } from './peers.ts';
+import type { GroupStarter } from './recovery/group-starter.ts';
 import { type OpenedData, openData } from './recovery/recovery.ts';
 import { checkData, checkOptions } from './recovery/start-checks.ts';
 import { copyOf } from './repair/records.ts';
 import type { Replica } from './replica.ts';
-import type { RouterPort } from './routers.ts';
+import type { Replicas } from './replicas.ts';
 import type { ClusterSnapshotParts } from './snapshots/snapshot-parts.ts';
 import { wholeChunks } from './snapshots/snapshot-records.ts';
 import type { SnapshotSender } from './snapshots/snapshot-sender.ts';
@@ -67,6 +60,10 @@ interface HostStats extends TurnStats, GroupsLoad {
 export class PartitionHost {
   /** The cluster map (group 0). */
   readonly map: MapPort;
+  /** How routers and the leaders on other nodes reach the leaders on this one. */
+  readonly dispatcher: Pick<Dispatcher, 'attach' | 'send' | 'ready' | 'receiveLeader'>;
+  readonly replicas: Pick<Replicas, 'create' | 'remove'>;
+  readonly starter: Pick<GroupStarter, 'isNew' | 'wasRestored' | 'hasPartitions'>;
   readonly #unlock: Cancel;
   readonly #parts: HostParts;
   readonly #onEvent: HostOptions['onEvent'];
@@ -74,6 +71,9 @@ export class PartitionHost {
   private constructor(options: HostOptions, data: OpenedData, unlock: Cancel) {
     this.#parts = createHostParts(options, data);
     this.map = this.#parts.map;
+    this.dispatcher = this.#parts.dispatcher;
+    this.replicas = this.#parts.replicas;
+    this.starter = this.#parts.starter;
     this.#onEvent = options.onEvent;
     this.#unlock = unlock;
   }
@@ -124,14 +124,6 @@ export class PartitionHost {
   /** Connects a host that was opened without `peers` to other nodes. */
   connect(peers: Peers): void {
     this.#parts.connect(peers);
-  }
-
-  /**
-   * Queues a message for a partition's leader. Every message gets an answer, if only a rejection,
-   * except for kinds that have no answer.
-   */
-  send(to: PartitionId, from: RouterId, message: ToLeader): void {
-    this.#parts.dispatcher.send(to, from, message);
   }
 
   /** Handles a Raft message from another replica of a group. */
@@ -201,14 +193,6 @@ export class PartitionHost {
     const known = this.#parts.groups.find(group);
     if (known?.replica.id !== message.to || !this.#parts.life.runs) return;
     await this.#parts.installer.receive(known, message, chunks);
-  }
-
-  /**
-   * Handles a message from another partition's leader. Drops it if this node does not lead the
-   * partition.
-   */
-  receiveLeader(to: PartitionId, message: BetweenLeaders): void {
-    this.#parts.dispatcher.receiveLeader(to, message);
   }
 
   /** Handles the report of a partition on another node about the quotas of spaces. */
@@ -326,14 +310,6 @@ export class PartitionHost {
     this.#parts.loop.wake(known);
   }
 
-  /**
-   * Adds a replica of a partition to this node. It gets its data from the leader. A node can have
-   * one replica of a partition, and each new one needs a higher id than the last.
-   */
-  createReplica(partition: PartitionId, replica: number, made: () => void): void {
-    this.#parts.replicas.create(partition, replica, made);
-  }
-
   /** Whether this node will create its replica of a child itself, because its replica of the parent has not split yet. */
   awaitsSplit({ parent, child, index }: Split): boolean {
     const group = this.#parts.groups.partition(parent);
@@ -366,34 +342,12 @@ export class PartitionHost {
     loop.wake(group);
   }
 
-  /** Removes this node's replica of a partition and all its data. Its id is never used again. */
-  removeReplica(partition: PartitionId): Promise<void> {
-    return this.#parts.replicas.remove(partition);
-  }
-
   /**
    * How often a snapshot from the leader has replaced the state of this partition's replica since
    * the start.
    */
   installedCount(partition: PartitionId): number {
     return this.#parts.groups.present(partition).installedCount;
-  }
-
-  /** Whether this start found an empty disk and created a new cluster. */
-  get isNew(): boolean {
-    return this.#parts.starter.isNew;
-  }
-
-  /**
-   * Whether `restore` was ignored, because the data on this disk already comes from that backup.
-   */
-  get wasRestored(): boolean {
-    return this.#parts.starter.wasRestored;
-  }
-
-  /** Whether this node has the cluster map and all replicas that it needs at the start. */
-  get hasPartitions(): boolean {
-    return this.#parts.starter.hasPartitions;
   }
 
   /** This node's replica of a group, for reading only. */
@@ -503,19 +457,6 @@ export class PartitionHost {
   /** What is full on this node, so that it rejects writes. Undefined if it accepts them. */
   get full(): Full | undefined {
     return this.#parts.room.full;
-  }
-
-  /** False when the partition's inbox is half full. Routers should then slow their callers down. */
-  ready(partition: PartitionId): boolean {
-    return this.#parts.dispatcher.ready(partition);
-  }
-
-  /**
-   * Attaches a router, and tells it which partitions this node leads. The returned function
-   * detaches it permanently.
-   */
-  attach(router: RouterPort): Cancel {
-    return this.#parts.dispatcher.attach(router);
   }
 
   /** The epoch in which this node leads a partition. Undefined if it does not. */

@@ -31,8 +31,8 @@ export class Replicas {
   }
 
   /**
-   * Creates a replica that joins its group. Waits until an earlier replica of the partition has
-   * been removed.
+   * Creates a replica that joins its group and gets its data from the leader. Waits until an earlier
+   * replica of the partition has been removed. The new one needs a higher id.
    */
   create(partition: PartitionId, replica: number, made: () => void): void {
     assert(
@@ -60,7 +60,7 @@ export class Replicas {
     });
   }
 
-  /** Stops a replica and removes all its data. */
+  /** Stops a replica and removes all its data. Its id is never used again. */
   async remove(partition: PartitionId): Promise<void> {
     const group = this.#parts.groups.present(partition);
     group.retire();

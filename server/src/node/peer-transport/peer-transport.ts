@@ -62,15 +62,7 @@ const laneReadyShare = 1 / 8;
 export type PeerTransportHost = AnsweringHost &
   Pick<
     PartitionHost,
-    | 'attach'
-    | 'send'
-    | 'ready'
-    | 'receiveRaft'
-    | 'receiveSnapshot'
-    | 'receiveLeader'
-    | 'receiveQuotaUse'
-    | 'nodeFound'
-    | 'nodeLost'
+    'dispatcher' | 'receiveRaft' | 'receiveSnapshot' | 'receiveQuotaUse' | 'nodeFound' | 'nodeLost'
   >;
 
 /** Functions of the links that the peer transport uses. */
@@ -472,10 +464,10 @@ export class PeerTransport implements Peers {
         // The calls of a router that is gone have ended.
         if (link?.routers.has(item.router) !== true) return;
         if (item.message.kind === 'withdraw') outbox?.withdrawn(peer, item);
-        host.send(item.partition, item.router, item.message);
+        host.dispatcher.send(item.partition, item.router, item.message);
         return;
       case 'between-leaders':
-        host.receiveLeader(item.partition, item.message);
+        host.dispatcher.receiveLeader(item.partition, item.message);
         return;
       case 'announcement':
         if (link !== undefined) this.#announced(peer, link, item);
@@ -540,7 +532,7 @@ export class PeerTransport implements Peers {
     reader.ages.begin();
     this.#routers.set(id, router);
     this.#announce({ routers: [...this.#routers.keys()] });
-    const detach = host.attach({
+    const detach = host.dispatcher.attach({
       id,
       deliver: (messages) => router.deliver(messages),
       leadership: (partition, epoch) => this.#leads(partition, epoch),
@@ -554,7 +546,7 @@ export class PeerTransport implements Peers {
 
   /** Attaches a router of another node to this node's host. */
   #attachRemote(peer: NodeId, id: RouterId): Cancel {
-    return this.#open.host.attach({
+    return this.#open.host.dispatcher.attach({
       id,
       deliver: (messages) => {
         for (const message of messages)
@@ -581,7 +573,7 @@ export class PeerTransport implements Peers {
     }
     if (leader.node === this.#options.self) {
       this.sent.here += 1;
-      host.send(to, from, message);
+      host.dispatcher.send(to, from, message);
     } else {
       this.sent.elsewhere += 1;
       try {
@@ -598,7 +590,7 @@ export class PeerTransport implements Peers {
   #isReady(partition: PartitionId): boolean {
     const { host, links } = this.#open;
     const node = this.directory.leaderOf(partition)?.node;
-    if (node === undefined || node === this.#options.self) return host.ready(partition);
+    if (node === undefined || node === this.#options.self) return host.dispatcher.ready(partition);
     return (links?.fullness(node, Lane.coordination) ?? 0) < laneReadyShare;
   }
 

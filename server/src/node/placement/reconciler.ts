@@ -29,10 +29,9 @@ export type ReconciledHost = Pick<
   | 'laggingReplicas'
   | 'renewSnapshot'
   | 'isConfigurationSettled'
-  | 'createReplica'
-  | 'removeReplica'
+  | 'replicas'
   | 'awaitsSplit'
-  | 'hasPartitions'
+  | 'starter'
 >;
 
 interface ReconcilerOptions {
@@ -151,9 +150,9 @@ export class Reconciler {
     const hasMissedSplit =
       split !== undefined && place?.role === 'voter' && !host.awaitsSplit(split);
     if (place === undefined || group === mapGroup) return;
-    if (place.role !== 'joining' && (!hasMissedSplit || !host.hasPartitions)) return;
+    if (place.role !== 'joining' && (!hasMissedSplit || !host.starter.hasPartitions)) return;
     this.#busy.add(group);
-    host.createReplica(group as PartitionId, place.replica, () => {
+    host.replicas.create(group as PartitionId, place.replica, () => {
       this.#busy.delete(group);
       onMade(group as PartitionId, place.replica);
     });
@@ -169,7 +168,7 @@ export class Reconciler {
     const { host, onBuried } = this.#options;
     this.#busy.add(partition);
     try {
-      await host.removeReplica(partition);
+      await host.replicas.remove(partition);
       onBuried(partition, replica);
     } catch {
       // The host has ended and reports the reason itself.

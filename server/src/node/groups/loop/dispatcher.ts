@@ -48,7 +48,10 @@ export class Dispatcher {
     this.#options = options;
   }
 
-  /** Delivers a message from a router to a partition's leader, or answers it at once. */
+  /**
+   * Queues a message from a router for a partition's leader. Every message gets an answer, if only a
+   * rejection, except for kinds that have no answer.
+   */
   send(to: PartitionId, from: RouterId, message: ToLeader): void {
     const group = this.#parts.groups.partition(to);
     if (group === undefined) this.#answerNotLeader(to, from, message);

@@ -330,7 +330,7 @@ test('a node can get a partition of which a crash during a split has left an emp
   const [node, child] = [cluster.node(3), 9 as PartitionId];
   const create = async (replica: number): Promise<void> => {
     let isMade = false;
-    cluster.host(node).createReplica(child, replica, () => {
+    cluster.host(node).replicas.create(child, replica, () => {
       isMade = true;
     });
     await cluster.until(() => isMade, 'the replica is created');
@@ -357,7 +357,7 @@ test('a replica can be added as a learner, promoted, and removed without leaving
   const create = async (replica: number): Promise<void> => {
     cluster.place(1, replica, joiner);
     let isMade = false;
-    cluster.host(joiner).createReplica(p1, replica, () => {
+    cluster.host(joiner).replicas.create(p1, replica, () => {
       isMade = true;
     });
     await cluster.until(() => isMade, 'the replica is created');
@@ -406,7 +406,7 @@ test('a replica can be added as a learner, promoted, and removed without leaving
 /** Removes a node's replica of partition 1. */
 async function bury(cluster: HostCluster, node: ClusterNode): Promise<void> {
   let isBuried = false;
-  const burial = cluster.host(node).removeReplica(p1);
+  const burial = cluster.host(node).replicas.remove(p1);
   void burial.then(() => {
     isBuried = true;
   });

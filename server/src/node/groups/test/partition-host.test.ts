@@ -413,10 +413,10 @@ test('a full inbox rejects new work as definite, and reports that it is busy bef
   const world = new HostWorld();
   const host = await world.start({ partitions: 2 });
   const router = world.router(host);
-  t.true(host.ready(p1));
+  t.true(host.dispatcher.ready(p1));
   const calls = Array.from({ length: 16_384 + 10 }, () => router.count(p1));
-  t.false(host.ready(p1));
-  t.true(host.ready(p2));
+  t.false(host.dispatcher.ready(p1));
+  t.true(host.dispatcher.ready(p2));
   const other = router.count(p2);
   await world.time.run(100);
   const rejected = calls.filter((call) => router.last(call)?.kind === 'rejected');
@@ -424,7 +424,7 @@ test('a full inbox rejects new work as definite, and reports that it is busy bef
   const answer = router.last(rejected[0] ?? 0);
   t.is(answer?.kind === 'rejected' ? answer.reason : '', 'TOO_MANY_IN_FLIGHT');
   t.is(router.last(other)?.kind, 'counted');
-  t.true(host.ready(p1));
+  t.true(host.dispatcher.ready(p1));
   await world.close(host);
 });
 
@@ -681,7 +681,7 @@ test('removing a leading replica answers its waiting calls and frees their memor
   const host = await withPeers(world);
   const router = world.router(host);
   const calls = [1, 2, 3].map((each) => router.write(p2, ['x', each]));
-  await world.time.until(host.removeReplica(p2));
+  await world.time.until(host.replicas.remove(p2));
   await world.time.run(100);
   t.deepEqual(
     calls.map((call) => router.kinds(call)),

@@ -122,6 +122,7 @@ export class FakeHost {
   readonly between: PartitionId[] = [];
   readonly attached: Map<RouterId, RouterPort> = new Map();
   readonly map: FakeMap = new FakeMap();
+  readonly dispatcher: FakeHost = this;
   isReady = true;
   /** Requests for a committed index, which the test answers. */
   readonly rpc: { readonly group: GroupId; readonly answer: IndexAnswer }[] = [];

@@ -42,7 +42,7 @@ class FakeHost {
     this.planned.join();
     const host: ReconciledHost = {
       awaitsSplit: () => false,
-      hasPartitions: true,
+      starter: { hasPartitions: true, isNew: false, wasRestored: false },
       map: {
         cluster: this.planned.map,
         onChange: (run: () => void) => {
@@ -59,14 +59,16 @@ class FakeHost {
       laggingReplicas: () => this.lagging,
       renewSnapshot: () => this.renewal,
       isConfigurationSettled: () => this.isSettled,
-      createReplica: (_partition, replica, made) => {
-        this.made.push(replica);
-        this.replica = follower(replica);
-        made();
-      },
-      removeReplica: async () => {
-        this.buried.push(this.replica?.id ?? 0);
-        this.replica = undefined;
+      replicas: {
+        create: (_partition, replica, made) => {
+          this.made.push(replica);
+          this.replica = follower(replica);
+          made();
+        },
+        remove: async () => {
+          this.buried.push(this.replica?.id ?? 0);
+          this.replica = undefined;
+        },
       },
     };
     return new Reconciler({

@@ -25,10 +25,10 @@ function handleDrops(
       send: (to, from, message) => {
         asked.push({ to, message });
         const leader = cluster.nodes.find((each) => each.host?.epochOf(to) !== undefined);
-        leader?.host?.send(to, from, message);
+        leader?.host?.dispatcher.send(to, from, message);
       },
       attach: (router) => {
-        const detach = cluster.nodes.map((each) => each.host?.attach(router));
+        const detach = cluster.nodes.map((each) => each.host?.dispatcher.attach(router));
         return () => {
           for (const each of detach) each?.();
         };

@@ -102,11 +102,11 @@ test('a backup contains every operation that was answered before it, and can sta
   await world.close(host);
   const later = await world.start();
   t.deepEqual(words(later, p1), ['a', 'b', 'c', 'd']);
-  t.deepEqual([host.wasRestored, later.wasRestored], [false, false]);
+  t.deepEqual([host.starter.wasRestored, later.starter.wasRestored], [false, false]);
   // The same command line also works for a restart, which restores nothing.
   await world.close(later);
   const again = await world.start({ restore });
-  t.true(again.wasRestored);
+  t.true(again.starter.wasRestored);
   await world.close(again);
   t.deepEqual(world.fatal, []);
 });
@@ -203,7 +203,7 @@ test('after a crash at any point, a restore either has not begun or is completed
       rejected += Number((error as StartError).reason === 'BACKUP_OTHER');
     }
     const host = await world.start({ restore });
-    t.false(host.wasRestored, String(afterMs));
+    t.false(host.starter.wasRestored, String(afterMs));
     t.deepEqual(words(host, p1), ['a', 'b', 'c'], String(afterMs));
     t.deepEqual(words(host, p2), ['x'], String(afterMs));
     await world.close(host);

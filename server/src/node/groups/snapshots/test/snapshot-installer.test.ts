@@ -106,9 +106,9 @@ class Receiver extends HostWorld {
   async joined(): Promise<PartitionHost> {
     await this.close(await this.start({ partitions: 2 }));
     const host = await this.life();
-    await this.time.until(host.removeReplica(p2));
+    await this.time.until(host.replicas.remove(p2));
     await this.time.until(
-      new Promise<void>((made) => host.createReplica(p2, replica, () => made())),
+      new Promise<void>((made) => host.replicas.create(p2, replica, () => made())),
     );
     return host;
   }
@@ -451,7 +451,7 @@ for (const waitMs of [0, 0.05, 0.5, 1, 1.5, 2, 3, 5]) {
     const host = await world.joined();
     world.receive(host, content);
     await world.time.run(waitMs);
-    await world.time.until(host.removeReplica(p2));
+    await world.time.until(host.replicas.remove(p2));
     await world.time.run(50);
     t.deepEqual(world.fatal, []);
     t.deepEqual(world.snapshotFiles(), []);
@@ -469,7 +469,7 @@ test('a replica that is removed during a write sends and writes nothing more', a
   await world.time.run(0.2);
   host.receiveRaft(p2, appendAfter(1));
   world.sent.length = 0;
-  await world.time.until(host.removeReplica(p2));
+  await world.time.until(host.replicas.remove(p2));
   await world.time.run(2_500);
   t.deepEqual(world.fatal, []);
   t.deepEqual(

@@ -51,9 +51,9 @@ class FollowerWorld extends HostWorld {
   }
 
   async follow(host: PartitionHost, partition: PartitionId): Promise<void> {
-    await this.time.until(host.removeReplica(partition));
+    await this.time.until(host.replicas.remove(partition));
     await this.time.until(
-      new Promise<void>((made) => host.createReplica(partition, replica, () => made())),
+      new Promise<void>((made) => host.replicas.create(partition, replica, () => made())),
     );
   }
 
