@@ -56,7 +56,7 @@ export class Replay {
 
   /** The groups with records in the log or a snapshot. */
   groups(): readonly GroupId[] {
-    for (const group of this.#bases.keys() ?? []) this.contents.of(group);
+    for (const group of this.#bases.keys()) this.contents.of(group);
     return this.contents.states().map(({ group }) => group);
   }
 
