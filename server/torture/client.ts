@@ -127,7 +127,7 @@ class TortureClient {
       return ended;
     };
     return call(space, operation, asked, { timeoutMs, signal: controller.signal }).then(
-      (answer) => end(this.#isHandedTooLate(operation, answer) ? handedTooLate : answer),
+      (answer) => end(this.#isHandedTooLate(operation, answer) ? handedTooLate(answer) : answer),
       (cause: unknown) => {
         const error = TupletError.from(cause);
         if (unexpected.has(error.reason)) report(error);
@@ -138,8 +138,8 @@ class TortureClient {
 
   /**
    * The process was paused for a lease or longer after the SDK had checked the lease, but before
-   * the application got the tuple. No program can rule that out. The SDK no longer sends the
-   * receipt (S4), so the tuple is delivered again.
+   * the application got the tuple. No program can rule that out. The tuple is delivered again if the
+   * session has ended. If the servers were away too, its receipt can still remove it (S4).
    */
   #isHandedTooLate(operation: Asked, { outcome }: Ended): boolean {
     if (!isTake(operation) || outcome !== 'ok') return false;
@@ -163,7 +163,10 @@ function isTake(operation: Asked): boolean {
   return operation === 'take' || operation === 'take-many';
 }
 
-const handedTooLate: Ended = { outcome: 'unknown', result: { reason: 'STOPPED' } };
+function handedTooLate({ result }: Ended): Ended {
+  const late = (result.found ?? []).map(({ id }) => id);
+  return { outcome: 'unknown', result: { reason: 'STOPPED', late } };
+}
 
 /** Errors that the test's faults cannot explain. */
 const unexpected = new Set(['INTERNAL', 'ANSWER_UNREADABLE', 'UNKNOWN', 'DATA_LOSS']);

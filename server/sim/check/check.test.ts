@@ -24,6 +24,18 @@ test('an acknowledged write that is missing counts as lost', (t) => {
   t.deepEqual(story.rest([]).complaints, ['conservation']);
 });
 
+test('only the tuples that a take has delivered after a pause may be missing', (t) => {
+  const complaints = (isDelivered: boolean): readonly string[] => {
+    const story = new Story();
+    const { id } = story.write('1');
+    const take = story.invoke('c1', 'take', { template: any('a'), waitMs: 0, pinned: true });
+    story.recorder.complete(take, 'unknown', { late: isDelivered ? [id] : [] });
+    return story.rest([]).complaints;
+  };
+  t.deepEqual(complaints(true), []);
+  t.deepEqual(complaints(false), ['conservation']);
+});
+
 test('a tuple that two applications received fails, unless the earlier session had ended', (t) => {
   const story = new Story();
   const found = story.write('1');

@@ -124,6 +124,8 @@ class Conservation {
         if (fate.ids.has(asked.tupleId)) fate.removed = true;
       }
     }
+    for (const id of result.late ?? [])
+      for (const fate of this.#fates.values()) if (fate.ids.has(id)) fate.removed = true;
     if (name === 'complete') {
       for (const fate of this.#fates.values()) {
         if (!fate.ids.has(asked.version?.id ?? 0)) continue;

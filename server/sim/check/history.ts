@@ -79,6 +79,8 @@ export interface ResultJson {
     readonly unknown?: string;
   }[];
   readonly found?: readonly FoundJson[];
+  /** The ids of tuples that a take has delivered after a pause, so its session may have ended. */
+  readonly late?: readonly number[];
   /** The tuples that a backup contains. */
   readonly restored?: readonly TupleJson[];
   readonly replaced?: FoundJson;
