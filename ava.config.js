@@ -2,15 +2,19 @@
 export const suites = {
   core: {
     about: '`npm test`: Raft, partitions, and checks of this repository',
-    folders: ['server/dist/src/{base,schema,core}', 'server/dist/test/project'],
+    folders: [
+      'server/dist/src/{base,schema}',
+      'server/dist/src/core/{cluster,partition,raft}',
+      'server/dist/test/project',
+    ],
   },
   sdk: {
     about: 'values, templates and the SDK for TypeScript',
     folders: ['proto/dist/src', 'client/dist/src', 'server/dist/test/sdk'],
   },
   node: {
-    about: 'storage, groups, routing, connections and the API, in one process',
-    folders: ['server/dist/src/{node,edge,lifecycle,cli}'],
+    about: 'leaders, storage, groups, routing, connections and the API, in one process',
+    folders: ['server/dist/src/{core/partition-leader,node,edge,lifecycle,cli}'],
   },
   contract: {
     about: 'each rule of the semantics, against a real node',
