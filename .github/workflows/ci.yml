@@ -12,7 +12,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 75
     # .ci/run installs Debian packages as root, and its tests create network namespaces.
     container:
       image: node:20-bookworm
