@@ -25,6 +25,7 @@ export const releases: Readonly<Record<string, string>> = {
   '0.13.0': 'c3d9567fb3a165a450861370bb8c9d17342878d9',
   '0.14.0': '6b248aab62ba63c4b7d1f8007587c335cb71b716',
   '0.15.0': '8aedc430404cd9b868659afd9e38af9b38d2bc5a',
+  '0.16.0': '4be9b314c4343e27eb5a2581bb245dfdc1751c75',
 };
 
 /** Has a folder for each version, with `data` and the `contents.txt` that clients see in it. */
