@@ -1,4 +1,4 @@
-/** Finds what an index can use of a template: the fields with fixed values, and a field with a range. */
+/** Finds what an index can use of a template: the fields with fixed values, and those with ranges. */
 import {
   type CompiledMatcher,
   type CompiledPattern,
@@ -13,6 +13,7 @@ import {
   writeKey,
 } from '@tuplet/proto';
 import { sortKeyBytesMax } from '../../../base/limits.ts';
+import type { Order, Position } from '../../../schema/gen/coordination.ts';
 import { hashKeys, type TupleIndex } from '../../partition/tuples/tuple-index.ts';
 
 /** An index has at most this many fields. Further ones rarely exclude more tuples. */
@@ -37,7 +38,7 @@ export interface Range {
 export interface Conditions {
   /** In the order of the fields. */
   readonly equalities: readonly Equality[];
-  readonly range: Range | undefined;
+  readonly ranges: readonly Range[];
 }
 
 const keys = new Writer(1_024);
@@ -46,7 +47,7 @@ const decoder = new TextDecoder();
 /** Every match of the alternative meets these conditions. */
 export function conditionsOf({ matchers }: CompiledPattern): Conditions {
   const equalities: Equality[] = [];
-  let range: Range | undefined;
+  const ranges: Range[] = [];
   let combinations = 1;
   const visit = (path: FieldPath, matcher: CompiledMatcher): void => {
     if (equalities.length === fieldsMax) return;
@@ -59,10 +60,10 @@ export function conditionsOf({ matchers }: CompiledPattern): Conditions {
       for (const entry of matcher.entries)
         if (entry.key.end - entry.key.start <= recordKeyBytesMax)
           visit(inside(path, entry.key), entry.matcher);
-    } else if (isBounded(matcher)) range ??= { path, matcher };
+    } else if (isBounded(matcher)) ranges.push({ path, matcher });
   };
   for (const [field, matcher] of matchers.entries()) visit(fieldPaths[field] as FieldPath, matcher);
-  return { equalities, range };
+  return { equalities, ranges };
 }
 
 function inside({ text, field, keys: outer }: FieldPath, { bytes, start, end }: Run): FieldPath {
@@ -116,8 +117,17 @@ export function tagKeys({
   return matcher?.kind === 'any-of' ? matcher.keys : undefined;
 }
 
+/** In an order by the field of a range, its tuples are after the first of these positions, and before the second. */
+export function positionsAround(range: Range, { isDescending }: Order): [Position, Position] {
+  const [lowest, highest] = sortKeyRange(range);
+  return [
+    { key: isDescending ? highest : lowest, id: 0 },
+    { key: isDescending ? lowest : highest, id: Number.MAX_VALUE },
+  ];
+}
+
 /** The lowest and the highest sort key that a value in a range can have. */
-export function sortKeyRange({ matcher }: Range): readonly [Uint8Array, Uint8Array] {
+function sortKeyRange({ matcher }: Range): readonly [Uint8Array, Uint8Array] {
   const cut = (key: Uint8Array): Uint8Array => key.subarray(0, sortKeyBytesMax);
   if (matcher.kind === 'number-range') return [keyOf(matcher.lower), keyOf(matcher.upper)];
   if (matcher.kind === 'octet-range') {

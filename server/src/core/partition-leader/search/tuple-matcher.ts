@@ -10,7 +10,13 @@ import type { PartitionState } from '../../partition/partition-state.ts';
 import { comparePositions } from '../../partition/tuples/order.ts';
 import { noRow, type Row } from '../../partition/tuples/rows.ts';
 import type { TupleIndex } from '../../partition/tuples/tuple-index.ts';
-import { type Conditions, conditionsOf, hashesFor, sortKeyRange, tagKeys } from './conditions.ts';
+import {
+  type Conditions,
+  conditionsOf,
+  hashesFor,
+  positionsAround,
+  tagKeys,
+} from './conditions.ts';
 import { Indexes, type IndexHost, indexName } from './indexes.ts';
 import { type Chain, MergedChains } from './merged-chains.ts';
 import { type Candidates, Walk } from './walk.ts';
@@ -84,13 +90,20 @@ export class TupleMatcher {
 
   #sorted({ space, template, after }: Wanted, order: Order): Candidates | undefined {
     const [only, ...more] = template.alternatives;
-    const fixed = only === undefined || more.length > 0 ? [] : conditionsOf(only).equalities;
-    const equalities = fixed.filter(({ values }) => 'bytes' in values);
+    const conditions = only === undefined || more.length > 0 ? undefined : conditionsOf(only);
+    const equalities = conditions?.equalities.filter(({ values }) => 'bytes' in values) ?? [];
     const fields = equalities.map(({ path }) => path);
     const index = this.indexes.get(space, fields, order);
     if (index !== undefined) {
       const [hash = 0] = hashesFor(equalities, index) ?? [];
-      return this.#merged([{ cursor: index.seek(hash, after), hash }], index);
+      const range = conditions?.ranges.find(({ path }) => path.text === order.field.text);
+      if (range === undefined)
+        return this.#merged([{ cursor: index.seek(hash, after), hash }], index);
+      const [start, end] = positionsAround(range, order);
+      const isInside = after !== undefined && comparePositions(after, start, order) > 0;
+      const cursor = index.seek(hash, isInside ? after : start);
+      const count = cursor.distanceTo(index.seek(hash, end));
+      return limited(this.#merged([{ cursor, hash }], index), count);
     }
     const { tuples } = this.#state;
     const unsorted = this.#byAge({ space, template });
@@ -127,7 +140,7 @@ export class TupleMatcher {
         chains.push({ cursor: index.seek(hash, after), hash });
     }
     const candidates = first === undefined ? this.#all(space, after) : this.#merged(chains, first);
-    if (conditions?.range === undefined || alternatives.length > 1) return candidates;
+    if (!conditions?.ranges.length || alternatives.length > 1) return candidates;
     return this.#withRange(candidates, space, conditions);
   }
 
@@ -211,7 +224,7 @@ export class TupleMatcher {
   /** The rows in a range that are newer than `last`, by age. Undefined without an index, or if there are more. */
   #inRange(
     space: SpaceId,
-    { equalities, range }: Conditions,
+    { equalities, ranges: [range] }: Conditions,
     last: Row,
     max: number,
   ): Candidates | undefined {
@@ -228,10 +241,9 @@ export class TupleMatcher {
       return undefined;
     }
     const [hash = 0] = hashesFor(fixed, index) ?? [];
-    const [lowest, highest] = sortKeyRange(range);
-    const [from, to] = index.order?.isDescending ? [highest, lowest] : [lowest, highest];
-    const cursor = index.seek(hash, { key: from, id: 0 });
-    const count = cursor.distanceTo(index.seek(hash, { key: to, id: Number.MAX_VALUE }));
+    const [start, end] = positionsAround(range, index.order ?? order);
+    const cursor = index.seek(hash, start);
+    const count = cursor.distanceTo(index.seek(hash, end));
     if (count > max) return undefined;
     const found: Row[] = [];
     for (let left = count; left > 0; left -= 1, cursor.advance())
@@ -248,4 +260,9 @@ export class TupleMatcher {
 function listed(rows: readonly Row[], index: string): Candidates {
   let at = 0;
   return { index, next: () => rows[at++] ?? noRow };
+}
+
+function limited({ index, next }: Candidates, count: number): Candidates {
+  let at = 0;
+  return { index, next: () => (at++ < count ? next() : noRow) };
 }

@@ -1,4 +1,11 @@
-import { FieldOffsets, matching, matchTuple, type Template } from '@tuplet/proto';
+import {
+  FieldOffsets,
+  type FieldPath,
+  fieldPaths,
+  matching,
+  matchTuple,
+  type Template,
+} from '@tuplet/proto';
 import test from 'ava';
 import { Prng } from '../../../../../test/prng.ts';
 import type { SessionId, TupleId } from '../../../../base/ids.ts';
@@ -278,6 +285,27 @@ test('no turn scans more rows than a slice, and further turns follow until all c
     [61],
   );
   t.is(group.take('found').length, 1);
+});
+
+test('a sorted read looks only at the range of its field [3.42]', (t) => {
+  const group = newGroup(1);
+  const ids = put(group, ...Array.from({ length: 1_000 }, (_, value) => newTuple('job', 0, value)));
+  const wanted = template('job', range(0, 1), range(500, 504));
+  for (const isDescending of [false, true]) {
+    const order = { field: fieldPaths[2] as FieldPath, isDescending };
+    const search = (): { found: unknown; bytes: number } => {
+      const before = matching.bytes;
+      group.receive(3, read(1, wanted, { query: query(wanted, { max: 10, order }) }));
+      while (group.leader?.hasSlices === true) group.leader.flush();
+      const found = group.take('found')[0]?.tuples.map(({ id }) => id);
+      return { found, bytes: matching.bytes - before };
+    };
+    // The first search builds the index.
+    search();
+    const { found, bytes } = search();
+    t.deepEqual(found, isDescending ? ids.slice(500, 505).reverse() : ids.slice(500, 505));
+    t.true(bytes < 20 * rowBytes, `${bytes / rowBytes} rows`);
+  }
 });
 
 test('a count excludes tuples whose leases end during its search [4.25]', (t) => {
