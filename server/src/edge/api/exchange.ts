@@ -16,6 +16,7 @@ import { replyOf, withOwnMemory } from './encode.ts';
 import { BackPressure } from './limits/back-pressure.ts';
 import type { ClientLimits } from './limits/client-limits.ts';
 import {
+  errorBytes,
   parkMs,
   ReplyBudget,
   repliesTuples,
@@ -112,8 +113,6 @@ const writesMax = 2;
 const bytesInRowMax = 256 * 1_024;
 /** What each call adds to that size. */
 const callBytes = 256;
-/** Memory of an error with its message and details, in bytes. */
-const errorBytes = 1_024;
 /** Placeholder until the router has numbered the call. Real numbers start at 1. */
 const beginning: CallId = 0;
 

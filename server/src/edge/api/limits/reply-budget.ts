@@ -1,13 +1,19 @@
 /** Limits how many calls a stream runs at a time, so that their replies fit into memory. */
 
 import { NumberMap } from '@tuplet/proto';
+import { nameBytesMax } from '../../../base/limits.ts';
 import { definitionBytes } from '../../../core/partition/definitions/definition.ts';
 import { contentBytes } from '../../../core/partition/jobs/described.ts';
+import { isFailure } from '../../../node/router/failure.ts';
 import type { Answer } from '../../../node/router/request.ts';
 import type { RouterCall } from '../decode.ts';
 
 /** Overhead of a reply, and of each tuple in it, in bytes. */
 export const replyOverheadBytes = 64;
+
+/** Size of an error with its message and details, in bytes. */
+export const errorBytes = 1_024;
+const receiptBytes = 20;
 
 /** Initial limit, while the size of replies is still unknown. */
 const callsAtFirst = 64;
@@ -96,7 +102,7 @@ export function repliesTuples({ kind }: RouterCall): boolean {
   }
 }
 
-/** Approximate size of the tuples in a reply, in bytes. */
+/** Approximate size of the tuples and other lists in a reply, in bytes. It decides how many replies share a message. */
 export function tupleBytesOf(answer: Answer): number {
   switch (answer.kind) {
     case 'found': {
@@ -115,7 +121,17 @@ export function tupleBytesOf(answer: Answer): number {
     case 'definitions':
       return answer.definitions.reduce((sum, each) => sum + definitionBytes(each), 0);
     case 'outcomes':
-      return answer.outcomes.length * replyOverheadBytes;
+      return answer.outcomes.reduce(
+        (sum, each) => sum + (isFailure(each) ? errorBytes : replyOverheadBytes),
+        0,
+      );
+    case 'readers-listed':
+      return answer.readers.reduce(
+        (sum, { options }) => sum + (options.template?.length ?? 0) + nameBytesMax,
+        0,
+      );
+    case 'received':
+      return (answer.receipts.length + answer.returned.length) * receiptBytes;
     default:
       return 0;
   }
