@@ -16,6 +16,20 @@ export function countWrites(statements: readonly Statement[]): number {
   return statements.filter(({ action }) => action === 'put' || action === 'update').length;
 }
 
+/** The most tuples that the statements can change, and the most that they can only read. */
+export function countSelectable(statements: readonly Statement[]): {
+  readonly changed: number;
+  readonly read: number;
+} {
+  let [changed, read] = [0, 0];
+  for (const { action, range } of statements) {
+    if (action === 'count') read += 1;
+    else if (action === 'read') read += range?.limit ?? 1;
+    else changed += range?.limit ?? 1;
+  }
+  return { changed: Math.min(changed, atomicTuplesMax), read: Math.min(read, atomicTuplesMax) };
+}
+
 /** An upper bound for the size of the encoded statements, in bytes. */
 export function statementsBytes(statements: readonly Statement[]): number {
   let bytes = 0;

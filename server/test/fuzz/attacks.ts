@@ -26,6 +26,33 @@ const statements = [
   { action: contract.Action.DELETE, tuple: tuple('counter', 'none') },
   ...Array(3).fill({ action: contract.Action.READ, tuple: tuple('counter', 'key'), fields: 3 }),
 ];
+/** As many small tuples as one atomic call can change. */
+export const rows: typeof counter = { space, template: template('row', any, any) };
+const allRows = { tuple: tuple('row'), range: { limit: 4_000 } };
+type Request = NonNullable<contract.CallInit['request']>;
+type Laborious = 'changedRanges' | 'readRanges' | 'smallTuples' | 'longLists' | 'searches';
+/** Small requests that change or find many tuples. */
+export const laborious: Readonly<Record<Laborious, Request>> = {
+  changedRanges: {
+    kind: 'atomic',
+    value: {
+      space,
+      statements: [
+        { action: contract.Action.UPDATE, ...allRows, set: [{ field: 2, value: encodeValue(1) }] },
+      ],
+    },
+  },
+  readRanges: {
+    kind: 'atomic',
+    value: { space, statements: [{ action: contract.Action.READ, ...allRows }] },
+  },
+  smallTuples: {
+    kind: 'writeMany',
+    value: { space, items: Array(1_000).fill({ tuple: tuple('s'), lease: { nanos: 1e6 } }) },
+  },
+  longLists: { kind: 'readMany', value: { ...rows, max: 1_000 } },
+  searches: { kind: 'count', value: { space, template: template(any, any, any) } },
+};
 /** The request of a notify stream that begins with the large tuple. */
 export const allEvents: Buffer = frame(
   methods.notify.request.encode({ space, from: { kind: 'all', value: {} } }),
@@ -114,6 +141,16 @@ export class Attacker {
     this.open(methods.exchange).write(frame(methods.exchange.request.encode({ calls })));
   }
 
+  /** Sends many equal calls at once, and reads their answers. */
+  async flood(request: Request): Promise<void> {
+    const calls = Array.from({ length: 100 }, (_, at) => ({ callId: at + 1, request }));
+    const exchange = this.bare.exchange();
+    exchange.send(...calls);
+    const replies = Promise.all(calls.map(({ callId }) => exchange.reply(callId)));
+    await Promise.race([replies, exchange.ended]);
+    exchange.stream.end();
+  }
+
   close(): void {
     this.bare.close();
     for (const connection of this.#connections) connection.destroy();
@@ -130,6 +167,9 @@ export const attacks: Readonly<Record<string, (attacker: Attacker) => unknown>> 
     const operation = await it.operation();
     await it.bare.call(methods.atomic, { space, operation, statements }, callMs);
   },
+  ...Object.fromEntries(
+    Object.entries(laborious).map(([name, request]) => [name, (it: Attacker) => it.flood(request)]),
+  ),
   async requestIds(it) {
     const tag = `id ${it.random.below(64)}`;
     const items = Array.from({ length: 1_000 }, () => ({
@@ -203,11 +243,18 @@ export const attacks: Readonly<Record<string, (attacker: Attacker) => unknown>> 
   },
 };
 
-/** Writes the large tuple that several attacks ask for. */
+/** Writes the large tuple and the rows that several attacks ask for. */
 export async function prepare(bare: BareClient): Promise<void> {
   const definition = { tags: [encodeValue('counter')], key: ['3'], unique: true, version: 1 };
   await bare.call(methods.define, { space, definition });
   await bare.call(methods.write, { space, tuple: tuple('counter', 0, large, 'key') });
+  const ofRows = { ...definition, tags: [encodeValue('row')], key: ['1'], index: ['2'] };
+  await bare.call(methods.define, { space, definition: ofRows });
+  const puts = Array.from({ length: allRows.range.limit }, (_, id) => ({
+    action: contract.Action.PUT,
+    tuple: tuple('row', id, 0),
+  }));
+  await bare.call(methods.atomic, { space, statements: puts });
 }
 
 /** The first message of a worker. By default, it matches no jobs. */

@@ -1,4 +1,4 @@
-/** A user with a quota of 2 MB tries to make a node hold much memory, while another user writes. */
+/** A user with a quota of 2 MB tries to make a node hold much memory or do much work, while another user writes. */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -11,6 +11,8 @@ import { Attacker, attacks, prepare, space } from './attacks.ts';
 
 const adminToken = 'the-token-of-the-administrator';
 const attackers = 8;
+/** Enough tags to share each partition with the attackers. */
+const otherTags = Array.from({ length: 16 }, (_, at) => `other ${at}`);
 
 async function attack(attacker: Attacker, names: readonly string[], endMs: number): Promise<void> {
   while (performance.now() < endMs) {
@@ -26,13 +28,21 @@ function peakMb(pid: number): number {
   return Math.round((Number(kibibytes) * 1_024) / 1e6);
 }
 
-/** Mixes the attacks with these names. Returns how much the node has grown, and what the other user saw. */
+interface Harm {
+  readonly growthMb: number;
+  /** How long the slowest write of the other user took. */
+  readonly waitMs: number;
+  /** What the other user saw. */
+  readonly errors: readonly string[];
+}
+
+/** Mixes the attacks with these names. */
 export async function runHostileUser(
   names: readonly string[],
   seed: number,
   durationMs: number,
   log: (text: string) => void,
-): Promise<{ readonly growthMb: number; readonly errors: readonly string[] }> {
+): Promise<Harm> {
   const folder = mkdtempSync(join(tmpdir(), 'tuplet-fuzz-'));
   const tokenFile = join(folder, 'token');
   writeFileSync(tokenFile, adminToken, { mode: 0o600 });
@@ -71,8 +81,14 @@ export async function runHostileUser(
     const random = new Prng(seed, `attacker ${at}`);
     return attack(new Attacker(random, bare(), node.address, token), names, endMs);
   });
+  let waitMs = 0;
+  const write = async (tag: string): Promise<void> => {
+    const beganMs = performance.now();
+    await other.space('default').write([tag], { leaseMs: 1_000 });
+    waitMs = Math.max(waitMs, Math.round(performance.now() - beganMs));
+  };
   while (performance.now() < endMs) {
-    const written = other.space('default').write(['other'], { leaseMs: 1_000 });
+    const written = Promise.all(otherTags.map(write));
     await Promise.all([written.catch((error) => errors.push(String(error))), pause(50)]);
   }
   await Promise.all(running);
@@ -83,5 +99,5 @@ export async function runHostileUser(
   await other.close();
   await node.dispose();
   rmSync(folder, { recursive: true });
-  return { growthMb, errors };
+  return { growthMb, waitMs, errors };
 }

@@ -22,6 +22,8 @@ const stillMsMax = 200;
 const growthMbMax = 100;
 /** How long that user may hold the event loop, in ms of CPU time. */
 const stallMsMax = 100;
+/** How long a write of another user may take meanwhile, in ms. The attackers use the same cores. */
+const waitMsMax = 1_000;
 const callers = 24;
 /** How long a node can take for a write at the end, in ms. */
 const answerMsMax = 60_000;
@@ -127,7 +129,7 @@ class Fuzz {
 async function runHostile({ minutes, seed, hostile = true }: Options): Promise<void> {
   const names = hostile === true ? Object.keys(attacks) : hostile;
   const watched = new Watched();
-  const { growthMb, errors } = await runHostileUser(
+  const { growthMb, waitMs, errors } = await runHostileUser(
     names,
     Number(seed),
     Number(minutes) * 60_000,
@@ -135,9 +137,13 @@ async function runHostile({ minutes, seed, hostile = true }: Options): Promise<v
       watched.longestMs = Math.max(watched.longestMs, watched.hear(text));
     },
   );
-  const hasFailed = growthMb > growthMbMax || watched.longestMs > stallMsMax || errors.length > 0;
+  const hasFailed =
+    growthMb > growthMbMax ||
+    watched.longestMs > stallMsMax ||
+    waitMs > waitMsMax ||
+    errors.length > 0;
   process.stdout.write(
-    `hostile user with seed ${seed}: the node grew by ${growthMb} MB; its event loop needed up to ${watched.longestMs} ms of CPU time without a pause; the other user saw ${errors[0] ?? 'no error'}${hasFailed ? '; FAILED' : ''}\n`,
+    `hostile user with seed ${seed}: the node grew by ${growthMb} MB; its event loop needed up to ${watched.longestMs} ms of CPU time without a pause; the other user waited up to ${waitMs} ms, and saw ${errors[0] ?? 'no error'}${hasFailed ? '; FAILED' : ''}\n`,
   );
   process.exitCode = hasFailed ? 1 : 0;
 }

@@ -44,7 +44,7 @@ import type {
   TupleState,
   WrittenTuple,
 } from '../../schema/gen/results.ts';
-import { statementsBytes } from '../../schema/statements.ts';
+import { countSelectable, statementsBytes } from '../../schema/statements.ts';
 import type { Failure } from './failure.ts';
 
 /** Identifies the operation. The router adds the space to a request id. */
@@ -427,6 +427,35 @@ export function requestBytes(request: Request): number {
       return (request.receipts.length + request.returned.length) * idBytes;
     default:
       return 0;
+  }
+}
+
+/** Reading this many tuples is about as much work as changing one. */
+const readsPerChange = 16;
+
+/** The most work that a request can cause in its partitions, in changed tuples. */
+export function requestWork(request: Request): number {
+  switch (request.kind) {
+    case 'write-many':
+      return request.tuples.length;
+    case 'delete':
+      return request.keys.length;
+    case 'get':
+      return request.keys.length / readsPerChange;
+    case 'read':
+      return request.max / readsPerChange;
+    case 'atomic': {
+      const { changed, read } = countSelectable(request.statements);
+      return changed + read / readsPerChange;
+    }
+    case 'settle':
+      return request.items.reduce(
+        (sum, { outcome }) => sum + (outcome.kind === 'complete' ? outcome.results.length : 0),
+        0,
+      );
+    default:
+      // Takes cannot change more tuples than the quota admits, however many are open.
+      return 1;
   }
 }
 

@@ -28,7 +28,13 @@ import { NodeSessions } from './kinds/node-sessions.ts';
 import type { SessionOwner } from './kinds/session-owner.ts';
 import { LeaderNews } from './leader-changes.ts';
 import { noWait, type OpenCall, OpenCalls, type WaitingGroup } from './open-calls.ts';
-import { type Answer, type AnswerListener, type Request, requestBytes } from './request.ts';
+import {
+  type Answer,
+  type AnswerListener,
+  type Request,
+  requestBytes,
+  requestWork,
+} from './request.ts';
 import { type MapView, SpaceDirectory } from './routing.ts';
 import type { Priority, Use } from './user-account.ts';
 
@@ -276,7 +282,9 @@ export class Router {
 
   /** What a call counts in the account of its user, in bytes. `bytes` is the size of its request. */
   #accountBytes(request: Request, bytes: number): number {
-    const callBytes = heavyKinds.has(request.kind) ? accountHeavyBytes : accountCallBytes;
+    // The calls of other users wait behind this one in a partition, so its work counts too.
+    const calls = Math.max(1, Math.floor(requestWork(request)));
+    const callBytes = heavyKinds.has(request.kind) ? accountHeavyBytes : calls * accountCallBytes;
     const partitions = this.#partitionsAsked(request);
     const copies = Math.max(requestCopies, partitions);
     return callBytes + partitions * accountPartitionBytes + copies * bytes;

@@ -14,6 +14,7 @@ import {
   attacks,
   counter,
   frame,
+  laborious,
   prepare,
   space,
   workStart,
@@ -125,13 +126,17 @@ test.serial('a small account has room for few calls that cause much work [10.14]
     { kind: 'changeJobs', value: { space, template: template('none'), change } },
     { kind: 'deleteSchedule', value: { space, name: 'none' } },
     { kind: 'listReaders', value: { space } },
+    laborious.changedRanges,
+    laborious.readRanges,
+    laborious.smallTuples,
+    laborious.longLists,
   ] as const) {
     const exchange = client.exchange();
     const calls = Array.from({ length: 100 }, (_, at) => ({ callId: at + 1, request }));
     rejected.delete('busy');
     exchange.send(...calls);
     const replies = await Promise.all(calls.map(({ callId }) => exchange.reply(callId)));
-    t.is(replies[0]?.kind, request.kind);
+    t.is(replies[0]?.kind as string, request.kind);
     t.true(rejected.has('busy'), request.kind);
   }
 });
