@@ -5,6 +5,7 @@ import { deduplicate, ownerKey } from './deduplication.ts';
 import { placeholder, placeholderOffset } from './events.ts';
 import { type Code, codes } from './failure.ts';
 import { addChild, childKey, parentOf, releaseIfDone } from './flows.ts';
+import { toNumber } from './numbers.ts';
 import { checkSize, delay, emitWaiting, enqueue, park } from './states.ts';
 import type { Store } from './store.ts';
 import { inChunks, type Transaction, transact } from './transaction.ts';
@@ -33,18 +34,17 @@ type Template = Pick<JobJson, 'name' | 'data' | 'opts' | 'timestamp'> & Partial<
 
 /** A job that is in no list yet. */
 export function newJob({ queue, id }: JobKey, template: Template): Job {
-  const { name, data, timestamp, parent, parentKey, repeatJobKey } = template;
+  const { name, data, parent, parentKey, repeatJobKey } = template;
   // As in Redis, an option that is null is not set.
   const opts: JobJson['opts'] = JSON.parse(
     JSON.stringify(template.opts, (_, value) => value ?? undefined),
   );
-  const { delay = 0, priority = 0, deduplication } = opts;
-  const deduplicationId = deduplication?.id;
+  const deduplicationId = opts.deduplication?.id;
   const details = {
     opts,
-    timestamp,
-    delay,
-    priority,
+    timestamp: toNumber(template.timestamp) ?? Date.now(),
+    delay: toNumber(opts.delay) ?? 0,
+    priority: toNumber(opts.priority) ?? 0,
     parent,
     parentKey,
     repeatJobKey,
@@ -116,9 +116,11 @@ export function addInOrder(
 ): Promise<(string | Code)[]> {
   checkSizes(store, all);
   const key = `add ${queue}`;
-  if (all.every(isPlain) && !store.isBusy(key)) return addJobs(store, queue, all);
+  if (all.every(isPlain) && store.counters.has(queue) && !store.isBusy(key))
+    return addJobs(store, queue, all);
   return store.batched(key, all, async (calls) => {
     const ids = await addJobs(store, queue, calls.flat());
+    store.counters.add(queue);
     return calls.map(({ length }) => ids.splice(0, length));
   });
 }

@@ -3,14 +3,12 @@ import { computed } from '@tuplet/client';
 import type { JobJson } from 'bullmq';
 import { newJob } from './add.ts';
 import { ownerKey, setOwner } from './deduplication.ts';
+import { toLeaseMs } from './numbers.ts';
 import type { Transaction } from './transaction.ts';
 import { type EntryKey, entryKey, type Job, type JobKey, type PartKind, parts } from './tuples.ts';
 
 /** Changes a few tuples. A transaction has room for `limit` writes. */
 export type Write = (transaction: Transaction) => unknown;
-
-/** The server rejects leases of more than 100 years. */
-const leaseMsMax = 99 * 365 * 86_400_000;
 
 /** A note about the Redis server `source`. Those of no queue outlast `obliterate`. */
 export function noteKey(source: string, name: string, queue = ''): EntryKey {
@@ -77,6 +75,6 @@ export async function adoptId(
   leftMs: number | undefined,
 ): Promise<void> {
   if (await transaction.has(ownerKey(job.queue, name), false)) return;
-  const leaseMs = leftMs === undefined ? undefined : Math.min(Math.max(1, leftMs), leaseMsMax);
+  const leaseMs = leftMs === undefined ? undefined : toLeaseMs(Math.max(1, leftMs));
   setOwner(transaction, job, name, leaseMs);
 }

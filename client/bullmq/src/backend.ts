@@ -20,6 +20,7 @@ import { codes, failure } from './failure.ts';
 import { awaitEnded, awaitMarker, type Fetcher, fetchJob, type Next, promoteDue } from './fetch.ts';
 import { type Finish, finish, keepOf } from './finish.ts';
 import { childKey, childRetried, hasPending } from './flows.ts';
+import { toLeaseMs, toLimit, toNumber } from './numbers.ts';
 import { ReadingBackend } from './reading-backend.ts';
 import {
   clean,
@@ -73,15 +74,11 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
   readonly reports: Map<string, Value> = new Map();
 
   forQueue(name: string, prefix: string = this.prefix): IQueueBackend {
-    return new TupletBackend(name, { ...this.options, prefix }, {}, this.opened);
+    return new TupletBackend(name, { ...this.options, prefix }, {}, this.connection);
   }
 
-  #transact<Result>(body: (transaction: Transaction) => Promise<Result>): Promise<Result> {
-    return this.with((store) => transact(store, body));
-  }
-
-  /** A transaction on one job. Those of a job run in the order of their calls. */
-  #onJob<Result>(
+  /** A transaction on one job or scheduler. Those with the same id run in the order of their calls. */
+  #inTurn<Result>(
     id: string | undefined,
     body: (transaction: Transaction) => Promise<Result>,
   ): Promise<Result> {
@@ -94,7 +91,7 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
     command: string,
     body: (transaction: Transaction, job: Job) => Result | Promise<Result>,
   ): Promise<Result> {
-    return this.#onJob(id, async (transaction) =>
+    return this.#inTurn(id, async (transaction) =>
       body(transaction, await existing(transaction, this.key(id), command)),
     );
   }
@@ -129,15 +126,22 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
   // Work
 
   #fetcher(token: string, name = this.options.name): Fetcher {
-    const { lockDuration: lockMs = 30_000, limiter } = this.options;
+    const { lockDuration = 30_000, limiter } = this.options;
+    const lockMs = Number(lockDuration);
     const reports = this.kind.isCollector ? this.reports : undefined;
     return { queue: this.qualifiedName, token, name, lockMs, limiter, reports };
   }
 
   async moveToActive(token: string, name?: string): Promise<Next> {
-    // `getWorkers` must list a worker before it runs a job.
-    await this.waitUntilReady();
-    return this.with((store) => fetchJob(store, this.#fetcher(token, name)));
+    try {
+      // `getWorkers` must list a worker before it runs a job.
+      await this.waitUntilReady();
+      return await this.with((store) => fetchJob(store, this.#fetcher(token, name)));
+    } catch (error) {
+      // BullMQ calls again at once. If an error needs no round trip, that would block the event loop.
+      await this.pauseAfterError();
+      throw error;
+    }
   }
 
   async waitForJob(seconds: number): Promise<{ member: string; score: number } | null> {
@@ -146,7 +150,9 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
     const score = await this.waiting((store, signal) =>
       wait(store, this.qualifiedName, { waitMs, signal }),
     );
-    return score === undefined ? null : { member: '0', score };
+    if (score === undefined) return null;
+    // After null, a worker would fetch a job although it is paused or closing.
+    return { member: '0', score: score === 'interrupted' ? Number.POSITIVE_INFINITY : score };
   }
 
   async moveToCompleted<Data, Result, Name extends string>(
@@ -196,7 +202,7 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
       ...outcome,
       nowMs: Date.now(),
       keep: keepOf(keep, outcome.state === 'completed' ? removeOnComplete : removeOnFail),
-      metricsMax: metrics?.maxDataPoints || undefined,
+      metricsMax: toLimit(metrics?.maxDataPoints) || undefined,
       fetcher: fetchNext && this.closing === undefined ? this.#fetcher(outcome.token) : undefined,
     };
     const next = await this.with((store) =>
@@ -216,8 +222,8 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
     await this.#change(id, command, (transaction, job) => {
       endAttempt(transaction, job, token, command, options.fieldsToUpdate);
       if (!options.skipAttempt) countAttempt(job);
-      job.details.delay = delayMs;
-      delay(transaction, job, nowMs, delayMs);
+      job.details.delay = toNumber(delayMs) ?? 0;
+      delay(transaction, job, nowMs, job.details.delay);
     });
     if (!options.fetchNext || this.closing !== undefined) return [];
     // The attempt has ended, so BullMQ must not see an error.
@@ -277,10 +283,10 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
   }
 
   extendLock(id: string, token: string, lockMs: number): Promise<number> {
-    return this.#onJob(id, async (transaction) => {
+    return this.#inTurn(id, async (transaction) => {
       const job = await transaction.job(this.key(id));
       if (job === undefined || lockOf(transaction.store, job) !== token) return 0;
-      transaction.save({ ...job, lockedUs: computed.timestamp, lockMs });
+      transaction.save({ ...job, lockedUs: computed.timestamp, lockMs: Number(lockMs) });
       return 1;
     });
   }
@@ -332,7 +338,8 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
   }
 
   /** Resolves with the number of lines. */
-  addLog(id: string, line: string, keep?: number): Promise<number> {
+  addLog(id: string, line: string, keepLogs?: number): Promise<number> {
+    const keep = toLimit(keepLogs);
     const lines = parts(this.key(id), 'log');
     return this.with(async (store) => {
       const job = { read: jobKey(this.key(id)), fields: 0 };
@@ -345,9 +352,11 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
   }
 
   async clearLogs(id: string, keep = 0): Promise<void> {
-    await this.with((store) =>
-      store.clear(parts(this.key(id), 'log'), { descending: true, skip: keep }),
-    );
+    const skip = toLimit(keep);
+    if (skip !== undefined)
+      await this.with((store) =>
+        store.clear(parts(this.key(id), 'log'), { descending: true, skip }),
+      );
   }
 
   changeDelay(id: string, delayMs: number): Promise<void> {
@@ -355,21 +364,21 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
     return this.#change(id, command, (transaction, job) => {
       if (job.state !== 'delayed')
         throw failure(codes.otherState, { command, id, state: 'delayed' });
-      job.details.delay = delayMs;
-      delay(transaction, job, Date.now(), delayMs);
+      job.details.delay = toNumber(delayMs) ?? 0;
+      delay(transaction, job, Date.now(), job.details.delay);
     });
   }
 
   changePriority(id: string, priority = 0, lifo = false): Promise<void> {
     return this.#change(id, 'changePriority', (transaction, job) => {
-      job.details.priority = priority;
+      job.details.priority = toNumber(priority) ?? 0;
       if (job.state === 'waiting') enqueue(transaction, job, lifo ? 'front' : 'back');
       else transaction.save(job);
     });
   }
 
   promote(id: string): Promise<void> {
-    return this.#onJob(id, async (transaction) => {
+    return this.#inTurn(id, async (transaction) => {
       const job = await transaction.job(this.key(id));
       if (job?.state !== 'delayed')
         throw failure(codes.otherState, { command: 'promote', id, state: 'delayed' });
@@ -418,7 +427,7 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
 
   removeDeduplicationKey(deduplicationId: string, jobId: string): Promise<number> {
     const key = ownerKey(this.qualifiedName, deduplicationId);
-    return this.#transact(async (transaction) => {
+    return this.#inTurn(jobId, async (transaction) => {
       const isOwner = (await transaction.entry(key))?.text === jobId;
       if (isOwner) transaction.delete(key);
       return Number(isOwner);
@@ -441,11 +450,11 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
     max = 1_000,
     untilMs: number = Date.now(),
   ): Promise<number> {
-    return this.#enqueueAll({ state, to: untilMs }, max);
+    return this.#enqueueAll({ state, to: Number(untilMs) }, Number(max));
   }
 
   promoteJobs(max = 1_000): Promise<number> {
-    return this.#enqueueAll({ state: 'delayed' }, max);
+    return this.#enqueueAll({ state: 'delayed' }, Number(max));
   }
 
   /** As in Redis, the jobs lose their priority for this attempt. */
@@ -468,7 +477,7 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
   }
 
   cleanJobsByState(name: string, untilMs: number, limit = 0): Promise<string[]> {
-    return this.with((store) => clean(store, this.qualifiedName, name, untilMs, limit));
+    return this.with((store) => clean(store, this.qualifiedName, name, untilMs, Number(limit)));
   }
 
   async obliterate({ force }: { force: boolean }): Promise<number> {
@@ -513,7 +522,7 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
     jobOptions: JobsOptions,
   ): Promise<[string, number]> {
     const upsert = { nextMs, data, templateOptions, options, jobOptions };
-    return this.#transact((transaction) => upsertScheduler(transaction, this.key(id), upsert));
+    return this.#inTurn(id, (transaction) => upsertScheduler(transaction, this.key(id), upsert));
   }
 
   updateJobSchedulerNextMillis(
@@ -523,7 +532,7 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
     options: JobsOptions,
     producerId?: string,
   ): Promise<string | null> {
-    return this.#transact((transaction) =>
+    return this.#inTurn(id, (transaction) =>
       advanceScheduler(transaction, this.key(id), nextMs, options, producerId),
     );
   }
@@ -531,7 +540,7 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
   /** Resolves with 0 if it existed, as in Redis. */
   async removeJobScheduler(id: string): Promise<number> {
     return Number(
-      !(await this.#transact((transaction) => removeScheduler(transaction, this.key(id)))),
+      !(await this.#inTurn(id, (transaction) => removeScheduler(transaction, this.key(id)))),
     );
   }
 
@@ -570,10 +579,10 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
     return this.with((store) => store.inTurn(`meta ${queue}`, () => transact(store, body)));
   }
 
-  async setRateLimit(leaseMs: number): Promise<void> {
+  async setRateLimit(durationMs: number): Promise<void> {
     // No limit is higher, and adding to it stays exact.
     const put = [...entryKey(this.qualifiedName, 'limiter'), 2 ** 52, ''];
-    await this.with((store) => store.atomic([{ put, leaseMs }]));
+    await this.with((store) => store.atomic([{ put, leaseMs: toLeaseMs(durationMs) }]));
   }
 
   removeRateLimitKey(): Promise<number> {

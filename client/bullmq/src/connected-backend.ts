@@ -1,13 +1,13 @@
 /** The part of a backend that all classes of BullMQ use: names, the connection, and events. */
 import { EventEmitter } from 'node:events';
 import { hostname } from 'node:os';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { metaOf, TupletError, t, type Written } from '@tuplet/client';
 import type { WorkerOptions } from 'bullmq';
-import { closedMessage, type Opened, open, type TupletConnection } from './connection.ts';
+import { Connection, closedMessage, type TupletConnection } from './connection.ts';
 import { EventBatch, eventId, readEvents, timestampColumn } from './events.ts';
 import { infoOf } from './info.ts';
-import type { Store } from './store.ts';
+import { isFull, type Store } from './store.ts';
 import { entryKey, parseKey } from './tuples.ts';
 
 export type Options = Partial<WorkerOptions<string | TupletConnection>>;
@@ -28,14 +28,14 @@ const clientTag = 'bullmq/client';
 const address = `${hostname()}:${process.pid}`;
 /** For how long other processes see a worker that has died, in ms. */
 const clientLeaseMs = 30_000;
-/** The pause before `QueueEvents` tries again to reach a server, and how long `close` waits for one. In ms. */
+/** The pause before a call is repeated, and how long `close` waits for a server. In ms. */
 const outagePauseMs = 1_000;
 
 export class ConnectedBackend extends EventEmitter {
   readonly keys = {};
   closing: Promise<void> | undefined;
   protected readonly options: Options;
-  protected readonly opened: Opened;
+  protected readonly connection: Connection;
   protected readonly prefix: string;
   readonly #name: string;
   protected readonly kind: BackendOptions;
@@ -49,18 +49,18 @@ export class ConnectedBackend extends EventEmitter {
   #client: Written | undefined;
 
   /** `shared`: the connection of another backend, which closes it. */
-  constructor(name: string, options: Options, kind: BackendOptions = {}, shared?: Opened) {
+  constructor(name: string, options: Options, kind: BackendOptions = {}, shared?: Connection) {
     super();
     this.#name = name;
     this.options = options;
     this.prefix = this.options.prefix ?? 'bull';
     this.kind = kind;
     this.#isShared = shared !== undefined;
-    this.opened = shared ?? open(options.connection);
+    this.connection = shared ?? new Connection(options.connection);
     if (shared === undefined)
-      this.opened.opened().then(
+      this.with(async () => undefined).then(
         () => this.emit('ready'),
-        (error) => this.listenerCount('error') > 0 && this.emit('error', error),
+        (error) => this.closing === undefined && this.#report(error),
       );
   }
 
@@ -88,35 +88,57 @@ export class ConnectedBackend extends EventEmitter {
 
   /** Runs a call, and gives errors of the connection the form that BullMQ expects. */
   protected async with<Result>(call: (store: Store) => Promise<Result>): Promise<Result> {
-    try {
-      return await call(await this.opened.opened());
-    } catch (error) {
-      if (!(error instanceof TupletError)) throw error;
-      if (error.reason === 'CLIENT_CLOSED') throw new Error(closedMessage, { cause: error });
-      if (error.reason === 'TUPLE_BUSY')
-        throw new Error('a worker without BullMQ has the job; try again when it has ended', {
-          cause: error,
+    for (;;)
+      try {
+        return await this.connection.run(call);
+      } catch (error) {
+        if (!(error instanceof TupletError)) throw error;
+        if (error.reason === 'CLIENT_CLOSED') throw new Error(closedMessage, { cause: error });
+        if (error.reason === 'TUPLE_BUSY')
+          throw new Error('a worker without BullMQ has the job; try again when it has ended', {
+            cause: error,
+          });
+        const isPatient = this.#isPatient;
+        if (!error.retryable && error.reason !== 'NEEDS_UPGRADE' && !(isPatient && isFull(error)))
+          throw error;
+        // With this code, BullMQ does not take a job for failed.
+        const failure = Object.assign(new Error(error.message, { cause: error }), {
+          code: connectionErrorCode,
         });
-      if (!error.retryable && error.reason !== 'NEEDS_UPGRADE') throw error;
-      // With this code, a worker repeats the call. Otherwise it would take its job for failed.
-      const failure = Object.assign(new Error(error.message, { cause: error }), {
-        code: connectionErrorCode,
-      });
-      if (this.kind.withBlockingConnection === true && this.listenerCount('error') > 0)
-        this.emit('error', failure);
-      throw failure;
-    }
+        const waits = isPatient || !(this.connection.wasOpen || this.options.skipWaitingForReady);
+        if (!waits || this.#interruption.signal.aborted) throw failure;
+        this.#report(failure);
+        await this.pauseAfterError();
+        if (this.closing !== undefined) throw failure;
+      }
   }
 
-  /** Runs a call that waits. Resolves with undefined if it is interrupted. */
+  /** As with Redis, workers and `QueueEvents` wait for the end of an outage. Others only wait for the first connection. */
+  get #isPatient(): boolean {
+    return this.kind.withBlockingConnection === true || this.kind.blocking === true;
+  }
+
+  #report(error: unknown): void {
+    if (this.listenerCount('error') > 0) this.emit('error', error);
+  }
+
+  protected async pauseAfterError(): Promise<void> {
+    const { signal } = this.#interruption;
+    await sleep(outagePauseMs, undefined, { signal }).catch(() => undefined);
+  }
+
+  /** Runs a call that waits. Resolves with 'interrupted' if its worker is paused or about to close. */
   protected async waiting<Result>(
     call: (store: Store, signal: AbortSignal) => Promise<Result>,
-  ): Promise<Result | undefined> {
+  ): Promise<Result | 'interrupted'> {
+    // After `pause` and `resume`, BullMQ can continue without this call.
+    void this.reconnectBlocking();
     const { signal } = this.#interruption;
     try {
       return await this.with((store) => call(store, signal));
     } catch (error) {
-      if (signal.aborted) return undefined;
+      if (this.closing !== undefined) throw new Error(closedMessage, { cause: error });
+      if (signal.aborted) return 'interrupted';
       throw error;
     }
   }
@@ -129,10 +151,16 @@ export class ConnectedBackend extends EventEmitter {
     await this.#named;
   }
 
-  close(): Promise<void> {
+  /** Unless `force` is set, calls that have begun can end. A worker has waited for its jobs already. */
+  close(force = false): Promise<void> {
     if (this.#isShared) return Promise.resolve();
     this.closing ??= (async () => {
       this.#interruption.abort();
+      // An `add` first waits for the connection, and BullMQ awaits other promises between its calls.
+      for (let round = 0; round < 2 && !force && !this.#isPatient; round += 1) {
+        await nextTurn();
+        await this.connection.settled();
+      }
       await this.#named?.catch(() => undefined);
       clearInterval(this.#renewing);
       const client = this.#client;
@@ -141,34 +169,30 @@ export class ConnectedBackend extends EventEmitter {
         await this.with(({ space }) => space.cancel(client, { timeoutMs: outagePauseMs })).catch(
           () => undefined,
         );
-      await this.opened.close();
+      await this.connection.close();
       this.emit('close');
     })();
     return this.closing;
   }
 
-  async disconnect(): Promise<void> {
+  disconnect(): Promise<void> {
+    return this.close(true);
+  }
+
+  async disconnectBlocking(): Promise<void> {
     this.#interruption.abort();
   }
 
-  disconnectBlocking(): Promise<void> {
-    return this.disconnect();
-  }
-
   async reconnectBlocking(): Promise<void> {
-    if (this.closing === undefined) this.#interruption = new AbortController();
+    if (this.closing === undefined && this.#interruption.signal.aborted)
+      this.#interruption = new AbortController();
   }
 
-  /** `QueueEvents` calls it when it begins to listen, and would give up after an error. */
-  async setName(name: string): Promise<void> {
-    while (!this.#interruption.signal.aborted)
-      try {
-        return await this.#register(name);
-      } catch (error) {
-        if (this.#interruption.signal.aborted) return;
-        if ((error as { code?: unknown }).code !== connectionErrorCode) throw error;
-        await sleep(outagePauseMs);
-      }
+  /** `QueueEvents` calls it when it begins to listen. */
+  setName(name: string): Promise<void> {
+    return this.#register(name).catch((error) => {
+      if (this.closing === undefined) throw error;
+    });
   }
 
   /** Other processes see this name in `Queue.getWorkers` or `getQueueEvents`. The first name stays. */
@@ -250,8 +274,6 @@ export class ConnectedBackend extends EventEmitter {
         signal,
       }),
     );
-    // BullMQ calls again at once unless it is closing, and `disconnect` alone does not close it.
-    if (events === undefined && this.closing === undefined) await sleep(10);
-    return (events?.length ? [['events', events]] : null) as never;
+    return (events !== 'interrupted' && events.length > 0 ? [['events', events]] : null) as never;
   }
 }

@@ -2,9 +2,17 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { computed } from '@tuplet/client';
 import type { DeduplicationOptions } from 'bullmq';
+import { toLeaseMs } from './numbers.ts';
 import { delay } from './states.ts';
 import type { Transaction } from './transaction.ts';
-import { type EntryKey, entryColumn, entryKey, type Job, type JobKey } from './tuples.ts';
+import {
+  type EntryKey,
+  entryColumn,
+  entryKey,
+  type Job,
+  type JobKey,
+  wellFormed,
+} from './tuples.ts';
 
 type Options = DeduplicationOptions & { readonly reschedule?: boolean };
 
@@ -15,15 +23,15 @@ type Options = DeduplicationOptions & { readonly reschedule?: boolean };
 const yieldMs = 100;
 
 export function ownerKey(queue: string, id: string): EntryKey {
-  return entryKey(queue, 'deduplication', id);
+  return entryKey(queue, 'deduplication', wellFormed(id));
 }
 
 function nextKey(queue: string, id: string): EntryKey {
-  return entryKey(queue, 'deduplication-next', id);
+  return entryKey(queue, 'deduplication-next', wellFormed(id));
 }
 
 function leaseOf({ ttl = 0, keepLastIfActive }: Options): number | undefined {
-  return ttl > 0 && !keepLastIfActive ? ttl : undefined;
+  return ttl > 0 && !keepLastIfActive ? toLeaseMs(ttl) : undefined;
 }
 
 export function setOwner(

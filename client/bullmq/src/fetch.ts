@@ -10,6 +10,7 @@ import {
 } from '@tuplet/client';
 import type { JobJson } from 'bullmq';
 import { EventBatch, placeholder } from './events.ts';
+import { toLeaseMs, toLimit, toNumber } from './numbers.ts';
 import { noToken, promote } from './states.ts';
 import { pageTuples, type Store } from './store.ts';
 import { findMarker, newMarker, type Transaction, transact } from './transaction.ts';
@@ -67,7 +68,7 @@ export async function planFetch(
   const nowMs = Date.now();
   // Ended jobs have passed the limits already.
   const meta = reports ? {} : decodeMeta(await transaction.entry(entryKey(queue, 'meta'), true));
-  const max = meta['max'] === undefined ? limiter?.max : Number(meta['max']);
+  const max = toNumber(meta['max'] ?? limiter?.max);
   const find = (read: readonly Value[], range: IndexRange, fields = 0): Statement =>
     transaction.before({ read, range, fields });
   const due = context.isPromoted
@@ -75,13 +76,13 @@ export async function planFetch(
     : find([jobTag, queue, 'delayed'], { to: nowMs, limit: 1 });
   const limited =
     max === undefined ? undefined : find(entries(queue, 'limiter'), { from: max, limit: 1 }, 1);
-  const skip = Number(meta['concurrency']) - (isEnding ? 0 : 1);
+  const skip = (toLimit(meta['concurrency']) ?? Number.NaN) - (isEnding ? 0 : 1);
   const maxed = skip >= 0 ? find([jobTag, queue, 'active'], { skip, limit: 1 }) : undefined;
   const blockers = [due, limited, maxed].filter((each) => each !== undefined);
   const isOpen = meta['paused'] === undefined && !(skip < 0);
   const take = isOpen ? planTake(transaction, fetcher, blockers, nowMs, isEnding) : undefined;
   if (take !== undefined && max !== undefined) {
-    const leaseMs = Math.floor(Math.abs(Number(meta['duration'] ?? limiter?.duration))) || 1;
+    const leaseMs = toLeaseMs(meta['duration'] ?? limiter?.duration);
     transaction.increment(entryKey(queue, 'limiter'), 1, { ifAny: [take], leaseMs });
   }
   // In a backlog, skip the statements for an empty queue. A second call runs them if there was no job.

@@ -15,6 +15,7 @@ import {
 } from './fetch.ts';
 import { childCompleted, childFailed } from './flows.ts';
 import { countFinished } from './metrics.ts';
+import { toLimit, toNumber } from './numbers.ts';
 import { discard } from './remove.ts';
 import {
   countAttempt,
@@ -25,7 +26,7 @@ import {
   park,
 } from './states.ts';
 import type { Store } from './store.ts';
-import { type Transaction, transact, wholeRange } from './transaction.ts';
+import { type Transaction, transact } from './transaction.ts';
 import { column, entryTag, type Job, type JobKey, jobTag, parts } from './tuples.ts';
 
 export interface Finish extends JobKey {
@@ -44,9 +45,9 @@ export interface Finish extends JobKey {
 
 /** How many finished jobs stay, and for how many seconds. `limit`: how many old ones a call removes at most. */
 interface Keep {
-  readonly count?: number;
-  readonly age?: number;
-  readonly limit?: number;
+  readonly count?: number | undefined;
+  readonly age?: number | undefined;
+  readonly limit?: number | undefined;
 }
 
 /** Reads BullMQ's options `removeOnComplete` and `removeOnFail`. */
@@ -55,7 +56,8 @@ export function keepOf(
   ofWorker: KeepJobs | undefined,
 ): Keep {
   if (typeof ofJob === 'boolean') return ofJob ? { count: 0 } : {};
-  return typeof ofJob === 'number' ? { count: ofJob } : (ofJob ?? ofWorker ?? {});
+  const keep: Keep = typeof ofJob === 'number' ? { count: ofJob } : (ofJob ?? ofWorker ?? {});
+  return { count: toLimit(keep.count), age: toNumber(keep.age), limit: toLimit(keep.limit) };
 }
 
 const command = 'moveToFinished';
@@ -178,11 +180,8 @@ function planTrim(transaction: Transaction, ending: Finish): () => boolean {
       ifNone: [...removals],
     });
     removals.push(removal);
-    transaction.after({
-      delete: [entryTag, queue, computed.copy(removal, column.id)],
-      range: wholeRange,
-      ifAny: [removal],
-    });
+    const owned = [entryTag, queue, computed.copy(removal, column.id)];
+    for (const each of transaction.deletion(owned, [removal])) transaction.after(each);
     return transaction.after({
       read: list,
       range: { ...range, skip: (range.skip ?? 0) + 1, limit: 1 },

@@ -28,6 +28,7 @@ import {
   parseKey,
   parts,
   schedulerKey,
+  wellFormed,
 } from './tuples.ts';
 
 type Dependencies = Awaited<ReturnType<IQueueBackend['getDependencies']>>;
@@ -45,7 +46,7 @@ const childrenPerPage = 20;
 
 export class ReadingBackend extends ConnectedBackend {
   protected key(id: string | undefined): JobKey {
-    return { queue: this.qualifiedName, id: String(id) };
+    return { queue: this.qualifiedName, id: wellFormed(id) };
   }
 
   // Jobs
@@ -300,7 +301,7 @@ export class ReadingBackend extends ConnectedBackend {
     const [counts, points] = await this.with((store) =>
       readMetrics(store, this.qualifiedName, state),
     );
-    return [counts, points.slice(start, end + 1 || undefined), points.length];
+    return [counts, points.slice(start, Number(end) + 1 || undefined), points.length];
   }
 }
 
@@ -318,10 +319,12 @@ async function slice(
   store: Store,
   prefix: readonly Writable[],
   range: IndexRange,
-  start: number,
-  end: number,
+  first: number,
+  last: number,
   fields?: number,
 ): Promise<SelectedTuple[]> {
+  // They often come from the query string of a URL.
+  const [start, end] = [Number(first), Number(last)];
   const [count = Number.POSITIVE_INFINITY] = await store.count(
     start < 0 || end < -1 ? [{ count: prefix, range }] : [],
   );

@@ -2,6 +2,7 @@
 import type { JobsOptions, RepeatableOptions } from 'bullmq';
 import { insert, newJob } from './add.ts';
 import { codes, failure } from './failure.ts';
+import { toNumber } from './numbers.ts';
 import { removeHard } from './remove.ts';
 import type { Transaction } from './transaction.ts';
 import { decodeMeta, entryKey, type JobKey, scheduledJob, schedulerKey } from './tuples.ts';
@@ -72,18 +73,13 @@ export async function upsertScheduler(
   upsert: Upsert,
 ): Promise<[string, number]> {
   const { options, jobOptions } = upsert;
-  const { every, startDate } = options;
+  const [every, startDate] = [toNumber(options.every), toNumber(options.startDate)];
   const nowMs = Date.now();
   const entry = await transaction.entry(schedulerKey(scheduler));
   const old: SchedulerFields = JSON.parse(entry?.text ?? '{}');
   const lastMs = Number(old['every']) === every ? entry?.number : undefined;
-  let [atMs, offset] = [upsert.nextMs, options.offset ?? repeatOf(jobOptions).offset ?? 0];
-  if (every)
-    [atMs, offset] = nextOfInterval(
-      { every, offset, startDate: startDate ?? undefined },
-      lastMs,
-      nowMs,
-    );
+  let [atMs, offset] = [upsert.nextMs, Number(options.offset ?? repeatOf(jobOptions).offset ?? 0)];
+  if (every) [atMs, offset] = nextOfInterval({ every, offset, startDate }, lastMs, nowMs);
   const last = entry && (await transaction.job(scheduledJob(scheduler, entry.number)));
   // As in Redis, a paused queue keeps a waiting job without a priority.
   const isPaused =

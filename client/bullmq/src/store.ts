@@ -8,8 +8,10 @@ import {
   type Space,
   type Statement,
   TupletError,
+  t,
   type Writable,
 } from '@tuplet/client';
+import { toLimit } from './numbers.ts';
 import {
   decodeEntry,
   decodeMeta,
@@ -29,12 +31,18 @@ const rememberedMax = 20_000;
 const trimEveryCalls = 100;
 /** BullMQ's default for `streams.events.maxLen`. */
 const eventsMaxDefault = 10_000;
+/** In a full space, older events make room for jobs, in ms. Listeners have had this long to read them. */
+const eventAgeMsFull = 10_000;
 
 export function isTooLarge(error: unknown): boolean {
   return (
     error instanceof TupletError &&
     (error.reason === 'REQUEST_TOO_LARGE' || error.reason === 'TUPLE_TOO_LARGE')
   );
+}
+
+export function isFull(error: unknown): boolean {
+  return error instanceof TupletError && /^(SPACE|MEMORY|DISK)_FULL$/.test(error.reason);
 }
 
 export function shrink(limit: number): number {
@@ -61,6 +69,8 @@ export class Store {
   readonly tupleBytesMax: number;
   /** The queues in which the last job that ended was directly followed by another one. */
   readonly backlogs: Set<string> = new Set();
+  /** The queues that probably have a counter of ids, because this process has added a job. */
+  readonly counters: Set<string> = new Set();
   /** The active jobs of this process, and the settings of queues. Transactions guess that they are unchanged. */
   readonly #remembered = new Map<string, SelectedTuple | undefined>();
   /** The last call for each key of `inTurn`. */
@@ -83,9 +93,22 @@ export class Store {
 
   /** `isWork`: the call can use the reserve of a full space. */
   async atomic(statements: readonly Statement[], isWork = true): Promise<AtomicResult> {
-    const result = await this.space.atomic(statements, { isWork });
+    const call = (): Promise<AtomicResult> => this.space.atomic(statements, { isWork });
+    const result = await call().catch(async (error) => {
+      if (isFull(error) && (await this.#removeOldEvents()) > 0) return await call();
+      throw error;
+    });
     this.#clockOffsetMs = result.timestampUs / 1_000 - performance.now();
     return result;
+  }
+
+  /** Otherwise events could keep a space full that has no jobs. Returns their number. */
+  #removeOldEvents(): Promise<number> {
+    return this.batched('old events', undefined, async (calls) => {
+      const isOld = t.lessThan(1_000 * (this.nowMs - eventAgeMsFull));
+      const count = await this.space.cancel([eventTag, t.any, isOld, t.rest]);
+      return calls.map(() => count);
+    });
   }
 
   async select(statement: Statement): Promise<readonly SelectedTuple[]> {
@@ -159,8 +182,8 @@ export class Store {
 
   /** Keeps the events of the newest `max` calls. Default: as the queue's settings say. */
   async trimEvents(queue: string, max?: number): Promise<number> {
-    const skip = max ?? Number((await this.meta(queue))['opts.maxLenEvents'] ?? eventsMaxDefault);
-    return this.clear([eventTag, queue], { descending: true, skip });
+    const skip = toLimit(max ?? (await this.meta(queue))['opts.maxLenEvents'] ?? eventsMaxDefault);
+    return skip === undefined ? 0 : this.clear([eventTag, queue], { descending: true, skip });
   }
 
   /** Call it after a queue has got events. Trims at random, because a short-lived process would never reach a count. */

@@ -41,7 +41,9 @@ import {
 } from './tuples.ts';
 
 /** The server's limit for the tuples of a call. A range with this limit is complete, or else the call fails. */
-export const wholeRange = { limit: 4_000 } as const;
+const wholeRange = { limit: 4_000 } as const;
+/** Most jobs have at most this many log lines and children. */
+const fewEntries = 32;
 /** More data would not fit into a request. */
 const chunkCharactersMax = 3_000_000;
 /** Maximum pause after a conflict, in ms. */
@@ -366,6 +368,19 @@ export class Transaction implements Attempt {
     this.after({ put: [...key, by, ''], leaseMs, ifAny, ifNone: [update] });
   }
 
+  /**
+   * The statements that delete all entries of a job. Guesses that they are few, because the servers let a user have
+   * only few calls open that can change many tuples.
+   */
+  deletion(prefix: readonly (Writable | Computed)[], ifAny?: Statement[]): Statement[] {
+    if (!this.isGuessing || this.#jobs.size > fewEntries)
+      return [{ delete: prefix, range: wholeRange, ifAny }];
+    return [
+      { read: prefix, range: { skip: fewEntries, limit: 1 }, fields: 0, expect: 'none', ifAny },
+      { delete: prefix, range: { limit: fewEntries }, ifAny },
+    ];
+  }
+
   // The end
 
   /** Rejects with UnmetExpectation if something that the transaction has read is no longer true. */
@@ -390,7 +405,7 @@ export class Transaction implements Attempt {
       if (known.use !== 'changed') continue;
       const change = this.#jobChange(known);
       statements.push(change);
-      if (known.isRemoved) statements.push({ delete: ownedBy(known.key), range: wholeRange });
+      if (known.isRemoved) statements.push(...this.deletion(ownedBy(known.key)));
       changes.set(name, change);
     }
     for (const known of this.#entries.values())
