@@ -86,7 +86,8 @@ test('a slow receiver has a limited queue, which drops the newest Raft frames an
   a.know([b, wire.address]);
   b.know(a);
   await Promise.all([a.heard('connected 2'), b.heard('connected 1')]);
-  a.isHeld = true;
+  // Otherwise the silence would break the link, if the machine is so busy that the loop takes 2 s.
+  a.isHeld = b.isHeld = true;
   wire.pause();
   const queuedBytes = (): number =>
     a.links.fullness(two, Lane.raft) * raft.bytesMax +
@@ -102,7 +103,7 @@ test('a slow receiver has a limited queue, which drops the newest Raft frames an
   }
   t.true(mostBytes > 3_000_000, `${mostBytes} bytes`);
   t.true(mostBytes <= 4_000_000 + 20_000, `${mostBytes} bytes`);
-  a.isHeld = false;
+  a.isHeld = b.isHeld = false;
   wire.resume();
   a.links.send(two, Lane.heartbeat, numbered(sent));
   a.links.flush();
