@@ -100,9 +100,14 @@ const dataLength = ({ job }: Addition): number => job.data.length;
 const isPlain = ({ job }: Addition): boolean =>
   (job.parentKey ?? job.opts.deduplication) === undefined;
 
-/** No job of a call is added if one is too large. */
-function checkSizes(store: Store, all: readonly Addition[]): void {
-  for (const { queue, job, jobId = '' } of all) checkSize(store, newJob({ queue, id: jobId }, job));
+/** No job of a call is added if one is invalid. */
+function checkJobs(store: Store, all: readonly Addition[]): void {
+  for (const { queue, job, jobId = '' } of all) {
+    // In JSON it would be null, and the job would run at once.
+    if (job.opts.delay === Number.POSITIVE_INFINITY)
+      throw new RangeError('delay must be a finite number of ms, got Infinity');
+    checkSize(store, newJob({ queue, id: jobId }, job));
+  }
 }
 
 /**
@@ -114,7 +119,7 @@ export function addInOrder(
   queue: string,
   all: readonly Addition[],
 ): Promise<(string | Code)[]> {
-  checkSizes(store, all);
+  checkJobs(store, all);
   const key = `add ${queue}`;
   if (all.every(isPlain) && store.counters.has(queue) && !store.isBusy(key))
     return addJobs(store, queue, all);
@@ -198,7 +203,7 @@ function addJobs(
  * child until its last real one is added. So it cannot start too early.
  */
 export async function addFlow(store: Store, all: readonly Addition[]): Promise<(string | Code)[]> {
-  checkSizes(store, all);
+  checkJobs(store, all);
   const lastChild = new Map(all.map(({ job }, at) => [job.parentKey, at]));
   /** The parents that lack a child because it has another one. */
   const incomplete = new Set<string | undefined>();

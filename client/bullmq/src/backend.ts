@@ -15,6 +15,7 @@ import type {
   RetryOptions,
 } from 'bullmq';
 import { addFlow, addInOrder } from './add.ts';
+import { pauseAfterError } from './connected-backend.ts';
 import { ownerKey } from './deduplication.ts';
 import { codes, failure } from './failure.ts';
 import { awaitEnded, awaitMarker, type Fetcher, fetchJob, type Next, promoteDue } from './fetch.ts';
@@ -133,13 +134,14 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
   }
 
   async moveToActive(token: string, name?: string): Promise<Next> {
+    const signal = this.interruption;
     try {
       // `getWorkers` must list a worker before it runs a job.
       await this.waitUntilReady();
-      return await this.with((store) => fetchJob(store, this.#fetcher(token, name)));
+      return await this.with((store) => fetchJob(store, this.#fetcher(token, name)), signal);
     } catch (error) {
       // BullMQ calls again at once. If an error needs no round trip, that would block the event loop.
-      await this.pauseAfterError();
+      await pauseAfterError(signal);
       throw error;
     }
   }
@@ -147,7 +149,7 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
   async waitForJob(seconds: number): Promise<{ member: string; score: number } | null> {
     const wait = this.kind.isCollector ? awaitEnded : awaitMarker;
     const waitMs = Math.ceil(seconds * 1_000);
-    const score = await this.waiting((store, signal) =>
+    const score = await this.blocking((store, signal) =>
       wait(store, this.qualifiedName, { waitMs, signal }),
     );
     if (score === undefined) return null;
@@ -184,7 +186,7 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
   ): Finished {
     return this.#finish(
       job.id,
-      { state: 'failed', value: reason ?? 'null', token, attempt },
+      { state: 'failed', value: String(reason ?? null), token, attempt },
       keep,
       fetchNext,
     );

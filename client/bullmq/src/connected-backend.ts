@@ -7,7 +7,7 @@ import type { WorkerOptions } from 'bullmq';
 import { Connection, closedMessage, type TupletConnection } from './connection.ts';
 import { EventBatch, eventId, readEvents, timestampColumn } from './events.ts';
 import { infoOf } from './info.ts';
-import { isFull, type Store } from './store.ts';
+import { isFull, pageTuples, type Store } from './store.ts';
 import { entryKey, parseKey } from './tuples.ts';
 
 export type Options = Partial<WorkerOptions<string | TupletConnection>>;
@@ -28,8 +28,15 @@ const clientTag = 'bullmq/client';
 const address = `${hostname()}:${process.pid}`;
 /** For how long other processes see a worker that has died, in ms. */
 const clientLeaseMs = 30_000;
-/** The pause before a call is repeated, and how long `close` waits for a server. In ms. */
-const outagePauseMs = 1_000;
+/** How long `close` tries to remove a worker from that list, in ms. */
+const unregisterMs = 1_000;
+const errorPauseMs = 1_000;
+/** The SDK does not repeat a call after these errors, but a later one can succeed. */
+const outageReasons: ReadonlySet<string> = new Set(['NEEDS_UPGRADE', 'SESSION_EXPIRED']);
+
+export async function pauseAfterError(signal: AbortSignal): Promise<void> {
+  await sleep(errorPauseMs, undefined, { signal }).catch(() => undefined);
+}
 
 export class ConnectedBackend extends EventEmitter {
   readonly keys = {};
@@ -40,7 +47,7 @@ export class ConnectedBackend extends EventEmitter {
   readonly #name: string;
   protected readonly kind: BackendOptions;
   readonly #isShared: boolean;
-  /** Ends the calls that wait. */
+  readonly #closed = new AbortController();
   #interruption = new AbortController();
   /** For a `QueueEvents`: the id of the last event before it began to listen. */
   #startId = '0';
@@ -56,7 +63,7 @@ export class ConnectedBackend extends EventEmitter {
     this.prefix = this.options.prefix ?? 'bull';
     this.kind = kind;
     this.#isShared = shared !== undefined;
-    this.connection = shared ?? new Connection(options.connection);
+    this.connection = shared ?? new Connection(options.connection, kind.withBlockingConnection);
     if (shared === undefined)
       this.with(async () => undefined).then(
         () => this.emit('ready'),
@@ -86,8 +93,14 @@ export class ConnectedBackend extends EventEmitter {
 
   // The connection
 
-  /** Runs a call, and gives errors of the connection the form that BullMQ expects. */
-  protected async with<Result>(call: (store: Store) => Promise<Result>): Promise<Result> {
+  /**
+   * Runs a call, and gives errors of the connection the form that BullMQ expects. As with Redis, it waits for the first
+   * connection, and in a worker or `QueueEvents` also for the end of an outage. `signal` ends these waits.
+   */
+  protected async with<Result>(
+    call: (store: Store) => Promise<Result>,
+    signal: AbortSignal = this.#closed.signal,
+  ): Promise<Result> {
     for (;;)
       try {
         return await this.connection.run(call);
@@ -98,23 +111,22 @@ export class ConnectedBackend extends EventEmitter {
           throw new Error('a worker without BullMQ has the job; try again when it has ended', {
             cause: error,
           });
-        const isPatient = this.#isPatient;
-        if (!error.retryable && error.reason !== 'NEEDS_UPGRADE' && !(isPatient && isFull(error)))
-          throw error;
+        const isOutage = error.retryable || outageReasons.has(error.reason);
+        if (!isOutage && !(this.#isConsumer && isFull(error))) throw error;
         // With this code, BullMQ does not take a job for failed.
         const failure = Object.assign(new Error(error.message, { cause: error }), {
           code: connectionErrorCode,
         });
-        const waits = isPatient || !(this.connection.wasOpen || this.options.skipWaitingForReady);
-        if (!waits || this.#interruption.signal.aborted) throw failure;
+        const isStarting = !this.connection.wasOpen && !this.options.skipWaitingForReady;
+        if (!(this.#isConsumer || isStarting) || signal.aborted) throw failure;
         this.#report(failure);
-        await this.pauseAfterError();
-        if (this.closing !== undefined) throw failure;
+        await pauseAfterError(signal);
+        if (signal.aborted) throw failure;
       }
   }
 
-  /** As with Redis, workers and `QueueEvents` wait for the end of an outage. Others only wait for the first connection. */
-  get #isPatient(): boolean {
+  /** Whether it belongs to a worker or a `QueueEvents`. */
+  get #isConsumer(): boolean {
     return this.kind.withBlockingConnection === true || this.kind.blocking === true;
   }
 
@@ -122,20 +134,20 @@ export class ConnectedBackend extends EventEmitter {
     if (this.listenerCount('error') > 0) this.emit('error', error);
   }
 
-  protected async pauseAfterError(): Promise<void> {
-    const { signal } = this.#interruption;
-    await sleep(outagePauseMs, undefined, { signal }).catch(() => undefined);
+  /** Aborts when a worker is paused or about to close. The calls of its running jobs must continue then. */
+  protected get interruption(): AbortSignal {
+    return this.#interruption.signal;
   }
 
-  /** Runs a call that waits. Resolves with 'interrupted' if its worker is paused or about to close. */
-  protected async waiting<Result>(
+  /** Runs a call that waits for jobs or events. */
+  protected async blocking<Result>(
     call: (store: Store, signal: AbortSignal) => Promise<Result>,
   ): Promise<Result | 'interrupted'> {
     // After `pause` and `resume`, BullMQ can continue without this call.
     void this.reconnectBlocking();
-    const { signal } = this.#interruption;
+    const signal = this.interruption;
     try {
-      return await this.with((store) => call(store, signal));
+      return await this.with((store) => call(store, signal), signal);
     } catch (error) {
       if (this.closing !== undefined) throw new Error(closedMessage, { cause: error });
       if (signal.aborted) return 'interrupted';
@@ -151,22 +163,23 @@ export class ConnectedBackend extends EventEmitter {
     await this.#named;
   }
 
-  /** Unless `force` is set, calls that have begun can end. A worker has waited for its jobs already. */
+  /** Unless `force` is set, waits for running calls. A worker has waited for its jobs already. */
   close(force = false): Promise<void> {
     if (this.#isShared) return Promise.resolve();
     this.closing ??= (async () => {
+      this.#closed.abort();
       this.#interruption.abort();
-      // An `add` first waits for the connection, and BullMQ awaits other promises between its calls.
-      for (let round = 0; round < 2 && !force && !this.#isPatient; round += 1) {
+      // An `add` makes two calls: it first waits for the connection. BullMQ awaits other promises before each.
+      for (let round = 0; round < 2 && !force && !this.#isConsumer; round += 1) {
         await nextTurn();
         await this.connection.settled();
       }
       await this.#named?.catch(() => undefined);
       clearInterval(this.#renewing);
       const client = this.#client;
-      // Its lease removes it in any case.
+      // If this fails, the lease of the tuple removes it.
       if (client !== undefined)
-        await this.with(({ space }) => space.cancel(client, { timeoutMs: outagePauseMs })).catch(
+        await this.with(({ space }) => space.cancel(client, { timeoutMs: unregisterMs })).catch(
           () => undefined,
         );
       await this.connection.close();
@@ -216,7 +229,7 @@ export class ConnectedBackend extends EventEmitter {
       // A full space must not keep workers from emptying it.
       await renew().catch(() => undefined);
       this.#renewing = setInterval(() => void renew().catch(() => undefined), leaseMs / 3).unref();
-    });
+    }, this.interruption);
     this.#named.catch(() => {
       this.#named = undefined;
     });
@@ -227,17 +240,19 @@ export class ConnectedBackend extends EventEmitter {
   getClientList(): Promise<string[]> {
     return this.with(async ({ space }) => {
       const lines: string[] = [];
-      for await (const client of space.readEach([
-        clientTag,
-        t.prefix(this.clientName()),
-        t.string,
-      ])) {
-        const { id, writtenAt } = metaOf(client) ?? {};
-        const ageMs = Date.now() - (writtenAt?.toMilliseconds() ?? Date.now());
-        lines.push(
-          `id=${id} addr=${client[2]} name=${client[1]} age=${Math.max(0, Math.round(ageMs / 1_000))}`,
-        );
-      }
+      const template = [clientTag, t.prefix(this.clientName()), t.string] as const;
+      // Pages use an index, while `readEach` would look at every job.
+      let cursor: string | undefined;
+      do {
+        const page = await space.readPage(template, { cursor, limit: pageTuples });
+        for (const client of page.tuples) {
+          const { id, writtenAt } = metaOf(client) ?? {};
+          const ageMs = Date.now() - (writtenAt?.toMilliseconds() ?? Date.now());
+          const age = Math.max(0, Math.round(ageMs / 1_000));
+          lines.push(`id=${id} addr=${client[2]} name=${client[1]} age=${age}`);
+        }
+        cursor = page.cursor;
+      } while (cursor !== undefined);
       return [lines.join('\n')];
     });
   }
@@ -268,7 +283,7 @@ export class ConnectedBackend extends EventEmitter {
 
   async readEvents(id: string, waitMs: number): Promise<never> {
     const lastId = id === '$' ? this.#startId : id;
-    const events = await this.waiting((store, signal) =>
+    const events = await this.blocking((store, signal) =>
       readEvents(store, this.qualifiedName, lastId, {
         waitMs: waitMs > 0 ? waitMs : Number.POSITIVE_INFINITY,
         signal,

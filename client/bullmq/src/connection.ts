@@ -1,5 +1,11 @@
 /** The connections of this process: backends with the same options share a client. */
-import { type Client, type ConnectOptions, connect, TupletError } from '@tuplet/client';
+import {
+  type Client,
+  type ClientStatus,
+  type ConnectOptions,
+  connect,
+  TupletError,
+} from '@tuplet/client';
 import { Store } from './store.ts';
 import { definitions } from './tuples.ts';
 import { upgrade } from './upgrade.ts';
@@ -11,8 +17,13 @@ export interface TupletConnection extends ConnectOptions {
   readonly space?: string;
 }
 
-/** BullMQ knows this message. */
+/** BullMQ takes an error with this message for one of the connection. */
 export const closedMessage = 'Connection is closed.';
+
+/** How long a call can take unless it is that of a worker, in ms. */
+const callTimeoutMs = 30_000;
+/** These errors mean that the space was dropped, or that the servers have lost their data. */
+const lostReasons: ReadonlySet<string> = new Set(['SPACE_NOT_FOUND', 'NO_UNIQUE_KEY']);
 
 /** A client for all backends with the same options. */
 class SharedConnection {
@@ -21,13 +32,13 @@ class SharedConnection {
   /** Whether it has ever reached the space. */
   wasOpen = false;
   readonly #connect: () => Promise<Client>;
-  readonly #space: string;
+  readonly #openStore: (client: Client) => Promise<Store>;
   #client: Promise<Client> | undefined;
   #store: Promise<Store> | undefined;
 
-  constructor(connect: () => Promise<Client>, space: string) {
+  constructor(connect: () => Promise<Client>, open: (client: Client) => Promise<Store>) {
     this.#connect = connect;
-    this.#space = space;
+    this.#openStore = open;
   }
 
   /** Connects if necessary. If that fails, the next call tries it again. */
@@ -36,8 +47,8 @@ class SharedConnection {
     try {
       return await call(await opened);
     } catch (error) {
-      if (!(error instanceof TupletError && error.reason === 'SPACE_NOT_FOUND')) throw error;
-      // The space was dropped, or the servers have lost their data. With Redis, programs then continue.
+      if (!(error instanceof TupletError && lostReasons.has(error.reason))) throw error;
+      // With an empty Redis, programs continue too.
       if (this.#store === opened) this.#store = undefined;
       return await call(await this.#opened());
     }
@@ -56,7 +67,7 @@ class SharedConnection {
       this.#client = undefined;
       throw error;
     });
-    const store = await openStore(await this.#client, this.#space);
+    const store = await this.#openStore(await this.#client);
     this.wasOpen = true;
     return store;
   }
@@ -75,7 +86,8 @@ export class Connection {
   readonly #running = new Set<Promise<unknown>>();
   #isClosed = false;
 
-  constructor(options: string | TupletConnection = {}) {
+  /** The calls of a worker have no time limit. So after an outage, the SDK finds out whether they had their effect. */
+  constructor(options: string | TupletConnection = {}, isForWorker = false) {
     if (
       typeof options === 'object' &&
       ('host' in options || 'port' in options || 'duplicate' in options)
@@ -89,9 +101,15 @@ export class Connection {
       ...others
     } = typeof options === 'string' ? { url: options } : options;
     // BullMQ has its own telemetry, and most tuples of a queue are not jobs.
-    const connectClient = async (): Promise<Client> => connect(url, { ...others, traces: false });
-    this.#key = JSON.stringify([url, space, others]);
-    this.#shared = connections.get(this.#key) ?? new SharedConnection(connectClient, space);
+    const all = { onStatus: warnOfOutage, ...others, traces: false };
+    const timeoutMs = isForWorker ? Number.POSITIVE_INFINITY : callTimeoutMs;
+    this.#key = JSON.stringify([url, space, others, isForWorker]);
+    this.#shared =
+      connections.get(this.#key) ??
+      new SharedConnection(
+        async () => connect(url, all),
+        (client) => openStore(client, space, timeoutMs),
+      );
     connections.set(this.#key, this.#shared);
     this.#shared.users += 1;
   }
@@ -126,17 +144,26 @@ export class Connection {
   }
 }
 
+function warnOfOutage(status: ClientStatus): void {
+  if (status.state === 'connecting')
+    process.emitWarning(`still connecting to ${status.address}: ${status.reason}`, 'TupletWarning');
+}
+
 /** The largest tuples that a space can have, because jobs of BullMQ can be large. */
 const tupleBytesMax = 3_145_728;
 
 /** Creates the space and its definitions if they are missing, and converts the tuples of older versions. */
-export async function openStore(client: Client, name: string): Promise<Store> {
+export async function openStore(
+  client: Client,
+  name: string,
+  timeoutMs: number = callTimeoutMs,
+): Promise<Store> {
   const limits = await prepare(client, name);
   const space = client.space(name);
   await Promise.all(
     Object.entries(definitions).map(([tag, definition]) => space.define(tag, definition)),
   );
-  const store = new Store(client, space, limits.tupleBytesMax);
+  const store = new Store(client, space, limits.tupleBytesMax, timeoutMs);
   await upgrade(store);
   return store;
 }

@@ -76,10 +76,12 @@ export async function planFetch(
     : find([jobTag, queue, 'delayed'], { to: nowMs, limit: 1 });
   const limited =
     max === undefined ? undefined : find(entries(queue, 'limiter'), { from: max, limit: 1 }, 1);
-  const skip = (toLimit(meta['concurrency']) ?? Number.NaN) - (isEnding ? 0 : 1);
-  const maxed = skip >= 0 ? find([jobTag, queue, 'active'], { skip, limit: 1 }) : undefined;
+  const concurrency = toLimit(meta['concurrency']);
+  const maxed = concurrency
+    ? find([jobTag, queue, 'active'], { skip: concurrency - (isEnding ? 0 : 1), limit: 1 })
+    : undefined;
   const blockers = [due, limited, maxed].filter((each) => each !== undefined);
-  const isOpen = meta['paused'] === undefined && !(skip < 0);
+  const isOpen = meta['paused'] === undefined && concurrency !== 0;
   const take = isOpen ? planTake(transaction, fetcher, blockers, nowMs, isEnding) : undefined;
   if (take !== undefined && max !== undefined) {
     const leaseMs = toLeaseMs(meta['duration'] ?? limiter?.duration);
@@ -244,14 +246,19 @@ export async function awaitMarker(
 export async function awaitEnded(
   { space }: Store,
   queue: string,
-  wait: Wait,
+  { waitMs, signal }: Wait,
 ): Promise<number | undefined> {
   // The next wait ends at that time, and must not find the job again.
-  const early = t.lessThan(Date.now() + wait.waitMs - 10);
-  const template = t.union(
-    [jobTag, queue, 'ended', t.rest],
-    [jobTag, queue, 'delayed', t.any, early, t.rest],
-  );
-  const job = await space.read(template, wait);
+  const early = t.lessThan(Date.now() + waitMs - 10);
+  // One template for both would look at every delayed job.
+  const over = new AbortController();
+  const options = { waitMs, signal: AbortSignal.any([signal, over.signal]) };
+  const job = await Promise.race([
+    space.read([jobTag, queue, 'ended', t.rest], options),
+    space.read([jobTag, queue, 'delayed', t.any, early, t.rest], {
+      ...options,
+      orderBy: column.rank,
+    }),
+  ]).finally(() => over.abort());
   return job && (job[column.state] === 'ended' ? 0 : (job[column.rank] as number));
 }

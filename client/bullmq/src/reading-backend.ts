@@ -319,8 +319,8 @@ async function slice(
   store: Store,
   prefix: readonly Writable[],
   range: IndexRange,
-  first: number,
-  last: number,
+  first: number | string,
+  last: number | string,
   fields?: number,
 ): Promise<SelectedTuple[]> {
   // They often come from the query string of a URL.

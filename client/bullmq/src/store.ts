@@ -79,8 +79,11 @@ export class Store {
   readonly #batches = new Map<string, { items: unknown[]; results: Promise<unknown[]> }>();
   /** The server's time in ms, minus `performance.now()`. */
   #clockOffsetMs = Number.NEGATIVE_INFINITY;
+  readonly #timeoutMs: number;
 
-  constructor(client: Client, space: Space, tupleBytesMax: number) {
+  /** `timeoutMs`: for atomic calls. */
+  constructor(client: Client, space: Space, tupleBytesMax: number, timeoutMs: number) {
+    this.#timeoutMs = timeoutMs;
     this.tupleBytesMax = tupleBytesMax;
     this.client = client;
     this.space = space;
@@ -93,7 +96,8 @@ export class Store {
 
   /** `isWork`: the call can use the reserve of a full space. */
   async atomic(statements: readonly Statement[], isWork = true): Promise<AtomicResult> {
-    const call = (): Promise<AtomicResult> => this.space.atomic(statements, { isWork });
+    const options = { isWork, timeoutMs: this.#timeoutMs };
+    const call = (): Promise<AtomicResult> => this.space.atomic(statements, options);
     const result = await call().catch(async (error) => {
       if (isFull(error) && (await this.#removeOldEvents()) > 0) return await call();
       throw error;
@@ -102,7 +106,7 @@ export class Store {
     return result;
   }
 
-  /** Otherwise events could keep a space full that has no jobs. Returns their number. */
+  /** Removes the old events of all queues, which could keep a space without jobs full. Returns their number. */
   #removeOldEvents(): Promise<number> {
     return this.batched('old events', undefined, async (calls) => {
       const isOld = t.lessThan(1_000 * (this.nowMs - eventAgeMsFull));

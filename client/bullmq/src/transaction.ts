@@ -370,14 +370,15 @@ export class Transaction implements Attempt {
 
   /**
    * The statements that delete all entries of a job. Guesses that they are few, because the servers let a user have
-   * only few calls open that can change many tuples.
+   * only few calls open that can change many tuples. Each further attempt allows for more.
    */
   deletion(prefix: readonly (Writable | Computed)[], ifAny?: Statement[]): Statement[] {
-    if (!this.isGuessing || this.#jobs.size > fewEntries)
+    const limit = fewEntries * 4 ** this.failures;
+    if (limit * this.#jobs.size >= wholeRange.limit)
       return [{ delete: prefix, range: wholeRange, ifAny }];
     return [
-      { read: prefix, range: { skip: fewEntries, limit: 1 }, fields: 0, expect: 'none', ifAny },
-      { delete: prefix, range: { limit: fewEntries }, ifAny },
+      { read: prefix, range: { skip: limit, limit: 1 }, fields: 0, expect: 'none', ifAny },
+      { delete: prefix, range: { limit }, ifAny },
     ];
   }
 

@@ -123,6 +123,15 @@ test('a program continues after its space was dropped', async (t) => {
   await client.admin.dropSpace('dropped');
   const [[job]] = await Promise.all([completed(worker), program.queue.add('after', {})]);
   t.is(job?.name, 'after');
+  await worker.close();
+  await client.admin.dropSpace('dropped');
+  await client.admin.createSpace('dropped', { together: true });
+  await t.notThrowsAsync(program.queue.add('in a space without definitions', {}));
+});
+
+test('a job is not added with an endless delay', async (t) => {
+  const { queue } = new Program(t, 'endless');
+  await t.throwsAsync(queue.add('never', {}, { delay: Infinity }), { message: /finite/ });
 });
 
 test('events do not keep a space full, and no job fails while they do', async (t) => {
@@ -141,7 +150,7 @@ test('events do not keep a space full, and no job fails while they do', async (t
   t.true(count > 10);
 });
 
-test('a program waits for a late server, and a handler for the end of an outage', async (t) => {
+test('a program waits for a late server, and a closing worker for the end of an outage', async (t) => {
   t.timeout(180_000);
   const server = await ServerProcess.start();
   await server.kill();
@@ -150,17 +159,18 @@ test('a program waits for a late server, and a handler for the end of an outage'
   t.teardown(() => server.dispose());
   const handler = async (job: Job): Promise<void> => {
     await started;
-    await server.kill();
-    const updated = job.updateProgress(1);
-    // The SDK has given up.
-    await once(worker, 'error');
-    await Promise.all([updated, server.restart()]);
+    server.signal('SIGSTOP');
+    const logged = job.log('once');
+    void worker.close();
+    await t.throwsAsync(program.queue.count(), { code: 'ECONNREFUSED' });
+    server.signal('SIGCONT');
+    await logged;
   };
-  const worker = program.worker(handler, { lockDuration: 600_000, stalledInterval: 600_000 });
+  const worker = program.worker(handler, { lockDuration: 600_000 });
   const added = program.queue.add('job', {});
   const started = once(program.queue, 'error').then(() => server.restart());
-  const [[job]] = await Promise.all([completed(worker), added]);
-  t.is(job?.progress, 1);
+  await Promise.all([completed(worker), added]);
+  t.deepEqual((await program.queue.getJobLogs('1')).logs, ['once']);
 });
 
 /** Options of the worker and of the job that work with Redis, although their types may be wrong. */
@@ -212,7 +222,7 @@ test('a job that is removed when it completes leaves no log lines, however many 
   const worker = program.worker(async (job) => {
     await Promise.all(Array.from({ length: job.data }, () => job.log('line')));
   });
-  const jobs = [40, 32, 33, 0].flatMap((data) =>
+  const jobs = [600, 32, 33, 0].flatMap((data) =>
     [true, 1].map((removeOnComplete) => ({ name: 'job', data, opts: { removeOnComplete } })),
   );
   await Promise.all([completed(worker, jobs.length), program.queue.addBulk(jobs)]);
