@@ -12,8 +12,8 @@ export interface LevelRange {
   readonly levelMax: number;
 }
 
-/** The levels that this version supports. Version 0.8.0 has level 16, 0.9.0 level 17, 0.11.0 level 18, 0.13.0 level 19, 0.14.0 level 20, 0.15.0 level 21, and 0.16.0 level 22. */
-export const levels: LevelRange = { levelMin: 16, levelMax: 22 };
+/** The levels that this version supports. Version 0.8.0 has level 16, 0.9.0 level 17, 0.11.0 level 18, 0.13.0 level 19, 0.14.0 level 20, 0.15.0 level 21, 0.16.0 level 22, and 0.17.0 level 23. */
+export const levels: LevelRange = { levelMin: 16, levelMax: 23 };
 /** The simulator changes `levels`, but not what the code can write. */
 const { levelMax: newest } = levels;
 

@@ -77,7 +77,7 @@ function lackOfRoomFor(
   for (const row of replaced)
     growth -= tupleOverheadBytes + ((full === 'disk' && rows.stubBytes(row)) || rows.size(row));
   const usedBytes = ports.usedReserveBytes() + state.outbox.bytes;
-  const isWork = change.kind === 'atomic' ? change.isWork : settledOf(change).length > 0;
+  const isWork = ('isWork' in change && change.isWork) || settledOf(change).length > 0;
   const leftBytes = isWork ? limits.workReserveBytes - usedBytes : 0;
   const fits = Number.isFinite(usedBytes) && growth <= Math.max(0, leftBytes);
   return fits ? undefined : lackOfRoom(context);
@@ -92,6 +92,10 @@ function addedBytes(change: Change): number {
     const { tuples = 0, bytes = 0 } = change.growthMax ?? {};
     return tuples * tupleOverheadBytes + bytes;
   }
+  if (change.kind === 'write-if-absent' && change.isWork)
+    return tupleOverheadBytes + change.tuple.bytes.length;
+  if (change.kind === 'write' && change.isWork)
+    return change.tuples.reduce((sum, { bytes }) => sum + tupleOverheadBytes + bytes.length, 0);
   if (change.kind !== 'settle') return Number.POSITIVE_INFINITY;
   let bytes = 0;
   for (const { settlement } of change.claims) {

@@ -109,6 +109,7 @@ export function requestOf(call: RouterCall): Request {
         tuple: tupleOf(tuple, lease, delay, '', traceOf(trace, '')),
         replaces: replaces ?? undefined,
         delayMsMax: delayMax === null ? undefined : durationMs(delayMax, 'delay_max', 0),
+        isWork: call.value.isWork || undefined,
       };
     }
     case 'writeMany':
@@ -129,6 +130,7 @@ export function requestOf(call: RouterCall): Request {
           isSchedule: true,
         },
         absent: required(call.value.absent, 'absent'),
+        isWork: call.value.isWork || undefined,
       };
     case 'put': {
       const { space, operation, tuple, lease, condition, trace } = call.value;

@@ -79,7 +79,7 @@ export class Quotas {
     if (record === undefined || quotas === undefined || growth === undefined) return undefined;
     const { name, id } = record;
     const { writeRateMax } = quotas;
-    const isWork = change.kind === 'atomic' && change.isWork;
+    const isWork = 'isWork' in change && change.isWork === true;
     const isWrite = ['write', 'write-if-absent', 'put', 'atomic'].includes(change.kind) && !isWork;
     const full = this.#fullness(record, quotas, growth, isWrite ? 1 : workShare);
     if (full !== undefined) return full;

@@ -87,6 +87,8 @@ export interface WriteRequest {
   readonly replaces?: Uint8Array | undefined;
   /** See Debounce. */
   readonly delayMsMax?: number | undefined;
+  /** True if it can use the reserve for work. */
+  readonly isWork?: true | undefined;
 }
 export interface WriteManyRequest {
   readonly kind: 'write-many';
@@ -94,7 +96,7 @@ export interface WriteManyRequest {
   readonly operation: Identity | undefined;
   readonly tuples: readonly RequestedTuple[];
 }
-export interface WriteIfAbsentRequest {
+export interface WriteIfAbsentRequest extends Pick<WriteRequest, 'isWork'> {
   readonly kind: 'write-if-absent';
   readonly space: SpaceRef;
   readonly operation: Identity | undefined;

@@ -160,7 +160,12 @@ function write(request: WriteRequest, space: RoutedSpace): Plan | Failure {
   const placed = space.place(request.tuple, 'tuple');
   if (isFailure(placed)) return placed;
   const { partition, tuple } = placed;
-  const change = { kind: 'write', space: space.id, tuples: [tuple] } as const;
+  const change = {
+    kind: 'write',
+    space: space.id,
+    tuples: [tuple],
+    isWork: request.isWork,
+  } as const;
   if (request.replaces === undefined) return planFor(space, [partition], change);
   const replaces = templateBeside(placed, request.replaces, space, 'replaces');
   if (isFailure(replaces)) return replaces;
@@ -200,8 +205,13 @@ function writeIfAbsent(request: WriteIfAbsentRequest, space: RoutedSpace): Plan 
   const { partition, tuple } = placed;
   const absent = templateBeside(placed, request.absent, space, 'absent');
   if (isFailure(absent)) return absent;
-  const { template } = absent;
-  const change: Change = { kind: 'write-if-absent', space: space.id, tuple, absent: template };
+  const change: Change = {
+    kind: 'write-if-absent',
+    space: space.id,
+    tuple,
+    absent: absent.template,
+    isWork: request.isWork,
+  };
   return planFor(space, [partition], change);
 }
 
