@@ -360,6 +360,95 @@ def test_a_temporary_queue_can_be_bound_again_and_keeps_its_tasks(url, space, li
         assert stored(link, name, "TUPLE_STATE_READY").lease_end.ToSeconds() > time.time() + 3_600
 
 
+def test_workers_with_the_same_name_get_each_command_but_none_from_before(url, link, name):
+    exchange = kombu.Exchange(name, "fanout")
+    pidbox = kombu.Queue(f"{name}.pidbox", exchange, auto_delete=True)
+    with kombu.Connection(url) as first, kombu.Connection(url) as second:
+        old = first.SimpleQueue(pidbox)
+        first.Producer().publish("early", exchange=exchange)
+        new = second.SimpleQueue(pidbox)
+        first.Producer().publish("late", exchange=exchange)
+        # A busy worker can need longer than `claim_timeout`.
+        waiting = stored(link, first.transport.tags[pidbox.name], "TUPLE_STATE_READY")
+        assert waiting.lease_end.ToSeconds() > time.time() + 3_600
+        assert [old.get(timeout=WAIT).payload for _ in "12"] == ["early", "late"]
+        assert new.get(timeout=WAIT).payload == "late"
+
+
+def test_the_queue_for_replies_is_unbound_after_a_command(app, space):
+    app.control.ping(timeout=0.01)
+    while space.count(("celery/binding", "reply.celery.pidbox", ...)):
+        time.sleep(0.01)
+
+
+def test_bindings_return_if_the_servers_have_lost_them(url, space, name):
+    exchange = kombu.Exchange(name, "topic")
+    with kombu.Connection(url, transport_options={"claim_timeout": "1"}) as connection:
+        for is_temporary in False, True:
+            queue = kombu.Queue(f"{name}{is_temporary}", exchange, "#", auto_delete=is_temporary)
+            queue(connection.default_channel).declare()
+        assert space.cancel(("celery/binding", name, ...)) == 2
+        while space.count(("celery/binding", name, ...)) < 2:
+            time.sleep(0.01)
+
+
+def test_the_backlog_of_a_queue_does_not_hold_up_another_one(url, name):
+    with kombu.Connection(url) as connection:
+        channel, got = connection.default_channel, []
+        for queue in ["bulk"] * 20 + ["mail"]:
+            connection.Producer().publish(queue, routing_key=f"{name}{queue}")
+        channel.basic_qos(prefetch_count=1)
+        for queue in "bulk", "mail":
+            channel.basic_consume(f"{name}{queue}", False, got.append, queue)
+        for _ in range(2):
+            connection.drain_events(timeout=WAIT)
+            got[-1].ack()
+        assert [each.payload for each in got] == ["bulk", "mail"]
+
+
+def test_a_task_can_store_its_result_and_send_its_successor_in_a_full_space(
+    server, create_space, queue, task_id
+):
+    url = f"{server}/{create_space(max_tuples=10)}"
+    full = Celery(broker=url, backend=url, set_as_current=False)
+    with opened(url, queue) as simple:
+        with pytest.raises(OperationalError, match="SPACE_FULL"):
+            for number in itertools.count():
+                simple.put(number)
+        with mock.patch.object(_link, "get_current_worker_task", lambda: "a task"):
+            full.backend.mark_as_done(task_id, 1)
+            simple.put("successor")
+        assert simple.qsize() == number + 1
+    assert full.backend.get_result(task_id) == 1
+
+
+def test_a_process_can_send_a_task_while_it_exits(url, space, python, queue):
+    program = """if True:
+        import atexit, sys
+        url, queue = sys.argv[1:]
+        atexit.register(lambda: app.send_task("last", queue=queue))
+        import celery
+        app = celery.Celery(broker=url)
+        app.send_task("first", queue=queue)
+    """
+    assert python("-c", program, url, queue).wait() == 0
+    assert space.count((queue, ...)) == 2
+
+
+@pytest.mark.parametrize("expires", ["3600", 1e12])
+def test_result_expires_can_be_text_or_very_long(url, queue, expires):
+    other = Celery(broker=url, backend=url, result_expires=expires, set_as_current=False)
+    _, (request,) = start_chord(other, queue, 1)
+    other.backend.mark_as_done(request.id, 1, request)
+    assert callbacks(url, queue) == [[1]]
+
+
+def test_a_prefix_that_is_left_from_redis_is_not_ignored(url):
+    connection = kombu.Connection(url, transport_options={"global_keyprefix": "staging:"})
+    with pytest.raises(ValueError, match="use a space"):
+        connection.connect()
+
+
 def test_a_consumer_can_have_256_queues(url, name):
     with kombu.Connection(url) as connection:
         channel, got = connection.default_channel, []

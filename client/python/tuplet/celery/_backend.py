@@ -27,6 +27,8 @@ _RESULT = "celery/result"
 _KEYS_MAX = 256
 # The time for a server's answer, after the time that `get` waits.
 _ANSWER_SECONDS = 5
+# The servers reject leases of more than 100 years. Such results stay forever.
+_EXPIRES_SECONDS_MAX = 99 * 365 * 86_400
 
 
 class _ParentFailed(Exception):
@@ -47,6 +49,11 @@ class Backend(KeyValueStoreBackend):
     def as_uri(self, include_password: bool = False) -> str:
         url = self.url or "tuplet://"
         return url if include_password else masked(url)
+
+    def prepare_expires(self, value: Any, type: Any = None) -> float | None:
+        # The setting can be text from the environment.
+        seconds = float(super().prepare_expires(value, type) or 0)
+        return seconds if 0 < seconds <= _EXPIRES_SECONDS_MAX else None
 
     def exception_safe_to_retry(self, exc: Exception) -> bool:
         return isinstance(exc, TupletError) and exc.retryable

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Coroutine
+from concurrent import futures
 from concurrent.futures import Future
 from contextlib import aclosing
 from contextvars import ContextVar
@@ -24,8 +25,12 @@ T = TypeVar("T")
 
 # Pause after an error that the client itself does not retry.
 RETRY_SECONDS = 2
+# How long a process that ends waits for its last calls.
+_FLUSH_SECONDS = 5
 # Errors that an operator or a new token can fix.
 _REPAIRABLE = {"UNAUTHENTICATED", "SPACE_FULL", "MEMORY_FULL", "DISK_FULL"}
+# How servers before version 0.17.0 reject `is_work`.
+_TOO_OLD = {"UNKNOWN_FIELD", "NEEDS_UPGRADE"}
 UNCLAIMED = "ready", "delayed", "dead"
 _links: dict[tuple[int, str, str], Link] = {}
 
@@ -37,12 +42,20 @@ class PatientSpace(Space):
     """A space whose calls outlast every outage."""
 
     async def _call(self, method: str, **request: Any) -> Any:
+        more: dict[str, bool] = {}
         while True:
             try:
-                return await super()._call(method, **request)
+                return await super()._call(method, **request, **more)
             except TupletError as error:
-                if not error.retryable and error.reason not in _REPAIRABLE:
+                is_full = error.reason.endswith("_FULL")
+                if is_full and not more and method in ("Write", "WriteIfAbsent"):
+                    # The task that would make room cannot be acknowledged before this call.
+                    more = {"is_work": True}
+                    continue
+                is_too_old = more and error.reason in _TOO_OLD
+                if not (error.retryable or is_too_old or error.reason in _REPAIRABLE):
                     raise
+                more = {}
                 log.warning("%s failed, will retry: %s", method, error)
                 await asyncio.sleep(RETRY_SECONDS)
 
@@ -57,20 +70,16 @@ class Link:
         self.patient = PatientSpace(self.client, name)
         self.is_checked = False
         # With this priority, it runs after Kombu has returned the tasks that are not acknowledged.
-        Finalize(None, self.close, exitpriority=0)
+        Finalize(None, self._flush, exitpriority=0)
 
-    def close(self) -> None:
-        if not self.is_closed:
-            self.wait(self.client.close())
+    def _flush(self) -> None:
+        """Waits for acknowledgements. Stays open: other threads and `atexit` can still send tasks."""
+        futures.wait(self.client._settling.copy(), _FLUSH_SECONDS)
 
     @property
     def space(self) -> Space:
         """Calls fail during an outage, but in a task they wait, or its successors would be lost."""
         return self.patient if get_current_worker_task() else self.hasty
-
-    @property
-    def is_closed(self) -> bool:
-        return bool(self.client._closed)
 
     def start(self, work: Coroutine[Any, Any, T]) -> Future[T]:
         return self.client._run(work)
@@ -89,7 +98,7 @@ def link_to(url: str | None) -> Link:
             raise RuntimeError("tuplet:// cannot work with eventlet and gevent; use threads")
         link = Link(*key[1:])
         if _links.setdefault(key, link) is not link:
-            link.close()  # Another thread was faster.
+            link.wait(link.client.close())  # Another thread was faster.
     return _links[key]
 
 

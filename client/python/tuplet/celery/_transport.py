@@ -10,7 +10,8 @@ import asyncio
 import itertools
 import os
 import socket
-from collections.abc import Coroutine, Iterable
+import uuid
+from collections.abc import Coroutine, Iterable, Sequence
 from concurrent.futures import Future, wait
 from contextlib import suppress
 from datetime import datetime, timezone
@@ -33,6 +34,8 @@ from ._link import UNCLAIMED, Link, held, link_to, read_all, remove
 from ._pieces import discard, pack, pieces, unpack
 
 _BINDING = "celery/binding"
+# Joins the name of a worker's queue for commands with an id of its connection.
+_OWN = " of "
 # A matcher accepts up to 256 values.
 _QUEUES_MAX = 256
 # Maximum messages in one take, even for a consumer without a prefetch limit.
@@ -77,15 +80,21 @@ class Channel(virtual.Channel):
     # A template has up to 8 alternatives: one for each priority.
     max_priority = 7
     # If a worker dies, another one gets its tasks within this time, in seconds.
-    claim_timeout = 30
+    claim_timeout = 30.0
     from_transport_options = (*virtual.Channel.from_transport_options, "claim_timeout")
 
     def __init__(self, connection: Transport, **kwargs: Any) -> None:
         super().__init__(connection, **kwargs)
+        if connection.client.transport_options.get("global_keyprefix"):
+            raise ValueError("global_keyprefix is only for Redis; use a space: tuplet://host/SPACE")
+        self.claim_timeout = float(self.claim_timeout or Channel.claim_timeout)
         if not 1 <= self.claim_timeout <= 3_600:
             raise ValueError(f"claim_timeout must be 1 to 3600 seconds, got {self.claim_timeout}")
         self._url = connection.url
         self._post = connection.post
+        self._durable: set[tuple[Any, ...]] = connection.durable
+        self._tags: dict[str, str] = connection.tags
+        self._turns = itertools.count()
         # Queues that end with the channel that has bound them. Their bindings expire if it is lost.
         self._temporary: set[str] = set()
         self.reset()
@@ -115,11 +124,11 @@ class Channel(virtual.Channel):
     def close(self) -> None:
         if self.closed:
             return
-        queues = {binding[4] for binding in self._bindings}
-        for queue in queues:
+        tags = {binding[4] for binding in self._bindings}
+        for queue in tags | {queue for queue, tag in self._tags.items() if tag in tags}:
             self.state.queue_bindings_delete(queue)
         super().close()  # Returns the messages that are not acknowledged.
-        if (self._bindings or self._sessions or self._call) and not self._link.is_closed:
+        if self._bindings or self._sessions or self._call:
             self._unbind(lambda _: True)
             self._link.client._finish(self._close(self._link.client._settling.copy()))
 
@@ -149,9 +158,14 @@ class Channel(virtual.Channel):
         task, task_id = str(headers.get("task") or ""), str(headers.get("id") or "")
         delay, lease = _seconds_until(headers.get("eta")) if task else 0, None
         if queue in self._temporary:
-            lease = delay + _TEMPORARY_SECONDS if task else self.claim_timeout
+            # A command such as `revoke` waits for a busy worker. Events and replies are soon outdated.
+            is_kept = task or f".pidbox{_OWN}" in queue
+            lease = delay + _TEMPORARY_SECONDS if is_kept else self.claim_timeout
         # A worker must get an expired task, or its result and its chord would wait forever.
-        if not task and (expiration := message["properties"].get("expiration")):
+        # With `task_protocol = 1`, only the correlation id shows that a message is a task.
+        properties = message["properties"]
+        expiration = properties.get("expiration")
+        if expiration and not (task or properties.get("correlation_id")):
             lease = max(float(expiration), 1) / 1000
         link, content = self._link, None
         try:
@@ -190,10 +204,13 @@ class Channel(virtual.Channel):
             receive = self._receive(self._waiting, tuple(self._active_queues), most)
             self._call = self._link.start(receive)
 
-    async def _receive(self, waiting: object, queues: Iterable[str], most: int) -> None:
+    async def _receive(self, waiting: object, queues: Sequence[str], most: int) -> None:
         for failures in itertools.count():
             try:
-                if tags := await self._claim(queues, most, wait=True):
+                # The queues take turns, so that the backlog of one does not hold up the others.
+                first = queues[next(self._turns) % len(queues)]
+                tags = await self._claim([first], most, wait=False) if len(queues) > 1 else []
+                if tags := tags or await self._claim(queues, most, wait=True):
                     self._post(partial(self._deliver, waiting, tags))
                     return
             except TupletError as error:
@@ -203,7 +220,7 @@ class Channel(virtual.Channel):
 
     async def _claim(self, queues: Iterable[str], most: int, wait: bool) -> list[str]:
         """Claims the oldest messages of the highest priority, and returns their delivery tags."""
-        names = Matcher(any_of={"values": map(value_of, set(queues))})
+        names = Matcher(any_of={"values": map(value_of, {self._tags.get(q, q) for q in queues})})
         levels = [(names, level, str, str, Any) for level in range(self.max_priority, -1, -1)]
         alternatives = [template_of(level).alternatives[0] for level in levels]
         template = Template(alternatives=alternatives, prefer_first=True)
@@ -246,7 +263,8 @@ class Channel(virtual.Channel):
             self._waiting = None
         while tags and not self.closed:
             tag = tags.pop(0)
-            queue, message = self._message(tag)
+            stored_as, message = self._message(tag)
+            queue = next((q for q, own in self._tags.items() if own == stored_as), stored_as)
             if message is None or queue not in self._active_queues:
                 self._settle(tag, release={})
                 continue
@@ -286,7 +304,7 @@ class Channel(virtual.Channel):
     def _listen_again(self) -> None:
         """The queues have changed."""
         self._waiting = None
-        if self._call and not self._link.is_closed:
+        if self._call:
             self._call.cancel()
 
     # Acknowledging
@@ -311,9 +329,7 @@ class Channel(virtual.Channel):
     def _settle(self, tag: str, **outcome: Any) -> Future[None] | None:
         """Ends a claim, if it still exists. Does not wait for the answer."""
         stored = self._claims.pop(tag, None)
-        if not stored or self._link.is_closed:
-            return None
-        return self._link.client._finish(self._end(stored, outcome))
+        return self._link.client._finish(self._end(stored, outcome)) if stored else None
 
     async def _end(self, stored: Any, outcome: dict[str, Any]) -> None:
         if error := await self._link.patient._settle(stored, **outcome):
@@ -327,7 +343,8 @@ class Channel(virtual.Channel):
     # Queues
 
     def _size(self, queue: str) -> int:
-        return self._wait(self._link.space.count((queue, int, str, str, Any), states=["ready"]))
+        # Each declaration asks for it, and the server has the count of a whole tag at hand.
+        return self._wait(self._link.space.count((queue, ...), states=["ready"]))
 
     def _purge(self, queue: str) -> int:
         space, head = self._link.space, (queue, int, str, str)
@@ -345,7 +362,11 @@ class Channel(virtual.Channel):
 
     def _queue_bind(self, exchange: str, routing_key: str, pattern: str, queue: str) -> None:
         is_temporary = queue in self._temporary
-        binding = (_BINDING, exchange, routing_key or "", pattern or "", queue, is_temporary)
+        # Workers can have the same name. Each must get every command, and none from before its start.
+        if is_temporary and queue.endswith(".pidbox") and self.typeof(exchange).type == "fanout":
+            self._tags.setdefault(queue, f"{queue}{_OWN}{uuid.uuid4()}")
+        tag = self._tags.get(queue, queue)
+        binding = (_BINDING, exchange, routing_key or "", pattern or "", tag, is_temporary)
         call = partial(self._link.space._call, operation=new_id(), tuple=tuple_of(binding))
         try:
             if is_temporary:
@@ -354,6 +375,7 @@ class Channel(virtual.Channel):
                 self._bindings[binding] = self._link.start(keep)
             else:
                 self._wait(call("WriteIfAbsent", absent=template_of(binding)))
+                self._durable.add(binding)
         except BaseException:
             self.state.binding_delete(queue, exchange, routing_key)  # Or Kombu skips its retry.
             raise
@@ -361,20 +383,35 @@ class Channel(virtual.Channel):
     async def _keep(self, binding: tuple[Any, ...], tuple_id: int) -> None:
         """Renews the binding of a temporary queue until this is cancelled, and then removes it."""
         space, lease = self._link.hasty, duration_of(self.claim_timeout)
+
+        async def call(method: str, **request: Any) -> Any:
+            # If the servers have lost their data, another tuple can have the id.
+            found = await space._call("Read", template=template_of(binding), tuple_id=tuple_id)
+            is_there = found.HasField("found")
+            return await space._call(method, tuple_id=tuple_id, **request) if is_there else None
+
         try:
             while True:
                 await asyncio.sleep(self.claim_timeout / 5)
                 with suppress(TupletError):
-                    if not (await space._call("Renew", tuple_id=tuple_id, lease=lease)).renewed:
+                    if not ((answer := await call("Renew", lease=lease)) and answer.renewed):
+                        # Celery has not noticed the outage, and so does not declare them again.
+                        for each in self._durable.copy():
+                            await space.write_if_absent(each, each)
                         answer = await space._call("Write", tuple=tuple_of(binding), lease=lease)
                         tuple_id = answer.written.tuple_id
         finally:
             with suppress(TupletError):
-                await space._call("Cancel", tuple_id=tuple_id)
+                await call("Cancel")
 
     def _unbind(self, is_meant: Any) -> None:
         for binding in tuple(filter(is_meant, self._bindings)):
             self._bindings.pop(binding).cancel()
+
+    def _forget(self, is_meant: Any) -> None:
+        """Like `_unbind`, and no longer restores durable bindings."""
+        self._unbind(is_meant)
+        self._durable -= set(filter(is_meant, self._durable))
 
     def get_table(self, exchange: str) -> list[tuple[str, str, str]]:
         space, template = self._link.space, (_BINDING, exchange, str, str, str, bool)
@@ -388,7 +425,7 @@ class Channel(virtual.Channel):
         self, queue: str, exchange: str = "", routing_key: str = "", *args: Any, **kwargs: Any
     ) -> None:
         self.state.binding_delete(queue, exchange, routing_key)
-        self._unbind(lambda each: (*each[1:3], each[4]) == (exchange, routing_key, queue))
+        self._forget(lambda each: (*each[1:3], each[4]) == (exchange, routing_key, queue))
         self._wait(remove(self._link.space, (_BINDING, exchange, routing_key, str, queue, bool)))
 
     def queue_delete(
@@ -397,12 +434,14 @@ class Channel(virtual.Channel):
         if if_empty and self._size(queue):
             return
         self.state.queue_bindings_delete(queue)
-        self._unbind(lambda binding: binding[4] == queue)
+        self._forget(lambda binding: binding[4] == queue)
         self._wait(remove(self._link.space, (_BINDING, str, str, str, queue, bool)))
         self._purge(queue)
 
     def after_reply_message_received(self, queue: str) -> None:
-        """Keeps the queue: the next remote control command uses it again."""
+        """Each thread has its own queue for replies. Those that come too late expire."""
+        self.state.queue_bindings_delete(queue)
+        self._unbind(lambda binding: binding[4] == queue)
 
 
 class Transport(virtual.Transport):
@@ -418,6 +457,10 @@ class Transport(virtual.Transport):
 
     def __init__(self, client: Any, **kwargs: Any) -> None:
         super().__init__(client, **kwargs)
+        # The durable bindings that the channels have declared.
+        self.durable: set[tuple[Any, ...]] = set()
+        # The tags of the queues that only this connection receives from, by their names.
+        self.tags: dict[str, str] = {}
         self.reset()
         _transports.add(self)
 
