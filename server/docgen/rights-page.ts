@@ -16,7 +16,7 @@ Without the right, a call fails with PERMISSION_DENIED and changes nothing. This
 const notes = `
 - \`Settle\` and \`SettleMany\` also need \`write\` if they write results.
 - Results go to the space of the claimed tuple.
-- \`Write\` also needs \`take\` if it replaces tuples, and \`WriteIfAbsent\` if it writes a schedule.
+- \`Write\` also needs \`take\` if it replaces tuples, and \`WriteIfAbsent\` if it writes a schedule. Both need it with \`is_work\`.
 - \`Define\` also needs \`write\` and \`take\` if it changes a definition.
 - \`Atomic\` also needs \`write\` and \`take\` if it has a statement that changes tuples.
 - \`Notify\` also needs \`read\` if it begins with all tuples. If it only lists tuples, it needs \`read\` alone.

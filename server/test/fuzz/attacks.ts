@@ -27,10 +27,16 @@ const statements = [
   ...Array(3).fill({ action: contract.Action.READ, tuple: tuple('counter', 'key'), fields: 3 }),
 ];
 /** As many small tuples as one atomic call can change. */
-export const rows: typeof counter = { space, template: template('row', any, any) };
+const rows: typeof counter = { space, template: template('row', any, any) };
 const allRows = { tuple: tuple('row'), range: { limit: 4_000 } };
 type Request = NonNullable<contract.CallInit['request']>;
-type Laborious = 'changedRanges' | 'readRanges' | 'smallTuples' | 'longLists' | 'searches';
+type Laborious =
+  | 'changedRanges'
+  | 'readRanges'
+  | 'smallTuples'
+  | 'longLists'
+  | 'awaitedLists'
+  | 'searches';
 /** Small requests that change or find many tuples. */
 export const laborious: Readonly<Record<Laborious, Request>> = {
   changedRanges: {
@@ -50,7 +56,8 @@ export const laborious: Readonly<Record<Laborious, Request>> = {
     kind: 'writeMany',
     value: { space, items: Array(1_000).fill({ tuple: tuple('s'), lease: { nanos: 1e6 } }) },
   },
-  longLists: { kind: 'readMany', value: { ...rows, max: 1_000 } },
+  longLists: { kind: 'readMany', value: { ...rows, max: 1_000, wait: { seconds: 0 } } },
+  awaitedLists: { kind: 'readMany', value: { ...rows, max: 1_000, wait: hour } },
   searches: { kind: 'count', value: { space, template: template(any, any, any) } },
 };
 /** The request of a notify stream that begins with the large tuple. */

@@ -112,8 +112,12 @@ export class Caller {
     if (needed === undefined) return this.rejectionOf(method, request.space);
     const changes =
       request.kind === 'atomic' && !isReadOnly(request.statements) ? writes | takes : 0;
+    // A mere producer must not use up the reserve of the workers.
+    const needsTake =
+      replacesTuples(request) ||
+      (request.kind !== 'atomic' && 'isWork' in request && request.isWork);
     return this.#rejection(
-      needed | changes | (hasResults ? writes : 0) | (replacesTuples(request) ? takes : 0),
+      needed | changes | (hasResults ? writes : 0) | (needsTake ? takes : 0),
       request.space,
     );
   }

@@ -445,7 +445,8 @@ export function requestWork(request: Request): number {
     case 'get':
       return request.keys.length / readsPerChange;
     case 'read':
-      return request.max / readsPerChange;
+      // While it waits, it causes no work.
+      return request.waitMs > 0 ? 1 : request.max / readsPerChange;
     case 'atomic': {
       const { changed, read } = countSelectable(request.statements);
       return changed + read / readsPerChange;

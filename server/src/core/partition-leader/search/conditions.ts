@@ -117,7 +117,7 @@ export function tagKeys({
   return matcher?.kind === 'any-of' ? matcher.keys : undefined;
 }
 
-/** In an order by the field of a range, its tuples are after the first of these positions, and before the second. */
+/** The positions just before and just after a range, in an order by its field. */
 export function positionsAround(range: Range, { isDescending }: Order): [Position, Position] {
   const [lowest, highest] = sortKeyRange(range);
   return [

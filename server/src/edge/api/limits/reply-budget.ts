@@ -13,6 +13,7 @@ export const replyOverheadBytes = 64;
 
 /** Size of an error with its message and details, in bytes. */
 export const errorBytes = 1_024;
+/** A sequence number and a tuple id, encoded. */
 const receiptBytes = 20;
 
 /** Initial limit, while the size of replies is still unknown. */

@@ -40,6 +40,7 @@ const atomic = (action: contract.Action): contract.CallRequestInit => ({
 const calls: readonly (readonly [Needed, contract.CallRequestInit])[] = [
   [['write'], { kind: 'write', value: { space, tuple: tuple('job', 1) } }],
   [['take', 'write'], { kind: 'write', value: { space, tuple: tuple('job', 1), replaces: job } }],
+  [['take', 'write'], { kind: 'write', value: { space, tuple: tuple('job', 1), isWork: true } }],
   [['write'], { kind: 'writeMany', value: { space, items: results } }],
   [
     ['read', 'write'],
