@@ -104,7 +104,7 @@ const isPlain = ({ job }: Addition): boolean =>
 function checkJobs(store: Store, all: readonly Addition[]): void {
   for (const { queue, job, jobId = '' } of all) {
     // In JSON it would be null, and the job would run at once.
-    if (job.opts.delay === Number.POSITIVE_INFINITY)
+    if (toNumber(job.opts.delay) === Number.POSITIVE_INFINITY)
       throw new RangeError('delay must be a finite number of ms, got Infinity');
     checkSize(store, newJob({ queue, id: jobId }, job));
   }
@@ -121,11 +121,11 @@ export function addInOrder(
 ): Promise<(string | Code)[]> {
   checkJobs(store, all);
   const key = `add ${queue}`;
-  if (all.every(isPlain) && store.counters.has(queue) && !store.isBusy(key))
+  if (all.every(isPlain) && store.queuesWithCounter.has(queue) && !store.isBusy(key))
     return addJobs(store, queue, all);
   return store.batched(key, all, async (calls) => {
     const ids = await addJobs(store, queue, calls.flat());
-    store.counters.add(queue);
+    store.queuesWithCounter.add(queue);
     return calls.map(({ length }) => ids.splice(0, length));
   });
 }

@@ -127,8 +127,8 @@ export class TupletBackend extends ReadingBackend implements IQueueBackend {
   // Work
 
   #fetcher(token: string, name = this.options.name): Fetcher {
-    const { lockDuration = 30_000, limiter } = this.options;
-    const lockMs = Number(lockDuration);
+    const { lockDuration, limiter } = this.options;
+    const lockMs = toNumber(lockDuration) ?? 30_000;
     const reports = this.kind.isCollector ? this.reports : undefined;
     return { queue: this.qualifiedName, token, name, lockMs, limiter, reports };
   }

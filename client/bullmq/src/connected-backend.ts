@@ -2,7 +2,7 @@
 import { EventEmitter } from 'node:events';
 import { hostname } from 'node:os';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
-import { metaOf, TupletError, t, type Written } from '@tuplet/client';
+import { metaOf, type Space, TupletError, t } from '@tuplet/client';
 import type { WorkerOptions } from 'bullmq';
 import { Connection, closedMessage, type TupletConnection } from './connection.ts';
 import { EventBatch, eventId, readEvents, timestampColumn } from './events.ts';
@@ -29,7 +29,8 @@ const address = `${hostname()}:${process.pid}`;
 /** For how long other processes see a worker that has died, in ms. */
 const clientLeaseMs = 30_000;
 /** How long `close` tries to remove a worker from that list, in ms. */
-const unregisterMs = 1_000;
+const unlistMs = 1_000;
+/** The pause before a failed call is repeated, so that it cannot keep the process busy. In ms. */
 const errorPauseMs = 1_000;
 /** The SDK does not repeat a call after these errors, but a later one can succeed. */
 const outageReasons: ReadonlySet<string> = new Set(['NEEDS_UPGRADE', 'SESSION_EXPIRED']);
@@ -52,8 +53,7 @@ export class ConnectedBackend extends EventEmitter {
   /** For a `QueueEvents`: the id of the last event before it began to listen. */
   #startId = '0';
   #named: Promise<void> | undefined;
-  #renewing: NodeJS.Timeout | undefined;
-  #client: Written | undefined;
+  #unlist: (() => Promise<void>) | undefined;
 
   /** `shared`: the connection of another backend, which closes it. */
   constructor(name: string, options: Options, kind: BackendOptions = {}, shared?: Connection) {
@@ -169,19 +169,13 @@ export class ConnectedBackend extends EventEmitter {
     this.closing ??= (async () => {
       this.#closed.abort();
       this.#interruption.abort();
-      // An `add` makes two calls: it first waits for the connection. BullMQ awaits other promises before each.
+      // An `add` has two steps: it waits for the connection, and then writes. Each begins within a turn.
       for (let round = 0; round < 2 && !force && !this.#isConsumer; round += 1) {
         await nextTurn();
         await this.connection.settled();
       }
       await this.#named?.catch(() => undefined);
-      clearInterval(this.#renewing);
-      const client = this.#client;
-      // If this fails, the lease of the tuple removes it.
-      if (client !== undefined)
-        await this.with(({ space }) => space.cancel(client, { timeoutMs: unregisterMs })).catch(
-          () => undefined,
-        );
+      await this.#unlist?.();
       await this.connection.close();
       this.emit('close');
     })();
@@ -218,17 +212,7 @@ export class ConnectedBackend extends EventEmitter {
         ]);
         this.#startId = eventId(timestampUs - 1);
       }
-      const { space } = store;
-      const leaseMs = clientLeaseMs;
-      const renew = async (): Promise<void> => {
-        const renewed = this.#client && (await space.renew(this.#client, leaseMs));
-        // After an outage, the lease may be over.
-        if (renewed === undefined)
-          this.#client = await space.write([clientTag, name, address], { leaseMs });
-      };
-      // A full space must not keep workers from emptying it.
-      await renew().catch(() => undefined);
-      this.#renewing = setInterval(() => void renew().catch(() => undefined), leaseMs / 3).unref();
+      this.#unlist = await list(store.space, name);
     }, this.interruption);
     this.#named.catch(() => {
       this.#named = undefined;
@@ -291,4 +275,29 @@ export class ConnectedBackend extends EventEmitter {
     );
     return (events !== 'interrupted' && events.length > 0 ? [['events', events]] : null) as never;
   }
+}
+
+/** Keeps the tuple of a worker or listener in the space. Returns the function that removes it. */
+async function list(space: Space, name: string): Promise<() => Promise<void>> {
+  const tuple = [clientTag, name, address] as const;
+  const leaseMs = clientLeaseMs;
+  let id: number | undefined;
+  // If the servers have lost their data, a job can have the id now.
+  const find = async (timeoutMs: number) =>
+    id === undefined ? undefined : await space.read(tuple, { id, waitMs: 0, timeoutMs });
+  const renew = async (): Promise<void> => {
+    const found = await find(leaseMs);
+    // After an outage, the lease may be over.
+    if (!(found && (await space.renew(found, leaseMs))))
+      ({ id } = await space.write(tuple, { leaseMs }));
+  };
+  // A full space must not keep workers from emptying it.
+  await renew().catch(() => undefined);
+  const timer = setInterval(() => void renew().catch(() => undefined), leaseMs / 3).unref();
+  return async () => {
+    clearInterval(timer);
+    // If this fails, the lease removes the tuple.
+    const found = await find(unlistMs).catch(() => undefined);
+    if (found) await space.cancel(found, { timeoutMs: unlistMs }).catch(() => undefined);
+  };
 }

@@ -70,15 +70,15 @@ export class Store {
   /** The queues in which the last job that ended was directly followed by another one. */
   readonly backlogs: Set<string> = new Set();
   /** The queues that probably have a counter of ids, because this process has added a job. */
-  readonly counters: Set<string> = new Set();
+  readonly queuesWithCounter: Set<string> = new Set();
   /** The active jobs of this process, and the settings of queues. Transactions guess that they are unchanged. */
   readonly #remembered = new Map<string, SelectedTuple | undefined>();
   /** The last call for each key of `inTurn`. */
   readonly #turns = new Map<string, Promise<unknown>>();
   /** The calls of `batched` that have not begun. */
   readonly #batches = new Map<string, { items: unknown[]; results: Promise<unknown[]> }>();
-  /** The server's time in ms, minus `performance.now()`. */
-  #clockOffsetMs = Number.NEGATIVE_INFINITY;
+  /** The server's time in ms, minus `performance.now()`. Until the first answer, the time of this machine. */
+  #clockOffsetMs = Date.now() - performance.now();
   readonly #timeoutMs: number;
 
   /** `timeoutMs`: for atomic calls. */
