@@ -369,7 +369,7 @@ def test_workers_with_the_same_name_get_each_command_but_none_from_before(url, l
         new = second.SimpleQueue(pidbox)
         first.Producer().publish("late", exchange=exchange)
         # A busy worker can need longer than `claim_timeout`.
-        waiting = stored(link, first.transport.tags[pidbox.name], "TUPLE_STATE_READY")
+        waiting = stored(link, first.transport.stored_names[pidbox.name], "TUPLE_STATE_READY")
         assert waiting.lease_end.ToSeconds() > time.time() + 3_600
         assert [old.get(timeout=WAIT).payload for _ in "12"] == ["early", "late"]
         assert new.get(timeout=WAIT).payload == "late"

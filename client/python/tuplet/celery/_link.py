@@ -29,8 +29,8 @@ RETRY_SECONDS = 2
 _FLUSH_SECONDS = 5
 # Errors that an operator or a new token can fix.
 _REPAIRABLE = {"UNAUTHENTICATED", "SPACE_FULL", "MEMORY_FULL", "DISK_FULL"}
-# How servers before version 0.17.0 reject `is_work`.
-_TOO_OLD = {"UNKNOWN_FIELD", "NEEDS_UPGRADE"}
+# How `is_work` is rejected: by servers before version 0.17.0, and without the right to take.
+_NO_RESERVE = {"UNKNOWN_FIELD", "NEEDS_UPGRADE", "PERMISSION_DENIED"}
 UNCLAIMED = "ready", "delayed", "dead"
 _links: dict[tuple[int, str, str], Link] = {}
 
@@ -52,8 +52,8 @@ class PatientSpace(Space):
                     # The task that would make room cannot be acknowledged before this call.
                     more = {"is_work": True}
                     continue
-                is_too_old = more and error.reason in _TOO_OLD
-                if not (error.retryable or is_too_old or error.reason in _REPAIRABLE):
+                must_wait = more and error.reason in _NO_RESERVE
+                if not (error.retryable or must_wait or error.reason in _REPAIRABLE):
                     raise
                 more = {}
                 log.warning("%s failed, will retry: %s", method, error)

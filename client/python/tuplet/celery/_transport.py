@@ -34,8 +34,8 @@ from ._link import UNCLAIMED, Link, held, link_to, read_all, remove
 from ._pieces import discard, pack, pieces, unpack
 
 _BINDING = "celery/binding"
-# Joins the name of a worker's queue for commands with an id of its connection.
-_OWN = " of "
+# A worker's queue for commands is stored as `NAME.pidbox/ID`, with an id for each connection.
+_PIDBOX = ".pidbox"
 # A matcher accepts up to 256 values.
 _QUEUES_MAX = 256
 # Maximum messages in one take, even for a consumer without a prefetch limit.
@@ -93,7 +93,7 @@ class Channel(virtual.Channel):
         self._url = connection.url
         self._post = connection.post
         self._durable: set[tuple[Any, ...]] = connection.durable
-        self._tags: dict[str, str] = connection.tags
+        self._stored_names: dict[str, str] = connection.stored_names
         self._turns = itertools.count()
         # Queues that end with the channel that has bound them. Their bindings expire if it is lost.
         self._temporary: set[str] = set()
@@ -121,12 +121,16 @@ class Channel(virtual.Channel):
         except TupletError as error:
             raise ConnectionError(str(error)) from error
 
+    def _name_of(self, stored_as: str) -> str:
+        """Kombu's name for a queue in the space."""
+        names = self._stored_names.items()
+        return next((name for name, stored in names if stored == stored_as), stored_as)
+
     def close(self) -> None:
         if self.closed:
             return
-        tags = {binding[4] for binding in self._bindings}
-        for queue in tags | {queue for queue, tag in self._tags.items() if tag in tags}:
-            self.state.queue_bindings_delete(queue)
+        for binding in self._bindings:
+            self.state.queue_bindings_delete(self._name_of(binding[4]))
         super().close()  # Returns the messages that are not acknowledged.
         if self._bindings or self._sessions or self._call:
             self._unbind(lambda _: True)
@@ -159,7 +163,7 @@ class Channel(virtual.Channel):
         delay, lease = _seconds_until(headers.get("eta")) if task else 0, None
         if queue in self._temporary:
             # A command such as `revoke` waits for a busy worker. Events and replies are soon outdated.
-            is_kept = task or f".pidbox{_OWN}" in queue
+            is_kept = task or f"{_PIDBOX}/" in queue
             lease = delay + _TEMPORARY_SECONDS if is_kept else self.claim_timeout
         # A worker must get an expired task, or its result and its chord would wait forever.
         # With `task_protocol = 1`, only the correlation id shows that a message is a task.
@@ -220,7 +224,9 @@ class Channel(virtual.Channel):
 
     async def _claim(self, queues: Iterable[str], most: int, wait: bool) -> list[str]:
         """Claims the oldest messages of the highest priority, and returns their delivery tags."""
-        names = Matcher(any_of={"values": map(value_of, {self._tags.get(q, q) for q in queues})})
+        names = Matcher(
+            any_of={"values": map(value_of, {self._stored_names.get(q, q) for q in queues})}
+        )
         levels = [(names, level, str, str, Any) for level in range(self.max_priority, -1, -1)]
         alternatives = [template_of(level).alternatives[0] for level in levels]
         template = Template(alternatives=alternatives, prefer_first=True)
@@ -264,7 +270,7 @@ class Channel(virtual.Channel):
         while tags and not self.closed:
             tag = tags.pop(0)
             stored_as, message = self._message(tag)
-            queue = next((q for q, own in self._tags.items() if own == stored_as), stored_as)
+            queue = self._name_of(stored_as)
             if message is None or queue not in self._active_queues:
                 self._settle(tag, release={})
                 continue
@@ -363,10 +369,10 @@ class Channel(virtual.Channel):
     def _queue_bind(self, exchange: str, routing_key: str, pattern: str, queue: str) -> None:
         is_temporary = queue in self._temporary
         # Workers can have the same name. Each must get every command, and none from before its start.
-        if is_temporary and queue.endswith(".pidbox") and self.typeof(exchange).type == "fanout":
-            self._tags.setdefault(queue, f"{queue}{_OWN}{uuid.uuid4()}")
-        tag = self._tags.get(queue, queue)
-        binding = (_BINDING, exchange, routing_key or "", pattern or "", tag, is_temporary)
+        if is_temporary and queue.endswith(_PIDBOX) and self.typeof(exchange).type == "fanout":
+            self._stored_names.setdefault(queue, f"{queue}/{uuid.uuid4()}")
+        stored_as = self._stored_names.get(queue, queue)
+        binding = (_BINDING, exchange, routing_key or "", pattern or "", stored_as, is_temporary)
         call = partial(self._link.space._call, operation=new_id(), tuple=tuple_of(binding))
         try:
             if is_temporary:
@@ -434,7 +440,7 @@ class Channel(virtual.Channel):
         if if_empty and self._size(queue):
             return
         self.state.queue_bindings_delete(queue)
-        self._forget(lambda binding: binding[4] == queue)
+        self._forget(lambda binding: self._name_of(binding[4]) == queue)
         self._wait(remove(self._link.space, (_BINDING, str, str, str, queue, bool)))
         self._purge(queue)
 
@@ -459,8 +465,8 @@ class Transport(virtual.Transport):
         super().__init__(client, **kwargs)
         # The durable bindings that the channels have declared.
         self.durable: set[tuple[Any, ...]] = set()
-        # The tags of the queues that only this connection receives from, by their names.
-        self.tags: dict[str, str] = {}
+        # For the queues that only this connection receives from: their names in the space.
+        self.stored_names: dict[str, str] = {}
         self.reset()
         _transports.add(self)
 
