@@ -1,6 +1,7 @@
 /** The ways in which a user with a small quota can try to make a node hold much memory, or stall it. */
 import { randomBytes } from 'node:crypto';
 import { type ClientHttp2Session, type ClientHttp2Stream, connect } from 'node:http2';
+import { setTimeout as pause } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import { encodeValue } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
@@ -154,8 +155,9 @@ export class Attacker {
     const exchange = this.bare.exchange();
     exchange.send(...calls);
     const replies = Promise.all(calls.map(({ callId }) => exchange.reply(callId)));
-    await Promise.race([replies, exchange.ended]);
-    exchange.stream.end();
+    // The message waits for as long as other attacks fill the account.
+    await Promise.race([replies, exchange.ended, pause(callMs)]);
+    exchange.stream.cancel();
   }
 
   close(): void {
