@@ -170,8 +170,9 @@ export class DialedClient extends GrpcClient {
   }
 
   call(path: string, events: CallEvents, timeoutMs: number = Number.POSITIVE_INFINITY): GrpcCall {
-    // grpc-js cannot handle a timeout of more than 24 days.
-    const deadline = timeoutMs > timerMsMax ? Number.POSITIVE_INFINITY : Date.now() + timeoutMs;
+    // grpc-js cannot handle a timeout of more than 24 days, and it rounds a long one up to whole seconds.
+    const deadline =
+      timeoutMs > timerMsMax - 1_000 ? Number.POSITIVE_INFINITY : Date.now() + timeoutMs;
     const inner = this.getChannel().createCall(path, deadline, null, null, null);
     const call = new GrpcCall(inner, this.#metadata(), events, () => {
       this.calls.delete(call);

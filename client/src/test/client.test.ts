@@ -220,7 +220,12 @@ test('negative and oversized durations are rejected', async (t) => {
 test('`connect` can wait longer than the longest timer of Node.js', async (t) => {
   const fake = await startGrpcFake();
   t.teardown(() => fake.stop());
-  for (const connectTimeoutMs of [2 ** 31, Number.MAX_VALUE, Number.POSITIVE_INFINITY]) {
+  for (const connectTimeoutMs of [
+    2 ** 31 - 1,
+    2 ** 31,
+    Number.MAX_VALUE,
+    Number.POSITIVE_INFINITY,
+  ]) {
     const client = await connect(fake.url, { connectTimeoutMs });
     const timeoutMs = connectTimeoutMs;
     t.is((await client.admin.describeSpace('jobs', { timeoutMs })).id, 3);
