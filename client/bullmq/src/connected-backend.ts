@@ -4,7 +4,7 @@ import { hostname } from 'node:os';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { metaOf, type Space, TupletError, t } from '@tuplet/client';
 import type { WorkerOptions } from 'bullmq';
-import { Connection, closedMessage, type TupletConnection } from './connection.ts';
+import { BackendConnection, closedMessage, type TupletConnection } from './connection.ts';
 import { EventBatch, eventId, readEvents, timestampColumn } from './events.ts';
 import { infoOf } from './info.ts';
 import { isFull, pageTuples, type Store } from './store.ts';
@@ -43,7 +43,7 @@ export class ConnectedBackend extends EventEmitter {
   readonly keys = {};
   closing: Promise<void> | undefined;
   protected readonly options: Options;
-  protected readonly connection: Connection;
+  protected readonly connection: BackendConnection;
   protected readonly prefix: string;
   readonly #name: string;
   protected readonly kind: BackendOptions;
@@ -56,14 +56,20 @@ export class ConnectedBackend extends EventEmitter {
   #unlist: (() => Promise<void>) | undefined;
 
   /** `shared`: the connection of another backend, which closes it. */
-  constructor(name: string, options: Options, kind: BackendOptions = {}, shared?: Connection) {
+  constructor(
+    name: string,
+    options: Options,
+    kind: BackendOptions = {},
+    shared?: BackendConnection,
+  ) {
     super();
     this.#name = name;
     this.options = options;
     this.prefix = this.options.prefix ?? 'bull';
     this.kind = kind;
     this.#isShared = shared !== undefined;
-    this.connection = shared ?? new Connection(options.connection, kind.withBlockingConnection);
+    this.connection =
+      shared ?? new BackendConnection(options.connection, kind.withBlockingConnection);
     if (shared === undefined)
       this.with(async () => undefined).then(
         () => this.emit('ready'),

@@ -80,7 +80,7 @@ class SharedConnection {
 const connections = new Map<string, SharedConnection>();
 
 /** The connection of a backend, and of those that it creates for other queues. */
-export class Connection {
+export class BackendConnection {
   readonly #key: string;
   readonly #shared: SharedConnection;
   readonly #running = new Set<Promise<unknown>>();

@@ -2,7 +2,7 @@
 import { connect, type Space, TupletError, t } from '@tuplet/client';
 import { Command, Option } from 'commander';
 import { Redis } from 'ioredis';
-import { Connection } from '../connection.ts';
+import { BackendConnection } from '../connection.ts';
 import { entries, entryTag, jobTag, lists } from '../tuples.ts';
 import { type Blocker, moveKey } from './chunk.ts';
 import type { Arrival } from './deliver.ts';
@@ -176,7 +176,7 @@ class Tally {
 const sum = (counts: readonly number[]): number => counts.reduce((all, count) => all + count, 0);
 
 async function realRun(redis: Redis, queues: readonly string[], options: Options): Promise<number> {
-  const connection = new Connection({ url: options.to, space: options.space });
+  const connection = new BackendConnection({ url: options.to, space: options.space });
   try {
     const store = await connection.run(async (opened) => opened);
     const before = await Promise.all(queues.map((queue) => countsInRedis(redis, queue)));
