@@ -99,6 +99,7 @@ test('fields keep their names, and missing fields get their defaults', (t) => {
     lease: null,
     delay: null,
     delayMax: null,
+    isWork: false,
     replaces: null,
     trace: null,
   });
@@ -111,6 +112,7 @@ test('fields keep their names, and missing fields get their defaults', (t) => {
     lease: null,
     delay: null,
     delayMax: null,
+    isWork: false,
     replaces: null,
     trace: null,
   });

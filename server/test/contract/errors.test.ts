@@ -132,7 +132,7 @@ test('no operation that fails with a definite error changes anything [10.5]', as
 test('unsupported fields, states and kinds are rejected [10.7]', async (t) => {
   const { bare, space } = await startHouse(t);
   const write = contract.WriteRequest.encode({ space: jobs, tuple: tuple('job', 1) });
-  for (const number of [6, 7, 8, 9]) {
+  for (const number of [6, 7, 8, 10]) {
     // As sent by a client with a later version of the contract.
     const later = Buffer.concat([write, Buffer.from([(number << 3) | 0, 1])]);
     const method = { ...methods.write, request: { ...methods.write.request, encode: () => later } };

@@ -56,6 +56,7 @@ function write(call: number): ToLeader {
     tuples,
     replaces: undefined,
     delayMsMax: undefined,
+    isWork: undefined,
   } as const;
   return {
     kind: 'mutate',
