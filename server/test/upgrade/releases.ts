@@ -26,6 +26,7 @@ export const releases: Readonly<Record<string, string>> = {
   '0.14.0': '6b248aab62ba63c4b7d1f8007587c335cb71b716',
   '0.15.0': '8aedc430404cd9b868659afd9e38af9b38d2bc5a',
   '0.16.0': '4be9b314c4343e27eb5a2581bb245dfdc1751c75',
+  '0.17.0': '7dcbd38fc5ffc7a335e63d6bf178b14f088cbbe4',
 };
 
 /** Has a folder for each version, with `data` and the `contents.txt` that clients see in it. */
