@@ -6,7 +6,7 @@
  *
  * node tools/generate.mjs --release   writes released.json. Only for a new version.
  */
-import { readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import protobuf from 'protobufjs';
 import { home } from './names.mjs';
@@ -48,6 +48,8 @@ export function writeReleased(root, level) {
  * a level.
  */
 export function problemsOf(root, levelMax) {
+  // Until the first release, every message can change.
+  if (!existsSync(path)) return [];
   const { level, ...released } = JSON.parse(readFileSync(path, 'utf8'));
   const contents = contentsOf(root);
   const isRetired = (name, shape) =>
