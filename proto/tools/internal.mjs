@@ -62,11 +62,15 @@ export const levelMax = Number(
 const nextLevel = process.argv.includes('--next') ? levelMax + 1 : undefined;
 const nextChoice = 998;
 const nextField = 999;
+/** With `--next`, a call and a setting count as new, so that tests reach the code for `(since)`. */
+const nextFeatures = ['ToLeader.get', 'SpaceQuotas.done_bytes_max'];
 
 /** Names that a reader uses itself. */
 const RESERVED = new Set(['end', 'message', 'new', 'reader', 'tag']);
 
 const option = (item, name) => item.options?.[`(${name})`];
+const sinceOf = (field) =>
+  nextFeatures.includes(`${field.parent.name}.${field.name}`) ? nextLevel : option(field, 'since');
 const byNumber = (fields) => [...fields].sort((a, b) => a.id - b.id);
 const union = (names) => names.map((name) => `\n  | ${name}`).join('');
 
@@ -121,7 +125,7 @@ class Field {
     this.isOptional = field.partOf?.isProto3Optional === true;
     this.wanted = option(field, 'type');
     this.isLevel = option(field, 'is_level') === true;
-    this.since = option(field, 'since');
+    this.since = sinceOf(field);
     this.isMessage = field.resolvedType instanceof protobuf.Type;
     this.isEnum = field.resolvedType instanceof protobuf.Enum;
     this.isNumber = field.type.startsWith('uint');
@@ -254,7 +258,7 @@ class Field {
     if (this.isEnum) return `nameOf(names${element}, reader.uint32())`;
     if (this.isLevel) {
       const what = JSON.stringify(option(this.source, 'called'));
-      return `readLevel(reader, ${what}, ${option(this.source, 'least') ?? ''})`;
+      return `readLevel(reader, ${what})`;
     }
     if (type === 'bool') return 'readFlag(reader)';
     if (type === 'bytes' || type === 'string') {
@@ -397,7 +401,7 @@ export function read${name}(reader: Reader): ${name} {\n return read${name}Field
         : field.id;
     const types = fields.map((field) => field.resolvedType.name);
     const need = (field) => {
-      const since = option(field, 'since');
+      const since = sinceOf(field);
       return since === undefined ? '' : `needLevel(writer, ${since}, '${kebab(field.name)}');\n`;
     };
     const writes = fields.map(

@@ -7,11 +7,10 @@ import { copyFileSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Command, InvalidArgumentError } from 'commander';
-import { buildRelease } from '../test/upgrade/releases.ts';
 import { runDamages } from './damage.ts';
 import { buildNextVersion } from './next-version.ts';
 import { failuresOf, failureText, RoundTotals, roundLine } from './report.ts';
-import { runRound, serverScript } from './round.ts';
+import { runRound } from './round.ts';
 import { runSplits } from './splits.ts';
 
 const examples = `
@@ -32,7 +31,7 @@ Examples:
   $ npm run torture -- --outages --seconds 120  # no living client may get a tuple twice
   $ npm run torture -- --damage 200             # three nodes repair their files by themselves
   $ npm run torture -- --splits 20              # partitions split while nodes are killed
-  $ npm run torture -- --upgrade --nodes 3 --clients 3 --from 0.8.0`;
+  $ npm run torture -- --upgrade --nodes 3 --clients 3`;
 
 interface Options {
   readonly rounds: number;
@@ -44,7 +43,6 @@ interface Options {
   readonly keep?: boolean;
   readonly outages?: boolean;
   readonly upgrade?: boolean;
-  readonly from?: string;
   readonly damage?: number;
   readonly splits?: number;
 }
@@ -80,8 +78,7 @@ async function torture(options: Options): Promise<void> {
     );
   }
   const { rounds, seconds, clients, nodes, seed, outages: hasOutages = false } = options;
-  const script = options.from && join(buildRelease(options.from), 'server/dist/torture/server.js');
-  const next = options.upgrade === true ? nextVersion(options, base) : undefined;
+  const next = options.upgrade === true ? buildNextVersion(join(base, 'next')) : undefined;
   const totals = new RoundTotals();
   const failures: string[] = [];
   for (let number = 1; number <= rounds; number++) {
@@ -104,10 +101,6 @@ async function torture(options: Options): Promise<void> {
     rmSync(base, { recursive: true, force: true });
   } else process.stdout.write(`kept: ${base}\n`);
   process.exitCode = totals.failed === 0 ? 0 : 1;
-}
-
-function nextVersion({ from }: Options, base: string): string {
-  return from === undefined ? buildNextVersion(join(base, 'next')) : serverScript;
 }
 
 await new Command('torture')
@@ -140,10 +133,6 @@ await new Command('torture')
     '--splits <count>',
     'instead of rounds: split partitions, kill nodes and make backups',
     atLeast(1),
-  )
-  .option(
-    '--from <version>',
-    'with --upgrade: build a released version, and upgrade from it to this build',
   )
   .option('--keep', 'also keep data and histories of successful rounds')
   .addHelpText('after', examples)

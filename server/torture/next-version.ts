@@ -16,7 +16,7 @@ export function buildNextVersion(folder: string): string {
   for (const name of sources) {
     cpSync(join(repositoryRoot, name), join(folder, name), {
       recursive: true,
-      filter: (path) => !['dist', 'node_modules'].includes(basename(path)),
+      filter: (path) => !['dist', 'node_modules', 'target'].includes(basename(path)),
     });
   }
   linkModules(folder);
@@ -32,6 +32,6 @@ export function buildNextVersion(folder: string): string {
   const next = text.replace(`levelMax: ${levels.levelMax} `, `levelMax: ${levels.levelMax + 1} `);
   if (next === text) throw new Error(`${levelsFile} does not contain the highest level`);
   writeFileSync(path, next);
-  run(join(repositoryRoot, 'node_modules/typescript/bin/tsc'), '-b', 'server');
+  run(join(repositoryRoot, 'node_modules/typescript/bin/tsc'), '-b', 'server', '--noCheck');
   return join(folder, 'server/dist/torture/server.js');
 }

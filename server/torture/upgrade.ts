@@ -26,17 +26,15 @@ export interface UpgradeOptions extends RunningCluster {
 
 /**
  * Restarts one node after the other with the next version. Goes back with one of them before the level
- * is raised. Raises the level, lowers it, and restarts all nodes with the version from before.
- * Then upgrades one node again, because the workers need the stream `Work` to finish their jobs.
+ * is raised. Raises the level, lowers it, and restarts all nodes with this build.
  */
 export async function upgradeAndBack(options: UpgradeOptions): Promise<void> {
   const { servers, client, next, said } = options;
-  const before = servers.nodes.map(({ script }) => script);
   const { level } = await client.admin.describeCluster();
   const [first = 0] = servers.nodes.keys();
   await restart(options, first, next);
   await pause(workMs);
-  await restart(options, first, before[first]);
+  await restart(options, first, undefined);
   for (const at of servers.nodes.keys()) await restart(options, at, next);
   await pause(workMs);
   said(`level ${await client.admin.setLevel()}`);
@@ -46,9 +44,8 @@ export async function upgradeAndBack(options: UpgradeOptions): Promise<void> {
     const late = nodes.find(({ dataLevel }) => dataLevel === 0 || dataLevel > level);
     return late && `the data of node ${late.node} has level ${late.dataLevel}, not ${level}`;
   });
-  for (const at of servers.nodes.keys()) await restart(options, at, before[at]);
+  for (const at of servers.nodes.keys()) await restart(options, at, undefined);
   await pause(workMs);
-  await restart(options, first, next);
 }
 
 /** Stops a node as soon as that is safe, and starts it with this version. Undefined: this build. */

@@ -1,21 +1,18 @@
 /** Upgrades the nodes of a cluster one by one, changes its level, and lets nodes go back. */
+
 import type { NodeId } from '../../src/base/ids.ts';
 import type { ClusterMap } from '../../src/core/cluster/cluster-map.ts';
 import { Entry, EntryKind, type Message } from '../../src/core/raft/message.ts';
 import type { MapCommand } from '../../src/schema/gen/map.ts';
 import { type LevelRange, levels } from '../../src/schema/levels.ts';
 import type { Prng } from '../../test/prng.ts';
+import { nextLevel, supportLevelsUpTo } from '../../test/supported-levels.ts';
 import type { ClusterNode } from '../partition/cluster-node.ts';
 import type { RunRecord } from '../run-record.ts';
 
-const { levelMin, levelMax: newestLevel } = levels;
+const { levelMin } = levels;
 /** A level that no version supports. */
 const unknownLevel = 99;
-
-/** The code of all nodes is the same, so only this decides which levels it can write and read. */
-function support(levelMax: number): void {
-  (levels as { -readonly [K in keyof LevelRange]: LevelRange[K] }).levelMax = levelMax;
-}
 
 /** The level in the map, whatever the node makes of it. */
 function levelOf(map: ClusterMap): number {
@@ -56,11 +53,11 @@ export class Versions {
     this.#isNewest = options.isNewest;
     // Half of the upgrades end at the newest level.
     const isLast = options.isNewest || this.#random.chance(1, 2);
-    this.#newLevel = isLast ? newestLevel : this.#random.between(levelMin + 1, newestLevel);
+    this.#newLevel = isLast ? nextLevel : this.#random.between(levelMin + 1, nextLevel);
     this.#oldLevel = this.#random.between(levelMin, this.#newLevel - 1);
     const isNew = this.#random.chance(1, 2) || options.isNewest;
     // The cluster is bootstrapped at this level. Often, all nodes already have the new version.
-    support(isNew ? this.#newLevel : this.#oldLevel);
+    supportLevelsUpTo(isNew ? this.#newLevel : this.#oldLevel);
     if (isNew || this.#random.chance(1, 3))
       for (const node of options.all) this.#upgraded.add(node);
   }
@@ -73,7 +70,7 @@ export class Versions {
   /** Makes a random change, and publishes the versions of all nodes. */
   step(map: ClusterMap): void {
     if (this.#isNewest) return;
-    support(this.#newLevel);
+    supportLevelsUpTo(this.#newLevel);
     this.publish(map);
     const nodes = this.#nodes().filter((node) => node.host !== undefined);
     const old = nodes.filter((node) => !this.#upgraded.has(node));

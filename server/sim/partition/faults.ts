@@ -4,7 +4,6 @@ import { unreachable } from '../../src/base/assert.ts';
 import type { PartitionId } from '../../src/base/ids.ts';
 import { raftTickMs } from '../../src/base/limits.ts';
 import { votersOf } from '../../src/core/raft/configuration.ts';
-import { featureLevels } from '../../src/schema/levels.ts';
 import { spillingOf } from '../spilling.ts';
 import type { ClusterNode } from './cluster-node.ts';
 import { type ClusterFaultKind, clusterFaultKinds, electionMs } from './settings.ts';
@@ -181,8 +180,6 @@ function damageFile({ random, record, cluster, settings, membership }: ClusterWo
   const name = random.pick(names);
   const replica = host?.replicaOf(Number(/\d+/.exec(name)) as PartitionId);
   if (replica === undefined || replica.configuration.voters.length < 3) return;
-  // At lower levels, replicas cannot ask each other for copies.
-  if ((host?.map.cluster.level ?? 0) < featureLevels.repair) return;
   if (!membership.keepCopies()) return;
   if (random.chance(1, 4)) disk.loseFile(name);
   else disk.flipBit(name, random.below(disk.contents(name)?.length ?? 0), 0);

@@ -119,10 +119,7 @@ function fixOf(error: unknown): string | undefined {
   if (error instanceof SnapshotDamaged) return lossAdvice;
   if (error instanceof FormatError) {
     if (error.format.fix !== undefined) return undefined;
-    const other = error.format.found.startsWith('level')
-      ? 'lower the level first: `tuplet cluster downgrade`'
-      : otherFolder;
-    return `start the version of tuplet that wrote it, or ${other}`;
+    return 'start the version of tuplet that wrote it, or lower the level first: `tuplet cluster downgrade`';
   }
   if (error instanceof StartError) return startFixes[error.reason];
   if (!(error instanceof DiskError)) return undefined;

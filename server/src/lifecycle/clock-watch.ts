@@ -10,7 +10,6 @@ import { outageMsMax } from '../base/limits.ts';
 import type { ClusterMap } from '../core/cluster/cluster-map.ts';
 import type { PartitionHost } from '../node/groups/partition-host.ts';
 import type { NodeStatus } from '../schema/gen/coordination.ts';
-import { featureLevels } from '../schema/levels.ts';
 import type { NodeLog } from './log-node-events.ts';
 
 /** How often the clocks are compared, in ms. */
@@ -26,7 +25,7 @@ const followAfterMs = 5 * 60_000;
 interface ClockWatchOptions {
   readonly clock: Clock;
   readonly log: Pick<NodeLog, 'tell'>;
-  readonly cluster: Pick<ClusterMap, 'nodes' | 'level'>;
+  readonly cluster: Pick<ClusterMap, 'nodes'>;
   readonly host: Pick<PartitionHost, 'clocks' | 'setClock'>;
   readonly statusOf: (
     node: NodeId,
@@ -65,10 +64,8 @@ export class ClockWatch {
   get mismatch(): string | undefined {
     const differences = this.#differences();
     if (differences.length === 0) return undefined;
-    const { clock, cluster } = this.#options;
-    const text = `the system clock shows ${dateText(clock.wallMs())}, but ${this.#text(differences)}`;
-    if (cluster.level >= featureLevels.setClock) return text;
-    return `${text}, which cannot be set before \`tuplet cluster upgrade\``;
+    const { clock } = this.#options;
+    return `the system clock shows ${dateText(clock.wallMs())}, but ${this.#text(differences)}`;
   }
 
   #differences(): readonly Difference[] {
@@ -91,7 +88,7 @@ export class ClockWatch {
     const nowMs = clock.monotonicMs();
     if (this.#differences().length === 0) this.#sinceMs = nowMs;
     const isDue = this.#hasOutage() || nowMs - this.#sinceMs >= followAfterMs;
-    if (!isDue || cluster.level < featureLevels.setClock) return;
+    if (!isDue) return;
     this.#sinceMs = nowMs;
     // This node's clock may be the wrong one, so a majority must show the same time.
     const nodes = cluster.nodes().filter(({ state }) => state === 'member' || state === 'draining');

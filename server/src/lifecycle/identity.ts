@@ -38,28 +38,21 @@ export interface NodeIdentity {
   readonly expelled?: string;
 }
 
-const identityFile: JsonFile = { name: 'node.json', format: 1, what: "node's identity" };
-
-/** The contents of `node.json`. It keeps a name that versions up to 0.9.0 read. */
-export interface StoredIdentity extends Omit<NodeIdentity, 'initialMembers'> {
-  readonly founders?: NodeIdentity['initialMembers'];
-}
+const identityFile: JsonFile = { name: 'node.json', what: "node's identity" };
 
 /**
  * Reads the identity. Undefined if the folder has none. Rejects with FormatError, DiskError or
  * StartError.
  */
 export async function readNodeIdentity(disk: Disk): Promise<NodeIdentity | undefined> {
-  const stored = (await readJson(disk, identityFile)) as StoredIdentity | undefined;
+  const stored = (await readJson(disk, identityFile)) as NodeIdentity | undefined;
   if (stored === undefined) return undefined;
   if (!isNodeKey(stored.key))
     throw new StartError('DATA_LOST', `${identityFile.name} has no valid node key`);
-  const { founders: initialMembers, ...identity } = stored;
-  return { ...identity, ...(initialMembers && { initialMembers }) };
+  return stored;
 }
 
 /** Writes the identity atomically. Resolves when it is on disk. */
 export function writeNodeIdentity(disk: Disk, identity: NodeIdentity): Promise<void> {
-  const { initialMembers: founders, ...others } = identity;
-  return writeJson(disk, identityFile, { ...others, founders } satisfies StoredIdentity);
+  return writeJson(disk, identityFile, identity);
 }

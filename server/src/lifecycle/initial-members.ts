@@ -1,6 +1,7 @@
 /** Waits until all initial members of a new cluster are running. */
 
 import type { Clock } from '../base/environment.ts';
+import { dataFormat } from '../base/format-error.ts';
 import type { NodeId } from '../base/ids.ts';
 import { isNodeName } from '../core/cluster/nodes.ts';
 import type { PeerCredentials } from '../node/peer-connections/peer-credentials.ts';
@@ -47,7 +48,14 @@ export class Gathering {
       join: (request) => Promise.resolve(this.heard(request)),
       // Nodes from an earlier start may connect. `onConnection` closes the link at once.
       admits: () => undefined,
-      welcome: () => ({ node: self, cluster: '', life: 1, level: 0, ...levels }),
+      welcome: () => ({
+        node: self,
+        cluster: '',
+        life: 1,
+        level: 0,
+        ...levels,
+        format: dataFormat,
+      }),
       onConnection: (connection) => connection.close(),
       onRejected: () => undefined,
       onStranger: (host, why) => limited.log(`rejected peer connection from ${host}: ${why}`, {}),

@@ -4,6 +4,7 @@
  */
 
 import type { Clock, Disk, Random } from '../base/environment.ts';
+import { dataFormat } from '../base/format-error.ts';
 import { type NodeId, randomId } from '../base/ids.ts';
 import { StartError } from '../node/groups/recovery/start-error.ts';
 import type { JoinOutcome } from '../node/peer-connections/join-request.ts';
@@ -134,7 +135,13 @@ export async function askAll(
   const told = new Map<string, string>();
   for (;;) {
     for (const seed of seeds) {
-      const outcome = await ask(seed, { ...describe(key), ...levels, initialMember, ...request });
+      const outcome = await ask(seed, {
+        ...describe(key),
+        ...levels,
+        format: dataFormat,
+        initialMember,
+        ...request,
+      });
       if (outcome.kind === 'joined') return { joined: outcome.answer };
       if (outcome.kind === 'rejected')
         throw new StartError('JOIN_REJECTED', `${seed} rejected this node: ${outcome.message}`);

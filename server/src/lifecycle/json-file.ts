@@ -1,33 +1,28 @@
 /** Reads and writes small files in the data folder, such as `node.json`. */
 import { type Disk, DiskError } from '../base/environment.ts';
-import { checkFormat } from '../base/format-error.ts';
+import { checkFormat, dataFormat } from '../base/format-error.ts';
 import { StartError } from '../node/groups/recovery/start-error.ts';
 
-/** The name and the format of a file. `what`: its content, for errors. */
+/** The name of a file. `what`: its content, for errors. */
 export interface JsonFile {
   readonly name: string;
-  readonly format: number;
   readonly what: string;
 }
 
 /** Reads a file. Undefined if it is missing. Rejects with FormatError, DiskError or StartError. */
 export async function readJson(disk: Disk, file: JsonFile): Promise<object | undefined> {
-  const { name, format, what } = file;
+  const { name, what } = file;
   if (!(await disk.list('')).includes(name)) return undefined;
   const opened = await disk.open(name);
   const bytes = await opened.read(0, await opened.size());
   await opened.close();
   const found = parsed(new TextDecoder().decode(bytes), name);
-  checkFormat(what, Number(found.format ?? 0), format, name);
+  checkFormat(what, Number(found.format ?? 0), name);
   return found;
 }
 
 /** Replaces a file atomically. Resolves when the new content is on disk. */
-export async function writeJson(
-  disk: Disk,
-  { name, format }: JsonFile,
-  content: object,
-): Promise<void> {
+export async function writeJson(disk: Disk, { name }: JsonFile, content: object): Promise<void> {
   const newName = `${name}.new`;
   try {
     await disk.remove(newName);
@@ -35,7 +30,10 @@ export async function writeJson(
     if (!(error instanceof DiskError) || error.kind !== 'missing') throw error;
   }
   const file = await disk.create(newName);
-  await file.write(0, new TextEncoder().encode(`${JSON.stringify({ format, ...content })}\n`));
+  await file.write(
+    0,
+    new TextEncoder().encode(`${JSON.stringify({ format: dataFormat, ...content })}\n`),
+  );
   await file.sync();
   await file.close();
   await disk.rename(newName, name);

@@ -8,6 +8,7 @@ import type { Logger } from 'pino';
 import { addressOf, isNodeAddress } from '../base/address.ts';
 import { present } from '../base/assert.ts';
 import type { Cancel, Clock, Disk, Random } from '../base/environment.ts';
+import { dataFormat } from '../base/format-error.ts';
 import type { NodeId } from '../base/ids.ts';
 import { raftTickMs } from '../base/limits.ts';
 import type { ClusterMap } from '../core/cluster/cluster-map.ts';
@@ -494,6 +495,7 @@ export class Membership {
         cluster: cluster.bootstrapped ? cluster.clusterId : start.cluster,
         level: cluster.bootstrapped ? cluster.level : 0,
         ...levels,
+        format: dataFormat,
         life: 1 + random.uint32(),
         address: advertise,
         heartbeatMs,

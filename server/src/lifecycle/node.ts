@@ -61,6 +61,7 @@ import {
   tokenChecksOf,
 } from './client-security.ts';
 import { ClockWatch } from './clock-watch.ts';
+import { checkFolderFormat } from './folder-format.ts';
 import { NodeWatch } from './log-cluster-changes.ts';
 import { NodeLog } from './log-node-events.ts';
 import { Membership, type PeerPort } from './membership.ts';
@@ -262,6 +263,7 @@ export interface RunningNode {
 async function openFolder(folder: string): Promise<HostDisk> {
   const disk = await HostDisk.open(folder);
   await checkFolder(folder);
+  await checkFolderFormat(disk);
   return disk;
 }
 
@@ -275,10 +277,13 @@ export async function checkFiles(options: NodeOptions): Promise<void> {
   await clientTlsOf(options, environment);
   await tokenChecksOf(options, () => undefined);
   if (options.cluster !== undefined) await credentialsOf(options.cluster, environment);
-  await checkFolder(dataDirOf(options)).catch((error) => {
+  try {
+    await checkFolder(dataDirOf(options));
+    await checkFolderFormat(await HostDisk.open(dataDirOf(options)));
+  } catch (error) {
     // The start creates a missing folder.
     if (!(error instanceof DiskError && error.kind === 'missing')) throw error;
-  });
+  }
 }
 
 /**

@@ -10,7 +10,6 @@ import { StartError } from '../node/groups/recovery/start-error.ts';
 import type { JoinVerdict } from '../node/peer-connections/peer-server.ts';
 import { LogDamaged, SnapshotDamaged } from '../node/storage/damage.ts';
 import type { JoinRequest } from '../schema/gen/peer.ts';
-import { featureLevels } from '../schema/levels.ts';
 import { readNodeIdentity, writeNodeIdentity } from './identity.ts';
 import { askAll, type JoinOptions } from './join.ts';
 
@@ -48,10 +47,7 @@ export async function rejoin(options: JoinOptions, damage: string): Promise<bool
       .toString(16)
       .padStart(32, '0');
     const replaces = old.node;
-    const { joined } = await askAll(
-      { ...options, seeds },
-      { key, replaces, levelMin: featureLevels.rejoin },
-    );
+    const { joined } = await askAll({ ...options, seeds }, { key, replaces });
     await writeNodeIdentity(disk, { key, joined, replaces, isBegun: false });
     onWaiting(
       `node ${replaces} continues as node ${joined.node}, and gets its data from the others`,

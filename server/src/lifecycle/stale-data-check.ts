@@ -14,7 +14,7 @@ import { type JsonFile, readJson, writeJson } from './json-file.ts';
 /** How often a node saves how far the other nodes have written their logs, in ms. */
 const peerLogSaveMs = 10_000;
 
-const file: JsonFile = { name: 'peers.json', format: 1, what: "record of other nodes' logs" };
+const file: JsonFile = { name: 'peers.json', what: "record of other nodes' logs" };
 
 /** The newest frame that a node has reported, and the `life` of the process that reported it. */
 interface Reported {

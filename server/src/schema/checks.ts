@@ -1,6 +1,6 @@
 /**
- * Checks of received messages whose fields must fit together. Each throws DecodeError, unless it
- * names another error. The schema names them with the option `check`.
+ * Checks of received messages whose fields must fit together. Each throws DecodeError.
+ * The schema names them with the option `check`.
  */
 import {
   canonicalValue,
@@ -18,17 +18,7 @@ import { isNodeAddress } from '../base/address.ts';
 import { requestIdBytesMax, requestUserBytes } from '../base/limits.ts';
 import { fromByteString } from './fields.ts';
 import type { AtomicChange, SettledClaim, Step, Wait, WaitMessage } from './gen/log.ts';
-import type { MapEntry } from './gen/map.ts';
-import { checkLevel } from './levels.ts';
 import { statementsProblem } from './statements.ts';
-
-/**
- * Throws FormatError if the entry bootstraps a cluster at a level that is too old. The effect of
- * other entries of the map does not depend on their level.
- */
-export function checkBootstrapLevel({ level, command }: MapEntry): void {
-  if (command.kind === 'bootstrap') checkLevel(level, "cluster map's log entry");
-}
 
 /** Checks that a request id has 1 to 64 bytes in hex, and the hash of its user 8. */
 export function checkRequestId({

@@ -12,9 +12,9 @@ export interface LevelRange {
   readonly levelMax: number;
 }
 
-/** The levels that this version supports. Version 0.8.0 has level 16, 0.9.0 level 17, 0.11.0 level 18, 0.13.0 level 19, 0.14.0 level 20, 0.15.0 level 21, 0.16.0 level 22, and 0.17.0 level 23. */
-export const levels: LevelRange = { levelMin: 16, levelMax: 23 };
-/** The simulator changes `levels`, but not what the code can write. */
+/** The levels that this version supports. */
+export const levels: LevelRange = { levelMin: 1, levelMax: 1 };
+/** Tests change `levels`, but not what the code can write. */
 const { levelMax: newest } = levels;
 
 /**
@@ -23,51 +23,40 @@ const { levelMax: newest } = levels;
  */
 export const featureLevels = {
   /** Entries can run statements, and definitions can have an index. */
-  atomic: 21,
+  atomic: 1,
   /** The events of a dropped space lose their content. */
-  blankDroppedEvents: 17,
+  blankDroppedEvents: 1,
   /** Entries leave out or postpone work that grows with the backlog of a space. */
-  boundedEntries: 17,
+  boundedEntries: 1,
   /** There are events of the kind `changed`. */
-  changedEvent: 17,
+  changedEvent: 1,
   /** A tuple can be a copy of one in another cluster. */
-  copies: 17,
+  copies: 1,
   /** Definitions replace ordered groups, take limits and fair rules. */
-  definitions: 19,
+  definitions: 1,
   /** The server ends jobs, replaces all older versions of a job, and accepts up to `resultsMax` results. */
-  jobLife: 18,
+  jobLife: 1,
   /** Node numbers can exceed 255, and the map forgets removed nodes. */
-  highNodeNumbers: 20,
+  highNodeNumbers: 1,
   /** A SetQuotasCommand can keep some quotas. */
-  keptQuotas: 17,
+  keptQuotas: 1,
   /** Nodes check that they have the data of a node with a damaged log before they admit it again. */
-  rejoin: 17,
+  rejoin: 1,
   /** Replicas read each other's files, and remove the tuples that none can read. */
-  repair: 17,
+  repair: 1,
   /** A ready tuple that a take limit queues again has an event. */
-  requeuedEvent: 17,
+  requeuedEvent: 1,
   /** Stored results that contain tuples have a time, after which the tuples are erased. */
-  resultTimes: 17,
+  resultTimes: 1,
   /** Ranges leave out a revived job whose unique key has gone to another tuple. */
-  revivedWithoutKey: 22,
+  revivedWithoutKey: 1,
   /** The clock of a partition can be set (semantics 4.33). */
-  setClock: 17,
+  setClock: 1,
   /** The budget of a space also limits the events of its named readers, and the steps of its jobs. */
-  spaceBudgets: 17,
+  spaceBudgets: 1,
   /** Partitions can split. */
-  splits: 20,
+  splits: 1,
 } as const;
-
-/** What to do with a cluster whose level is below `levels.levelMin`. */
-export const oldClusterAdvice =
-  'first upgrade all nodes to version 0.8.0, and run `tuplet cluster upgrade`';
-/**
- * What to do with a data folder or a backup that has data of such a level. Raising the level does not
- * rewrite old entries and snapshots. The restart gives each partition an entry of the new level, at
- * which its backup is then written.
- */
-const oldDataAdvice =
-  'open it with version 0.8.0 (or 0.9.0, if you have used that), run `tuplet cluster upgrade`, restart all nodes, run `tuplet backup`, and restore that backup with this version';
 
 /**
  * Thrown if a message needs a higher level than the cluster has. If its data was created before the level
@@ -100,7 +89,7 @@ export function levelProblem<T>(
   level: number,
 ): string | undefined {
   // Only during an upgrade, a version can write messages that the cluster does not allow yet.
-  if (level >= newest) return undefined;
+  if (level >= Math.max(newest, levels.levelMax)) return undefined;
   const writer = new Writer(256);
   writer.level = level;
   try {
@@ -112,18 +101,11 @@ export function levelProblem<T>(
   }
 }
 
-/** Reads the level of a message, and checks it like `checkLevel`. */
-export function readLevel(reader: Reader, what: string, least?: number): number {
+/** Reads the level of a message. Throws FormatError if this version does not support it. */
+export function readLevel(reader: Reader, what: string): number {
   const level = reader.uint32();
-  checkLevel(level, what, least);
-  return level;
-}
-
-/** Throws FormatError if a message has a level below `least`, or one that is too new. */
-export function checkLevel(level: number, what: string, least: number = levels.levelMin): void {
-  if (level >= least && level <= levels.levelMax) return;
-  const format = { what, found: `level ${level}`, read: levelsText(levels) };
-  throw new FormatError(level < least ? { ...format, fix: oldDataAdvice } : format);
+  if (supports(levels, level)) return level;
+  throw new FormatError({ what, found: `level ${level}`, read: levelsText(levels) });
 }
 
 /** The level of an encoded log entry, which is its first field. */
@@ -138,7 +120,7 @@ export function supports({ levelMin, levelMax }: LevelRange, level: number): boo
   return level >= levelMin && level <= levelMax;
 }
 
-/** Such as `level 16` or `levels 16 to 17`. */
+/** Such as `level 1` or `levels 1 to 2`. */
 export function levelsText({ levelMin, levelMax }: LevelRange): string {
   return levelMin === levelMax ? `level ${levelMin}` : `levels ${levelMin} to ${levelMax}`;
 }

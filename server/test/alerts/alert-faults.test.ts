@@ -14,6 +14,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { t as m, type Space } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
+import { dataFormat } from '../../src/base/format-error.ts';
 import type { NodeId } from '../../src/base/ids.ts';
 import { encodeHello } from '../../src/node/peer-connections/peer-codec.ts';
 import type { Hello } from '../../src/schema/gen/peer.ts';
@@ -96,7 +97,7 @@ class Watch {
 
 const fromOldNode: Hello = {
   ...{ cluster: '', from: 2 as NodeId, to: 1 as NodeId, life: 1, lane: 1, address: '' },
-  ...{ logFrame: 0, heartbeatMs: 100, levelMin: 1, levelMax: 2, level: 0 },
+  ...{ logFrame: 0, heartbeatMs: 100, format: dataFormat, levelMin: 98, levelMax: 99, level: 0 },
 };
 
 /** Random, because the server would compress other contents. */

@@ -1,6 +1,8 @@
 /** Nodes with links over real sockets, and a network between them that can fail; for tests. */
+
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import type { Cancel, Clock } from '../../src/base/environment.ts';
+import { dataFormat } from '../../src/base/format-error.ts';
 import type { NodeId } from '../../src/base/ids.ts';
 import { raftTickMs } from '../../src/base/limits.ts';
 import type { RejectionReason } from '../../src/node/peer-connections/handshake.ts';
@@ -77,7 +79,16 @@ export class TestNode {
     const test = new TestNode(node);
     opened.push(test);
     test.#links = await PeerLinks.open({
-      self: { node: test.node, cluster, life, address, heartbeatMs, level: 0, ...levels },
+      self: {
+        node: test.node,
+        cluster,
+        life,
+        address,
+        heartbeatMs,
+        level: 0,
+        ...levels,
+        format: dataFormat,
+      },
       listen: { host: '127.0.0.1', port },
       credentials: options.credentials ?? { kind: 'insecure' },
       clock: test.#clock(),

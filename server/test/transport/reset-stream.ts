@@ -2,10 +2,12 @@
  * A program in which a server ends one stream of a connection, just while another stream has data to
  * send. It exits with 0 if the caller survives that. Arguments: the caller and the server's frame.
  */
+
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { pathToFileURL } from 'node:url';
 import { type Client, type ClientDuplexStream, credentials } from '@grpc/grpc-js';
+import { dataFormat } from '../../src/base/format-error.ts';
 import type { NodeId } from '../../src/base/ids.ts';
 import { Lane, laneRules } from '../../src/node/peer-connections/lane.ts';
 import { Dialled } from '../../src/node/peer-connections/peer-client.ts';
@@ -56,6 +58,7 @@ const hello = {
   heartbeatMs: 100,
   level: 0,
   ...levels,
+  format: dataFormat,
 };
 
 type SdkClient = Client & { hangUp(): void };

@@ -1,11 +1,9 @@
-/** What the data folders of earlier versions contain. */
+/** Fills a cluster, and lists what clients see of it. */
 
 import { inspect } from 'node:util';
 import { type Client, Float, metaOf, Timestamp, type TupleState, t } from '@tuplet/client';
 
 const hourMs = 3_600_000;
-/** Longer than anyone will want to test a version. */
-const foreverMs = 50 * 365 * 24 * hourMs;
 const tupleCount = 40;
 /** A tuple with each kind of value. */
 const everyKind = [
@@ -32,7 +30,7 @@ export async function fill(client: Client): Promise<void> {
   await orders.take(['order', 2, 'new']);
   const jobs = client.space('jobs');
   await jobs.write(['job', 'waiting']);
-  await jobs.write(['job', 'delayed'], { delayMs: foreverMs });
+  await jobs.write(['job', 'delayed'], { delayMs: hourMs });
   await jobs.write(['job', 'dead']);
   await (await jobs.claim(['job', 'dead'])).fail('out of paper');
   await jobs.write(['job', 'done']);
@@ -55,12 +53,12 @@ export async function contentsOf(client: Client): Promise<string[]> {
   ];
   const states: readonly TupleState[] = ['ready', 'claimed', 'delayed', 'dead'];
   for (const { name, id, maxErrors, createdAt } of await client.admin.listSpaces()) {
-    // The saved lines have the name that this setting had until 0.11.0.
-    lines.push(text({ name, id, maxFailures: maxErrors, createdAt }));
-    // The saved lines lack those that an upgrade makes from rules.
+    lines.push(text({ name, id, maxErrors, createdAt }));
     for (const definition of await client.space(name).definitions())
-      if (definition.version > 0) lines.push(text({ name, definition }));
-    const found = await client.space(name).readMany([t.rest], { limit: 2 * tupleCount, states });
+      lines.push(text({ name, definition }));
+    // These tuples do not fit into one answer.
+    if (name === 'large') continue;
+    const found = await client.space(name).readMany([t.rest], { limit: 1_000, states });
     const tuples = found.map((tuple) => {
       const meta = metaOf(tuple);
       if (meta === undefined) throw new Error('the tuple is not from an answer');

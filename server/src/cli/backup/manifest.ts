@@ -1,8 +1,7 @@
 /** Reads and writes `manifest.json`, the description of a backup. */
+import { dataFormat, exportAdvice, FormatError } from '../../base/format-error.ts';
 import { BackupError } from './backup-error.ts';
 
-/** Version of the manifest format. No other version can be read. */
-const manifestFormat = 1;
 /** Name of the manifest in the backup's folder. */
 export const manifestName = 'manifest.json';
 
@@ -16,8 +15,8 @@ export interface GroupFile {
   readonly sha256: string;
   /** Log index of the last entry in the snapshot. */
   readonly index: number;
-  /** Timestamp of that entry in milliseconds. The name is part of the format. */
-  readonly stampMs: number;
+  /** Timestamp of that entry in milliseconds. */
+  readonly timestampMs: number;
 }
 
 /** Summary of one space. */
@@ -44,10 +43,10 @@ export interface Manifest {
 
 /** Encodes the manifest as the bytes of its file. */
 export function encodeManifest(manifest: Manifest): Uint8Array {
-  return Buffer.from(`${JSON.stringify({ format: manifestFormat, ...manifest }, undefined, 2)}\n`);
+  return Buffer.from(`${JSON.stringify({ format: dataFormat, ...manifest }, undefined, 2)}\n`);
 }
 
-/** Decodes the output of `encodeManifest`. Throws BackupError. */
+/** Decodes the output of `encodeManifest`. Throws BackupError or FormatError. */
 export function decodeManifest(bytes: Uint8Array): Manifest {
   let content: Partial<Manifest> & { readonly format?: unknown };
   try {
@@ -56,10 +55,13 @@ export function decodeManifest(bytes: Uint8Array): Manifest {
     throw new BackupError(`${manifestName} is not valid JSON`, { cause: error });
   }
   const { format, ...found } = content;
-  if (format !== manifestFormat)
-    throw new BackupError(
-      `${manifestName} has format ${String(format)}, this version reads format ${manifestFormat}`,
-    );
+  if (format !== dataFormat)
+    throw new FormatError({
+      what: 'backup',
+      found: `format ${String(format)}`,
+      read: `format ${dataFormat}`,
+      fix: `to keep the data, restore it with version ${found.version} (\`tuplet serve --restore\`), ${exportAdvice}`,
+    });
   const { partitions = 0, groups = [] } = found;
   // Accept only names of files in the same folder. Their SHA-256 shows any other mistake.
   const isWhole =

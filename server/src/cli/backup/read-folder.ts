@@ -11,6 +11,7 @@ import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import { mapGroup } from '../../core/cluster/placements.ts';
 import { removeTuple } from '../../core/partition/jobs/job-life.ts';
 import { PartitionState } from '../../core/partition/partition-state.ts';
+import { checkFolderFormat } from '../../lifecycle/folder-format.ts';
 import {
   completeSplit,
   loadLastCopy,
@@ -217,6 +218,7 @@ async function inDataFolder<Result>(
       place === undefined ? 'the folder does not exist' : 'it is not a folder',
     );
   const disk = await HostDisk.open(folder);
+  await checkFolderFormat(disk);
   const release = await disk.lock();
   try {
     return await run(disk);

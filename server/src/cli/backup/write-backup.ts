@@ -107,7 +107,7 @@ async function writeGroups(
 }
 
 function groupFileOf({ group, bytes, sha256, index, timestampMs }: GroupRead): GroupFile {
-  return { group, file: fileOf(group), bytes, sha256, index, stampMs: timestampMs };
+  return { group, file: fileOf(group), bytes, sha256, index, timestampMs: timestampMs };
 }
 
 function fileOf(group: number): string {

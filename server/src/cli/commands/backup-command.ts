@@ -80,7 +80,7 @@ async function backUpFolder(data: string, folder: string, options: BackupOptions
       onGroup: groupNotifier(output),
     });
     print(output === 'json' ? JSON.stringify(manifest) : showContents(manifest));
-    const newestMs = Math.max(...manifest.groups.map(({ stampMs }) => stampMs));
+    const newestMs = Math.max(...manifest.groups.map(({ timestampMs }) => timestampMs));
     say(`
 The newest change on this node is from ${new Date(newestMs).toISOString()}.
 The backup can have changes that were never acknowledged. It lacks those after any damage in the log,

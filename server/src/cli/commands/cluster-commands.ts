@@ -32,13 +32,7 @@ import { pause } from '@tuplet/tools/pause';
 import { say } from '@tuplet/tools/terminal';
 import type { Command } from 'commander';
 import { isLoopback } from '../../base/address.ts';
-import {
-  featureLevels,
-  levels,
-  levelsText,
-  oldClusterAdvice,
-  supports,
-} from '../../schema/levels.ts';
+import { levels, levelsText, supports } from '../../schema/levels.ts';
 import { version } from '../../version.ts';
 import { dialArgument, parseReplicas } from '../cluster-options.ts';
 import { addUp } from './cluster-up.ts';
@@ -356,7 +350,7 @@ ${examples('cluster upgrade --check     # with the new version, before you insta
           const its = `the cluster has level ${before}, and version ${version} supports ${levelsText(levels)}`;
           const next =
             before < levels.levelMin
-              ? oldClusterAdvice
+              ? 'first upgrade to a version in between'
               : `use a newer one, or first run \`tuplet cluster downgrade --to ${levels.levelMax}\``;
           show({ fits, level: before, ...levels }, `${its}: ${fits ? 'it fits' : next}`);
           return fits ? exitCodes.ok : exitCodes.failed;
@@ -407,7 +401,7 @@ function addDowngrade(cluster: Command): void {
 Waits until all nodes have written their data at the lower level. Then install the older version on one
 node after the other. The level stays until you run \`tuplet cluster upgrade\`. \`tuplet cluster status\` shows the level of the cluster, and \`--version\` the levels that
 a version supports. To stay at the current level, pass that level. Each lower one turns off features.
-${examples(`cluster downgrade --to ${levels.levelMax - 1}`)}`,
+${examples(`cluster downgrade --to ${levels.levelMin}`)}`,
     )
     .action(
       withClient(async (session, { to }: { readonly to: number }) => {
@@ -417,34 +411,10 @@ ${examples(`cluster downgrade --to ${levels.levelMax - 1}`)}`,
           throw new Error(
             `the cluster has level ${before}, which is already lower than ${to}: to raise it, run \`tuplet cluster upgrade\``,
           );
-        if (to < featureLevels.definitions && before >= featureLevels.definitions)
-          await checkNoDefinitions(session);
-        if (to < featureLevels.atomic && before >= featureLevels.atomic)
-          await checkNoIndexes(session);
         await lower(session, to);
         return exitCodes.ok;
       }),
     );
-}
-
-/** Older versions could not read them, and a lower level would only turn off `put` and `get`. */
-async function checkNoDefinitions({ client, signal }: Session): Promise<void> {
-  for (const { name, together } of await client.admin.listSpaces({ signal })) {
-    const isDefined = (await client.space(name).definitions({ signal })).length > 0;
-    if (isDefined || typeof together === 'object')
-      throw new Error(
-        `space ${name} has ${isDefined ? 'definitions' : 'groups of tags'}, which need level ${featureLevels.definitions}: to go back, drop such spaces, or restore a backup from before the upgrade`,
-      );
-  }
-}
-
-/** Nodes could never write their data at the lower level, so the command would wait forever. */
-async function checkNoIndexes({ client, signal }: Session): Promise<void> {
-  for (const { name } of await client.admin.listSpaces({ signal }))
-    if ((await client.space(name).definitions({ signal })).some(({ index }) => index))
-      throw new Error(
-        `space ${name} has an index, which needs level ${featureLevels.atomic}: to go back, define its tags without an index`,
-      );
 }
 
 /** Lowers the level, and waits until all nodes have written their data at this level. */

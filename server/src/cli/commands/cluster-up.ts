@@ -93,7 +93,7 @@ async function up(options: UpOptions): Promise<void> {
     identityIn(join(folder, `node-${at + 1}`)),
   );
   // A node that lost its data and joined again stores no list of initial members.
-  const initialMembers = identities.flatMap((each) => each.founders?.length ?? [])[0];
+  const initialMembers = identities.flatMap((each) => each.initialMembers?.length ?? [])[0];
   const nodes = options.nodes ?? initialMembers ?? nodesDefault;
   if (initialMembers !== undefined && initialMembers !== nodes)
     throw new UsageError(

@@ -5,7 +5,7 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { readdir, rename, rm, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { StoredIdentity } from '../../lifecycle/identity.ts';
+import type { NodeIdentity } from '../../lifecycle/identity.ts';
 
 /** The data folder of a process. Processes have the numbers from 1. */
 export function folderOf(dataDir: string, process: number): string {
@@ -31,7 +31,7 @@ export function hasNode(folder: string): boolean {
 }
 
 /** The contents of `node.json`. Empty if it is missing or damaged: its own node reports that. */
-export function identityIn(folder: string): Partial<StoredIdentity> {
+export function identityIn(folder: string): Partial<NodeIdentity> {
   try {
     return JSON.parse(readFileSync(join(folder, 'node.json'), 'utf8')) ?? {};
   } catch {

@@ -1,4 +1,5 @@
 /** Starts, restarts and stops the processes of a server. DESIGN.md explains the rules. */
+
 import { chmodSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -9,6 +10,7 @@ import { RestartBackoff } from '@tuplet/tools/supervision';
 import type { Logger } from 'pino';
 import { addressOf } from '../../base/address.ts';
 import { OperatorPort } from '../../edge/monitoring/operator-port.ts';
+import { checkFolderFormat } from '../../lifecycle/folder-format.ts';
 import { StartError } from '../../node/groups/recovery/start-error.ts';
 import { checkAddresses } from '../../node/system/check-addresses.ts';
 import { checkFolder } from '../../node/system/check-folder.ts';
@@ -310,9 +312,9 @@ export class ServerSupervisor {
   }
 }
 
-/** Creates the data folder, and checks it. Rejects with StartError or DiskError. */
+/** Creates the data folder, and checks it. Rejects with StartError, FormatError or DiskError. */
 async function checkData(dataDir: string): Promise<void> {
-  await HostDisk.open(dataDir);
+  await checkFolderFormat(await HostDisk.open(dataDir));
   const [further] = furtherProcessesIn(dataDir);
   // Without its data, process 1 could bootstrap a new cluster.
   if (further !== undefined && !hasNode(dataDir))

@@ -8,13 +8,7 @@ import type {
   SpaceId,
   TimestampMs,
 } from '../../base/ids.ts';
-import {
-  groupMax,
-  nodesMax,
-  replicasMax,
-  spacesMax,
-  splitPartitionsMax,
-} from '../../base/limits.ts';
+import { groupMax, replicasMax, spacesMax, splitPartitionsMax } from '../../base/limits.ts';
 import { isNodeKey } from '../../schema/checks.ts';
 import type { MapOutcome, MapProblem } from '../../schema/gen/coordination.ts';
 import type {
@@ -41,7 +35,7 @@ import type {
   SpaceRecord,
   Split,
 } from '../../schema/gen/map.ts';
-import { featureLevels, levels, levelsText, supports } from '../../schema/levels.ts';
+import { levels, levelsText, supports } from '../../schema/levels.ts';
 import { placeInitialReplicas } from './initial-placement.ts';
 import { bootstrapLearners } from './machines.ts';
 import { MapResults } from './map-results.ts';
@@ -405,9 +399,7 @@ export class ClusterMap {
     assert(isNodeKey(command.key), 'a key must have 32 hex digits');
     const { lastId } = this.#nodes;
     const placed = this.placement(mapGroup)?.replicas.map(({ node }) => node) ?? [];
-    const outcome = this.#changed(
-      nodeProblem(command) ?? this.#nodes.add(command, this.level, placed),
-    );
+    const outcome = this.#changed(nodeProblem(command) ?? this.#nodes.add(command, placed));
     if (outcome.kind === 'node' && outcome.node.id > lastId)
       this.#placements.addLearner(outcome.node.id);
     return outcome;
@@ -427,7 +419,6 @@ export class ClusterMap {
     const placement = this.placement(parent);
     if (this.#pendingSplit !== undefined)
       return busy(`partition ${this.#pendingSplit.parent} is splitting`);
-    if (this.level < featureLevels.splits) return busy(`splits need level ${featureLevels.splits}`);
     if (placement === undefined || isMoving(placement))
       return busy(`replicas of partition ${parent} are moving`);
     if (this.partitions >= splitPartitionsMax) {
@@ -516,19 +507,6 @@ export class ClusterMap {
   }
 
   #setLevel({ level, held }: SetLevelCommand): MapOutcome {
-    // Also if the records of all nodes allow it: in an old log, they describe older versions.
-    if (level < levels.levelMin) {
-      const message = `the level must be at least ${levels.levelMin}, got ${level}`;
-      const problem = { reason: 'LEVEL_UNSUPPORTED', field: 'level', message } as const;
-      return { kind: 'rejected', problem };
-    }
-    const hasSplit = this.#splits.length > 0 || this.#pendingSplit !== undefined;
-    if (level < featureLevels.splits && (hasSplit || this.#nodes.lastId > nodesMax)) {
-      const why = hasSplit ? 'partitions have split' : `node numbers have exceeded ${nodesMax}`;
-      const message = `${why}, which needs level ${featureLevels.splits}; to go back, export the spaces and import them into an older cluster`;
-      const problem = { reason: 'LEVEL_UNSUPPORTED', field: 'level', message } as const;
-      return { kind: 'rejected', problem };
-    }
     const unfit = this.nodes().filter((node) => isPresent(node) && !supports(node, level));
     if (unfit.length === 0) {
       this.#now.level = level;

@@ -16,7 +16,6 @@ import type {
   NodeRecord,
   SetNodeCommand,
 } from '../../schema/gen/map.ts';
-import { featureLevels } from '../../schema/levels.ts';
 import { countMachines } from './machines.ts';
 
 const namePattern = /^[A-Za-z0-9][A-Za-z0-9._-]*$/;
@@ -152,7 +151,7 @@ export class Nodes {
    * Adds a joining node. A repeated request returns the same node. `placed`: the nodes that still have
    * a replica of the map.
    */
-  add(command: AddNodeCommand, level: number, placed: readonly NodeId[]): NodeOutcome {
+  add(command: AddNodeCommand, placed: readonly NodeId[]): NodeOutcome {
     const { key, zone, machine, peerAddress, clientAddress, levelMin, levelMax } = command;
     const known = this.all().find((node) => node.key === key);
     if (known?.state === 'removed') return removedProblem(known);
@@ -163,10 +162,6 @@ export class Nodes {
     const problem = this.#nameProblem(name, old?.id);
     if (problem !== undefined) return problem;
     const id = (this.lastId + 1) as NodeId;
-    if (id > nodesMax && level < featureLevels.highNodeNumbers)
-      return exhausted(
-        `node numbers above ${nodesMax} need level ${featureLevels.highNodeNumbers}: upgrade all nodes, then run \`tuplet cluster upgrade\``,
-      );
     if (this.#byId.size >= nodesMax) {
       const former = this.all().find(
         (node) => node.state === 'removed' && !placed.includes(node.id),

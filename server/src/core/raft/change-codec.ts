@@ -1,5 +1,5 @@
 /**
- * Encodes configuration changes as payloads of entries. The format: version, transition, number of
+ * Encodes configuration changes as payloads of entries. The format: transition, number of
  * steps (2 bytes), kind and id (8 bytes) of each step, then the context. Numbers are little-endian.
  * Changes are rare, so the format is simple rather than compact.
  *
@@ -7,12 +7,10 @@
  * uncommitted log never blocks it.
  */
 import { assert } from '../../base/assert.ts';
-import { checkFormat } from '../../base/format-error.ts';
 import { type Change, type ChangeStep, leavesJoint, StepKind, Transition } from './change.ts';
 import { noBytes } from './message.ts';
 
-const version = 1;
-const headBytes = 4;
+const headBytes = 3;
 const stepBytes = 9;
 const stepsMax = 0xffff;
 
@@ -23,9 +21,8 @@ export function encodeChange(change: Change): Uint8Array {
   assert(steps.length <= stepsMax, 'a change has too many steps');
   const bytes = new Uint8Array(headBytes + steps.length * stepBytes + context.length);
   const view = new DataView(bytes.buffer);
-  view.setUint8(0, version);
-  view.setUint8(1, transition);
-  view.setUint16(2, steps.length, true);
+  view.setUint8(0, transition);
+  view.setUint16(1, steps.length, true);
   let at = headBytes;
   for (const { kind, replica } of steps) {
     assert(Number.isSafeInteger(replica), 'an id must be a safe integer');
@@ -38,20 +35,17 @@ export function encodeChange(change: Change): Uint8Array {
 }
 
 /**
- * Decodes a payload from `encodeChange`. Throws FormatError for another version. Any other invalid
- * content is a bug or a damaged disk, and fails an assertion.
+ * Decodes a payload from `encodeChange`. Invalid content is a bug or a damaged disk,
+ * and fails an assertion.
  */
 export function decodeChange(bytes: Uint8Array): Change {
   if (bytes.length === 0) return { transition: Transition.auto, steps: [], context: noBytes };
-  const [found = 0] = bytes;
-  // In other versions, only the position of the version number is certain.
-  checkFormat('change of a configuration', found, version);
   assert(bytes.length >= headBytes, 'a change must have a header');
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  const transition = Object.values(Transition).find((value) => value === view.getUint8(1));
+  const transition = Object.values(Transition).find((value) => value === view.getUint8(0));
   assert(transition !== undefined, 'unknown transition in a change');
   const steps: ChangeStep[] = [];
-  const count = view.getUint16(2, true);
+  const count = view.getUint16(1, true);
   let at = headBytes;
   assert(bytes.length >= at + count * stepBytes, 'a change must be complete');
   for (let step = 0; step < count; step += 1) {

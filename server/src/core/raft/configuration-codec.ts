@@ -1,24 +1,21 @@
 /**
- * Encodes configurations for snapshots. The format: version, whether the leader leaves a joint
+ * Encodes configurations for snapshots. The format: whether the leader leaves a joint
  * configuration automatically, then voters, outgoing voters, learners and next learners, each as a
  * count (2 bytes) and ids (8 bytes each). Numbers are little-endian.
  */
 import { assert } from '../../base/assert.ts';
-import { checkFormat } from '../../base/format-error.ts';
 import { assertConfiguration, type Configuration } from './configuration.ts';
 
-const version = 1;
 const uint32Count = 2 ** 32;
 
 export function encodeConfiguration(configuration: Configuration): Uint8Array {
   const { voters, outgoing, learners, learnersNext, autoLeave } = configuration;
   const lists = [voters, outgoing, learners, learnersNext];
   const ids = lists.reduce((count, list) => count + list.length, 0);
-  const bytes = new Uint8Array(2 + lists.length * 2 + ids * 8);
+  const bytes = new Uint8Array(1 + lists.length * 2 + ids * 8);
   const view = new DataView(bytes.buffer);
-  bytes[0] = version;
-  bytes[1] = autoLeave ? 1 : 0;
-  let at = 2;
+  bytes[0] = autoLeave ? 1 : 0;
+  let at = 1;
   for (const list of lists) {
     view.setUint16(at, list.length, true);
     at += 2;
@@ -32,17 +29,12 @@ export function encodeConfiguration(configuration: Configuration): Uint8Array {
 }
 
 /**
- * Decodes the result of `encodeConfiguration`. Throws FormatError for another version. Any other
- * invalid content is a bug or a damaged disk, and fails an assertion.
+ * Decodes the result of `encodeConfiguration`. Invalid content is a bug or a damaged disk,
+ * and fails an assertion.
  */
 export function decodeConfiguration(bytes: Uint8Array): Configuration {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
-  const [found] = bytes;
-  assert(found !== undefined, 'a configuration must have a version');
-  // In other versions, only the position of the version number is certain.
-  checkFormat('configuration', found, version);
-  assert(bytes.length >= 2, 'a configuration must have a header');
-  let at = 2;
+  let at = 1;
   const list = (): number[] => {
     assert(at + 2 <= bytes.length, 'a configuration must be complete');
     const count = view.getUint16(at, true);
@@ -59,7 +51,7 @@ export function decodeConfiguration(bytes: Uint8Array): Configuration {
     outgoing: list(),
     learners: list(),
     learnersNext: list(),
-    autoLeave: bytes[1] === 1,
+    autoLeave: bytes[0] === 1,
   };
   assert(at === bytes.length, 'a configuration must have no further bytes');
   assertConfiguration(configuration);

@@ -1,4 +1,5 @@
 import test from 'ava';
+import { dataFormat } from '../../base/format-error.ts';
 import type { NodeId } from '../../base/ids.ts';
 import { standingClock } from '../../node/groups/test/testing-groups.ts';
 import { levels } from '../../schema/levels.ts';
@@ -22,7 +23,7 @@ function gathering(): Gathering {
   });
 }
 
-const request = { name: 'n', zone: '', peerAddress: 'x:1', ...levels };
+const request = { name: 'n', zone: '', peerAddress: 'x:1', ...levels, format: dataFormat };
 
 test('bootstrap begins when all initial members are present, each with its latest key', (t) => {
   const at = gathering();

@@ -1,5 +1,6 @@
 import test from 'ava';
 import { Prng } from '../../../test/prng.ts';
+import { dataFormat } from '../../base/format-error.ts';
 import type { NodeId } from '../../base/ids.ts';
 import { descriptionOf, PlannedCluster } from '../../core/cluster/test/testing-placement.ts';
 import { standingClock } from '../../node/groups/test/testing-groups.ts';
@@ -56,7 +57,15 @@ test('a damaged node is admitted only if each of its groups has a running majori
   const verdict = (replicas: number, reachable: readonly number[], address?: string) => {
     const { map } = new PlannedCluster(['', '', ''], 3, replicas);
     const peerAddress = address ?? map.node(two)?.peerAddress ?? '';
-    const request = { key: '', name: '', zone: '', initialMember: 0, ...levels, peerAddress };
+    const request = {
+      key: '',
+      name: '',
+      zone: '',
+      initialMember: 0,
+      ...levels,
+      format: dataFormat,
+      peerAddress,
+    };
     return rejoinProblem(map, new Set(reachable as NodeId[]), { ...request, replaces: two });
   };
   t.is(verdict(3, [1, 3]), undefined);

@@ -1,4 +1,5 @@
 import test from 'ava';
+import { dataFormat } from '../../base/format-error.ts';
 import type { NodeId } from '../../base/ids.ts';
 import { MemoryDisk } from '../../node/system/memory-disk.ts';
 import type { Hello } from '../../schema/gen/peer.ts';
@@ -19,7 +20,15 @@ function open(disk = new MemoryDisk(), nowMs = (): number => 0): Promise<PeerLog
 }
 
 function hello(life: number, logFrame: number): Hello {
-  const from = { cluster: 'c1', from: three, address: '', heartbeatMs: 100, level: 0, ...levels };
+  const from = {
+    cluster: 'c1',
+    from: three,
+    address: '',
+    heartbeatMs: 100,
+    level: 0,
+    ...levels,
+    format: dataFormat,
+  };
   return { ...from, to: 1 as NodeId, life, lane: 1, logFrame };
 }
 

@@ -13,7 +13,7 @@ import {
   MessageKind,
   noBytes,
 } from '../../core/raft/message.ts';
-import { featureLevels, LevelTooLow, levelOfEntry, levels } from '../../schema/levels.ts';
+import { LevelTooLow, levelOfEntry, levels } from '../../schema/levels.ts';
 import type { Payloads } from './loop/payloads.ts';
 import type { Slice } from './loop/slice.ts';
 import type { Replica } from './replica.ts';
@@ -648,11 +648,11 @@ export abstract class Group<Command, Outcome = unknown> {
   }
 
   #beginLeadership(term: Term, nowMs: number): void {
-    const { timestampMs: lastTimestampMs, level } = this.#logEnd(nowMs);
+    const lastTimestampMs = this.#logEndMs(nowMs);
     const votedMs = this.#votedWallMs(term);
     // A jump of more than `outageMsMax` may come from wrong wall clocks, so it is ignored here. If
     // it was a real outage, `ClockWatch` sets the clock later (semantics 4.33).
-    const canSet = this.clockSetBy !== undefined && level >= featureLevels.setClock;
+    const canSet = this.clockSetBy !== undefined;
     const wallMs = canSet && votedMs - lastTimestampMs > outageMsMax ? lastTimestampMs : votedMs;
     const timestamps = new TimestampClock({ lastTimestampMs, wallMs, nowMs });
     const leadIndex = Number.MAX_SAFE_INTEGER as LogIndex;
@@ -664,10 +664,9 @@ export abstract class Group<Command, Outcome = unknown> {
   }
 
   /** The clock and the level after all entries of the log, of which some are not applied yet. */
-  #logEnd(nowMs: number): { readonly timestampMs: TimestampMs; readonly level: number } {
+  #logEndMs(nowMs: number): TimestampMs {
     let timestampMs =
       this.#lastTimestamp.timestampMs + Math.floor(nowMs - this.#lastTimestamp.sinceMs);
-    let level = this.stateLevel;
     const { log } = this.replica;
     const first = Math.max(log.firstIndex, this.appliedIndex + 1);
     for (const pending of log.entriesFrom(first, Number.POSITIVE_INFINITY)) {
@@ -675,9 +674,8 @@ export abstract class Group<Command, Outcome = unknown> {
       const entry = pending.read as GroupEntry<Command> | undefined;
       if (entry === undefined) continue;
       timestampMs = this.clockSetBy?.(entry.command) ?? Math.max(timestampMs, entry.timestampMs);
-      level = entry.level;
     }
-    return { timestampMs: timestampMs as TimestampMs, level };
+    return timestampMs as TimestampMs;
   }
 
   #endLeadership(): void {

@@ -32,18 +32,11 @@ interface Cursor {
 }
 
 const formatVersion = 1;
-/** The format until all present tuples were sent. */
-const listingVersion = 2;
-/** The format once a partition has split. */
-const splitVersion = 3;
 
 /** Encodes a cursor: a version, then numbers. Needs about 10 bytes per partition. */
 export function encodeCursor({ clusterId, space, places }: Cursor): Uint8Array {
-  const isListing = [...places.values()].some(({ listed }) => listed !== allListed);
-  const hasSplit = [...places.values()].some(({ knownChild }) => knownChild > 0);
-  const version = hasSplit ? splitVersion : isListing ? listingVersion : formatVersion;
   const writer = new Writer(64 + 20 * places.size);
-  writer.uint32(version);
+  writer.uint32(formatVersion);
   writer.string(clusterId);
   writer.uint32(space);
   writer.uint32(places.size);
@@ -51,8 +44,9 @@ export function encodeCursor({ clusterId, space, places }: Cursor): Uint8Array {
     writer.uint32(partition);
     writer.uint64(revision);
     writer.uint32(position);
-    if (version >= listingVersion) writer.uint64(listed);
-    if (hasSplit) writer.uint32(knownChild);
+    // The usual value needs one byte instead of eight.
+    writer.uint64(allListed - listed);
+    writer.uint32(knownChild);
   }
   return writer.finish();
 }
@@ -68,8 +62,7 @@ export function decodeCursor(bytes: Uint8Array): Cursor | undefined {
 }
 
 function read(reader: Reader): Cursor | undefined {
-  const version = reader.uint32();
-  if (version < formatVersion || version > splitVersion) return undefined;
+  if (reader.uint32() !== formatVersion) return undefined;
   const clusterId = reader.string();
   const space = reader.uint32() as SpaceId;
   const places = new Map<PartitionId, Place>();
@@ -77,8 +70,8 @@ function read(reader: Reader): Cursor | undefined {
     const partition = reader.uint32() as PartitionId;
     const revision = reader.uint64() as LogIndex;
     const position = reader.uint32();
-    const listed = version >= listingVersion ? reader.uint64() : allListed;
-    const knownChild = version === splitVersion ? reader.uint32() : 0;
+    const listed = allListed - reader.uint64();
+    const knownChild = reader.uint32();
     places.set(partition, { revision, position, listed, knownChild });
   }
   return reader.position === reader.end ? { clusterId, space, places } : undefined;

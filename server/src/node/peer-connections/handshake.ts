@@ -1,17 +1,14 @@
 /** Decides whether two nodes accept each other: by their cluster, version, number and data. */
+
 import { DecodeError } from '@tuplet/proto';
+import { dataFormat } from '../../base/format-error.ts';
 import type { NodeId } from '../../base/ids.ts';
 import type { Hello, Welcome } from '../../schema/gen/peer.ts';
-import {
-  type LevelRange,
-  levels,
-  levelsText,
-  oldClusterAdvice,
-  supports,
-} from '../../schema/levels.ts';
+import { type LevelRange, levelsText, supports } from '../../schema/levels.ts';
 
 /** Why a node rejects another. The reason is sent in the trailer `tuplet-refusal`. */
 export const rejectionReasons = [
+  // Also for another data format.
   'LEVEL',
   'CLUSTER',
   'WRONG_NODE',
@@ -34,6 +31,8 @@ export interface Rejection {
 
 /** This node's identity, as its peers see it. */
 export interface Self extends LevelRange {
+  /** Its `dataFormat`. */
+  readonly format: number;
   /** The cluster's level. 0: unknown. */
   readonly level: number;
   readonly node: NodeId;
@@ -70,7 +69,9 @@ export function rejectionOfHello(
 ): Rejection | undefined {
   const { from, to } = hello;
   const cluster =
-    clusterRejection(hello.cluster, self.cluster) ?? levelRejection(`node ${from}`, hello, self);
+    formatRejection(`node ${from}`, hello) ??
+    clusterRejection(hello.cluster, self.cluster) ??
+    levelRejection(`node ${from}`, hello, self);
   if (cluster !== undefined) return cluster;
   if (to !== self.node) {
     return { reason: 'WRONG_NODE', message: `this is node ${self.node}, not node ${to}` };
@@ -108,6 +109,7 @@ export function rejectionOfWelcome(
   self: Self,
 ): Rejection | undefined {
   const cluster =
+    formatRejection(`node ${welcome.node}`, welcome) ??
     clusterRejection(welcome.cluster, self.cluster) ??
     levelRejection(`node ${welcome.node}`, welcome, self);
   if (cluster !== undefined) return cluster;
@@ -122,6 +124,16 @@ export function rejectionOfError(error: unknown): Rejection {
   throw error;
 }
 
+/** Returns why a node cannot be in the cluster: its version has another data format. */
+export function formatRejection(
+  name: string,
+  { format }: Pick<Hello, 'format'>,
+): Rejection | undefined {
+  if (format === dataFormat) return undefined;
+  const message = `${name} has data format ${format}, expected format ${dataFormat}: run the same version on all nodes`;
+  return { reason: 'LEVEL', message };
+}
+
 /** Returns why a node cannot be in the cluster: its version does not support the cluster's level. */
 export function levelRejection(
   name: string,
@@ -133,11 +145,7 @@ export function levelRejection(
     const unfit = [other, self].find((range) => level !== 0 && !supports(range, level));
     if (unfit === undefined) continue;
     const who = unfit === self ? 'this node' : name;
-    const fix =
-      level < levels.levelMin
-        ? oldClusterAdvice
-        : `run a version there that supports level ${level}`;
-    const message = `the cluster has level ${level}, but ${who} supports ${levelsText(unfit)}: ${fix}`;
+    const message = `the cluster has level ${level}, but ${who} supports ${levelsText(unfit)}: run a version there that supports level ${level}`;
     return { reason: 'LEVEL', message };
   }
   return undefined;

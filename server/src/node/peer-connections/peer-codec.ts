@@ -56,10 +56,7 @@ export function encodeHello(hello: Hello): Buffer {
   return encodeBuffer(writeGreeting, (writer) => writeHello(writer, hello));
 }
 
-/**
- * Decodes the first message of a lane. Throws FormatError for another format version, otherwise
- * DecodeError.
- */
+/** Decodes the first message of a lane. Throws DecodeError. */
 export function decodeHello(bytes: Uint8Array): Hello {
   return readGreeting(bytes, readHello);
 }
@@ -69,10 +66,7 @@ export function encodeWelcome(welcome: Welcome): Buffer {
   return encodeBuffer(writeGreeting, (writer) => writeWelcome(writer, welcome));
 }
 
-/**
- * Decodes the answer to a lane's hello. Throws FormatError for another format version, otherwise
- * DecodeError.
- */
+/** Decodes the answer to a lane's hello. Throws DecodeError. */
 export function decodeWelcome(bytes: Uint8Array): Welcome {
   return readGreeting(bytes, readWelcome);
 }

@@ -2,7 +2,6 @@
 import type { Clock } from '../../base/environment.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import { type SplitCandidate, splitCandidates } from '../../core/cluster/plan-splits.ts';
-import { featureLevels } from '../../schema/levels.ts';
 import type { MapPort } from '../groups/map-port.ts';
 import type { PeerTransport } from '../peer-transport/peer-transport.ts';
 import type { LoadWatch } from './load-watch.ts';
@@ -41,7 +40,7 @@ export class AutoSplit {
     const { loads, nodes } = watch;
     const { clock, cluster } = this.#options;
     if (this.#state !== 'idle' || loads === 'unknown') return;
-    if (cluster.level < featureLevels.splits || cluster.pendingSplit !== undefined) return;
+    if (cluster.pendingSplit !== undefined) return;
     this.#state = 'planning';
     for (const candidate of splitCandidates(cluster, loads, nodes)) {
       const key = `${candidate.partition} ${candidate.byLoad} ${candidate.isUseful}`;

@@ -111,11 +111,10 @@ export class LoadWatch {
     for (const node of asked) statusOf(node, (status) => status && this.#add(node, status));
   }
 
-  /** Older versions report no load. */
   #add(node: NodeId, status: NodeStatus): void {
     this.version += 1;
     const busy = this.#nodes.get(node)?.busy ?? new Rate(decays.busy);
-    busy.add(0, status.health.busyMs ?? 0);
+    busy.add(0, status.health.busyMs);
     this.#nodes.set(node, { status, busy });
     this.#divideParents();
     for (const { group, term, bytes, work: count = 0 } of status.groups) {

@@ -48,8 +48,6 @@ export interface MapView {
   readonly initialPartitions: number;
   /** The same array until a partition splits. */
   readonly splits: readonly Split[];
-  /** The level of the cluster. */
-  readonly level: number;
   /** Increases with every change of the spaces. */
   readonly epoch: number;
   space(name: string): SpaceRecord | undefined;
@@ -283,10 +281,6 @@ export class SpaceDirectory {
 
   get splits(): readonly Split[] {
     return this.#map.splits;
-  }
-
-  get level(): number {
-    return this.#map.level;
   }
 
   hasPartition(partition: number): boolean {

@@ -1,6 +1,5 @@
 /** Finds the intact snapshots in a data folder. Only reads. */
 import type { Disk } from '../../base/environment.ts';
-import { FormatError } from '../../base/format-error.ts';
 import type { GroupId } from '../../base/ids.ts';
 import { SnapshotDamaged } from './damage.ts';
 import type { SnapshotMark } from './entry.ts';
@@ -81,9 +80,6 @@ async function readOrigins(
       };
       found.set(mark.group, [...known, await withSnapshot(disk, mark, read)]);
     } catch (error) {
-      // If this version can read the newer snapshot, it does not need an older one in another
-      // format.
-      if (error instanceof FormatError && known.length > 0) continue;
       if (!(error instanceof SnapshotDamaged)) throw error;
       damaged.push({ mark, error });
     }

@@ -1,10 +1,10 @@
 /**
  * Reads and writes `log/identity`, which shows at the next start whether the end of the log is lost. It
- * contains the log's format version and salt, which are written once before anything else, and the
+ * contains the data format and the log's salt, which are written once before anything else, and the
  * watermark, which says how much of the log was on disk.
  */
 import type { Disk, DiskFile, Random } from '../../base/environment.ts';
-import { checkFormat } from '../../base/format-error.ts';
+import { checkFormat, dataFormat } from '../../base/format-error.ts';
 import { checksum } from '../system/checksum.ts';
 import { LogDamaged } from './damage.ts';
 import { getInteger, putInteger } from './frame.ts';
@@ -17,7 +17,6 @@ const newIdentityName = `${identityName}.new`;
 const identityBytes = 32;
 /** `TLOG`. */
 const identityMagic = 0x474f4c54;
-const formatVersion = 4;
 
 /**
  * The watermark has its own page. It is overwritten often, and a half-written page must not damage
@@ -67,7 +66,7 @@ export async function readIdentity(disk: Disk): Promise<LogIdentity | undefined>
   if (view.getUint32(identityBytes - 4, true) !== crc) throw damaged('its identity is unreadable');
   if (view.getUint32(0, true) !== identityMagic)
     throw damaged('its identity file has other content');
-  checkFormat('log', view.getUint32(4, true), formatVersion, identityName);
+  checkFormat('log', view.getUint32(4, true), identityName);
   const salt = view.getUint32(8, true);
   return { salt, watermark: decodeWatermark(bytes.subarray(watermarkOffset), salt) };
 }
@@ -104,7 +103,7 @@ async function writeIdentity(disk: Disk, salt: number, watermark: Watermark): Pr
   const bytes = new Uint8Array(watermarkOffset + watermarkPageBytes);
   const view = new DataView(bytes.buffer);
   view.setUint32(0, identityMagic, true);
-  view.setUint32(4, formatVersion, true);
+  view.setUint32(4, dataFormat, true);
   view.setUint32(8, salt, true);
   view.setUint32(identityBytes - 4, checksum(bytes.subarray(0, identityBytes - 4), 0), true);
   bytes.set(encodeWatermark(watermark, salt), watermarkOffset);

@@ -1,16 +1,16 @@
 /**
- * The format of a snapshot file: a header in two parts, chunks, and a footer. A CRC covers every
+ * The format of a snapshot file: a header in three parts, chunks, and a footer. A CRC covers every
  * byte. Each CRC is seeded with the previous one, so a missing, added or moved chunk is detected.
  *
- * `header: magic 4 · version 4 · group 4 · index 8 · term 8 · CRC 4`, the same in every version
+ * `header: magic 4 · format 4 · group 4 · index 8 · term 8 · CRC 4`, the same in every format
  * `origin: CRC 4 · bytes 4 · replica 4 · context`
- * `files: CRC 4 · bytes 4 · number 4 and size 4 of each file that it needs`, only in version 3
+ * `files: CRC 4 · bytes 4 · number 4 and size 4 of each file that it needs`
  * `chunk: CRC 4 · bytes 4 (top bit: the chunk continues in the next piece) · bytes`
  * `footer: CRC 4 · all ones 4 · state hash 8 · chunks 8 · bytes of chunks 8`
  */
 import { assert } from '../../base/assert.ts';
 import type { DiskFile } from '../../base/environment.ts';
-import { checkFormat } from '../../base/format-error.ts';
+import { checkFormat, dataFormat } from '../../base/format-error.ts';
 import { checksum } from '../system/checksum.ts';
 import { SnapshotDamaged } from './damage.ts';
 import type { SnapshotMark } from './entry.ts';
@@ -28,14 +28,11 @@ const snapshotContextBytesMax = 64 * 1_024;
 
 /** `TSNP`. */
 const snapshotMagic = 0x504e5354;
-const formatVersion = 2;
-/** The version of a snapshot that needs files. Others stay readable for older servers. */
-const filesVersion = 3;
 const namedFileBytes = 8;
 const headerBytes = 32;
 const pieceHeaderBytes = 8;
 const replicaBytes = 4;
-/** Maximum size of both parts of the header, in bytes. */
+/** Maximum size of the first two parts of the header, in bytes. */
 const headerBytesMax = headerBytes + pieceHeaderBytes + replicaBytes + snapshotContextBytesMax;
 const footerBytes = pieceHeaderBytes + 24;
 const moreBit = 0x80000000;
@@ -70,11 +67,11 @@ export class SnapshotEncoder {
   #pieces = 0;
   #bytes = 0;
 
-  header(mark: SnapshotMark, hasFiles = false): Uint8Array {
+  header(mark: SnapshotMark): Uint8Array {
     const bytes = new Uint8Array(headerBytes);
     const view = new DataView(bytes.buffer);
     view.setUint32(0, snapshotMagic, true);
-    view.setUint32(4, hasFiles ? filesVersion : formatVersion, true);
+    view.setUint32(4, dataFormat, true);
     view.setUint32(8, mark.group, true);
     putInteger(view, 12, mark.index);
     putInteger(view, 20, mark.term);
@@ -93,7 +90,7 @@ export class SnapshotEncoder {
     return this.#seal(bytes, replicaBytes + context.length);
   }
 
-  /** The third part of the header, if there are files. */
+  /** The third part of the header. */
   files(files: NamedFiles): Uint8Array {
     const bytes = new Uint8Array(pieceHeaderBytes + files.size * namedFileBytes);
     const view = viewOf(bytes);
@@ -158,7 +155,7 @@ export class SnapshotReader {
 
   /** Reads only the header. */
   async readOrigin(expected: SnapshotMark): Promise<SnapshotOrigin> {
-    const hasFiles = await this.#readHeader(expected);
+    await this.#readHeader(expected);
     const head = await this.#take(pieceHeaderBytes);
     const size = viewOf(head).getUint32(4, true);
     if (size < replicaBytes || size > replicaBytes + snapshotContextBytesMax)
@@ -167,7 +164,8 @@ export class SnapshotReader {
     this.#check(bytes);
     const context = bytes.slice(pieceHeaderBytes + replicaBytes);
     const origin = { replica: viewOf(bytes).getUint32(pieceHeaderBytes, true), context };
-    return hasFiles ? { ...origin, files: await this.#readFiles() } : origin;
+    const files = await this.#readFiles();
+    return files.size > 0 ? { ...origin, files } : origin;
   }
 
   async #readFiles(): Promise<NamedFiles> {
@@ -215,8 +213,7 @@ export class SnapshotReader {
     }
   }
 
-  /** Resolves with whether the snapshot needs files. */
-  async #readHeader(expected: SnapshotMark): Promise<boolean> {
+  async #readHeader(expected: SnapshotMark): Promise<void> {
     const header = await this.#take(headerBytes);
     const view = viewOf(header);
     this.#crc = checksum(header.subarray(0, headerBytes - 4), 0);
@@ -224,14 +221,12 @@ export class SnapshotReader {
       throw this.#damaged('the checksum of its header is wrong');
     if (view.getUint32(0, true) !== snapshotMagic)
       throw this.#damaged('the file is not a snapshot');
-    const version = view.getUint32(4, true);
-    if (version !== formatVersion) checkFormat('snapshot file', version, filesVersion, this.#name);
+    checkFormat('snapshot file', view.getUint32(4, true), this.#name);
     const names = [view.getUint32(8, true), getInteger(view, 12), getInteger(view, 20)];
     if (names.join() !== [expected.group, expected.index, expected.term].join()) {
       throw this.#damaged(`its header names another group, index or term (${names.join(', ')})`);
     }
     this.#offset = headerBytes;
-    return version === filesVersion;
   }
 
   async #piece(size: number): Promise<Uint8Array> {

@@ -59,9 +59,9 @@ export class SnapshotWriter {
     const writer = new SnapshotWriter(options, file);
     try {
       const { files = new Map() } = origin;
-      await writer.#put(writer.#encoder.header(mark, files.size > 0));
+      await writer.#put(writer.#encoder.header(mark));
       await writer.#put(writer.#encoder.origin(origin));
-      if (files.size > 0) await writer.#put(writer.#encoder.files(files));
+      await writer.#put(writer.#encoder.files(files));
     } catch (error) {
       await file.close();
       if (isFull(error)) await removeIfThere(disk, unfinishedName);

@@ -3,8 +3,7 @@
  * open file: it excludes servers in this process and in other containers, and the kernel releases it
  * when the process ends. Network file systems without locks offer no protection.
  *
- * A file with a process id would not work, because ids mean nothing in another container. A lock of
- * fcntl(2) would not exclude older servers, which hold flock(2): Linux keeps the two kinds apart.
+ * A file with a process id would not work, because ids mean nothing in another container.
  */
 import * as fs from 'node:fs';
 import { constants } from 'node:os';

@@ -135,7 +135,7 @@ test('a backup from a folder has the newest snapshot and all entries, and change
   t.is(manifest.tuples, 2);
   t.deepEqual(
     Object.keys(manifest.groups[0] ?? {}),
-    ['group', 'file', 'bytes', 'sha256', 'index', 'stampMs'],
+    ['group', 'file', 'bytes', 'sha256', 'index', 'timestampMs'],
     'these names are part of the format, which other versions and scripts read',
   );
 });

@@ -53,9 +53,6 @@ test('a cluster can replace its nodes a thousand times, and its map stops growin
     [1, 2, 1_001, 1_002, 1_004].map((node) => map.wasRemoved(node as NodeId)),
     [false, true, true, false, false],
   );
-  t.like(cluster.apply({ kind: 'set-level', level: 19, held: true }), {
-    problem: { reason: 'LEVEL_UNSUPPORTED' },
-  });
 });
 
 test('a full map keeps a removed node until it has lost its replica of the map', (t) => {
@@ -64,15 +61,6 @@ test('a full map keeps a removed node until it has lost its replica of the map',
   cluster.apply({ kind: 'set-node', node: 9 as NodeId, state: 'removed' });
   t.like(cluster.apply(oneMore), { problem: { reason: 'NODES_EXHAUSTED' } });
   cluster.settle();
-  t.like(cluster.apply(oneMore), { node: { id: 256 } });
-});
-
-test('below level 20, node numbers end at 255', (t) => {
-  const cluster = new PlannedCluster(['', '', ''], 1, 3);
-  cluster.apply({ kind: 'set-level', level: 19, held: true });
-  while (cluster.map.nodes().length < nodesMax) remove(cluster, cluster.join());
-  t.like(cluster.apply(oneMore), { problem: { reason: 'NODES_EXHAUSTED' } });
-  cluster.apply({ kind: 'set-level', level: 20, held: true });
   t.like(cluster.apply(oneMore), { node: { id: 256 } });
 });
 

@@ -96,7 +96,7 @@ export class Search implements RowObserver {
 
   /** How many tuples were compared, and by which index they were found. */
   get plan(): SearchPlan {
-    return { examined: this.#looked, index: [], indexName: this.#index };
+    return { examined: this.#looked, index: this.#index ?? '' };
   }
 
   /** Whether a row costs much more than usual. */

@@ -11,21 +11,13 @@ import {
   timestampOfMs,
 } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import { mergeQuotas } from '../../../core/cluster/merge-quotas.ts';
 import { failuresMaxOf, withHistoryOf } from '../../../core/cluster/space-checks.ts';
 import type { MapPort } from '../../../node/groups/map-port.ts';
 import { type Failure, invalid, isFailure, noSpace } from '../../../node/router/failure.ts';
 import type { Answer } from '../../../node/router/request.ts';
 import type { Router } from '../../../node/router/router.ts';
 import type { SpaceDirectory } from '../../../node/router/routing.ts';
-import type {
-  SetQuotasCommand,
-  SpaceQuotas,
-  SpaceRecord,
-  SpaceSettings,
-  Split,
-} from '../../../schema/gen/map.ts';
-import { featureLevels } from '../../../schema/levels.ts';
+import type { SpaceQuotas, SpaceRecord, SpaceSettings, Split } from '../../../schema/gen/map.ts';
 import type { AccessMap } from '../../access/access-control.ts';
 import type { Caller } from '../../access/caller.ts';
 import { callerOf, clientText } from '../authenticate.ts';
@@ -36,7 +28,7 @@ import { failureOf, grpcErrorOf, isRejection } from '../status.ts';
 import { accessMethods } from './access-admin.ts';
 import { type StreamName, type StreamPorts, streamMethods } from './admin-streams.ts';
 import { type ClusterPorts, clusterMethods } from './cluster-admin.ts';
-import { catchUp, changeMap, problemFailure } from './map-failure.ts';
+import { changeMap } from './map-failure.ts';
 
 interface PartitionState {
   readonly partition: number;
@@ -184,7 +176,7 @@ const spaceMethods: AdminMethods<
       quotas: quotasOf(quotas, 'quotas'),
       kept: { ...(kept ?? none), takeLimits: true, fair: true },
     };
-    await changeMap(ports, await atLevel({ kind: 'set-quotas', name, ...change }, ports), 'done');
+    await changeMap(ports, { kind: 'set-quotas', name, ...change }, 'done');
     changed(`set the quotas of space ${name}`);
     // The caller may read the quotas through this node right away.
     await new Promise(ports.spaces.checkMap);
@@ -250,29 +242,10 @@ const nodeMethods: AdminMethods<'describeNode' | 'explainTake'> = {
     );
     if (isFailure(answer)) throw new RejectedError(answer);
     const found = answer.kind === 'counted' ? (answer.searches ?? []) : [];
-    const searches = found
-      .map(({ index, indexName, ...search }) => ({
-        ...search,
-        index: indexName ?? index.join(', '),
-      }))
-      .sort((one, other) => one.partition - other.partition);
+    const searches = found.sort((one, other) => one.partition - other.partition);
     return { searches };
   },
 };
-
-/**
- * At level 16, the map cannot merge a change of quotas, so this node does it. As in older
- * versions, one of two simultaneous changes can then be lost.
- */
-async function atLevel(command: SetQuotasCommand, ports: AdminPorts): Promise<SetQuotasCommand> {
-  const { map, spaces, cluster } = ports;
-  if (cluster.map.level >= featureLevels.keptQuotas) return command;
-  await catchUp(spaces);
-  if (cluster.map.level >= featureLevels.keptQuotas) return command;
-  const quotas = mergeQuotas(map.space(command.name)?.settings.quotas, command);
-  if (quotas !== undefined && 'reason' in quotas) throw new RejectedError(problemFailure(quotas));
-  return { ...command, quotas, kept: undefined };
-}
 
 /** The map recognizes a repeated request by its id. */
 function identityOf(requestId: Uint8Array): { readonly requestId?: string } {

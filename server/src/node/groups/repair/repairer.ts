@@ -10,7 +10,6 @@ import { largeMemoryBytesMax, tickMs } from '../../../base/limits.ts';
 import type { PartitionState } from '../../../core/partition/partition-state.ts';
 import { votersOf } from '../../../core/raft/configuration.ts';
 import type { Copy } from '../../../schema/gen/coordination.ts';
-import { featureLevels } from '../../../schema/levels.ts';
 import { FileDamaged } from '../../storage/damage.ts';
 import type { HostOptions } from '../host-options.ts';
 import type { HostParts } from '../host-parts.ts';
@@ -197,9 +196,7 @@ export class Repairer {
         message: `${what} has lost ${lostJobs} jobs of its histories`,
       });
     if (damage === undefined) return;
-    const upgrade =
-      group.state.level < featureLevels.repair ? ', and for `tuplet cluster upgrade`' : '';
-    const rest = isOpen ? `; waiting for a replica that has the rest${upgrade}` : '';
+    const rest = isOpen ? '; waiting for a replica that has the rest' : '';
     onWarning?.(`${what}: ${damage.message}${restored > 0 ? `; ${copied}` : ''}${rest}`);
   }
 

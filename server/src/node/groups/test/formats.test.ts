@@ -27,23 +27,22 @@ async function written(write: (storage: Storage, next: LogIndex) => Promise<void
   return world;
 }
 
-function entry(group: GroupId, payload: Uint8Array, kind: EntryKind = EntryKind.normal) {
+function entry(group: GroupId, payload: Uint8Array) {
   return async (storage: Storage, index: LogIndex): Promise<void> => {
-    const entries = [new Entry(9, index, kind, payload)];
+    const entries = [new Entry(9, index, EntryKind.normal, payload)];
     await storage.log.save({ group, entries });
   };
 }
 
 /** Writes the newest snapshot again, with a changed byte near its beginning. */
-function snapshot(group: GroupId, change: (chunk: Uint8Array, context: Uint8Array) => void) {
+function snapshot(group: GroupId, change: (chunk: Uint8Array) => void) {
   return async (storage: Storage): Promise<void> => {
     const chunks: Uint8Array[] = [];
     for await (const chunk of storage.snapshots.chunksOf(group)) chunks.push(chunk.slice());
     const summary = storage.snapshots.newest(group);
     if (summary === undefined || chunks[0] === undefined) throw new Error('there is a snapshot');
-    const origin = { ...summary, context: summary.context.slice() };
-    change(chunks[0], origin.context);
-    const writer = await storage.snapshots.begin({ ...summary.mark, term: 8 as Term }, origin);
+    change(chunks[0]);
+    const writer = await storage.snapshots.begin({ ...summary.mark, term: 8 as Term }, summary);
     for (const chunk of chunks) await writer.add(chunk);
     await storage.complete(writer, group === map ? hash64(chunks[0]) : summary.stateHash);
   };
@@ -53,9 +52,7 @@ async function rejected(t: ExecutionContext, world: HostWorld, told: RegExp): Pr
   const files = world.disk.files();
   const error = await t.throwsAsync(world.start(), { instanceOf: FormatError });
   t.regex(error?.message ?? '', told);
-  const fix = told.source.includes('level')
-    ? 'lower the level first: `tuplet cluster downgrade`'
-    : 'choose another folder with --data';
+  const fix = 'lower the level first: `tuplet cluster downgrade`';
   const place = { dataDir: '/data', listens: {} };
   t.deepEqual(explainStart(error, place), {
     code: exitCodes.permanent,
@@ -68,14 +65,14 @@ test('an entry of another level is rejected with its file, both levels and a fix
   // All that is known of another level is where its number is.
   const world = await written(entry(partition, Uint8Array.of(0x08, 77, 0xff, 0xff)), partition);
   const told =
-    /^log\/00000000000\d: the log entry has level 77, this version reads levels? 16( to \d+)?$/;
+    /^log\/00000000000\d: the log entry has level 77, this version reads levels? 1( to \d+)?$/;
   await rejected(t, world, told);
 });
 
 test('a cluster map entry of another level is rejected the same way', async (t) => {
   const world = await written(entry(map, Uint8Array.of(0x08, 77)), map);
   const told =
-    /^log\/00000000000\d: the cluster map's log entry has level 77, this version reads levels? 16( to \d+)?$/;
+    /^log\/00000000000\d: the cluster map's log entry has level 77, this version reads levels? 1( to \d+)?$/;
   await rejected(t, world, told);
 });
 
@@ -87,7 +84,7 @@ test('a snapshot of another level is rejected with its file, both levels and a f
     partition,
   );
   const told =
-    /^snapshots\/001-\d+-\d+8: the snapshot has level 77, this version reads levels? 16( to \d+)?$/;
+    /^snapshots\/001-\d+-\d+8: the snapshot has level 77, this version reads levels? 1( to \d+)?$/;
   await rejected(t, world, told);
 });
 
@@ -99,25 +96,6 @@ test('a cluster map snapshot of another level is rejected the same way', async (
     map,
   );
   const told =
-    /^snapshots\/000-\d+-\d+8: the cluster map's snapshot has level 77, this version reads levels? 16( to \d+)?$/;
-  await rejected(t, world, told);
-});
-
-test('a configuration change of another format is rejected the same way', async (t) => {
-  const world = await written(entry(partition, Uint8Array.of(77), 1), partition);
-  const told =
-    /^log\/00000000000\d: the change of a configuration has format 77, this version reads format 1$/;
-  await rejected(t, world, told);
-});
-
-test('a configuration of another format in a snapshot is rejected the same way', async (t) => {
-  const world = await written(
-    snapshot(partition, (_, context) => {
-      context[0] = 77;
-    }),
-    partition,
-  );
-  const told =
-    /^snapshots\/001-\d+-\d+8: the configuration has format 77, this version reads format 1$/;
+    /^snapshots\/000-\d+-\d+8: the cluster map's snapshot has level 77, this version reads levels? 1( to \d+)?$/;
   await rejected(t, world, told);
 });

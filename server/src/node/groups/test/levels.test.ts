@@ -1,4 +1,5 @@
 /** Clusters whose level changes. A level is in effect on each node when it has applied the change. */
+
 import test from 'ava';
 import { HostCluster } from '../../../../sim/host-cluster.ts';
 import {
@@ -9,6 +10,7 @@ import {
   tupleOf,
 } from '../../../../sim/host-world.ts';
 import type { ClusterNode } from '../../../../sim/partition/cluster-node.ts';
+import { nextLevel, supportLevelsUpTo } from '../../../../test/supported-levels.ts';
 import { present } from '../../../base/assert.ts';
 import type { CallId, PartitionId, SessionId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
@@ -19,6 +21,7 @@ import { LevelTooLow, levels } from '../../../schema/levels.ts';
 
 const p1 = 1 as PartitionId;
 const p2 = 2 as PartitionId;
+supportLevelsUpTo(nextLevel);
 const { levelMin: low, levelMax: high } = levels;
 
 /** Changes the map through its leader, which is one of these nodes. */

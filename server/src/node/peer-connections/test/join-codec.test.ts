@@ -3,6 +3,7 @@ import { fileURLToPath } from 'node:url';
 import { loadSync, type MessageTypeDefinition } from '@grpc/proto-loader';
 import { DecodeError } from '@tuplet/proto';
 import test from 'ava';
+import { dataFormat } from '../../../base/format-error.ts';
 import type { NodeId } from '../../../base/ids.ts';
 import { decodeMessage } from '../../../base/wire-fields.ts';
 import {
@@ -36,6 +37,7 @@ const request: JoinRequest = {
   initialMember: 3,
   replaces: 2 as NodeId,
   ...levels,
+  format: dataFormat,
 };
 const answer: JoinResponse = {
   cluster: 'c'.repeat(32),

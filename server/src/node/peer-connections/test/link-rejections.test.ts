@@ -2,6 +2,7 @@ import { status } from '@grpc/grpc-js';
 import test, { type ExecutionContext } from 'ava';
 import { endOf } from '../../../../test/transport/end-of.ts';
 import { nodeId, pair, TestNode, TestWire } from '../../../../test/transport/links.ts';
+import { dataFormat } from '../../../base/format-error.ts';
 import { levels } from '../../../schema/levels.ts';
 import { Lane } from '../lane.ts';
 import { encodeHello, writeFrames } from '../peer-codec.ts';
@@ -118,6 +119,7 @@ test('a node with the same number as this one is rejected', async (t) => {
     heartbeatMs: 100,
     level: 0,
     ...levels,
+    format: dataFormat,
   } as const;
   const { code, details, metadata } = await endOf(a.address, encodeHello(hello));
   t.is(code, status.FAILED_PRECONDITION);

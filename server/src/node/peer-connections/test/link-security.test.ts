@@ -2,6 +2,7 @@ import { Channel, ChannelCredentials, status } from '@grpc/grpc-js';
 import test from 'ava';
 import { Authority } from '../../../../test/transport/authority.ts';
 import { nodeId, pair, TestNode } from '../../../../test/transport/links.ts';
+import { dataFormat } from '../../../base/format-error.ts';
 import { levels } from '../../../schema/levels.ts';
 import { Lane } from '../lane.ts';
 import { OutgoingCall } from '../outgoing-call.ts';
@@ -124,6 +125,7 @@ test('a peer without a certificate or without TLS is rejected', async (t) => {
         heartbeatMs: 100,
         level: 0,
         ...levels,
+        format: dataFormat,
       };
       call.send(encodeHello({ ...hello, lane: Lane.raft }));
     });

@@ -3,6 +3,7 @@ import { status } from '@grpc/grpc-js';
 import test from 'ava';
 import { Prng } from '../../../../test/prng.ts';
 import { nodeId, pair, TestNode, TestWire } from '../../../../test/transport/links.ts';
+import { dataFormat } from '../../../base/format-error.ts';
 import { writeSendSnapshotRequest } from '../../../schema/gen/peer.ts';
 import { levels } from '../../../schema/levels.ts';
 import { Lane, laneRules } from '../lane.ts';
@@ -294,6 +295,7 @@ test('a snapshot that differs from its announced size is incomplete', async (t) 
         heartbeatMs: 100,
         level: 0,
         ...levels,
+        format: dataFormat,
       },
       rules: laneRules,
     },

@@ -4,6 +4,7 @@ import { loadSync, type MessageTypeDefinition } from '@grpc/proto-loader';
 import { DecodeError } from '@tuplet/proto';
 import test from 'ava';
 import fc from 'fast-check';
+import { dataFormat } from '../../../base/format-error.ts';
 import type { NodeId } from '../../../base/ids.ts';
 import { heartbeatMsMax } from '../../../base/limits.ts';
 import { decodeMessage } from '../../../base/wire-fields.ts';
@@ -45,7 +46,12 @@ const cluster = fc.string({ maxLength: 40, unit: 'grapheme-ascii' });
 const address = fc.constantFrom('', 'a:1', '[::1]:7448', `${'h'.repeat(253)}:65535`);
 const heartbeatMs = fc.integer({ min: 1, max: heartbeatMsMax });
 const level = fc.integer({ min: 1, max: 300 });
-const someLevels = { levelMax: level, levelMin: fc.nat(300), level: fc.nat(300) } as const;
+const someLevels = {
+  format: fc.nat(300),
+  levelMax: level,
+  levelMin: fc.nat(300),
+  level: fc.nat(300),
+} as const;
 const bytes = fc.uint8Array({ minLength: 1, maxLength: 300 });
 
 function helloWith(lane: fc.Arbitrary<Hello['lane']>): fc.Arbitrary<Hello> {
@@ -75,6 +81,7 @@ const someHello = {
   heartbeatMs: 100,
   level: 0,
   ...levels,
+  format: dataFormat,
 } as const;
 const laneHello = helloWith(fc.constantFrom(...lanes));
 const anyWelcome: fc.Arbitrary<Welcome> = fc.record(
@@ -104,13 +111,20 @@ test('hello messages are decoded unchanged, and follow the contract', (t) => {
   const hello: Hello = { ...someHello, lane: 2 };
   t.like(isOfContract('LinkRequest', encodeHello(hello)), {
     hello: {
-      ...{ ...levels, cluster: 'c1', from: 1, to: 2, life: 3, lane: 2 },
+      ...{ ...levels, format: dataFormat, cluster: 'c1', from: 1, to: 2, life: 3, lane: 2 },
       address: 'a:1',
     },
   });
-  const answer = { cluster: 'c1', node: 2, life: 3, level: 0, ...levels } as Welcome;
+  const answer = {
+    cluster: 'c1',
+    node: 2,
+    life: 3,
+    level: 0,
+    ...levels,
+    format: dataFormat,
+  } as Welcome;
   t.like(isOfContract('LinkResponse', encodeWelcome(answer)), {
-    welcome: { ...levels, cluster: 'c1', node: 2, life: 3 },
+    welcome: { ...levels, format: dataFormat, cluster: 'c1', node: 2, life: 3 },
   });
 });
 

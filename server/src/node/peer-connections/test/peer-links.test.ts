@@ -1,6 +1,7 @@
 import test from 'ava';
 import { freePorts } from '../../../../test/cluster/free-ports.ts';
 import { nodeId, pair, TestNode, TestWire } from '../../../../test/transport/links.ts';
+import { dataFormat } from '../../../base/format-error.ts';
 import { levels } from '../../../schema/levels.ts';
 import { Lane, type LaneRule, laneRules } from '../lane.ts';
 import { Dialled } from '../peer-client.ts';
@@ -179,6 +180,7 @@ test('a link breaks if one of its two connections ends', async (t) => {
         heartbeatMs: 100,
         level: 0,
         ...levels,
+        format: dataFormat,
       },
       rules: laneRules,
     },

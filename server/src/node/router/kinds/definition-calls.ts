@@ -68,7 +68,7 @@ export class DefinitionsCall extends RepeatableCall {
 }
 
 /** Sorts definitions by their first tags. */
-export function byName(definitions: readonly Definition[]): Definition[] {
+function byName(definitions: readonly Definition[]): Definition[] {
   const nameOf = ({ tags: [first = null] }: Definition): string => valueText(first);
   return definitions.toSorted((one, other) => (nameOf(one) < nameOf(other) ? -1 : 1));
 }

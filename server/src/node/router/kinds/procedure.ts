@@ -17,12 +17,6 @@ export function* ask(request: Request): Procedure<Success> {
   return answer as Success;
 }
 
-/** A procedure that needs no call. */
-export function* answered(answer: Answer): Procedure {
-  yield [];
-  return answer;
-}
-
 function unfinished(why: string): Failure {
   return { reason: 'OUTCOME_UNKNOWN', message: `the call has not finished; repeat it: ${why}` };
 }

@@ -84,9 +84,6 @@ export function* removeReader(space: RoutedSpace, name: string): Procedure {
 /** With an id, leaves the events of a reader that a program has created again meanwhile. */
 function* removeEvents(space: RoutedSpace, name: string, id: number | undefined): Procedure<void> {
   const events = eventsOf(space, name, id);
-  // Below level 18, there are none, and the next call would fail.
-  const counted = yield* ask({ kind: 'count', ...events });
-  if (counted.kind !== 'counted' || counted.count === 0) return;
   const change = { kind: 'cancel', reason: `reader ${name} was removed` } as const;
   yield* ask({ kind: 'change-jobs', ...events, change, waitMs: Number.POSITIVE_INFINITY });
 }

@@ -61,7 +61,6 @@ testWith([...container, 'true'], 'a server in another container locks the folder
   t.throws(() => lockFolder(root), { message: /\(pid 1\)/ });
 });
 
-// Servers up to 0.9.0 lock the file with this command.
 testWith(['flock', '--version'], 'old and new servers exclude each other', async (t) => {
   const root = folder(t);
   const path = join(root, 'lock');
