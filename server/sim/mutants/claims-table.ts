@@ -6,8 +6,6 @@ const settle = 'server/dist/src/core/partition/jobs/settle.js';
 const life = 'server/dist/src/core/partition/jobs/job-life.js';
 const job = 'server/dist/src/core/partition/jobs/job.js';
 const outbox = 'server/dist/src/core/partition/outbox.js';
-const groups = 'server/dist/src/core/partition/legacy/ordered-groups.js';
-const limits = 'server/dist/src/core/partition/legacy/take-limits.js';
 const queue = 'server/dist/src/core/partition-leader/queues/queue.js';
 const queuesOfLeader = 'server/dist/src/core/partition-leader/queues/queues.js';
 const keyed = 'server/dist/src/core/partition/definitions/keyed-changes.js';
@@ -24,15 +22,6 @@ function several(name: string, ...edits: readonly Edit[]): Mutant {
 function one(name: string, file: string, find: string, replace: string): Mutant {
   return several(name, { file, find, replace });
 }
-
-/**
- * Disables the space's own checks of its groups: they would end a run before a checker sees the
- * bug.
- */
-const unchecked: readonly Edit[] = [
-  { file: groups, find: '    verify() {', replace: '    verify() {\n        return;' },
-  { file: load, find: 'if (!state.groups.load())', replace: 'if (!state.groups.load() && false)' },
-];
 
 const ends: readonly Mutant[] = [
   one('a stale token is accepted', settle, 'rows.revision(row) === revision && ', ''),
@@ -227,60 +216,6 @@ const definitions: readonly Mutant[] = [
   ),
 ];
 
-/** The ordered groups of older versions. */
-const order: readonly Mutant[] = [
-  one(
-    'the next tuple of a group is ready before its own delay is over',
-    life,
-    'if (dueMs < never && dueMs > timestampMs)',
-    'if (false)',
-  ),
-  several(
-    'the second tuple of a group is handed out beside the first',
-    { file: life, find: 'if (group > 0 && groups.isBusy(group))', replace: 'if (false)' },
-    ...unchecked,
-  ),
-  several(
-    'the next tuple of a group never becomes ready',
-    {
-      file: life,
-      find: 'state.tuples.remove(row);\n    if (next !== noRow)\n        giveTurn(state, next);',
-      replace: 'state.tuples.remove(row);',
-    },
-    ...unchecked,
-  ),
-  one(
-    'the youngest tuple of a group is next',
-    'server/dist/src/core/partition/legacy/age-queue.js',
-    'const at = this.#placeOf(counter);',
-    'const at = this.#next;',
-  ),
-];
-
-/** Disables the space's own check of its limits. */
-const unlimited: Edit = {
-  file: limits,
-  find: '    verify() {',
-  replace: '    verify() {\n        return;',
-};
-
-const takeLimits: readonly Mutant[] = [
-  several(
-    'claimed tuples do not count towards their take limit',
-    {
-      file: limits,
-      find: 'limit.atOnce - held + leaving',
-      replace: 'limit.atOnce + leaving',
-    },
-    unlimited,
-  ),
-  several(
-    'a take stops counting too early',
-    { file: limits, find: 'endMs > timestampMs)', replace: 'endMs > timestampMs + 300)' },
-    unlimited,
-  ),
-];
-
 const elsewhere: readonly Mutant[] = [
   several(
     'resent results are written again',
@@ -344,7 +279,5 @@ export const claimMutants: readonly Mutant[] = [
   ...steps,
   ...times,
   ...definitions,
-  // Only this world has levels at which the old rules apply.
-  ...[...order, ...takeLimits].map((mutant): Mutant => ({ ...mutant, world: 'cluster' })),
   ...elsewhere,
 ];

@@ -12,12 +12,7 @@ export function one(name: string, file: string, find: string, replace: string): 
 }
 
 export const shopMutants: readonly Mutant[] = [
-  one(
-    'any take gets a stopped job',
-    life,
-    '(options?.canEnd ?? options?.endsStopped) === true',
-    'true',
-  ),
+  one('any take gets a stopped job', life, 'options?.canEnd === true', 'true'),
   one('a stop does not end a delay', life, "if (from === 'delayed')", 'if (false)'),
   one(
     'a stop of a claimed job is lost',

@@ -1,13 +1,12 @@
 /**
- * Sets and lists definitions (protocol K1), and converts the rules of older versions. It handles one call at a
- * time, so each one is decided with the definitions that all earlier ones have left.
+ * Sets and lists definitions (protocol K1). It handles one call at a time, so each one is decided with the
+ * definitions that all earlier ones have left.
  */
 import { decodeTuple, Fifo, identityOfValue, type Template, valueText } from '@tuplet/proto';
 import type { RouterId, SpaceId } from '../../base/ids.ts';
 import { definitionsBytesMax } from '../../base/limits.ts';
 import type { Answer, DefinitionCall } from '../../schema/gen/coordination.ts';
-import type { Definition, RequestRejection, SpaceDefinition } from '../../schema/gen/log.ts';
-import { featureLevels } from '../../schema/levels.ts';
+import type { Definition, RequestRejection } from '../../schema/gen/log.ts';
 import { type Conflict, existingKeys } from '../partition/definitions/define.ts';
 import {
   areEqual,
@@ -18,7 +17,6 @@ import {
 } from '../partition/definitions/definition.ts';
 import type { Defined } from '../partition/definitions/definitions.ts';
 import { keyText } from '../partition/definitions/keyed-changes.ts';
-import { definitionsOfRulesIn, hasOldRules } from '../partition/legacy/convert-rules.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import { definitionBlocker } from '../partition/splits/blockers.ts';
 import { isDropped, lackOfRoom, spaceDropped } from './admission.ts';
@@ -38,8 +36,6 @@ export class DefineCalls {
   readonly #waiting = new Fifo<Asked>();
   /** Whether an entry is in flight. */
   isBusy = false;
-  /** The epoch of the map whose rules are converted. */
-  #convertedEpoch: number | undefined;
   /** The definitions that must get `isUsedWhole`. */
   readonly #usedWhole = new Set<Defined>();
 
@@ -65,8 +61,8 @@ export class DefineCalls {
    * key, its tags will not split.
    */
   keepWhole(space: SpaceId, { alternatives }: Template): void {
-    const { state, ports } = this.#context;
-    if (!state.definitions.hasSpace(space) || ports.map.level < featureLevels.splits) return;
+    const { state } = this.#context;
+    if (!state.definitions.hasSpace(space)) return;
     const hashes = new Set<number | undefined>();
     for (const pattern of alternatives)
       for (const tag of tagKeys(pattern) ?? []) {
@@ -87,7 +83,6 @@ export class DefineCalls {
 
   /** Call it often, before writes. */
   resume(): void {
-    if (!this.isBusy) this.#convertRules();
     if (!this.isBusy && this.#usedWhole.size > 0) this.#logUse();
     while (!this.isBusy && this.#waiting.size > 0) {
       const asked = this.#waiting.shift() as Asked;
@@ -115,34 +110,10 @@ export class DefineCalls {
     );
   }
 
-  #convertRules(): void {
-    const { state, ports } = this.#context;
-    const { map } = ports;
-    if (map.level < featureLevels.definitions) return;
-    if (map.epoch === this.#convertedEpoch && !hasOldRules(state)) return;
-    this.#convertedEpoch = map.epoch;
-    const definitions = map.spaces().flatMap((record): SpaceDefinition[] => {
-      const { id: space } = record;
-      if (state.definitions.hasSpace(space) || state.dropped.has(space)) return [];
-      const all = definitionsOfRulesIn(record, state.family.root, map.initialPartitions);
-      return all.map((definition) => ({ kind: 'definition', space, definition }));
-    });
-    if (definitions.length === 0 && !hasOldRules(state)) return;
-    this.isBusy = true;
-    this.#context.propose({ kind: 'convert-rules', definitions }, () => this.#next());
-  }
-
   /** Undefined if the definition must be logged. */
   #answerNow({ space, definition, canChange }: DefinitionCall): Answer | undefined {
-    const { state, ports } = this.#context;
+    const { state } = this.#context;
     if (isDropped(this.#context, space)) return spaceDropped;
-    // The rules that this node knows could be incomplete.
-    if (ports.map.level < featureLevels.definitions || ports.map.spaceById(space) === undefined)
-      return {
-        kind: 'rejected',
-        reason: 'NO_LEADER',
-        message: 'the cluster map has just changed; try again',
-      };
     if (definition === undefined)
       return {
         kind: 'definitions',

@@ -7,15 +7,12 @@ import type { RequestRejection, SettledClaim } from '../../schema/gen/log.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import { noRow } from '../partition/tuples/rows.ts';
 
-/**
- * Size of these tuples with their steps and failures, and of the next ones in their ordered groups, in bytes.
- * Those that are gone count as 0.
- */
+/** Size of these tuples with their steps and failures, in bytes. Those that are gone count as 0. */
 export function touchedBytes(state: PartitionState, tuples: readonly TupleId[]): number {
   let bytes = 0;
   for (const tuple of tuples) {
     const row = state.tuples.rowOf(tuple);
-    if (row !== noRow) bytes += state.answerBytes(row) + state.groups.nextBytes(row);
+    if (row !== noRow) bytes += state.answerBytes(row);
   }
   return bytes;
 }

@@ -10,7 +10,6 @@ import {
   encodeTuple,
   eventTag,
   FieldOffsets,
-  hash64,
   isCanonicalTuple,
   isProblem,
   limits,
@@ -26,7 +25,6 @@ import { assert } from '../../base/assert.ts';
 import type { PartitionId, Slot } from '../../base/ids.ts';
 import type { NewTuple, ReaderOptions } from '../../schema/gen/log.ts';
 import type { SpaceRecord } from '../../schema/gen/map.ts';
-import { featureLevels } from '../../schema/levels.ts';
 import { decodeEvent, tuplesIn } from '../partition/events/event-codec.ts';
 import type { SpaceEvent } from '../partition/events/event-log.ts';
 
@@ -45,7 +43,6 @@ export function eventSlot({ routingName, rules, settings }: SpaceRecord): Slot {
 export class EventTuples {
   /** The slot of all these tuples. */
   readonly slot: Slot;
-  readonly #space: SpaceRecord;
   readonly #source: PartitionId;
   readonly #name: string;
   readonly #readerId: number;
@@ -55,7 +52,6 @@ export class EventTuples {
     const compiled = template && compileTemplate(template);
     assert(!isProblem(compiled), 'the router must check the template of a reader');
     this.slot = eventSlot(space);
-    this.#space = space;
     this.#source = source;
     this.#name = name;
     this.#readerId = id;
@@ -63,7 +59,7 @@ export class EventTuples {
   }
 
   /** Undefined if the encoded event does not match the reader's template. */
-  tupleOf(record: Uint8Array, level: number): NewTuple | undefined {
+  tupleOf(record: Uint8Array): NewTuple | undefined {
     const template = this.#template;
     if (
       template &&
@@ -83,7 +79,6 @@ export class EventTuples {
       slot: this.slot,
       bytes: writer.view(),
       leaseMs: undefined,
-      group: level < featureLevels.definitions ? this.#groupOf(event) : undefined,
     };
   }
 
@@ -104,12 +99,6 @@ export class EventTuples {
       ...(outcome !== undefined && { outcome }),
     };
     return new Map(Object.entries(details));
-  }
-
-  /** Without definitions, the events of one slot form an ordered group. Like `Routing.groupOfTuple`, this is 1 to 2^52. */
-  #groupOf({ slot }: SpaceEvent): number {
-    const hash = hash64(encodeTuple([eventTag, this.#name, this.#space.id, slot], limits));
-    return Number(hash % 2n ** 52n) + 1;
   }
 }
 

@@ -30,11 +30,9 @@ export class Housekeeping {
     const forgetMs = Math.min(state.nextForgetMs(), state.timestampMs + idleTimestampMs);
     const nextMs = Math.min(state.tuples.deadlines.nextMs, forgetMs);
     const timestampMs = ports.timestampMs();
-    const postponed = state.takeLimits.postponedTuples();
-    if (nextMs > timestampMs && postponed.length === 0) return;
+    if (nextMs > timestampMs) return;
     // `expiredRows` counts only the tuples, but the job history also copies their steps.
-    const [due] = batches(state, state.expiredRows(timestampMs), (tuple) => [tuple]);
-    const tuples = [...new Set([...due, ...postponed])].slice(0, state.limits.batchTuplesMax);
+    const [tuples] = batches(state, state.expiredRows(timestampMs), (tuple) => [tuple]);
     if (tuples.length === 0 && forgetMs > timestampMs) return;
     this.#expire(tuples);
   }

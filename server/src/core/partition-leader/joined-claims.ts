@@ -75,7 +75,7 @@ export class JoinedClaims {
 
   #answerTo(from: PartitionId, claims: readonly JoinedClaim[]): ClaimsEnded {
     const { partition } = this.#context;
-    return { kind: 'claims-ended', from: partition, number: 0, claims: this.#ended(from, claims) };
+    return { kind: 'claims-ended', from: partition, claims: this.#ended(from, claims) };
   }
 
   /**
@@ -126,13 +126,8 @@ export class JoinedClaims {
     }
   }
 
-  /** Releases the claims, unless an older version names an outbox message that may still complete them. */
-  ended({ from, number, claims }: ClaimsEnded): void {
-    if (this.#context.state.outbox.receivedFrom(from) >= number) this.#release(claims);
-  }
-
   /** Returns the tuples to the space. The entry skips claims that have ended meanwhile. */
-  #release(claims: readonly ClaimKey[]): void {
+  ended({ claims }: ClaimsEnded): void {
     const { state } = this.#context;
     const bySpace = new Map<SpaceId, SettledClaim[]>();
     for (const claimed of claims) {

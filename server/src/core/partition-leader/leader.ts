@@ -223,7 +223,7 @@ export class Leader implements RowObserver {
     if (outcome.kind === 'miss' && (command.kind === 'hand' || command.kind === 'replace'))
       this.#mutations.atomics.letRetryPass();
     this.#claims.applied(command, outcome);
-    if (command.kind === 'limit' || command.kind === 'define') this.#permits.tick();
+    if (command.kind === 'define') this.#permits.tick();
     if (command.kind === 'set-clock') this.#context.queues.reset();
     if (command.kind === 'end') this.#sessionEnded(command.session);
   }
@@ -510,9 +510,7 @@ export class Leader implements RowObserver {
       const row = state.tuples.rowOf(tuple);
       if (row === noRow) return false;
       const queue = queues.queueOf(row);
-      return (
-        busy.has(tuple) || (queue && holdsBack(queue.definition)) || state.tuples.rows.hasGroup(row)
-      );
+      return busy.has(tuple) || (queue && holdsBack(queue.definition));
     });
   }
 

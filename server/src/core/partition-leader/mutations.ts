@@ -8,12 +8,10 @@ import type {
   NewTuple,
   RequestRejection,
   SettledClaim,
-  VersionTarget,
   WriteCommand,
 } from '../../schema/gen/log.ts';
 import type { SettledResult } from '../../schema/gen/results.ts';
 import { earlierOf } from '../partition/apply.ts';
-import { isUnstarted } from '../partition/jobs/debounce.ts';
 import { isLeftToUndo } from '../partition/jobs/job-life.ts';
 import type { Outcome } from '../partition/outcome.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
@@ -325,7 +323,6 @@ export class Mutations {
     const changing = tuples.flatMap(({ slot }) => this.#changing(slot));
     const matches: TupleId[] = [];
     const surplus: TupleId[] = [];
-    let found: VersionTarget | undefined;
     for (let [count, bytes] = [0, 0]; count < manyMax; count += 1) {
       const row = walk.next();
       if (row === noRow && walk.isOver) break;
@@ -334,8 +331,6 @@ export class Mutations {
         return;
       }
       const tuple = state.tuples.idOf(row);
-      if (isUnstarted(state, row))
-        found ??= { kind: 'version', tuple, revision: state.tuples.rows.revision(row) };
       // The entry compares those again that are changing.
       if (changing.includes(tuple) || isLeftToUndo(state, row)) continue;
       const hasRoom = matches.length < versionsMax && bytes < limits.touchedBytesMax;
@@ -343,7 +338,7 @@ export class Mutations {
       bytes += state.answerBytes(row);
     }
     const others = { template, since: state.tupleCounter, changing };
-    const debounce = { found, others, matches, surplus, delayMsMax };
+    const debounce = { others, matches, surplus, delayMsMax };
     this.#write(sent, space, tuples, { absence: undefined, debounce });
   }
 

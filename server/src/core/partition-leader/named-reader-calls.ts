@@ -7,7 +7,6 @@ import type { PartitionId, RouterId, SpaceId } from '../../base/ids.ts';
 import { readerBytesDefault } from '../../base/limits.ts';
 import type { ReaderRequest, ReaderState } from '../../schema/gen/coordination.ts';
 import type { NewTuple, ReaderChange } from '../../schema/gen/log.ts';
-import { featureLevels } from '../../schema/levels.ts';
 import type { NamedReader } from '../partition/events/named-readers.ts';
 import { isDropped, lackOfRoom, spaceDropped, tooManyDeliveries } from './admission.ts';
 import { EventTuples } from './event-tuples.ts';
@@ -17,13 +16,6 @@ import type { Takes } from './takes.ts';
 
 /** Events wait while the outbox has this many bytes, because they need less memory than their tuples. */
 const outboxBytesMax = 4_194_304;
-
-const oldConsumer = {
-  kind: 'rejected',
-  reason: 'NEEDS_UPGRADE',
-  message:
-    'named readers continue when all nodes and this client have version 0.11.0 or newer; then run `tuplet cluster upgrade`',
-} as const;
 
 export class ReaderCalls {
   readonly #context: LeaderContext;
@@ -47,17 +39,16 @@ export class ReaderCalls {
     const { call, space, request } = message;
     const { ports, state } = this.#context;
     const answer = (): void => this.#answer(from, message);
-    if (message.cancelled) return;
     if (isDropped(this.#context, space)) this.#context.answer(from, call, spaceDropped);
     else if (request.kind === 'list') ports.confirm(answer);
     else if (request.kind === 'delete') this.#log(space, request, answer);
-    else if (request.kind === 'create') {
+    else {
       const known = state.readers.get(space, request.options.name);
       const full = lackOfRoom(this.#context);
       if (known !== undefined && known.options.id >= request.options.id) ports.confirm(answer);
       else if (full) this.#context.answer(from, call, { ...full, kind: 'rejected' });
       else this.#log(space, request, answer);
-    } else this.#context.answer(from, call, oldConsumer);
+    }
   }
 
   /** Call it at the end of each turn. Logs the tuples of new events, as far as there is room. */
@@ -65,7 +56,7 @@ export class ReaderCalls {
     const { state, ports, limits } = this.#context;
     if (state.readers.changes === this.#seenChanges) return;
     this.#seenChanges = state.readers.changes;
-    if (ports.map.level < featureLevels.jobLife || state.outbox.bytes > outboxBytesMax) return;
+    if (state.outbox.bytes > outboxBytesMax) return;
     const due = [...state.readers.spaces].flatMap(([space, { readers }]) =>
       [...(this.#isFull(space) ? [] : readers.values())]
         .filter((reader) => reader.count > 0 && !this.#writing.has(reader))
@@ -111,7 +102,7 @@ export class ReaderCalls {
         break;
       bytes += event.record.length;
       through = event.number;
-      const tuple = maker.tupleOf(event.record, this.#context.ports.map.level);
+      const tuple = maker.tupleOf(event.record);
       if (tuple !== undefined) tuples.push(tuple);
     }
     // Y8: if the slot has moved, all events are forwarded, so none overtakes another.
@@ -147,8 +138,7 @@ export class ReaderCalls {
 
   #bytesMax(space: SpaceId): number {
     const { budgets, ports } = this.#context;
-    const share =
-      ports.map.level < featureLevels.spaceBudgets ? readerBytesDefault : budgets.shareBytes(space);
+    const share = budgets.shareBytes(space);
     return ports.map.quotas.get(space)?.readerBytesMax ?? Math.min(readerBytesDefault, share);
   }
 

@@ -3,7 +3,6 @@ import type { CallId, RouterId, TupleId } from '../../base/ids.ts';
 import { answerTupleBytesMax } from '../../base/limits.ts';
 import type { Answer, Count, Get, Query, Read } from '../../schema/gen/coordination.ts';
 import type { StoredTuple, TupleState } from '../../schema/gen/results.ts';
-import { featureLevels } from '../../schema/levels.ts';
 import { findByKey } from '../partition/definitions/keyed-changes.ts';
 import { contentBytes } from '../partition/jobs/described.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
@@ -298,11 +297,7 @@ export class Reads implements RowObserver {
   #searchFor(query: SearchQuery): Search {
     const { state, matcher, allMatcher, limits } = this.#context;
     const counts = state.tuples.counts(query.space);
-    // Only old rules queue tuples.
-    const canQueue = state.level < featureLevels.definitions || counts.queued > 0;
-    const others = query.states.filter(
-      (each) => each !== 'ready' && (canQueue || each !== 'queued'),
-    );
+    const others = query.states.filter((each) => each !== 'ready');
     const hasFewClaims =
       query.states.includes('ready') && state.jobs.claimed.size < limits.searchSliceRows / 2;
     // An index of all tuples costs more, for example if millions are delayed. So it is only used if the

@@ -445,8 +445,8 @@ export class SessionHome {
   }
 
   /**
-   * S1: answers OPEN only if the partition will learn of the session's end. A session of an older version
-   * needs a TOUCH entry for that.
+   * S1: answers OPEN only if the partition will learn of the session's end. A partition that is newer than
+   * the session needs a TOUCH entry for that.
    */
   askOpen({ session, from: partition, epoch }: OpenQuery): void {
     const { ports, state } = this.#context;

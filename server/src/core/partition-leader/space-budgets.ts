@@ -6,7 +6,6 @@ import type { SpaceId } from '../../base/ids.ts';
 import { budgetBytesMin } from '../../base/limits.ts';
 import type { Change, Mutate } from '../../schema/gen/coordination.ts';
 import type { RequestRejection, SettledClaim } from '../../schema/gen/log.ts';
-import { featureLevels } from '../../schema/levels.ts';
 import { writtenTupleBytes } from '../partition/sessions.ts';
 import type { LeaderContext } from './leader-context.ts';
 
@@ -85,7 +84,6 @@ export class Budgets {
     const { space } = request;
     if (state.requests.heldFor(space) < this.shareBytes(space)) return;
     if (ports.requestBytesFor(space) < this.budgetBytes(space)) return;
-    if (ports.map.level < featureLevels.spaceBudgets) return;
     this.#forgetting.add(space);
     this.#context.propose({ kind: 'forget-requests', request }, () =>
       this.#forgetting.delete(space),

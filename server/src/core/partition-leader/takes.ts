@@ -406,15 +406,11 @@ export class Takes {
    * entry is applied. The take must be direct and need only one tuple, and no older match may be in
    * flight.
    */
-  receiver(
-    space: SpaceId,
-    { bytes, slot, delayMs, group, original }: NewTuple,
-  ): Waiter | undefined {
+  receiver(space: SpaceId, { bytes, slot, delayMs, original }: NewTuple): Waiter | undefined {
     // The tuple may not be ready when it is written.
-    if (delayMs !== undefined || group !== undefined || original !== undefined) return undefined;
-    const { queues, defines, limitUpdates } = this.#context;
+    if (delayMs !== undefined || original !== undefined) return undefined;
+    const { queues, defines } = this.#context;
     if (!this.isWaiting || defines.isBusy || queues.mayHoldBack(space, bytes)) return undefined;
-    if (limitUpdates.mayQueue(space, bytes)) return undefined;
     const waiter = this.#line.first(space, bytes, this.#offsets.scan(bytes));
     if (waiter?.isDirect !== true || waiter.query.min > 1 || this.#awake.has(waiter))
       return undefined;

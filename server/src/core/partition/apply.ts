@@ -29,14 +29,12 @@ import type {
   WriteCommand,
 } from '../../schema/gen/log.ts';
 import type { Result, StoredTuple, WrittenTuple } from '../../schema/gen/results.ts';
-import { featureLevels } from '../../schema/levels.ts';
 import { writeCopy } from './copies.ts';
 import { carryOut, plan } from './definitions/atomic.ts';
 import { changeByKey, writeBlocker } from './definitions/keyed-changes.ts';
 import { writeVersion } from './jobs/debounce.ts';
 import { finite, handedTuple } from './jobs/described.ts';
 import {
-  admitPreferred,
   admitsTake,
   cancelJob,
   canRevive,
@@ -137,7 +135,6 @@ export function applyHand(state: PartitionState, command: HandCommand): Outcome 
   const early = begin(state, operation);
   if (early !== undefined) return early;
   assert(command.tuples.length > 0, 'a hand-over must name a tuple');
-  if (command.requeued !== undefined && !admitPreferred(state, command)) return { kind: 'miss' };
   const rows: Row[] = [];
   for (const id of command.tuples) {
     const row = state.tuples.rowOf(id);
@@ -145,8 +142,7 @@ export function applyHand(state: PartitionState, command: HandCommand): Outcome 
       return { kind: 'miss' };
     rows.push(row);
   }
-  if (state.level >= featureLevels.boundedEntries && tooMuchJoined(state, command.claim))
-    return { kind: 'miss' };
+  if (tooMuchJoined(state, command.claim)) return { kind: 'miss' };
   if (!admitsTake(state, rows, command.claim)) return { kind: 'miss' };
   const result = handOver(state, operation, rows, command.claim);
   return { kind: 'result', result };
@@ -262,7 +258,7 @@ export function applyRenew(state: PartitionState, command: RenewCommand): Outcom
     row !== noRow && rows.space(row) === command.space && rows.leaseEndMs(row) > state.timestampMs;
   if (found) {
     state.tuples.renew(row, endOf(state.timestampMs, command.leaseMs));
-    state.eventLog.addChanged(state, row);
+    state.eventLog.add('changed', state, row);
   }
   const leaseEndMs = found ? finite(rows.leaseEndMs(row)) : undefined;
   return finish(state, command, { kind: 'renewed', found, leaseEndMs });
@@ -286,7 +282,6 @@ export function applyReader(state: PartitionState, command: ReaderCommand): Outc
     const { partition, tuples } = change.written;
     const reader = state.readers.get(space, change.name);
     if (reader?.options.id !== change.id) return { kind: 'done' };
-    reader.hasWritten = true;
     if (partition !== state.partition) state.outbox.add(partition, { space, tuples });
     else
       for (const tuple of forward(state, partition, { space, tuples }))
@@ -307,21 +302,13 @@ export function applyUnchanged(state: PartitionState, command: UnchangedCommand)
 
 /**
  * E5 `EXPIRE`: removes expired tuples, makes delayed tuples ready, and ends claims that have timed
- * out. A tuple that waits for a take limit gives its group a turn. Skips all other tuples.
+ * out. Skips all other tuples.
  */
 export function applyExpire(state: PartitionState, command: ExpireCommand): Outcome {
   const { rows } = state.tuples;
   for (const id of command.tuples) {
     const row = state.tuples.rowOf(id);
-    if (row === noRow) continue;
-    if (rows.deadlineMs(row) > state.timestampMs) {
-      if (
-        state.level >= featureLevels.boundedEntries &&
-        rows.limitGroup(row) > 0 &&
-        rows.state(row) === 'queued'
-      )
-        state.takeLimits.changed(row, 'queued', 'queued');
-    } else handleTimeout(state, row);
+    if (row !== noRow && rows.deadlineMs(row) <= state.timestampMs) handleTimeout(state, row);
   }
   state.definitions.forgetOldTakes();
   return { kind: 'done' };
@@ -345,29 +332,20 @@ export function applyDropSpace(state: PartitionState, command: DropSpaceCommand)
   let bytes = 0;
   const batch: Row[] = [];
   for (const row of droppedRows(state, command.space)) {
-    bytes +=
-      tuples.rows.size(row) +
-      (state.level < featureLevels.boundedEntries ? 0 : state.groups.nextBytes(row));
+    bytes += tuples.rows.size(row);
     if (batch.length > 0 && bytes > limits.batchBytesMax) break;
     batch.push(row);
     if (batch.length === limits.batchTuplesMax) break;
   }
   for (const row of batch) cancelJob(state, row, undefined);
   // No stream reads the events of the space any more, and snapshots must not keep its data.
-  if (
-    state.level >= featureLevels.blankDroppedEvents &&
-    droppedRows(state, command.space).next().done === true
-  )
-    state.eventLog.blank((space) => space === command.space);
+  if (droppedRows(state, command.space).next().done === true) state.eventLog.blank(command.space);
   state.eventLog.forgetCounts(command.space);
   tuples.tags.forget(command.space);
   return { kind: 'done' };
 }
 
-/**
- * The ready tuples of a space, then all others that were not handed over. Only one tuple of an
- * ordered group is ready, and each of the queued ones must not need an entry of its own.
- */
+/** The ready tuples of a space, then all others that were not handed over. */
 function* droppedRows(state: PartitionState, space: SpaceId): Generator<Row> {
   const { rows } = state.tuples;
   const list = state.tuples.list(space);
@@ -469,7 +447,7 @@ function finish(
   result: ChangeResult,
 ): OperationOutcome & { readonly kind: 'result' } {
   if (operation?.kind === 'session') {
-    const hasTuples = contentsOf(result).length > 0 && state.level >= featureLevels.resultTimes;
+    const hasTuples = contentsOf(result).length > 0;
     const atMs = hasTuples ? state.timestampMs : undefined;
     const record = { handed: noRows, change: result, bytes: resultBytes(result), space, atMs };
     state.sessions.add(operation, record);

@@ -45,21 +45,17 @@ import { NamedReaders } from './events/named-readers.ts';
 import { PartitionFiles, type ReadRecord } from './file-references.ts';
 import { FinishedJobs } from './job-history/finished-jobs.ts';
 import { described, detailBytes } from './jobs/described.ts';
-import { admitQueued, giveBack } from './jobs/job-life.ts';
+import { giveBack } from './jobs/job-life.ts';
 import { JobTable } from './jobs/job-table.ts';
-import { withoutOldSteps } from './jobs/old-steps.ts';
 import { deliver } from './jobs/settle.ts';
 import { WaitTable } from './jobs/wait-table.ts';
 import { sendMatches } from './jobs/waits.ts';
-import { convertRules } from './legacy/convert-rules.ts';
-import { OrderedGroups } from './legacy/ordered-groups.ts';
-import { TakeLimits } from './legacy/take-limits.ts';
 import { removeLost } from './lost-tuples.ts';
 import { Outbox } from './outbox.ts';
 import type { Outcome } from './outcome.ts';
 import { Returns } from './redelivery.ts';
 import { RequestResults } from './request-results.ts';
-import { contentsForgetMs, forgetOldContents, forgetResultTimes } from './result-contents.ts';
+import { contentsForgetMs, forgetOldContents } from './result-contents.ts';
 import { allPartitions, handedBytes, Sessions } from './sessions.ts';
 import { setClock } from './set-clock.ts';
 import { SnapshotCut } from './snapshot/snapshot.ts';
@@ -113,7 +109,7 @@ export class PartitionState {
   /** The events for notify (semantics §8). */
   readonly eventLog: EventLog;
   /** Named readers, and those of their events that are no tuples yet (semantics §12). */
-  readonly readers: NamedReaders = new NamedReaders(this);
+  readonly readers: NamedReaders = new NamedReaders();
   /** The histories of spaces (semantics §13). */
   readonly finished: FinishedJobs = new FinishedJobs(this);
   readonly returns: Returns;
@@ -122,9 +118,6 @@ export class PartitionState {
   readonly definitions: Definitions = new Definitions(this);
   /** The index for a key that will become unique. Not part of snapshots. */
   preparation: Preparation | undefined;
-  /** These two are empty unless an older version has written rules that are not converted yet. */
-  readonly groups: OrderedGroups;
-  readonly takeLimits: TakeLimits = new TakeLimits(this);
   /** Tuples for other partitions. */
   readonly outbox: Outbox = new Outbox();
   /** Dropped spaces. Writes to them have no effect, and tuples that return are removed. */
@@ -170,9 +163,7 @@ export class PartitionState {
     this.requests = new RequestResults(this.limits);
     this.eventLog = new EventLog(this.limits);
     this.returns = new Returns(this.limits);
-    this.groups = new OrderedGroups(this.tuples);
     this.jobs = new JobTable(this.tuples.rows);
-    this.tuples.limited = (row, from, to) => this.takeLimits.changed(row, from, to);
     this.tuples.contents = {
       added: (row, isLoaded) => {
         this.definitions.added(row, isLoaded);
@@ -200,28 +191,9 @@ export class PartitionState {
     if (entry.timestampMs > this.timestampMs) this.timestampMs = entry.timestampMs;
     const aheadUs = Math.max(0, this.aheadUs - 1_000 * (this.timestampMs - lastMs));
     this.aheadUs = entry.level < featureLevels.atomic ? 0 : aheadUs;
-    if (entry.level < featureLevels.changedEvent && this.level >= featureLevels.changedEvent)
-      this.eventLog.blank((_, kind) => kind === 'changed');
-    if (entry.level < featureLevels.repair && this.level >= featureLevels.repair)
-      this.lostTuples = 0;
-    if (entry.level < featureLevels.copies && this.level >= featureLevels.copies)
-      this.tuples.rows.forgetOriginals();
-    if (entry.level < featureLevels.resultTimes && this.level >= featureLevels.resultTimes)
-      forgetResultTimes(this);
-    if (entry.level < featureLevels.setClock && this.level >= featureLevels.setClock)
-      for (const history of this.finished.spaces.values()) history.forgetAges();
-    if (entry.level < featureLevels.boundedEntries && this.level >= featureLevels.boundedEntries) {
-      this.takeLimits.endPostponing();
-      this.jobs.forgetAttempts((space) => !this.finished.spaces.has(space));
-    }
-    const hasSplits = entry.level >= featureLevels.splits;
-    if (hasSplits !== this.level >= featureLevels.splits) this.definitions.setUsedWhole(hasSplits);
-    if (entry.level >= featureLevels.jobLife && this.level < featureLevels.jobLife)
-      for (const row of this.jobs.rows()) this.jobs.set(row, withoutOldSteps(this.jobs.of(row)));
     this.level = entry.level;
     this.finished.beginEntry();
     const outcome = applyCommand(this, entry.command);
-    if (this.takeLimits.hasChanged) admitQueued(this);
     this.sessions.endEntry(this.timestampMs);
     forgetOldContents(this, lastMs);
     this.requests.endEntry(this.timestampMs);
@@ -363,9 +335,9 @@ export class PartitionState {
   }
 
   get #otherBytes(): number {
-    const { requests, sessions, jobs, outbox, takeLimits, readers } = this;
+    const { requests, sessions, jobs, outbox, readers } = this;
     const { known, home, ended } = sessions.counts;
-    const items = (known + home + ended + takeLimits.count) * snapshotItemBytes;
+    const items = (known + home + ended) * snapshotItemBytes;
     const parts = requests.bytes + jobs.bytes + outbox.bytes + readers.bytes + this.finished.bytes;
     return snapshotHeadBytes + parts + this.waits.bytes + items;
   }
@@ -389,12 +361,10 @@ export class PartitionState {
   /** Checks the whole state. Expensive, for tests and the simulator. */
   verify(): void {
     const { tuples, sessions, requests, eventLog, timestampMs, dropped, returns } = this;
-    const { jobs, groups, outbox, takeLimits } = this;
+    const { jobs, outbox } = this;
     tuples.verify();
     for (const space of tuples.spaces()) if (!dropped.has(space)) tuples.tags.verify(space);
     jobs.verify();
-    groups.verify();
-    takeLimits.verify();
     outbox.verify();
     this.readers.verify();
     this.finished.verify();
@@ -472,12 +442,6 @@ function applyCommand(state: PartitionState, command: Command): Outcome {
       return { kind: 'done' };
     case 'drop-space':
       return applyDropSpace(state, command);
-    case 'limit':
-      if (!state.definitions.hasSpace(command.space)) state.takeLimits.set(command);
-      return { kind: 'done' };
-    case 'convert-rules':
-      convertRules(state, command);
-      return { kind: 'done' };
     case 'define':
       return applyDefine(state, command);
     case 'keyed':
@@ -514,8 +478,8 @@ function applyCommand(state: PartitionState, command: Command): Outcome {
 
 function countPermits(state: PartitionState, command: PermitsCommand): void {
   const { takes, definition } = state.definitions.ofTag(command.space, command.tag) ?? {};
-  if (takes === undefined || definition === undefined) state.takeLimits.countPermits(command);
-  else if (definition.total.max > 0)
+  if (takes === undefined || definition === undefined) return;
+  if (definition.total.max > 0)
     takes.set(
       allKeys,
       withTakes(takes.get(allKeys), definition.total, state.timestampMs, command.count),
@@ -531,7 +495,7 @@ function applyLead(state: PartitionState, { lost }: LeadCommand): Outcome {
 
 function openSession(state: PartitionState, command: OpenSessionCommand): Outcome {
   const id = nextSession(state);
-  const { leaseMs, name, owner, partitions = 0 } = command;
+  const { leaseMs, name, owner, partitions } = command;
   const touched = allPartitions(partitions);
   state.sessions.open({ id, leaseMs, name, owner, state: 'open', touched });
   return { kind: 'session-opened', session: id, leaseMs };

@@ -14,7 +14,6 @@ import type {
 } from '../../schema/gen/log.ts';
 import { changesKey } from './definitions/keyed-changes.ts';
 import { incremented } from './increment.ts';
-import { oldGroupOf } from './jobs/job-life.ts';
 import { roomBytes } from './jobs/steps.ts';
 import type { PartitionState } from './partition-state.ts';
 import { noRow, type Row } from './tuples/rows.ts';
@@ -59,32 +58,19 @@ export function newContents(
   if (contents === undefined || 'reason' in contents) return contents;
   if (outgrows(state, row, contents)) return outgrown;
   if (changesKey(state, row, contents.bytes)) return otherKey;
-  if (!changesLimit(state, row, contents)) return contents;
-  const message = 'the new tuple belongs to another take limit than the old one';
-  return { reason: 'GROUP_CHANGES', message };
+  return contents;
 }
 
 /** Whether a result can take the place of a claimed tuple. Otherwise it is a new tuple. */
 export function staysInPlace(state: PartitionState, row: Row, result: NewTuple): boolean {
   if (moved(state, row, result) !== undefined || outgrows(state, row, result)) return false;
-  return !changesKey(state, row, result.bytes) && !changesLimit(state, row, result);
+  return !changesKey(state, row, result.bytes);
 }
 
 /** Whether a job would no longer fit into an answer. */
 export function outgrows({ jobs }: PartitionState, row: Row, { bytes }: NewContents): boolean {
   const { steps } = jobs.of(row);
   return steps.some(({ tuples }) => tuples?.length) && roomBytes(bytes.length, steps) < 0;
-}
-
-function changesLimit(
-  { tuples, takeLimits }: PartitionState,
-  row: Row,
-  { bytes }: Pick<NewContents, 'bytes'>,
-): boolean {
-  // Tuples of ordered groups have no limit.
-  if (tuples.rows.group(row) > 0) return false;
-  const space = tuples.rows.space(row);
-  return takeLimits.groupOf(space, tuples.bytesOf(row)) !== takeLimits.groupOf(space, bytes);
 }
 
 function contentsOf(
@@ -115,19 +101,13 @@ function contentsOf(
   return moved(state, row, change) ?? change;
 }
 
-/** Rejects new contents that belong to another slot or ordered group than the old ones. */
+/** Rejects new contents that belong to another slot than the old ones. */
 function moved(
-  state: PartitionState,
+  { tuples: { rows } }: PartitionState,
   row: Row,
-  contents: Pick<ReplaceChange, 'slot' | 'group'>,
+  { slot }: Pick<ReplaceChange, 'slot'>,
 ): RequestRejection | undefined {
-  const { rows } = state.tuples;
-  const { slot } = contents;
-  if (rows.slot(row) !== slot) {
-    const message = `the new tuple belongs to slot ${slot}, but the old one to slot ${rows.slot(row)}`;
-    return { reason: 'ROUTE_CHANGES', message };
-  }
-  if (rows.group(row) === oldGroupOf(state, rows.space(row), contents)) return undefined;
-  const message = 'the new tuple belongs to another ordered group than the old one';
-  return { reason: 'GROUP_CHANGES', message };
+  if (rows.slot(row) === slot) return undefined;
+  const message = `the new tuple belongs to slot ${slot}, but the old one to slot ${rows.slot(row)}`;
+  return { reason: 'ROUTE_CHANGES', message };
 }

@@ -50,8 +50,3 @@ export function forgetOldContents(state: PartitionState, lastMs: number): void {
 export function contentsForgetMs({ sessions, requests, limits }: PartitionState): number {
   return Math.max(sessions.oldestResultMs, requests.ledSinceMs) + 2 * limits.requestResultMs;
 }
-
-/** Forgets the times of results, because lower levels cannot store them. */
-export function forgetResultTimes({ sessions }: PartitionState): void {
-  sessions.changeTimedResults(({ atMs: _, ...record }) => record);
-}

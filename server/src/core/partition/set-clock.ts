@@ -1,7 +1,6 @@
 /** Sets the clock of a partition, without ending or prolonging its timers (semantics 4.33). */
 import type { TimestampMs } from '../../base/ids.ts';
 import { outageMsMax } from '../../base/limits.ts';
-import { featureLevels } from '../../schema/levels.ts';
 import { deadlineOf, endOf } from './jobs/job-life.ts';
 import type { PartitionState } from './partition-state.ts';
 import type { Row } from './tuples/rows.ts';
@@ -25,9 +24,7 @@ export function setClock(state: PartitionState, nowMs: TimestampMs): void {
   rows.changeTimes('dues', (row, ms) =>
     isDeadline(row, ms) || (isOlder(row) && hasFirstDelay(state, row)) ? ms : moved(ms),
   );
-  // If all times move alike, they keep their order.
-  if (undoesOutage || state.level >= featureLevels.jobLife) tuples.deadlines.reorder();
-  state.takeLimits.moveTimes(moved);
+  tuples.deadlines.reorder();
   for (const { takes } of state.definitions.all()) takes.moveTimes(oldMs, moved);
   state.sessions.moveTimes(moved);
   state.finished.moveTimes(moved, byMs < 0 ? nowMs : 0);

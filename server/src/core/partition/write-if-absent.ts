@@ -43,14 +43,12 @@ export function newMatches(
   space: SpaceId,
   { template, since, changing }: Absence,
   max: number,
-  isWanted?: (row: Row) => boolean,
 ): readonly Row[] | undefined {
   const { rows } = tuples;
   let bytesLeft = comparedBytesMax;
   const isMatch = (row: Row): boolean => {
     if (row === noRow || rows.space(row) !== space || bytesLeft < 0) return false;
     if (rows.isReady(row) && !rows.visible(row, timestampMs)) return false;
-    if (isWanted?.(row) === false) return false;
     // What is counted must not depend on whether this replica has the tuple in a file.
     const isSpilled = rows.stubBytes(row) > 0;
     if (isSpilled) {

@@ -40,12 +40,7 @@ export function planSplit(context: LeaderContext, { only, byLoad, percent }: Pla
   const [first] = heaviest;
   if (first === undefined) return { cut: undefined, problem: 'the partition is empty' };
   const definition = first.defined && currentDefinition(context.state, first);
-  // Version 0 was converted from an old rule, so its programs may need the tag in one partition.
-  const blocker = tagBlocker(
-    context,
-    first.space,
-    definition?.version === 0 ? { ...definition, isUsedWhole: true } : definition,
-  );
+  const blocker = tagBlocker(context, first.space, definition);
   const bySlot = bestBoundary(samples, ({ slot }) => slot, total, wanted);
   const byKey = blocker ? undefined : bestBoundary(heaviest, ({ hash }) => hash, total, wanted);
   const missOf = ({ share }: Boundary): number => Math.abs(share - wanted);

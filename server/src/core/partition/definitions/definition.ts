@@ -14,7 +14,6 @@ import {
 import type { SpaceId } from '../../../base/ids.ts';
 import { type Definition, type Limit, writeDefinition } from '../../../schema/gen/log.ts';
 import { levels } from '../../../schema/levels.ts';
-import { limitGroupsFrom } from '../tuples/rows.ts';
 
 /** What a definition counts besides its tags and weights, in bytes. */
 const definitionOverheadBytes = 1_024;
@@ -123,7 +122,7 @@ const hash: Hash64 = { low: 0, high: 0 };
 
 /**
  * Returns a function that hashes the key of a tuple to 51 bits. Two keys with the same hash would share their
- * order and limits. The formula is that of the old take limits, so that their recent takes stay valid.
+ * order and limits. No hash is 0, which stands for all keys.
  */
 export function keyHasher(
   space: SpaceId,
@@ -139,6 +138,6 @@ export function keyHasher(
     }
     keys.uint32(space);
     hashInto(keys.bytes, 0, keys.position, hash);
-    return limitGroupsFrom + (hash.high % 2 ** 19) * 2 ** 32 + hash.low + 1;
+    return (hash.high % 2 ** 19) * 2 ** 32 + hash.low + 1;
   };
 }

@@ -133,16 +133,6 @@ export class Definitions implements ContentObserver {
     return takes;
   }
 
-  /**
-   * Call it when the level begins or ceases to have splits. Older versions do not know `isUsedWhole`, and so have not
-   * noticed which tags need it.
-   */
-  setUsedWhole(isSo: boolean): void {
-    for (const { space, definition, keys } of this.all())
-      if (definition.key.length > 0)
-        this.set(space, { ...definition, isUsedWhole: isSo || undefined }, keys);
-  }
-
   drop(space: SpaceId): void {
     if (this.hasSpace(space)) this.#setSpace(space, none);
   }

@@ -123,21 +123,17 @@ export function endedAs(outcome: EarlyOutcome): EventMore {
 
 const nothing = new Uint8Array(0);
 
-/** Selects events. */
-export type EventFilter = (space: SpaceId, kind: LoggedEventKind | undefined) => boolean;
-
 /** Reused for every event, because one entry passes all events of a partition to `blankedIf`. */
 const blank = new Uint8Array(eventHeadBytes);
 const blankView = viewOf(blank);
 
 /**
- * Replaces a selected event by one with the same position that belongs to no space, and has no fields.
+ * Replaces an event of this space by one with the same position that belongs to no space, and has no fields.
  * That one is valid until the next call.
  */
-export function blankedIf(isBlanked: EventFilter, record: Uint8Array): Uint8Array {
+export function blankedIf(space: SpaceId, record: Uint8Array): Uint8Array {
   copyBytes(blank, 0, record, 0, eventHeadBytes);
-  const kind = kindOf.get(blankView.getUint8(kindAt) & kindMask);
-  if (!isBlanked(blankView.getUint32(spaceAt, true) as SpaceId, kind)) return record;
+  if (blankView.getUint32(spaceAt, true) !== space) return record;
   blankView.setUint8(kindAt, loggedEventKinds.ready | (stateNumbers.ready << stateShift));
   blankView.setUint32(spaceAt, 0, true);
   blankView.setUint32(sizeAt, 0, true);

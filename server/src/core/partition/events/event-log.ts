@@ -15,7 +15,6 @@ import { assert } from '../../../base/assert.ts';
 import type { LogIndex, Slot, SpaceId, TimestampMs } from '../../../base/ids.ts';
 import type { StateLimits } from '../../../base/limits.ts';
 import type { EventPlace, StoredTuple } from '../../../schema/gen/results.ts';
-import { featureLevels } from '../../../schema/levels.ts';
 import type { Row } from '../tuples/rows.ts';
 import type { TupleStore } from '../tuples/tuple-store.ts';
 import { ByteLog, type ByteLogCut, recordsOf } from './byte-log.ts';
@@ -23,7 +22,6 @@ import {
   blankedIf,
   decodeEvent,
   type EarlyOutcome,
-  type EventFilter,
   type EventHead,
   type EventMore,
   encodeEvent,
@@ -56,7 +54,7 @@ export interface SpaceEvent {
   readonly tuple: StoredTuple;
   /** The tuple before a replacement. */
   readonly old: { readonly revision: LogIndex; readonly bytes: Uint8Array } | undefined;
-  /** Why a claim has failed. Undefined for other events, and for those of version 0.3.0. */
+  /** Why a claim has failed. Undefined for other events. */
   readonly reason: string | undefined;
   /** For `cancelled`, if a worker has ended the job. */
   readonly outcome?: EarlyOutcome;
@@ -201,11 +199,6 @@ export class EventLog {
     this.#newest = log.commit(length);
   }
 
-  /** Tells mirrors that a tuple was renewed or stopped, or has a further step. */
-  addChanged(state: EventSource, row: Row): void {
-    if (state.level >= featureLevels.changedEvent) this.add('changed', state, row);
-  }
-
   /**
    * Call it after an entry was applied. Evicts events beyond the limits.
    */
@@ -227,8 +220,8 @@ export class EventLog {
   }
 
   /** Removes the content of some events. Streams pass over them, and their cursors stay valid. */
-  blank(isBlanked: EventFilter): void {
-    this.#rewrite((record) => blankedIf(isBlanked, record));
+  blank(space: SpaceId): void {
+    this.#rewrite((record) => blankedIf(space, record));
   }
 
   #rewrite(change: (record: Uint8Array) => Uint8Array): void {
@@ -308,13 +301,13 @@ export class EventLog {
   /** Gives the newest event to named readers, unless it is about one of their own tuples. */
   #offer(
     kind: LoggedEventKind,
-    { tuples, readers, level }: EventSource,
+    { tuples, readers }: EventSource,
     row: Row,
     more?: EventMore,
   ): void {
     const tagged = tuples.scanTag(row, offsets);
     const isOwn = reservedTagOf(tagged, offsets) === eventTag;
-    if (isOwn && level >= featureLevels.jobLife) return;
+    if (isOwn) return;
     const encode = (): Uint8Array => encodeEvent(kind, this.#last, tuples, row, more);
     readers.add(tuples.rows.space(row), loggedEventKinds[kind], tuples.rows.slot(row), encode);
   }
@@ -346,7 +339,6 @@ interface EventSource {
   readonly timestampMs: TimestampMs;
   readonly tuples: TupleStore;
   readonly readers: NamedReaders;
-  readonly level: number;
 }
 
 function noEvent(): EventHead {

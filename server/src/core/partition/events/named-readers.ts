@@ -6,10 +6,9 @@
 import { malformed } from '@tuplet/proto';
 import { assert, unreachable } from '../../../base/assert.ts';
 import type { Slot, SpaceId, TimestampMs } from '../../../base/ids.ts';
-import { readersMax, restoredIdsSkipped } from '../../../base/limits.ts';
+import { readersMax } from '../../../base/limits.ts';
 import type { CreateReader, ReaderCommand, ReaderOptions } from '../../../schema/gen/log.ts';
 import type { ReaderItem, SavedReader } from '../../../schema/gen/snapshot.ts';
-import { featureLevels } from '../../../schema/levels.ts';
 import { labelOf, loggedEventKinds, slotOf } from './event-codec.ts';
 
 /** Approximate memory of an event without its record, in bytes. It is part of the log format. */
@@ -33,22 +32,19 @@ export class NamedReader {
   position: number;
   /** Whether it has exceeded the limit. It then has no events, and gets none. */
   overflowed: boolean;
-  /** Whether an event has become a tuple. */
-  hasWritten: boolean;
   /** Size of its events, as the limit counts it. */
   bytes = 0;
   readonly #slots: ReadonlySet<Slot> | undefined;
   #events: (KeptEvent | undefined)[] = [];
   #first = 0;
 
-  constructor({ options, slots, position, overflowed, hasWritten = false }: SavedReader) {
+  constructor({ options, slots, position, overflowed }: SavedReader) {
     // Copy the template, because the memory of entries and chunks is reused. `slice` would not copy a
     // Buffer.
     this.options = { ...options, template: options.template && new Uint8Array(options.template) };
     this.#slots = slots && new Set(slots.slots);
     this.position = position;
     this.overflowed = overflowed;
-    this.hasWritten = hasWritten;
   }
 
   get count(): number {
@@ -90,7 +86,7 @@ export class NamedReader {
   saved(): SavedReader {
     const { options, position, overflowed } = this;
     const slots = this.#slots && { slots: [...this.#slots] };
-    return { options, slots, position, overflowed, ...(this.hasWritten && { hasWritten: true }) };
+    return { options, slots, position, overflowed };
   }
 }
 
@@ -111,17 +107,7 @@ export class NamedReaders {
   readonly spaces: Map<SpaceId, SpaceReaders> = new Map();
   /** Grows with each change, so that the leader knows when to look for new events. Not replicated. */
   changes = 0;
-  readonly #state: { readonly level: number };
   #loading: SpaceReaders | undefined;
-
-  constructor(state: { readonly level: number }) {
-    this.#state = state;
-  }
-
-  /** Whether readers overflow as soon as they exceed the limit. Otherwise the leader decides that. */
-  get #isStrict(): boolean {
-    return this.#state.level < featureLevels.jobLife;
-  }
 
   get(space: SpaceId, name: string): NamedReader | undefined {
     return this.spaces.get(space)?.readers.get(name);
@@ -154,7 +140,6 @@ export class NamedReaders {
     if (event === undefined) return;
     kept.counter = event.number;
     keep(kept, event);
-    if (this.#isStrict) enforceLimit(kept);
     this.changes += 1;
   }
 
@@ -175,7 +160,7 @@ export class NamedReaders {
         if (reader !== undefined && reader.options.id <= change.id) remove(kept, reader);
       } else unreachable(change);
     }
-    if (this.#isStrict || change === undefined) enforceLimit(kept);
+    if (change === undefined) enforceLimit(kept);
     if (kept.readers.size > 0) this.spaces.set(space, kept);
     else this.spaces.delete(space);
   }
@@ -222,14 +207,10 @@ export class NamedReaders {
     keep(kept, event);
   }
 
-  /**
-   * After a restore: keeps only these spaces. New events get numbers that the old cluster never had, so
-   * that a client of 0.10.0 or older cannot acknowledge them by mistake.
-   */
+  /** After a restore: keeps only these spaces. */
   restored(spaces: ReadonlySet<SpaceId>): void {
     for (const [space, kept] of this.spaces) {
       if (!spaces.has(space)) this.spaces.delete(space);
-      kept.counter += restoredIdsSkipped;
       kept.mapTimestampMs = 0 as TimestampMs;
     }
   }

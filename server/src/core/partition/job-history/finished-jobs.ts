@@ -1,13 +1,11 @@
 /** The histories of the spaces in a partition: records each job that ends (semantics §13). */
-import { FieldOffsets, malformed, reservedTagOf, scheduleTag } from '@tuplet/proto';
+import { FieldOffsets, malformed, reservedTagOf } from '@tuplet/proto';
 import type { FileAddress } from '../../../base/file-address.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import { required } from '../../../base/wire-fields.ts';
 import type { KeepDoneCommand, RemoveDoneCommand } from '../../../schema/gen/log.ts';
 import type { JobOutcome } from '../../../schema/gen/results.ts';
 import type { HistoryItem, SavedBlock } from '../../../schema/gen/snapshot.ts';
-import { featureLevels } from '../../../schema/levels.ts';
-import { oldEnding } from '../jobs/old-steps.ts';
 import type { PartitionState } from '../partition-state.ts';
 import type { Row } from '../tuples/rows.ts';
 import { type Block, SpaceHistory } from './space-history.ts';
@@ -85,8 +83,6 @@ export class FinishedJobs {
     if (history === undefined) return;
     history.clear();
     this.#spaces.delete(space);
-    if (this.#state.level < featureLevels.boundedEntries)
-      this.#state.jobs.forgetAttempts((each) => each === space);
   }
 
   /** Removes some jobs. Returns false if the leader must read their block again. */
@@ -116,21 +112,12 @@ export class FinishedJobs {
     const history = this.#spaces.get(tuples.rows.space(row));
     if (history === undefined) return;
     const stored = tuples.stored(row);
-    const reserved = reservedTagOf(stored.bytes, offsets.scan(stored.bytes));
-    if (reserved === scheduleTag || (reserved && this.#state.level >= featureLevels.jobLife))
-      return;
+    if (reservedTagOf(stored.bytes, offsets.scan(stored.bytes)) !== undefined) return;
     const { attempts, steps: all, origin } = jobs.of(row);
     const tuple = origin.trace === undefined ? stored : { ...stored, trace: origin.trace };
     // The tuples that a wait has taken have their own entries.
     const steps = all.filter(({ isOpen }) => !isOpen).map(({ tuples: _, ...step }) => step);
-    const job = { endedAtMs, outcome, tuple, reason, attempts, steps };
-    const isCompleted = outcome === 'completed' || outcome === 'stopped';
-    const old = isCompleted && this.#state.level < featureLevels.jobLife && oldEnding(steps);
-    if (!old) history.add(job);
-    else {
-      const early = old.cause === 'stopped' ? 'stopped' : 'failed';
-      history.add({ ...job, outcome: early, reason: old.reason });
-    }
+    history.add({ endedAtMs, outcome, tuple, reason, attempts, steps });
     this.#dueMs = Math.min(this.#dueMs, history.dueMs);
   }
 

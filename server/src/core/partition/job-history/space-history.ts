@@ -185,13 +185,6 @@ export class SpaceHistory {
     if (this.sinceMs > afterMs) this.sinceMs = Math.min(this.sinceMs, moved(this.sinceMs));
   }
 
-  /** Gives blocks the dates from which they age, because lower levels cannot store both. */
-  forgetAges(): void {
-    for (const [at, { agesFromMs: lastMs, ...block }] of this.#blocks.entries())
-      if (lastMs !== undefined)
-        this.#blocks[at] = { ...block, firstMs: Math.min(block.firstMs, lastMs), lastMs };
-  }
-
   /** Replaces the jobs of a block by fewer ones. Returns false if the block has changed meanwhile. */
   remove({ first, closedAt, size, jobs: kept }: RemoveDoneCommand): boolean {
     const read = this.blockBefore(first + 1);
@@ -300,7 +293,7 @@ function endMs({ lastMs, agesFromMs }: Block): number {
 }
 
 /** Blocks are part of the state, so their format must not depend on the level of the cluster. */
-const blockFormatLevel = 16;
+const blockFormatLevel = 1;
 
 function newWriter(): Writer {
   const writer = new Writer(256);

@@ -2,7 +2,6 @@
 import type { SpaceId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import type { Debounce, NewTuple, RequestRejection } from '../../../schema/gen/log.ts';
 import type { WrittenTuple } from '../../../schema/gen/results.ts';
-import { featureLevels } from '../../../schema/levels.ts';
 import { crossesKeys } from '../definitions/keyed-changes.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { noRow, type Row } from '../tuples/rows.ts';
@@ -17,8 +16,7 @@ export function writeVersion(
   debounce: Debounce,
 ): WrittenTuple | RequestRejection | undefined {
   const { tuples, timestampMs } = state;
-  const isOldLevel = state.level < featureLevels.jobLife;
-  const older = (isOldLevel ? oldestUnstarted : allVersions)(state, space, debounce);
+  const older = allVersions(state, space, debounce);
   if (older === undefined) return undefined;
   const rejection = crossesKeys(state, space, tuple.bytes, older);
   if (rejection !== undefined) return rejection;
@@ -28,7 +26,7 @@ export function writeVersion(
   const leftMs = firstMs + (delayMsMax ?? Number.POSITIVE_INFINITY) - timestampMs;
   const delayMs = Math.max(0, Math.min(tuple.delayMs ?? 0, leftMs)) || undefined;
   const staying = older.filter((row) => replaceJob(state, row));
-  if (!isOldLevel) staying.push(...aliveRows(state, debounce.surplus));
+  staying.push(...aliveRows(state, debounce.surplus));
   return writeTuple(state, space, { ...tuple, delayMs }, firstMs as TimestampMs, staying);
 }
 
@@ -38,10 +36,7 @@ function aliveRows({ tuples }: PartitionState, ids: readonly TupleId[]): readonl
 }
 
 /** Whether no client has taken, claimed or stopped a tuple yet. */
-export function isUnstarted(
-  { tuples: { rows }, jobs, timestampMs }: PartitionState,
-  row: Row,
-): boolean {
+function isUnstarted({ tuples: { rows }, jobs, timestampMs }: PartitionState, row: Row): boolean {
   if (rows.isHeld(row) || rows.deliveries(row) > 0 || rows.leaseEndMs(row) <= timestampMs)
     return false;
   return jobs.of(row).ending === undefined;
@@ -56,19 +51,4 @@ function allVersions(
   const newer = newMatches(state, space, others, Number.POSITIVE_INFINITY);
   const known = matches.map((id) => state.tuples.rowOf(id)).filter((row) => row !== noRow);
   return newer && [...new Set([...known, ...newer])];
-}
-
-/** Below the level `jobLife`, a write replaces only the oldest version that has not started. */
-function oldestUnstarted(
-  state: PartitionState,
-  space: SpaceId,
-  { found, others }: Debounce,
-): readonly Row[] | undefined {
-  const isWaiting = (row: Row): boolean => isUnstarted(state, row);
-  const row = found === undefined ? noRow : state.tuples.rowOf(found.tuple);
-  if (row !== noRow && state.tuples.rows.revision(row) === found?.revision && isWaiting(row))
-    return [row];
-  const newer = newMatches(state, space, others, 1, isWaiting);
-  // If no other write has replaced it, there can be a match that is older than this entry.
-  return found !== undefined && newer?.length === 0 ? undefined : newer;
 }

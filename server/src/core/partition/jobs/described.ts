@@ -4,7 +4,7 @@ import type { Step, Wait } from '../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../partition-state.ts';
 import type { Row } from '../tuples/rows.ts';
-import { type Job, noJob, savedCause } from './job.ts';
+import { type Job, noJob } from './job.ts';
 import { bytesOfSteps } from './steps.ts';
 
 type Described = Pick<PartitionState, 'tuples' | 'jobs'>;
@@ -43,7 +43,6 @@ export function described(
   const hasDetails =
     (claim ?? dueMs ?? wait ?? ending ?? newer ?? batchMax ?? origin.schedule) !== undefined;
   if (!hasDetails && reasons.length + steps.length === 0) return tuple;
-  const cause = ending && savedCause(ending);
   return {
     ...tuple,
     job: {
@@ -53,8 +52,7 @@ export function described(
       reasons,
       crashes: crashes || undefined,
       steps,
-      ...(ending && { stopReason: ending.reason }),
-      ...(cause && { cause }),
+      ...(ending && { stopReason: ending.reason, cause: ending.cause }),
       ...(lastMs && { failedAtMs: lastMs }),
       ...(wait && { wait }),
       ...(batchMax && { batchMax }),

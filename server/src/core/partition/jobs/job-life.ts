@@ -7,8 +7,7 @@
  *                 └── fail, wait ─┴─────────┴─▶ dead
  *
  * A job that is stopped, late or exhausted is _ending_. It moves through the same states, but only a claim
- * that can end it gets it. The state `queued`, groups and take limits exist only during an upgrade: see
- * ../legacy/convert-rules.ts.
+ * that can end it gets it.
  */
 import { crashReason } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
@@ -27,7 +26,6 @@ import type {
   ClaimOptions,
   EndingCause,
   FailClaim,
-  HandCommand,
   NewTuple,
   ReleaseClaim,
   Step,
@@ -35,7 +33,6 @@ import type {
   WaitMessage,
 } from '../../../schema/gen/log.ts';
 import type { Attempt, TupleState, WrittenTuple } from '../../../schema/gen/results.ts';
-import { featureLevels } from '../../../schema/levels.ts';
 import { dueAt, endedAs, reasonFor } from '../events/event-codec.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { handedBytes } from '../sessions.ts';
@@ -88,13 +85,12 @@ const newColumns = {
   failures: 0,
   leaseEndMs: never,
   dueMs: never,
-  group: 0,
   originalId: 0,
 };
 
 /**
- * Writes a tuple. It is queued if its group is busy or its limit reached, otherwise delayed or ready. It
- * waits until `older`, which are versions that `replaceJob` has left, are gone or dead.
+ * Writes a tuple, which is ready or delayed. It waits until `older`, which are versions that `replaceJob` has
+ * left, are gone or dead.
  */
 export function writeTuple(
   state: PartitionState,
@@ -103,12 +99,10 @@ export function writeTuple(
   writtenAtMs: TimestampMs = state.timestampMs,
   older?: readonly Row[],
 ): WrittenTuple {
-  const { appliedIndex: revision, timestampMs, groups, takeLimits } = state;
+  const { appliedIndex: revision, timestampMs } = state;
   const { original, trace, schedule } = tuple;
   const leaseEndMs = endOf(timestampMs, tuple.leaseMs);
   const dueMs = endOf(timestampMs, tuple.delayMs);
-  const group = oldGroupOf(state, space, tuple);
-  const limitGroup = takeLimits.groupOf(space, tuple.bytes);
   state.tupleCounter += 1;
   newColumns.counter = state.tupleCounter;
   newColumns.revision = revision;
@@ -118,73 +112,32 @@ export function writeTuple(
   newColumns.slot = tuple.slot;
   newColumns.leaseEndMs = leaseEndMs;
   newColumns.dueMs = dueMs;
-  newColumns.group = group || limitGroup;
-  if (group > 0 && groups.isBusy(group)) newColumns.state = 'queued';
-  else if (dueMs < never || older?.length) newColumns.state = 'delayed';
-  else newColumns.state = takeLimits.admits(limitGroup, false) ? 'ready' : 'queued';
+  newColumns.state = dueMs < never || older?.length ? 'delayed' : 'ready';
   const row = state.tuples.add(newColumns, tuple.bytes);
-  if (group > 0) groups.join(row);
   if (original) state.tuples.rows.setReturns(row, original.deliveries, original.failures);
   if (schedule !== undefined) change(state, row, { origin: { schedule } });
   else if (trace !== undefined && state.jobs.hasRoomForTrace)
     change(state, row, { origin: { trace } });
-  const hasDue = newColumns.state === 'delayed' && newColumns.dueMs < never;
-  state.eventLog.add('written', state, row, hasDue ? dueAt(dueMs) : undefined);
+  state.eventLog.add('written', state, row, dueMs < never ? dueAt(dueMs) : undefined);
   const id = idIn(state.partition, state.tupleCounter) as TupleId;
   for (const each of older ?? []) {
     // A job wakes only one newer version. With different templates, an earlier one can still exist.
     releaseNewer(state, each);
     change(state, each, { newer: id });
-    state.eventLog.addChanged(state, each);
+    state.eventLog.add('changed', state, each);
   }
   return { id, revision, leaseEndMs: finite(leaseEndMs) };
 }
 
-/** Routers still name the ordered groups of old rules, because they do not know whether these are converted. */
-export function oldGroupOf(
-  { definitions }: PartitionState,
-  space: SpaceId,
-  { group = 0 }: Pick<NewTuple, 'group'>,
-): number {
-  return group === 0 || definitions.hasSpace(space) ? 0 : group;
-}
-
-/** Makes a delayed or queued tuple ready, unless it must still wait for its own delay or an older version. */
-export function becomeReady(state: PartitionState, row: Row): void {
-  const { tuples, jobs, timestampMs } = state;
-  const dueMs = tuples.rows.dueMs(row);
-  if (dueMs < never && dueMs > timestampMs) tuples.setState(row, 'delayed', dueMs);
-  else if (jobs.hasOlder(tuples.idOf(row)) && jobs.of(row).ending === undefined)
-    tuples.setState(row, 'delayed', never);
-  else if (makeReady(state, row)) state.eventLog.add('ready', state, row);
-}
-
-/**
- * Gives a tuple its turn in its ordered group. Its event copies it, so an entry that has given too many turns
- * leaves that to an EXPIRE entry.
- */
-function giveTurn(state: PartitionState, row: Row): void {
-  const { tuples, groups, timestampMs, limits } = state;
-  const givenBytes = groups.countTurn(state.appliedIndex, row);
-  const isDeferred = state.level >= featureLevels.jobLife && givenBytes > limits.touchedBytesMax;
-  const dueMs = finite(tuples.rows.dueMs(row)) ?? timestampMs;
-  if (isDeferred) tuples.setState(row, 'delayed', dueMs);
-  else becomeReady(state, row);
-}
-
-/** Makes a tuple ready, or queues it if its take limit is reached. Returns whether it is ready. */
-function makeReady({ tuples, takeLimits, timestampMs }: PartitionState, row: Row): boolean {
-  const { rows } = tuples;
-  const isReady = takeLimits.admits(rows.limitGroup(row), rows.isHeld(row));
-  if (isReady) tuples.setState(row, 'ready', timestampMs);
-  else tuples.setState(row, 'queued');
-  return isReady;
-}
-
-/** Ends the delay of a tuple now. */
+/** Makes a delayed tuple ready, unless it must still wait for an older version. */
 function endDelay(state: PartitionState, row: Row): void {
-  state.tuples.setState(row, 'delayed', state.timestampMs);
-  becomeReady(state, row);
+  const { tuples, jobs, timestampMs } = state;
+  if (jobs.hasOlder(tuples.idOf(row)) && jobs.of(row).ending === undefined)
+    tuples.setState(row, 'delayed', never);
+  else {
+    tuples.setState(row, 'ready', timestampMs);
+    state.eventLog.add('ready', state, row);
+  }
 }
 
 /** The lease, the delay, the wait or the claim of a tuple has run out. */
@@ -199,63 +152,8 @@ export function handleTimeout(state: PartitionState, row: Row): void {
     const { wait, ending } = state.jobs.of(row);
     if (wait !== undefined && (ending?.hasBegun ?? true)) finishWait(state, row);
     else endWait(state, row);
-    becomeReady(state, row);
+    endDelay(state, row);
   }
-}
-
-/**
- * Makes queued tuples ready, as far as their take limits allow. Call it at the end of each entry. If
- * there are too many, or if a tuple only waits for time to pass, it gets a deadline, and an EXPIRE
- * entry continues.
- */
-export function admitQueued(state: PartitionState): void {
-  const { tuples, takeLimits, timestampMs, limits } = state;
-  let tuplesLeft = limits.batchTuplesMax;
-  let bytesLeft = limits.batchBytesMax;
-  for (const group of takeLimits.takeChanged()) {
-    let row = takeLimits.firstOf(group);
-    while (row !== noRow && tuplesLeft > 0 && bytesLeft > 0 && takeLimits.hasRoom(group)) {
-      tuplesLeft -= 1;
-      bytesLeft -= tuples.rows.size(row);
-      tuples.setState(row, 'ready', timestampMs);
-      state.eventLog.add('ready', state, row);
-      row = takeLimits.firstOf(group);
-    }
-    if (row === noRow) continue;
-    const nextMs = takeLimits.hasRoom(group) ? timestampMs : takeLimits.nextRoomMs(group);
-    if (tuples.rows.dueMs(row) !== nextMs) tuples.setState(row, 'queued', nextMs);
-  }
-  takeLimits.settled();
-}
-
-/**
- * For entries of versions up to 0.12.0: makes the queued tuples of a hand-over ready, each in the place of a ready one that
- * shares its take limit. Returns false, and changes nothing, if one of them cannot.
- */
-export function admitPreferred(
-  state: PartitionState,
-  { tuples: handed, requeued }: HandCommand,
-): boolean {
-  const { tuples, timestampMs } = state;
-  const { rows } = tuples;
-  const queued = handed
-    .map((id) => tuples.rowOf(id))
-    .filter((row) => row !== noRow && rows.state(row) === 'queued');
-  const ready = (requeued?.tuples ?? []).map((id) => tuples.rowOf(id));
-  const canSwap = (row: Row, at: number): boolean => {
-    const other = queued[at] ?? noRow;
-    if (row === noRow || other === noRow || !rows.visible(row, timestampMs)) return false;
-    if (rows.leaseEndMs(other) <= timestampMs || handed.includes(tuples.idOf(row))) return false;
-    return rows.limitGroup(row) > 0 && rows.limitGroup(row) === rows.limitGroup(other);
-  };
-  if (queued.length !== ready.length || !ready.every(canSwap)) return false;
-  for (const row of ready) {
-    tuples.setState(row, 'queued');
-    // Reads no longer find the tuple, so views must learn of it.
-    if (state.level >= featureLevels.requeuedEvent) state.eventLog.add('returned', state, row);
-  }
-  for (const row of queued) tuples.setState(row, 'ready', timestampMs);
-  return true;
 }
 
 // Claims.
@@ -281,7 +179,7 @@ export function admitsTake(
     noticeDeadline(state, row);
     noticeDeadline(state, row, options);
     const job = state.jobs.of(row);
-    if (job.ending === undefined || (options?.canEnd ?? options?.endsStopped) === true) continue;
+    if (job.ending === undefined || options?.canEnd === true) continue;
     admitsAll = false;
     if (!isReserved(job, options))
       failJob(state, row, { reason: job.ending.reason, isFinal: true });
@@ -354,7 +252,7 @@ export function keepStep(state: PartitionState, row: Row, step: Step): void {
   if (step.isOpen && steps.some(({ name }) => name === step.name)) return;
   const timed = state.finished.keeps(row) ? { ...step, atMs: state.timestampMs } : step;
   change(state, row, { steps: withStep(steps, timed) });
-  state.eventLog.addChanged(state, row);
+  state.eventLog.add('changed', state, row);
 }
 
 /** Removes a claimed tuple. If its worker has only ended it, its work does not count as done. */
@@ -363,8 +261,7 @@ export function completeJob(state: PartitionState, row: Row): void {
   forgetTake(state, row);
   if (ending?.hasBegun) {
     const outcome = ending.cause === 'stopped' ? 'stopped' : 'failed';
-    if (state.level < featureLevels.jobLife) state.eventLog.add('completed', state, row);
-    else state.eventLog.add('cancelled', state, row, endedAs(outcome));
+    state.eventLog.add('cancelled', state, row, endedAs(outcome));
     state.finished.add(row, outcome, ending.reason);
   } else {
     state.eventLog.add('completed', state, row);
@@ -380,10 +277,7 @@ export function releaseJob(
   { retryMs = 0, batchMax, isUnstarted }: Partial<ReleaseClaim> = {},
 ): void {
   const job = state.jobs.of(row);
-  if (isUnstarted && job.claim) {
-    state.definitions.refundTake(row, job.claim.claimedAtMs);
-    state.takeLimits.refund(row, job.claim.claimedAtMs);
-  }
+  if (isUnstarted && job.claim) state.definitions.refundTake(row, job.claim.claimedAtMs);
   if (!returns(state, row)) return;
   state.tuples.rows.countReturn(row, false);
   endClaim(state, row);
@@ -498,11 +392,9 @@ export function returnTuples(state: PartitionState, held: readonly (readonly Row
 
 /** Returns waiting tuples to the space, as many as one entry can. */
 export function giveBack(state: PartitionState): void {
-  const { tuples, jobs, groups, appliedIndex } = state;
-  // If a tuple dies or expires, the history copies its steps, and the next one of its group has an event.
-  const sizeOf = (row: Row): number =>
-    tuples.rows.size(row) +
-    (state.level < featureLevels.spaceBudgets ? 0 : jobs.stepBytesOf(row) + groups.nextBytes(row));
+  const { tuples, jobs, appliedIndex } = state;
+  // If a tuple dies or expires, the history copies its steps.
+  const sizeOf = (row: Row): number => tuples.rows.size(row) + jobs.stepBytesOf(row);
   const next = (): Row => state.returns.next(appliedIndex, sizeOf);
   for (let row = next(); row !== noRow; row = next()) {
     if (jobs.of(row).claim !== lostClaim) releaseJob(state, row);
@@ -545,7 +437,8 @@ function retry(state: PartitionState, row: Row, retryMs: number): void {
   // A late request by its last worker must change nothing.
   state.tuples.rows.setRevision(row, state.appliedIndex);
   // A job that has become ending during its claim must not wait for its end.
-  if (retryMs === 0 || state.jobs.of(row).ending?.hasBegun === false) makeReady(state, row);
+  if (retryMs === 0 || state.jobs.of(row).ending?.hasBegun === false)
+    state.tuples.setState(row, 'ready', state.timestampMs);
   else delay(state, row, retryMs);
 }
 
@@ -695,20 +588,16 @@ function beginEnding(state: PartitionState, row: Row, cause: EndingCause, reason
   if (state.jobs.of(row).ending !== undefined) return;
   const ending: Ending = { cause, reason, hasBegun: false };
   change(state, row, { ending });
-  state.eventLog.addChanged(state, row);
+  state.eventLog.add('changed', state, row);
 }
 
 /** Makes a job ending, and ends its delay or its wait. A claim continues. */
 export function stopJob(state: PartitionState, row: Row, reason: string): void {
-  const { tuples } = state;
   if (state.jobs.of(row).ending !== undefined) return;
   noticeDeadline(state, row);
   beginEnding(state, row, 'stopped', reason);
   endWait(state, row);
-  const from = tuples.rows.state(row);
-  if (from === 'delayed') endDelay(state, row);
-  // In an ordered group, the delay of a tuple can last beyond its turn.
-  else if (from === 'queued' && tuples.rows.group(row) > 0) tuples.setState(row, 'queued');
+  if (state.tuples.rows.state(row) === 'delayed') endDelay(state, row);
 }
 
 /** Whether a worker must end a job before it is removed, because it has steps to undo. */
@@ -738,15 +627,12 @@ export function replaceJob(state: PartitionState, row: Row): boolean {
   return rows.state(row) !== 'dead';
 }
 
-/** Makes a tuple dead. The next tuple of its group can then be taken. The reason is for the history. */
+/** Makes a tuple dead. The reason is for the history. */
 export function makeDead(state: PartitionState, row: Row, reason?: string): void {
-  const { tuples, groups } = state;
-  const next = tuples.rows.group(row) > 0 ? groups.leave(row) : noRow;
-  tuples.setState(row, 'dead');
+  state.tuples.setState(row, 'dead');
   state.eventLog.add('dead', state, row, reason === undefined ? undefined : reasonFor(reason));
   if (reason !== undefined) state.finished.add(row, 'dead', reason);
   releaseNewer(state, row);
-  if (next !== noRow) giveTurn(state, next);
 }
 
 /** Whether a tuple has failed, and is dead or waits for its next attempt. */
@@ -756,23 +642,14 @@ export function canRevive({ tuples: { rows }, timestampMs }: PartitionState, row
   return rows.state(row) === 'delayed' && rows.failures(row) > 0;
 }
 
-/**
- * Gives a failed tuple new attempts, after a pause if `retryMs` is not 0. In an ordered group, a dead
- * tuple returns to its old place if that is free. A delayed one has kept its place.
- */
+/** Gives a failed tuple new attempts, after a pause if `retryMs` is not 0. */
 export function reviveJob(state: PartitionState, row: Row, retryMs: number): void {
-  const { tuples, groups, takeLimits } = state;
+  const { tuples } = state;
   const { rows } = tuples;
   rows.clearFailures(row);
   rows.setRevision(row, state.appliedIndex);
   change(state, row, { failures: noJob.failures });
-  const group = rows.state(row) === 'dead' ? rows.group(row) : 0;
-  const isLimited = retryMs === 0 && !takeLimits.admits(rows.limitGroup(row), false);
-  const mustWait = isLimited || (group > 0 && groups.isBusy(group));
-  const next = retryMs === 0 ? 'ready' : 'delayed';
-  const dueMs = endOf(state.timestampMs, retryMs === 0 && mustWait ? undefined : retryMs);
-  tuples.setState(row, mustWait ? 'queued' : next, dueMs);
-  if (group > 0) groups.join(row);
+  tuples.setState(row, retryMs === 0 ? 'ready' : 'delayed', endOf(state.timestampMs, retryMs));
   state.eventLog.add('returned', state, row);
 }
 
@@ -792,15 +669,12 @@ function expire(state: PartitionState, row: Row): void {
   removeTuple(state, row);
 }
 
-/** Removes a tuple permanently. The next tuple of its group can then be taken. */
+/** Removes a tuple permanently. */
 export function removeTuple(state: PartitionState, row: Row): void {
-  const isMember = state.tuples.rows.group(row) > 0 && state.tuples.rows.state(row) !== 'dead';
-  const next = isMember ? state.groups.leave(row) : noRow;
   endWait(state, row);
   releaseNewer(state, row);
   state.jobs.delete(row);
   state.tuples.remove(row);
-  if (next !== noRow) giveTurn(state, next);
 }
 
 /** Lets the version that has replaced a job continue, if that job was the last one. */

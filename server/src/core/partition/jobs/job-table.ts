@@ -196,17 +196,6 @@ export class JobTable {
     else sizes.delete(space);
   }
 
-  /** Forgets the attempts and the times of steps in some spaces, because only a history needs them. */
-  forgetAttempts(isAffected: (space: SpaceId) => boolean): void {
-    for (const row of this.rows()) {
-      if (!isAffected(this.#rows.space(row))) continue;
-      const job = this.#jobs.get(row) as Job;
-      if (job.attempts.length === 0 && job.steps.every(({ atMs }) => atMs === undefined)) continue;
-      const steps = job.steps.map(({ atMs: _, ...step }) => step);
-      this.set(row, { ...job, steps, attempts: noJob.attempts });
-    }
-  }
-
   /** Checks all jobs. Expensive, for tests. */
   verify(): void {
     let claims = 0;

@@ -49,7 +49,7 @@ export interface Failures {
   readonly crashes: number;
   /** Reasons for the last ones, the oldest first. */
   readonly reasons: readonly string[];
-  /** When the job has last failed. Undefined if it has not, or before version 0.8.0. */
+  /** When the job has last failed. Undefined if it has not. */
   readonly lastMs: TimestampMs | undefined;
   /** The largest batch that the job can be part of, because larger ones have failed. Undefined: any. */
   readonly batchMax: number | undefined;
@@ -123,16 +123,11 @@ export function savedJob(tuple: TupleId, job: Job): SnapshotJob {
     attempts: job.attempts,
     steps: job.steps,
     wait: job.wait,
-    stop: ending && { reason: ending.reason, isEnding: ending.hasBegun, cause: savedCause(ending) },
+    stop: ending && { reason: ending.reason, isEnding: ending.hasBegun, cause: ending.cause },
     newer: job.newer,
     schedule: job.origin.schedule,
     trace: job.origin.trace,
   };
-}
-
-/** Messages leave out the cause of a stop, because versions up to 0.10.0 know no other. */
-export function savedCause({ cause }: Ending): EndingCause | undefined {
-  return cause === 'stopped' ? undefined : cause;
 }
 
 /** The opposite of `savedJob`. Shares the empty parts, because a million jobs can wait. */
@@ -157,7 +152,7 @@ export function loadedJob(saved: SnapshotJob): Job {
     steps: saved.steps.length > 0 ? saved.steps : noJob.steps,
     wait: saved.wait,
     ending: stop && {
-      cause: stop.cause ?? 'stopped',
+      cause: stop.cause,
       reason: stop.reason,
       hasBegun: stop.isEnding,
     },

@@ -19,7 +19,6 @@ import type {
   Step,
 } from '../../../schema/gen/log.ts';
 import type { OutboxMessagePlace, SettledResult } from '../../../schema/gen/results.ts';
-import { featureLevels } from '../../../schema/levels.ts';
 import { missingKey, upsert } from '../definitions/keyed-changes.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { outgrown, outgrows, staysInPlace } from '../replace.ts';
@@ -106,8 +105,7 @@ export function settle(state: PartitionState, { space, claims }: SettleCommand):
 function mustStop(state: PartitionState, space: SpaceId, claimed: ClaimKey): boolean {
   const row = rowWith(state, space, claimed);
   if (row === noRow || !state.tuples.rows.isClaimed(row)) return false;
-  const isEnforced = state.level >= featureLevels.jobLife;
-  return isEnforced && interruption(state, row, state.timestampMs) !== undefined;
+  return interruption(state, row, state.timestampMs) !== undefined;
 }
 
 /** Releases a claim with all that have joined it. */
@@ -211,7 +209,7 @@ function complete(
   const named = outboxMessages.map(({ partition }) => partition);
   const ending = layout === undefined || elsewhere.size === 0 ? elsewhere : new Set(named);
   const results = outboxMessages.filter((each) => each.tuples.length > 0);
-  const canHold = results.length + ending.size > 0 && state.level >= featureLevels.definitions;
+  const canHold = results.length + ending.size > 0;
   const keyHash = canHold ? state.definitions.orderedKeyOf(row) : undefined;
   completeTuples(state, space, rows, tuples);
   const sent = results.map(({ partition, tuples: its }) => {

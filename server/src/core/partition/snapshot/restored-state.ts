@@ -69,14 +69,12 @@ export class RestoredState {
   finish(): PartitionState {
     this.#reader.finish();
     const state = present(this.#state, 'a snapshot must begin with a header');
-    // The steps and joined claims can need the level of the snapshot.
+    // The data can need the level of the snapshot.
     state.level = state.snapshotLevel;
     for (const { space } of state.definitions.all())
       if (!this.#spaces.has(space)) state.definitions.drop(space);
     for (const _ of state.tuples.finishLoad());
-    if (!state.groups.load()) throw malformed('the order of a group is invalid');
     for (const job of this.#jobs) restoreJob(state, job);
-    state.takeLimits.postponeTurns();
     state.readers.restored(this.#spaces);
     for (const space of [...state.finished.spaces.keys()])
       if (!this.#spaces.has(space)) state.finished.drop(space);

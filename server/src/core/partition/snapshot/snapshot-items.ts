@@ -40,7 +40,7 @@ import {
   writeSnapshotJob,
   writeSnapshotOutboxMessage,
 } from '../../../schema/gen/snapshot.ts';
-import { featureLevels, levels, needLevel } from '../../../schema/levels.ts';
+import { levels } from '../../../schema/levels.ts';
 import type { ByteRun } from '../events/byte-log.ts';
 import { savedJob } from '../jobs/job.ts';
 import type { PartitionState } from '../partition-state.ts';
@@ -84,7 +84,7 @@ export class ItemCounts {
     this.#byField[field] = (this.#byField[field] ?? 0) + count;
   }
 
-  /** The counts as the last item. Newer kinds are absent if they have no items. */
+  /** The counts as the last item. */
   end(): SnapshotEnd {
     const counts = this.#byField;
     return {
@@ -98,10 +98,10 @@ export class ItemCounts {
       returning: counts[ItemField.returning] ?? 0,
       jobs: counts[ItemField.job] ?? 0,
       outboxMessages: counts[ItemField.outboxMessage] ?? 0,
-      readers: counts[ItemField.reader],
-      histories: counts[ItemField.history],
-      waits: counts[ItemField.wait],
-      definitions: counts[ItemField.definition],
+      readers: counts[ItemField.reader] ?? 0,
+      histories: counts[ItemField.history] ?? 0,
+      waits: counts[ItemField.wait] ?? 0,
+      definitions: counts[ItemField.definition] ?? 0,
     };
   }
 }
@@ -138,8 +138,8 @@ const writers: { [Kind in ItemKind]: (writer: Writer, content: ItemContents[Kind
   end: writeSnapshotEnd,
   reader: writeReaderItem,
   history: writeHistoryItem,
-  wait: writeWait,
-  definition: writeDefinition,
+  wait: writeWaitRequest,
+  definition: writeDefinitionItem,
 };
 
 /** Writes an item without its length. */
@@ -178,13 +178,11 @@ export function writeHeader(
     droppedSpaces: state.dropped.ranges(),
     tuples: state.tuples.count,
     ...state.outbox.numbers(),
-    ...state.takeLimits.saved(),
     ...(state.level < level && { entryLevel: state.level }),
     ledSinceMs: state.requests.ledSinceMs || undefined,
     lostTuples: state.lostTuples || undefined,
     splits: state.family.splits,
-    // Only level 20 has attempts, and none is pending when the level is lowered.
-    splitAttempt: (level >= featureLevels.splits && state.splitAttempt) || undefined,
+    splitAttempt: state.splitAttempt || undefined,
     aheadUs: state.aheadUs || undefined,
   });
 }
@@ -228,7 +226,6 @@ export function writeTuple(
   if (row.state !== 'ready') length += 2;
   if (row.failures > 0) length += 1 + numberSize(row.failures);
   if (isDue) length += 1 + numberSize(row.dueMs);
-  if (row.group > 0) length += 1 + numberSize(row.group);
   if (size > 0) length += 1 + numberSize(size) + size;
   if (isStub) length += 1 + numberSize(row.size);
   if (row.originalId > 0) length += 1 + numberSize(row.originalId);
@@ -248,7 +245,6 @@ export function writeTuple(
   if (row.state !== 'ready') at = putNumber(target, at, tupleTags.state, stateNumbers[row.state]);
   if (row.failures > 0) at = putNumber(target, at, tupleTags.failures, row.failures);
   if (isDue) at = putNumber(target, at, tupleTags.dueMs, row.dueMs);
-  if (row.group > 0) at = putNumber(target, at, tupleTags.group, row.group);
   if (size > 0) {
     at = putNumber(target, at, tupleTags.bytes, size);
     const from = slabs.startOf(place) + (isStub ? addressBytes : 0);
@@ -310,14 +306,4 @@ export function* jobItems({ jobs, tuples }: PartitionState): Generator<SnapshotJ
 export function* outboxMessageItems({ outbox }: PartitionState): Generator<SnapshotOutboxMessage> {
   for (const to of outbox.receivers())
     for (const outboxMessage of outbox.to(to)) yield { to, outboxMessage };
-}
-
-function writeWait(writer: Writer, wait: WaitRequest): void {
-  needLevel(writer, featureLevels.jobLife, 'a job that waits');
-  writeWaitRequest(writer, wait);
-}
-
-function writeDefinition(writer: Writer, item: DefinitionItem): void {
-  needLevel(writer, featureLevels.definitions, 'the definition of a tag');
-  writeDefinitionItem(writer, item);
 }

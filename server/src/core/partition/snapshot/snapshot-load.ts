@@ -87,8 +87,6 @@ export class SnapshotLoader {
     const { handed, claimed } = state.tuples.counts();
     if (handed !== this.#handed) throw malformed('a tuple is handed over, but to no operation');
     if (claimed !== this.#claimed) throw malformed('a tuple is claimed, but has no job');
-    if (!state.groups.load()) throw malformed('the order of a group is invalid');
-    state.takeLimits.postponeTurns();
     return state;
   }
 
@@ -226,8 +224,6 @@ export function readHeader(
   state.lostTuples = header.lostTuples ?? 0;
   state.eventLog.loadPlaces(header.cut, header.last);
   state.outbox.loadNumbers(header.sent, header.received);
-  if (!state.takeLimits.load(header.takeLimits ?? [], header.recentTakes ?? []))
-    throw malformed('recent takes have no limit');
   if (!state.dropped.load(header.droppedSpaces))
     throw malformed('the ranges of dropped spaces are invalid');
   return { state, tuples: header.tuples };

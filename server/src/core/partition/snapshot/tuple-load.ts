@@ -35,7 +35,6 @@ type TupleField =
   | 'state'
   | 'failures'
   | 'dueMs'
-  | 'group'
   | 'bytes'
   | 'size'
   | 'originalId'
@@ -53,7 +52,6 @@ export const tupleTags: Readonly<Record<TupleField, number>> = {
   state: varintTag(8),
   failures: varintTag(9),
   dueMs: varintTag(10),
-  group: varintTag(11),
   bytes: lengthTag(12),
   size: varintTag(13),
   originalId: varintTag(14),
@@ -73,7 +71,6 @@ export class LoadedTuple implements TupleColumns {
   deliveries = 0;
   failures = 0;
   dueMs: number = Number.POSITIVE_INFINITY;
-  group = 0;
   originalId = 0;
   keyHash = 0;
   state: TupleState = 'ready';
@@ -124,7 +121,7 @@ export function readTupleFields(reader: Reader, tuple: LoadedTuple): void {
   tuple.leaseEndMs = Number.POSITIVE_INFINITY;
   tuple.dueMs = Number.POSITIVE_INFINITY;
   tuple.state = 'ready';
-  tuple.failures = tuple.group = tuple.size = tuple.originalId = tuple.keyHash = 0;
+  tuple.failures = tuple.size = tuple.originalId = tuple.keyHash = 0;
   tuple.from = tuple.to = reader.end;
   for (let tag = 0; reader.position < reader.end; ) {
     tag = nextTag(reader, tag);
@@ -138,7 +135,6 @@ export function readTupleFields(reader: Reader, tuple: LoadedTuple): void {
     else if (tag === tupleTags.state) tuple.state = required(tupleStates[reader.uint64()]);
     else if (tag === tupleTags.failures) tuple.failures = reader.uint64();
     else if (tag === tupleTags.dueMs) tuple.dueMs = reader.uint64();
-    else if (tag === tupleTags.group) tuple.group = reader.uint64();
     else if (tag === tupleTags.size) tuple.size = reader.uint64();
     else if (tag === tupleTags.originalId) tuple.originalId = reader.uint64();
     else if (tag === tupleTags.keyHash) tuple.keyHash = reader.uint32();

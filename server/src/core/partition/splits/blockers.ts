@@ -3,7 +3,6 @@ import type { TupleId } from '../../../base/ids.ts';
 import type { Definition } from '../../../schema/gen/log.ts';
 import type { Cut } from '../../../schema/gen/map.ts';
 import { hasKeyOf, isLimit } from '../definitions/definition.ts';
-import { hasOldRules } from '../legacy/convert-rules.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { noRow } from '../tuples/rows.ts';
 import { sideOf } from './division.ts';
@@ -28,7 +27,7 @@ export function definitionBlocker(definition: Definition | undefined): string | 
 
 /** Whether a cut is safe in the present state. The leader has checked it earlier, but much can have changed since. */
 export function canCut(state: PartitionState, cut: Cut): boolean {
-  if (!isQuiet(state) || hasOldRules(state)) return false;
+  if (!isQuiet(state)) return false;
   if (cut.keys === undefined) return true;
   const { space, tags } = cut.keys;
   const { definition } = state.definitions.ofTag(space, tags[0] ?? null) ?? {};

@@ -6,7 +6,6 @@ import fc from 'fast-check';
 import type { LogIndex, Sequence, SpaceId, TupleId } from '../../../base/ids.ts';
 import type { NewTuple, Operation, SessionOperation } from '../../../schema/gen/log.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
-import { levels } from '../../../schema/levels.ts';
 import { PartitionState } from '../partition-state.ts';
 import type { Row } from '../tuples/rows.ts';
 import { loadState, resultIn } from './testing-driver.ts';
@@ -15,7 +14,6 @@ import {
   type Choice,
   choices,
   entryOf,
-  levelOf,
   testLimits,
   testPartition,
   testRequests,
@@ -43,12 +41,10 @@ function compare(state: PartitionState, model: StateModel): void {
     strictEqual(state.tuples.rows.slot(row), tuple.slot);
   }
   const timed = [...model.tuples.values()].map((tuple) => {
-    const { id, state, leaseEndMs = Infinity, dueMs, limitGroup } = tuple;
+    const { id, state, leaseEndMs = Infinity, dueMs } = tuple;
     if (state === 'handed') return { id, endMs: Infinity };
     if (state === 'claimed') return { id, endMs: dueMs };
-    // A tuple that waits for a take limit can have a time at which there may be room.
-    const waits = state === 'delayed' || (state === 'queued' && limitGroup !== undefined);
-    return { id, endMs: waits ? Math.min(leaseEndMs, dueMs) : leaseEndMs };
+    return { id, endMs: state === 'delayed' ? Math.min(leaseEndMs, dueMs) : leaseEndMs };
   });
   strictEqual(
     state.tuples.deadlines.nextMs,
@@ -76,8 +72,8 @@ function compare(state: PartitionState, model: StateModel): void {
   compareHistory(state, model);
 }
 
-function valuesOf({ slot, bytes, leaseMs, delayMs, group }: NewTuple): readonly unknown[] {
-  return [slot, Buffer.from(bytes), leaseMs, delayMs, group];
+function valuesOf({ slot, bytes, leaseMs, delayMs }: NewTuple): readonly unknown[] {
+  return [slot, Buffer.from(bytes), leaseMs, delayMs];
 }
 
 function compareLists(state: PartitionState, model: StateModel, id: SpaceId): void {
@@ -186,7 +182,7 @@ test('a space behaves like its model for every command (E1 to E5)', (t) => {
   t.pass();
 });
 
-test('no entry above the lowest level depends on how much its templates read', (t) => {
+test('no entry depends on how much its templates read', (t) => {
   const counted = Object.getOwnPropertyDescriptor(matching, 'bytes') ?? {};
   let bytes = 0;
   const get = (): number => {
@@ -194,9 +190,7 @@ test('no entry above the lowest level depends on how much its templates read', (
     return bytes;
   };
   Object.defineProperty(matching, 'bytes', { configurable: true, get, set: () => undefined });
-  const property = fc.property(choices(100), (history) =>
-    behavesLikeModel(history.filter((choice) => levelOf(choice) > levels.levelMin)),
-  );
+  const property = fc.property(choices(100), behavesLikeModel);
   try {
     fc.assert(property, { numRuns: Math.ceil(numRuns / 10) });
   } finally {
@@ -232,11 +226,6 @@ test('a snapshot that is cut while entries continue equals the state at its inde
         twin.apply(at, entry);
       };
       before.forEach(first);
-      // A snapshot at a lower level cannot contain steps and stops.
-      const isNewer = [...model.tuples.values()].some(
-        ({ steps, stop }) => steps.length > 0 || stop,
-      );
-      if (isNewer) first({ kind: 0, a: 0, b: 0, c: 1, d: 0, stepMs: 0 });
       const hash = state.stateHash();
       const cut = state.beginSnapshot();
       strictEqual(cut.appliedIndex, index);

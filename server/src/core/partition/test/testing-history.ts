@@ -25,7 +25,7 @@ import type {
   SessionOperation,
   Settlement,
 } from '../../../schema/gen/log.ts';
-import { featureLevels, levels } from '../../../schema/levels.ts';
+import { levels } from '../../../schema/levels.ts';
 import { templateOf } from './testing-driver.ts';
 import type { ModelLimits, StateModel } from './testing-model.ts';
 
@@ -95,14 +95,13 @@ const makers: readonly Make[] = [
   (_m, c): Command => ({
     ...{ kind: 'open-session', leaseMs: 1_000 + (c.a % 9), name: `n${c.b % 3}` },
     ...(c.a % 2 === 0 ? { owner: `u${c.b % 2}` } : {}),
-    ...(c.d % 3 === 0 ? { partitions: 3 } : {}),
+    partitions: c.d % 4,
   }),
   (_m, c): Command => ({
     kind: 'touch',
     session: pick(testSessions, c.a),
     partition: ((c.b % 3) + 1) as PartitionId,
   }),
-  ...repeat(2, makeLimit),
   (_m, c): Command => ({ kind: 'forget-session', session: pick(testSessions, c.a) }),
   (_m, c): Command =>
     c.b % 4 === 0 ? { kind: 'drop-space', space: pick(testSpaces, c.a) } : { kind: 'lead' },
@@ -111,12 +110,7 @@ const makers: readonly Make[] = [
 /** Creates the entry for some random numbers. It also depends on the state of the model. */
 export function entryOf(model: StateModel, choice: Choice): Entry {
   const timestampMs = (Math.max(model.timestampMs, 1_000) + choice.stepMs) as TimestampMs;
-  return { level: levelOf(choice), timestampMs, command: pick(makers, choice.kind)(model, choice) };
-}
-
-/** The level is lowered from time to time. The model has the rules of jobs from below `jobLife`. */
-export function levelOf({ c }: Choice): number {
-  return c % 20 === 0 ? levels.levelMin : featureLevels.jobLife - 1;
+  return { level: levels.levelMax, timestampMs, command: pick(makers, choice.kind)(model, choice) };
 }
 
 function repeat(times: number, make: Make): Make[] {
@@ -165,22 +159,6 @@ function newTuple(by: number): NewTuple {
     bytes,
     leaseMs: by % 4 === 0 ? 1 + (by % 300) : undefined,
     ...(by % 9 === 0 ? { delayMs: 1 + (by % 100) } : {}),
-    ...(by % 5 === 0 ? { group: 1 + (by % 4) } : {}),
-  };
-}
-
-function makeLimit(model: StateModel, choice: Choice): Command {
-  const { a, b, c, d } = choice;
-  const some = [
-    { tag: a % 5, fields: b % 3 === 0 ? [1] : [], atOnce: c % 3, max: d % 4, perMs: 1 + (d % 90) },
-    { tag: (a + 1) % 5, fields: [1], atOnce: 1 + (c % 2), max: 0, perMs: 0 },
-  ];
-  const mapTimestampMs = Math.max(1, model.timestampMs - (b % 5)) as TimestampMs;
-  return {
-    kind: 'limit',
-    space: pick(testSpaces, b),
-    mapTimestampMs,
-    takeLimits: some.slice(0, d % 3),
   };
 }
 
@@ -190,17 +168,15 @@ function makeWrite(model: StateModel, choice: Choice): Command {
   const space = pick(testSpaces, choice.b);
   const since = Math.max(0, model.tupleCounter - (choice.c % 9));
   const changing = choice.b % 3 === 0 ? [anyTuple(model, choice.d)] : [];
+  const isDebounced = choice.a % 5 === 1;
   const handOvers = tuples
     .map((_, tuple) => ({ tuple, to: sessionOperation({ ...choice, b: choice.d + tuple * 17 }) }))
     .filter(({ tuple }) => {
-      const { delayMs, group } = tuples[tuple] as NewTuple;
-      const isPlain = delayMs === undefined && group === undefined && !model.takeLimits.has(space);
+      const isPlain = tuples[tuple]?.delayMs === undefined && !isDebounced;
       return isPlain && (choice.a >> tuple) % 3 === 0;
     });
   const others = { template: templateOf(choice.d % 5, { kind: 'any' }), since, changing };
   const old = model.tuples.get(anyTuple(model, choice.c));
-  const found = old && ({ kind: 'version', tuple: old.id, revision: old.revision } as const);
-  const isDebounced = choice.a % 5 === 1;
   return {
     kind: 'write',
     operation: operation(choice),
@@ -208,7 +184,7 @@ function makeWrite(model: StateModel, choice: Choice): Command {
     tuples,
     absence: choice.a % 5 === 0 ? others : undefined,
     debounce: isDebounced
-      ? { found: choice.b % 2 === 0 ? found : undefined, others, matches: [], surplus: [] }
+      ? { others, matches: old?.space === space ? [old.id] : [], surplus: [] }
       : undefined,
     handOvers,
   };
@@ -230,7 +206,7 @@ function claimOptions(choice: Choice): ClaimOptions {
     failuresMax: choice.c % 4,
     detached: choice.d % 5 === 0,
     ...(choice.a % 4 === 1 && { crashesMax: choice.d % 4 }),
-    ...(choice.b % 2 === 0 && { endsStopped: true }),
+    ...(choice.b % 2 === 0 && { canEnd: true }),
   };
 }
 
@@ -323,7 +299,7 @@ function makeReceipt(model: StateModel, choice: Choice): Command {
 
 function makeReplace(model: StateModel, choice: Choice): Command {
   const tuple = anyTuple(model, choice.a);
-  const { revision = 1, slot = 0, group } = model.tuples.get(tuple) ?? {};
+  const { revision = 1, slot = 0 } = model.tuples.get(tuple) ?? {};
   const space = spaceOf(model, tuple, choice);
   const template = templateOf(choice.c % 5, { kind: 'any' });
   const isOld = choice.b % 5 === 0;
@@ -343,7 +319,6 @@ function makeReplace(model: StateModel, choice: Choice): Command {
           slot: (choice.d % 7 === 0 ? slot + 1 : slot) as Slot,
           bytes: newTuple(choice.b).bytes,
           leaseMs: choice.d % 2 === 0 ? undefined : 1 + (choice.d % 200),
-          group: choice.d % 11 === 0 ? 5 : group || undefined,
         };
   return { kind: 'replace', operation: operation(choice), tuple, change };
 }

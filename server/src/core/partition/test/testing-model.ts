@@ -1,5 +1,5 @@
 /**
- * A simple model of a partition that tests compare with `Space`. It shares only types with the real
+ * A simple model of a partition that tests compare with `PartitionState`. It shares only types with the real
  * code, uses plain maps, and finds everything by scanning. Limits in bytes have other tests.
  */
 
@@ -32,13 +32,13 @@ import type {
   DeliverCommand,
   DropSpaceCommand,
   EndCommand,
+  EndingCause,
   Entry,
   ExpireCommand,
   FailClaim,
   ForgetSessionCommand,
   HandCommand,
   KnowCommand,
-  LimitCommand,
   NewTuple,
   OpenSessionCommand,
   Operation,
@@ -56,7 +56,6 @@ import type {
   WriteCommand,
 } from '../../../schema/gen/log.ts';
 import type { Rejection, Result, StoredTuple, TupleState } from '../../../schema/gen/results.ts';
-import { featureLevels } from '../../../schema/levels.ts';
 import type { SpaceEvent } from '../events/event-log.ts';
 import type { OperationOutcome, Outcome } from '../outcome.ts';
 
@@ -72,9 +71,6 @@ interface ModelTuple {
   writtenAtMs: TimestampMs;
   leaseEndMs: TimestampMs | undefined;
   dueMs: number;
-  group: number;
-  /** The values that share its take limit. Undefined if it has none. */
-  limitGroup: string | undefined;
   claim:
     | { session: SessionId | 0; sequence: number; options: ClaimOptions; atMs: TimestampMs }
     | undefined;
@@ -84,13 +80,17 @@ interface ModelTuple {
   reasons: string[];
   failedAtMs?: TimestampMs | undefined;
   steps: readonly Step[];
-  stop: { reason: string; isEnding: boolean } | undefined;
+  stop: { cause: EndingCause; reason: string; isEnding: boolean } | undefined;
+  /** Whether the worker of its last claim can end it. */
+  canEnd: boolean;
+  /** The version that waits for it. */
+  newer: TupleId | undefined;
 }
 
 interface ModelOperation {
   handed: TupleId[];
   change: Result | undefined;
-  /** When the result was stored. Undefined if the level was too low for that since. */
+  /** When the result was stored. */
   atMs?: number | undefined;
 }
 
@@ -108,7 +108,7 @@ export interface ModelLimits {
   readonly batchTuplesMax: number;
 }
 
-const otherLimit = 'the new tuple belongs to another take limit than the old one';
+const replaced = 'a newer tuple has replaced it';
 const perPartition = 2 ** 44;
 
 function matches(template: Template, bytes: Uint8Array): boolean {
@@ -140,21 +140,13 @@ export class StateModel {
   requests: { key: string; timestampMs: number; result: Result }[] = [];
   ledSinceMs = 0;
   events: SpaceEvent[] = [];
-  /** Whether the level has `changed` and blank events. */
-  #hasChanged = false;
   index = 0 as LogIndex;
   timestampMs = 0 as TimestampMs;
   tupleCounter = 0;
   sessionCounter = 0;
 
-  readonly takeLimits: Map<SpaceId, LimitCommand> = new Map();
-  /** By group of a take limit: when each tuple was taken, and until when that counts. */
-  readonly takes: Map<string, number[]> = new Map();
-  /** The groups whose tuples this entry has changed. */
-  readonly #changed = new Set<string>();
   /** Number of tuples that the current entry has returned to the space. */
   #returned = 0;
-  #level = 0;
 
   constructor(partition: PartitionId, limits: ModelLimits) {
     this.partition = partition;
@@ -163,18 +155,11 @@ export class StateModel {
 
   apply(index: LogIndex, entry: Entry): Outcome {
     this.index = index;
-    if (entry.level < featureLevels.boundedEntries && this.#level >= featureLevels.boundedEntries)
-      for (const { limitGroup } of this.tuples.values())
-        if (limitGroup !== undefined) this.#changed.add(limitGroup);
-    this.#level = entry.level;
-    this.#hasChanged = entry.level >= featureLevels.changedEvent;
-    if (!this.#hasChanged) this.#blank(({ kind }) => kind === 'changed');
     const lastMs = this.timestampMs;
     this.timestampMs = Math.max(this.timestampMs, entry.timestampMs) as TimestampMs;
     const before = this.events.length;
     this.#returned = 0;
     const outcome = this.#command(entry.command);
-    this.#admitQueued();
     const last = this.events.at(-1);
     if (this.events.length > before && last !== undefined) {
       this.events[this.events.length - 1] = { ...last, last: true };
@@ -197,7 +182,6 @@ export class StateModel {
     const bytes = new Uint8Array();
     for (const { operations } of this.known.values())
       for (const record of operations.values()) {
-        if (this.#level < featureLevels.resultTimes) record.atMs = undefined;
         const { change, atMs = this.timestampMs } = record;
         if (!isNewPeriod || Math.max(atMs, this.ledSinceMs) > oldMs) continue;
         if (change?.kind === 'replaced')
@@ -209,7 +193,7 @@ export class StateModel {
       }
   }
 
-  #blank(isBlanked: (event: SpaceEvent) => boolean): void {
+  #blank(space: SpaceId): void {
     const blank = {
       kind: 'ready',
       space: 0 as SpaceId,
@@ -217,9 +201,10 @@ export class StateModel {
       reason: undefined,
     } as const;
     const empty = { bytes: new Uint8Array(), state: 'ready', job: undefined } as const;
-    this.events = this.events.map((each) =>
-      isBlanked(each) ? { ...each, ...blank, tuple: { ...each.tuple, ...empty } } : each,
-    );
+    this.events = this.events.map((event) => {
+      const { outcome: _, tuple, ...others } = event;
+      return event.space === space ? { ...others, ...blank, tuple: { ...tuple, ...empty } } : event;
+    });
   }
 
   /** The tuples of a space in a given state, or in any state, the oldest first. */
@@ -253,7 +238,9 @@ export class StateModel {
       reasons,
       crashes: crashes || undefined,
       steps,
-      ...(stop && { stopReason: stop.reason }),
+      ...(stop && { stopReason: stop.reason, cause: stop.cause }),
+      ...(tuple.canEnd && { canEnd: true }),
+      ...(tuple.newer && { isReplaced: true }),
       ...(failedAtMs !== undefined && { failedAtMs }),
     };
     return { ...this.stored(id), job };
@@ -332,15 +319,12 @@ export class StateModel {
         this.outbox.splice(0, this.outbox.length, ...left);
         return { kind: 'done' };
       }
-      case 'limit':
-        return this.#limit(command);
       case 'lead':
         this.ledSinceMs = this.timestampMs;
         return { kind: 'done' };
       case 'change-jobs':
       case 'match':
       case 'define':
-      case 'convert-rules':
       case 'keyed':
       case 'atomic':
       case 'split':
@@ -350,104 +334,17 @@ export class StateModel {
     }
   }
 
-  #limit(command: LimitCommand): Outcome {
-    const { space, mapTimestampMs, takeLimits } = command;
-    if ((this.takeLimits.get(space)?.mapTimestampMs ?? 0) > mapTimestampMs) return { kind: 'done' };
-    this.takeLimits.delete(space);
-    if (takeLimits.length > 0) this.takeLimits.set(space, command);
-    for (const { space: its, limitGroup } of this.tuples.values())
-      if (its === space && limitGroup !== undefined) this.#changed.add(limitGroup);
-    for (const group of this.takes.keys())
-      if (group.startsWith(`${space} `) && this.#limitOf(group).max === 0) this.takes.delete(group);
-    return { kind: 'done' };
-  }
-
-  #limitOf(group: string): {
-    readonly atOnce: number;
-    readonly max: number;
-    readonly perMs: number;
-  } {
-    const [space, tag] = group.split(' ').map(Number);
-    const limits = this.takeLimits.get(space as SpaceId)?.takeLimits ?? [];
-    return limits.find((each) => each.tag === tag) ?? { atOnce: 0, max: 0, perMs: 0 };
-  }
-
-  #limitGroupOf(space: SpaceId, bytes: Uint8Array): string | undefined {
-    const tuple = decodeTuple(bytes);
-    const limits = this.takeLimits.get(space)?.takeLimits ?? [];
-    const limit = limits.find(({ tag }) => tag === tuple[0]);
-    if (limit === undefined) return undefined;
-    return [space, tuple[0], ...limit.fields.map((field) => `${field}=${tuple[field]}`)].join(' ');
-  }
-
-  /** How many more tuples of the group can be ready. */
-  #room(group: string, isReturned = false): number {
-    const { atOnce, max } = this.#limitOf(group);
-    const states = [...this.tuples.values()]
-      .filter((each) => each.limitGroup === group)
-      .map(({ state }) => state);
-    const ready = states.filter((state) => state === 'ready').length;
-    const held = states.filter((state) => state === 'handed' || state === 'claimed').length;
-    return (
-      Math.min(
-        (atOnce || Infinity) - held + Number(isReturned),
-        (max || Infinity) - this.#counting(group).length,
-      ) - ready
-    );
-  }
-
-  #counting(group: string): number[] {
-    return (this.takes.get(group) ?? []).filter((endMs) => endMs > this.timestampMs);
-  }
-
-  /** Whether a tuple can be ready now. */
-  #admits(group: string | undefined, isReturned: boolean): boolean {
-    if (group === undefined) return true;
-    return this.#queued(group).length === 0 && this.#room(group, isReturned) > 0;
-  }
-
-  #queued(group: string): ModelTuple[] {
-    return [...this.tuples.values()]
-      .filter((each) => each.limitGroup === group && each.state === 'queued')
-      .sort((a, b) => a.id - b.id);
-  }
-
-  /** Tuples of changed groups have their turn, those of the group with the oldest one first. */
-  #admitQueued(): void {
-    const groups = [...this.#changed].filter((group) => this.#queued(group).length > 0);
-    const ageOf = (group: string): number => this.#queued(group)[0]?.id ?? 0;
-    let left = this.limits.batchTuplesMax;
-    for (const group of groups.sort((a, b) => ageOf(a) - ageOf(b))) {
-      for (const tuple of this.#queued(group)) {
-        if (left === 0 || this.#room(group) <= 0) break;
-        left -= 1;
-        tuple.dueMs = Infinity;
-        tuple.state = 'ready';
-        this.#event('ready', tuple.id);
-      }
-      const [first] = this.#queued(group);
-      if (first === undefined) continue;
-      const { atOnce } = this.#limitOf(group);
-      const busy = [...this.tuples.values()].filter(
-        ({ limitGroup, state }) =>
-          limitGroup === group && ['ready', 'handed', 'claimed'].includes(state),
-      ).length;
-      if (this.#room(group) > 0) first.dueMs = this.timestampMs;
-      else if (atOnce > 0 && busy >= atOnce) first.dueMs = Infinity;
-      else first.dueMs = Math.min(...this.#counting(group));
-    }
-    this.#changed.clear();
-  }
-
   #write(command: WriteCommand): Outcome {
     const { space, absence } = command;
     const early = this.#begin(command.operation);
     if (early !== undefined) return early;
     if (this.dropped.has(space)) return { kind: 'miss' };
-    if (absence && this.#isPresent(command, absence))
+    if (absence && this.#newMatches(space, absence).length > 0)
       return this.#finish(command.operation, { kind: 'unchanged', rejection: undefined });
-    if (command.debounce && !this.#debounce(space, command.debounce)) return { kind: 'miss' };
-    const ids = command.tuples.map((tuple) => this.#writeOne(space, tuple));
+    const older = command.debounce ? this.#debounce(space, command.debounce) : [];
+    const ids = command.tuples.map((tuple, at) =>
+      this.#writeOne(space, tuple, at > 0 ? [] : older),
+    );
     const result: Result = { kind: 'written', tuples: ids.map((id) => this.#written(id)) };
     this.#remember(command.operation, result);
     const handOvers = command.handOvers.map(({ tuple, to, claim }): OperationOutcome => {
@@ -462,68 +359,62 @@ export class StateModel {
     return { kind: 'result', result, ...(handOvers.length > 0 && { handOvers }) };
   }
 
-  /** Removes the tuple that a write replaces. False if the leader must search again. */
-  #debounce(space: SpaceId, { found, others: { template, since, changing } }: Debounce): boolean {
-    const waiting = [...this.tuples.values()].filter(
-      (each) =>
-        ['ready', 'delayed', 'queued'].includes(each.state) &&
-        each.deliveries === 0 &&
-        each.stop === undefined &&
-        !this.#over(each),
-    );
-    const matching = waiting.filter(
-      (each) => each.space === space && matches(template, each.bytes),
-    );
-    const old =
-      waiting.find(({ id, revision }) => id === found?.tuple && revision === found.revision) ??
-      matching.find(({ id }) => id % perPartition > since) ??
-      matching.find(({ id }) => changing.includes(id));
-    if (old === undefined) return found === undefined;
-    this.#event('cancelled', old.id);
-    this.#remove(old.id);
-    return true;
+  /** Removes or stops the versions that a write replaces. Returns those that it must wait for. */
+  #debounce(space: SpaceId, { matches: known, others }: Debounce): ModelTuple[] {
+    const ids = new Set([...known, ...this.#newMatches(space, others)]);
+    const versions = [...ids].flatMap((id) => this.tuples.get(id) ?? []);
+    return versions.filter((tuple) => {
+      if (tuple.state === 'handed' || tuple.state === 'claimed') return true;
+      if (mustBeEnded(tuple)) {
+        this.#stop(tuple, replaced);
+        return tuple.state !== 'dead';
+      }
+      this.#event('cancelled', tuple.id);
+      this.#remove(tuple.id);
+      return false;
+    });
   }
 
-  #isPresent({ space }: WriteCommand, { template, since, changing }: Absence): boolean {
-    return [...this.tuples.values()].some(
-      ({ id, space: its, state, bytes }) =>
-        (id % perPartition > since || changing.includes(id)) &&
-        its === space &&
-        (state !== 'ready' || this.#visible(id)) &&
-        matches(template, bytes),
-    );
+  #newMatches(space: SpaceId, { template, since, changing }: Absence): TupleId[] {
+    const written = this.listed(space).filter((id) => id % perPartition > since);
+    return [...written, ...changing].filter((id) => {
+      const tuple = this.tuples.get(id);
+      if (tuple?.space !== space || (tuple.state === 'ready' && this.#over(tuple))) return false;
+      return matches(template, tuple.bytes);
+    });
   }
 
-  #writeOne(space: SpaceId, tuple: NewTuple): TupleId {
+  #writeOne(space: SpaceId, tuple: NewTuple, older: readonly ModelTuple[] = []): TupleId {
     this.tupleCounter += 1;
     const id = (this.partition * perPartition + this.tupleCounter) as TupleId;
-    const group = tuple.group ?? 0;
     const dueMs = tuple.delayMs === undefined ? Infinity : this.timestampMs + tuple.delayMs;
-    const isBusy = group > 0 && this.#members(group).length > 0;
-    const limitGroup = group > 0 ? undefined : this.#limitGroupOf(space, tuple.bytes);
-    const whenDue = this.#admits(limitGroup, false) ? 'ready' : 'queued';
     this.tuples.set(id, {
       id,
       revision: this.index,
       space,
       slot: tuple.slot,
       bytes: tuple.bytes.slice(),
-      state: isBusy ? 'queued' : dueMs < Infinity ? 'delayed' : whenDue,
+      state: dueMs < Infinity || older.length > 0 ? 'delayed' : 'ready',
       deliveries: 0,
       failures: undefined,
       writtenAtMs: this.timestampMs,
       leaseEndMs: this.#leaseEnd(tuple.leaseMs),
       dueMs,
-      group,
-      limitGroup,
       claim: undefined,
       lost: undefined,
       crashes: 0,
       reasons: [],
       steps: [],
       stop: undefined,
+      canEnd: false,
+      newer: undefined,
     });
     this.#event('written', id);
+    for (const version of older) {
+      this.#releaseNewer(version);
+      version.newer = id;
+      this.#event('changed', version.id);
+    }
     return id;
   }
 
@@ -532,28 +423,28 @@ export class StateModel {
     return { id, revision, leaseEndMs };
   }
 
-  /** The tuples of an ordered group that are not dead. */
-  #members(group: number): ModelTuple[] {
-    return [...this.tuples.values()].filter((t) => t.group === group && t.state !== 'dead');
-  }
-
-  /** If no tuple of a group can be taken, makes the oldest one ready. */
-  #promote(group: number): void {
-    const members = this.#members(group).sort((a, b) => a.id - b.id);
-    const [next] = members;
-    if (group > 0 && next !== undefined && members.every((t) => t.state === 'queued'))
-      this.#becomeReady(next);
-  }
-
   #becomeReady(tuple: ModelTuple): void {
-    if (tuple.dueMs < Infinity && tuple.dueMs > this.timestampMs) {
-      tuple.state = 'delayed';
-      return;
-    }
     tuple.dueMs = Infinity;
-    tuple.state = this.#admits(tuple.limitGroup, false) ? 'ready' : 'queued';
-    if (tuple.state === 'ready') this.#event('ready', tuple.id);
-    else this.#changed.add(tuple.limitGroup ?? '');
+    if (tuple.stop === undefined && this.#hasOlder(tuple)) return;
+    tuple.state = 'ready';
+    this.#event('ready', tuple.id);
+  }
+
+  #hasOlder({ id }: ModelTuple): boolean {
+    return [...this.tuples.values()].some(({ newer }) => newer === id);
+  }
+
+  #releaseNewer(tuple: ModelTuple): void {
+    const next = tuple.newer && this.tuples.get(tuple.newer);
+    tuple.newer = undefined;
+    if (next?.state === 'delayed' && next.dueMs === Infinity) this.#becomeReady(next);
+  }
+
+  #stop(tuple: ModelTuple, reason: string, cause: EndingCause = 'stopped'): void {
+    if (tuple.stop !== undefined) return;
+    tuple.stop = { cause, reason, isEnding: false };
+    this.#event('changed', tuple.id);
+    if (tuple.state === 'delayed') this.#becomeReady(tuple);
   }
 
   #settle(command: SettleCommand): Outcome {
@@ -561,12 +452,20 @@ export class StateModel {
     if (early !== undefined) return early;
     if (this.dropped.has(command.space)) return { kind: 'miss' };
     const lost: number[] = [];
+    const stopped: number[] = [];
     const outboxMessages = command.claims.flatMap((claimed, position) => {
-      const sent = this.#settleOne(command.space, claimed);
-      if (sent === undefined) lost.push(position);
+      const { state, revision, space, stop } = this.tuples.get(claimed.tuple) ?? {};
+      const isOpen =
+        state === 'claimed' && revision === claimed.revision && space === command.space;
+      const isStopped = isOpen && stop?.isEnding === false;
+      if (isStopped) stopped.push(position);
+      const isRejected = isStopped && claimed.settlement.kind === 'complete';
+      const released = { ...claimed, settlement: { kind: 'release', retryMs: 0 } } as const;
+      const sent = this.#settleOne(command.space, isRejected ? released : claimed);
+      if (sent === undefined || isRejected) lost.push(position);
       return sent ?? [];
     });
-    const result: Result = { kind: 'settled', lost, outboxMessages, stopped: [] };
+    const result: Result = { kind: 'settled', lost, outboxMessages, stopped };
     this.#remember(command.operation, result);
     return { kind: 'result', result };
   }
@@ -583,14 +482,11 @@ export class StateModel {
       (tuple.state === 'dead' || (tuple.state === 'delayed' && tuple.failures !== undefined));
     const revives = hasFailed && !this.#over(tuple) && settlement.kind === 'release';
     if (revives) {
-      const others = this.#members(tuple.group).filter((each) => each !== tuple);
-      const isBusy = tuple.state === 'dead' && tuple.group > 0 && others.length > 0;
       Object.assign(tuple, { failures: undefined, revision: this.index, reasons: [], crashes: 0 });
       tuple.failedAtMs = undefined;
       const { retryMs } = settlement;
       tuple.dueMs = retryMs > 0 ? this.timestampMs + retryMs : Infinity;
-      const whenDue = this.#admits(tuple.limitGroup, false) ? 'ready' : 'queued';
-      tuple.state = isBusy ? 'queued' : retryMs > 0 ? 'delayed' : whenDue;
+      tuple.state = retryMs > 0 ? 'delayed' : 'ready';
       this.#event('returned', tuple.id);
     } else if (!isCurrent || tuple.state !== 'claimed') return undefined;
     else if (settlement.kind === 'extend') tuple.dueMs = this.timestampMs + settlement.timeoutMs;
@@ -602,7 +498,9 @@ export class StateModel {
       if (settlement.kind === 'fail') this.#fail(tuple, settlement);
       else if (settlement.kind === 'release') this.#release(tuple, settlement.retryMs);
       else if (settlement.kind === 'complete') {
-        this.#event('completed', tuple.id);
+        const outcome = tuple.stop?.cause === 'stopped' ? 'stopped' : 'failed';
+        if (tuple.stop === undefined) this.#event('completed', tuple.id);
+        else this.#event('cancelled', tuple.id, { outcome });
         this.#remove(tuple.id);
         for (const each of settlement.tuples) this.#writeOne(tuple.space, each);
         return settlement.outboxMessages.map(({ partition, tuples: sent }) => {
@@ -654,13 +552,19 @@ export class StateModel {
     tuple.failedAtMs = this.timestampMs;
     const max = isCrash ? (crashesMax ?? (failuresMax < 2 ? failuresMax : 30)) : failuresMax;
     const count = isCrash ? tuple.crashes : tuple.failures - tuple.crashes;
-    if (isFinal || (max > 0 && count >= max)) {
+    // Ending a job can fail far more often than these short histories do.
+    const isBeingEnded = tuple.canEnd && tuple.stop?.isEnding === true;
+    const isOver = isFinal || (max > 0 && count >= max && !isBeingEnded);
+    if (isOver && (isBeingEnded || !tuple.canEnd)) {
       Object.assign(tuple, { claim: undefined, lost: undefined, dueMs: Infinity });
       tuple.revision = this.index;
       tuple.state = 'dead';
-      this.#event('dead', tuple.id, undefined, reason);
-      this.#promote(tuple.group);
-    } else this.#retry(tuple, retryMs, 'failed', reason);
+      this.#event('dead', tuple.id, { reason });
+      this.#releaseNewer(tuple);
+      return;
+    }
+    if (isOver) this.#stop(tuple, reason, 'failed');
+    this.#retry(tuple, retryMs, 'failed', reason);
   }
 
   #release(tuple: ModelTuple, retryMs: number): void {
@@ -674,13 +578,17 @@ export class StateModel {
     Object.assign(tuple, { claim: undefined, lost: undefined });
     tuple.revision = this.index;
     tuple.dueMs = retryMs > 0 ? this.timestampMs + retryMs : Infinity;
-    const whenDue = this.#admits(tuple.limitGroup, true) ? 'ready' : 'queued';
-    tuple.state = retryMs > 0 ? 'delayed' : whenDue;
-    this.#event(kind, tuple.id, undefined, reason);
+    tuple.state = retryMs > 0 ? 'delayed' : 'ready';
+    this.#event(kind, tuple.id, { reason });
   }
 
   #removeIfOver(tuple: ModelTuple): boolean {
-    if (!this.#over(tuple) && !this.dropped.has(tuple.space)) return false;
+    const isReplaced = tuple.newer !== undefined;
+    const isKept = !this.dropped.has(tuple.space) && (!isReplaced || mustBeEnded(tuple));
+    if (isKept && !this.#over(tuple)) {
+      if (isReplaced) this.#stop(tuple, replaced);
+      return false;
+    }
     this.#event(this.#over(tuple) ? 'expired' : 'cancelled', tuple.id);
     this.#remove(tuple.id);
     return true;
@@ -693,8 +601,8 @@ export class StateModel {
     const stopped = command.tuples
       .flatMap((id) => this.tuples.get(id) ?? [])
       .filter(({ stop }) => stop);
-    if (stopped.length > 0 && !command.claim?.endsStopped) {
-      for (const each of stopped)
+    if (stopped.length > 0 && !command.claim?.canEnd) {
+      for (const each of stopped.filter(({ canEnd }) => !canEnd))
         this.#fail(each, { reason: each.stop?.reason ?? '', isFinal: true });
       return { kind: 'miss' };
     }
@@ -758,18 +666,12 @@ export class StateModel {
       const [first, ...others] = decodeTuple(tuple.bytes);
       const sum = Number(first) + Number(decodeValue(change.delta));
       const bytes = encodeTuple([sum, ...others]);
-      if (this.#changesLimit(tuple, bytes)) return reject('GROUP_CHANGES', otherLimit);
       tuple.bytes = bytes;
     } else {
       if (change.slot !== tuple.slot) {
         const message = `the new tuple belongs to slot ${change.slot}, but the old one to slot ${tuple.slot}`;
         return reject('ROUTE_CHANGES', message);
       }
-      if ((change.group ?? 0) !== tuple.group) {
-        const message = 'the new tuple belongs to another ordered group than the old one';
-        return reject('GROUP_CHANGES', message);
-      }
-      if (this.#changesLimit(tuple, change.bytes)) return reject('GROUP_CHANGES', otherLimit);
       tuple.bytes = change.bytes.slice();
       if (change.leaseMs !== undefined) tuple.leaseEndMs = this.#leaseEnd(change.leaseMs);
     }
@@ -779,13 +681,8 @@ export class StateModel {
       tuple.claim = { ...tuple.claim, sequence: 0 };
       if (tuple.claim.options.detached) tuple.claim.session = 0;
     }
-    this.#event('replaced', tuple.id, { revision: old.revision, bytes: old.bytes });
+    this.#event('replaced', tuple.id, { old: { revision: old.revision, bytes: old.bytes } });
     return this.#finish(operation, { kind: 'replaced', old, new: this.stored(tuple.id) });
-  }
-
-  #changesLimit({ space, group, bytes: old }: ModelTuple, bytes: Uint8Array): boolean {
-    if (group > 0) return false;
-    return this.#limitGroupOf(space, old) !== this.#limitGroupOf(space, bytes);
   }
 
   #finish(operation: Operation | undefined, result: Result): Outcome {
@@ -799,13 +696,7 @@ export class StateModel {
     const tuple = this.tuples.get(command.tuple);
     if (command.stop !== undefined) {
       const found = tuple?.space === command.space && !this.#over(tuple);
-      if (found && tuple.stop === undefined) {
-        tuple.stop = { reason: command.stop, isEnding: false };
-        this.#event('changed', tuple.id);
-        if (tuple.state === 'delayed' || (tuple.state === 'queued' && tuple.group > 0))
-          tuple.dueMs = Infinity;
-        if (tuple.state === 'delayed') this.#becomeReady(tuple);
-      }
+      if (found) this.#stop(tuple, command.stop);
       return this.#finish(command.operation, { kind: 'cancelled', found });
     }
     const isHeld =
@@ -855,11 +746,6 @@ export class StateModel {
         this.#event('expired', id);
         this.#remove(id);
       } else if (tuple.state === 'delayed' && isDue) this.#becomeReady(tuple);
-      else if (tuple.state === 'queued' && tuple.limitGroup !== undefined) {
-        if (isDue) tuple.dueMs = Infinity;
-        if (isDue || this.#level >= featureLevels.boundedEntries)
-          this.#changed.add(tuple.limitGroup);
-      }
     }
     return { kind: 'done' };
   }
@@ -867,7 +753,7 @@ export class StateModel {
   #openSession(command: OpenSessionCommand): Outcome {
     this.sessionCounter += 1;
     const session = (this.partition * perPartition + this.sessionCounter) as SessionId;
-    const { leaseMs, name, owner, partitions = 0 } = command;
+    const { leaseMs, name, owner, partitions } = command;
     const touched = new Set(([1, 2, 3] as PartitionId[]).slice(0, partitions));
     this.home.set(session, { leaseMs, name, owner, state: 'open', touched });
     return { kind: 'session-opened', session, leaseMs };
@@ -937,7 +823,7 @@ export class StateModel {
     const isEmpty = this.listed(command.space).every(
       (id) => this.tuples.get(id)?.state === 'handed',
     );
-    if (this.#hasChanged && isEmpty) this.#blank(({ space }) => space === command.space);
+    if (isEmpty) this.#blank(command.space);
     return { kind: 'done' };
   }
 
@@ -1008,12 +894,6 @@ export class StateModel {
     for (const id of ids) {
       const tuple = this.tuples.get(id);
       if (tuple === undefined) throw new Error('tuples to be handed over exist');
-      const { max, perMs } = this.#limitOf(tuple.limitGroup ?? '');
-      if (tuple.limitGroup !== undefined && max > 0)
-        this.takes.set(tuple.limitGroup, [
-          ...(this.takes.get(tuple.limitGroup) ?? []),
-          this.timestampMs + perMs,
-        ]);
       if (options === undefined) {
         tuple.state = 'handed';
         this.#event('taken', id);
@@ -1021,6 +901,7 @@ export class StateModel {
       }
       const { session, sequence } = operation;
       tuple.state = 'claimed';
+      tuple.canEnd = options.canEnd === true;
       if (tuple.stop !== undefined) tuple.stop.isEnding = true;
       tuple.revision = this.index;
       tuple.claim = { session, sequence, options, atMs: this.timestampMs };
@@ -1083,20 +964,15 @@ export class StateModel {
   }
 
   #remove(id: TupleId): void {
-    const { group = 0, limitGroup } = this.tuples.get(id) ?? {};
-    if (limitGroup !== undefined) this.#changed.add(limitGroup);
+    this.#releaseNewer(this.tuples.get(id) as ModelTuple);
     this.tuples.delete(id);
-    this.#promote(group);
   }
 
-  #event(kind: SpaceEvent['kind'], id: TupleId, old?: SpaceEvent['old'], reason?: string): void {
+  #event(kind: SpaceEvent['kind'], id: TupleId, details: Partial<SpaceEvent> = {}): void {
     const tuple = this.tuples.get(id);
     if (tuple === undefined) throw new Error('an event is about a tuple');
-    if (kind === 'changed' && !this.#hasChanged) return;
-    const isInPlace = kind === 'replaced' || kind === 'changed';
     const fields = kind === 'changed' && { bytes: new Uint8Array() };
-    if (!isInPlace && tuple.limitGroup !== undefined) this.#changed.add(tuple.limitGroup);
-    const hasDue = kind === 'written' && tuple.state === 'delayed';
+    const hasDue = kind === 'written' && tuple.dueMs < Infinity;
     const dueMs = tuple.dueMs as TimestampMs;
     const due = { session: undefined, claimedAtMs: undefined, dueMs, reasons: [], steps: [] };
     const previous = this.events.at(-1)?.place;
@@ -1109,8 +985,9 @@ export class StateModel {
       space: tuple.space,
       slot: tuple.slot,
       tuple: { ...this.stored(id), ...fields, job: hasDue ? due : undefined },
-      old,
-      reason,
+      old: undefined,
+      reason: undefined,
+      ...details,
     });
   }
 }
@@ -1122,4 +999,9 @@ function keyOf({ space, requestId, user }: RequestOperation): string {
 function close({ closed, operations }: ModelSession, sequence: number): void {
   closed.add(sequence);
   operations.delete(sequence);
+}
+
+/** Whether a worker must undo the steps of a job before it is removed. */
+function mustBeEnded({ canEnd, steps, stop }: ModelTuple): boolean {
+  return canEnd && (steps.length > 0 || stop !== undefined);
 }

@@ -31,19 +31,11 @@ export interface TupleColumns {
   readonly leaseEndMs: number;
   /** When a delay ends or a claim times out. Infinity if neither applies. */
   readonly dueMs: number;
-  /**
-   * Hash of the tuple's ordered group, or, above `limitGroupsFrom`, of the group of its take limit. 0
-   * if there is none.
-   */
-  readonly group: number;
   /** For a copy: the id of its first original (semantics 3.38). Otherwise 0 or undefined. */
   readonly originalId?: number;
   /** For a large tuple with a unique key: its hash in the index of keys. */
   readonly keyHash?: number;
 }
-
-/** The groups of take limits have higher numbers. Ordered groups have lower ones, or this one. */
-export const limitGroupsFrom: number = 2 ** 52;
 
 /** All fields of a row except its links. The object is reused for every row of a scan. */
 export class RowContent implements TupleColumns {
@@ -57,7 +49,6 @@ export class RowContent implements TupleColumns {
   failures = 0;
   leaseEndMs: number = Number.POSITIVE_INFINITY;
   dueMs: number = Number.POSITIVE_INFINITY;
-  group = 0;
   originalId = 0;
   keyHash = 0;
   place: Place = 0;
@@ -105,7 +96,6 @@ export const tupleStates: readonly (TupleState | undefined)[] = [
   'handed',
   'claimed',
   'delayed',
-  'queued',
   'dead',
 ];
 /** The stored number of each state. */
@@ -114,20 +104,13 @@ export const stateNumbers: Readonly<Record<TupleState, number>> = {
   handed: 2,
   claimed: 3,
   delayed: 4,
-  queued: 5,
-  dead: 6,
+  dead: 5,
 };
 /** The states of a tuple that no client has taken. */
-export const untakenStates: readonly TupleState[] = [
-  'ready',
-  'claimed',
-  'delayed',
-  'queued',
-  'dead',
-];
+export const untakenStates: readonly TupleState[] = ['ready', 'claimed', 'delayed', 'dead'];
 const windowShift = 10;
 const free = 0;
-const { ready, claimed, delayed, handed, queued } = stateNumbers;
+const { ready, claimed, delayed, handed } = stateNumbers;
 const stateMask = 7;
 const failuresShift = 3;
 /** A tuple counts up to this many failures. */
@@ -143,8 +126,6 @@ export interface PageColumns {
   readonly leases: Float64Array | undefined;
   /** When delays end and claims time out, in the same format. */
   readonly dues: Float64Array | undefined;
-  /** Ordered groups and those of take limits. 0 for none. Undefined if no row of the page ever had a group. */
-  readonly groups: Float64Array | undefined;
   /** The ids of originals. 0 for none. Undefined if no row of the page ever had a copy. */
   readonly originals: Float64Array | undefined;
   /** See TupleColumns. Undefined if no row of the page ever had one. */
@@ -156,7 +137,6 @@ class Page implements PageColumns {
   halves = new Uint16Array(halfColumns * pageRows);
   leases: Float64Array | undefined;
   dues: Float64Array | undefined;
-  groups: Float64Array | undefined;
   originals: Float64Array | undefined;
   keyHashes: Uint32Array | undefined;
   /**
@@ -321,36 +301,12 @@ export class TupleRows {
     return dueMs === Number.POSITIVE_INFINITY ? this.writtenAtMs(row) : dueMs;
   }
 
-  /** Hash of the tuple's ordered group. 0 if there is none. */
-  group(row: Row): number {
-    const group = this.#page(row).groups?.[row & pageMask] ?? 0;
-    return group > limitGroupsFrom ? 0 : group;
-  }
-
-  /** Whether the tuple belongs to an ordered group or has a take limit. */
-  hasGroup(row: Row): boolean {
-    return (this.#page(row).groups?.[row & pageMask] ?? 0) !== 0;
-  }
-
-  /** Hash of the group of the tuple's take limit. 0 if there is none. */
-  limitGroup(row: Row): number {
-    const group = this.#page(row).groups?.[row & pageMask] ?? 0;
-    return group > limitGroupsFrom ? group : 0;
-  }
-
-  /** Moves a tuple with a take limit to another group, or with 0 to none. */
-  setLimitGroup(row: Row, group: number): void {
-    this.#setGroup(row, group);
-  }
-
-  /** When the next of these ends: the lease, a delay, a claim or a take limit. Infinity if none does. */
+  /** When the next of these ends: the lease, a delay or a claim. Infinity if none does. */
   deadlineMs(row: Row): number {
     const state = this.#word(row, stateColumn) & stateMask;
     if (state === handed) return Number.POSITIVE_INFINITY;
     if (state === claimed) return this.dueMs(row);
-    // A tuple that waits for a take limit can have a time at which there may be room.
-    const isTimed = state === delayed || (state === queued && this.limitGroup(row) > 0);
-    if (isTimed) return Math.min(this.dueMs(row), this.leaseEndMs(row));
+    if (state === delayed) return Math.min(this.dueMs(row), this.leaseEndMs(row));
     return this.leaseEndMs(row);
   }
 
@@ -389,7 +345,6 @@ export class TupleRows {
     writeRevision(page, row, revision);
     if (leaseEndMs < Number.POSITIVE_INFINITY) this.setLeaseEnd(row, leaseEndMs);
     if (content.dueMs < Number.POSITIVE_INFINITY) this.setDue(row, content.dueMs);
-    if (content.group > 0) this.#setGroup(row, content.group);
     if (content.originalId) this.#setOriginalId(row, content.originalId);
     if (content.keyHash) this.setKeyHash(row, content.keyHash);
     return row;
@@ -397,11 +352,10 @@ export class TupleRows {
 
   free(row: Row): void {
     assert(!this.isFree(row), 'a row must be freed only once');
-    const { words, leases, dues, groups, originals, keyHashes } = this.#changing(row);
+    const { words, leases, dues, originals, keyHashes } = this.#changing(row);
     const cell = row & pageMask;
     if (leases !== undefined) leases[cell] = 0;
     if (dues !== undefined) dues[cell] = 0;
-    if (groups !== undefined) groups[cell] = 0;
     if (originals !== undefined) originals[cell] = 0;
     if (keyHashes !== undefined) keyHashes[cell] = 0;
     words[wordOf(row) + stateColumn] = free;
@@ -490,12 +444,6 @@ export class TupleRows {
     }
   }
 
-  #setGroup(row: Row, group: number): void {
-    const page = this.#changing(row);
-    page.groups ??= new Float64Array(pageRows);
-    page.groups[row & pageMask] = group;
-  }
-
   #setOriginalId(row: Row, id: number): void {
     const page = this.#changing(row);
     page.originals ??= new Float64Array(pageRows);
@@ -511,16 +459,6 @@ export class TupleRows {
     const page = this.#changing(row);
     page.keyHashes ??= new Uint32Array(pageRows);
     page.keyHashes[row & pageMask] = hash;
-  }
-
-  /** Removes all tuples from their ordered groups and take limits. */
-  forgetGroups(): void {
-    for (const page of this.#pages) page.groups = undefined;
-  }
-
-  /** Forgets the ids of all originals, because lower levels cannot store them. */
-  forgetOriginals(): void {
-    for (const page of this.#pages) page.originals = undefined;
   }
 
   /** Reads all fields of a row. Returns false if the row is free. */
@@ -592,7 +530,7 @@ export class TupleRows {
       if (page === emptyPage) continue;
       bytes += page.words.byteLength + page.halves.byteLength + page.links.byteLength;
       bytes += (page.leases?.byteLength ?? 0) + (page.dues?.byteLength ?? 0);
-      bytes += page.tags.byteLength + (page.groups?.byteLength ?? 0);
+      bytes += page.tags.byteLength;
       bytes += (page.jumps?.byteLength ?? 0) + (page.heap?.byteLength ?? 0);
       bytes += (page.originals?.byteLength ?? 0) + (page.keyHashes?.byteLength ?? 0);
     }
@@ -614,7 +552,6 @@ export class TupleRows {
     page.halves = page.halves.slice();
     page.leases = page.leases?.slice();
     page.dues = page.dues?.slice();
-    page.groups = page.groups?.slice();
     page.originals = page.originals?.slice();
     page.keyHashes = page.keyHashes?.slice();
     page.cut = this.#cut;
@@ -670,7 +607,6 @@ export function readCell(page: PageColumns, cell: number, content: RowContent): 
   content.stubBytes = (words[word + sizeColumn] as number) >>> stubShift;
   content.leaseEndMs = timeIn(page.leases, cell);
   content.dueMs = timeIn(page.dues, cell);
-  content.group = page.groups?.[cell] ?? 0;
   content.originalId = page.originals?.[cell] ?? 0;
   content.keyHash = page.keyHashes?.[cell] ?? 0;
   return true;

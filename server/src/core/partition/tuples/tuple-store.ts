@@ -83,7 +83,7 @@ type Counts = Readonly<Record<TupleState, number>>;
 type MutableCounts = { -readonly [State in TupleState]: number };
 
 function noTuples(): MutableCounts {
-  return { ready: 0, handed: 0, claimed: 0, delayed: 0, queued: 0, dead: 0 };
+  return { ready: 0, handed: 0, claimed: 0, delayed: 0, dead: 0 };
 }
 
 interface SpaceTuples {
@@ -110,8 +110,8 @@ const none: Counts = noTuples();
 
 /** Number of tuples in all states. */
 export function totalOf(counts: Counts): number {
-  const { ready, handed, claimed, delayed, queued, dead } = counts;
-  return ready + handed + claimed + delayed + queued + dead;
+  const { ready, handed, claimed, delayed, dead } = counts;
+  return ready + handed + claimed + delayed + dead;
 }
 
 /** What the slabs have of a tuple in a file: its address, then its stub. */
@@ -134,10 +134,6 @@ export class TupleStore {
    * removed or replaced leaves this map. An observer could not do that, because a leader's end removes all.
    */
   readonly leaving: Map<Row, number> = new Map();
-  /** Called for each change of state of a tuple with a take limit. Undefined: the tuple is new, or removed. */
-  limited:
-    | ((row: Row, from: TupleState | undefined, to: TupleState | undefined) => void)
-    | undefined;
   /** Unlike `observers`, this stays when a leadership ends. */
   contents: ContentObserver | undefined;
   /** Size of the large tuples that are in memory, in bytes. */
@@ -501,7 +497,6 @@ export class TupleStore {
     this.#count(tuples, to, row, 1);
     this.tags.change(row, from, to);
     this.#watchDeadline(row);
-    if (rows.limitGroup(row) > 0) this.limited?.(row, from, to);
     for (const observer of this.observers) observer.changed(row);
   }
 
@@ -514,7 +509,6 @@ export class TupleStore {
     this.deadlines.remove(row);
     this.#count(tuples, rows.state(row), row, -1);
     this.tags.change(row, rows.state(row), undefined);
-    if (rows.limitGroup(row) > 0) this.limited?.(row, rows.state(row), undefined);
     for (const observer of this.observers) observer.removed?.(row);
     this.contents?.removed(row);
     list.remove(row);
@@ -733,7 +727,6 @@ export class TupleStore {
     this.#count(tuples, rows.state(row), row, 1);
     this.tags.add(row);
     this.#watchDeadline(row);
-    if (rows.limitGroup(row) > 0) this.limited?.(row, undefined, rows.state(row));
     this.contents?.added(row, isLoaded);
     for (const observer of this.observers) observer.changed(row);
   }
