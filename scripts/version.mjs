@@ -8,7 +8,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 
 /** The folders of the packages for npm. Private packages have no version. */
-const published = ['proto', 'client', 'client/bullmq', 'client/postgres', 'server'];
+const published = ['proto', 'client', 'client/postgres', 'server'];
 
 /** Each file that contains the version, with a pattern for the text just before it. */
 const places = [

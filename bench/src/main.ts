@@ -6,9 +6,6 @@ import { join } from 'node:path';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { backlog } from './backlog.ts';
 import { type ContentKind, contentKinds } from './backlog-contents.ts';
-import { bullmqCosts, type RowName, rowNames } from './bullmq-costs.ts';
-import { bullmqKills, type KilledStore, killedStores } from './bullmq-kills.ts';
-import { type StoreName, storeNames } from './bullmq-stores.ts';
 import {
   type ClusterPeer,
   clusterCases,
@@ -66,9 +63,6 @@ interface Options {
   readonly jobs?: number;
   readonly memoryMb: number;
   readonly content: ContentKind;
-  readonly kills: number;
-  readonly stores?: (KilledStore | StoreName)[];
-  readonly rows: RowName[];
   readonly grids: GridName[];
   readonly loads: ScaleLoad[];
   readonly answerMs: number;
@@ -180,21 +174,9 @@ const inspections: readonly Inspection[] = [
       backlog(folder, { jobs, memoryMb, nodes, content, withRabbitmq: peer !== 'none' }),
   },
   {
-    name: 'bullmq',
-    says: 'CPU, round trips and time for a job of BullMQ on Tuplet, Redis and PostgreSQL',
-    run: (folder, { rows, stores, jobs = 100_000 }) =>
-      bullmqCosts(folder, { rows, stores: chosenStores(stores, storeNames), keptJobs: jobs }),
-  },
-  {
     name: 'jobs-grouped',
     says: '150,000 jobs in 1,000 ordered groups, compared with jobs without groups',
     run: (folder, { rounds }) => groupedJobs(folder, { rounds, jobs: 150_000, groups: 1_000 }),
-  },
-  {
-    name: 'bullmq-kills',
-    says: 'lost and repeated BullMQ jobs on Tuplet and Redis, while workers and servers are killed',
-    run: (folder, { jobs = 20_000, kills, stores }) =>
-      bullmqKills(folder, { jobs, kills, stores: chosenStores(stores, killedStores) }),
   },
   {
     name: 'fair',
@@ -250,14 +232,11 @@ Examples:
   $ npm run bench -- jobs --nodes 3                    # and RabbitMQ
   $ npm run bench -- backlog --content random          # and RabbitMQ; needs 10 GB of disk
   $ npm run bench -- everyday                          # 15 minutes, or 6 with --minutes 1
-  $ npm run bench -- bullmq                            # and Redis, PostgreSQL; 4 minutes
-  $ npm run bench -- bullmq --rows limiter --stores tuplet redis-always
   $ npm run bench -- transactions                      # and PostgreSQL, Redis; 3 minutes
   $ npm run bench -- grid                              # Hazelcast needs JDK 17 and Maven; 8 minutes
   $ npm run bench -- grids                             # needs JDK 17 and Maven; 25 minutes
   $ npm run bench -- waiting --jobs 20000
   $ npm run bench -- failover --nodes 3 --times 50
-  $ npm run bench -- bullmq-kills --jobs 2000 --kills 8 --stores tuplet
   $ npm run bench -- scale                            # exit code 1 if a target is missed
   $ npm run bench -- --json bench/results/one-node.json`;
 
@@ -328,7 +307,7 @@ const program = new Command('bench')
   .option('--races <count>', 'number of races in waiters', positive, 10_000)
   .option(
     '--jobs <count>',
-    'number of jobs in bullmq-kills (default: 20000), backlog (430000) and waiting (1000000); kept jobs in bullmq (100000)',
+    'number of jobs in backlog (default: 430000) and waiting (1000000)',
     positive,
   )
   .option('--memory-mb <count>', 'memory of each node in backlog', positive, 400)
@@ -340,14 +319,6 @@ const program = new Command('bench')
       .choices(contentKinds)
       .default('text'),
   )
-  .option('--kills <count>', 'number of kills in bullmq-kills', positive, 40)
-  .addOption(
-    new Option(
-      '--stores <names...>',
-      'stores in bullmq and bullmq-kills (default: all that each has)',
-    ).choices([...new Set([...storeNames, ...killedStores])]),
-  )
-  .addOption(new Option('--rows <names...>', 'rows in bullmq').choices(rowNames).default(rowNames))
   .addOption(
     new Option('--grids <names...>', 'systems in grids').choices(gridNames).default(gridNames),
   )
@@ -424,17 +395,6 @@ async function comparison(
     ...older,
     ...profiling,
   });
-}
-
-/** The stores that `--stores` names, or else all that a workload has. */
-function chosenStores<Name extends string>(
-  given: readonly string[] | undefined,
-  known: readonly Name[],
-): readonly Name[] {
-  const unknown = given?.find((name) => !known.some((each) => each === name));
-  if (unknown !== undefined)
-    throw new Error(`this workload has no store ${unknown}: choose from ${known.join(', ')}`);
-  return known.filter((name) => given?.includes(name) ?? true);
 }
 
 function positive(text: string): number {

@@ -64,16 +64,6 @@ export type {
 } from './events/named-readers.ts';
 export type { KindFrom, NotifyOptions, Subscription } from './events/notify.ts';
 export type { View, ViewOptions } from './events/view.ts';
-export {
-  type AtomicOptions,
-  type AtomicResult,
-  type Computed,
-  computed,
-  type IndexRange,
-  type SelectedTuple,
-  type Statement,
-  UnmetExpectation,
-} from './grid/atomic.ts';
 export type { Definition, Limits, TagDefinition } from './grid/definition.ts';
 export type { DeleteOptions, Page, PageOptions, PutOptions } from './grid/grid-operations.ts';
 export type { FileSource, SecurityOptions, TlsOptions } from './grpc/security.ts';

@@ -90,8 +90,6 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/cli/processes': '`tuplet serve --processes`: one server with a node for each core.',
   'server/src/cli/backup': 'Backups and exports.',
   'server/src': 'What the package `tuplet` offers besides the command.',
-  'client/bullmq/src': 'Runs BullMQ on a space.',
-  'client/bullmq/src/move': 'The command `tuplet-bullmq move`, which moves jobs from Redis.',
   'tools/src': 'The commands that need only the SDK: what they share.',
   'tools/src/commands': 'The commands, one file for each or for a group of them.',
   'tools/src/language': 'How tuples and templates are typed and printed.',
@@ -105,12 +103,10 @@ export const folders: Readonly<Record<string, string>> = {
   'tools/src/console/page': 'The pages of the console, which run in the browser.',
   'client/postgres/src': 'Copies tuples to PostgreSQL, and rows to a space.',
   'client/python/tuplet': 'The Python package.',
-  'client/python/tuplet/celery': 'Runs Celery on a space.',
 };
 
 const roots = [
   'client/src',
-  'client/bullmq/src',
   'client/postgres/src',
   'client/python/tuplet',
   'proto/src',

@@ -16,9 +16,8 @@ Without the right, a call fails with PERMISSION_DENIED and changes nothing. This
 const notes = `
 - \`Settle\` and \`SettleMany\` also need \`write\` if they write results.
 - Results go to the space of the claimed tuple.
-- \`Write\` also needs \`take\` if it replaces tuples, and \`WriteIfAbsent\` if it writes a schedule. Both need it with \`is_work\`.
+- \`Write\` also needs \`take\` if it replaces tuples, and \`WriteIfAbsent\` if it writes a schedule.
 - \`Define\` also needs \`write\` and \`take\` if it changes a definition.
-- \`Atomic\` also needs \`write\` and \`take\` if it has a statement that changes tuples.
 - \`Notify\` also needs \`read\` if it begins with all tuples. If it only lists tuples, it needs \`read\` alone.
 - The events of a named reader are tuples of its space, so users with \`read\` or \`take\` can get them.
 - Users with \`observe\` in any space see the nodes of the cluster. \`DescribeCluster\` tells how many tuples there are,

@@ -30,12 +30,10 @@ export function parseRate(text: string): string {
 /** The options of `tuplet define` that make a definition. Equal definitions have equal texts. Empty: a plain tag. */
 export function optionsText(definition: Definition): string {
   const { key = [], unique, ordered, fair, weights = {}, priority, concurrency, rate } = definition;
-  const { index = [] } = definition;
   const shares = Object.entries(weights).filter(([, weight]) => weight !== 1);
   return [
     [key].flat().length > 0 && `--key ${key}`,
     unique && '--unique',
-    index.length > 0 && `--index ${index}`,
     ordered && '--ordered',
     fair && '--fair',
     ...shares.map(([name, weight]) => `--weight ${quoted(name)}=${weight}`).sort(),

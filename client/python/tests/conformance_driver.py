@@ -88,45 +88,6 @@ async def revision(c, on):
     return (await on.space.get_with_revision(c.tag, c.key))[1]
 
 
-async def atomic(c, on):
-    statements = []
-
-    def value(field):
-        if not isinstance(field, dict):
-            return field
-        if "copy" in field:
-            position, *others = field["copy"]
-            return tuplet.Computed.copy(statements[position], *others)
-        if "add" in field:
-            return tuplet.Computed.add(field["add"])
-        is_positive = field["timestamp"] > 0
-        return tuplet.Computed.TIMESTAMP if is_positive else tuplet.Computed.NEGATIVE_TIMESTAMP
-
-    def shown(tuples):
-        return [[each.fields, each.lease is not None, each.is_claimed] for each in tuples]
-
-    for s in map(Command, c.statements):
-        action = s.keys() & {"read", "count", "put", "update", "delete"}
-        statement = tuplet.Statement(
-            **{name: list(map(value, s[name])) for name in action},
-            **{name: s[name] for name in s.keys() & {"range", "expect", "fields"}},
-            **s.options,
-            set={int(field): value(each) for field, each in (s.set or {}).items()},
-            if_any=[statements[at] for at in s.ifAny or ()],
-            if_none=[statements[at] for at in s.ifNone or ()],
-        )
-        statements.append(statement)
-    try:
-        result = await on.space.atomic(statements)
-    except tuplet.UnmetExpectation as error:
-        return {"unmet": statements.index(error.statement), "tuples": shown(error.tuples)}
-    return {
-        "counts": list(map(result.count, statements)),
-        "tuples": [each for one in statements for each in shown(result.tuples(one))],
-        "revision": result.revision,
-    }
-
-
 async def read_page(c, on):
     return (await on.space.read_page(c.template, **c.options))._asdict()
 
@@ -214,7 +175,6 @@ OPERATIONS = {
     "getMany": lambda c, on: on.space.get_many(c.tag, c["keys"]),
     "revision": revision,
     "delete": lambda c, on: on.space.delete(c.tag, c.key, **c.options),
-    "atomic": atomic,
     "count": lambda c, on: on.space.count(c.template),
     "cancel": lambda c, on: on.space.cancel(c.template),
     "jobs.redrive": lambda c, on: on.space.jobs.redrive(c.template),

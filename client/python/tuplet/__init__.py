@@ -11,7 +11,6 @@ import os
 # Without this, gRPC loses calls if the process forks. It reads the setting when it is imported.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "1")
 
-from ._atomic import AtomicResult, Computed, SelectedTuple, Statement, UnmetExpectation
 from ._claim import Batch, Claim
 from ._client import Client
 from ._contract import TupletError
@@ -26,15 +25,12 @@ from ._worker import Worker
 connect = Client
 # Tracebacks show the public names.
 Claim.__module__ = Failure.__module__ = TupletError.__module__ = __name__
-UnmetExpectation.__module__ = __name__
 
 __all__ = [
-    "AtomicResult",
     "Attempt",
     "Batch",
     "Claim",
     "Client",
-    "Computed",
     "Event",
     "Failure",
     "FinishedJob",
@@ -42,12 +38,9 @@ __all__ = [
     "Page",
     "Reader",
     "Schedule",
-    "SelectedTuple",
     "Space",
-    "Statement",
     "Timestamp",
     "TupletError",
-    "UnmetExpectation",
     "Worker",
     "connect",
 ]

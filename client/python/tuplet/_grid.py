@@ -7,7 +7,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import Any, NamedTuple
 
-from ._atomic import AtomicResult, Positions, Statement, statement_of
 from ._awaiting import must_await
 from ._contract import log, new_id, number
 from ._values import (
@@ -44,7 +43,6 @@ class Grid(ABC):
         *,
         key: Field | Sequence[Field] = (),
         unique: bool = False,
-        index: Sequence[Field] = (),
         ordered: bool = False,
         fair: bool = False,
         weights: Mapping[str | int, int] | None = None,
@@ -62,8 +60,6 @@ class Grid(ABC):
             tag: a tag, or a list of tags that are `together` and share one order and one limit.
             key: the field that says which tuples belong together: `1`, `[1, 2]` or `"1.tenant"`.
             unique: at most one tuple has each key. `put`, `get` and `delete` need this.
-            index: with `unique`, up to 8 fields by which `atomic` can select ranges: `[2, 3]`.
-                A tag with an index does not split.
             ordered: the jobs of a key run one at a time, the oldest first.
             fair: the next job belongs to the key with the fewest running jobs.
             weights: with `fair`, the keys that get a larger share: `{"acme": 3}`.
@@ -85,7 +81,6 @@ class Grid(ABC):
             tags=map(value_of, _listed(tag)),
             key=map(str, _listed(key)),
             unique=unique,
-            index=map(str, _listed(index)),
             ordered=ordered,
             fair=fair,
             weights=[{"key": str(name), "weight": n} for name, n in (weights or {}).items()],
@@ -152,23 +147,6 @@ class Grid(ABC):
         request = {"tag": value_of(tag), "key": value_of(key), "if_revision": if_revision}
         return bool((await self._call("Delete", operation=new_id(), **request)).found)
 
-    async def atomic(
-        self, statements: Sequence[Statement], *, is_work: bool = False
-    ) -> AtomicResult:
-        """Reads and changes several tuples in one round trip: all statements take effect, or none.
-
-        Each one sees the tuples as they were before the call. Their tags need unique keys, and must
-        be `together`. Raises UnmetExpectation if an `expect` does not hold. Waits like `put`.
-
-        Args:
-            is_work: the call does work that is already in the space. Like the results of workers,
-                it can then use the reserve of a full space or node.
-        """
-        positions = Positions(statements)
-        request = {"statements": [statement_of(each, positions) for each in statements]}
-        answer = await self._call("Atomic", operation=new_id(), is_work=is_work, **request)
-        return AtomicResult(positions, answer)
-
     async def read_page(
         self,
         template: Sequence[Any],
@@ -232,7 +210,6 @@ def _plain_definition(definition: Any) -> dict[str, Any]:
         "tags": [plain(tag) for tag in definition.tags],
         "key": key[0] if len(key) == 1 else key,
         "unique": definition.unique,
-        "index": [_plain_field(each) for each in definition.index],
         "ordered": definition.ordered,
         "fair": definition.fair,
         "weights": {each.key: each.weight for each in definition.weights},

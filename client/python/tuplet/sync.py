@@ -76,7 +76,6 @@ class Space(_Blocking):
     get_with_revision = blocking(tuplet.Space.get_with_revision)
     get_many = blocking(tuplet.Space.get_many)
     delete = blocking(tuplet.Space.delete)
-    atomic = blocking(tuplet.Space.atomic)
     read_page = blocking(tuplet.Space.read_page)
     sum = blocking(tuplet.Space.sum)
     min = blocking(tuplet.Space.min)

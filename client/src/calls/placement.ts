@@ -44,8 +44,6 @@ export class Placement {
         return this.#ofKey(value.tag, value.keys?.[0]);
       case 'delete':
         return this.#ofKey(value.tag, value.key);
-      case 'atomic':
-        return this.#ofTuple(value.statements?.[0]?.tuple);
       case 'writeMany':
         return this.#ofTuple(value.items?.[0]?.tuple);
       case 'replace':

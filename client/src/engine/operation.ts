@@ -1,13 +1,11 @@
 /** A call as the engine sees it: its request, what a repetition can do, and how far it has come. */
 import { durationMsMax, durationOfMs, Writer } from '@tuplet/proto';
 import {
-  Action,
   Call,
   type CallRequestInit,
   type OperationIdInit,
   type ReplyResponse,
   type SpaceRefInit,
-  type StatementInit,
   type StoredTuple,
   type TakeRequestInit,
   type TraceContextInit,
@@ -56,7 +54,6 @@ const effects: Readonly<Record<CallName, Effect>> = {
   replace: 'changes',
   increment: 'changes',
   delete: 'changes',
-  atomic: 'changes',
   renew: 'changes',
   cancel: 'changes',
   settle: 'changes',
@@ -155,9 +152,9 @@ export abstract class Operation<Name extends CallName = CallName> {
 
   /** Throws EncodeError if the request is invalid. */
   constructor({ name, request, space, waitMs = 0, timeoutMs }: OperationInput<Name>) {
+    this.effect = effects[name];
     this.space = space;
     this.request = { kind: name, value: request } as CallRequestInit;
-    this.effect = onlyReads(this.request) ? 'reads' : effects[name];
     this.requestBytes = encodedBytes(this.request);
     this.waitMs = waitMs;
     this.timeoutMs = timeoutMs;
@@ -227,12 +224,6 @@ export abstract class Operation<Name extends CallName = CallName> {
    * but other clients may get them as well. Must not throw.
    */
   unconfirmed(_tupleIds: readonly number[]): void {}
-}
-
-function onlyReads({ kind, value }: CallRequestInit): boolean {
-  const reads = ({ action }: StatementInit): boolean =>
-    action === Action.READ || action === Action.COUNT;
-  return kind === 'atomic' && (value.statements ?? []).every(reads);
 }
 
 /** The tuples of a response with one or many. */

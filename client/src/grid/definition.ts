@@ -24,11 +24,6 @@ export interface Definition {
   readonly key?: Field | readonly Field[];
   /** At most one tuple has each key. `put`, `get` and `delete` need this. */
   readonly unique?: boolean;
-  /**
-   * With `unique`: up to 8 fields by which `atomic` can select ranges. Tuples are sorted by the first of them, then
-   * by the second, and so on. A tag with an index does not split.
-   */
-  readonly index?: readonly Field[];
   /** The jobs of a key run one at a time, the oldest first. */
   readonly ordered?: boolean;
   /** The next job belongs to the key with the fewest running jobs. Keys with equal numbers take turns. */
@@ -71,10 +66,6 @@ export const definitionChecks: Checks<Definition> = {
     for (const field of [key].flat()) checkField(name, field);
   },
   unique: checkFlag,
-  index: (name, index: readonly Field[]) => {
-    if (!Array.isArray(index)) rejectOption(name, index, 'a list of fields, such as [2, 3]');
-    for (const field of index) checkField(name, field);
-  },
   ordered: checkFlag,
   fair: checkFlag,
   weights: (name, weights: Readonly<Record<string, number>>) => {
@@ -93,13 +84,12 @@ export const definitionChecks: Checks<Definition> = {
 
 export function toDefinitionMessage(
   tags: Writable | readonly Writable[],
-  { key = [], index = [], weights = {}, priority = '', split, ...others }: Definition,
+  { key = [], weights = {}, priority = '', split, ...others }: Definition,
 ): contract.DefinitionInit {
   return {
     ...others,
     tags: (Array.isArray(tags) ? tags : [tags]).map((tag) => encodeValue(toStored(tag))),
     key: [key].flat().map(String),
-    index: index.map(String),
     weights: Object.entries(weights).map(([name, weight]) => ({ key: name, weight })),
     priority: String(priority),
     forbidsSplit: split === false,
@@ -111,7 +101,6 @@ export function toTagDefinition(message: contract.Definition): TagDefinition {
   const {
     tags,
     key,
-    index,
     weights,
     priority,
     concurrency,
@@ -125,7 +114,6 @@ export function toTagDefinition(message: contract.Definition): TagDefinition {
   const options = {
     key: fields.length > 1 ? fields : fields[0],
     ...flags,
-    index: index.length > 0 ? index.map(toField) : undefined,
     weights: withoutUnset(Object.fromEntries(weights.map((each) => [each.key, each.weight]))),
     priority: priority === '' ? undefined : toField(priority),
     concurrency: withoutUnset({

@@ -40,14 +40,6 @@ import type {
 import { fromStored, toStored, type Value, type Writable } from '../tuples/value.ts';
 import type { Written } from '../tuples/written.ts';
 import {
-  type AtomicOptions,
-  AtomicResult,
-  atomicChecks,
-  positionsOf,
-  type Statement,
-  toStatementMessages,
-} from './atomic.ts';
-import {
   type Definition,
   definitionChecks,
   type TagDefinition,
@@ -225,33 +217,6 @@ export class GridOperations<
     return this.#calls.run(methods.delete, options, deleteChecks, () => {
       const request = { tag: encode(tag), key: encodeKey(key), condition: toCondition(options) };
       return this.#calls.send('delete', request, options, ({ found }) => found);
-    });
-  }
-
-  /**
-   * Reads and changes several tuples in one round trip: all statements take effect, or none. Each one sees the
-   * tuples as they were before the call. Their tags need unique keys, and must be `together`.
-   *
-   * ```ts
-   * const counter = { update: ['counter', 'orders'], set: { 2: computed.add(1) }, expect: 'any' } as const;
-   * await space.atomic([counter, { put: ['order', computed.copy(counter, 2), 'lamp'] }]);
-   * ```
-   *
-   * Rejects with UnmetExpectation if an `expect` does not hold, and with REQUEST_TOO_LARGE beyond 4,000 tuples,
-   * 32 MiB of them, or an answer of 3.25 MiB. Waits like `put`.
-   */
-  atomic(statements: readonly Statement[], options?: AtomicOptions): Promise<AtomicResult> {
-    return this.#calls.run(methods.atomic, options, atomicChecks, async () => {
-      const positions = positionsOf(statements);
-      const request = { statements: toStatementMessages(positions), isWork: options?.isWork };
-      const { exactValues } = this.#calls.host;
-      const result = await this.#calls.send(
-        'atomic',
-        request,
-        options,
-        (response) => new AtomicResult(positions, response, exactValues),
-      );
-      return result.checked();
     });
   }
 

@@ -334,7 +334,6 @@ const ofSpace = (
   get: (wrong) => space.get('a', 1, wrong),
   getMany: (wrong) => space.getMany('a', [1], wrong),
   delete: (wrong) => space.delete('a', 1, wrong),
-  atomic: (wrong) => space.atomic([{ read: ['a', 1] }], wrong),
   readPage: (wrong) => space.readPage(['a'], wrong),
   sum: (wrong) => space.sum(['a'], 1, wrong),
   min: (wrong) => space.min(['a'], 1, wrong),

@@ -15,7 +15,6 @@ const groups: Record<string, (string | [title: string, path: string])[]> = {
     ['Overview', 'README.md'],
     'docs/start.md',
     'docs/guides/grid.md',
-    ['Atomic statements', 'docs/guides/atomic.md'],
     'docs/guides/order-and-limits.md',
     'docs/guides/schedules.md',
     ['TypeScript SDK', 'client/README.md'],

@@ -99,7 +99,6 @@ test('fields keep their names, and missing fields get their defaults', (t) => {
     lease: null,
     delay: null,
     delayMax: null,
-    isWork: false,
     replaces: null,
     trace: null,
   });
@@ -112,7 +111,6 @@ test('fields keep their names, and missing fields get their defaults', (t) => {
     lease: null,
     delay: null,
     delayMax: null,
-    isWork: false,
     replaces: null,
     trace: null,
   });

@@ -219,12 +219,6 @@ const definitions: readonly Mutant[] = [
     'present: keys.presentOf(all)',
     'present: all[0] ?? noRow',
   ),
-  one(
-    'a statement accepts any revision',
-    'server/dist/src/core/partition/definitions/atomic.js',
-    'tuples.rows.revision(rows[0]) === revision',
-    'true',
-  ),
 ];
 
 /** The ordered groups of older versions. */

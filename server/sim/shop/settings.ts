@@ -5,7 +5,6 @@ import type { Definition } from '../../src/schema/gen/log.ts';
 import type { SpaceSettings } from '../../src/schema/gen/map.ts';
 import { Prng } from '../../test/prng.ts';
 import { keyedPaths } from './keyed-checkers.ts';
-import { ledgerPaths } from './ledger.ts';
 import { workerPaths } from './workers.ts';
 import { workflowPaths } from './workflow-checkers.ts';
 
@@ -105,7 +104,6 @@ export const shopPaths: readonly string[] = [
   ...workflowPaths,
   ...workerPaths,
   ...keyedPaths,
-  ...ledgerPaths,
   'a claim ended a stopped job',
   'a claim ended an exhausted job',
   'a claim ended a replaced job',

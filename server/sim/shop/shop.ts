@@ -18,7 +18,6 @@ import { settingsIn } from '../workload.ts';
 import { Books, fieldsOf } from './books.ts';
 import { checkShop } from './checkers.ts';
 import { Keyed } from './keyed.ts';
-import { LedgerClients } from './ledger.ts';
 import { LimitedCalls } from './permits.ts';
 import { Readers } from './readers.ts';
 import {
@@ -68,7 +67,6 @@ export class Shop {
   readonly #workflows: Workflows;
   readonly #workers: Workers;
   readonly #keyed: Keyed;
-  readonly #ledger: LedgerClients;
   /** Recent jobs, of which some are stopped. */
   readonly #recent: TupleId[] = [];
   #lastCopy: { readonly id: TupleId; readonly tag: string; readonly key: number } | undefined;
@@ -87,7 +85,6 @@ export class Shop {
     this.#workflows = new Workflows(place, clients);
     this.#workers = new Workers(place, clients);
     this.#keyed = new Keyed(place, clients);
-    this.#ledger = new LedgerClients(place, clients);
     place.tap.follow(shopName, (partition, event) => {
       const { kind, tuple, timestampMs: endedAtMs } = event;
       if (kind !== 'changed' && fieldsOf(tuple).tag === eventTag) {
@@ -150,7 +147,6 @@ export class Shop {
       this.#workflows.run(repeat),
       this.#workers.run(repeat),
       this.#keyed.run(repeat),
-      this.#ledger.run(repeat),
       ...[1, 2, 3].map(() => repeat(150, () => this.#write())),
       ...[1, 2, 3, 4, 5, 6, 7, 8].map(() => repeat(100, () => this.#work())),
       repeat(300, () => this.#stop(this.#recent.at(-1 - this.#random.below(8)))),

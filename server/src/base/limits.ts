@@ -368,6 +368,3 @@ assert(
     logPayloadBytesMax - logEntryOverheadBytes,
   'a write with its hand-overs must fit into an entry',
 );
-
-/** Maximum number of statements in an atomic call, and of the tuples that they select or put (semantics 7.21). */
-export const atomicTuplesMax = 4_000;

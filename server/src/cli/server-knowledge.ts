@@ -13,12 +13,11 @@ import { decodeCursor } from '../node/notify/cursor.ts';
 export const serverChecks: ServerChecks = {
   space: (name, settings) =>
     (spaceNameProblem(name, 'name') ?? spaceSettingsProblem({ ...settings, rules: [] }))?.message,
-  definition: ({ key = [], index = [], weights = {}, priority = '', ...others }) => {
+  definition: ({ key = [], weights = {}, priority = '', ...others }) => {
     const message = Definition.encode({
       ...others,
       tags: [encodeValue('tag')],
       key: [key].flat().map(String),
-      index: index.map(String),
       weights: Object.entries(weights).map(([name, weight]) => ({ key: name, weight })),
       priority: String(priority),
     });

@@ -17,10 +17,9 @@ import {
 import { isNodeAddress } from '../base/address.ts';
 import { requestIdBytesMax, requestUserBytes } from '../base/limits.ts';
 import { fromByteString } from './fields.ts';
-import type { AtomicChange, SettledClaim, Step, Wait, WaitMessage } from './gen/log.ts';
+import type { SettledClaim, Step, Wait, WaitMessage } from './gen/log.ts';
 import type { MapEntry } from './gen/map.ts';
 import { checkLevel } from './levels.ts';
-import { statementsProblem } from './statements.ts';
 
 /**
  * Throws FormatError if the entry bootstraps a cluster at a level that is too old. The effect of
@@ -183,22 +182,5 @@ export function checkDelta({ delta }: { readonly delta: Uint8Array }): void {
 export function checkAddress({ address }: { readonly address: string }): void {
   if (address !== '' && !isNodeAddress(address)) {
     throw malformed(`invalid address ${JSON.stringify(address)}: expected host:port`);
-  }
-}
-
-/** Checks the statements as the gateway does. */
-export function checkStatements({
-  statements,
-  tupleBytesMax,
-}: Pick<AtomicChange, 'statements' | 'tupleBytesMax'>): void {
-  if (tupleBytesMax > sharedLimits.tupleBytesMax) throw malformed('a tuple limit is too high');
-  const problem = statementsProblem(statements);
-  if (problem !== undefined) throw malformed(`${problem.field}: ${problem.message}`);
-  const isCanonical = (value: Uint8Array | undefined): boolean =>
-    value === undefined || canonicalValue(value) === value;
-  for (const { tuple, computed, set, range } of statements) {
-    checkBytes({ bytes: tuple });
-    const values = [range?.from, range?.to, ...[...computed, ...set].map(({ value }) => value)];
-    if (!values.every(isCanonical)) throw malformed('a value is not in canonical form');
   }
 }

@@ -22,8 +22,6 @@ const { levelMax: newest } = levels;
  * messages have the option `(since)` instead.
  */
 export const featureLevels = {
-  /** Entries can run statements, and definitions can have an index. */
-  atomic: 21,
   /** The events of a dropped space lose their content. */
   blankDroppedEvents: 17,
   /** Entries leave out or postpone work that grows with the backlog of a space. */

@@ -1,5 +1,4 @@
 /** All cases of the conformance suite. Each one runs in every language: none can be skipped. */
-import { atomicFeatures } from './cases/atomic.ts';
 import { callFeatures } from './cases/calls.ts';
 import { faultFeatures } from './cases/faults.ts';
 import { gridFeatures } from './cases/grid.ts';
@@ -10,7 +9,6 @@ import type { Features } from './fixture.ts';
 export const features: Features = {
   ...callFeatures,
   ...gridFeatures,
-  ...atomicFeatures,
   ...workerFeatures,
   ...workflowFeatures,
   ...faultFeatures,

@@ -5,17 +5,13 @@ import { setTimeout as pause } from 'node:timers/promises';
 import {
   type Claim,
   type Client,
-  computed,
   connect,
   type Definition,
   type EventKind,
   Failure,
   metaOf,
-  type SelectedTuple,
   type Space,
-  type Statement,
   t,
-  UnmetExpectation,
   type Worker,
   type WorkerOptions,
 } from '@tuplet/client';
@@ -42,7 +38,6 @@ interface Command {
   readonly keys: string[];
   readonly field: number;
   readonly definition: Definition;
-  readonly statements: object[];
   readonly tupleId?: number;
   readonly templates: Tuple[];
   readonly results?: Tuple[];
@@ -128,7 +123,6 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
   getMany: (c, { space }) => space.getMany(c.tag, c.keys),
   revision: async (c, { space }) => metaOf(await space.get(c.tag, c.key))?.revision ?? 0,
   delete: (c, { space }) => space.delete(c.tag, c.key, options(c)),
-  atomic: (c, { space }) => atomic(c, space),
   count: (c, { space }) => space.count(toTemplate(c.template)),
   cancel: (c, { space }) =>
     c.tupleId ? space.cancel(c.tupleId).then(Number) : space.cancel(toTemplate(c.template)),
@@ -210,28 +204,6 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
   pause: (c) => pause(c.ms),
   block: (c) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, c.ms),
 };
-
-async function atomic(command: Command, space: Space): Promise<object> {
-  const all: Statement[] = [];
-  const revive = (name: string, value: unknown): unknown => {
-    if (name === 'ifAny' || name === 'ifNone') return (value as number[]).map((at) => all[at]);
-    const { add, copy, timestamp } = Object(value);
-    if (copy) return computed.copy(all[copy[0]] as Statement, copy[1], copy[2]);
-    if (timestamp) return timestamp > 0 ? computed.timestamp : computed.negativeTimestamp;
-    return add ? computed.add(add) : value;
-  };
-  for (const each of command.statements) all.push(JSON.parse(JSON.stringify(each), revive));
-  const shown = (tuples: readonly SelectedTuple[]): unknown[] =>
-    tuples.map(({ fields, leaseMs, isClaimed }) => [fields, leaseMs !== undefined, isClaimed]);
-  try {
-    const result = await space.atomic(all);
-    const tuples = shown(all.flatMap((each) => result.tuples(each)));
-    return { counts: all.map((each) => result.count(each)), tuples, revision: result.revision };
-  } catch (error) {
-    if (!(error instanceof UnmetExpectation)) throw error;
-    return { unmet: all.indexOf(error.statement), tuples: shown(error.tuples) };
-  }
-}
 
 function startWorker(command: Command, space: Space): Worker {
   const { id: of, batch, onDead } = command;

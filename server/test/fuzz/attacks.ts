@@ -19,40 +19,15 @@ const large = new Uint8Array(900_000);
 /** Matches the large tuple. */
 export const counter: { space: typeof space; template: ReturnType<typeof template> } = {
   space,
-  template: template('counter', any, any, any),
+  template: template('counter', any, any),
 };
 const increment = { ...counter, field: 1, delta: encodeValue(1) };
-/** A change whose result has the large tuple three times. */
-const statements = [
-  { action: contract.Action.DELETE, tuple: tuple('counter', 'none') },
-  ...Array(3).fill({ action: contract.Action.READ, tuple: tuple('counter', 'key'), fields: 3 }),
-];
-/** As many small tuples as one atomic call can change. */
+/** Matches many small tuples. */
 const rows: typeof counter = { space, template: template('row', any, any) };
-const allRows = { tuple: tuple('row'), range: { limit: 4_000 } };
 type Request = NonNullable<contract.CallInit['request']>;
-type Laborious =
-  | 'changedRanges'
-  | 'readRanges'
-  | 'smallTuples'
-  | 'longLists'
-  | 'awaitedLists'
-  | 'searches';
+type Laborious = 'smallTuples' | 'longLists' | 'awaitedLists' | 'searches';
 /** Small requests that change or find many tuples. */
 export const laborious: Readonly<Record<Laborious, Request>> = {
-  changedRanges: {
-    kind: 'atomic',
-    value: {
-      space,
-      statements: [
-        { action: contract.Action.UPDATE, ...allRows, set: [{ field: 2, value: encodeValue(1) }] },
-      ],
-    },
-  },
-  readRanges: {
-    kind: 'atomic',
-    value: { space, statements: [{ action: contract.Action.READ, ...allRows }] },
-  },
   smallTuples: {
     kind: 'writeMany',
     value: { space, items: Array(1_000).fill({ tuple: tuple('s'), lease: { nanos: 1e6 } }) },
@@ -172,10 +147,6 @@ export const attacks: Readonly<Record<string, (attacker: Attacker) => unknown>> 
     const operation = await it.operation();
     await it.bare.call(methods.increment, { ...increment, operation }, callMs);
   },
-  async statements(it) {
-    const operation = await it.operation();
-    await it.bare.call(methods.atomic, { space, operation, statements }, callMs);
-  },
   ...Object.fromEntries(
     Object.entries(laborious).map(([name, request]) => [name, (it: Attacker) => it.flood(request)]),
   ),
@@ -254,16 +225,13 @@ export const attacks: Readonly<Record<string, (attacker: Attacker) => unknown>> 
 
 /** Writes the large tuple and the rows that several attacks ask for. */
 export async function prepare(bare: BareClient): Promise<void> {
-  const definition = { tags: [encodeValue('counter')], key: ['3'], unique: true, version: 1 };
-  await bare.call(methods.define, { space, definition });
-  await bare.call(methods.write, { space, tuple: tuple('counter', 0, large, 'key') });
-  const ofRows = { ...definition, tags: [encodeValue('row')], key: ['1'], index: ['2'] };
-  await bare.call(methods.define, { space, definition: ofRows });
-  const puts = Array.from({ length: allRows.range.limit }, (_, id) => ({
-    action: contract.Action.PUT,
-    tuple: tuple('row', id, 0),
-  }));
-  await bare.call(methods.atomic, { space, statements: puts });
+  await bare.call(methods.write, { space, tuple: tuple('counter', 0, large) });
+  for (let first = 0; first < 4_000; first += 1_000) {
+    const items = Array.from({ length: 1_000 }, (_, at) => ({
+      tuple: tuple('row', first + at, 0),
+    }));
+    await bare.call(methods.writeMany, { space, items });
+  }
 }
 
 /** The first message of a worker. By default, it matches no jobs. */

@@ -117,7 +117,6 @@ function definitionOf(random: Prng): contract.DefinitionInit {
   return {
     tags: random.chance(1, 6) ? [tagBytes(random), tagBytes(random)] : [tagBytes(random)],
     key: Array.from({ length: random.pick([0, 1, 1, 1, 2]) }, () => fieldOf(random)),
-    index: random.chance(1, 6) ? [fieldOf(random), fieldOf(random)] : [],
     ...{ unique: some(), ordered: some(), fair, priority: some() ? fieldOf(random) : '' },
     weights: fair && some() ? [{ key: String(random.below(3)), weight: number(random) }] : [],
     concurrency: { total: atOnce(), perKey: atOnce() },
@@ -131,38 +130,6 @@ const record = 'record';
 const keyOf = (random: Prng): Value => (random.chance(1, 4) ? value(random) : random.below(5));
 const conditionOf = (random: Prng) =>
   random.chance(1, 4) ? { condition: { kind: 'ifRevision', value: number(random) } as const } : {};
-
-function statementOf(random: Prng, position: number): contract.StatementInit {
-  const { READ, COUNT, PUT, UPDATE, DELETE } = contract.Action;
-  const action = random.pick([READ, COUNT, PUT, PUT, UPDATE, DELETE]);
-  const some = (): boolean => random.chance(1, 4);
-  const someValue = () => (some() ? encodeValue(value(random)) : null);
-  const earlier = (): number[] => (position > 0 && some() ? [random.below(position)] : []);
-  const assignment = (field: number): contract.FieldAssignmentInit => {
-    const source = random.below(5) as contract.Source;
-    const from = { statement: earlier()[0] ?? 0, copiedField: random.below(4) };
-    return {
-      field,
-      source,
-      value: source === 0 ? encodeValue(value(random)) : someValue(),
-      ...from,
-    };
-  };
-  const hasRange = action === COUNT || (action !== PUT && random.chance(1, 2));
-  const limits = { skip: some() ? number(random) : 0, limit: random.pick([1, 3, 4_000]) };
-  const fields = [record, keyOf(random), value(random)];
-  const arity = action === PUT ? 3 : hasRange ? random.between(1, 2) : 2;
-  return {
-    action,
-    tuple: random.chance(1, 10) ? tupleBytes(random) : encodeTuple(fields.slice(0, arity)),
-    computed: arity > 1 && some() ? [assignment(arity - 1)] : [],
-    range: hasRange ? { from: someValue(), to: someValue(), descending: some(), ...limits } : null,
-    set: action === UPDATE ? [assignment(2)] : [],
-    lease: action === PUT ? duration(random) : null,
-    ...{ ifAny: earlier(), ifNone: earlier(), fields: action === COUNT ? 0 : random.below(4) },
-    ...(random.chance(1, 10) && { expect: { kind: 'revision', value: random.below(2) } }),
-  };
-}
 
 const timeoutOf = (random: Prng) => duration(random) ?? { seconds: 10, nanos: 0 };
 
@@ -354,10 +321,7 @@ export const sends: Readonly<Record<string, Send>> = {
   })),
   defineUnique: call(methods.define, (random) => ({
     space: spaceOf(random),
-    definition: {
-      ...{ tags: [encodeValue(record)], key: ['1'], unique: true, version },
-      index: version % 4 === 0 ? [] : ['2', '1'],
-    },
+    definition: { tags: [encodeValue(record)], key: ['1'], unique: true, version },
   })),
   listDefinitions: call(methods.listDefinitions, (random) => ({ space: spaceOf(random) })),
   put: call(methods.put, (random) => ({
@@ -379,10 +343,6 @@ export const sends: Readonly<Record<string, Send>> = {
       tag: random.chance(1, 4) ? tagBytes(random) : encodeValue(record),
     },
     ...{ key: encodeValue(keyOf(random)), ...conditionOf(random) },
-  })),
-  atomic: call(methods.atomic, (random) => ({
-    ...{ space: spaceOf(random), isWork: random.chance(1, 4) },
-    statements: Array.from({ length: random.between(1, 4) }, (_, at) => statementOf(random, at)),
   })),
   readById: call(methods.read, (random) => ({
     ...{ space: spaceOf(random), template: templateBytes(random), states, wait: { seconds: 0 } },

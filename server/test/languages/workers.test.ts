@@ -3,16 +3,13 @@
  * files. The tests of the Python package itself are in client/python/tests.
  */
 import { execFile } from 'node:child_process';
-import { once } from 'node:events';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { trace } from '@opentelemetry/api';
-import { collectResults, createTupletBackend } from '@tuplet/bullmq';
 import { connect, t as m } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
-import { Queue } from 'bullmq';
 import { codeBlocks } from '../code-blocks.ts';
 import { Example } from '../example.ts';
 import { repositoryRoot } from '../repository.ts';
@@ -59,24 +56,6 @@ test('a Python client works with only the published contract', async (t) => {
   const checks = await Example.run(t, [python, script, new URL(url).host, generated]);
   t.is(await checks.end(), 0, checks.lines.join('\n'));
   t.true(checks.lines.length > 10);
-});
-
-test("the Python worker of BullMQ's page completes one job and fails another", async (t) => {
-  await packageReady;
-  const connection = await startServer(t);
-  const page = 'client/bullmq/README.md';
-  const blocks = codeBlocks(page, readFileSync(join(repositoryRoot, page), 'utf8'));
-  const program = blocks.find(({ language }) => language === 'py')?.code ?? '';
-  const queue = new Queue('mails', { connection }, createTupletBackend);
-  t.teardown(() => queue.close());
-  await queue.addBulk([{ to: 'Ada' }, {}].map((data) => ({ name: 'mail', data })));
-  const collector = collectResults('mails', { connection });
-  t.teardown(() => collector.close());
-  const ends = Promise.all([once(collector, 'completed'), once(collector, 'failed')]);
-  await Example.run(t, [python, '-c', program.replaceAll('tuplet://localhost:7447', connection)]);
-  await ends;
-  t.is((await queue.getCompleted())[0]?.returnvalue, 'sent to Ada');
-  t.is((await queue.getFailed())[0]?.failedReason, "KeyError('to')");
 });
 
 for (const signal of ['SIGKILL', 'SIGSTOP'] as const) {

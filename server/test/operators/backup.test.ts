@@ -310,20 +310,3 @@ test('a backup never writes to a folder with files, and a node that joins cannot
   t.is(joining.code, 2);
   t.regex(joining.said.join('\n'), /--restore only applies to a new cluster/);
 });
-
-test.serial('a restored cluster has the indexes of its backup [7.18]', async (t) => {
-  t.timeout(200_000);
-  const original = await ServerProcess.start({ arguments: ['--partitions', '1'] });
-  t.teardown(() => original.dispose());
-  const url = `tuplet://${original.address}`;
-  await using before = await connect(url);
-  const jobs = before.space('default');
-  await jobs.define('job', { key: 1, unique: true, index: [2] });
-  await jobs.atomic([1, 2, 3].map((id) => ({ put: ['job', id, `${9 - id}`.padEnd(2_000)] })));
-  const restored = await ServerProcess.start({ arguments: ['--restore', await backedUp(t, url)] });
-  t.teardown(() => restored.dispose());
-  await using client = await connect(`tuplet://${restored.address}`);
-  const first = { delete: ['job'], range: { limit: 2 }, fields: 2 };
-  const result = await client.space('default').atomic([first]);
-  t.like(result.tuples(first), [{ fields: ['job', 3] }, { fields: ['job', 2] }]);
-});

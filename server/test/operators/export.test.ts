@@ -31,7 +31,7 @@ test('imported tuples are exported as they were, whatever the partitions', async
   await using client = await connect(from);
   const together = [['job', 'done']];
   await client.admin.createSpace('jobs', { together });
-  await client.space('jobs').define('job', { key: 1, unique: true, index: [1], version: 2 });
+  await client.space('jobs').define('job', { key: 1, unique: true, version: 2 });
   await client.admin.createSpace('more', { like: 'jobs' });
   for (let each = 0; each < 700; each += 1)
     await client.space(each % 2 === 0 ? 'jobs' : 'more').write(['job', each, 'x'.repeat(each)]);
@@ -51,7 +51,6 @@ test('imported tuples are exported as they were, whatever the partitions', async
   t.deepEqual(after, before);
   await using other = await connect(to);
   t.deepEqual((await other.admin.describeSpace('more')).together, together);
-  t.like(await other.space('jobs').definitions(), [{ index: [1] }]);
   await succeeds(t, 'export', `${file}-jobs`, 'job,1..3,...', '-s', from);
   t.is(readFileSync(`${file}-jobs`, 'utf8').split('\n').length, 3 + 1 + 3 + 1);
   // An existing file is not overwritten.

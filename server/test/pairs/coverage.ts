@@ -21,7 +21,6 @@ const features: Record<string, (moment: Moment) => boolean> = {
     model.jobs.some((one) => model.state(one) === 'ready' && one.priority < job.priority),
   'unique keys': ({ job, did, model }) =>
     model.settings.isUnique && (did === 'put' || did === 'delete' || model.matches(job).length > 1),
-  'atomic calls': ({ did }) => did === 'update',
   'changed definitions': ({ did }) => did === 'define',
   preferences: ({ job }) => job.isUrgent && job.claim?.prefersUrgent === true,
   delays: ({ job }) => job.isDelayed,

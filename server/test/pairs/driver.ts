@@ -66,7 +66,6 @@ function toDefinition(settings: Settings): Definition {
   return {
     key: settings.isUnique ? [1, 2] : 1,
     unique: settings.isUnique,
-    ...(settings.isUnique && { index: [1, 4] }),
     ordered: settings.isOrdered,
     fair: settings.fairness !== 'none',
     ...(settings.fairness === 'weighted' && { weights }),
@@ -117,8 +116,6 @@ class Driver {
       case 'put':
       case 'delete':
         return this.#changeByKey(operation.kind, number, operation.version);
-      case 'update':
-        return this.#update(number, operation.version);
       case 'define':
         return this.#define(number, operation.options);
       case 'signal':
@@ -179,11 +176,6 @@ class Driver {
     deepEqual(
       found.map((tuple) => tuple?.[4]),
       keys.map((key) => this.model.present(key)?.number),
-    );
-    const sorted = { read: ['job'], range: { limit: 100 } };
-    deepEqual(
-      (await this.#space.atomic([sorted])).tuples(sorted).map(({ fields }) => fields[4]),
-      ['ann', 'bob'].flatMap((tenant) => this.model.sorted(tenant).map(({ number }) => number)),
     );
   }
 
@@ -246,19 +238,6 @@ class Driver {
       model.cancel(versions);
     }
     return [...versions, ...model.matches(version)];
-  }
-
-  /** Makes the first job of a tenant that no worker has into a new one, with an atomic call. */
-  async #update(number: number, version: Version): Promise<Affected> {
-    const { model } = this;
-    if (!model.settings.isUnique) return undefined;
-    const [, tenant, , isUrgent, , text, priority] = tupleOf({ ...version, number });
-    const set = { 3: isUrgent, 4: number, 5: text, 6: priority };
-    const update = { update: ['job', tenant], range: { limit: 1 }, set };
-    const result = await this.#space.atomic([update]);
-    const job = model.update(number, version);
-    equal(result.count(update), Number(job !== undefined));
-    return job === undefined ? [] : [job, ...model.matches(job)];
   }
 
   async #define(number: number, options: Options): Promise<Affected> {

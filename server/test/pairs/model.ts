@@ -126,11 +126,8 @@ export class Model {
   }
 
   /** Semantics 3.35 and 7.1. */
-  write(
-    number: number,
-    version: Version,
-    replaced: Job[] = version.replaces === 'no' ? [] : this.matches(version),
-  ): void {
+  write(number: number, version: Version): void {
+    const replaced = version.replaces === 'no' ? [] : this.matches(version);
     let writtenMs = this.#nowMs;
     let dueMs = this.#nowMs + (version.isDelayed ? times.delayMs : 0);
     if (version.replaces === 'withMaxDelay') {
@@ -159,23 +156,6 @@ export class Model {
       !job.isReplaced;
     if (isFresh) Object.assign(job, version, { number, isDelayed: false, writtenMs: this.#nowMs });
     else this.write(number, { ...version, isDelayed: false, replaces: 'yes' });
-  }
-
-  /** Semantics 7.18: the jobs of a tenant that a range finds. */
-  sorted(tenant: string): Job[] {
-    return this.jobs
-      .filter((job) => job.tenant === tenant && this.present(job) === job)
-      .sort((one, other) => one.number - other.number);
-  }
-
-  /** Semantics 7.17 and 7.18. Returns the job that the range has selected. */
-  update(number: number, version: Version): Job | undefined {
-    const isFree = (job: Job): boolean =>
-      job.claim === undefined && !this.matches(job).some(({ isReplaced }) => isReplaced);
-    const job = this.sorted(version.tenant).find(isFree);
-    if (job !== undefined)
-      this.write(number, { ...version, page: job.page, isDelayed: false, replaces: 'yes' }, [job]);
-    return job;
   }
 
   signal(number: number, job: Job): void {

@@ -69,7 +69,7 @@ export type Outcome = 'complete' | 'retry' | 'giveUp' | Wait;
 
 /** `at` picks one of the running handlers, or one of the jobs. */
 export type Operation =
-  | { readonly kind: 'write' | 'put' | 'delete' | 'update'; readonly version: Version }
+  | { readonly kind: 'write' | 'put' | 'delete'; readonly version: Version }
   | { readonly kind: 'define'; readonly options: Options }
   | { readonly kind: 'claim'; readonly worker: WorkerSettings }
   | { readonly kind: 'step' | 'join' | 'signal' | 'transact' | 'redrive'; readonly at: number }
@@ -113,10 +113,7 @@ const worker = record({
 
 const operation: fc.Arbitrary<Operation> = fc.oneof(
   { weight: 14, arbitrary: record({ kind: oneOf('write'), version }) },
-  {
-    weight: 8,
-    arbitrary: record({ kind: oneOf('put', 'put', 'update', 'update', 'delete'), version }),
-  },
+  { weight: 8, arbitrary: record({ kind: oneOf('put', 'put', 'put', 'put', 'delete'), version }) },
   { weight: 1, arbitrary: record({ kind: oneOf('define'), options: record(options) }) },
   { weight: 14, arbitrary: record({ kind: oneOf('claim'), worker }) },
   { weight: 8, arbitrary: record({ kind: oneOf('step', 'step', 'join'), at }) },

@@ -257,11 +257,8 @@ test('define changes only the options that it names, and raises the version only
   await defines('--no-fair --rate-per-key 1/m', `3 ${key} --rate 5/s --rate-per-key 1/m`);
   await defines('--rate 5/1000ms', `3 ${key} --rate 5/s --rate-per-key 1/m`);
   await defines('--rate 0 --concurrency 2', `4 ${key} --concurrency 2 --rate-per-key 1/m`);
-  await defines('--index 3,2.at --rate-per-key 0', `5 ${key} --index 3,2.at --concurrency 2`);
-  await defines('--concurrency 0', `6 ${key} --index 3,2.at`);
-  await defines('--no-index', `7 ${key}`);
-  await defines('--reset', '8 -');
-  done(t, await tuplet(space, 'define', '-o', 'json'), '{"tags":["mail"],"version":8}');
+  await defines('--reset', '5 -');
+  done(t, await tuplet(space, 'define', '-o', 'json'), '{"tags":["mail"],"version":5}');
 });
 
 test('tags share a definition, unless that would drop one of two', async (t) => {

@@ -136,7 +136,6 @@ test('the printed file creates the same spaces, roles and users in another clust
   await ruled.define('7', {
     key: 1,
     unique: true,
-    index: [2, '3.at'],
     concurrency: { total: 2 },
     rate: { perKey: '5/250ms' },
   });

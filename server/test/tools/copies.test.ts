@@ -156,24 +156,6 @@ test('an import has the definitions of its original, also in another space', asy
   }
 });
 
-test('an import and a mirror have the index, and follow atomic calls [7.18]', async (t) => {
-  const [{ from, to, source, target }, third] = await Promise.all([newClusters(t), newClusters(t)]);
-  await source.define('job', { key: 1, unique: true, index: [2] });
-  await source.atomic([0, 1, 2, 3, 4, 5].map((id) => ({ put: ['job', id, id % 2] })));
-  const move = { update: ['job', 0], range: { limit: 2 }, set: { 2: 1 } };
-  await new DefinitionMirror(source, target, {}).follow();
-  await mirror(t, { source, target }, () => source.atomic([move, { delete: ['job', 3] }]));
-  await imported(t, third.to, await exported(t, from));
-  const all = { read: ['job'], range: { limit: 9 } };
-  for (const copy of [to, third.to]) {
-    const found = (await copy.space('jobs').atomic([all])).tuples(all);
-    t.deepEqual(
-      found.map(({ fields }) => Number(fields[1])),
-      [4, 1, 5, 0, 2],
-    );
-  }
-});
-
 test('an import does not change a definition, and warns if the file has another one', async (t) => {
   const { from, to, source, target } = await newClusters(t);
   await source.define('user', { key: 1, version: 5 });

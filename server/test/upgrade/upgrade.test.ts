@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import type * as sdk from '@tuplet/client';
-import { type Claim, type Client, computed, t as f, metaOf } from '@tuplet/client';
+import { type Claim, type Client, t as f, metaOf } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { restart } from '../../torture/upgrade.ts';
 import { ServerCluster } from '../cluster/server-cluster.ts';
@@ -347,47 +347,5 @@ test.serial(
       Array.from({ length: written }, (_, id) => id),
     );
     t.is((await client.admin.describeCluster()).groups.length, 5);
-  },
-);
-
-test.serial(
-  'tuples of 0.14.0 get an index after an upgrade, and can go back without it [7.16]',
-  async (t) => {
-    t.timeout(600_000);
-    const old = commandOf('0.14.0');
-    const servers = await ServerCluster.start(3, { script: old, arguments: ['--partitions', '2'] });
-    t.teardown(() => servers.dispose());
-    const url = servers.url();
-    await using client = await connect(url);
-    const restartAll = async (script: string | undefined): Promise<void> => {
-      const said = (text: string): void => t.log(text);
-      for (const at of servers.nodes.keys()) await restart({ servers, client, said }, at, script);
-    };
-    const space = client.space('default');
-    const unique = { key: 1, unique: true };
-    const indexed = { ...unique, index: [2], version: 2 };
-    const move = { update: ['job'], range: { limit: 1 }, set: { 2: computed.timestamp } };
-    await space.define('job', unique);
-    await space.writeMany([1, 2, 3].map((id) => ['job', id, -id]));
-
-    await restartAll(undefined);
-    for (const call of [() => space.define('job', indexed), () => space.atomic([move])])
-      t.like(await t.throwsAsync(call), { reason: 'NEEDS_UPGRADE' });
-    t.true((await run('tuplet cluster upgrade', url)).isDone);
-    await space.define('job', indexed);
-    {
-      // The old version cannot read the result, which stays until the session ends.
-      await using other = await connect(url);
-      await other.space('default').atomic([move]);
-    }
-
-    const rejected = await run('tuplet cluster downgrade --to 20', url);
-    t.regex(rejected.text, /space default has an index, which needs level 21/);
-    await space.define('job', { ...unique, version: 3 });
-    const lowered = await run('tuplet cluster downgrade --to 20', url);
-    t.true(lowered.isDone, lowered.text);
-    await restartAll(old);
-    t.true(Number((await space.get('job', 3))?.[2]) > 0);
-    t.is(await space.count(['job', f.rest]), 3);
   },
 );

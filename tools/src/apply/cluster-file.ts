@@ -142,7 +142,6 @@ function limitsOf<Limit>(limit: Reader<Exclude<Limit, undefined>>): Reader<Limit
 const definition = settingsOf<Omit<Definition, 'version'>>({
   key: (value, place) => (Array.isArray(value) ? listOf(field) : field)(value, place),
   unique: flag,
-  index: listOf(field),
   ordered: flag,
   fair: flag,
   weights: mapOf(parsed(parseCount(1))),

@@ -34,8 +34,8 @@ maxReaderBytes, keepDone, maxDoneBytes, maxErrors, tupleBytesMax, like and toget
 name stays as it is, and no space, role or user is deleted. Only the quotas, the history and the definitions
 of a space can be changed. If another of its settings differs, the command names the line and changes nothing.
 
-A definition has key, unique, index, ordered, fair, weights, priority, concurrency and rate: see \`tuplet define\`.
-It replaces all options of its tag, and gets the next version. \`mail: {}\` makes a tag plain.
+A definition has key, unique, ordered, fair, weights, priority, concurrency and rate: see \`tuplet define\`. It
+replaces all options of its tag, and gets the next version. \`mail: {}\` makes a tag plain.
 ${examples(
   'apply -f cluster.yaml --dry-run       # only show the changes',
   'apply -f cluster.yaml',

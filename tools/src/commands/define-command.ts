@@ -27,7 +27,6 @@ import { parseTuple } from '../language/language.ts';
 /** What the operator has named. 0, false and an empty text remove an option. */
 interface Changes extends Pick<Definition, 'unique' | 'ordered' | 'fair' | 'split'> {
   readonly key?: readonly Field[];
-  readonly index?: readonly Field[] | false;
   readonly weight?: Readonly<Record<string, number>>;
   readonly priority?: Field | false;
   readonly concurrency?: number;
@@ -38,7 +37,7 @@ interface Changes extends Pick<Definition, 'unique' | 'ordered' | 'fair' | 'spli
 }
 
 const changeNames = [
-  ...['key', 'unique', 'index', 'ordered', 'fair', 'weight', 'priority', 'split', 'reset'],
+  ...['key', 'unique', 'ordered', 'fair', 'weight', 'priority', 'split', 'reset'],
   ...['concurrency', 'concurrencyPerKey', 'rate', 'ratePerKey'],
 ];
 
@@ -46,15 +45,14 @@ const help = `
 Changes only the options that you name, and keeps all others. The change also applies to the tuples that are
 already there. It raises the version of the definition, so a program with the old one cannot undo it.
 
-To remove an option, use --no-unique, --no-index, --no-ordered, --no-fair or --no-priority, a limit of 0, or a
-weight of 1. --reset removes all options that you do not name.
+To remove an option, use --no-unique, --no-ordered, --no-fair or --no-priority, a limit of 0, or a weight of 1.
+--reset removes all options that you do not name.
 
 Several tags share one order and one limit. They must be together: see --together of \`tuplet space create NAME\`.
 Fields are counted from 0: the tag is field 0. Pass the private key of --cert in TUPLET_KEY.
 ${examples(
   'define                                 # list the definitions of the space',
   'define user --key 1 --unique           # for put, get and delete',
-  'define user --index 2,3                # for the ranges of space.atomic',
   'define webhook --key 1 --ordered --rate-per-key 5/s',
   'define webhook --concurrency 50        # the key, the order and the rate stay',
   'define webhook --rate-per-key 0        # no rate limit any more',
@@ -66,14 +64,14 @@ ${examples(
 export function addDefine(program: Command): void {
   const description = 'give a tag a key, an order or limits, or list the definitions';
   const rate = (text: string): string => (text === '0' ? '' : parseRate(text));
-  const fields = (text: string): Field[] => text.split(',').map(parseField);
   const command = clientCommand(program, 'define [tag...]', description, {
     hasSpace: true,
     hasKeyFile: false,
   })
-    .option('--key <fields>', 'which tuples belong together: 1, 1,2 or 4.email', fields)
+    .option('--key <fields>', 'which tuples belong together: 1, 1,2 or 4.email', (text) =>
+      text.split(',').map(parseField),
+    )
     .option('--unique', 'at most one tuple for each key')
-    .option('--index <fields>', 'with --unique: the fields that sort ranges, such as 2,3', fields)
     .option('--ordered', 'the jobs of a key run one at a time, the oldest first')
     .option('--fair', 'the next job belongs to the key with the fewest running jobs')
     .option('--weight <key=n>', 'with --fair: the share of a key; may be repeated', addWeight)
@@ -89,7 +87,7 @@ export function addDefine(program: Command): void {
     .action((texts: string[], { key, ...options }: Omit<ClientOptions, 'key'> & Changes) =>
       run(options, (session) => define(session, texts, { ...options, ...defined({ key }) })),
     );
-  for (const name of ['unique', 'index', 'ordered', 'fair', 'priority'])
+  for (const name of ['unique', 'ordered', 'fair', 'priority'])
     command.addOption(command.createOption(`--no-${name}`).hideHelp());
 }
 
@@ -126,12 +124,11 @@ async function change(space: Space, tags: readonly Writable[], changes: Changes)
 }
 
 function changed(present: Definition, changes: Changes): Definition {
-  const { key, unique, index, ordered, fair, priority, split } = { ...present, ...changes };
+  const { key, unique, ordered, fair, priority, split } = { ...present, ...changes };
   const weights = Object.entries({ ...(fair && present.weights), ...changes.weight });
   return defined({
     key,
     unique,
-    index: index || undefined,
     ordered,
     fair,
     weights: Object.fromEntries(weights.filter(([, weight]) => weight !== 1)),

@@ -419,8 +419,6 @@ ${examples(`cluster downgrade --to ${levels.levelMax - 1}`)}`,
           );
         if (to < featureLevels.definitions && before >= featureLevels.definitions)
           await checkNoDefinitions(session);
-        if (to < featureLevels.atomic && before >= featureLevels.atomic)
-          await checkNoIndexes(session);
         await lower(session, to);
         return exitCodes.ok;
       }),
@@ -436,15 +434,6 @@ async function checkNoDefinitions({ client, signal }: Session): Promise<void> {
         `space ${name} has ${isDefined ? 'definitions' : 'groups of tags'}, which need level ${featureLevels.definitions}: to go back, drop such spaces, or restore a backup from before the upgrade`,
       );
   }
-}
-
-/** Nodes could never write their data at the lower level, so the command would wait forever. */
-async function checkNoIndexes({ client, signal }: Session): Promise<void> {
-  for (const { name } of await client.admin.listSpaces({ signal }))
-    if ((await client.space(name).definitions({ signal })).some(({ index }) => index))
-      throw new Error(
-        `space ${name} has an index, which needs level ${featureLevels.atomic}: to go back, define its tags without an index`,
-      );
 }
 
 /** Lowers the level, and waits until all nodes have written their data at this level. */

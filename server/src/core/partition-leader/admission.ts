@@ -8,7 +8,6 @@ import type {
   SessionOperation,
   SettledClaim,
 } from '../../schema/gen/log.ts';
-import { countWrites } from '../../schema/statements.ts';
 import { tooMuchJoined } from '../partition/jobs/settle.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import type { Row } from '../partition/tuples/rows.ts';
@@ -69,16 +68,13 @@ function lackOfRoomFor(
   const full = ports.full();
   if (full === undefined) return undefined;
   let growth = addedBytes(change);
-  // Like a put, such a call fills the log even if its tuples do not grow.
-  const writes = change.kind === 'atomic' && countWrites(change.statements) > 0;
-  if (growth === 0 && !writes) return undefined;
+  if (growth === 0) return undefined;
   const { rows } = state.tuples;
   // A file is only removed after all its tuples, so a full disk gains nothing from one of them.
   for (const row of replaced)
     growth -= tupleOverheadBytes + ((full === 'disk' && rows.stubBytes(row)) || rows.size(row));
   const usedBytes = ports.usedReserveBytes() + state.outbox.bytes;
-  const isWork = ('isWork' in change && change.isWork) || settledOf(change).length > 0;
-  const leftBytes = isWork ? limits.workReserveBytes - usedBytes : 0;
+  const leftBytes = settledOf(change).length > 0 ? limits.workReserveBytes - usedBytes : 0;
   const fits = Number.isFinite(usedBytes) && growth <= Math.max(0, leftBytes);
   return fits ? undefined : lackOfRoom(context);
 }
@@ -88,14 +84,6 @@ function addedBytes(change: Change): number {
   if (change.kind === 'increment') return 0;
   if (change.kind === 'replace') return tupleOverheadBytes + change.bytes.length;
   if (change.kind === 'put') return tupleOverheadBytes + change.tuple.bytes.length;
-  if (change.kind === 'atomic') {
-    const { tuples = 0, bytes = 0 } = change.growthMax ?? {};
-    return tuples * tupleOverheadBytes + bytes;
-  }
-  if (change.kind === 'write-if-absent' && change.isWork)
-    return tupleOverheadBytes + change.tuple.bytes.length;
-  if (change.kind === 'write' && change.isWork)
-    return change.tuples.reduce((sum, { bytes }) => sum + tupleOverheadBytes + bytes.length, 0);
   if (change.kind !== 'settle') return Number.POSITIVE_INFINITY;
   let bytes = 0;
   for (const { settlement } of change.claims) {

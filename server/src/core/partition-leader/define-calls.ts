@@ -78,13 +78,6 @@ export class DefineCalls {
     this.resume();
   }
 
-  /** The same for the tags of an atomic call. */
-  keepTogether(all: Iterable<Defined>): void {
-    for (const defined of all)
-      if (definitionBlocker(defined.definition) === undefined) this.#usedWhole.add(defined);
-    this.resume();
-  }
-
   /** Call it often, before writes. */
   resume(): void {
     if (!this.isBusy) this.#convertRules();
@@ -253,8 +246,8 @@ function needsOnePartition(
   const isNewlyUnique = definition.isUnique && existingKeys(state, space, definition) === undefined;
   const broken = [
     !hasKeyOf(definition, cut) && 'change their key',
-    isNewlyUnique && 'become unique or get another index',
-    definitionBlocker(definition) !== undefined && 'get a total limit, an index or split: false',
+    isNewlyUnique && 'become unique',
+    definitionBlocker(definition) !== undefined && 'get a total limit or split: false',
   ].find((text) => text !== false);
   if (broken === undefined) return undefined;
   const key = cut.key.map(({ text }) => text).join(', ');

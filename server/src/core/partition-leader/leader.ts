@@ -220,8 +220,6 @@ export class Leader implements RowObserver {
     // Serve calls that already wait before calls that this entry lets continue.
     this.#settle();
     settle?.(outcome, index);
-    if (outcome.kind === 'miss' && (command.kind === 'hand' || command.kind === 'replace'))
-      this.#mutations.atomics.letRetryPass();
     this.#claims.applied(command, outcome);
     if (command.kind === 'limit' || command.kind === 'define') this.#permits.tick();
     if (command.kind === 'set-clock') this.#context.queues.reset();

@@ -3,7 +3,6 @@
 import type { Template } from '@tuplet/proto';
 import type { Change, ToLeader } from '../../schema/gen/coordination.ts';
 import type { ReplaceTarget, SettledClaim } from '../../schema/gen/log.ts';
-import { statementsBytes } from '../../schema/statements.ts';
 
 /** Fixed overhead of a message, in bytes. */
 const overheadBytes = 512;
@@ -32,7 +31,6 @@ function changeBytes(change: Change): number {
   else if (change.kind === 'replace') bytes += change.bytes.length + targetBytes(change.target);
   else if (change.kind === 'put') bytes += change.tuple.bytes.length;
   else if (change.kind === 'delete') bytes += change.key.length;
-  else if (change.kind === 'atomic') bytes += statementsBytes(change.statements);
   else if (change.kind === 'increment') bytes += templateBytes(change.template);
   else if (change.kind === 'settle') for (const claim of change.claims) bytes += claimBytes(claim);
   return bytes;

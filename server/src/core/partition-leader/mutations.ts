@@ -18,7 +18,6 @@ import { isLeftToUndo } from '../partition/jobs/job-life.ts';
 import type { Outcome } from '../partition/outcome.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
 import { rejectionOfChange, rejectionOfGrowth, tooManyDeliveries } from './admission.ts';
-import { AtomicCalls } from './atomic-calls.ts';
 import { busyMsMax } from './busy-tuples.ts';
 import { tooMuchToSettle } from './entry-size.ts';
 import type { LeaderContext } from './leader-context.ts';
@@ -52,7 +51,6 @@ type WriteIfAbsent = Extract<Change, { readonly kind: 'write-if-absent' }>;
  * repeated message gets the stored result, and a late copy has no effect.
  */
 export class Mutations {
-  readonly atomics: AtomicCalls;
   readonly #context: LeaderContext;
   readonly #takes: Takes;
   readonly #replaces: Replaces;
@@ -63,7 +61,6 @@ export class Mutations {
     this.#takes = takes;
     this.#outboxMessages = outboxMessages;
     this.#replaces = new Replaces(context, takes, this);
-    this.atomics = new AtomicCalls(context, takes, this);
   }
 
   /**
@@ -96,9 +93,6 @@ export class Mutations {
       case 'put':
       case 'delete':
         this.#replaces.changeByKey(sent, change);
-        return;
-      case 'atomic':
-        this.atomics.begin(sent, change);
         return;
       case 'settle': {
         const tooMuch = tooMuchToSettle(this.#context.state, change.claims);

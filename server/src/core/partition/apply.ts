@@ -8,7 +8,6 @@
 import { assert, present } from '../../base/assert.ts';
 import { idIn, type Sequence, type SessionId, type SpaceId } from '../../base/ids.ts';
 import type {
-  AtomicCommand,
   CancelCommand,
   ChangeJobsCommand,
   ClaimOptions,
@@ -31,7 +30,6 @@ import type {
 import type { Result, StoredTuple, WrittenTuple } from '../../schema/gen/results.ts';
 import { featureLevels } from '../../schema/levels.ts';
 import { writeCopy } from './copies.ts';
-import { carryOut, plan } from './definitions/atomic.ts';
 import { changeByKey, writeBlocker } from './definitions/keyed-changes.ts';
 import { writeVersion } from './jobs/debounce.ts';
 import { finite, handedTuple } from './jobs/described.ts';
@@ -57,7 +55,6 @@ import { settle, stepsRejection, tooMuchJoined } from './jobs/settle.ts';
 import type { OperationOutcome, Outcome } from './outcome.ts';
 import type { PartitionState } from './partition-state.ts';
 import { newContents } from './replace.ts';
-import { contentsOf } from './result-contents.ts';
 import { type ChangeResult, handedBytes, resultBytes } from './sessions.ts';
 import { forward } from './splits/forward.ts';
 import { noRow, type Row, stateNumbers } from './tuples/rows.ts';
@@ -113,22 +110,6 @@ export function applyKeyed(state: PartitionState, { operation, change }: KeyedCo
   const result = changeByKey(state, change);
   if ('busy' in result) return { kind: 'miss', ...result };
   return finish(state, { operation, space: change.space }, result);
-}
-
-/** K4: runs the statements of an atomic call. */
-export function applyAtomic(state: PartitionState, { operation, change }: AtomicCommand): Outcome {
-  const early = begin(state, operation);
-  if (early !== undefined) return early;
-  if (state.dropped.has(change.space)) return { kind: 'miss' };
-  const planned = plan(state, change);
-  const head = { operation, space: change.space };
-  if ('busy' in planned) return { kind: 'miss', ...planned };
-  if ('reason' in planned) return finish(state, head, { kind: 'unchanged', rejection: planned });
-  const { tuples, bytes } = change.growthMax ?? planned.growth;
-  if (planned.growth.tuples > tuples || planned.growth.bytes > bytes) return { kind: 'miss' };
-  if (resultBytes(planned.result) > (change.resultBytesMax ?? Infinity)) return { kind: 'miss' };
-  carryOut(state, change, planned);
-  return finish(state, head, planned.result);
 }
 
 /** E1 `ACCEPT`, E1 `HAND`: hands over all tuples or none. */
@@ -469,7 +450,7 @@ function finish(
   result: ChangeResult,
 ): OperationOutcome & { readonly kind: 'result' } {
   if (operation?.kind === 'session') {
-    const hasTuples = contentsOf(result).length > 0 && state.level >= featureLevels.resultTimes;
+    const hasTuples = result.kind === 'replaced' && state.level >= featureLevels.resultTimes;
     const atMs = hasTuples ? state.timestampMs : undefined;
     const record = { handed: noRows, change: result, bytes: resultBytes(result), space, atMs };
     state.sessions.add(operation, record);

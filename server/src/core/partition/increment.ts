@@ -39,16 +39,6 @@ export function incremented(tuple: Uint8Array, field: number, delta: Uint8Array)
   }
   // Only this field is decoded. A megabyte of small values in others would take more than 100 ms.
   const encoded = tuple.subarray(offsets.start(field), offsets.end(field));
-  const sum = added(field, encoded, delta);
-  return 'reason' in sum ? sum : withField(tuple, field, sum.value);
-}
-
-/** The sum of two encoded values. `field` is the position of the first one, for errors. */
-export function added(
-  field: number,
-  encoded: Uint8Array,
-  delta: Uint8Array,
-): { readonly value: Value } | RequestRejection {
   const old = encoded.length > numberBytesMax ? null : decodeValue(encoded);
   const by = decodeValue(delta);
   const from = numberOf(old);
@@ -56,7 +46,7 @@ export function added(
   if (from === undefined)
     return rejected('FIELD_NOT_NUMERIC', `field ${field} must be an int or a float`);
   if (step === undefined) return rejected('FIELD_NOT_NUMERIC', 'delta must be an int or a float');
-  if (isFloat(old)) return { value: floatOf(Number(from) + Number(step)) };
+  if (isFloat(old)) return withField(tuple, field, floatOf(Number(from) + Number(step)));
   if (isFloat(by)) {
     return rejected('FIELD_NOT_NUMERIC', `field ${field} is an int, but the delta is a float`);
   }
@@ -64,7 +54,7 @@ export function added(
   if (sum < intMin || sum > intMax) {
     return rejected('INCREMENT_OVERFLOW', `the result in field ${field} would exceed a 64-bit int`);
   }
-  return { value: intOf(sum) };
+  return withField(tuple, field, intOf(sum));
 }
 
 /** An encoded tuple is the sequence of its encoded fields. `offsets` must have those of this one. */
@@ -89,6 +79,6 @@ function isFloat(value: Value): boolean {
   return typeof value === 'number' && !Number.isSafeInteger(value);
 }
 
-function rejected(reason: ErrorReason, message: string): RequestRejection {
+function rejected(reason: ErrorReason, message: string): Increment {
   return { reason, message };
 }

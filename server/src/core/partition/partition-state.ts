@@ -19,7 +19,6 @@ import type { Split } from '../../schema/gen/map.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import { featureLevels, levels } from '../../schema/levels.ts';
 import {
-  applyAtomic,
   applyCancel,
   applyChangeJobs,
   applyDropSpace,
@@ -150,8 +149,6 @@ export class PartitionState {
   /** The last assigned ids. */
   tupleCounter = 0;
   sessionCounter = 0;
-  /** Statements have used the timestamps up to this many µs after `timestampMs`. */
-  aheadUs = 0;
   /** The last attempt to split that the log contains. 0: none. */
   splitAttempt = 0;
   /** Set from the entry of a split until `divide` is complete. Nothing else must use the state meanwhile. */
@@ -198,8 +195,6 @@ export class PartitionState {
     this.appliedIndex = index;
     const lastMs = this.timestampMs;
     if (entry.timestampMs > this.timestampMs) this.timestampMs = entry.timestampMs;
-    const aheadUs = Math.max(0, this.aheadUs - 1_000 * (this.timestampMs - lastMs));
-    this.aheadUs = entry.level < featureLevels.atomic ? 0 : aheadUs;
     if (entry.level < featureLevels.changedEvent && this.level >= featureLevels.changedEvent)
       this.eventLog.blank((_, kind) => kind === 'changed');
     if (entry.level < featureLevels.repair && this.level >= featureLevels.repair)
@@ -482,8 +477,6 @@ function applyCommand(state: PartitionState, command: Command): Outcome {
       return applyDefine(state, command);
     case 'keyed':
       return applyKeyed(state, command);
-    case 'atomic':
-      return applyAtomic(state, command);
     case 'split':
       return applySplit(state, command);
     case 'permits': // P1

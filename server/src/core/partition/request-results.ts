@@ -11,14 +11,13 @@ import type { SpaceId, TimestampMs } from '../../base/ids.ts';
 import type { StateLimits } from '../../base/limits.ts';
 import { decodeMessage, enter, leave } from '../../base/wire-fields.ts';
 import { type RequestOperation, readRequestOperation } from '../../schema/gen/log.ts';
-import type { Result } from '../../schema/gen/results.ts';
+import type { Result, StoredTuple } from '../../schema/gen/results.ts';
 import {
   type RequestResult,
   readRequestResult,
   writeRequestResult,
 } from '../../schema/gen/snapshot.ts';
 import { ByteLog, type ByteLogCut } from './events/byte-log.ts';
-import { withoutContents } from './result-contents.ts';
 
 type RequestResultLimits = Pick<
   StateLimits,
@@ -114,8 +113,7 @@ export class RequestResults {
     const writer = this.#writer;
     writer.reset();
     writer.level = level;
-    const kept = withoutContents(result, contentBytesMax);
-    writeRequestResult(writer, { request, timestampMs, result: kept });
+    writeRequestResult(writer, { request, timestampMs, result: withoutLarge(result) });
     this.#append(writer.view(), request, timestampMs);
   }
 
@@ -298,6 +296,15 @@ function hashOf({ requestId, space, user = '' }: RequestOperation): number {
   keys.uint32(space);
   hashInto(keys.bytes, 0, keys.position, hash);
   return (hash.high % 2 ** 21) * 2 ** 32 + hash.low;
+}
+
+function withoutLarge(result: Result): Result {
+  if (result.kind !== 'replaced') return result;
+  return { ...result, old: withoutContent(result.old), new: withoutContent(result.new) };
+}
+
+function withoutContent(tuple: StoredTuple): StoredTuple {
+  return tuple.bytes.length <= contentBytesMax ? tuple : { ...tuple, bytes: new Uint8Array() };
 }
 
 function decodeHead(record: Uint8Array): Omit<RequestResult, 'result'> {

@@ -2,31 +2,10 @@
  * Removes the tuples from old results of sessions (semantics 4.32). A session keeps the result of a replace
  * until its next call in the partition, which can be long after the tuple was deleted.
  */
-import type { Result } from '../../schema/gen/results.ts';
 import type { PartitionState } from './partition-state.ts';
 import { resultBytes } from './sessions.ts';
 
 const noBytes = new Uint8Array();
-const nothing: readonly Contents[] = [];
-
-interface Contents {
-  readonly bytes: Uint8Array;
-}
-
-/** The tuples in the result of a change. */
-export function contentsOf(result: Result): readonly Contents[] {
-  if (result.kind === 'replaced') return [result.old, result.new];
-  return result.kind === 'atomic' ? result.tuples : nothing;
-}
-
-/** Empties the tuples of a change's result that have more than `bytesMax` bytes. */
-export function withoutContents<Its extends Result>(result: Its, bytesMax: number): Its {
-  const small = <Tuple extends Contents>(tuple: Tuple): Tuple =>
-    tuple.bytes.length <= bytesMax ? tuple : { ...tuple, bytes: noBytes };
-  if (result.kind === 'replaced')
-    return { ...result, old: small(result.old), new: small(result.new) };
-  return result.kind === 'atomic' ? { ...result, tuples: result.tuples.map(small) } : result;
-}
 
 /**
  * Call it after each entry, with the timestamp of the previous one. Scans the results at most once
@@ -40,8 +19,9 @@ export function forgetOldContents(state: PartitionState, lastMs: number): void {
   if (Math.floor(lastMs / periodMs) === Math.floor(timestampMs / periodMs)) return;
   sessions.changeTimedResults((record) => {
     const { handed, change, space, atMs = timestampMs } = record;
-    if (atMs > oldMs || change === undefined) return record;
-    const empty = withoutContents(change, 0);
+    if (atMs > oldMs || change?.kind !== 'replaced') return record;
+    const old = { ...change.old, bytes: noBytes };
+    const empty = { ...change, old, new: { ...change.new, bytes: noBytes } };
     return { handed, change: empty, bytes: resultBytes(empty), space };
   });
 }

@@ -116,11 +116,6 @@ export function resultBytes(result: ChangeResult): number {
       return result.tuples.length * writtenTupleBytes;
     case 'replaced':
       return result.old.bytes.length + result.new.bytes.length + 64;
-    case 'atomic':
-      return result.tuples.reduce(
-        (sum, { bytes }) => sum + bytes.length + 64,
-        64 + 8 * result.counts.length,
-      );
     case 'cancelled':
     case 'renewed':
       return 16;

@@ -18,7 +18,6 @@ import type { Failure } from '../../node/router/failure.ts';
 import { SessionOwner } from '../../node/router/kinds/session-owner.ts';
 import type { Request, SpaceRef } from '../../node/router/request.ts';
 import type { Account } from '../../node/router/user-account.ts';
-import { isReadOnly } from '../../schema/statements.ts';
 import { hashOf } from './admin-tokens.ts';
 import { type MethodName, rules } from './method-rights.ts';
 import { covers, type Permissions } from './users-and-roles.ts';
@@ -110,14 +109,8 @@ export class Caller {
       );
     const needed = needs.get(method);
     if (needed === undefined) return this.rejectionOf(method, request.space);
-    const changes =
-      request.kind === 'atomic' && !isReadOnly(request.statements) ? writes | takes : 0;
-    // A mere producer must not use up the reserve of the workers.
-    const needsTake =
-      replacesTuples(request) ||
-      (request.kind !== 'atomic' && 'isWork' in request && request.isWork);
     return this.#rejection(
-      needed | changes | (hasResults ? writes : 0) | (needsTake ? takes : 0),
+      needed | (hasResults ? writes : 0) | (replacesTuples(request) ? takes : 0),
       request.space,
     );
   }

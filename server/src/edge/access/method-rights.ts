@@ -36,11 +36,11 @@ export const rules: Readonly<Record<MethodName, Rule>> = {
   // The names of workers also need `observe`.
   searchHistory: ['read'],
   removeHistory: ['read', 'take'],
-  // A write that replaces a tuple, or has `is_work`, also needs `take`.
+  // A write that replaces a tuple also needs `take`.
   write: ['write'],
   // Only administrators can write and cancel copies.
   writeMany: ['write'],
-  // This operation shows whether a tuple exists, so it needs `read`. A schedule or `is_work` also needs `take`.
+  // This operation shows whether a tuple exists, so it needs `read`. A schedule also needs `take`.
   writeIfAbsent: ['read', 'write'],
   renew: ['write'],
   take: ['take'],
@@ -61,8 +61,6 @@ export const rules: Readonly<Record<MethodName, Rule>> = {
   // This removes the old tuple.
   put: ['take', 'write'],
   delete: ['take'],
-  // Changes also need `take` and `write`.
-  atomic: ['read'],
   // A change also needs `take` and `write`.
   define: 'any',
   listDefinitions: 'any',

@@ -65,7 +65,6 @@ import {
   RejectedError,
   reject,
 } from './rejected.ts';
-import { statementsOf } from './statement-codec.ts';
 
 /** Maximum length of the name of a step, in characters. */
 const stepNameMax = 200;
@@ -109,7 +108,6 @@ export function requestOf(call: RouterCall): Request {
         tuple: tupleOf(tuple, lease, delay, '', traceOf(trace, '')),
         replaces: replaces ?? undefined,
         delayMsMax: delayMax === null ? undefined : durationMs(delayMax, 'delay_max', 0),
-        isWork: call.value.isWork || undefined,
       };
     }
     case 'writeMany':
@@ -130,7 +128,6 @@ export function requestOf(call: RouterCall): Request {
           isSchedule: true,
         },
         absent: required(call.value.absent, 'absent'),
-        isWork: call.value.isWork || undefined,
       };
     case 'put': {
       const { space, operation, tuple, lease, condition, trace } = call.value;
@@ -144,16 +141,6 @@ export function requestOf(call: RouterCall): Request {
     }
     case 'get':
       return getOf(call.value);
-    case 'atomic': {
-      const { space, operation, statements, isWork } = call.value;
-      return {
-        kind: 'atomic',
-        space: spaceOf(space),
-        operation: operationOf(operation),
-        statements: statementsOf(statements),
-        isWork,
-      };
-    }
     case 'read':
     case 'readMany':
       return readOf(call);

@@ -23,7 +23,7 @@ import type { Order, Position } from '../../schema/gen/coordination.ts';
 import type { Definition, Limit, Weight } from '../../schema/gen/log.ts';
 import { checkLength, reject } from './rejected.ts';
 
-/** Maximum number of fields in a key or an index. */
+/** Maximum number of fields in a key. */
 const keyFieldsMax = 8;
 /** Maximum weight of a key, and length of its name in characters. */
 const weightMax = { weight: 1_000, characters: 64 };
@@ -79,12 +79,11 @@ export function tagsOf(encoded: readonly Uint8Array[], field: string): readonly 
 /** Throws RejectedError. */
 export function definitionOf(message: contract.Definition | null): Definition {
   if (message === null) reject('REQUEST_INVALID', 'definition', 'missing');
-  const { unique, index, ordered, fair, concurrency, rate } = message;
+  const { unique, ordered, fair, concurrency, rate } = message;
   const definition: Definition = {
     tags: tagsOf(message.tags, 'definition.tags'),
     key: message.key.map((text) => fieldPathOf(text, 'definition.key')),
     isUnique: unique,
-    ...(index.length > 0 && { index: index.map((text) => fieldPathOf(text, 'definition.index')) }),
     isOrdered: ordered,
     isFair: fair,
     weights: message.weights.map(weightOf).sort((one, other) => (one.key < other.key ? -1 : 1)),
@@ -117,10 +116,6 @@ function contradiction(definition: Definition): string | undefined {
   }
   if (key.length > keyFieldsMax) return `the key has ${key.length} fields, limit ${keyFieldsMax}`;
   if (new Set(key.map(({ text }) => text)).size < key.length) return 'the key has a field twice';
-  const { index = [] } = definition;
-  if (index.length > 0 && !isUnique) return 'an index needs a unique key; add key and unique: true';
-  if (index.length > keyFieldsMax)
-    return `the index has ${index.length} fields, limit ${keyFieldsMax}`;
   if (priority?.field === 0) return 'field 0 is the tag, so it cannot be the priority';
   if (weights.length > 0 && !isFair) return 'weights need fair: true';
   if (weights.length > manyMax) return `there are ${weights.length} weights, limit ${manyMax}`;
@@ -155,7 +150,6 @@ export function definitionMessage(definition: Definition): contract.DefinitionIn
     tags: tags.map((tag) => encodeValue(tag)),
     key: key.map(({ text }) => text),
     unique: isUnique,
-    index: definition.index?.map(({ text }) => text),
     ordered: isOrdered,
     fair: isFair,
     weights,

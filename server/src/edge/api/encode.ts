@@ -11,7 +11,6 @@ import { fromByteString } from '../../schema/fields.ts';
 import type { JobInfo, StoredTuple, WrittenTuple } from '../../schema/gen/results.ts';
 import { type RouterCall, readerKindBits } from './decode.ts';
 import { cursorText, definitionMessage } from './definition-codec.ts';
-import { atomicResponse } from './statement-codec.ts';
 import { statusOf } from './status.ts';
 
 type ReplyInit = Exclude<contract.ReplyResponseInit, { readonly kind: 'error' }>;
@@ -57,8 +56,6 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
       const { tuples, missing } = only(answer, 'found');
       return { kind, value: { found: tuples.map(stored), missing } };
     }
-    case 'atomic':
-      return { kind, value: atomicResponse(only(answer, 'atomic')) };
     case 'aggregate':
       return {
         kind,

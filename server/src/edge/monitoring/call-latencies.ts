@@ -15,7 +15,6 @@ const names: Partial<Readonly<Record<Request['kind'], string>>> = {
   get: 'read',
   replace: 'write',
   increment: 'write',
-  atomic: 'write',
   take: 'take',
   read: 'read',
   count: 'read',

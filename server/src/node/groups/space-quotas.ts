@@ -5,7 +5,6 @@ import type { TupleUse } from '../../core/partition/tuples/tuple-store.ts';
 import type { Change, SpaceUse } from '../../schema/gen/coordination.ts';
 import type { Command, NewTuple, RequestRejection, SettledClaim } from '../../schema/gen/log.ts';
 import type { SpaceQuotas, SpaceRecord } from '../../schema/gen/map.ts';
-import { countWrites } from '../../schema/statements.ts';
 import type { Peers } from './peers.ts';
 
 /**
@@ -79,13 +78,13 @@ export class Quotas {
     if (record === undefined || quotas === undefined || growth === undefined) return undefined;
     const { name, id } = record;
     const { writeRateMax } = quotas;
-    const isWork = 'isWork' in change && change.isWork === true;
-    const isWrite = ['write', 'write-if-absent', 'put', 'atomic'].includes(change.kind) && !isWork;
+    const isWrite =
+      change.kind === 'write' || change.kind === 'write-if-absent' || change.kind === 'put';
     const full = this.#fullness(record, quotas, growth, isWrite ? 1 : workShare);
     if (full !== undefined) return full;
     // The results of workers count, but are always accepted: otherwise finished work would be lost.
     const isSave = change.kind === 'replace' && change.target.kind === 'claim';
-    if (change.kind === 'settle' || isSave || isWork || writeRateMax === 0) return undefined;
+    if (change.kind === 'settle' || isSave || writeRateMax === 0) return undefined;
     if (this.#leftOf(id, writeRateMax).count >= 1) return undefined;
     const message = `space ${name} has reached its quota of ${writeRateMax} writes per second; write more slowly, or raise the quota with \`tuplet space set ${name} --max-write-rate NUMBER\``;
     return { reason: 'WRITE_RATE', message };
@@ -310,11 +309,6 @@ function growthOf(
     case 'replace':
       if ('change' in change) return growthOf(change.change, replacedBytes);
       return { tuples: 0, bytes: Math.max(0, change.bytes.length - replacedBytes), writes: 1 };
-    case 'atomic': {
-      if ('change' in change) return growthOf(change.change);
-      const writes = countWrites(change.statements);
-      return writes === 0 ? undefined : change.growthMax && { ...change.growthMax, writes };
-    }
     case 'increment':
       return { tuples: 0, bytes: 0, writes: 1 };
     case 'settle': {
@@ -350,9 +344,7 @@ function countRemoved({ tuple, joined, returned }: SettledClaim): number {
 /** The space in which a command writes tuples. */
 function spaceOf(command: Command): SpaceId | undefined {
   if (command.kind === 'write' || command.kind === 'settle') return command.space;
-  const hasChange =
-    command.kind === 'replace' || command.kind === 'keyed' || command.kind === 'atomic';
-  return hasChange ? command.change.space : undefined;
+  return command.kind === 'replace' || command.kind === 'keyed' ? command.change.space : undefined;
 }
 
 function sizeOf(tuples: readonly NewTuple[]): number {

@@ -1,6 +1,5 @@
 import { present } from '../../base/assert.ts';
 import type { CallId, PartitionId, RouterId } from '../../base/ids.ts';
-import { contentsOf } from '../../core/partition/result-contents.ts';
 import type {
   CoordinationItem,
   FromLeader,
@@ -83,9 +82,10 @@ function keyOf(router: RouterId, partition: PartitionId, call: CallId): string {
 function tupleBytes(message: FromLeader): number {
   if (message.kind !== 'result') return 0;
   const { result } = message;
+  if (result.kind === 'replaced') return result.old.bytes.length + result.new.bytes.length;
+  if (result.kind !== 'handed') return 0;
   let size = 0;
-  for (const { bytes } of result.kind === 'handed' ? result.tuples : contentsOf(result))
-    size += bytes.length;
+  for (const { bytes } of result.tuples) size += bytes.length;
   return size;
 }
 

@@ -23,7 +23,6 @@ import type {
   SearchPlan,
 } from '../../schema/gen/coordination.ts';
 import type {
-  AtomicChange,
   ClaimOptions,
   ClaimTarget,
   Definition,
@@ -38,13 +37,11 @@ import type {
   Wait,
 } from '../../schema/gen/log.ts';
 import type {
-  AtomicResult,
   SettledResult,
   StoredTuple,
   TupleState,
   WrittenTuple,
 } from '../../schema/gen/results.ts';
-import { countSelectable, statementsBytes } from '../../schema/statements.ts';
 import type { Failure } from './failure.ts';
 
 /** Identifies the operation. The router adds the space to a request id. */
@@ -87,8 +84,6 @@ export interface WriteRequest {
   readonly replaces?: Uint8Array | undefined;
   /** See Debounce. */
   readonly delayMsMax?: number | undefined;
-  /** True if it can use the reserve for work. */
-  readonly isWork?: true | undefined;
 }
 export interface WriteManyRequest {
   readonly kind: 'write-many';
@@ -96,7 +91,7 @@ export interface WriteManyRequest {
   readonly operation: Identity | undefined;
   readonly tuples: readonly RequestedTuple[];
 }
-export interface WriteIfAbsentRequest extends Pick<WriteRequest, 'isWork'> {
+export interface WriteIfAbsentRequest {
   readonly kind: 'write-if-absent';
   readonly space: SpaceRef;
   readonly operation: Identity | undefined;
@@ -125,12 +120,6 @@ export interface DeleteRequest
   extends Omit<GetRequest, 'kind'>,
     Pick<PutRequest, 'operation' | 'revision'> {
   readonly kind: 'delete';
-}
-
-/** The gateway has checked the statements. */
-export interface AtomicRequest extends Pick<AtomicChange, 'kind' | 'statements' | 'isWork'> {
-  readonly space: SpaceRef;
-  readonly operation: Identity | undefined;
 }
 
 export interface DefineRequest {
@@ -371,7 +360,6 @@ export type Request =
   | TakeRequest
   | ReplaceRequest
   | IncrementRequest
-  | AtomicRequest
   | CountRequest
   | RenewRequest
   | CancelRequest
@@ -416,8 +404,6 @@ export function requestBytes(request: Request): number {
     case 'get':
     case 'delete':
       return request.keys.reduce((sum, key) => sum + request.tag.length + key.length + idBytes, 0);
-    case 'atomic':
-      return statementsBytes(request.statements);
     case 'set-schedule':
       return request.tuple.length;
     case 'count':
@@ -447,10 +433,6 @@ export function requestWork(request: Request): number {
     case 'read':
       // While it waits, it causes no work.
       return request.waitMs > 0 ? 1 : request.max / readsPerChange;
-    case 'atomic': {
-      const { changed, read } = countSelectable(request.statements);
-      return changed + read / readsPerChange;
-    }
     case 'settle':
       return request.items.reduce(
         (sum, { outcome }) => sum + (outcome.kind === 'complete' ? outcome.results.length : 0),
@@ -526,7 +508,6 @@ export type Answer =
     }
   /** A sum, a minimum or a maximum, as an encoded `Value` message. Undefined if there is none. */
   | { readonly kind: 'aggregated'; readonly value: Uint8Array | undefined }
-  | AtomicResult
   /** define, list-definitions. */
   | DefinitionsAnswer
   /** read, take. */

@@ -272,10 +272,7 @@ export class Router {
     const { account } = owner;
     // The tuples would only be copied, and then dropped.
     const findsTuples =
-      request.kind === 'read' ||
-      request.kind === 'take' ||
-      request.kind === 'get' ||
-      request.kind === 'atomic';
+      request.kind === 'read' || request.kind === 'take' || request.kind === 'get';
     const unread = findsTuples ? account.rejection('answers') : undefined;
     return unread ?? account.rejection(useOf(request), priorityOf(request));
   }

@@ -6,7 +6,6 @@
 import {
   canonicalTuple,
   decodeTuple,
-  decodeValue,
   durationMsMax,
   ELEMENT_TAG,
   eventTag,
@@ -19,7 +18,6 @@ import {
   reservedTagOf,
   scheduleTag,
   type Template,
-  type TupleBytes,
   type Value,
   Writer,
 } from '@tuplet/proto';
@@ -197,23 +195,6 @@ export class RoutedSpace {
   /** See `Layout.partitionsOfTag`. */
   partitionsOfTag(tag: Value): readonly PartitionId[] {
     return this.#layout.partitionsOfTag(tag) as readonly PartitionId[];
-  }
-
-  /** Where all tuples with the tag of a canonical tuple are. Undefined if the tag has split. */
-  placeOfTag(
-    tuple: Uint8Array,
-  ): { readonly slot: Slot; readonly partition: PartitionId } | undefined {
-    const offsets = this.#offsets.scan(tuple);
-    const slot = this.#routing.slotOfTuple(tuple as TupleBytes, offsets) as Slot;
-    const partition = this.#layout.partitionOfTuple(
-      slot,
-      tuple as TupleBytes,
-      offsets,
-    ) as PartitionId;
-    const mayHaveSplit = this.splits.some(({ cut }) => cut.keys?.space === this.id);
-    if (!mayHaveSplit) return { slot, partition };
-    const tag = decodeValue(tuple.subarray(offsets.start(0), offsets.end(0)));
-    return this.partitionsOfTag(tag).length > 1 ? undefined : { slot, partition };
   }
 
   /** Whether two tags are sure to stay in the same slot. */

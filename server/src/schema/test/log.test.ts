@@ -30,7 +30,6 @@ import type {
 import type { Command, Entry, NewTuple, Operation, SessionOperation } from '../gen/log.ts';
 import { type ReaderChange, readEntry, writeEntry } from '../gen/log.ts';
 import { levels, levelsText } from '../levels.ts';
-import { atomicChange } from './testing-atomic.ts';
 
 /** The loader's codecs are those of the protobufjs runtime. */
 const includeDirs = [fileURLToPath(new URL('../../../../../proto/', import.meta.url))];
@@ -191,7 +190,6 @@ const limit = fc.record({ atOnce: fc.nat(), max: fc.nat(), perMs: fc.nat() });
 const definition = fc.record({
   tags: fc.subarray(['mail', 7], { minLength: 1 }),
   ...{ key: fc.array(path, { maxLength: 8 }), priority: fc.option(path, { nil: undefined }) },
-  index: fc.array(path, { maxLength: 8 }),
   ...{ isUnique: fc.boolean(), isOrdered: fc.boolean(), isFair: fc.boolean() },
   weights: fc.array(fc.record({ key: fc.string(), weight: fc.integer({ min: 1, max: 1_000 }) })),
   ...{ total: limit, perKey: limit, version: fc.nat() },
@@ -214,11 +212,6 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
     definitions: fc.array(
       fc.record({ kind: fc.constant('definition' as const), space, definition }),
     ),
-  }),
-  atomic: fc.record({
-    kind: fc.constant('atomic' as const),
-    operation,
-    change: fc.constant(atomicChange),
   }),
   keyed: fc.record({
     ...{ kind: fc.constant('keyed' as const), operation: session },

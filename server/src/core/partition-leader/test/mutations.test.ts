@@ -760,23 +760,3 @@ test('changes that wait for locked tuples are rejected beyond a limit', (t) => {
   );
   t.is(group.leader?.stats().blocked, 2);
 });
-
-test('on a full node, only writes for work fit, until its reserve is used [10.4]', (t) => {
-  const group = newGroup();
-  group.full = 'memory';
-  const written = (isWork: true | undefined, id: number): number => {
-    const [space, tuple] = [testSpace, newTuple('result', id)];
-    const changes: Change[] = [
-      { kind: 'write', space, tuples: [newTuple('job')], isWork },
-      { kind: 'write-if-absent', space, tuple, absent: template('result', id), isWork },
-    ];
-    const before = group.state.tuples.count;
-    for (const change of changes) group.receive(1, mutate(group, undefined, change));
-    group.settle();
-    return group.state.tuples.count - before;
-  };
-  t.is(written(undefined, 1), 0);
-  t.is(written(true, 2), 2);
-  group.usedReserveBytes = group.state.limits.workReserveBytes;
-  t.is(written(true, 3), 0);
-});

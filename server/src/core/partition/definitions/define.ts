@@ -71,13 +71,12 @@ export class Preparation implements ContentObserver {
   }
 
   added(row: Row): void {
-    if (!this.#covers(row)) return;
-    this.keys.sorted?.add(row, false);
-    if (this.keys.mayConflict(row, this.keys.index.add(row))) this.#suspects.add(row);
+    if (this.#covers(row) && this.keys.mayConflict(row, this.keys.index.add(row)))
+      this.#suspects.add(row);
   }
 
   removed(row: Row): void {
-    if (this.#covers(row)) this.keys.remove(row);
+    if (this.#covers(row)) this.keys.index.remove(row);
     this.#suspects.delete(row);
   }
 
@@ -88,18 +87,14 @@ export class Preparation implements ContentObserver {
   }
 }
 
-/** The index that a new definition can take over, because its tags already have this unique key and this order. */
+/** The index that a new definition can take over, because its tags already have this unique key. */
 export function existingKeys(
   { definitions }: PartitionState,
   space: SpaceId,
   definition: Definition,
 ): UniqueKeys | undefined {
   const before = definitions.ofTag(space, definition.tags[0] ?? null);
-  if (before === undefined || !hasKeyOf(before.definition, definition)) return undefined;
-  const [its, wanted] = [before.definition, definition].map(({ index = [] }) =>
-    JSON.stringify(index.map(({ text }) => text)),
-  );
-  return its === wanted ? before.keys : undefined;
+  return before && hasKeyOf(before.definition, definition) ? before.keys : undefined;
 }
 
 /** K1 `DEFINE`. The leader has compared the versions, and logs one definition at a time. */

@@ -82,12 +82,11 @@ function encoded(definition: Definition): string {
 
 /** The argument of `define`, with only the options that are set. */
 export function optionsOf(definition: Definition): object {
-  const { key, index, weights, priority, total, perKey, version } = definition;
+  const { key, weights, priority, total, perKey, version } = definition;
   const fields = key.map(fieldOf);
   const options = withoutUnset({
     key: fields.length > 1 ? fields : fields[0],
     unique: definition.isUnique,
-    index: index?.length ? index.map(fieldOf) : undefined,
     ordered: definition.isOrdered,
     fair: definition.isFair,
     weights: withoutUnset(Object.fromEntries(weights.map((each) => [each.key, each.weight]))),

@@ -161,10 +161,8 @@ export class Definitions implements ContentObserver {
 
   added(row: Row, isLoaded: boolean): void {
     const { tuples } = this.#state;
-    const keys = this.ofRow(row)?.keys;
-    if (keys === undefined) return;
-    const { index, sorted } = keys;
-    sorted?.add(row, isLoaded);
+    const index = this.ofRow(row)?.keys?.index;
+    if (index === undefined) return;
     // While a snapshot is loaded, its files may not be readable yet.
     if (!tuples.canSpill(row)) index.add(row);
     else if (isLoaded) index.add(row, tuples.rows.keyHash(row));
@@ -172,7 +170,7 @@ export class Definitions implements ContentObserver {
   }
 
   removed(row: Row): void {
-    this.ofRow(row)?.keys?.remove(row);
+    this.ofRow(row)?.keys?.index.remove(row);
   }
 
   /** The hash of a job's key, if the next job of that key must see its results (semantics 7.10). */

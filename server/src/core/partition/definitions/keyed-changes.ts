@@ -117,8 +117,7 @@ export function upsert(
   return overwrite(state, space, tuple, versions ?? noRows, writtenAtMs);
 }
 
-/** Writes a tuple in place of the versions of its key. */
-export function overwrite(
+function overwrite(
   state: PartitionState,
   space: SpaceId,
   tuple: NewTuple,
@@ -244,12 +243,12 @@ function valueAt(path: FieldPath, tuple: Uint8Array): Value | undefined {
   return isThere ? decodeValue(tuple.subarray(located.start, located.end)) : undefined;
 }
 
-export function tagOf(tuple: Uint8Array): Value {
+function tagOf(tuple: Uint8Array): Value {
   offsets.scan(tuple);
   return decodeValue(tuple.subarray(offsets.start(0), offsets.end(0)));
 }
 
-export function noUniqueKey(tag: Value, defined: Defined | undefined): RequestRejection {
+function noUniqueKey(tag: Value, defined: Defined | undefined): RequestRejection {
   const name = valueText(tag);
   const version = defined?.definition.version ?? 0;
   const fix =
@@ -260,7 +259,7 @@ export function noUniqueKey(tag: Value, defined: Defined | undefined): RequestRe
   return { reason: 'NO_UNIQUE_KEY', message };
 }
 
-export function lacksKey({ definition }: Defined, tuple: Uint8Array): RequestRejection {
+function lacksKey({ definition }: Defined, tuple: Uint8Array): RequestRejection {
   const missing = definition.key.find((path) => valueAt(path, tuple) === undefined);
   const message = `the tuple has no field ${missing?.text}, which belongs to the unique key of tag ${valueText(tagOf(tuple))}`;
   return { reason: 'REQUEST_INVALID', message };

@@ -14,7 +14,6 @@ import { isLeftToUndo } from '../jobs/job-life.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { noRow, type Row } from '../tuples/rows.ts';
 import { hashKeys, TupleIndex } from '../tuples/tuple-index.ts';
-import { SortedIndex } from './sorted-index.ts';
 
 const offsets = new FieldOffsets();
 /** The key that is looked up, and that of a row which is compared with it. */
@@ -30,25 +29,16 @@ const noRows: readonly Row[] = [];
 export class UniqueKeys {
   /** Has the tuples in all states, by tag and key. */
   readonly index: TupleIndex;
-  /** Has the same tuples in the order of the definition's `index`. Undefined if it has none. */
-  readonly sorted: SortedIndex | undefined;
   readonly #state: PartitionState;
 
-  constructor(state: PartitionState, { key, salt, index }: Definition) {
+  constructor(state: PartitionState, { key, salt }: Definition) {
     this.#state = state;
-    this.sorted = index?.length ? new SortedIndex(state, index) : undefined;
     this.index = new TupleIndex(
       state.tuples,
       [fieldPaths[0] as FieldPath, ...key],
       undefined,
       salt,
     );
-  }
-
-  /** Call it before the tuple or its contents are removed. */
-  remove(row: Row): void {
-    this.index.remove(row);
-    this.sorted?.remove(row);
   }
 
   /** All versions that have the tag and key of a tuple, the oldest first. Undefined if it has no key. */

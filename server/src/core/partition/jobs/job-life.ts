@@ -712,7 +712,7 @@ export function stopJob(state: PartitionState, row: Row, reason: string): void {
 }
 
 /** Whether a worker must end a job before it is removed, because it has steps to undo. */
-export function mustBeEnded({ rules, steps, ending }: Job): boolean {
+function mustBeEnded({ rules, steps, ending }: Job): boolean {
   return rules.canEnd === true && (steps.length > 0 || ending !== undefined);
 }
 

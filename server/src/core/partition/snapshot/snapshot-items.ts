@@ -185,7 +185,6 @@ export function writeHeader(
     splits: state.family.splits,
     // Only level 20 has attempts, and none is pending when the level is lowered.
     splitAttempt: (level >= featureLevels.splits && state.splitAttempt) || undefined,
-    aheadUs: state.aheadUs || undefined,
   });
 }
 

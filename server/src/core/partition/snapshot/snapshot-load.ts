@@ -198,8 +198,7 @@ export class SnapshotLoader {
     if (known.operations.has(sequence)) throw malformed('an operation appears twice');
     // Only these results can be large. Their tuple tells which budget they count towards.
     const row = change?.kind === 'replaced' ? state.tuples.rowOf(change.new.id) : noRow;
-    const named = change?.kind === 'atomic' ? change.space : undefined;
-    const space = row === noRow ? named : state.tuples.rows.space(row);
+    const space = row === noRow ? undefined : state.tuples.rows.space(row);
     state.sessions.add({ session: known.id, sequence }, { handed, change, bytes, space, atMs });
     this.#handed += handed.filter((row) => !state.tuples.rows.isClaimed(row)).length;
   }
@@ -221,7 +220,6 @@ export function readHeader(
   state.timestampMs = header.timestampMs;
   state.tupleCounter = header.tupleCounter;
   state.sessionCounter = header.sessionCounter;
-  state.aheadUs = header.aheadUs ?? 0;
   state.requests.ledSinceMs = header.ledSinceMs ?? 0;
   state.lostTuples = header.lostTuples ?? 0;
   state.eventLog.loadPlaces(header.cut, header.last);

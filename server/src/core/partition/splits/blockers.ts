@@ -19,10 +19,9 @@ export function definitionBlocker(definition: Definition | undefined): string | 
     return 'it has no key; define one, such as the field with the id of a job';
   if (isLimit(definition.total))
     return 'it has a total limit, which one partition must count; use limits for each key instead';
-  if (definition.index?.length) return 'it has an index, which one partition must sort';
   if (definition.forbidsSplit) return 'its definition has split: false';
   if (definition.isUsedWhole)
-    return `its programs may need it in one partition; make sure that none uses it in atomic calls, and that the templates of replace, increment, writeIfAbsent, replaces and waits for several tuples contain the key, then define it with split: true and version ${definition.version + 1}`;
+    return `its programs may need it in one partition; make sure that the templates of replace, increment, writeIfAbsent, replaces and waits for several tuples contain the key, then define it with split: true and version ${definition.version + 1}`;
   return undefined;
 }
 

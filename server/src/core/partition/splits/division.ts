@@ -79,7 +79,6 @@ function* copySettings(
   const isNeeded = (space: SpaceId): boolean => keys === undefined || keys.space === space;
   child.level = parent.level;
   child.timestampMs = parent.timestampMs;
-  child.aheadUs = parent.aheadUs;
   child.tupleCounter = parent.tupleCounter;
   child.dropped.load(parent.dropped.ranges());
   const defined = keys && parent.definitions.ofTag(keys.space, keys.tags[0] ?? null);

@@ -342,7 +342,6 @@ export class StateModel {
       case 'define':
       case 'convert-rules':
       case 'keyed':
-      case 'atomic':
       case 'split':
         throw new Error(`the model lacks ${command.kind}`);
       default:

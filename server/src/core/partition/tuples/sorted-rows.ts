@@ -88,26 +88,6 @@ export class RowCursor {
     this.#at = 0;
   }
 
-  /** Moves by a number of rows, backwards if it is negative. Returns false if there is no row there. */
-  move(by: number): boolean {
-    const leaves = this.#leaves;
-    this.#at += by;
-    while (this.#at < 0 && this.#leaf > 0) {
-      this.#leaf -= 1;
-      this.#at += (leaves[this.#leaf] as Leaf).count;
-    }
-    for (
-      let leaf = leaves[this.#leaf];
-      this.#at >= (leaf as Leaf).count;
-      leaf = leaves[this.#leaf]
-    ) {
-      if (this.#leaf + 1 === leaves.length) return false;
-      this.#at -= (leaf as Leaf).count;
-      this.#leaf += 1;
-    }
-    return this.#at >= 0;
-  }
-
   /** Number of rows from here to another position. Negative if that is earlier. */
   distanceTo(other: RowCursor): number {
     if (other.#leaf < this.#leaf) return -1;

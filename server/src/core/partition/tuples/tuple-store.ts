@@ -199,26 +199,16 @@ export class TupleStore {
 
   /** Like `scan`, but the values at these paths are complete. So it rarely reads a file. */
   scanWith(row: Row, paths: readonly FieldPath[], fields: FieldOffsets): Uint8Array {
-    const chunk = this.scanInMemory(row, paths, fields);
-    if (chunk !== undefined) return chunk;
-    matching.bytes += fileReadBytes + this.rows.size(row);
-    const bytes = this.#copyOf(row);
-    fields.scan(bytes);
-    return bytes;
-  }
-
-  /** Like `scanWith`, but returns undefined instead of reading a file. */
-  scanInMemory(
-    row: Row,
-    paths: readonly FieldPath[],
-    fields: FieldOffsets,
-  ): Uint8Array | undefined {
     const chunk = this.scan(row, fields);
     if (this.rows.stubBytes(row) === 0) return chunk;
     const isKnown = (path: FieldPath): boolean =>
       path.field >= fields.arity ||
       isComplete(chunk, locate(path, chunk, fields) ? located.start : fields.start(path.field));
-    return paths.every(isKnown) ? chunk : undefined;
+    if (paths.every(isKnown)) return chunk;
+    matching.bytes += fileReadBytes + this.rows.size(row);
+    const bytes = this.#copyOf(row);
+    fields.scan(bytes);
+    return bytes;
   }
 
   /** Like `scanWith`, for the first field. */

@@ -96,7 +96,6 @@ export function repliesTuples({ kind }: RouterCall): boolean {
     case 'takeMany':
     case 'replace':
     case 'increment':
-    case 'atomic':
       return true;
     default:
       return false;
@@ -115,8 +114,6 @@ export function tupleBytesOf(answer: Answer): number {
       const { old, new: form } = answer.change ?? {};
       return Math.max(old?.bytes.length ?? 0, form?.bytes.length ?? 0);
     }
-    case 'atomic':
-      return answer.tuples.reduce((sum, { bytes }) => sum + bytes.length + replyOverheadBytes, 0);
     case 'aggregated':
       return answer.value?.length ?? 0;
     case 'definitions':

@@ -31,16 +31,11 @@ const tag = encodeValue('user');
 const claim = { tupleId: 2 ** 44 + 1, revision: 1 };
 const results = [{ tuple: tuple('done', 1) }];
 const session = { sessionId: 2 ** 44 + 99 };
-const atomic = (action: contract.Action): contract.CallRequestInit => ({
-  kind: 'atomic',
-  value: { space, statements: [{ action, tuple: tuple('user', 1) }] },
-});
 
 /** The calls that also exist in Exchange, as far as one user may need other rights than another. */
 const calls: readonly (readonly [Needed, contract.CallRequestInit])[] = [
   [['write'], { kind: 'write', value: { space, tuple: tuple('job', 1) } }],
   [['take', 'write'], { kind: 'write', value: { space, tuple: tuple('job', 1), replaces: job } }],
-  [['take', 'write'], { kind: 'write', value: { space, tuple: tuple('job', 1), isWork: true } }],
   [['write'], { kind: 'writeMany', value: { space, items: results } }],
   [
     ['read', 'write'],
@@ -63,8 +58,6 @@ const calls: readonly (readonly [Needed, contract.CallRequestInit])[] = [
   [['take', 'write'], { kind: 'put', value: { space, tuple: tuple('user', 1) } }],
   [['read'], { kind: 'get', value: { space, tag, keys: [encodeValue(1)] } }],
   [['take'], { kind: 'delete', value: { space, tag, key: encodeValue(1) } }],
-  [['read'], atomic(contract.Action.READ)],
-  [['read', 'take', 'write'], atomic(contract.Action.DELETE)],
   [['take'], { kind: 'take', value: { space, template: template('none'), wait: now } }],
   [
     ['take'],

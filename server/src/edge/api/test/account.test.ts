@@ -126,8 +126,6 @@ test.serial('a small account has room for few calls that cause much work [10.14]
     { kind: 'changeJobs', value: { space, template: template('none'), change } },
     { kind: 'deleteSchedule', value: { space, name: 'none' } },
     { kind: 'listReaders', value: { space } },
-    laborious.changedRanges,
-    laborious.readRanges,
     laborious.smallTuples,
     laborious.longLists,
   ] as const) {

@@ -79,7 +79,6 @@ import type {
   StoredTuple,
   TupleState,
 } from '../../../schema/gen/results.ts';
-import { atomicChange } from '../../../schema/test/testing-atomic.ts';
 
 /** For each kind of a union, a function that creates a random example. */
 type Makers<U extends { readonly kind: string }> = {
@@ -210,21 +209,6 @@ function storedTuple(prng: Prng): StoredTuple {
 
 /** Outcomes by kind. */
 export const results: Makers<Result> = {
-  atomic: (prng) => ({
-    kind: 'atomic',
-    space: space(prng),
-    counts: several(prng, 1, orZero),
-    tuples: several(prng, 0, (inner) => ({
-      statement: 2,
-      bytes: key(inner),
-      revision: orZero(inner),
-      leaseMs: 7,
-      isClaimed: true,
-    })),
-    isUnmet: true,
-    revision: orZero(prng),
-    timestampUs: orZero(prng),
-  }),
   handed: (prng) => ({ kind: 'handed', tuples: several(prng, 1, storedTuple) }),
   written: (prng) => ({
     kind: 'written',
@@ -285,7 +269,6 @@ function definition(prng: Prng): Definition {
   return {
     ...{ tags: several(prng, 1, shortWord), key: [path(prng)], priority: maybe(prng, path) },
     ...{ isUnique: flag(prng), isOrdered: flag(prng), isFair: flag(prng) },
-    index: several(prng, 0, path),
     weights: several(prng, 0, () => ({ key: shortWord(prng), weight: prng.between(1, 1_000) })),
     ...{ total: limit(), perKey: limit(), version: prng.uint32() },
   };
@@ -293,7 +276,6 @@ function definition(prng: Prng): Definition {
 
 /** Changes by kind. */
 export const changes: Makers<Change> = {
-  atomic: (prng) => ({ ...atomicChange, space: space(prng) }),
   put: (prng) => ({
     kind: 'put',
     space: space(prng),

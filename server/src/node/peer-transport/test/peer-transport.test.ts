@@ -56,7 +56,6 @@ function write(call: number): ToLeader {
     tuples,
     replaces: undefined,
     delayMsMax: undefined,
-    isWork: undefined,
   } as const;
   return {
     kind: 'mutate',

@@ -32,7 +32,6 @@ import {
 } from '../failure.ts';
 import type {
   Answer,
-  AtomicRequest,
   CancelRequest,
   DeleteRequest,
   IncrementRequest,
@@ -76,7 +75,6 @@ type ChangeRequest =
   | DeleteRequest
   | ReplaceRequest
   | IncrementRequest
-  | AtomicRequest
   | CancelRequest
   | RenewRequest
   | SettleRequest;
@@ -147,8 +145,6 @@ function planOf(request: ChangeRequest, space: RoutedSpace): Plan | Failure {
       return replace(request, space);
     case 'increment':
       return increment(request, space);
-    case 'atomic':
-      return atomic(request, space);
     case 'settle':
       return settle(request, space);
     default:
@@ -160,12 +156,7 @@ function write(request: WriteRequest, space: RoutedSpace): Plan | Failure {
   const placed = space.place(request.tuple, 'tuple');
   if (isFailure(placed)) return placed;
   const { partition, tuple } = placed;
-  const change = {
-    kind: 'write',
-    space: space.id,
-    tuples: [tuple],
-    isWork: request.isWork,
-  } as const;
+  const change = { kind: 'write', space: space.id, tuples: [tuple] } as const;
   if (request.replaces === undefined) return planFor(space, [partition], change);
   const replaces = templateBeside(placed, request.replaces, space, 'replaces');
   if (isFailure(replaces)) return replaces;
@@ -205,13 +196,8 @@ function writeIfAbsent(request: WriteIfAbsentRequest, space: RoutedSpace): Plan 
   const { partition, tuple } = placed;
   const absent = templateBeside(placed, request.absent, space, 'absent');
   if (isFailure(absent)) return absent;
-  const change: Change = {
-    kind: 'write-if-absent',
-    space: space.id,
-    tuple,
-    absent: absent.template,
-    isWork: request.isWork,
-  };
+  const { template } = absent;
+  const change: Change = { kind: 'write-if-absent', space: space.id, tuple, absent: template };
   return planFor(space, [partition], change);
 }
 
@@ -260,30 +246,6 @@ function increment(request: IncrementRequest, space: RoutedSpace): Plan | Failur
   const { template } = target;
   const by = delta.slice();
   const change: Change = { kind: 'increment', space: space.id, template, field, delta: by };
-  return planFor(space, [partition], change);
-}
-
-/** All tags must be in one slot, and none of them may have split. */
-function atomic({ statements, isWork }: AtomicRequest, space: RoutedSpace): Plan | Failure {
-  const places = statements.map(({ tuple }) => space.placeOfTag(tuple));
-  const [first] = places;
-  const apart = places.findIndex((place) => place === undefined || place.slot !== first?.slot);
-  if (first === undefined || apart >= 0) {
-    const message = places[apart]
-      ? "its tag is not together with that of the first statement; create the space with { together: [['a', 'b']] }, or with { together: true }"
-      : 'its tag has split over several partitions; use a new tag, and define it with split: false';
-    return invalid('NOT_PINNED', `statements[${apart}].tuple`, message);
-  }
-  const { slot, partition } = first;
-  const { tupleBytesMax } = space.record.settings;
-  const change = {
-    kind: 'atomic',
-    space: space.id,
-    slot,
-    statements,
-    tupleBytesMax,
-    isWork,
-  } as const;
   return planFor(space, [partition], change);
 }
 
@@ -458,7 +420,6 @@ const resultsOf: Readonly<Record<ChangeRequest['kind'], readonly Result['kind'][
   'write-if-absent': ['written', 'unchanged'],
   replace: ['replaced', 'unchanged'],
   increment: ['replaced', 'unchanged'],
-  atomic: ['atomic', 'unchanged'],
   cancel: ['cancelled'],
   renew: ['renewed'],
   settle: ['settled', 'unchanged'],

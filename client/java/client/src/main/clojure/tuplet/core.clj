@@ -217,11 +217,11 @@
 
 (defn define!
   "Gives a tag, or a vector of tags, a key, an order or limits. Call it at each start. Options: :key, such as 1,
-  [1 2] or \"1.id\", :unique, :index, :ordered, :fair, :weights, :priority, :split, :version, and :concurrency and
-  :rate, which are maps of :total and :per-key. See dev.tuplet.Definition."
+  [1 2] or \"1.id\", :unique, :ordered, :fair, :weights, :priority, :split, :version, and :concurrency and :rate, which are
+  maps of :total and :per-key. See dev.tuplet.Definition."
   [^Space space tags options]
-  (let [{:keys [key unique index ordered fair weights priority concurrency rate split version]}
-        (checked options :key :unique :index :ordered :fair :weights :priority :concurrency :rate :split :version)
+  (let [{:keys [key unique ordered fair weights priority concurrency rate split version]}
+        (checked options :key :unique :ordered :fair :weights :priority :concurrency :rate :split :version)
         listed #(if (sequential? %) % [%])
         ^Definition weighted (reduce-kv #(.weight ^Definition %1 (str (stored %2)) %3)
                                         (Definition/of (object-array (stored (listed tags)))) weights)]
@@ -229,7 +229,6 @@
     (.define space (cond-> weighted
                      key (.key (into-array String (map str (listed key))))
                      unique (.unique)
-                     index (.index (into-array String (map str (listed index))))
                      ordered (.ordered)
                      fair (.fair)
                      (some? split) (.split (boolean split))

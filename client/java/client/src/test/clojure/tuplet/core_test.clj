@@ -30,8 +30,7 @@
     (is (= [2 [:stock "a" 3] :none] [(count stock) (get stock "a") (get stock "b" :none)]))))
 
 (deftest keys-and-queries
-  (t/define! space :user {:key 1 :unique true :index ["2.age"]})
-  (is (= ["2.age"] (.getIndexList (first (.definitions space)))))
+  (t/define! space :user {:key 1 :unique true})
   (doseq [[id age] [[:ann 30] [:bob 50] [:cy 20] [:ann 40]]]
     (t/put! space [:user id {:age age}]))
   (is (= [[:user "ann" {:age 40}] nil] (t/get-many space :user [:ann :dan])))

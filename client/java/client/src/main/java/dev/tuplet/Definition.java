@@ -43,15 +43,6 @@ public final class Definition {
     return with(copy -> copy.setUnique(true));
   }
 
-  /**
-   * With {@link #unique}: sets the up to 8 fields by which {@link Space#atomic} can select ranges.
-   * A tag with an index does not split.
-   */
-  public Definition index(String... fields) {
-    var paths = Arrays.stream(fields).map(this::path).toList();
-    return with(copy -> copy.clearIndex().addAllIndex(paths));
-  }
-
   /** The jobs of a key run one at a time, the oldest first. */
   public Definition ordered() {
     return with(copy -> copy.setOrdered(true));

@@ -4,7 +4,6 @@ import com.google.protobuf.Message;
 import com.google.protobuf.TextFormat;
 import dev.tuplet.v1.AggregateKind;
 import dev.tuplet.v1.AggregateRequest;
-import dev.tuplet.v1.AtomicRequest;
 import dev.tuplet.v1.DefineRequest;
 import dev.tuplet.v1.DeleteRequest;
 import dev.tuplet.v1.GetRequest;
@@ -16,10 +15,8 @@ import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
-import java.util.HashMap;
 import java.util.List;
 import java.util.Optional;
-import java.util.function.ToIntFunction;
 
 /** The methods of a {@link Space} that define tags, use their keys, and query many tuples. */
 public abstract sealed class Grid permits Space {
@@ -114,34 +111,6 @@ public abstract sealed class Grid permits Space {
   }
 
   /**
-   * Reads and changes several tuples in one round trip: all statements take effect, or none. Each
-   * one sees the tuples as they were before the call. Their tags need unique keys, and must be
-   * together. Can throw {@link UnmetExpectation}. Waits like {@link #put(Record)}.
-   */
-  public AtomicResult atomic(List<Statement> statements) {
-    return atomic(statements, false);
-  }
-
-  /**
-   * Like {@link #atomic(List)}. With {@code isWork}, the call does work that is already in the
-   * space. Like the results of workers, it can then use the reserve of a full space or node.
-   */
-  public AtomicResult atomic(List<Statement> statements, boolean isWork) {
-    var known = new HashMap<Statement, Integer>();
-    for (var each : statements)
-      if (known.put(each, known.size()) != null)
-        throw new IllegalArgumentException("the list has the same statement twice");
-    ToIntFunction<Statement> positions =
-        each -> {
-          if (known.containsKey(each)) return known.get(each);
-          throw new IllegalArgumentException("a statement is not in the list; use the same object");
-        };
-    var request = AtomicRequest.newBuilder().setIsWork(isWork);
-    for (var each : statements) each.encoder.accept(request.addStatementsBuilder(), positions);
-    return new AtomicResult(statements, positions, call(request).getAtomic());
-  }
-
-  /**
    * Returns up to {@code limit} matches, at most 1,000, in these states. Default: ready and
    * claimed. Fails with {@code REQUEST_TOO_LARGE} if they exceed 3.5 MiB.
    */
@@ -178,7 +147,7 @@ public abstract sealed class Grid permits Space {
     return aggregate(AggregateKind.AGGREGATE_KIND_MAX, template, field, states);
   }
 
-  static PutRequest.Builder putting(Record tuple) {
+  private static PutRequest.Builder putting(Record tuple) {
     var item = Write.of(tuple).encode();
     if (item.hasDelay()) throw new IllegalArgumentException("put cannot delay a tuple; use write");
     var request = PutRequest.newBuilder().setTuple(item.getTuple());

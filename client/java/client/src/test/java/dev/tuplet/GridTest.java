@@ -42,20 +42,6 @@ class GridTest extends ServerTestBase {
   }
 
   @Test
-  void componentsNameTheFieldsOfStatements() {
-    space.define(Definition.of(Coach.class).key("name").unique().index("age"));
-    space.put(new Coach(50, "dan"));
-    var oldest = Statement.read(Coach.class).range(1).descending();
-    var put = Statement.put(new Coach(0, "eve")).set("age", Computed.copy(oldest, "age", 1));
-    var found = space.atomic(List.of(oldest, put)).tuples(oldest).get(0);
-    assertEquals(new Coach(50, "dan"), found.tuple().as(Coach.class));
-    assertEquals(Optional.of(new Coach(51, "eve")), space.get(Coach.class, "eve"));
-    invalid("same object", () -> space.atomic(List.of(oldest.fields(1), put)));
-    invalid("twice", () -> space.atomic(List.of(oldest, oldest)));
-    invalid("whole field", () -> Statement.update(Player.class, "ann").set("address.city", ""));
-  }
-
-  @Test
   void optionsThatWouldHaveNoEffectAreRejected() {
     var sorted = PLAYERS.orderBy("score");
     invalid("can use orderBy", () -> space.worker(sorted, claim -> null));

@@ -1,28 +1,22 @@
 package dev.tuplet.conformance;
 
-import static java.util.Comparator.reverseOrder;
-
 import com.google.gson.Gson;
 import com.google.gson.GsonBuilder;
 import com.google.gson.JsonObject;
 import com.google.gson.ToNumberPolicy;
-import dev.tuplet.AtomicResult.SelectedTuple;
 import dev.tuplet.Batch;
 import dev.tuplet.Claim;
-import dev.tuplet.Computed;
 import dev.tuplet.Definition;
 import dev.tuplet.Event;
 import dev.tuplet.Failure;
 import dev.tuplet.Handler;
 import dev.tuplet.Match;
 import dev.tuplet.Space;
-import dev.tuplet.Statement;
 import dev.tuplet.Template;
 import dev.tuplet.TestServer;
 import dev.tuplet.Tuple;
 import dev.tuplet.TupletClient;
 import dev.tuplet.TupletException;
-import dev.tuplet.UnmetExpectation;
 import dev.tuplet.Worker;
 import dev.tuplet.WorkerOptions;
 import dev.tuplet.Write;
@@ -32,7 +26,6 @@ import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.time.ZoneOffset;
-import java.util.ArrayList;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
@@ -45,7 +38,6 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
-import java.util.stream.Stream;
 
 /** Turns the commands of the conformance suite into calls: see client/conformance/README.md. */
 public final class Driver {
@@ -102,10 +94,6 @@ public final class Driver {
 
     int limit() {
       return has("limit") ? (int) number("limit") : 1_000;
-    }
-
-    List<?> list(String name) {
-      return has(name) ? (List<?>) get(name) : List.of();
     }
 
     Command part(String name) {
@@ -258,7 +246,6 @@ public final class Driver {
           c.has("ifRevision")
               ? space.delete(c.get("tag"), c.get("key"), c.number("ifRevision"))
               : space.delete(c.get("tag"), c.get("key"));
-      case "atomic" -> atomic(c, space);
       case "writeIfAbsent" -> space.writeIfAbsent(c.tuple(), c.template());
       case "count" -> space.count(c.template());
       case "cancel" -> space.cancel(c.template());
@@ -301,7 +288,6 @@ public final class Driver {
       result = result.key(fields.stream().map(Object::toString).toArray(String[]::new));
     }
     if (c.has("unique")) result = result.unique();
-    result = result.index(c.list("index").stream().map(Object::toString).toArray(String[]::new));
     if (c.has("ordered")) result = result.ordered();
     if (c.has("fair")) result = result.fair();
     if (c.has("priority")) result = result.priority(c.text("priority"));
@@ -319,68 +305,6 @@ public final class Driver {
   private static JsonObject describe(dev.tuplet.v1.Definition definition) {
     var tags = definition.getTagsList().stream().map(tag -> tag.getStringValue()).toList();
     return object("tags", tags, "version", definition.getVersion());
-  }
-
-  private static Object atomic(Command c, Space space) {
-    var all = new ArrayList<Statement>();
-    for (var each : c.list("statements")) all.add(statement(new Command((Map<?, ?>) each), all));
-    try {
-      var result = space.atomic(all);
-      var counts = all.stream().map(result::count).toList();
-      var tuples = shown(all.stream().flatMap(each -> result.tuples(each).stream()));
-      return object("counts", counts, "tuples", tuples, "revision", result.revision());
-    } catch (UnmetExpectation error) {
-      var tuples = shown(error.tuples().stream());
-      return object("unmet", all.indexOf(error.statement()), "tuples", tuples);
-    }
-  }
-
-  private static List<?> shown(Stream<SelectedTuple> all) {
-    return all.map(each -> List.of(each.tuple(), each.lease() != null, each.isClaimed())).toList();
-  }
-
-  private static Statement statement(Command c, List<Statement> earlier) {
-    var result = action(c, earlier);
-    Command set = c.part("set"), range = c.part("range");
-    // In reverse, because the SDK must sort the fields.
-    for (var field :
-        set.fields.keySet().stream().map(Object::toString).sorted(reverseOrder()).toList())
-      result = result.set(field, computed(set.get(field), earlier));
-    if (range.has("limit")) result = result.range(range.limit());
-    if (range.has("from")) result = result.from(range.get("from"));
-    if (range.has("to")) result = result.to(range.get("to"));
-    if (range.has("descending")) result = result.descending();
-    if (range.has("skip")) result = result.skip(range.number("skip"));
-    for (var at : c.list("ifAny")) result = result.ifAny(earlier.get(((Long) at).intValue()));
-    for (var at : c.list("ifNone")) result = result.ifNone(earlier.get(((Long) at).intValue()));
-    if (c.has("fields")) result = result.fields((int) c.number("fields"));
-    if (c.get("expect") instanceof Long revision) return result.expect(revision);
-    if (!c.has("expect")) return result;
-    return c.text("expect").equals("any") ? result.expectAny() : result.expectNone();
-  }
-
-  private static Statement action(Command c, List<Statement> earlier) {
-    var name = Stream.of("read", "count", "put", "update", "delete").filter(c::has).findAny().get();
-    var tag = c.list(name).get(0);
-    var values = c.list(name).stream().skip(1).map(each -> computed(each, earlier)).toArray();
-    if (name.equals("read")) return Statement.read(tag, values);
-    if (name.equals("count")) return Statement.count(tag, values);
-    if (name.equals("update")) return Statement.update(tag, values);
-    if (name.equals("delete")) return Statement.delete(tag, values);
-    var put = Statement.put(Write.of(toTuple(c.list(name))).lease(c.time("leaseMs")));
-    for (int at = 0; at < values.length; at++)
-      if (values[at] instanceof Computed) put = put.set("" + (at + 1), values[at]);
-    return put;
-  }
-
-  private static Object computed(Object value, List<Statement> earlier) {
-    if (!(value instanceof Map<?, ?> map)) return value;
-    if (map.get("add") instanceof Long delta) return Computed.add(delta);
-    if (map.get("timestamp") instanceof Long sign)
-      return sign > 0 ? Computed.TIMESTAMP : Computed.NEGATIVE_TIMESTAMP;
-    var copy = (List<?>) map.get("copy");
-    var plus = copy.size() > 2 ? (Long) copy.get(2) : null;
-    return Computed.copy(earlier.get(((Long) copy.get(0)).intValue()), "" + copy.get(1), plus);
   }
 
   private static Object transact(Command c, Space space) {
