@@ -293,7 +293,7 @@ export const tupleStates: readonly TupleState[] = [
   'handed',
   'claimed',
   'delayed',
-  'queued',
+  undefined,
   'dead',
 ];
 

@@ -20,7 +20,7 @@ interface Span {
 
 /** The states that reads and counts find, unless they name others. All other calls need a ready tuple. */
 const visible: readonly TupleState[] = ['ready', 'claimed'];
-const unfinished: readonly TupleState[] = [...visible, 'delayed', 'queued', 'dead'];
+const unfinished: readonly TupleState[] = [...visible, 'delayed', 'dead'];
 const readyOnly: readonly TupleState[] = ['ready'];
 
 function statesOf({ operation, arguments: { states } }: Operation): readonly TupleState[] {

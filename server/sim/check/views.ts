@@ -28,13 +28,9 @@ function apply(tuples: Tuples, stream: Stream, event: EventJson): void {
   else tuples.set(event.id, event);
 }
 
-/**
- * What both the event that made a tuple and a later `present` event say about it. In older versions,
- * no event tells when the delay of a queued tuple begins, or when a delayed tuple must wait for its take limit.
- */
+/** What both the event that made a tuple and a later `present` event say about it. */
 function shown({ id, tupleRevision, deliveries, tuple, state = 'ready' }: EventJson): string {
-  const known = state === 'queued' ? 'delayed' : state;
-  return JSON.stringify([id, tupleRevision, deliveries, tuple, known]);
+  return JSON.stringify([id, tupleRevision, deliveries, tuple, state]);
 }
 
 class ViewCheck {
@@ -95,8 +91,7 @@ class ViewCheck {
       const seen = view.get(id);
       // The tuples of a session that has ended return one after the other, and no event says when.
       if (seen === undefined && event.state === 'claimed') continue;
-      const isConverted = seen?.state === 'ready' && mayBeQueued(this.#history, event);
-      const expected = shown(isConverted ? { ...event, state: 'ready' } : event);
+      const expected = shown(event);
       if (seen === undefined) this.#say(`${id} is missing`);
       else if (shown(seen) !== expected) this.#say(`${shown(seen)} should be ${expected}`);
     }

@@ -11,7 +11,6 @@ const queuesOfLeader = 'server/dist/src/core/partition-leader/queues/queues.js';
 const keyed = 'server/dist/src/core/partition/definitions/keyed-changes.js';
 const snapshot = 'server/dist/src/core/partition/snapshot/snapshot.js';
 const items = 'server/dist/src/core/partition/snapshot/snapshot-items.js';
-const load = 'server/dist/src/core/partition/snapshot/snapshot-load.js';
 const outboxMessages = 'server/dist/src/core/partition-leader/outbox-delivery.js';
 const mutations = 'server/dist/src/core/partition-leader/mutations.js';
 
@@ -207,12 +206,6 @@ const definitions: readonly Mutant[] = [
     keyed,
     'present: keys.presentOf(all)',
     'present: all[0] ?? noRow',
-  ),
-  one(
-    'a statement accepts any revision',
-    'server/dist/src/core/partition/definitions/atomic.js',
-    'tuples.rows.revision(rows[0]) === revision',
-    'true',
   ),
 ];
 

@@ -211,10 +211,9 @@ function definitionLines(
   const lines = spaces.flatMap((space) => {
     const { id, name } = space;
     const own = found.filter((each) => each.space === id).map(({ definition }) => definition);
-    const all = own.length > 0 ? own : definitionsOfRulesIn(space, partition, partitions);
     // After a split, other partitions have copies, which can be outdated.
     const layout = new Layout({ id, routing: routingOf(space) }, partitions, splits);
-    return all
+    return own
       .filter(({ tags }) => layout.partitionsOfTag(tags[0] ?? null)[0] === partition)
       .map((definition) => `${definitionLine(name, definition)}\n`);
   });

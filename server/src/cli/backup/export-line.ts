@@ -81,7 +81,7 @@ export function tupleLine(space: string, stored: Uint8Array, tuple: LoadedTuple)
     id: tuple.originalId || tuple.id,
     writtenAt: timeOf(tuple.writtenAtMs),
     leaseEnd: timeOf(tuple.leaseEndMs),
-    delayEnd: state === 'delayed' || state === 'queued' ? timeOf(tuple.dueMs) : undefined,
+    delayEnd: state === 'delayed' ? timeOf(tuple.dueMs) : undefined,
     // Versions up to 0.8.0 know `dead`, but not `state`.
     ...(state === 'dead' ? { dead: true } : state !== 'ready' && { state }),
     deliveries: deliveries || undefined,

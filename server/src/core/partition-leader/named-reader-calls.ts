@@ -151,7 +151,7 @@ export class ReaderCalls {
       .map(({ options, overflowed, count: events, bytes }): ReaderState => {
         return { options, overflowed, events, bytes, oldestMs: 0, bytesMax };
       });
-    const answer = { kind: 'readers', readers, events: [], holds: false, turn: 0 } as const;
+    const answer = { kind: 'readers', readers } as const;
     const send = (): void => this.#context.answer(from, call, answer);
     if (request.kind === 'create') send();
     else if (!this.#outboxMessages.whenAllDelivered(send))

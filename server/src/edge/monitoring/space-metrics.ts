@@ -43,7 +43,7 @@ export interface SpaceSources {
 
 /** The values of one space. */
 interface Totals {
-  readonly tuples: Record<TupleState, number>;
+  readonly tuples: Record<(typeof states)[number], number>;
   readonly events: Record<LoggedEventKind, number>;
   bytes: number;
   /** How long the oldest ready tuple has been ready, in ms. 0 if there is none. */
@@ -165,7 +165,7 @@ function withQueued(loads: TagLoad[], queues: readonly Queue[], clockMs: number)
     const ready = load.ready - blocked;
     const oldestReadyMs =
       ready === 0 ? 0 : Math.min(load.oldestReadyMs, Math.max(0, clockMs - queue.emptiedAtMs));
-    return { ...load, ready, queued: load.queued + blocked, oldestReadyMs };
+    return { ...load, ready, queued: blocked, oldestReadyMs };
   });
 }
 
@@ -179,10 +179,10 @@ function addTuples(
 ): void {
   const bytes = state.tuples.bytesIn(id);
   if (bytes === 0) return;
-  const counts = state.tuples.counts(id);
+  const counts = { ...state.tuples.counts(id), queued: 0 };
   for (const state of states) totals.tuples[state] += counts[state];
   totals.bytes += bytes;
-  const blocked = loads?.reduce((sum, { queued }) => sum + queued, -counts.queued) ?? 0;
+  const blocked = loads?.reduce((sum, { queued }) => sum + queued, 0) ?? 0;
   totals.tuples.ready -= blocked;
   totals.tuples.queued += blocked;
   const ages = loads?.map(({ oldestReadyMs }) => oldestReadyMs);
@@ -204,8 +204,9 @@ export function summedTags(loads: readonly TagLoad[]): TagLoad[] {
       sum[name] += other?.[name] ?? 0;
     sums.set(key, sum);
   }
+const countOf = (load: TagLoad): number => totalOf(load) + load.queued;
   return [...sums.values()]
-    .sort((one, other) => totalOf(other) - totalOf(one) || other.done - one.done)
+    .sort((one, other) => countOf(other) - countOf(one) || other.done - one.done)
     .slice(0, countedTagsMax);
 }
 

@@ -244,16 +244,10 @@ function count({ maker, number, space }: Making, request: CountRequest): Call | 
   return new CountCall(maker.ports, number, partitions, what);
 }
 
-/** Until the level has risen, the cluster map has the rules that will become definitions. */
 function listDefinitions({ maker, number, space }: Making): Call {
   const asked = { space: space.id, definition: undefined, canChange: false };
-  if (maker.spaces.level >= featureLevels.definitions)
     return new DefinitionsCall(maker.ports, number, space.everywhere(), asked);
-  return new ProcedureCall(
-    maker.ports,
-    number,
-    answered({ kind: 'definitions', definitions: byName(definitionsOfRules(space.record)) }),
-  );
+  
 }
 
 function changeJobs({ maker, number, space }: Making, request: ChangeJobsRequest): Call | Failure {

@@ -182,8 +182,7 @@ export function writeHeader(
     ledSinceMs: state.requests.ledSinceMs || undefined,
     lostTuples: state.lostTuples || undefined,
     splits: state.family.splits,
-    splitAttempt: state.splitAttempt || undefined,
-    aheadUs: state.aheadUs || undefined,
+splitAttempt: state.splitAttempt || undefined,
   });
 }
 

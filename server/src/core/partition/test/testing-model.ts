@@ -326,7 +326,6 @@ export class StateModel {
       case 'match':
       case 'define':
       case 'keyed':
-      case 'atomic':
       case 'split':
         throw new Error(`the model lacks ${command.kind}`);
       default:

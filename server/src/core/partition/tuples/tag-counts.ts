@@ -132,7 +132,8 @@ export class TagCounts {
       const row = counts.ready === 0 ? noRow : this.#oldest(space, tag, at + 1);
       const readyMs = row === noRow ? 0 : clockMs - this.#store.rows.readySinceMs(row);
       const oldestReadyMs = Math.max(0, Math.floor(readyMs));
-      return { tag: bytes, ...counts, retrying, done, kept, oldestReadyMs };
+      // Only the leader knows which ready tuples are queued.
+return { tag: bytes, ...counts, queued: 0, retrying, done, kept, oldestReadyMs };
     });
   }
 

@@ -32,7 +32,6 @@ import {
 } from '../failure.ts';
 import type {
   Answer,
-  AtomicRequest,
   CancelRequest,
   DeleteRequest,
   IncrementRequest,
@@ -59,11 +58,9 @@ import type { Part } from './mutation.ts';
 import { answerWriteMany, planWriteMany } from './write-many.ts';
 
 const { messageBytesMax } = limits;
-/** More results need the level `jobLife`. */
-const fewResultsMax = 100;
 const noPartitions: readonly PartitionId[] = [];
 const completedAlone = {
-  settlement: { kind: 'complete', tuples: [], outboxMessages: [], hasMany: undefined },
+  settlement: { kind: 'complete', tuples: [], outboxMessages: [] },
   bytes: 0,
 } as const;
 const offsets = new FieldOffsets();
@@ -76,7 +73,6 @@ type ChangeRequest =
   | DeleteRequest
   | ReplaceRequest
   | IncrementRequest
-  | AtomicRequest
   | CancelRequest
   | RenewRequest
   | SettleRequest;
@@ -147,8 +143,6 @@ function planOf(request: ChangeRequest, space: RoutedSpace): Plan | Failure {
       return replace(request, space);
     case 'increment':
       return increment(request, space);
-    case 'atomic':
-      return atomic(request, space);
     case 'settle':
       return settle(request, space);
     default:
@@ -160,12 +154,7 @@ function write(request: WriteRequest, space: RoutedSpace): Plan | Failure {
   const placed = space.place(request.tuple, 'tuple');
   if (isFailure(placed)) return placed;
   const { partition, tuple } = placed;
-  const change = {
-    kind: 'write',
-    space: space.id,
-    tuples: [tuple],
-    isWork: request.isWork,
-  } as const;
+  const change = { kind: 'write', space: space.id, tuples: [tuple] } as const;
   if (request.replaces === undefined) return planFor(space, [partition], change);
   const replaces = templateBeside(placed, request.replaces, space, 'replaces');
   if (isFailure(replaces)) return replaces;
@@ -205,13 +194,8 @@ function writeIfAbsent(request: WriteIfAbsentRequest, space: RoutedSpace): Plan 
   const { partition, tuple } = placed;
   const absent = templateBeside(placed, request.absent, space, 'absent');
   if (isFailure(absent)) return absent;
-  const change: Change = {
-    kind: 'write-if-absent',
-    space: space.id,
-    tuple,
-    absent: absent.template,
-    isWork: request.isWork,
-  };
+  const { template } = absent;
+  const change: Change = { kind: 'write-if-absent', space: space.id, tuple, absent: template };
   return planFor(space, [partition], change);
 }
 
@@ -239,7 +223,6 @@ function replace({ bytes, target, leaseMs }: ReplaceRequest, space: RoutedSpace)
     slot: tuple.slot,
     bytes: tuple.bytes,
     leaseMs,
-    group: tuple.group,
   };
   return planFor(space, [partition], change);
 }
@@ -260,30 +243,6 @@ function increment(request: IncrementRequest, space: RoutedSpace): Plan | Failur
   const { template } = target;
   const by = delta.slice();
   const change: Change = { kind: 'increment', space: space.id, template, field, delta: by };
-  return planFor(space, [partition], change);
-}
-
-/** All tags must be in one slot, and none of them may have split. */
-function atomic({ statements, isWork }: AtomicRequest, space: RoutedSpace): Plan | Failure {
-  const places = statements.map(({ tuple }) => space.placeOfTag(tuple));
-  const [first] = places;
-  const apart = places.findIndex((place) => place === undefined || place.slot !== first?.slot);
-  if (first === undefined || apart >= 0) {
-    const message = places[apart]
-      ? "its tag is not together with that of the first statement; create the space with { together: [['a', 'b']] }, or with { together: true }"
-      : 'its tag has split over several partitions; use a new tag, and define it with split: false';
-    return invalid('NOT_PINNED', `statements[${apart}].tuple`, message);
-  }
-  const { slot, partition } = first;
-  const { tupleBytesMax } = space.record.settings;
-  const change = {
-    kind: 'atomic',
-    space: space.id,
-    slot,
-    statements,
-    tupleBytesMax,
-    isWork,
-  } as const;
   return planFor(space, [partition], change);
 }
 
@@ -394,7 +353,6 @@ function settlementOf(
   if (outcome.kind === 'wait') return waitOf(outcome, space, `${field}wait.template`);
   if (outcome.kind !== 'complete') return { settlement: outcome, bytes: 0 };
   if (outcome.results.length + others.length === 0) return completedAlone;
-  const hasMany = outcome.results.length > fewResultsMax || undefined;
   const tuples: NewTuple[] = [];
   const parts = new Map(others.map((other): [PartitionId, NewTuple[]] => [other, []]));
   parts.set(partition, tuples);
@@ -412,7 +370,7 @@ function settlementOf(
     partition: to,
     tuples: outboxMessage,
   }));
-  return { settlement: { kind: 'complete', tuples, outboxMessages, hasMany, layout }, bytes };
+  return { settlement: { kind: 'complete', tuples, outboxMessages, layout }, bytes };
 }
 
 function waitOf(
@@ -458,7 +416,6 @@ const resultsOf: Readonly<Record<ChangeRequest['kind'], readonly Result['kind'][
   'write-if-absent': ['written', 'unchanged'],
   replace: ['replaced', 'unchanged'],
   increment: ['replaced', 'unchanged'],
-  atomic: ['atomic', 'unchanged'],
   cancel: ['cancelled'],
   renew: ['renewed'],
   settle: ['settled', 'unchanged'],

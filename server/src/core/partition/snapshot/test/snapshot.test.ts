@@ -44,7 +44,7 @@ const bounds = { batchTuplesMax: 3 };
 function full(): Driver {
   const d = new Driver(bounds);
   const session = (2 ** 44 + 1) as SessionId;
-  d.do({ kind: 'open-session', leaseMs: 5_000, name: 'worker' });
+  d.do({ kind: 'open-session', leaseMs: 5_000, name: 'worker', partitions: 0 });
   d.do({ kind: 'touch', session, partition: 4 as PartitionId });
   d.know(away);
   d.know(session);
