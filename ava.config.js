@@ -90,10 +90,6 @@ export const suites = {
     about: 'the same cases for each SDK, also under faults. Needs Python and Maven',
     folders: ['server/dist/test/conformance'],
   },
-  bullmq: {
-    about: '@tuplet/bullmq. Needs Redis',
-    folders: ['client/bullmq/dist/test'],
-  },
   postgres: {
     about: '@tuplet/postgres. Needs PostgreSQL',
     folders: ['client/postgres/dist/test'],

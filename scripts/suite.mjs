@@ -17,10 +17,6 @@ const programs = {
     about: 'the test cases of etcd-io/raft, from the folder RAFT_CONFORMANCE_DIR',
     command: 'node --enable-source-maps server/dist/test/raft-conformance/main.js',
   },
-  'bullmq-judge': {
-    about: 'random BullMQ programs must behave on Tuplet as on Redis. Needs Redis',
-    command: 'node --enable-source-maps client/bullmq/dist/test/judge/main.js',
-  },
   'full-disk': {
     about: 'fills and drains a small disk five times. Needs root',
     command: 'node --enable-source-maps server/dist/test/full-disk/main.js',

@@ -68,7 +68,7 @@ jobs:
     strategy:
       max-parallel: 1
       matrix:
-        package: [tuplet-proto, tuplet-client, tuplet-bullmq, tuplet-postgres, tuplet]
+        package: [tuplet-proto, tuplet-client, tuplet-postgres, tuplet]
     steps:
       - uses: actions/download-artifact@v7
         with:

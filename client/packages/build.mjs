@@ -31,7 +31,6 @@ const packages = [
     entries: { '.': 'index' },
     threads: { './heartbeat-thread': 'heartbeat/heartbeat-thread' },
   },
-  { folder: 'client/bullmq', entries: { '.': 'index' }, programs: ['move/main'], files: ['bin'] },
   { folder: 'client/postgres', entries: { '.': 'index' } },
   {
     folder: 'server',

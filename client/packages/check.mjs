@@ -13,7 +13,7 @@ const here = dirname(fileURLToPath(import.meta.url));
 const built = join(here, '../../build/packages');
 const archives = readdirSync(built).filter((name) => name.endsWith('.tgz'));
 const base = mkdtempSync(join(tmpdir(), 'tuplet-packages-'));
-const tools = ['typescript@5.9.3', '@types/node@20', 'jest@30', 'vitest@3', 'ava@7', 'bullmq@6'];
+const tools = ['typescript@5.9.3', '@types/node@20', 'jest@30', 'vitest@3', 'ava@7'];
 
 /** Writes a tuple and takes it, in a node inside the process. */
 const body = `
@@ -156,7 +156,6 @@ const projects = {
     'run.js': runsUnits,
     run: [
       ['tuplet', '--version'],
-      ['tuplet-bullmq', 'move', '--help'],
       ['node', 'agent.js'],
       ['node', 'run.js'],
     ],

@@ -11,20 +11,14 @@ const versions = '/usr/lib/postgresql';
 /** PostgreSQL refuses to run as root. This is the user `nobody`. */
 const user = process.getuid?.() === 0 ? { uid: 65_534 } : {};
 
-/** A running PostgreSQL. */
-export interface Postgres {
-  readonly url: string;
-  open(): Promise<Client>;
-  /** CPU time of all its processes so far. */
-  cpuUs(): number;
-  close(): Promise<void>;
-}
-
 /**
- * PostgreSQL with its default options. With several nodes, the others are standbys, and each commit
- * waits for one of them. Undefined if it is not installed.
+ * PostgreSQL with its default options, and with a connection for each lane. With several nodes, the
+ * others are standbys, and each commit waits for one of them. Undefined if it is not installed.
  */
-export async function startPostgres(folder: string, nodes: number): Promise<Postgres | undefined> {
+export async function startPostgresLedger(
+  folder: string,
+  nodes: number,
+): Promise<Ledger | undefined> {
   const version = existsSync(versions) ? readdirSync(versions).sort().at(-1) : undefined;
   if (version === undefined) return undefined;
   const programs = join(versions, version, 'bin');
@@ -53,23 +47,6 @@ export async function startPostgres(folder: string, nodes: number): Promise<Post
       started.push(new Processes([server]));
       if (at === 0) await (await eventually(open)).end();
     }
-  } catch (error) {
-    await close();
-    throw error;
-  }
-  const cpuUs = (): number => started.flatMap((each) => each.cpuUs()).reduce((sum, us) => sum + us);
-  return { url: `postgres://bench@127.0.0.1:${port}/postgres`, open, cpuUs, close };
-}
-
-/** PostgreSQL with a connection for each lane. Undefined if it is not installed. */
-export async function startPostgresLedger(
-  folder: string,
-  nodes: number,
-): Promise<Ledger | undefined> {
-  const postgres = await startPostgres(folder, nodes);
-  if (postgres === undefined) return undefined;
-  const { open, close } = postgres;
-  try {
     const first = await open();
     await first.query(tables);
     await first.end();

@@ -23,9 +23,7 @@ def test_a_copy_installs_without_the_repository(source, tmp_path):
     options = ["--no-deps", "--no-index", "--no-build-isolation", "--target", target]
     run("-m", "pip", "install", *options, package, cwd=tmp_path)
 
-    program = (
-        "import tuplet.celery; print(tuplet.__file__, tuplet.TupletError('DEADLINE', '').code)"
-    )
+    program = "import tuplet; print(tuplet.__file__, tuplet.TupletError('DEADLINE', '').code)"
     assert run("-c", program, cwd=target) == f"{target}/tuplet/__init__.py DEADLINE_EXCEEDED\n"
     version = json.loads((CHECKOUT / "client/package.json").read_text())["version"]
     assert (target / f"tuplet-{version}.dist-info").exists()

@@ -61,7 +61,7 @@ _SETTLE_SECONDS = 1
 _clients: weakref.WeakSet[Client] = weakref.WeakSet()
 
 
-def masked(url: str) -> str:
+def _masked(url: str) -> str:
     """The URL without a password, which may be left from another server."""
     return re.sub(r"^(\w+://)?.*@", r"\1**@", url)
 
@@ -156,7 +156,7 @@ class Client:
         env = os.environ.get
         url = url or env("TUPLET_SERVER") or "tuplet://127.0.0.1"
         if "@" in url:
-            raise ValueError(f"url can have no user or password, got {masked(url)!r}; use a token")
+            raise ValueError(f"url can have no user or password, got {_masked(url)!r}; use a token")
         parts = re.fullmatch(r"tuplet(s?)://([^/?#\s]+)/?", url)
         if parts is None:
             raise ValueError(f"url must be tuplet://host[:port][,host[:port]…], got {url!r}")

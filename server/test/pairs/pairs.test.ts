@@ -8,8 +8,8 @@ import { PairCoverage } from './coverage.ts';
 import { run } from './driver.ts';
 import { programs } from './programs.ts';
 
-const seed = Number(process.env['TUPLET_PAIRS_SEED'] ?? 1);
-const numRuns = Number(process.env['TUPLET_PAIRS_PROGRAMS'] ?? 24);
+const seed = Number(process.env['TUPLET_PAIRS_SEED'] ?? 4);
+const numRuns = Number(process.env['TUPLET_PAIRS_PROGRAMS'] ?? 32);
 /** After so many ms, a failing program is reported without shrinking it further. */
 const shrinkingMsMax = 60_000;
 
