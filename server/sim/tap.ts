@@ -22,7 +22,6 @@ import type { EventJson, EventKindJson, Violation } from './check/history.ts';
 import type { Recorder } from './check/recorder.ts';
 import type { Seen } from './run-record.ts';
 import { tupleOf } from './wire.ts';
-import { jobSpace } from './workload.ts';
 
 /** Number of events read at once. */
 const readMax = 4096;
@@ -67,11 +66,9 @@ interface Known {
   readonly events: Map<string, { readonly atMs: number; readonly text: string }>;
   /**
    * By tuple: its form when the events last left it ready; undefined if some events were missed.
-   * Splits move tuples, so an initial partition has this and `queued` for its descendants, too.
+   * Splits move tuples, so an initial partition has this for its descendants, too.
    */
   ready: Map<number, string> | undefined;
-  /** The tuples that become ready without an event when old rules turn into definitions. */
-  readonly queued: Set<number>;
   /** Ended sessions that were applied here. */
   ended: number;
   /** The events with which a job ends. */
@@ -96,8 +93,6 @@ export class Tap {
    * is then incomplete.
    */
   isBlind = false;
-  /** Whether old take limits can queue a delayed tuple, which no event shows. */
-  hasOldVersions = false;
   /** The ends of jobs that a history can lack, for example after a removal. See `endText`. */
   readonly removable: Set<string> = new Set();
   readonly #recorder: Recorder;
@@ -198,7 +193,7 @@ export class Tap {
   }
 
   #compare(seen: Seen, partition: PartitionId): void {
-    const { ready, queued } = this.#knownOf(partition);
+    const { ready } = this.#knownOf(partition);
     if (ready === undefined) return;
     const states = descendants(seen.map.splits, partition).map(seen.stateOfPartition);
     const names = [...this.#streams.keys(), ...this.#followed.keys()];
@@ -210,7 +205,6 @@ export class Tap {
         const slot = state.tuples.rows.slot(row);
         if (homeOf(seen.map, { space: id, slot, tuple: stored }) !== state.partition)
           this.#say(`tuple ${stored.id} does not belong into partition ${state.partition}`);
-        if (queued.has(stored.id) && state.definitions.hasSpace(id)) continue;
         count += 1;
         const left = ready.get(stored.id);
         if (left === formOf(stored)) continue;
@@ -234,7 +228,6 @@ export class Tap {
       last,
       events: new Map(),
       ready: new Map(),
-      queued: new Set(),
       ended: 0,
       ends: [],
     };
@@ -337,7 +330,7 @@ export class Tap {
   /** Records an event that no replica has shown before. */
   #enter(host: PartitionHost, partition: PartitionId, event: SpaceEvent): void {
     const known = this.#knownOf(partition);
-    const { ready, queued } = this.#knownOf(host.stateOfPartition(partition).family.root);
+    const { ready } = this.#knownOf(host.stateOfPartition(partition).family.root);
     known.last = event.place;
     if (isHidden(event)) {
       const { id } = event.tuple;
@@ -353,9 +346,6 @@ export class Tap {
     const { id, state } = event.tuple;
     if (state === 'ready' && !removes.has(event.kind)) ready?.set(id, formOf(event.tuple));
     else ready?.delete(id);
-    const isLimited = this.hasOldVersions && json.tuple[0] === jobSpace.takeLimit?.tag;
-    if (state === 'queued' || (state === 'delayed' && isLimited)) queued.add(id);
-    else queued.delete(id);
     this.#followed.get(space)?.(partition, event);
     const stream = this.#streams.get(space);
     if (stream === undefined) return;

@@ -84,7 +84,7 @@ async function torture(options: Options): Promise<void> {
   for (let number = 1; number <= rounds; number++) {
     const begunMs = performance.now();
     const folder = join(base, `round-${number}`);
-    const settings = { number, seed, seconds, clients, nodes, folder, hasOutages, next, script };
+    const settings = { number, seed, seconds, clients, nodes, folder, hasOutages, next };
     const report = await runRound(settings);
     totals.add(report);
     process.stdout.write(`${roundLine(report, rounds, performance.now() - begunMs)}\n`);

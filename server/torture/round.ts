@@ -65,8 +65,6 @@ export interface RoundSettings {
   readonly hasOutages: boolean;
   /** Instead of all faults: upgrade to the version with this `server.js`, and go back. */
   readonly next?: string | undefined;
-  /** The `server.js` with which the cluster starts. By default, that of this build. */
-  readonly script?: string | undefined;
 }
 
 /** The result of a round. */
@@ -101,7 +99,7 @@ export async function runRound(settings: RoundSettings): Promise<RoundReport> {
         ? ['--replace-after', `${replaceAfterMs}ms`]
         : []),
     ],
-    ...(settings.nodes > 2 ? { isProxied: true, script: settings.script ?? serverScript } : {}),
+    ...(settings.nodes > 2 ? { isProxied: true, script: serverScript } : {}),
     log: (node, text) =>
       appendFileSync(logPath, settings.nodes > 1 ? `node ${node} ${text}` : text),
   });
@@ -137,10 +135,8 @@ class Round {
     this.#folder = folder;
     this.#random = new Prng(settings.seed, `round ${settings.number}`);
     this.#disk = new DiskWatch(settings.folder, (line) => this.#lines.push(line));
-    const { seed, number, hasOutages, script } = settings;
-    // A cluster with a definition could not go back to a released version.
-    const jobs = script === undefined ? jobSpace : unspread(jobSpace);
-    const spaces = [...simSpaces.map(unspread), jobs, unspread(bankSpace)];
+    const { seed, number, hasOutages } = settings;
+    const spaces = [...simSpaces.map(unspread), jobSpace, unspread(bankSpace)];
     this.#spaces = spaces;
     const sessionLeaseMs = hasOutages ? sessionLeaseMsDefault : sessionLeaseMsUsual;
     this.#sessionLeaseMs = sessionLeaseMs;

@@ -184,12 +184,6 @@ test('a claim can find nothing beside a ready job only while another job of its 
   t.deepEqual(complaintsOf(false), ['empty']);
 });
 
-test('a group in which every tuple is queued fails', (t) => {
-  const shift = new Shift();
-  const found = shift.write('1');
-  t.deepEqual(shift.rest([{ ...found, state: 'queued' }]).complaints, ['groups']);
-});
-
 test('a delayed tuple must become ready in time, and not earlier', (t) => {
   const complaintsOf = (afterMs: number): readonly string[] => {
     const shift = new Shift();

@@ -110,13 +110,13 @@ const expectedStates: Readonly<Record<EventKindJson, readonly (TupleState | 'non
   // From `dead`, a release revives the tuple.
   RETURNED: ['handed', 'claimed', 'dead'],
   REPLACED: ['ready', 'claimed'],
-  EXPIRED: ['ready', 'handed', 'claimed', 'delayed', 'queued', 'dead'],
-  CANCELLED: ['ready', 'claimed', 'delayed', 'queued', 'dead'],
+  EXPIRED: ['ready', 'handed', 'claimed', 'delayed', 'dead'],
+  CANCELLED: ['ready', 'claimed', 'delayed', 'dead'],
   CLAIMED: ['ready'],
   COMPLETED: ['claimed'],
   FAILED: ['claimed'],
   DEAD: ['claimed'],
-  READY: ['delayed', 'queued'],
+  READY: ['delayed'],
 };
 
 /** By event: the state of its tuple afterwards. Other events contain it. */

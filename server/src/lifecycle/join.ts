@@ -119,7 +119,7 @@ function isJoined(identity: NodeIdentity | undefined): identity is JoinedIdentit
  */
 export async function askAll(
   options: JoinOptions,
-  request: Pick<JoinRequest, 'key'> & Partial<JoinRequest>,
+  request: Pick<JoinRequest, 'key' | 'replaces'>,
 ): Promise<Pick<JoinedIdentity, 'joined' | 'initialMembers'>> {
   const {
     seeds,

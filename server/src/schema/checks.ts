@@ -17,8 +17,7 @@ import {
 import { isNodeAddress } from '../base/address.ts';
 import { requestIdBytesMax, requestUserBytes } from '../base/limits.ts';
 import { fromByteString } from './fields.ts';
-import type { AtomicChange, SettledClaim, Step, Wait, WaitMessage } from './gen/log.ts';
-import { statementsProblem } from './statements.ts';
+import type { SettledClaim, Step, Wait, WaitMessage } from './gen/log.ts';
 
 /** Checks that a request id has 1 to 64 bytes in hex, and the hash of its user 8. */
 export function checkRequestId({
@@ -173,22 +172,5 @@ export function checkDelta({ delta }: { readonly delta: Uint8Array }): void {
 export function checkAddress({ address }: { readonly address: string }): void {
   if (address !== '' && !isNodeAddress(address)) {
     throw malformed(`invalid address ${JSON.stringify(address)}: expected host:port`);
-  }
-}
-
-/** Checks the statements as the gateway does. */
-export function checkStatements({
-  statements,
-  tupleBytesMax,
-}: Pick<AtomicChange, 'statements' | 'tupleBytesMax'>): void {
-  if (tupleBytesMax > sharedLimits.tupleBytesMax) throw malformed('a tuple limit is too high');
-  const problem = statementsProblem(statements);
-  if (problem !== undefined) throw malformed(`${problem.field}: ${problem.message}`);
-  const isCanonical = (value: Uint8Array | undefined): boolean =>
-    value === undefined || canonicalValue(value) === value;
-  for (const { tuple, computed, set, range } of statements) {
-    checkBytes({ bytes: tuple });
-    const values = [range?.from, range?.to, ...[...computed, ...set].map(({ value }) => value)];
-    if (!values.every(isCanonical)) throw malformed('a value is not in canonical form');
   }
 }

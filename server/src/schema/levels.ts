@@ -18,47 +18,6 @@ export const levels: LevelRange = { levelMin: 1, levelMax: 1 };
 const { levelMax: newest } = levels;
 
 /**
- * The level from which each feature is on. Code compares levels only with this table. New fields of
- * messages have the option `(since)` instead.
- */
-export const featureLevels = {
-  /** Entries can run statements, and definitions can have an index. */
-  atomic: 1,
-  /** The events of a dropped space lose their content. */
-  blankDroppedEvents: 1,
-  /** Entries leave out or postpone work that grows with the backlog of a space. */
-  boundedEntries: 1,
-  /** There are events of the kind `changed`. */
-  changedEvent: 1,
-  /** A tuple can be a copy of one in another cluster. */
-  copies: 1,
-  /** Definitions replace ordered groups, take limits and fair rules. */
-  definitions: 1,
-  /** The server ends jobs, replaces all older versions of a job, and accepts up to `resultsMax` results. */
-  jobLife: 1,
-  /** Node numbers can exceed 255, and the map forgets removed nodes. */
-  highNodeNumbers: 1,
-  /** A SetQuotasCommand can keep some quotas. */
-  keptQuotas: 1,
-  /** Nodes check that they have the data of a node with a damaged log before they admit it again. */
-  rejoin: 1,
-  /** Replicas read each other's files, and remove the tuples that none can read. */
-  repair: 1,
-  /** A ready tuple that a take limit queues again has an event. */
-  requeuedEvent: 1,
-  /** Stored results that contain tuples have a time, after which the tuples are erased. */
-  resultTimes: 1,
-  /** Ranges leave out a revived job whose unique key has gone to another tuple. */
-  revivedWithoutKey: 1,
-  /** The clock of a partition can be set (semantics 4.33). */
-  setClock: 1,
-  /** The budget of a space also limits the events of its named readers, and the steps of its jobs. */
-  spaceBudgets: 1,
-  /** Partitions can split. */
-  splits: 1,
-} as const;
-
-/**
  * Thrown if a message needs a higher level than the cluster has. If its data was created before the level
  * was lowered, write it at the level that it needs. All nodes can read it, because the cluster cannot go
  * back to an older version while such data exists.

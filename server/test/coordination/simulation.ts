@@ -560,7 +560,7 @@ function openEntry(): Entry {
   return {
     level: levels.levelMax,
     timestampMs: 1 as TimestampMs,
-    command: { kind: 'open-session', leaseMs: 1_000_000_000, name: '' },
+    command: { kind: 'open-session', leaseMs: 1_000_000_000, name: '', partitions: 0 },
   };
 }
 

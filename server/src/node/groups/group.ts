@@ -663,7 +663,7 @@ export abstract class Group<Command, Outcome = unknown> {
     this.touched = true;
   }
 
-  /** The clock and the level after all entries of the log, of which some are not applied yet. */
+  /** The clock after all entries of the log, of which some are not applied yet. */
   #logEndMs(nowMs: number): TimestampMs {
     let timestampMs =
       this.#lastTimestamp.timestampMs + Math.floor(nowMs - this.#lastTimestamp.sinceMs);

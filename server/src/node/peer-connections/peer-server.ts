@@ -28,7 +28,7 @@ import {
   type SocketListener,
 } from '../system/socket-listeners.ts';
 import { ConnectionLimit } from './connection-limit.ts';
-import { type Rejection, rejectionOfError } from './handshake.ts';
+import { formatRejection, type Rejection, rejectionOfError } from './handshake.ts';
 import { type IncomingCall, peerInterceptor } from './incoming-call.ts';
 import { IncomingConnection } from './incoming-connection.ts';
 import { lanes, snapshotLane } from './lane.ts';
@@ -208,7 +208,7 @@ export class PeerServer {
   async #join(call: IncomingCall, request: JoinRequest): Promise<void> {
     // Allow more time, because the cluster map must add the node first.
     this.#limit.extend(call.peer, linkJoinMs);
-    const outcome = await this.#options.join(request);
+    const outcome = formatRejection('the new node', request) ?? (await this.#options.join(request));
     if ('reason' in outcome) this.#reject(call, outcome, undefined);
     else if ('unavailable' in outcome) call.end(status.UNAVAILABLE, outcome.unavailable);
     else {

@@ -7,7 +7,7 @@ import { SnapshotLoader } from '../../../core/partition/snapshot/snapshot-load.t
 import { Driver, home } from '../../../core/partition/test/testing-driver.ts';
 import { FileStore, FileWriter } from '../../storage/file-store.ts';
 import { MemoryDisk } from '../../system/memory-disk.ts';
-import { lostRecord, spillBlocks } from '../history-spiller.ts';
+import { spillBlocks } from '../history-spiller.ts';
 import { withAddresses, withRecords } from '../snapshots/snapshot-records.ts';
 
 const limits = { doneBlockBytes: 1 };
@@ -73,12 +73,4 @@ test('a follower gets only the blocks that it lacks, wherever it has the others 
   await t.throwsAsync(sent(leader, await replicaOf(1, 1), follower.state.appliedIndex), {
     message: /leaves out finished jobs/,
   });
-});
-
-test('a block that a leader of 0.8.0 cannot read is lost only for a follower without a copy [13.7]', async (t) => {
-  const leader = await replicaOf(3, 3);
-  leader.files.record = () => lostRecord;
-  const state = await sent(leader, await replicaOf(2, 1));
-  const isLost = historyIn(state).blocks.map(({ place }) => place.jobs === undefined);
-  t.deepEqual(isLost, [false, false, true]);
 });
