@@ -120,7 +120,7 @@ const scenes: Readonly<Record<string, () => Scene>> = {
     const [session] = sessions as [SessionId];
     scene.partition(
       3,
-      { kind: 'open-session', leaseMs, name: '' },
+      { kind: 'open-session', leaseMs, name: '', partitions: 0 },
       { kind: 'touch', session, partition: 7 as PartitionId },
     );
     scene.partition(7, written(['job', 1]), {

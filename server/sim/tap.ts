@@ -22,7 +22,6 @@ import type { EventJson, EventKindJson, Violation } from './check/history.ts';
 import type { Recorder } from './check/recorder.ts';
 import type { Seen } from './run-record.ts';
 import { tupleOf } from './wire.ts';
-import { jobSpace } from './workload.ts';
 
 /** Number of events read at once. */
 const readMax = 4096;

@@ -11,7 +11,6 @@ import {
   tokenOf,
   type Violation,
 } from './history.ts';
-import { mayBeQueued } from './take-limits.ts';
 import { type Interval, timelineOf } from './timeline.ts';
 import { calmSinceOf } from './timestamps.ts';
 import { uniqueOf } from './values.ts';
@@ -129,8 +128,6 @@ export const lateReady: Checker = {
     const calmSince = calmSinceOf(history);
     for (const { id, state, span, began, ended } of new Waits(history)) {
       if (state !== 'delayed' && state !== 'claimed') continue;
-      // After its delay, an older version queues the tuple until its limit allows it. No event shows that.
-      if (mayBeQueued(history, began.event)) continue;
       // The partition's clock may have stopped while its node was down.
       const timestampMs = ended?.event.atMs ?? Number.POSITIVE_INFINITY;
       if (timestampMs - began.event.atMs - span.max <= lateMs) continue;

@@ -7,7 +7,7 @@ import type { TupleState } from '../../src/schema/gen/results.ts';
 import { heldKeyOf, isTake, mayBeHeldBack } from './held-back.ts';
 import type { Checker, EventKindJson, History, Operation, Violation } from './history.ts';
 import { handOverOf, homeOf, receivedBy, waiting } from './history.ts';
-import { type Interval, instantsOf, type Line, mayHaveState, timelineOf } from './timeline.ts';
+import { type Interval, instantsOf, type Line, timelineOf } from './timeline.ts';
 import { matches, type TemplateJson, uniqueOf } from './values.ts';
 
 interface Span {
@@ -58,7 +58,7 @@ function matchesOver(
   const maybe = new Int32Array(count + 1);
   for (const interval of line.intervals) {
     if (interval.to <= first || interval.from > last) continue;
-    if (states !== undefined && !states.some((each) => mayHaveState(interval, each))) continue;
+    if (states !== undefined && !states.some((each) => interval.state === each)) continue;
     if (interval.space !== operation.arguments.space || !matches(template, interval.tuple))
       continue;
     const from = Math.max(interval.from, first) - first;

@@ -162,7 +162,6 @@ export type Line =
       readonly time: number;
       readonly settings: {
         readonly wayMs?: number;
-        readonly hasOldVersions?: boolean;
         readonly eventBytesMax?: number;
         readonly spaces?: readonly SpaceJson[];
         readonly [name: string]: unknown;
@@ -288,8 +287,6 @@ export interface Given {
 export interface History {
   /** Maximum duration of a request and its answer without faults, in ms. */
   readonly wayMs: number;
-  /** Whether the run can have levels at which the rules of version 0.12.0 apply. */
-  readonly hasOldVersions: boolean;
   /** Number of bytes of events that each partition keeps. Undefined if the history does not say. */
   readonly eventBytesMax: number | undefined;
   /** By name. */
@@ -351,7 +348,6 @@ const wayMsDefault = 150;
 
 interface Building {
   wayMs: number;
-  hasOldVersions: boolean;
   eventBytesMax: number | undefined;
   readonly spaces: Map<string, SpaceJson>;
   readonly operations: Operation[];
@@ -372,7 +368,6 @@ interface Building {
 export function historyOf(lines: Iterable<Line>): History {
   const building: Building = {
     wayMs: wayMsDefault,
-    hasOldVersions: false,
     eventBytesMax: undefined,
     spaces: new Map(),
     operations: [],
@@ -400,7 +395,6 @@ function add(building: Building, line: Line): void {
       for (const space of spaces) building.spaces.set(space.name, space);
       building.eventBytesMax = eventBytesMax;
       if (typeof wayMs === 'number') building.wayMs = wayMs;
-      building.hasOldVersions ||= line.settings.hasOldVersions === true;
       return;
     }
     case 'invoke':

@@ -16,14 +16,11 @@ import {
   tokenOf,
   type Violation,
 } from './history.ts';
-import { mayBeQueued } from './take-limits.ts';
 import { type TupleJson, uniqueOf } from './values.ts';
 
 /** A tuple in one form and state, between two events of its partition. */
 export interface Interval {
   readonly state: TupleState;
-  /** Whether it may have become ready without an event. */
-  readonly mayBeQueued: boolean;
   readonly id: number;
   readonly tupleRevision: number;
   readonly deliveries: number;
@@ -40,11 +37,6 @@ export interface Interval {
    * After this event, the tuple may be invisible because its lease may be over. Infinity: never.
    */
   hiddenFrom: number;
-}
-
-/** Whether the tuple may have had a state during the interval. */
-export function mayHaveState(interval: Interval, state: TupleState): boolean {
-  return interval.state === state || (state === 'ready' && interval.mayBeQueued);
 }
 
 /** The timeline of one partition. */
@@ -160,7 +152,7 @@ function intervalsOf(
     const before = open.get(event.id);
     const state = before?.state ?? 'none';
     const isExpected = expectedStates[event.kind].some((each) =>
-      before === undefined ? each === 'none' : each !== 'none' && mayHaveState(before, each),
+      before === undefined ? each === 'none' : each !== 'none' && before.state === each,
     );
     if (gone.has(event.id) || !isExpected) {
       say(`${event.kind} of tuple ${event.id}, which is ${gone.has(event.id) ? 'gone' : state}`);
@@ -184,7 +176,6 @@ function intervalsOf(
     }
     const interval: Interval = {
       state: stateAfter[event.kind] ?? event.state ?? 'ready',
-      mayBeQueued: mayBeQueued(history, event),
       id: event.id,
       tupleRevision: event.tupleRevision,
       deliveries: event.deliveries,
@@ -372,7 +363,7 @@ class Bounds {
           each.id === found.id &&
           each.tupleRevision === found.revision &&
           each.deliveries === found.deliveries &&
-          mayHaveState(each, found.state),
+          each.state === found.state,
       );
       const fields = JSON.stringify(found.tuple);
       // A claimed tuple that is replaced keeps its revision.

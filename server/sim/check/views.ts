@@ -14,7 +14,6 @@ import {
   type Stream,
   type Violation,
 } from './history.ts';
-import { mayBeQueued } from './take-limits.ts';
 import { matches } from './values.ts';
 
 type Tuples = Map<number, EventJson>;

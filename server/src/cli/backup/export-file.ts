@@ -13,7 +13,6 @@ import {
 } from '@tuplet/proto';
 import type { SpaceId } from '../../base/ids.ts';
 import { routingOf } from '../../core/cluster/space-checks.ts';
-import { definitionsOfRulesIn } from '../../core/partition/legacy/convert-rules.ts';
 import { fileMode } from '../../node/system/make-folders.ts';
 import type { NewTuple, SpaceDefinition } from '../../schema/gen/log.ts';
 import type { ClusterMapState, SpaceRecord } from '../../schema/gen/map.ts';

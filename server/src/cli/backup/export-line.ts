@@ -11,7 +11,6 @@ import {
 import { decodeTuple, decodeValue, limits, tagsOfRule, type Value } from '@tuplet/proto';
 import { togetherToJson, valueFromJson, valueToJson } from '@tuplet/tools/value-json';
 import { optionsOf } from '../../core/partition/definitions/definition.ts';
-import { definitionsOfRules } from '../../core/partition/legacy/convert-rules.ts';
 import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';
 import { traceOf } from '../../edge/api/encode.ts';
 import type { NewTuple, Definition as StoredDefinition } from '../../schema/gen/log.ts';
@@ -202,20 +201,16 @@ function parseDefinition(json: unknown): ExportedDefinition {
 /** Up to 0.12.0, a space had rules instead of definitions. They are converted as in an upgrade. */
 function parseSpace(space: string, json: unknown, oldRules: OldRules): ExportLine {
   // Until 0.11.0, `maxErrors` was called `maxFailures`.
-  const { maxFailures, rules: own = [], takeLimits = [], fair = [], ...settings } = Object(json);
+  const { maxFailures, rules: own = [], ...settings } = Object(json);
   const rules = oldRules.get(settings.like) ?? own.map(parseRule);
   oldRules.set(space, rules);
-  const quotas = { takeLimits: takeLimits.map(parseRule), fair: fair.map(parseRule) };
-  const definitions = definitionsOfRules({ rules, settings: { quotas } } as SpaceRecord).map(
-    (each) => ({ tags: each.tags.map(parseTag), ...optionsOf(each) }),
-  );
   const groups = groupsOf(own.map(parseRule));
   const read = {
     ...(maxFailures !== undefined && { maxErrors: maxFailures }),
     ...(settings.together !== undefined && { together: valueFromJson(settings.together) }),
     ...(groups && !settings.together && { together: groups.map((tags) => tags.map(parseTag)) }),
   };
-  return { kind: 'space', space, settings: { ...settings, ...read }, definitions };
+  return { kind: 'space', space, settings: { ...settings, ...read }, definitions: [] };
 }
 
 /** A rule or take limit as the cluster map had it. Only equal tags matter, so their JSON texts stand for them. */

@@ -428,7 +428,7 @@ function finish(
   result: ChangeResult,
 ): OperationOutcome & { readonly kind: 'result' } {
   if (operation?.kind === 'session') {
-const hasTuples = result.kind === 'replaced';
+    const hasTuples = result.kind === 'replaced';
     const atMs = hasTuples ? state.timestampMs : undefined;
     const record = { handed: noRows, change: result, bytes: resultBytes(result), space, atMs };
     state.sessions.add(operation, record);

@@ -17,7 +17,7 @@ import type {
 } from '../../schema/gen/log.ts';
 import type { Split } from '../../schema/gen/map.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
-import { featureLevels, levels } from '../../schema/levels.ts';
+import { levels } from '../../schema/levels.ts';
 import {
   applyCancel,
   applyChangeJobs,

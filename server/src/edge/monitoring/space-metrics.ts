@@ -14,7 +14,6 @@ import type { Leader } from '../../core/partition-leader/leader.ts';
 import type { Queue } from '../../core/partition-leader/queues/queue.ts';
 import type { SpaceLoad, TagLoad } from '../../schema/gen/coordination.ts';
 import type { SpaceQuotas } from '../../schema/gen/map.ts';
-import type { TupleState } from '../../schema/gen/results.ts';
 import { type Metric, values } from './metric.ts';
 
 const states = ['ready', 'handed', 'claimed', 'delayed', 'queued', 'dead'] as const;
@@ -204,7 +203,7 @@ export function summedTags(loads: readonly TagLoad[]): TagLoad[] {
       sum[name] += other?.[name] ?? 0;
     sums.set(key, sum);
   }
-const countOf = (load: TagLoad): number => totalOf(load) + load.queued;
+  const countOf = (load: TagLoad): number => totalOf(load) + load.queued;
   return [...sums.values()]
     .sort((one, other) => countOf(other) - countOf(one) || other.done - one.done)
     .slice(0, countedTagsMax);

@@ -5,24 +5,16 @@ import { type CallId, type PartitionId, partitionOf, type SessionId } from '../.
 import { descendants, holdersOfTuple, rootOf } from '../../core/cluster/lineage.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import { failuresMaxOf } from '../../core/cluster/space-checks.ts';
-import { definitionsOfRules } from '../../core/partition/legacy/convert-rules.ts';
 import { stateNumbers } from '../../core/partition/tuples/rows.ts';
-import { featureLevels } from '../../schema/levels.ts';
 import type { Call, CallPorts } from './call.ts';
 import { type Failure, invalid, isFailure, stopped } from './failure.ts';
 import { changeCall, notPinned } from './kinds/change-plans.ts';
-import {
-  byName,
-  canonicalKeys,
-  DefinitionsCall,
-  defineCall,
-  GetCall,
-} from './kinds/definition-calls.ts';
+import { canonicalKeys, DefinitionsCall, defineCall, GetCall } from './kinds/definition-calls.ts';
 import { DirectTake, type Taking } from './kinds/direct-take.ts';
 import type { NodeSessions } from './kinds/node-sessions.ts';
 import { OfferedTake } from './kinds/offered-take.ts';
 import { AskPermit } from './kinds/permit.ts';
-import { answered, ProcedureCall } from './kinds/procedure.ts';
+import { ProcedureCall } from './kinds/procedure.ts';
 import { ReaderCall } from './kinds/reader-call.ts';
 import { CountCall, ReadCall } from './kinds/reading.ts';
 import { AcknowledgeCall, type Acknowledged, HomeCall } from './kinds/session-calls.ts';
@@ -246,8 +238,7 @@ function count({ maker, number, space }: Making, request: CountRequest): Call | 
 
 function listDefinitions({ maker, number, space }: Making): Call {
   const asked = { space: space.id, definition: undefined, canChange: false };
-    return new DefinitionsCall(maker.ports, number, space.everywhere(), asked);
-  
+  return new DefinitionsCall(maker.ports, number, space.everywhere(), asked);
 }
 
 function changeJobs({ maker, number, space }: Making, request: ChangeJobsRequest): Call | Failure {

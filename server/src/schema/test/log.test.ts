@@ -99,7 +99,6 @@ const newTuple: fc.Arbitrary<NewTuple> = fc.record({
   bytes,
   leaseMs: lease,
   delayMs: lease,
-  group: lease,
 });
 const written = fc.array(newTuple, { minLength: 1, maxLength: 5 });
 const one = <K extends 'know' | 'end' | 'forget-session'>(kind: K) =>
@@ -135,7 +134,7 @@ const write = written.chain((news) =>
     ),
     handOvers: fc
       .uniqueArray(fc.nat({ max: news.length - 1 }), { maxLength: 3 })
-      .map((at) => at.filter((i) => !news[i]?.delayMs && !news[i]?.group))
+      .map((at) => at.filter((i) => !news[i]?.delayMs))
       .chain((at) =>
         fc.tuple(...at.map((i) => fc.record({ tuple: fc.constant(i), to: session, claim }))),
       ),
@@ -176,13 +175,6 @@ const settledClaim = fc.record({
   ),
 });
 
-const takeLimit = fc.record({
-  tag: fc.constantFrom('mail', 7),
-  moreTags: fc.subarray(['sms', 8]),
-  fields: fc.uniqueArray(fc.integer({ min: 1, max: 63 }), { maxLength: 3 }),
-  ...{ atOnce: fc.nat(), max: fc.nat(), perMs: fc.nat() },
-});
-
 const path = fc
   .constantFrom('1', '4.address.city')
   .map((text) => parseFieldPath(text) as FieldPath);
@@ -207,12 +199,6 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
     ...{ kind: fc.constant('define' as const), space },
     ...{ definition, isPreparation: fc.boolean() },
   }),
-  'convert-rules': fc.record({
-    kind: fc.constant('convert-rules' as const),
-    definitions: fc.array(
-      fc.record({ kind: fc.constant('definition' as const), space, definition }),
-    ),
-  }),
   keyed: fc.record({
     ...{ kind: fc.constant('keyed' as const), operation: session },
     change: fc.oneof(
@@ -229,10 +215,6 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
         key: fc.constant(encodeTuple(['user', 1])),
       }),
     ),
-  }),
-  limit: fc.record({
-    ...{ kind: fc.constant('limit' as const), space, mapTimestampMs: as<TimestampMs>(wide) },
-    takeLimits: fc.array(takeLimit, { maxLength: 3 }),
   }),
   'change-jobs': fc.record({
     ...{ kind: fc.constant('change-jobs' as const), tuples },
@@ -277,7 +259,6 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
         ),
         bytes: fc.nat().map((value) => encodeTuple([value])),
         leaseMs: fc.constantFrom(undefined, 5),
-        group: fc.constantFrom(undefined, 7),
       }),
       fc.record({
         ...{ kind: fc.constant('increment' as const), space, template, field: fc.nat() },
@@ -301,6 +282,7 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
   expire: fc.record({ kind: fc.constant('expire'), tuples }),
   'open-session': fc.record({
     kind: fc.constant('open-session'),
+    partitions: fc.nat({ max: 3 }),
     leaseMs: wide,
     name: fc.string({ unit: 'grapheme', maxLength: 20 }),
     owner: fc.option(fc.string({ unit: 'grapheme', minLength: 1, maxLength: 20 }), {

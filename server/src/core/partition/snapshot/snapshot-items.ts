@@ -182,7 +182,7 @@ export function writeHeader(
     ledSinceMs: state.requests.ledSinceMs || undefined,
     lostTuples: state.lostTuples || undefined,
     splits: state.family.splits,
-splitAttempt: state.splitAttempt || undefined,
+    splitAttempt: state.splitAttempt || undefined,
   });
 }
 

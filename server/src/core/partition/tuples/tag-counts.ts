@@ -133,7 +133,7 @@ export class TagCounts {
       const readyMs = row === noRow ? 0 : clockMs - this.#store.rows.readySinceMs(row);
       const oldestReadyMs = Math.max(0, Math.floor(readyMs));
       // Only the leader knows which ready tuples are queued.
-return { tag: bytes, ...counts, queued: 0, retrying, done, kept, oldestReadyMs };
+      return { tag: bytes, ...counts, queued: 0, retrying, done, kept, oldestReadyMs };
     });
   }
 

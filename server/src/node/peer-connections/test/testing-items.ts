@@ -450,13 +450,12 @@ export const toLeaders: Makers<ToLeader> = {
   'drop-space': (prng) => ({ kind: 'drop-space', call: call(prng), space: space(prng) }),
   'reader-call': (prng) => {
     const reader = { name: 'billing', id: wide<number>(prng) };
-    const consumer = shortWord(prng);
     const request = prng.pick<ReaderOperation>([
       { kind: 'list' },
       { kind: 'create', options: readerOptions(prng), slots: { slots: [0, 4_095] as Slot[] } },
       { kind: 'delete', ...reader },
     ]);
-    const asked = { call: call(prng), space: space(prng), cancelled: flag(prng) };
+    const asked = { call: call(prng), space: space(prng) };
     return { kind: 'reader-call', ...asked, request };
   },
   'watch-claim': (prng) => ({
