@@ -58,7 +58,7 @@ function matchesOver(
   const maybe = new Int32Array(count + 1);
   for (const interval of line.intervals) {
     if (interval.to <= first || interval.from > last) continue;
-    if (states !== undefined && !states.some((each) => interval.state === each)) continue;
+    if (states !== undefined && !states.includes(interval.state)) continue;
     if (interval.space !== operation.arguments.space || !matches(template, interval.tuple))
       continue;
     const from = Math.max(interval.from, first) - first;

@@ -11,10 +11,6 @@ import {
 } from './history.ts';
 import type { TupleJson } from './values.ts';
 
-const nsPerMs = 1_000_000;
-/** Queued tuples are ready within this time after there is room. */
-const readyWithinMs = 1_000;
-
 /** The limit of a tuple. Undefined if it has none. */
 export function limitOf(
   history: History,
