@@ -71,12 +71,7 @@ export { DecodeError, EncodeError, isProblem, type Problem, ProblemError } from 
 export { type Right, rightNames, rights } from './rights.ts';
 export { looksSecret } from './secret.ts';
 export { mostSimilar } from './similar.ts';
-export {
-  checkRouting,
-  Routing,
-  type RoutingRule,
-  tagsOfRule,
-} from './slots.ts';
+export { Routing } from './slots.ts';
 export {
   contentStart,
   ELEMENT_TAG,

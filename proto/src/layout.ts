@@ -160,14 +160,14 @@ export class Layout {
   partitionOfKey(tag: Value, key: Value): number {
     const split = this.#splitTags.length === 0 ? undefined : this.#splitTagsOf(keyOf(tag));
     if (split !== undefined) return this.#find(split.slot, split, split.tags.hashKey(key));
-    return this.#find(this.routing.slotsOfTag(tag)[0] ?? 0);
+    return this.#find(this.routing.slotOfTag(tag));
   }
 
   /** The partitions that can have tuples with a tag. The first one has the lowest hashes. */
   partitionsOfTag(tag: Value): readonly number[] {
-    const first = this.routing.slotsOfTag(tag).map((slot) => this.#find(slot));
+    const first = this.#find(this.routing.slotOfTag(tag));
     const others = this.#splitTagsOf(keyOf(tag))?.splits.map(({ child }) => child) ?? [];
-    return [...new Set([...first, ...others])];
+    return [first, ...others];
   }
 
   /** The partitions in which a template can match. */

@@ -34,10 +34,6 @@ export const limits = {
   matcherDepthMax: 32,
   /** Slots of the routing hash (semantics 6.2). */
   slotCount: 4_096,
-  /** Minimum spread of a routing rule. With 1, it would have no effect. The maximum is `slotCount`. */
-  spreadMin: 2,
-  /** Fields that a routing rule hashes in addition to the tag. */
-  spreadFieldsMax: 8,
 } as const;
 
 /** The limits that a space can set for its tuples. */

@@ -16,7 +16,6 @@ export type InvalidReason =
   | 'RANGE_BOUND'
   | 'RANGE_FAMILY'
   | 'RECORD_TOO_LARGE'
-  | 'ROUTING_RULE'
   | 'STRING_NOT_UTF8'
   | 'TEMPLATE_ALTERNATIVES'
   | 'TEMPLATE_TOO_LARGE'

@@ -1,7 +1,6 @@
 import {
   type MatcherSpec,
   numberOf,
-  type RoutingRule,
   type TemplateSpec,
   Timestamp,
   type Value,
@@ -105,86 +104,38 @@ export function naiveHash(bytes: readonly number[]): bigint {
   return (pick(h, 1) << 32n) | pick(h, 0);
 }
 
-/** The slot of a tuple whose values at the rule's fields are `hashed` (undefined: missing). */
-function slotBy(
-  name: string,
-  tag: Value,
-  rule: RoutingRule | undefined,
-  hashed: readonly (Value | undefined)[],
-): number {
-  const keys = hashed.flatMap((value) => (value === undefined ? [0] : [...naiveKey(value)]));
-  const bucket = rule === undefined ? 0n : naiveHash(keys) % BigInt(rule.spread);
-  return slotOfBucket(name, tag, bucket);
-}
-
-function slotOfBucket(name: string, tag: Value, bucket: bigint): number {
-  return Number(naiveHash([...naiveKey(name), ...naiveKey(tag), ...big(bucket, 2)]) % 4_096n);
-}
-
 /** The slot of all tuples of a space that keeps them together. */
 export function naiveOnlySlot(name: string): number {
   return Number(naiveHash([...naiveKey(name), 0, 0]) % 4_096n);
 }
 
-function ruleOf(rules: readonly RoutingRule[], tag: Value): RoutingRule | undefined {
-  return rules.find(
-    (each) =>
-      equalValues(each.tag, tag) ||
-      each.moreTags?.some((other) => equalValues(other, tag)) === true,
-  );
-}
-
 /** The slot of a tuple. */
 export function naiveSlot(
   name: string,
-  rules: readonly RoutingRule[],
+  tagGroups: readonly (readonly Value[])[],
   fields: readonly Value[],
 ): number {
   const tag = fields[0] ?? null;
-  const rule = ruleOf(rules, tag);
-  return slotBy(name, rule?.tag ?? tag, rule, rule?.fields.map((field) => fields[field]) ?? []);
+  const [first = tag] = tagGroups.find((tags) => tags.some((each) => equalValues(each, tag))) ?? [];
+  return Number(naiveHash([...naiveKey(name), ...naiveKey(first), 0, 0]) % 4_096n);
 }
 
 /** Where a template can match, in the words of the vectors. */
 export function naiveSlots(
   name: string,
-  rules: readonly RoutingRule[],
+  tagGroups: readonly (readonly Value[])[],
   template: TemplateSpec,
 ): { readonly pinned: boolean; readonly slots: readonly number[] | 'all' } {
   const slots = new Set<number>();
-  let isFixed = true;
-  for (const { matchers, rest } of template) {
+  for (const { matchers } of template) {
     const tags = named(matchers[0]);
     if (tags.length === 0) return { pinned: false, slots: 'all' };
-    for (const each of tags) {
-      const rule = ruleOf(rules, each);
-      const tag = rule?.tag ?? each;
-      const hashed: readonly (Fixed | 'open')[] =
-        rule?.fields.map((field) => fixedAt(matchers, rest === true, field)) ?? [];
-      if (hashed.every((each) => each !== 'open')) {
-        const fixed = hashed.map((each) => each.value);
-        slots.add(slotBy(name, tag, rule, fixed));
-        continue;
-      }
-      isFixed = false;
-      for (let bucket = 0; bucket < (rule?.spread ?? 0); bucket += 1) {
-        slots.add(slotOfBucket(name, tag, BigInt(bucket)));
-      }
-    }
+    for (const tag of tags) slots.add(naiveSlot(name, tagGroups, [tag]));
   }
-  return { pinned: isFixed && slots.size === 1, slots: [...slots].sort((a, b) => a - b) };
+  return { pinned: slots.size === 1, slots: [...slots].sort((a, b) => a - b) };
 }
 
 function named(matcher: MatcherSpec | undefined): readonly Value[] {
   if (matcher?.kind === 'actual') return [matcher.value];
   return matcher?.kind === 'any-of' ? matcher.values : [];
-}
-
-type Fixed = { readonly value: Value | undefined };
-
-function fixedAt(matchers: readonly MatcherSpec[], rest: boolean, field: number): Fixed | 'open' {
-  if (field >= matchers.length) return rest ? 'open' : { value: undefined };
-  const [first, ...others] = named(matchers[field]);
-  if (first === undefined || !others.every((other) => equalValues(first, other))) return 'open';
-  return { value: first };
 }

@@ -451,18 +451,9 @@ function match() {
   return cases;
 }
 
-const routingRules = [
-  { tag: 'job', spread: 16, fields: [1] },
-  { tag: 1, spread: 4_096, fields: [2, 1] },
-  { tag: 'pair', spread: 2, fields: [3] },
-];
-const plain = { routingName: 'default', rules: [] };
-const ruled = { routingName: 'jobs/main', rules: routingRules };
-const joined = {
-  routingName: 'shop',
-  rules: [{ tag: 'other', moreTags: [1, 'job'], spread: 64, fields: [1] }],
-};
-const together = { routingName: 'shop', rules: [], together: true };
+const plain = { routingName: 'default', tagGroups: [] };
+const grouped = { routingName: 'shop', tagGroups: [['other', 1, 'job']] };
+const together = { routingName: 'shop', tagGroups: [], together: true };
 const routedTuples = [
   ['job'],
   ['job', 0],
@@ -514,16 +505,10 @@ const routedTemplates = [
 
 function routing() {
   const cases = [];
-  for (const { rules: own, ...space } of [plain, ruled, joined, together]) {
-    const router = new proto.Routing(space.routingName, own, space.together);
-    const base = {
-      ...space,
-      rules: own.map(({ tag, moreTags, ...rule }) => ({
-        tag: valueToJson(tag),
-        ...(moreTags && { moreTags: moreTags.map(valueToJson) }),
-        ...rule,
-      })),
-    };
+  for (const { tagGroups, ...space } of [plain, grouped, together]) {
+    const groups = tagGroups.map((tags) => ({ tags }));
+    const router = new proto.Routing(space.routingName, groups, space.together);
+    const base = { ...space, tagGroups: tagGroups.map((tags) => tags.map(valueToJson)) };
     for (const tuple of routedTuples) {
       const encoded = proto.encodeTuple(tuple);
       const slot = router.slotOfTuple(encoded, new proto.FieldOffsets().scan(encoded));

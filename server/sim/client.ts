@@ -401,9 +401,8 @@ export class SimClient {
   #placementOf(name: string): Placement | undefined {
     const space = allSpaces.find((each) => each.name === name);
     if (space === undefined || this.#partitions === 0) return undefined;
-    const rules = space.rule === undefined ? [] : [space.rule];
     return new Placement(
-      new Layout({ id: 0, routing: new Routing(space.like ?? name, rules) }, this.#partitions, []),
+      new Layout({ id: 0, routing: new Routing(space.like ?? name) }, this.#partitions, []),
     );
   }
 

@@ -1,8 +1,10 @@
 /** The clients of a run: some work with the node, others follow its spaces. */
+
 import { Prng } from '../test/prng.ts';
 import { SimCaller } from './caller.ts';
 import type { EventKindJson } from './check/history.ts';
 import { SimClient } from './client.ts';
+import type { SimGateway } from './gateway.ts';
 import { JobApplication } from './job-application.ts';
 import type { SimNetwork } from './network.ts';
 import { Follower } from './notify-client.ts';
@@ -12,6 +14,7 @@ import type { Settings } from './settings.ts';
 import { Transfers } from './transfers.ts';
 import {
   type Application,
+  jobDefinitions,
   jobSpace,
   type SimSpace,
   simSpaces,
@@ -194,8 +197,24 @@ export class Crowd {
     this.#addCaller((name, random) => new Workload(name, random, options));
   }
 
-  /** Adds the workers, with and without a session. */
-  addWorkers(): void {
+  /** Defines the tags of the jobs, and then adds the workers. */
+  addWorkers(gateways: () => readonly SimGateway[]): void {
+    const missing = new Set(jobDefinitions());
+    const space = { name: jobSpace.name };
+    const define = (): void => {
+      if (!this.#working || missing.size === 0) return;
+      for (const definition of missing)
+        gateways()[0]?.call({ kind: 'define', space, definition, canChange: true }, ({ kind }) => {
+          const isLast = kind === 'definitions' && missing.delete(definition) && missing.size === 0;
+          if (isLast && this.#working) this.#startWorkers();
+        });
+      // The gateway can crash before it answers.
+      this.#after(100, define);
+    };
+    define();
+  }
+
+  #startWorkers(): void {
     for (let each = 0; each < workers; each++) this.#addWorker(false);
     for (let each = 0; each < this.#settings.banks; each++) this.#addWorker(true);
     const options = { hasSession: false, writes: !this.#settings.wallJumps };

@@ -240,7 +240,7 @@ export class HostWorld extends DiskWorld {
       quotas: undefined,
       together: undefined,
     };
-    const whole = { rules: [], tagGroups: [], tupleBytesMax: 1_048_576, ...unset, ...settings };
+    const whole = { tagGroups: [], tupleBytesMax: 1_048_576, ...unset, ...settings };
     return await this.time.until(
       new Promise((resolve) =>
         host.map.change({ kind: 'create-space', name, settings: whole }, resolve),

@@ -100,7 +100,7 @@ export class JobApplication implements Application {
       ? { in: resultTags }
       : { actual: random.pick(resultTags) };
     const template = [{ matchers: [tag], rest: true }];
-    return this.#plan('take', { space, template, pinned: isPinned(jobSpace, template), waitMs });
+    return this.#plan('take', { space, template, pinned: isPinned(template), waitMs });
   }
 
   #settle(held: Held): Plan<AnyAsked> {
@@ -165,7 +165,7 @@ export class JobApplication implements Application {
       ? { any: true }
       : { actual: random.below(keysCount) };
     const template = [{ matchers: [{ actual: random.pick(jobTags) }, key], rest: true }];
-    return { space, template, pinned: isPinned(jobSpace, template) };
+    return { space, template, pinned: isPinned(template) };
   }
 
   #times(): { readonly delayMs?: number; readonly leaseMs?: number } {

@@ -6,10 +6,14 @@ import type { Prng } from '../test/prng.ts';
 import type { ArgumentsJson, FoundJson, OutcomeJson, ResultJson } from './check/history.ts';
 import type { TupleJson } from './check/values.ts';
 import type { AnyAsked } from './client.ts';
-import { type Application, bankSpace, type Plan } from './workload.ts';
+import { type Application, accountTags, bankSpace, type Plan } from './workload.ts';
 
 const space = bankSpace.name;
 const accountsCount = 30;
+
+function tagOf(key: number): string {
+  return accountTags[key % accountTags.length] ?? '';
+}
 
 interface Transfer {
   readonly keys: readonly number[];
@@ -18,7 +22,7 @@ interface Transfer {
   isFailed: boolean;
 }
 
-/** The application of one worker. An account is `['account', key, unique, balance, version]`. */
+/** The application of one worker. An account is `[tag, key, unique, balance, version]`. */
 export class Transfers implements Application {
   readonly #name: string;
   readonly #random: Prng;
@@ -92,7 +96,7 @@ export class Transfers implements Application {
     const { keys, got } = transfer;
     const [anchor] = got;
     const key = keys[got.length] ?? 0;
-    const template = [{ matchers: [{ actual: 'account' }, { actual: key }], rest: true }];
+    const template = [{ matchers: [{ actual: tagOf(key) }, { actual: key }], rest: true }];
     const waitMs = random.chance(1, 8) ? 0 : random.between(100, 1_500);
     // Some claims outlast a session.
     const timeoutMs = random.between(1_000, 4_500);
@@ -115,7 +119,7 @@ export class Transfers implements Application {
 
   #account(key: number, balance: number, version: number): TupleJson {
     this.#uniques += 1;
-    return ['account', key, `u:${this.#name}:${this.#uniques}`, balance, version];
+    return [tagOf(key), key, `u:${this.#name}:${this.#uniques}`, balance, version];
   }
 
   #plan(operation: AnyAsked, asked: ArgumentsJson): Plan<AnyAsked> {

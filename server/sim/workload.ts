@@ -3,6 +3,9 @@
  * conflict. Each client draws from its own random stream.
  */
 
+import { fieldPaths } from '@tuplet/proto';
+import { plainDefinition } from '../src/core/partition/definitions/definition.ts';
+import type { Definition } from '../src/schema/gen/log.ts';
 import type { SpaceSettings } from '../src/schema/gen/map.ts';
 import type { Prng } from '../test/prng.ts';
 import type {
@@ -10,84 +13,52 @@ import type {
   FoundJson,
   OutcomeJson,
   ResultJson,
-  TakeLimitJson,
+  SpaceJson,
 } from './check/history.ts';
 import type { MatcherJson, PatternJson, TemplateJson, TupleJson } from './check/values.ts';
 import type { AnyAsked, Asked } from './client.ts';
 
-/** A space of the run, and the rule that decides whether a template is pinned. */
-export interface SimSpace {
-  readonly name: string;
-  /** The spread tag, and the fields that it is spread by. */
-  readonly rule:
-    | {
-        readonly tag: string;
-        readonly spread: number;
-        readonly fields: number[];
-        readonly ordered?: boolean;
-      }
-    | undefined;
-  readonly like: string | undefined;
-  /** Failures after which a tuple is dead; 10 if absent. */
-  readonly failuresMax?: number;
-  readonly takeLimit?: TakeLimitJson;
+/** A space of the run. */
+export interface SimSpace extends SpaceJson {
+  readonly like?: string;
 }
 
 /** The spaces of all clients except the workers. */
 export const simSpaces: readonly SimSpace[] = [
-  { name: 'plain', rule: undefined, like: undefined },
-  { name: 'spread', rule: { tag: 'job', spread: 8, fields: [1] }, like: undefined },
-  { name: 'twin', rule: { tag: 'job', spread: 8, fields: [1] }, like: 'spread' },
+  { name: 'plain' },
+  { name: 'model' },
+  { name: 'twin', like: 'model' },
 ];
 
-/** The space of the workers. It has the rules of an older version, which leaders turn into definitions. */
-export const jobSpace: SimSpace = {
-  name: 'jobs',
-  rule: { tag: 'task', spread: 8, fields: [1], ordered: true },
-  like: undefined,
-  failuresMax: 3,
-  takeLimit: { tag: 'errand', fields: [1], atOnce: 2, max: 3, perMs: 700 },
-};
+const ordered = { tag: 'task', fields: [1] };
+const takeLimit = { tag: 'errand', fields: [1], atOnce: 2, max: 3, perMs: 700 };
+
+/** The space of the workers. */
+export const jobSpace: SimSpace = { name: 'jobs', failuresMax: 3, ordered, takeLimit };
 
 /** The space of transfers between accounts. */
-export const bankSpace: SimSpace = {
-  name: 'bank',
-  rule: { tag: 'account', spread: 8, fields: [1] },
-  like: undefined,
-  failuresMax: 0,
-};
+export const bankSpace: SimSpace = { name: 'bank', failuresMax: 0 };
+
+/** With several tags, most transfers span two partitions. */
+export const accountTags: readonly string[] = ['account', 'deposit', 'loan', 'wallet'];
 
 /** The spaces of every run. */
 export const allSpaces: readonly SimSpace[] = [...simSpaces, jobSpace, bankSpace];
 
 /** The settings with which a space is created. */
-export function spaceSettingsOf(
-  { rule, like, failuresMax, takeLimit }: SimSpace,
-  keepsDone = false,
-): SpaceSettings {
-  const rules = rule === undefined || like !== undefined ? [] : [rule];
-  const quotas =
-    takeLimit === undefined && !keepsDone
-      ? undefined
-      : {
-          tuplesMax: 0,
-          bytesMax: 0,
-          writeRateMax: 0,
-          ...(takeLimit && { takeLimits: [takeLimit] }),
-          ...(keepsDone && { keepDoneMs: 30 * 86_400_000 }),
-        };
-  return { rules, like, tupleBytesMax: 65_536, failuresMax, quotas };
+export function spaceSettingsOf({ like, failuresMax }: SimSpace, keepsDone = false): SpaceSettings {
+  const quotas = { tuplesMax: 0, bytesMax: 0, writeRateMax: 0, keepDoneMs: 30 * 86_400_000 };
+  return { like, tupleBytesMax: 65_536, failuresMax, quotas: keepsDone ? quotas : undefined };
 }
 
-/** In a run with keys, tags that a rule of an older version would spread only stay together, so that they can split. */
-export function settingsIn(
-  run: { readonly hasKeys?: boolean },
-  settings: SpaceSettings,
-): SpaceSettings {
-  const tagGroups = settings.rules.flatMap(({ tag, moreTags = [] }) =>
-    moreTags.length === 0 ? [] : { tags: [tag, ...moreTags] },
-  );
-  return run.hasKeys ? { ...settings, rules: [], tagGroups } : settings;
+/** The definitions of `jobSpace`. */
+export function jobDefinitions(): readonly Definition[] {
+  const key = fieldPaths.slice(1, 2);
+  const { tag, atOnce, max, perMs } = takeLimit;
+  return [
+    { ...plainDefinition([ordered.tag], 1), key, isOrdered: true },
+    { ...plainDefinition([tag], 1), key, perKey: { atOnce, max, perMs } },
+  ];
 }
 
 const tags = ['job', 'lock', 'res'] as const;
@@ -330,7 +301,7 @@ export class Workload implements Application {
     const space = this.#pickSpace();
     const unpinned = this.#random.chance(this.#options.unpinnedPercent, 100);
     const template = unpinned ? this.#unpinned() : [this.#pinned()];
-    return { space: space.name, template, pinned: isPinned(space, template) };
+    return { space: space.name, template, pinned: isPinned(template) };
   }
 
   #pinned(): PatternJson {
@@ -356,22 +327,16 @@ export class Workload implements Application {
     if (first === 0) return [{ matchers: [any, key], rest: true }];
     if (first === 1) return [{ matchers: [{ in: ['job', 'res'] }], rest: true }];
     if (first === 2) return [{ matchers: [{ not: { actual: 'count' } }, key], rest: true }];
-    return [{ matchers: [{ actual: 'job' }, any], rest: true }];
+    return [{ matchers: [{ prefix: 'job' }, any], rest: true }];
   }
 }
 
-/**
- * Whether every alternative fixes each hashed field, and all to the same values (semantics 6.8).
- */
-export function isPinned(space: SimSpace, template: TemplateJson): boolean {
+/** Whether all alternatives name the same tag (semantics 6.8). */
+export function isPinned(template: TemplateJson): boolean {
   const routes = template.map(({ matchers }) => {
     const first = matchers[0];
     if (first === undefined || !('actual' in first)) return undefined;
-    const { rule } = space;
-    if (rule === undefined || rule.tag !== first.actual) return JSON.stringify(first.actual);
-    const fields = rule.fields.map((field) => matchers[field]);
-    if (!fields.every((each) => each !== undefined && 'actual' in each)) return undefined;
-    return JSON.stringify([first.actual, fields]);
+    return JSON.stringify(first.actual);
   });
   return routes[0] !== undefined && routes.every((route) => route === routes[0]);
 }

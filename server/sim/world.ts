@@ -130,7 +130,7 @@ export class World {
     this.#boot();
     for (let each = 0; each < this.settings.clients; each++) this.#crowd.addClient();
     this.#crowd.addCaller();
-    this.#crowd.addWorkers();
+    this.#crowd.addWorkers(() => this.#node.gateways);
     this.#crowd.addFollowers();
     if (hasShop(seed)) this.#shop.open();
     this.#scheduleFault();

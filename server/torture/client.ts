@@ -5,13 +5,12 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { type Client, connect, TupletError } from '@tuplet/client';
 import type { Recorder } from '../sim/check/recorder.ts';
 import type { Asked } from '../sim/client.ts';
-import { type Plan, simSpaces, usualWeights, Workload } from '../sim/workload.ts';
+import { isPinned, type Plan, simSpaces, usualWeights, Workload } from '../sim/workload.ts';
 import { Prng } from '../test/prng.ts';
 import { call, type Ended, endedBy } from './calls.ts';
 import { HandOuts } from './hand-outs.ts';
 import { fileEnvironment, Journal } from './journal.ts';
 import { type ClientSettings, type Order, report, tell } from './messages.ts';
-import { isPinned } from './spaces.ts';
 import { TortureWorker } from './worker.ts';
 
 /** Concurrent operations of one process. */

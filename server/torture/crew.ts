@@ -204,10 +204,10 @@ export class Crew {
     this.watchers.push(
       this.#watch('watcher 1', [
         this.#stream({ ...first, space: 'plain', template: jobs, kinds: [] }),
-        this.#stream({ ...first, space: 'spread', template: null, kinds: ['WRITTEN', 'TAKEN'] }),
+        this.#stream({ ...first, space: 'model', template: null, kinds: ['WRITTEN', 'TAKEN'] }),
       ]),
       this.#watch('watcher 2', [
-        this.#stream({ ...second, space: 'spread', template: jobs, kinds: [] }),
+        this.#stream({ ...second, space: 'model', template: jobs, kinds: [] }),
         this.#stream({
           ...second,
           space: 'twin',

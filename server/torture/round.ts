@@ -18,7 +18,6 @@ import { nowNs } from './journal.ts';
 import { LeaderWatch } from './leader-watch.ts';
 import { mergeFolder } from './merge.ts';
 import { replaceAfterMs } from './node-faults.ts';
-import { unspread } from './spaces.ts';
 import { jobsLeft, survey, undelivered } from './survey.ts';
 import { accountsInUse, openAccounts } from './transfers.ts';
 import { upgradeAndBack } from './upgrade.ts';
@@ -136,7 +135,7 @@ class Round {
     this.#random = new Prng(settings.seed, `round ${settings.number}`);
     this.#disk = new DiskWatch(settings.folder, (line) => this.#lines.push(line));
     const { seed, number, hasOutages } = settings;
-    const spaces = [...simSpaces.map(unspread), jobSpace, unspread(bankSpace)];
+    const spaces = [...simSpaces, jobSpace, bankSpace];
     this.#spaces = spaces;
     const sessionLeaseMs = hasOutages ? sessionLeaseMsDefault : sessionLeaseMsUsual;
     this.#sessionLeaseMs = sessionLeaseMs;
@@ -161,11 +160,11 @@ class Round {
     this.#disk.start();
     const client = await connect(this.#servers.url(), { name: 'judge' });
     this.#client = client;
-    for (const { name, rule, like, failuresMax: maxErrors } of this.#spaces) {
+    for (const { name, ordered, like, failuresMax: maxErrors } of this.#spaces) {
       const limit = maxErrors === undefined ? {} : { maxErrors };
       await client.admin.createSpace(name, like === undefined ? limit : { like });
-      if (rule?.ordered)
-        await client.space(name).define(rule.tag, { key: rule.fields, ordered: true });
+      if (ordered !== undefined)
+        await client.space(name).define(ordered.tag, { key: ordered.fields, ordered: true });
     }
     await openAccounts(client);
     if (this.#settings.nodes > 1) this.#leaders.start(client);

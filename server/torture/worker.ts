@@ -1,6 +1,7 @@
 /** One worker process: writes jobs, and does jobs of all processes with the SDK's workers. */
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Claim, type Client, type Results, TupletError, type Worker } from '@tuplet/client';
+import { isPinned } from '../sim/workload.ts';
 import { Prng } from '../test/prng.ts';
 import { endedBy } from './calls.ts';
 import { foundJson, templateOf, tupleOf, writtenJson } from './convert.ts';
@@ -8,7 +9,6 @@ import { jobKinds, jobSpace, jobsOf, resultOf } from './jobs.ts';
 import type { Journal } from './journal.ts';
 import { type ClientSettings, report, tell } from './messages.ts';
 import { ClaimRecorder } from './recorded-claim.ts';
-import { isPinned } from './spaces.ts';
 import { transfer } from './transfers.ts';
 
 /** Concurrent jobs of each kind in one process. */

@@ -2,7 +2,6 @@ import test from 'ava';
 import fc from 'fast-check';
 import { small, smallTuple, template } from '../../test/arbitrary.ts';
 import {
-  checkRouting,
   compileTemplate,
   encodeTemplate,
   encodeTuple,
@@ -16,17 +15,12 @@ import {
   type MatcherSpec,
   matchTuple,
   Routing,
-  type RoutingRule,
   Template,
   type TemplateSpec,
   type Value,
 } from '../index.ts';
 
-const rules: readonly RoutingRule[] = [
-  { tag: 'a', spread: 7, fields: [1] },
-  { tag: 1, spread: 4_096, fields: [2, 1] },
-];
-const routing = new Routing('jobs', rules);
+const routing = new Routing('jobs', [{ tags: ['a', 1] }]);
 const offsets = new FieldOffsets();
 
 function slotOf(fields: readonly Value[], by: Routing = routing): number {
@@ -47,28 +41,19 @@ const actual = (value: Value): MatcherSpec => ({ kind: 'actual', value });
 const any: MatcherSpec = { kind: 'any' };
 
 /** Semantics 6.4, implemented with BigInt and arrays. */
-function plainSlot(name: string, bucket: number, tag: Value): number {
-  const input = [...keyOf(name), ...keyOf(tag), bucket >> 8, bucket & 255];
+function plainSlot(name: string, tag: Value): number {
+  const input = [...keyOf(name), ...keyOf(tag), 0, 0];
   return Number(hash64(Uint8Array.from(input)) % 4_096n);
 }
 
-function plainBucket(values: readonly (Value | undefined)[], spread: number): number {
-  const input = values.flatMap((value) => (value === undefined ? [0] : [...keyOf(value)]));
-  return Number(hash64(Uint8Array.from(input)) % BigInt(spread));
-}
-
-test('§6 without a rule, the tag alone determines the slot, and equal tags share it [6.2, 6.4]', (t) => {
-  t.is(slotOf(['b', 1]), plainSlot('jobs', 0, 'b'));
+test('§6 the tag alone determines the slot, and equal tags share it [6.2, 6.4]', (t) => {
+  t.is(slotOf(['b', 1]), plainSlot('jobs', 'b'));
   t.is(slotOf(['b', 1]), slotOf(['b', 2, 3]));
   t.is(slotOf([2, 'x']), slotOf([new Float(2)]));
 });
 
-test('§6 a rule spreads a tag by its fields; a missing field hashes as a zero byte [6.3, 6.4]', (t) => {
-  t.is(slotOf(['a', 5]), plainSlot('jobs', plainBucket([5], 7), 'a'));
-  t.is(slotOf(['a']), plainSlot('jobs', plainBucket([undefined], 7), 'a'));
-  t.is(slotOf([new Float(1), 'x', 'y']), plainSlot('jobs', plainBucket(['y', 'x'], 4_096), 1));
-  const slots = new Set(Array.from({ length: 200 }, (_, i) => slotOf(['a', i])));
-  t.is(slots.size, 7);
+test('§6 the tags of a group have the slot of the first one [6.13]', (t) => {
+  for (const tag of ['a', 1, new Float(1)]) t.is(slotOf([tag]), plainSlot('jobs', 'a'));
 });
 
 test('§6 the routing name determines the slots [6.5]', (t) => {
@@ -84,14 +69,11 @@ test('§6 the routing name determines the slots [6.5]', (t) => {
   );
 });
 
-test('§6 a template is pinned if every hashed field has an actual value, or an `in` with one value [6.8]', (t) => {
+test('§6 a template is pinned if its tag is an actual value, or an `in` with one value [6.8]', (t) => {
   const pinned = { kind: 'pinned', slot: slotOf(['a', 5]) } as const;
   t.deepEqual(slotsOf([{ matchers: [actual('a'), actual(5)], rest: true }]), pinned);
-  const one: MatcherSpec = { kind: 'any-of', values: [5, new Float(5)] };
-  t.deepEqual(slotsOf([{ matchers: [actual('a'), one] }]), pinned);
-  const two: MatcherSpec = { kind: 'any-of', values: [5, 6] };
-  t.is(slotsOf([{ matchers: [actual('a'), two] }]).kind, 'slots');
-  t.deepEqual(slotsOf([{ matchers: [actual('a')] }]), { kind: 'pinned', slot: slotOf(['a']) });
+  const one: MatcherSpec = { kind: 'any-of', values: [1, new Float(1)] };
+  t.deepEqual(slotsOf([{ matchers: [one] }]), pinned);
 });
 
 test('§6 not, range, prefix, any and formal matchers never pin [6.9]', (t) => {
@@ -104,9 +86,6 @@ test('§6 not, range, prefix, any and formal matchers never pin [6.9]', (t) => {
   ];
   for (const matcher of open) {
     t.deepEqual(slotsOf([{ matchers: [matcher] }]), { kind: 'all' });
-    const spread = slotsOf([{ matchers: [actual('a'), matcher] }]);
-    const slots = Array.from({ length: 7 }, (_, bucket) => plainSlot('jobs', bucket, 'a'));
-    t.deepEqual(spread, { kind: 'slots', slots: [...new Set(slots)].sort((a, b) => a - b) });
   }
   t.deepEqual(slotsOf([{ matchers: [], rest: true }]), { kind: 'all' });
 });
@@ -134,20 +113,6 @@ test('§6 alternatives with different tags pin if their tags share a slot [6.8]'
   if (found === undefined) return t.fail('no two of 1,000 tags share a slot');
   const tags: MatcherSpec = { kind: 'any-of', values: found };
   t.deepEqual(slotsOf([{ matchers: [tags] }]), { kind: 'pinned', slot: slotOf([found[0]]) });
-  // Fields that route tuples of either tag cannot be changed in place.
-  const [one = '', other = ''] = found;
-  const by = new Routing('space', [{ tag: other, spread: 8, fields: [1] }]);
-  for (const [values, field, routes] of [
-    [[one, other], 1, true],
-    [[one, other], 2, false],
-    [[one], 1, false],
-    [[one], 0, true],
-  ] as const) {
-    const compiled = compileTemplate(
-      encodeTemplate([{ matchers: [{ kind: 'any-of', values }, actual(5), actual(5)] }]),
-    );
-    t.is(compiled instanceof Template && by.routesBy(compiled, field), routes);
-  }
 });
 
 test("§6 a matching tuple is always in one of the template's slots [6.10]", (t) => {
@@ -172,32 +137,6 @@ test("§6 a matching tuple is always in one of the template's slots [6.10]", (t)
   });
   fc.assert(property, { numRuns: 4_000 });
   t.true(matched > 1_000, `only ${matched} tuples matched`);
-});
-
-test('§6 routing rules beyond their limits are rejected', (t) => {
-  const rule = { tag: 'a', spread: 2, fields: [1] };
-  t.is(
-    checkRouting([rule, { ...rule, tag: 'b', spread: 4_096, fields: [1, 2, 3, 4, 5, 6, 7, 63] }]),
-    null,
-  );
-  const bad: readonly RoutingRule[] = [
-    { ...rule, spread: 1 },
-    { ...rule, spread: 4_097 },
-    { ...rule, spread: 2.5 },
-    { ...rule, fields: [] },
-    { ...rule, fields: [0] },
-    { ...rule, fields: [64] },
-    { ...rule, fields: [1, 1] },
-    { ...rule, fields: [1, 2, 3, 4, 5, 6, 7, 8, 9] },
-  ];
-  for (const one of bad) {
-    t.is(checkRouting([{ ...rule, tag: 'other' }, one])?.field, 'rules[1]');
-  }
-  const twice = checkRouting([
-    { ...rule, tag: 1 },
-    { ...rule, tag: new Float(1) },
-  ]);
-  t.is(twice?.reason, 'ROUTING_RULE');
 });
 
 test('§6 partitions own equal blocks of slots [6.6]', (t) => {

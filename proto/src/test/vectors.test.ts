@@ -22,8 +22,8 @@ import {
   encodeTuple,
   errorRows,
   isProblem,
-  type RoutingRule,
   Timestamp,
+  type Value,
 } from '../index.ts';
 
 type Case = { readonly [key: string]: Json };
@@ -150,14 +150,8 @@ test('§2 matches equal those of the reference matcher', (t) => {
   t.true(matches > rows.length / 4 && matches < (rows.length * 3) / 4);
 });
 
-function rulesOf(row: Case): readonly RoutingRule[] {
-  return (part(row, 'rules') as readonly Case[]).map((rule) => ({
-    tag: valueFromJson(part(rule, 'tag')),
-    moreTags:
-      'moreTags' in rule ? (part(rule, 'moreTags') as readonly Case[]).map(valueFromJson) : [],
-    spread: part(rule, 'spread') as number,
-    fields: part(rule, 'fields') as readonly number[],
-  }));
+function groupsOf(row: Case): readonly (readonly Value[])[] {
+  return (part(row, 'tagGroups') as readonly Case[][]).map((tags) => tags.map(valueFromJson));
 }
 
 test('§6 slots and pinning equal those of a second implementation [6.4, 6.8, 6.13, 6.14]', (t) => {
@@ -170,13 +164,13 @@ test('§6 slots and pinning equal those of a second implementation [6.4, 6.8, 6.
       continue;
     }
     if ('tuple' in row) {
-      const slot = naiveSlot(name, rulesOf(row), tupleFromJson(part(row, 'tuple')));
+      const slot = naiveSlot(name, groupsOf(row), tupleFromJson(part(row, 'tuple')));
       t.is(slot, part(row, 'slot') as number);
       t.deepEqual(part(row, 'partitions'), { 16: slot >> 8, 256: slot >> 4 });
       continue;
     }
     const template = templateFromJson(part(row, 'template'));
-    const { pinned, slots } = naiveSlots(name, rulesOf(row), template);
+    const { pinned, slots } = naiveSlots(name, groupsOf(row), template);
     t.deepEqual(
       { pinned, slots },
       { pinned: part(row, 'pinned') === true, slots: part(row, 'slots') as number[] | 'all' },

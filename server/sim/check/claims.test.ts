@@ -4,7 +4,7 @@ import type { ArgumentsJson, EventKindJson, FoundJson } from './history.ts';
 import { any, Story } from './testing-story.ts';
 import type { TupleJson } from './values.ts';
 
-const spaces = [{ name: 's', rule: { tag: 'a', fields: [], ordered: true }, failuresMax: 2 }];
+const spaces = [{ name: 's', ordered: { tag: 'a', fields: [] }, failuresMax: 2 }];
 
 /** Workers of a space in which all tuples tagged `a` are one ordered group. */
 class Shift extends Story {

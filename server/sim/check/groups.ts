@@ -15,9 +15,9 @@ import type { TupleJson } from './values.ts';
 
 /** The group of a tuple. Undefined if it has none. */
 export function orderedKeyOf(space: SpaceJson | undefined, tuple: TupleJson): string | undefined {
-  const rule = space?.rule;
-  if (rule?.ordered !== true || tuple[0] !== rule.tag) return undefined;
-  return JSON.stringify([space?.name, ...rule.fields.map((field) => tuple[field])]);
+  const ordered = space?.ordered;
+  if (ordered === undefined || tuple[0] !== ordered.tag) return undefined;
+  return JSON.stringify([space?.name, ...ordered.fields.map((field) => tuple[field])]);
 }
 
 /**

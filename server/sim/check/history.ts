@@ -141,9 +141,8 @@ export interface TakeLimitJson {
 /** The settings of a space that checkers need. */
 export interface SpaceJson {
   readonly name: string;
-  readonly rule?:
-    | { readonly tag: string; readonly fields: readonly number[]; readonly ordered?: boolean }
-    | undefined;
+  /** An ordered tag, and the fields of its key. */
+  readonly ordered?: { readonly tag: string; readonly fields: readonly number[] };
   /** Failures after which a tuple is dead. */
   readonly failuresMax?: number | undefined;
   readonly takeLimit?: TakeLimitJson | undefined;

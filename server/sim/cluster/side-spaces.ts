@@ -74,7 +74,7 @@ export class SideSpaces {
 
   #create(space: SideSpace, node: ClusterNode): void {
     const { name } = space;
-    const settings = { rules: [], like: undefined, tupleBytesMax };
+    const settings = { like: undefined, tupleBytesMax };
     const command = { kind: 'create-space', name, settings, ...this.#requestId() } as const;
     this.#cluster.meshOf(node)?.change(command, (outcome) => {
       if (this.#isSure(space, outcome)) this.#created(space, node, outcome);

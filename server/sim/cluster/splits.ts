@@ -1,4 +1,5 @@
 /** An operator who splits partitions, and the faults that are aimed at the steps of a split. */
+
 import { fieldPaths } from '@tuplet/proto';
 import type { GroupId, PartitionId } from '../../src/base/ids.ts';
 import { plainDefinition } from '../../src/core/partition/definitions/definition.ts';
@@ -10,21 +11,22 @@ import { Prng } from '../../test/prng.ts';
 import type { SimGateway } from '../gateway.ts';
 import { strikeNode } from '../partition/faults.ts';
 import type { ClusterWorld } from '../partition/world.ts';
+import { accountTags } from '../workload.ts';
 import type { MeshCluster } from './mesh-cluster.ts';
 
 /** How long the work continues after the last split, in ms. */
 const afterLastMs = 1_500;
 
-/** The tags that get their second field as their key, unless an older version has spread them. */
+/** The tags that get their second field as their key. */
 const keyedTags = [
   { name: 'plain', tags: ['job'] },
   { name: 'plain', tags: ['lock'] },
   { name: 'plain', tags: ['count'] },
   { name: 'plain', tags: ['res'] },
   { name: 'jobs', tags: ['chore'] },
-  { name: 'bank', tags: ['account'] },
+  ...accountTags.map((tag) => ({ name: 'bank', tags: [tag] })),
   { name: 'workflows', tags: ['flow', 'rush', 'signal'] },
-  { name: 'work', tags: ['spread'] },
+  { name: 'work', tags: ['keyed'] },
 ] as const;
 
 /** What runs with splits must reach. The names of spaces follow "between keys of". */

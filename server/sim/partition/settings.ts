@@ -77,7 +77,7 @@ export interface ClusterSettings {
   /** The number of splits after which a run ends, and the average time between two attempts. */
   readonly splitsMax: number;
   readonly splitEveryMs: number;
-  /** Whether tags have definitions with keys instead of the rules of older versions, so that they can split. */
+  /** Whether tags have definitions with keys, so that they can split. */
   readonly hasKeys: boolean;
   readonly faultEveryMs: number;
   readonly faults: Readonly<Record<ClusterFaultKind, number>>;

@@ -19,7 +19,7 @@ import { Shop } from '../shop/shop.ts';
 import { noSpilling, spillingOf } from '../spilling.ts';
 import { Tap } from '../tap.ts';
 import { PathWatch } from '../watch.ts';
-import { allSpaces, bankSpace, settingsIn, spaceSettingsOf } from '../workload.ts';
+import { allSpaces, spaceSettingsOf } from '../workload.ts';
 import type { Changes } from './changes.ts';
 import { Cluster } from './cluster.ts';
 import type { ClusterNode } from './cluster-node.ts';
@@ -317,7 +317,7 @@ export class ClusterWorld {
     }
     for (let each = 0; each < base.clients; each++) this.crowd.addClient();
     for (let each = 0; each < callers; each++) this.crowd.addCaller();
-    this.crowd.addWorkers();
+    this.crowd.addWorkers(() => this.#gateways.all);
     if (this.settings.hasShop) this.#shop.open();
     const isStill =
       this.#isMeshed ||
@@ -363,8 +363,7 @@ export class ClusterWorld {
       if (host.map.cluster.space(name) !== undefined) continue;
       const { doneBlockBytes } =
         this.#meshed === undefined ? spillingOf(this.settings.base.seed) : noSpilling;
-      const spread = spaceSettingsOf(space, doneBlockBytes !== undefined);
-      const settings = space === bankSpace ? settingsIn(this.settings, spread) : spread;
+      const settings = spaceSettingsOf(space, doneBlockBytes !== undefined);
       host.map.change({ kind: 'create-space', name, settings }, () => undefined);
       break;
     }

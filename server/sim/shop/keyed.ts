@@ -54,7 +54,7 @@ export class Keyed {
     if (map === undefined) return false;
     if (map.cluster.space(space.name) === undefined) {
       const sizes = { tupleBytesMax: 65_536, failuresMax: 3, quotas: undefined };
-      const settings = { rules: [], tagGroups: [{ tags: jobTags }], like: undefined, ...sizes };
+      const settings = { tagGroups: [{ tags: jobTags }], like: undefined, ...sizes };
       map.change({ kind: 'create-space', name: space.name, settings }, () => undefined);
       return false;
     }

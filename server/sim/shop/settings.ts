@@ -91,12 +91,8 @@ export function shopSettingsOf({ hasHistory, isTight }: ShopOptions): SpaceSetti
     ...(hasHistory && { keepDoneMs: isTight ? 3_000 : 30 * 86_400_000 }),
     ...(isTight && { readerBytesMax: 2 ** 16 }),
   };
-  // Only the rules of older versions put a tag into several partitions.
-  const rules = [
-    { tag: 'mail', moreTags: ['text'], spread: 4, fields: [1] },
-    { tag: 'task', spread: 4, fields: [1] },
-  ];
-  return { rules, like: undefined, tupleBytesMax: 65_536, failuresMax, quotas };
+  const tagGroups = [{ tags: ['mail', 'text'] }];
+  return { tagGroups, like: undefined, tupleBytesMax: 65_536, failuresMax, quotas };
 }
 
 /** What runs with a shop must reach. */

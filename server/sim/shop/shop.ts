@@ -14,7 +14,6 @@ import type { SimGateway } from '../gateway.ts';
 import type { RunRecord, Seen } from '../run-record.ts';
 import type { Scheduler } from '../scheduler.ts';
 import { endText, type Tap } from '../tap.ts';
-import { settingsIn } from '../workload.ts';
 import { Books, fieldsOf } from './books.ts';
 import { checkShop } from './checkers.ts';
 import { Keyed } from './keyed.ts';
@@ -53,7 +52,7 @@ export interface ShopPlace {
   readonly leaderOf: (group: number) => PartitionHost | undefined;
   /** Undefined while a partition has no leader. */
   readonly seen: () => Seen | undefined;
-  /** Whether tags can split by key. Default: some are spread by the rules of an older version. */
+  /** Whether tags can split by key. */
   readonly hasKeys?: boolean;
 }
 
@@ -166,7 +165,7 @@ export class Shop {
       this.#place.tap.learn(map.cluster);
       return true;
     }
-    const settings = settingsIn(this.#place, shopSettingsOf(this.#options));
+    const settings = shopSettingsOf(this.#options);
     map.change({ kind: 'create-space', name: shopName, settings }, (outcome) => {
       if (outcome.kind === 'rejected' && outcome.problem.reason === 'REQUEST_INVALID')
         this.#place.record.say('invariant', `the shop is invalid: ${outcome.problem.message}`);

@@ -2,14 +2,13 @@
 import { decodeTuple, encodeTuple } from '@tuplet/proto';
 import { Prng } from '../../test/prng.ts';
 import { workerName } from '../gateway.ts';
-import { settingsIn } from '../workload.ts';
 import type { ShopPlace } from './shop.ts';
 import { SimWorker } from './worker.ts';
 import { WorkerBooks, workSpace } from './worker-books.ts';
 import type { ShopClients } from './workflows.ts';
 
 /** The tag of each worker. A job is `[tag, number]`, and its result `['done', number]`. */
-const tags = ['spread', 'spread', 'pinned'] as const;
+const tags = ['keyed', 'keyed', 'pinned'] as const;
 /** How much longer than other clients the workers can need for their backlog, in ms. */
 const settleMsMax = 300_000;
 
@@ -46,9 +45,8 @@ export class Workers {
       this.#place.tap.learn(map.cluster);
       return true;
     }
-    const rules = [{ tag: 'spread', spread: 64, fields: [1] }];
     const sizes = { tupleBytesMax: 65_536, failuresMax: 100 };
-    const settings = settingsIn(this.#place, { rules, like: undefined, ...sizes });
+    const settings = { like: undefined, ...sizes };
     map?.change({ kind: 'create-space', name: workSpace.name, settings }, () => undefined);
     return false;
   }

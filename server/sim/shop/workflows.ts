@@ -8,7 +8,6 @@ import type { JobChange } from '../../src/schema/gen/log.ts';
 import { namesTupleState } from '../../src/schema/gen/results.ts';
 import { Prng } from '../../test/prng.ts';
 import type { Seen } from '../run-record.ts';
-import { settingsIn } from '../workload.ts';
 import type { ShopPlace } from './shop.ts';
 import {
   type AskedSweep,
@@ -58,9 +57,9 @@ export class Workflows {
       this.#place.tap.learn(map.cluster);
       return true;
     }
-    const rules = [{ tag: 'flow', moreTags: ['rush', 'signal'], spread: 64, fields: [1] }];
+    const tagGroups = [{ tags: ['flow', 'rush', 'signal'] }];
     const sizes = { tupleBytesMax: 65_536, failuresMax: 3 };
-    const settings = settingsIn(this.#place, { rules, like: undefined, ...sizes });
+    const settings = { tagGroups, like: undefined, ...sizes };
     map?.change({ kind: 'create-space', name: space.name, settings }, () => undefined);
     return false;
   }

@@ -10,11 +10,8 @@ const mebibyte = 1024 * kibibyte;
 
 /** Maximum length of the name of a space or session, and of a cluster id, in bytes. */
 export const nameBytesMax = 128;
-/**
- * Maximum number of routing rules per space (semantics 6.1). Every router keeps all of them in
- * memory.
- */
-export const routingRulesMax = 64;
+/** Maximum number of tags in a definition, and in all groups of a space. Every router keeps those in memory. */
+export const tagsMax = 64;
 /** Maximum size of a tag in a definition or a group, in bytes. Writes are compared with these tags. */
 export const tagBytesMax = 1_024;
 /**

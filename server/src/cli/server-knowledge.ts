@@ -12,7 +12,7 @@ import { decodeCursor } from '../node/notify/cursor.ts';
 /** `tuplet apply` checks the whole file before it changes anything. */
 export const serverChecks: ServerChecks = {
   space: (name, settings) =>
-    (spaceNameProblem(name, 'name') ?? spaceSettingsProblem({ ...settings, rules: [] }))?.message,
+    (spaceNameProblem(name, 'name') ?? spaceSettingsProblem(settings))?.message,
   definition: ({ key = [], weights = {}, priority = '', ...others }) => {
     const message = Definition.encode({
       ...others,

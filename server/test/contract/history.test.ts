@@ -12,8 +12,7 @@ import type { TestNode } from '../../src/testing.ts';
 import { failureOf } from '../gateway/client.ts';
 import { startSecured } from '../gateway/secured.ts';
 import { runCommand } from '../process/command.ts';
-import { advanceUntil, type House, startHouse } from './house.ts';
-import { createOldSpace } from './old-spaces.ts';
+import { advanceUntil, type House, splitTag, startHouse } from './house.ts';
 
 const { searchHistory } = contract.HistoryService.methods;
 const orders = ['order', f.int, f.rest] as const;
@@ -24,11 +23,11 @@ async function startShop(t: ExecutionContext, more: object = {}): Promise<House 
   return { ...house, shop: house.client.space('shop') };
 }
 
-/** Its orders are in all partitions. */
+/** Its orders are in four partitions. */
 async function startSpreadShop(t: ExecutionContext): Promise<House & { shop: Space }> {
   const house = await startHouse(t, { partitions: 4 });
-  const rules = [{ tag: 'order', spread: 64, fields: [1] }];
-  await createOldSpace(house.client, 'shop', { rules });
+  await house.client.admin.createSpace('shop');
+  await splitTag(house.client, 'shop', 'order');
   await house.client.admin.setSpaceQuotas('shop', { keepDone: '30d' });
   return { ...house, shop: house.client.space('shop') };
 }

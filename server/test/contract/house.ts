@@ -1,6 +1,6 @@
 /** The fixture of the API tests: a node in this process, the SDK, and a bare gRPC client. */
 import { setTimeout as pause } from 'node:timers/promises';
-import { type Client, type ConnectOptions, connect, type Space } from '@tuplet/client';
+import { type Client, type ConnectOptions, connect, t as formal, type Space } from '@tuplet/client';
 import * as contract from '@tuplet/proto/contract';
 import type { ExecutionContext } from 'ava';
 import { startTestNode, type TestNode, type TestNodeOptions } from '../../src/testing.ts';
@@ -57,6 +57,24 @@ export async function startHouse(
   if (options.disk === undefined) await client.admin.createSpace(jobs.name);
   const space = client.space(jobs.name);
   return { node, client, space, bare: bareClient(), bareClient, sdkClient };
+}
+
+/**
+ * Defines a tag with its second field as the key, and splits it into four partitions. Leaves no
+ * tuples.
+ */
+export async function splitTag(
+  client: Client,
+  name: string,
+  tag: string,
+  options: { readonly fair?: boolean } = {},
+): Promise<void> {
+  const space = client.space(name);
+  await space.define(tag, { key: 1, ...options });
+  await space.writeMany(Array.from({ length: 100 }, (_, key) => [tag, key]));
+  for (let splits = 0; splits < 3; splits += 1)
+    await client.admin.splitPartition({ space: name, tag });
+  await space.cancel([tag, formal.int]);
 }
 
 /**

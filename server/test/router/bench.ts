@@ -18,7 +18,6 @@ import { type Partitions, Router, type RouterLimits } from '../../src/node/route
 import type { FromLeader, ToLeader } from '../../src/schema/gen/coordination.ts';
 import type { SpaceRecord } from '../../src/schema/gen/map.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
-import { levels } from '../../src/schema/levels.ts';
 
 /** A clock that only tests advance; `soon` waits for `turn`. */
 export class HandClock implements Clock {
@@ -86,9 +85,8 @@ export interface Sent {
 export const space: SpaceRecord = {
   id: 1 as SpaceId,
   name: 'jobs',
-  settings: { rules: [], like: undefined, tupleBytesMax: 1_048_576 },
+  settings: { like: undefined, tupleBytesMax: 1_048_576 },
   routingName: 'jobs',
-  rules: [],
   createdAtMs: 0 as TimestampMs,
 };
 
@@ -205,7 +203,6 @@ export class RouterBench {
     const bench = this;
     return {
       map: {
-        level: levels.levelMax,
         partitions: count,
         initialPartitions: count,
         splits: [],

@@ -5,12 +5,11 @@ import { t as formal, PreparedTemplate } from '../../tuples/template.ts';
 import { Placement } from '../placement.ts';
 import { tupleBytes } from '../request-fields.ts';
 
-const rules = [{ tag: 'job', spread: 64, fields: [1] }];
-const placement = new Placement(new Layout({ id: 1, routing: new Routing('jobs', rules) }, 16, []));
+const placement = new Placement(new Layout({ id: 1, routing: new Routing('jobs') }, 16, []));
 const pinned = new PreparedTemplate(['job', 7, formal.any]).encode();
-const open = new PreparedTemplate(['job', formal.any, formal.any]).encode();
+const open = new PreparedTemplate([formal.any, formal.any, formal.any]).encode();
 const tuple = tupleBytes(['job', 7, 'x']);
-const other = tupleBytes(['job', 8, 'x']);
+const other = tupleBytes(['other', 8, 'x']);
 const idOf11 = 11 * 2 ** 44 + 5;
 
 const placeOf = (request: CallRequestInit): number => placement.partitionOf(request);

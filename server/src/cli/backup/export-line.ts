@@ -8,7 +8,7 @@ import {
   Timestamp,
   type Writable,
 } from '@tuplet/client';
-import { decodeTuple, decodeValue, limits, tagsOfRule, type Value } from '@tuplet/proto';
+import { decodeTuple, decodeValue, limits, type Value } from '@tuplet/proto';
 import { togetherToJson, valueFromJson, valueToJson } from '@tuplet/tools/value-json';
 import { optionsOf } from '../../core/partition/definitions/definition.ts';
 import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';
@@ -38,7 +38,7 @@ const bounds = { tupleBytesMax: limits.storedBytesMax };
 /** The lines of spaces. A space that was created like another one comes after it. */
 export function spaceLines(spaces: ClusterMapState['spaces']): string[] {
   const ids = new Map<string | undefined, number>(spaces.map(({ name, id }) => [name, id]));
-  return spaces.map(({ name, id, settings, rules }) => {
+  return spaces.map(({ name, id, settings }) => {
     // The original space may have been dropped and its name reused. Only an older space can be the
     // original.
     const like = (ids.get(settings.like) ?? id) < id ? settings.like : undefined;
@@ -46,7 +46,7 @@ export function spaceLines(spaces: ClusterMapState['spaces']): string[] {
       space: name,
       // Write out what is together if the original space was dropped.
       ...(like === undefined
-        ? { together: togetherToJson(settings.together ?? groupsOf(rules)) }
+        ? { together: togetherToJson(settings.together ?? groupsOf(settings)) }
         : { like }),
       tupleBytesMax: settings.tupleBytesMax,
       maxErrors: settings.failuresMax,
@@ -61,8 +61,10 @@ export function spaceLines(spaces: ClusterMapState['spaces']): string[] {
 }
 
 /** The tags that are together. False if there are none. */
-function groupsOf(rules: SpaceRecord['rules']): false | readonly (readonly Value[])[] {
-  const groups = rules.map(tagsOfRule).filter((tags) => tags.length > 1);
+function groupsOf({
+  tagGroups = [],
+}: SpaceRecord['settings']): false | readonly (readonly Value[])[] {
+  const groups = tagGroups.map(({ tags }) => tags);
   return groups.length > 0 && groups;
 }
 

@@ -50,7 +50,7 @@ const backUpCluster = withClient(
   async ({ client, signal, progress, format, show }, folder: string, given: BackupOptions) => {
     // Loaded here, so that the other commands start faster.
     const { writeBackup } = await import('../backup/write-backup.ts');
-    const { readCluster } = await import('../backup/read-cluster.ts');
+    const { checkClusterFormat, readCluster } = await import('../backup/read-cluster.ts');
     const options = {
       folder: resolve(folder),
       signal,
@@ -58,6 +58,7 @@ const backUpCluster = withClient(
       onGroup: groupNotifier(format),
     };
     const onLoss = lossHandler(given, 'the cluster', 'keep your earlier backups');
+    await checkClusterFormat(client, signal);
     const manifest = await writeBackup(
       (reader) => readCluster(client, { ...reader, onLoss }),
       options,

@@ -51,6 +51,8 @@ ${examples('export all.ndjson', "export orders.ndjson 'order,...' --only shop")}
         const { exportCluster } = await import('../backup/export-file.ts');
         const { signal, progress, format } = session;
         const file = resolve(path);
+        const { checkClusterFormat } = await import('../backup/read-cluster.ts');
+        await checkClusterFormat(session.client, signal);
         let read = 0;
         const tuples = await exportCluster(session.client, {
           file,

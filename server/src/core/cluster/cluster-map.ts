@@ -44,22 +44,19 @@ import { isPresent, type NodeOutcome, Nodes, nodeProblem } from './nodes.ts';
 import { partitionIds } from './partition-ids.ts';
 import { isMoving, mapGroup, Placements } from './placements.ts';
 import {
-  fairProblem,
   historyProblem,
   readerBytesProblem,
-  rulesBytes,
   spaceNameProblem,
   spaceSettingsProblem,
-  takeLimitsProblem,
+  tagGroupsBytes,
   withHistoryOf,
 } from './space-checks.ts';
 
 /**
- * Maximum size of the routing rules of all spaces together, in bytes. The map stores them twice,
- * and a restore must write the whole map with one log entry. This is enough for about 17 short
- * rules in each of 4,096 spaces.
+ * Maximum size of the groups of tags of all spaces together, in bytes. A restore must write the whole
+ * map with one log entry.
  */
-const spaceRulesBytesMax = 768 * 1_024;
+const tagGroupsBytesMax = 768 * 1_024;
 
 const defaultSpaceName = 'default';
 
@@ -108,8 +105,8 @@ export class ClusterMap {
   #placementVersion = 0;
   /** Computed when needed. */
   #quotas: ReadonlyMap<SpaceId, SpaceQuotas> | undefined;
-  /** Size of the rules of all existing spaces, in bytes. */
-  #rulesBytes = 0;
+  /** Size of the groups of tags of all existing spaces, in bytes. */
+  #tagGroupsBytes = 0;
 
   /**
    * Creates the map from a snapshot. Without one, creates the map of a cluster that does not exist
@@ -126,7 +123,7 @@ export class ClusterMap {
     this.#pendingSplit = pendingSplit;
     this.#now = { ...plain, access: plain.access };
     for (const each of [this.#byName, this.#byId, this.#dropped]) each.clear();
-    this.#rulesBytes = 0;
+    this.#tagGroupsBytes = 0;
     this.#quotas = undefined;
     for (const space of spaces) this.#add(space);
     for (const space of dropped) this.#dropped.set(space.id, space);
@@ -443,7 +440,7 @@ export class ClusterMap {
   /** The stored result of a repeated request, if any. */
   #resultOf(command: CreateSpaceCommand | DropMapSpaceCommand): MapOutcome | undefined {
     const result = this.#results.of(command);
-    // The rules are not in the stored result, so add them.
+    // The groups of tags are not in the stored result, so add them.
     const space = this.#byId.get(result?.space.id as SpaceId);
     return result === undefined || space === undefined ? result : { ...result, space };
   }
@@ -478,32 +475,14 @@ export class ClusterMap {
     const space = this.#byName.get(name);
     if (space === undefined) return noSpace(name);
     const merged = mergeQuotas(space.settings.quotas, command);
-    if (merged !== undefined && 'reason' in merged) return { kind: 'rejected', problem: merged };
     const quotas = withHistoryOf(space.settings.quotas, merged);
     const changed = { ...space, settings: { ...space.settings, quotas } };
-    const growth = rulesBytes(changed) - rulesBytes(space);
-    const problem =
-      this.#limitsProblem(quotas, space, 'quotas') ??
-      (growth > 0 ? this.#sizeProblem(growth, 'quotas') : undefined);
+    const problem = quotasProblem(quotas, 'quotas');
     if (problem !== undefined) return { kind: 'rejected', problem };
     this.#quotas = undefined;
-    this.#rulesBytes += growth;
     this.#byName.set(name, changed);
     this.#byId.set(space.id, changed);
     return { kind: 'done' };
-  }
-
-  #limitsProblem(
-    quotas: SpaceQuotas | undefined,
-    space: Pick<SpaceRecord, 'settings' | 'rules'>,
-    field: string,
-  ): MapProblem | undefined {
-    return (
-      takeLimitsProblem(quotas, space, field) ??
-      fairProblem(quotas, field) ??
-      readerBytesProblem(quotas, field) ??
-      historyProblem(quotas, field)
-    );
   }
 
   #setLevel({ level, held }: SetLevelCommand): MapOutcome {
@@ -585,7 +564,7 @@ export class ClusterMap {
       quotas: undefined,
       together: undefined,
     };
-    const settings = { rules: [], tagGroups: [], tupleBytesMax, ...unset };
+    const settings = { tagGroups: [], tupleBytesMax, ...unset };
     return this.#create({ kind: 'create-space', name: defaultSpaceName, settings });
   }
 
@@ -594,13 +573,13 @@ export class ClusterMap {
     const problem = this.#createProblem({ kind: 'create-space', name, settings });
     if (problem !== undefined) return { kind: 'rejected', problem };
     const model = settings.like === undefined ? undefined : this.#byName.get(settings.like);
+    const { together, tagGroups = [] } = model?.settings ?? settings;
     const space: SpaceRecord = {
       id: this.#now.nextSpaceId,
       name,
-      settings: model?.settings.together ? { ...settings, together: true } : settings,
+      settings: { ...settings, together, tagGroups },
       // Copy the routing name of the other space. That space can then be dropped.
       routingName: model === undefined ? name : model.routingName,
-      rules: model === undefined ? rulesOf(settings) : model.rules,
       createdAtMs: this.#now.timestampMs,
     };
     this.#now.nextSpaceId = (this.#now.nextSpaceId + 1) as SpaceId;
@@ -630,17 +609,18 @@ export class ClusterMap {
       const message = `the cluster has reached its limit of ${spacesMax} spaces, including those that are being dropped`;
       return { reason: 'SPACES_EXHAUSTED', field: 'name', message, limit: spacesMax };
     }
-    const rules = like === undefined ? rulesOf(settings) : (this.#byName.get(like)?.rules ?? []);
-    const badLimit = this.#limitsProblem(settings.quotas, { settings, rules }, 'settings.quotas');
-    if (badLimit !== undefined) return badLimit;
-    return this.#sizeProblem(rulesBytes({ settings, rules }), 'settings.rules');
-  }
-
-  #sizeProblem(moreBytes: number, field: string): MapProblem | undefined {
-    const bytes = this.#rulesBytes + moreBytes;
-    if (bytes <= spaceRulesBytesMax) return undefined;
-    const message = `the groups of tags of all spaces would have ${bytes} bytes, limit ${spaceRulesBytesMax}`;
-    return { reason: 'SPACES_EXHAUSTED', field, message, limit: spaceRulesBytesMax };
+    const badQuota = quotasProblem(settings.quotas, 'settings.quotas');
+    if (badQuota !== undefined) return badQuota;
+    const model = like === undefined ? undefined : this.#byName.get(like);
+    const bytes = this.#tagGroupsBytes + tagGroupsBytes(model?.settings ?? settings);
+    if (bytes <= tagGroupsBytesMax) return undefined;
+    const message = `the groups of tags of all spaces would have ${bytes} bytes, limit ${tagGroupsBytesMax}`;
+    return {
+      reason: 'SPACES_EXHAUSTED',
+      field: 'settings.tag_groups',
+      message,
+      limit: tagGroupsBytesMax,
+    };
   }
 
   #drop(name: string): MapOutcome {
@@ -649,7 +629,7 @@ export class ClusterMap {
     this.#byName.delete(name);
     this.#byId.delete(space.id);
     this.#quotas = undefined;
-    this.#rulesBytes -= rulesBytes(space);
+    this.#tagGroupsBytes -= tagGroupsBytes(space.settings);
     this.#dropped.set(space.id, { id: space.id, name });
     this.#now.epoch += 1;
     return { kind: 'dropped', space, epoch: this.#now.epoch };
@@ -660,19 +640,12 @@ export class ClusterMap {
     this.#byName.set(space.name, space);
     this.#byId.set(space.id, space);
     this.#quotas = undefined;
-    this.#rulesBytes += rulesBytes(space);
+    this.#tagGroupsBytes += tagGroupsBytes(space.settings);
   }
 }
 
-/** A group of tags is routed like a rule that spreads them over one slot. */
-function rulesOf({ rules, tagGroups = [] }: SpaceRecord['settings']): SpaceRecord['rules'] {
-  const groups = tagGroups.map(({ tags: [tag = null, ...moreTags] }) => ({
-    tag,
-    moreTags,
-    spread: 1,
-    fields: [],
-  }));
-  return [...rules, ...groups];
+function quotasProblem(quotas: SpaceQuotas | undefined, field: string): MapProblem | undefined {
+  return readerBytesProblem(quotas, field) ?? historyProblem(quotas, field);
 }
 
 function busy(why: string): MapProblem {

@@ -39,7 +39,7 @@ export class MapResults {
   }
 
   /**
-   * Stores a result without the space's rules, which can be long. The map has the whole space while
+   * Stores a result without the groups of tags, which can be long. The map has the whole space while
    * it exists. After that, nothing of it must need a higher level.
    */
   keep(result: MapResult): void {
@@ -47,12 +47,11 @@ export class MapResults {
     const { tuplesMax, bytesMax, writeRateMax } = space.settings.quotas ?? noQuotas;
     const settings = {
       ...space.settings,
-      rules: [],
       tagGroups: [],
       together: undefined,
       quotas: space.settings.quotas && { tuplesMax, bytesMax, writeRateMax },
     };
-    this.#results.set(keyOf(result), { ...result, space: { ...space, settings, rules: [] } });
+    this.#results.set(keyOf(result), { ...result, space: { ...space, settings } });
     if (this.#results.size <= mapResultsMax) return;
     const [oldest] = this.#results.keys();
     if (oldest !== undefined) this.#results.delete(oldest);

@@ -14,7 +14,6 @@ import {
   isProblem,
   limits,
   matchTuple,
-  Routing,
   StoredTag,
   type Template,
   Timestamp,
@@ -25,6 +24,7 @@ import { assert } from '../../base/assert.ts';
 import type { PartitionId, Slot } from '../../base/ids.ts';
 import type { NewTuple, ReaderOptions } from '../../schema/gen/log.ts';
 import type { SpaceRecord } from '../../schema/gen/map.ts';
+import { routingOf } from '../cluster/space-checks.ts';
 import { decodeEvent, tuplesIn } from '../partition/events/event-codec.ts';
 import type { SpaceEvent } from '../partition/events/event-log.ts';
 
@@ -35,8 +35,8 @@ const timestampMsMax = 9_200_000_000_000;
 const nullField = encodeTuple([null], limits);
 
 /** The slot of all these tuples in a space. */
-export function eventSlot({ routingName, rules, settings }: SpaceRecord): Slot {
-  return new Routing(routingName, rules, settings.together).slotsOfTag(eventTag)[0] as Slot;
+export function eventSlot(space: SpaceRecord): Slot {
+  return routingOf(space).slotOfTag(eventTag) as Slot;
 }
 
 /** Makes the tuples of one reader, for the events of one partition. */

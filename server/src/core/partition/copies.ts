@@ -6,7 +6,6 @@
 import type { SpaceId } from '../../base/ids.ts';
 import type { NewTuple, Original } from '../../schema/gen/log.ts';
 import type { WrittenTuple } from '../../schema/gen/results.ts';
-import { featureLevels } from '../../schema/levels.ts';
 import { upsert } from './definitions/keyed-changes.ts';
 import { finite } from './jobs/described.ts';
 import { type Job, noJob } from './jobs/job.ts';
@@ -43,7 +42,7 @@ export function writeCopy(
     state.eventLog.add('replaced', state, row, old);
   }
   const job = { ...jobOf(original), origin: jobs.of(row).origin, newer: jobs.of(row).newer };
-  jobs.set(row, state.level < featureLevels.jobLife ? job : withoutOldSteps(job));
+  jobs.set(row, withoutOldSteps(job));
   if (original.isDead) {
     if (tuples.rows.state(row) !== 'dead') makeDead(state, row);
   } else {

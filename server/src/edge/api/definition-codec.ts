@@ -17,7 +17,7 @@ import {
   valueText,
 } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
-import { routingRulesMax, sortKeyBytesMax, tagBytesMax } from '../../base/limits.ts';
+import { sortKeyBytesMax, tagBytesMax, tagsMax } from '../../base/limits.ts';
 import { isLimit } from '../../core/partition/definitions/definition.ts';
 import type { Order, Position } from '../../schema/gen/coordination.ts';
 import type { Definition, Limit, Weight } from '../../schema/gen/log.ts';
@@ -63,7 +63,7 @@ export function positionOf(cursor: string, order: Order | undefined): Position |
 /** Decodes tags that definitions and groups can name. Throws RejectedError. */
 export function tagsOf(encoded: readonly Uint8Array[], field: string): readonly Value[] {
   const fail = (message: string): never => reject('REQUEST_INVALID', field, message);
-  checkLength(field, encoded.length, [1, routingRulesMax], 'tags');
+  checkLength(field, encoded.length, [1, tagsMax], 'tags');
   const names = new Set<string>();
   return encoded.map((bytes) => {
     if (bytes.length > tagBytesMax) fail(`a tag has ${bytes.length} bytes, limit ${tagBytesMax}`);

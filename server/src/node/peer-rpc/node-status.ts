@@ -28,6 +28,7 @@ export function nodeStatus(
 
 const unknownHealth: NodeHealth = {
   uptimeMs: 0,
+  busyMs: 0,
   memoryUsedBytes: 0,
   memoryLimitBytes: 0,
   diskAvailableBytes: 0,

@@ -32,7 +32,7 @@ import {
 } from '../../base/ids.ts';
 import { holdersOfClaim, holdersOfTuple } from '../../core/cluster/lineage.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
-import { keysOf, routingOf, spaceNameProblem } from '../../core/cluster/space-checks.ts';
+import { routingOf, spaceNameProblem } from '../../core/cluster/space-checks.ts';
 import { templates } from '../../schema/fields.ts';
 import type { ClaimKey, NewTuple } from '../../schema/gen/log.ts';
 import type { Cut, SpaceRecord, Split } from '../../schema/gen/map.ts';
@@ -71,7 +71,7 @@ export interface PlacedTuple {
   readonly tuple: NewTuple;
 }
 
-/** A space in one layout of the partitions, with its compiled routing rules. */
+/** A space in one layout of the partitions, with its compiled routing. */
 export class RoutedSpace {
   readonly id: SpaceId;
   readonly record: SpaceRecord;
@@ -196,19 +196,12 @@ export class RoutedSpace {
 
   /** Whether two tags are sure to stay in the same slot. */
   areTogether(one: Value, other: Value): boolean {
-    const rule = this.#ruleOf(one);
+    const { together = false, tagGroups = [] } = this.record.settings;
+    const wanted = [one, other].map(identityOfValue);
     return (
-      this.record.settings.together === true || (rule !== undefined && rule === this.#ruleOf(other))
+      together ||
+      tagGroups.some(({ tags }) => wanted.every((tag) => tags.map(identityOfValue).includes(tag)))
     );
-  }
-
-  /** The fields by which a version up to 0.12.0 has spread a tag over several slots. Usually none. */
-  spreadFields(tag: Value): readonly number[] {
-    return this.record.settings.together ? [] : (this.#ruleOf(tag)?.fields ?? []);
-  }
-
-  #ruleOf(tag: Value): SpaceRecord['rules'][number] | undefined {
-    return this.record.rules.find((rule) => keysOf(rule).includes(identityOfValue(tag)));
   }
 
   /** Y5: the partitions that can have a tuple, or why there are none. `field` names the id in the error. */
@@ -227,13 +220,6 @@ export class RoutedSpace {
 
   #has(partition: PartitionId): boolean {
     return partition >= 1 && partition <= this.#partitions.length;
-  }
-
-  /**
-   * Whether the value of this field can affect the routing of a tuple that matches the template.
-   */
-  routesBy({ template }: Target, field: number): boolean {
-    return this.#routing.routesBy(template, field);
   }
 
   /** All partitions. */

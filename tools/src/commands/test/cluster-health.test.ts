@@ -18,6 +18,7 @@ function cluster(
     clusterId: 'a'.repeat(32),
     replicaCount: 3,
     level: 17,
+    dataFormat: 1,
     answeringNode: 1,
     nodes: [1, 2, 3].map((node) => ({
       ...{ node, name: `node-${node}`, zone: '', machine: '', state: 'member', reachable: true },

@@ -20,6 +20,7 @@ function sample(
     ...{
       clusterId: 'a',
       level: 17,
+      dataFormat: 1,
       replicaCount: 1,
       answeringNode: 1,
       nodes: [],

@@ -124,8 +124,8 @@ test('a line contains no character that any tool treats as a line end', (t) => {
 
 test('a space keeps its failure limit', (t) => {
   for (const maxErrors of [0, 3]) {
-    const settings = { rules: [], like: undefined, tupleBytesMax: 9, failuresMax: maxErrors };
-    const [line = ''] = spaceLines([{ id: 1, name: 'one', rules: [], settings } as never]);
+    const settings = { like: undefined, tupleBytesMax: 9, failuresMax: maxErrors };
+    const [line = ''] = spaceLines([{ id: 1, name: 'one', settings } as never]);
     t.like(parseLine(line), { settings: { tupleBytesMax: 9, maxErrors } });
   }
 });
@@ -136,18 +136,16 @@ test('an export of 0.11.0 sets maxErrors with maxFailures', (t) => {
 });
 
 test('a space keeps what is together', (t) => {
-  const rules = [{ tag: 'job', moreTags: [new Float(1)], spread: 8, fields: [1], ordered: true }];
-  const settings = { rules, like: undefined, tupleBytesMax: 9, together: true };
-  const [line = ''] = spaceLines([{ id: 1, name: 'one', rules, settings } as never]);
+  const settings = { like: undefined, tupleBytesMax: 9, together: true };
+  const [line = ''] = spaceLines([{ id: 1, name: 'one', settings } as never]);
   t.like(parseLine(line), { settings: { together: true } });
 });
 
 test('a space created like another one is restored that way, or with its groups of tags if the other is gone', (t) => {
-  const rules = [{ tag: 'job', moreTags: [new Float(1)], spread: 1, fields: [] }];
-  const common = { rules, routingName: 'one', createdAtMs: 0 } as const;
-  const own = { rules, like: undefined, tupleBytesMax: 9 };
+  const common = { routingName: 'one', createdAtMs: 0 } as const;
+  const own = { tagGroups: [{ tags: ['job', new Float(1)] }], like: undefined, tupleBytesMax: 9 };
   const one = { ...common, id: 1, name: 'one', settings: own };
-  const two = { ...common, id: 2, name: 'two', settings: { ...own, rules: [], like: 'one' } };
+  const two = { ...common, id: 2, name: 'two', settings: { ...own, like: 'one' } };
   const lines = (...spaces: readonly object[]): unknown =>
     spaceLines(spaces as never).map((line) => parseLine(line));
   const created = {
@@ -161,7 +159,7 @@ test('a space created like another one is restored that way, or with its groups 
   ]);
   t.deepEqual(lines(two), [{ ...created, space: 'two' }]);
   // The space that it was created like has been replaced by one without groups.
-  const anew = { ...one, id: 3, rules: [], settings: { ...own, rules: [] } };
+  const anew = { ...one, id: 3, settings: { ...own, tagGroups: [] } };
   t.deepEqual(lines(two, anew), [
     { ...created, space: 'two' },
     { ...created, space: 'one', settings: { together: false, tupleBytesMax: 9 } },

@@ -1,4 +1,4 @@
-import { Float, initialPartitionOf, isErrorReason, limits, type RoutingRule } from '@tuplet/proto';
+import { initialPartitionOf, isErrorReason, limits } from '@tuplet/proto';
 import test from 'ava';
 import type { LogIndex, NodeId, SpaceId, TimestampMs } from '../../../base/ids.ts';
 import { groupMax, limits as serverLimits, spacesMax } from '../../../base/limits.ts';
@@ -7,7 +7,6 @@ import type { MapOutcome, MapProblem } from '../../../schema/gen/coordination.ts
 import {
   type BootstrapCommand,
   type MapCommand,
-  type MapEntry,
   readClusterMapState,
   readMapEntry,
   type SpaceRecord,
@@ -15,14 +14,12 @@ import {
   writeClusterMapState,
   writeMapEntry,
 } from '../../../schema/gen/map.ts';
-import { featureLevels, levelProblem, levels } from '../../../schema/levels.ts';
+import { levels } from '../../../schema/levels.ts';
 import { ClusterMap } from '../cluster-map.ts';
 import { partitionIds } from '../partition-ids.ts';
-import { spaceNameProblem, spaceSettingsProblem } from '../space-checks.ts';
-import { descriptionOf, PlannedCluster } from './testing-placement.ts';
+import { spaceNameProblem } from '../space-checks.ts';
 
 const plain: SpaceSettings = {
-  rules: [],
   tagGroups: [],
   like: undefined,
   tupleBytesMax: 1_048_576,
@@ -30,13 +27,7 @@ const plain: SpaceSettings = {
   quotas: undefined,
   together: undefined,
 };
-const byUser: RoutingRule = {
-  tag: 'order',
-  spread: 16,
-  fields: [1, 3],
-  ordered: undefined,
-  moreTags: [],
-};
+const tagGroups = [{ tags: ['order', 'stock'] }];
 
 function apply(
   map: ClusterMap,
@@ -112,7 +103,7 @@ test('bootstrap fixes the cluster id and the partitions, and creates the space "
 test('a restored cluster has exactly the spaces of its backup, with their ids and epoch', (t) => {
   const before = bootstrapped(7);
   apply(before, { kind: 'drop-space', name: 'default' });
-  created(before, 'orders', { rules: [byUser] });
+  created(before, 'orders', { tagGroups });
   const like = created(before, 'more', { like: 'orders' });
   const dropped = created(before, 'gone');
   apply(before, { kind: 'drop-space', name: 'gone' });
@@ -148,9 +139,9 @@ test('a cluster is bootstrapped once: a second attempt changes nothing', (t) => 
 
 test('each space has its own routing name, and its id is never reused, even if its name is [6.5, 6.12]', (t) => {
   const map = bootstrapped();
-  const first = created(map, 'orders', { rules: [byUser] });
+  const first = created(map, 'orders', { tagGroups });
   t.is(first.routingName, 'orders');
-  t.deepEqual(first.rules, [byUser]);
+  t.deepEqual(first.settings.tagGroups, tagGroups);
   drop(map, 'orders');
   t.is(map.space('orders'), undefined);
   t.is(map.spaceById(first.id), undefined);
@@ -180,18 +171,17 @@ test('each change of the spaces increases the epoch by one, and a rejected one d
 
 test('a chain of spaces created like each other shares the routing of the first, even if that is dropped (§6) [6.5]', (t) => {
   const map = bootstrapped();
-  created(map, 'first', { rules: [byUser] });
+  created(map, 'first', { tagGroups });
   created(map, 'second', { like: 'first' });
   t.is(apply(map, { kind: 'drop-space', name: 'first' }).kind, 'dropped');
   const third = created(map, 'third', { like: 'second' });
   t.is(third.routingName, 'first');
-  t.deepEqual(third.rules, [byUser]);
+  t.deepEqual(third.settings.tagGroups, tagGroups);
 });
 
 test('names and settings outside their limits are rejected with reason and field', (t) => {
   const map = bootstrapped();
   created(map, 'taken');
-  const many = Array.from({ length: 65 }, (_, tag): RoutingRule => ({ ...byUser, tag }));
   const cases: [string, Partial<SpaceSettings>, string][] = [
     ['', {}, 'SPACE_NAME name'],
     ['-a', {}, 'SPACE_NAME name'],
@@ -201,43 +191,16 @@ test('names and settings outside their limits are rejected with reason and field
     ['taken', {}, 'SPACE_EXISTS name'],
     ['a', { like: 'nobody' }, 'SPACE_LIKE_NOT_FOUND settings.like'],
     ['a', { like: 'a' }, 'SPACE_LIKE_NOT_FOUND settings.like'],
-    ['a', { like: 'taken', rules: [byUser] }, 'ROUTING_RULE settings.rules'],
-    ['a', { rules: [{ ...byUser, spread: 1 }] }, 'ROUTING_RULE settings.rules[0]'],
-    ['a', { rules: [{ ...byUser, spread: 4_097 }] }, 'ROUTING_RULE settings.rules[0]'],
-    ['a', { rules: [{ ...byUser, fields: [] }] }, 'ROUTING_RULE settings.rules[0]'],
-    ['a', { rules: [{ ...byUser, fields: [0] }] }, 'ROUTING_RULE settings.rules[0]'],
-    ['a', { rules: [{ ...byUser, fields: [64] }] }, 'ROUTING_RULE settings.rules[0]'],
-    ['a', { rules: [{ ...byUser, fields: [1, 1] }] }, 'ROUTING_RULE settings.rules[0]'],
-    ['a', { rules: [byUser, byUser] }, 'ROUTING_RULE settings.rules'],
-    ['a', { rules: [{ ...byUser, moreTags: ['b', 'order'] }] }, 'ROUTING_RULE settings.rules'],
-    [
-      'a',
-      { rules: [{ ...byUser, moreTags: ['x'.repeat(1_025)] }] },
-      'ROUTING_RULE settings.rules[0].tag',
-    ],
     ['a', { like: 'taken', together: true }, 'ROUTING_RULE settings.together'],
-    ['a', { together: true, rules: [byUser] }, 'ROUTING_RULE settings.rules'],
     ['a', { tupleBytesMax: 0 }, 'VALUE_OUT_OF_RANGE settings.tuple_bytes_max'],
     ['a', { tupleBytesMax: 3_145_729 }, 'VALUE_OUT_OF_RANGE settings.tuple_bytes_max'],
   ];
   for (const [name, settings, expected] of cases) {
     t.is(rejection(create(map, name, settings)), expected, JSON.stringify([name, settings]));
   }
-  t.is(create(map, `a${'x'.repeat(127)}`, { rules: many.slice(0, 64) }).kind, 'created');
+  t.is(create(map, `a${'x'.repeat(127)}`).kind, 'created');
   // The router already rejects these.
   t.like(spaceNameProblem('x'.repeat(129), 'name'), { reason: 'SPACE_NAME', limit: 128 });
-  t.like(spaceSettingsProblem({ ...plain, rules: many }), { reason: 'ROUTING_RULE', limit: 64 });
-  const moreTags = many.slice(1).map(({ tag }) => tag);
-  const one = { ...plain, rules: [{ ...byUser, moreTags }] };
-  t.like(spaceSettingsProblem(one), { reason: 'ROUTING_RULE', limit: 64 });
-});
-
-test('two rules for tags that are equal by value are rejected (§1: 1 equals 1.0)', (t) => {
-  const rules = [
-    { ...byUser, tag: 1 },
-    { ...byUser, tag: new Float(1) },
-  ];
-  t.is(rejection(create(bootstrapped(), 'a', { rules })), 'ROUTING_RULE settings.rules');
 });
 
 test('the number of spaces is limited, including those that are being dropped', (t) => {
@@ -288,7 +251,7 @@ test('a timestamp never decreases, and a new space records it', (t) => {
 
 test('a map loaded from its snapshot equals the original and behaves the same', (t) => {
   const map = bootstrapped(33);
-  created(map, 'a', { rules: [byUser, { tag: null, spread: 4_096, fields: [63] }] });
+  created(map, 'a', { tagGroups });
   created(map, 'b', { like: 'a', tupleBytesMax: 3_145_728 });
   created(map, 'gone');
   apply(map, { kind: 'drop-space', name: 'gone' });
@@ -303,47 +266,9 @@ test('a map loaded from its snapshot equals the original and behaves the same', 
   );
 });
 
-test('the stored results of a dropped space with tag groups do not keep the level from falling', (t) => {
-  const map = bootstrapped();
-  const settings = { ...plain, tagGroups: [{ tags: ['a', 'b'] }] };
-  apply(map, { kind: 'create-space', name: 'bank', settings, requestId: 'a'.repeat(16) });
-  apply(map, { kind: 'drop-space', name: 'bank', requestId: 'b'.repeat(16) });
-  const level = featureLevels.definitions - 1;
-  t.is(apply(map, { kind: 'set-level', level, held: true }).kind, 'done');
-  t.is(levelProblem(writeClusterMapState, map.state(), level), undefined);
-});
-
 test('a node that joins writes at the lowest level until it knows that of the cluster', (t) => {
   t.is(new ClusterMap().level, levels.levelMin);
   t.is(bootstrapped().level, levels.levelMax);
-});
-
-test('the log of a cluster of 0.8.0 can begin at level 12, but its bootstrap cannot be that old', (t) => {
-  const read = (level: number, command: MapCommand): MapEntry =>
-    decodeMessage(
-      readMapEntry,
-      encodeMessage(writeMapEntry, { level, timestampMs: 1 as TimestampMs, command }),
-    );
-  t.is(read(12, { kind: 'lead' }).level, 12);
-  const initialMembers = [{ id: 1 as NodeId, ...descriptionOf(1) }];
-  const found = {
-    kind: 'bootstrap',
-    clusterId: 'a'.repeat(32),
-    partitions: 1,
-    replicaCount: 1,
-    initialMembers,
-  } as const;
-  t.is(read(16, found).level, 16);
-  t.throws(() => read(15, found), { name: 'FormatError', message: /open it with version 0\.8\.0/ });
-});
-
-test('a level that this version lacks is rejected, even if the records of all nodes have it', (t) => {
-  const cluster = new PlannedCluster([''], 4, 1);
-  const node = 1 as NodeId;
-  cluster.apply({ kind: 'describe-node', node, ...descriptionOf(1), levelMin: 12 });
-  t.like(cluster.apply({ kind: 'set-level', level: 15, held: true }), {
-    problem: { reason: 'LEVEL_UNSUPPORTED', message: 'the level must be at least 16, got 15' },
-  });
 });
 
 test('another version, and missing or extra bytes, are rejected', (t) => {
@@ -367,29 +292,25 @@ test('another version, and missing or extra bytes, are rejected', (t) => {
   });
 });
 
-test('the routing rules of all spaces together are limited, so that the map fits in a message', (t) => {
+test('the groups of tags of all spaces together are limited, so that the map fits in a message', (t) => {
   const map = bootstrapped();
-  const rules = Array.from({ length: 64 }, (_, at) => ({
-    tag: `${at}`.padEnd(1_000, 'x'),
-    spread: 2,
-    fields: [1],
-  }));
+  const tagGroups = [{ tags: Array.from({ length: 64 }, (_, at) => `${at}`.padEnd(1_000, 'x')) }];
   let count = 0;
-  while (create(map, `s${count}`, { rules }).kind === 'created') count += 1;
+  while (create(map, `s${count}`, { tagGroups }).kind === 'created') count += 1;
   t.true(count > 5 && count < 20, `${count}`);
-  t.is(rejection(create(map, 'more', { like: 's0' })), 'SPACES_EXHAUSTED settings.rules');
+  t.is(rejection(create(map, 'more', { like: 's0' })), 'SPACES_EXHAUSTED settings.tag_groups');
   const { length } = encodeMessage(writeClusterMapState, map.state());
   for (let each = 0; each < 50; each += 1) {
     const requestId = each.toString(16).padStart(4, '0');
     drop(map, 's1', requestId);
-    const settings = { ...plain, rules };
+    const settings = { ...plain, tagGroups };
     const again = { kind: 'create-space', name: 's1', settings, requestId } as const;
     apply(map, again);
-    t.like(apply(map, again), { kind: 'created', space: { rules } });
+    t.like(apply(map, again), { kind: 'created', space: { settings: { tagGroups } } });
   }
   t.true(
     encodeMessage(writeClusterMapState, map.state()).length < length + 20_000,
-    'remembered requests include no rules',
+    'remembered requests include no tags',
   );
 });
 

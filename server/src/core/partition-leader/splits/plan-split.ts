@@ -1,5 +1,5 @@
 /** Decides where a partition splits: between its slots if that is good enough, or else between the keys of a tag. */
-import { decodeValue, identityOfValue, tagsOfRule, valueText } from '@tuplet/proto';
+import { decodeValue, identityOfValue, valueText } from '@tuplet/proto';
 import { groupBy } from '../../../base/group-by.ts';
 import type { Slot, SpaceId } from '../../../base/ids.ts';
 import { tupleOverheadBytes } from '../../../base/limits.ts';
@@ -67,7 +67,7 @@ function halveKeys(context: LeaderContext, { space, tag }: SpaceTag): Plan {
       : tagBlocker(context, space, definition);
   if (blocker !== undefined || record === undefined || definition === undefined || to - from < 2)
     return cannotSplit(context, space, valueText(tag), blocker ?? 'it has split too often');
-  const slot = routingOf(record).slotsOfTag(tag)[0] as Slot;
+  const slot = routingOf(record).slotOfTag(tag) as Slot;
   return { cut: keyCut({ space, slot }, definition, Math.ceil((from + to) / 2)), problem: '' };
 }
 
@@ -109,18 +109,15 @@ function tagBlocker(
   const record = ports.map.spaceById(space);
   if (record === undefined) return 'the space was dropped';
   if (record.settings.together) return 'the space keeps all its tuples together';
-  return definitionBlocker(definition) ?? (definition && ruleBlocker(record, definition));
+  return definitionBlocker(definition) ?? (definition && groupBlocker(record, definition));
 }
 
-function ruleBlocker({ rules }: SpaceRecord, { tags }: Definition): string | undefined {
+function groupBlocker({ settings }: SpaceRecord, { tags }: Definition): string | undefined {
   const names = new Set(tags.map(identityOfValue));
-  const rule = rules.find((each) =>
-    tagsOfRule(each).some((tag) => names.has(identityOfValue(tag))),
+  const group = settings.tagGroups?.find((each) =>
+    each.tags.some((tag) => names.has(identityOfValue(tag))),
   );
-  if (rule === undefined) return undefined;
-  if (rule.fields.length > 0)
-    return 'an older version has spread it over slots, which move as a whole';
-  const other = tagsOfRule(rule).find((tag) => !names.has(identityOfValue(tag)));
+  const other = group?.tags.find((tag) => !names.has(identityOfValue(tag)));
   return other === undefined
     ? undefined
     : `it must stay together with tag ${valueText(other)}; give them one definition with a key`;

@@ -75,7 +75,6 @@ test('readers take turns, so that one with many events does not hold up another'
   const space = {
     id: testSpace,
     routingName: 'jobs',
-    rules: [],
     settings: {},
   } as unknown as SpaceRecord;
   Object.assign(group.map, { spaceById: () => space });

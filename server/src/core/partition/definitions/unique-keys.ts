@@ -9,7 +9,6 @@ import {
   writePathKey,
 } from '@tuplet/proto';
 import type { Definition } from '../../../schema/gen/log.ts';
-import { featureLevels } from '../../../schema/levels.ts';
 import { isLeftToUndo } from '../jobs/job-life.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { noRow, type Row } from '../tuples/rows.ts';
@@ -67,7 +66,7 @@ export class UniqueKeys {
   hasKey(row: Row): boolean {
     const { jobs, level } = this.#state;
     if (!this.#isPresent(row) || isLeftToUndo(this.#state, row)) return false;
-    if (jobs.of(row).ending === undefined || level < featureLevels.revivedWithoutKey) return true;
+    if (jobs.of(row).ending === undefined) return true;
     // An operator can revive a job whose `onDead` has failed, and another tuple can have its key by then.
     return this.#writeRow(wanted, row) && this.presentOf(this.#lookUp()) === row;
   }

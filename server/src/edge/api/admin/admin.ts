@@ -7,7 +7,6 @@ import {
   encodeValue,
   limits,
   noFailureLimit,
-  tagsOfRule,
   timestampOfMs,
 } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
@@ -169,11 +168,9 @@ const spaceMethods: AdminMethods<
     return { space: descriptionOf(space), mapEpoch: epoch };
   },
   setSpaceQuotas: async ({ name, quotas, kept }, ports, { changed }) => {
-    // The old take limits and fair rules stay, because partitions may still have to convert them.
-    const none = { tuplesMax: false, bytesMax: false, writeRateMax: false, readerBytesMax: false };
     const change = {
       quotas: quotasOf(quotas, 'quotas'),
-      kept: { ...(kept ?? none), takeLimits: true, fair: true },
+      kept: kept ?? undefined,
     };
     await changeMap(ports, { kind: 'set-quotas', name, ...change }, 'done');
     changed(`set the quotas of space ${name}`);
@@ -241,7 +238,7 @@ const nodeMethods: AdminMethods<'describeNode' | 'explainTake'> = {
     );
     if (isFailure(answer)) throw new RejectedError(answer);
     const found = answer.kind === 'counted' ? (answer.searches ?? []) : [];
-    const searches = found.sort((one, other) => one.partition - other.partition);
+    const searches = found.toSorted((one, other) => one.partition - other.partition);
     return { searches };
   },
 };
@@ -267,7 +264,6 @@ function settingsOf(settings: contract.SpaceSettings | null): SpaceSettings {
       'cannot be combined with `like`, or with `together` for all tags',
     );
   return {
-    rules: [],
     ...(groups.length > 0 && { tagGroups: groups }),
     like: like === '' ? undefined : like,
     tupleBytesMax: tupleBytesMax === 0 ? limits.tupleBytesDefault : tupleBytesMax,
@@ -291,14 +287,14 @@ function quotasOf(quotas: contract.SpaceQuotas | null, field: string): SpaceQuot
 }
 
 function descriptionOf(record: SpaceRecord): contract.SpaceDescriptionInit {
-  const { name, id, settings, routingName, rules, createdAtMs } = record;
+  const { name, id, settings, routingName, createdAtMs } = record;
   return {
     name,
     id,
     settings: {
-      tagGroups: rules
-        .filter(({ moreTags = [] }) => moreTags.length > 0 && !settings.together)
-        .map((rule) => ({ tags: tagsOfRule(rule).map((tag) => encodeValue(tag)) })),
+      tagGroups: settings.tagGroups?.map(({ tags }) => ({
+        tags: tags.map((tag) => encodeValue(tag)),
+      })),
       like: settings.like ?? '',
       tupleBytesMax: settings.tupleBytesMax,
       errorsMax: failuresMaxOf(settings) || noFailureLimit,
@@ -306,7 +302,6 @@ function descriptionOf(record: SpaceRecord): contract.SpaceDescriptionInit {
       together: settings.together,
     },
     routingName,
-    rules: rules.map(ruleOf),
     createdAt: timestampOfMs(createdAtMs),
   };
 }
@@ -320,12 +315,4 @@ function quotasMessage({
     ...sizes,
     ...(keepDoneMs !== undefined && { keepDone: durationOfMs(keepDoneMs), doneBytesMax }),
   };
-}
-
-function ruleOf({
-  tag,
-  moreTags = [],
-  ...rule
-}: SpaceRecord['rules'][number]): contract.RoutingRuleInit {
-  return { ...rule, tag: encodeValue(tag), moreTags: moreTags.map((each) => encodeValue(each)) };
 }

@@ -626,7 +626,7 @@ test('proposals between turns are logged unchanged, whatever a tick writes befor
       world.clock.after(delayMs, () => {
         if (router !== undefined && !isOver) {
           count += 1;
-          const settings = { rules: [], like: undefined, tupleBytesMax: 1_000 };
+          const settings = { like: undefined, tupleBytesMax: 1_000 };
           const name = `space-${count}`;
           host?.map.change({ kind: 'create-space', name, settings }, () => undefined);
           router.write(p1, ['a', 'x'.repeat(200)]);

@@ -272,6 +272,7 @@ const placed = (count: number): CoordinationItem =>
 bound('the replicas of a group', [placed(1_000)], [placed(1_001)]);
 const unknownHealth = {
   uptimeMs: 0,
+  busyMs: 0,
   memoryUsedBytes: 0,
   memoryLimitBytes: 0,
   diskAvailableBytes: 0,

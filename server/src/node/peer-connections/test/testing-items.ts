@@ -598,40 +598,21 @@ const requestId = (prng: Prng): { readonly requestId?: string } =>
 const spaceName = (prng: Prng): string =>
   prng.pick(['a', 'jobs', 'a/b-c_d.e', `${prng.uint32()}`, 'x'.repeat(128)]);
 
-function rules(prng: Prng): SpaceSettings['rules'] {
-  const tags = new Set(several(prng, 0, () => prng.below(100)));
-  return [...tags].map((tag) => ({
-    tag: prng.pick<Value>([tag, [tag, `tag-${tag}`], Uint8Array.of(tag, 1, 2)]),
-    spread: prng.between(2, 4_096),
-    fields: [prng.between(1, 3), prng.between(4, 20)].slice(0, prng.between(1, 2)),
-    moreTags: several(prng, 0, () => `more-${prng.uint32()}`),
-  }));
-}
-
 function quotas(prng: Prng): SpaceQuotas {
   return {
     tuplesMax: orZero(prng),
     bytesMax: orZero(prng),
     writeRateMax: orZero(prng),
-    takeLimits: several(prng, 0, () => ({
-      tag: prng.uint32(),
-      fields: several(prng, 0, () => prng.between(1, 20)),
-      moreTags: several(prng, 0, () => `more-${prng.uint32()}`),
-      atOnce: prng.below(100),
-      max: prng.between(1, 100),
-      perMs: prng.between(1, 60_000),
-    })),
-    fair: several(prng, 0, () => ({ tag: prng.uint32(), by: prng.between(1, 20) })),
   };
 }
 
 function settings(prng: Prng): SpaceSettings {
   const tupleBytesMax = prng.pick([1, 1_048_576, 3_145_728]);
-  const plain = { rules: [], tagGroups: [], like: undefined, tupleBytesMax };
+  const plain = { tagGroups: [], like: undefined, tupleBytesMax };
   if (prng.chance(1, 3)) return { ...plain, quotas: quotas(prng) };
   if (prng.chance(1, 3)) return { ...plain, like: spaceName(prng) };
   if (prng.chance(1, 3)) return { ...plain, tagGroups: [{ tags: [shortWord(prng), 7] }] };
-  return { ...plain, rules: rules(prng), together: flag(prng) };
+  return { ...plain, together: flag(prng) };
 }
 
 function spaceRecord(prng: Prng): SpaceRecord {
@@ -642,7 +623,6 @@ function spaceRecord(prng: Prng): SpaceRecord {
     name,
     settings: its,
     routingName: its.like ?? name,
-    rules: its.like === undefined ? its.rules : rules(prng),
     createdAtMs: orZero(prng) as TimestampMs,
   };
 }
@@ -914,6 +894,7 @@ export const rpcResponses: Makers<RpcResponse> = {
       wallMs: orZero(prng),
       health: {
         uptimeMs: orZero(prng),
+        busyMs: orZero(prng),
         memoryUsedBytes: orZero(prng),
         memoryLimitBytes: orZero(prng),
         diskAvailableBytes: orZero(prng),

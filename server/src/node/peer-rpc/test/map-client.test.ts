@@ -4,7 +4,7 @@ import type { MapOutcome, MapProblem } from '../../../schema/gen/coordination.ts
 import type { MapCommand } from '../../../schema/gen/map.ts';
 import { Bench, type BenchNode, created } from '../../peer-transport/test/testing-transport.ts';
 
-const settings = { rules: [], like: undefined, tupleBytesMax: 1_000 };
+const settings = { like: undefined, tupleBytesMax: 1_000 };
 const create: MapCommand = { kind: 'create-space', name: 'jobs', settings };
 
 /** Two nodes. The second one leads the map. */

@@ -32,7 +32,6 @@ export const two: NodeId = 2 as NodeId;
 /** A created space, with the map epoch of its creation. */
 export function created(name: string, epoch: number): MapOutcome {
   const settings: SpaceSettings = {
-    rules: [],
     like: undefined,
     tupleBytesMax: 1_000,
     failuresMax: undefined,
@@ -40,7 +39,7 @@ export function created(name: string, epoch: number): MapOutcome {
   };
   const createdAtMs = 5 as TimestampMs;
   const id = epoch as SpaceId;
-  const space: SpaceRecord = { id, name, settings, routingName: name, rules: [], createdAtMs };
+  const space: SpaceRecord = { id, name, settings, routingName: name, createdAtMs };
   return { kind: 'created', space, epoch };
 }
 

@@ -231,7 +231,7 @@ function increment(request: IncrementRequest, space: RoutedSpace): Plan | Failur
   const { field } = request;
   const target = pinnedTarget(space, request.template);
   if (isFailure(target)) return target;
-  if (space.routesBy(target, field)) {
+  if (field === 0 && !space.record.settings.together) {
     const message = `field ${field} routes the tuple and cannot change; take the tuple and write a new one`;
     return invalid('ROUTE_CHANGES', 'field', message);
   }

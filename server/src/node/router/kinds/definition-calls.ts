@@ -3,7 +3,6 @@ import { identityOfValue, limits, valueText } from '@tuplet/proto';
 import { groupBy } from '../../../base/group-by.ts';
 import type { CallId, PartitionId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
-import { isLimit } from '../../../core/partition/definitions/definition.ts';
 import { contentBytes } from '../../../core/partition/jobs/described.ts';
 import type {
   DefinitionCall,
@@ -86,16 +85,6 @@ export function defineCall(
     const tags = definition.tags.map(valueText).join(', ');
     const message = `tags that share a definition must be together, but ${valueText(first)} and ${valueText(apart)} are not; create the space with { together: [[${tags}]] }`;
     return invalid('DEFINITION_INVALID', 'definition.tags', message);
-  }
-  const spread = space.spreadFields(first);
-  const { key, isUnique, isOrdered, total, perKey } = definition;
-  const hasFields = spread.every((field) => key.some(({ text }) => text === String(field)));
-  if (
-    spread.length > 0 &&
-    (isUnique || isLimit(total) || (!hasFields && (isOrdered || isLimit(perKey))))
-  ) {
-    const message = `an older version has spread tag ${valueText(first)} over several partitions by field ${spread.join(', ')}, so its key must have these fields, and it can have neither a unique key nor a total limit; to lift that, copy the space with \`tuplet export\` and \`tuplet import\``;
-    return invalid('DEFINITION_INVALID', 'definition', message);
   }
   const partitions = space.partitionsOfTag(first);
   return new DefinitionsCall(ports, number, partitions, { space: space.id, definition, canChange });

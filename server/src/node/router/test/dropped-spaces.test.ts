@@ -58,7 +58,7 @@ function leaderOfMap(cluster: HostCluster): ClusterNode {
 
 async function create(cluster: HostCluster, name: string): Promise<SpaceId> {
   let space = 0 as SpaceId;
-  const settings = { rules: [], like: undefined, tupleBytesMax: 1_000 };
+  const settings = { like: undefined, tupleBytesMax: 1_000 };
   cluster
     .host(leaderOfMap(cluster))
     .map.change({ kind: 'create-space', name, settings }, (outcome) => {

@@ -28,7 +28,7 @@ function bootstrapEntry(index: number): Entry {
 
 /** An entry that creates a space named `s` and its index. */
 function creation(index: number): Entry {
-  const settings = { rules: [], like: undefined, tupleBytesMax: 1_000 };
+  const settings = { like: undefined, tupleBytesMax: 1_000 };
   const command = { kind: 'create-space', name: `s${index}`, settings } as const;
   const payload = encodeMessage(writeMapEntry, {
     level: levels.levelMax,
