@@ -23,8 +23,6 @@ const chunkPattern = /.{1,8000}/gsu;
 
 const sessionLeaseMs = Number(SESSION_LEASE_MS);
 await using client = await connect(TUPLET_SERVER, { name: 'documents', sessionLeaseMs });
-await client.admin.createSpace('limits', { ifNotExists: true });
-await client.space('limits').define('provider', { rate: { total: '1/50ms' } });
 await client.admin.createSpace('documents', {
   together: true,
   tupleBytesMax: 3 * 1024 * 1024,
@@ -35,7 +33,7 @@ const space = client.space('documents');
 // All tuples begin with [tag, tenant, name, version].
 await space.define('upload', { key: [1, 2], ordered: true });
 await space.define('newest', { key: [1, 2], unique: true });
-await space.define('chunk', { key: 1, fair: true });
+await space.define('chunk', { key: 1, fair: true, rate: { total: '5/50ms' } });
 await space.define('announce', { key: 1, ordered: true });
 
 const splitter = space.worker(
@@ -59,9 +57,7 @@ const splitter = space.worker(
 const embedder = space.worker(
   ['chunk', t.string, t.string, t.int, t.int, t.string],
   async (chunks, _claims, batch) => {
-    const vectors = await batch.step('embed', (jobs) => embed(jobs.map((job) => job[5])), {
-      limit: 'provider',
-    });
+    const vectors = await batch.step('embed', (jobs) => embed(jobs.map((job) => job[5])));
     return chunks.map(([, tenant, name, version, at], index) => [
       ['vector', tenant, name, version, at, vectors[index] as string],
     ]);

@@ -45,7 +45,7 @@ export type {
 } from './calls/options.ts';
 export type { Claim, Waited, WaitForOptions } from './claims/claim.ts';
 export { Failure, type FailureOptions } from './claims/failure.ts';
-export type { BegunStep, StepOptions } from './claims/steps.ts';
+export type { BegunStep } from './claims/steps.ts';
 export {
   type Client,
   type ClientStatus,

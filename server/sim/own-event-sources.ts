@@ -28,7 +28,6 @@ export function ownEventSources(
   };
   return {
     clusterId,
-    levelProblem: () => undefined,
     eventBytesMax,
     open: (...what) => new ClusterEventReader(sources, ...what),
     nowMs: () => clock.monotonicMs(),

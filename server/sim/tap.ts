@@ -257,7 +257,7 @@ export class Tap {
       const before = known.events.get(key)?.text;
       if (
         before === undefined ||
-        isHidden(event) ||
+        isBlanked(event) ||
         before === this.#textOf(host, partition, event)
       )
         continue;
@@ -315,7 +315,7 @@ export class Tap {
     }
     for (const event of events) {
       if (comparePlaces(event.place, known.last) > 0) this.#enter(host, partition, event);
-      else if (!isHidden(event)) {
+      else if (!isBlanked(event)) {
         const key = keyOf(event.place);
         const before = known.events.get(key)?.text;
         if (before !== undefined && before !== this.#textOf(host, partition, event)) {
@@ -339,10 +339,9 @@ export class Tap {
     const known = this.#knownOf(partition);
     const { ready, queued } = this.#knownOf(host.stateOfPartition(partition).family.root);
     known.last = event.place;
-    if (isHidden(event)) {
+    if (isBlanked(event)) {
       const { id } = event.tuple;
-      if (host.stateOfPartition(partition).tuples.rowOf(id) < 0 && event.space === 0)
-        ready?.delete(id);
+      if (host.stateOfPartition(partition).tuples.rowOf(id) < 0) ready?.delete(id);
       return;
     }
     if (event.kind === 'dead' || removes.has(event.kind)) known.ends.push(event);
@@ -416,9 +415,9 @@ export function finishedJobsIn(
   });
 }
 
-/** Whether a stream of all kinds leaves the event out. A blanked one belongs to no space. */
-function isHidden({ kind, space }: SpaceEvent): boolean {
-  return kind === 'changed' || space === 0;
+/** A blanked event belongs to no space, so streams leave it out. */
+function isBlanked({ space }: SpaceEvent): boolean {
+  return space === 0;
 }
 
 /** A tuple's form: equal for tuples of the same revision and number of deliveries. */

@@ -68,13 +68,11 @@ export function clientCommand(
   description: string,
   {
     hasSpace = false,
-    hasServer = true,
     hasOutput = true,
     hasKeyFile = true,
     limit = 'give up after this time without progress',
   }: {
     readonly hasSpace?: boolean;
-    readonly hasServer?: boolean;
     readonly hasOutput?: boolean;
     readonly hasKeyFile?: boolean;
     readonly limit?: string;
@@ -86,7 +84,7 @@ export function clientCommand(
     'one or more nodes, such as tuplet://a,b,c; tuplets:// for TLS',
   );
   server.env('TUPLET_SERVER').default(defaultServer);
-  if (hasServer) command.addOption(server);
+  command.addOption(server);
   for (const [flags, variable, text] of securityOptions) {
     if (variable === 'TUPLET_KEY' && !hasKeyFile) continue;
     const option = new Option(flags, text).helpGroup('Security options:');

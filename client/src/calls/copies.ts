@@ -1,4 +1,4 @@
-/** Writes and removes copies of tuples from another space, for imports and mirrors (semantics 3.38). */
+/** Writes copies of tuples from another space, for imports (semantics 3.38). */
 import { encodeValue, manyMax } from '@tuplet/proto';
 import { type EndingCause, type StoredTupleInit, WriteItem } from '@tuplet/proto/contract';
 import { TupletError, type WriteOutcome } from '../error.ts';
@@ -22,8 +22,6 @@ export interface Original extends Optional<Omit<TupleMeta, 'job'>> {
 export interface Copy {
   readonly tuple: readonly Writable[];
   readonly original: Original;
-  /** The id of an earlier copy. If that still exists, it is updated, and keeps its id and its place. */
-  readonly replaces?: number | undefined;
 }
 
 /** For tools that copy spaces. */
@@ -65,14 +63,6 @@ export class SpaceCopies {
     }
     return outcomes;
   }
-
-  /** Removes a copy whose original has ended. Unlike `cancel`, this adds nothing to the history. */
-  delete(id: number, options?: CallOptions): Promise<boolean> {
-    const request = { tupleId: id, isCopy: true };
-    return this.#calls.run(methods.delete, options, callChecks, () =>
-      this.#calls.send('cancel', request, options, ({ cancelled }) => cancelled),
-    );
-  }
 }
 
 /** The public methods. Errors contain their names. */
@@ -92,9 +82,9 @@ function* batchesOf(items: readonly Uint8Array[]): Generator<readonly Uint8Array
   if (batch.length > 0) yield batch;
 }
 
-function encodeCopy({ tuple, original, replaces }: Copy): Uint8Array {
+function encodeCopy({ tuple, original }: Copy): Uint8Array {
   const fields = tupleBytes(tuple);
-  return WriteItem.encode({ tuple: fields, replaces, original: storedOf(original) });
+  return WriteItem.encode({ tuple: fields, original: storedOf(original) });
 }
 
 function storedOf(original: Original): StoredTupleInit {

@@ -30,14 +30,7 @@ import type { Claim, WaitForOptions } from './claim.ts';
 import { type ClaimKey, type ClaimLink, shortReason, toVersion } from './claim-link.ts';
 import { Failure, Postponement } from './failure.ts';
 import { encoded, JoinedTuples } from './joined-tuples.ts';
-import {
-  type BegunStep,
-  begunStepsOf,
-  type StepOptions,
-  Steps,
-  stepChecks,
-  stepKeyOf,
-} from './steps.ts';
+import { type BegunStep, begunStepsOf, Steps, stepKeyOf } from './steps.ts';
 
 /** Pause before the result of a step is sent again, in ms. */
 const retryMs = 1_000;
@@ -191,22 +184,19 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     return begunStepsOf(metaOf(this.tuple));
   }
 
-  async step(name: string, run: (key: string) => unknown, options?: StepOptions): Promise<unknown> {
+  async step(name: string, run: (key: string) => unknown): Promise<unknown> {
     try {
       if (typeof run !== 'function') rejectOption('run', run, 'a function');
-      checkOptions(options, stepChecks);
-      if (options?.limit !== undefined && this.#link.worker === undefined)
-        rejectOption('limit', options.limit, 'undefined outside a handler of `space.worker`');
     } catch (error) {
       return rejected(error, methods.step);
     }
     this.#checkAlone();
-    const step = this.runStep(name, run, options?.limit);
+    const step = this.runStep(name, run);
     return await (this.#link.worker?.track(step) ?? step);
   }
 
   /** Like `step`, but also for a job of a batch. */
-  async runStep(name: string, run: (key: string) => unknown, limit?: string): Promise<unknown> {
+  async runStep(name: string, run: (key: string) => unknown): Promise<unknown> {
     const steps = this.#ownSteps;
     try {
       this.#checkOpen();
@@ -227,9 +217,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
       if (this.#isSettled || this.isLost) return failed(claimLost(), methods.step);
       return await (traces.isOn ? traces.step(this, name, call) : call());
     };
-    // The limit comes first, or `onDead` would believe that a waiting step has begun.
-    const limited = limit === undefined ? body : () => worker?.limited(limit, body);
-    return await steps.run(methods.step, name, limited);
+    return await steps.run(methods.step, name, body);
   }
 
   get #ownSteps(): Steps {

@@ -37,8 +37,6 @@ export interface ClaimWorker {
   leave(): void;
   /** Notes a running step, which the handler must await. Returns the promise for the handler. */
   track<Result>(step: Promise<Result>): Promise<Result>;
-  /** Waits for a permit of this limit, and keeps it while `run` lasts. */
-  limited<Result>(limit: string, run: () => Result): Promise<Awaited<Result>>;
   /** Repeats a call until there is room for its data (semantics 10.4). */
   whenRoom(call: () => Promise<unknown>): Promise<unknown>;
 }

@@ -11,7 +11,7 @@ import type {
 } from '../calls/options.ts';
 import type { Ending } from '../tuples/answers.ts';
 import type { AnyTuple, Found, TemplateFor, WritableTuple } from '../tuples/typed.ts';
-import type { BegunStep, Returned, StepOptions, StepResult } from './steps.ts';
+import type { BegunStep, Returned, StepResult } from './steps.ts';
 
 /** Options of `Claim.waitFor`. */
 export interface WaitForOptions {
@@ -171,14 +171,10 @@ export interface Claim<Tuple = unknown[], Result = WritableTuple> {
    *
    * Each step of a handler needs its own name, and must end before the handler returns. Otherwise the job
    * is dead. The steps of a tuple can store 256 KiB together.
-   *
-   * With `{ limit: 'payments' }`, the step first waits until this limit allows another call: see
-   * StepOptions. A step that is skipped does not count. Only the handler of a worker can use a limit.
    */
   step<StepReturn extends Returned>(
     name: string,
     run: (key: string) => StepReturn | Promise<StepReturn>,
-    options?: StepOptions,
   ): Promise<StepResult<StepReturn>>;
 
   /**

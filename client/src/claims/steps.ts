@@ -5,7 +5,7 @@
 import { decodeValue, encodeValue } from '@tuplet/proto';
 import type { StepInit } from '@tuplet/proto/contract';
 import { failed, type Method } from '../calls/caller.ts';
-import { type Checks, rejectOption } from '../calls/options.ts';
+import { rejectOption } from '../calls/options.ts';
 import { cannotWait } from '../engine/reasons.ts';
 import { errorFor, messageOf } from '../error.ts';
 import type { Step, TupleMeta } from '../tuples/answers.ts';
@@ -20,23 +20,6 @@ import {
 
 /** The server accepts names of steps with up to so many characters. */
 const stepNameMax = 200;
-
-/** Options of `Claim.step`. */
-export interface StepOptions {
-  /**
-   * The step waits until this limit allows another call, for all workers together. `payments` is the
-   * definition of this tag in the space `limits`, and `shop/payments` the one in `shop/limits`.
-   * Default: no limit.
-   */
-  readonly limit?: string;
-}
-
-export const stepChecks: Checks<StepOptions> = {
-  limit: (name, limit) => {
-    if (typeof limit !== 'string' || !/^(?:[a-z\d][\w./-]{0,99}\/)?[a-z][\w.-]{0,99}$/i.test(limit))
-      rejectOption(name, limit, "the name of a limit, such as 'payments'");
-  },
-};
 
 // biome-ignore lint/suspicious/noConfusingVoidType: `() => {}` returns void.
 export type Returned = Writable | undefined | void;

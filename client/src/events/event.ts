@@ -2,7 +2,7 @@
 import { encodeTemplate, type Timestamp } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { type Numbers, numbersByName, required } from '../calls/answer-fields.ts';
-import { asStored, timestampOf, tupleOf, valuesOf, withMeta } from '../tuples/answers.ts';
+import { asStored, timestampOf, tupleOf, valuesOf } from '../tuples/answers.ts';
 import { type Converter, type PreparedTemplate, tupleTest } from '../tuples/template.ts';
 
 const { PRESENT, ...changes } = contract.EventKind;
@@ -17,8 +17,7 @@ const kindNames = new Map(
 );
 
 /**
- * What happened to a tuple. `changed` comes only if you name it and have no template: the tuple was
- * renewed or stopped, or has a further step. That event has only its metadata, and no fields.
+ * What happened to a tuple.
  * @useDeclaredType
  */
 export type EventKind = keyof typeof kindNumbers;
@@ -106,7 +105,7 @@ export class EventDecoder {
     return {
       kind,
       place: { partition, revision, position },
-      tuple: kind === 'changed' ? withMeta([], stored) : tupleOf(stored, this.#types(matches)),
+      tuple: tupleOf(stored, this.#types(matches)),
       old: old === null ? undefined : valuesOf(old, this.#types(this.#matches(old))),
       at: timestampOf(at),
       reason: reason || undefined,

@@ -35,7 +35,7 @@ export type KindFrom<Kind extends EventKind, From extends string> = From extends
 
 /** Options of `notify`. */
 export interface NotifyOptions<Kind extends EventKind = EventKind, From extends string = string> {
-  /** Kinds of events to receive. Default: all except `changed`. */
+  /** Kinds of events to receive. Default: all. */
   readonly kinds?: readonly Kind[];
   /**
    * Default: only new events.

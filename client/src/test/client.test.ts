@@ -361,7 +361,6 @@ const ofGroups = (space: Space) => [
   } satisfies Calls<Space['readers']>,
   {
     write: (wrong) => space.copies.write([], wrong),
-    delete: (wrong) => space.copies.delete(1, wrong),
   } satisfies Calls<Space['copies']>,
 ];
 const ofAdmin = (admin: Admin): Calls<Admin> => ({

@@ -48,7 +48,7 @@ export interface TupleMeta {
   /** The trace that the tuple was written with, if it comes from a read, a take or a claim. */
   readonly trace?: Trace;
   /**
-   * For a tuple that an import or a mirror has written, if it comes from a read, a take or a claim: the id
+   * For a tuple that an import has written, if it comes from a read, a take or a claim: the id
    * of its original, or of the first one if that is a copy too.
    */
   readonly originalId?: number;
@@ -238,7 +238,7 @@ export function tupleOf(stored: StoredTuple | null, converter: Converter | undef
 }
 
 /** Attaches the metadata of a stored tuple to its values. */
-export function withMeta(values: Value[], stored: StoredTuple, isExact = false): Value[] {
+function withMeta(values: Value[], stored: StoredTuple, isExact = false): Value[] {
   let meta: TupleMeta = {
     id: stored.tupleId,
     partition: stored.partition,

@@ -1,14 +1,9 @@
 /** Calls a handler with a batch of jobs, and gives each job its outcome. */
 import { types } from 'node:util';
-import { checkOptions, rejectOption } from '../calls/options.ts';
+import { rejectOption } from '../calls/options.ts';
 import type { Claim } from '../claims/claim.ts';
 import { BatchFailure, Failure, Postponement, Requeue } from '../claims/failure.ts';
-import {
-  type StepOptions,
-  type StepResult,
-  type Returned as StepReturn,
-  stepChecks,
-} from '../claims/steps.ts';
+import type { StepResult, Returned as StepReturn } from '../claims/steps.ts';
 import { messageOf } from '../error.ts';
 import type { WritableTuple } from '../tuples/typed.ts';
 import { readable, type WorkerJob } from './worker-job.ts';
@@ -43,10 +38,10 @@ export interface BatchSteps<Tuple> {
   /**
    * Like `Claim.step`, with one call for the whole batch. `run` gets the jobs that have not finished this step
    * yet, and their keys. It returns one result for each, which is stored with that job. So the jobs can be
-   * retried in any batch. Resolves with the results of all jobs of the batch. A `limit` counts the call once.
+   * retried in any batch. Resolves with the results of all jobs of the batch.
    *
    * ```ts
-   * const vectors = await batch.step('embed', (jobs) => embed(jobs.map(([, text]) => text)), { limit: 'provider' });
+   * const vectors = await batch.step('embed', (jobs) => embed(jobs.map(([, text]) => text)));
    * ```
    */
   step<Result extends StepReturn>(
@@ -55,7 +50,6 @@ export interface BatchSteps<Tuple> {
       tuples: readonly Tuple[],
       keys: readonly string[],
     ) => readonly Result[] | Promise<readonly Result[]>,
-    options?: StepOptions,
   ): Promise<StepResult<Result>[]>;
 }
 
@@ -69,8 +63,8 @@ export async function runBatch(jobs: readonly WorkerJob[], handler: Handle): Pro
   const claims = Object.freeze(jobs.map(({ claim }) => claim));
   const tuples = Object.freeze(claims.map(({ tuple }) => tuple));
   const batch = {
-    step: (name: string, run: StepFunction, options?: StepOptions) =>
-      jobs.reduce((step, job) => job.track(step), stepTogether(jobs, name, run, options)),
+    step: (name: string, run: StepFunction) =>
+      jobs.reduce((step, job) => job.track(step), stepTogether(jobs, name, run)),
   };
   try {
     const returned = (await handler(tuples, claims, batch)) ?? jobs.map(() => undefined);
@@ -93,50 +87,43 @@ async function stepTogether(
   jobs: readonly WorkerJob[],
   name: string,
   run: StepFunction,
-  options?: StepOptions,
 ): Promise<unknown[]> {
   if (typeof run !== 'function') rejectOption('run', run, 'a function');
-  checkOptions(options, stepChecks);
   const claims = jobs.map(({ claim }) => claim);
-  const together = async (): Promise<unknown[]> => {
-    const keys = new Map<unknown, string>();
-    const each: Promise<unknown>[] = [];
-    // A job either begins the step, has finished it before, or cannot begin it.
-    const arrivals = claims.map(
-      (claim) =>
-        new Promise((arrive) => {
-          const result = claim.runStep(name, async (key) => {
-            keys.set(claim, key);
-            arrive(undefined);
-            // This can be called at once, before `results` exists.
-            await Promise.resolve();
-            return (await results).get(claim);
-          });
-          each.push(result);
-          result.then(arrive, arrive);
-        }),
+  const keys = new Map<unknown, string>();
+  const each: Promise<unknown>[] = [];
+  // A job either begins the step, has finished it before, or cannot begin it.
+  const arrivals = claims.map(
+    (claim) =>
+      new Promise((arrive) => {
+        const result = claim.runStep(name, async (key) => {
+          keys.set(claim, key);
+          arrive(undefined);
+          // This can be called at once, before `results` exists.
+          await Promise.resolve();
+          return (await results).get(claim);
+        });
+        each.push(result);
+        result.then(arrive, arrive);
+      }),
+  );
+  const results: Promise<Map<unknown, unknown>> = Promise.all(arrivals).then(async () => {
+    const begun = claims.filter((claim) => keys.has(claim));
+    if (begun.length === 0) return new Map();
+    const all = await run(
+      begun.map(({ tuple }) => tuple),
+      begun.map((claim) => keys.get(claim) as string),
     );
-    const results: Promise<Map<unknown, unknown>> = Promise.all(arrivals).then(async () => {
-      const begun = claims.filter((claim) => keys.has(claim));
-      if (begun.length === 0) return new Map();
-      const all = await run(
-        begun.map(({ tuple }) => tuple),
-        begun.map((claim) => keys.get(claim) as string),
-      );
-      const wanted = `a list with one result for each of its ${begun.length} jobs`;
-      if (!Array.isArray(all) || all.length !== begun.length)
-        rejectOption('what the step returns', all, wanted);
-      return new Map(begun.map((claim, at) => [claim, all[at]]));
-    });
-    await Promise.allSettled([results, ...each]);
-    await results;
-    const isCut = claims.length > 1 && claims.some(({ interruption }) => interruption);
-    if (isCut) throw new Requeue('another job of its batch was stopped or lost');
-    return await Promise.all(each);
-  };
-  const open = jobs.find(({ claim }) => !claim.isSettled && !claim.steps.get(name)?.isDone);
-  if (options?.limit === undefined || open === undefined) return await together();
-  return await open.limited(options.limit, together);
+    const wanted = `a list with one result for each of its ${begun.length} jobs`;
+    if (!Array.isArray(all) || all.length !== begun.length)
+      rejectOption('what the step returns', all, wanted);
+    return new Map(begun.map((claim, at) => [claim, all[at]]));
+  });
+  await Promise.allSettled([results, ...each]);
+  await results;
+  const isCut = claims.length > 1 && claims.some(({ interruption }) => interruption);
+  if (isCut) throw new Requeue('another job of its batch was stopped or lost');
+  return await Promise.all(each);
 }
 
 async function resultsOf<Result>(outcome: Outcome<Result>): Promise<Returned<Result>> {

@@ -4,10 +4,8 @@ import { limits, manyMax, msOfDuration, NumberMap, readStatus, timerMsMax } from
 import {
   type Assignment,
   type Interruption,
-  PermitAction,
   type ReportInit,
   type ReportReply,
-  type StepPermitInit,
   WorkRequest,
   type WorkRequestInit,
   WorkResponse,
@@ -79,8 +77,6 @@ interface OpenReport {
 }
 
 export class ResumingStream {
-  /** The permits of running steps. A new node must learn of them. */
-  readonly permits: Set<StepPermitInit> = new Set();
   /** The session of the next jobs. 0: none yet. */
   session = 0;
   /** When the worker has last renewed its lease, by the clock of `performance`. */
@@ -147,8 +143,8 @@ export class ResumingStream {
    */
   report(report: ReportInit, endsJob = false, onDelayed?: OpenReport['onDelayed']): Promise<void> {
     const id = this.#nextId++;
-    const { kind, batchFailed } = report;
-    const bytes = WorkRequest.encode({ reports: [{ id, kind, batchFailed }] });
+    const { settle, batchFailed } = report;
+    const bytes = WorkRequest.encode({ reports: [{ id, settle, batchFailed }] });
     if (bytes.length > reportBytesMax) throw tooLarge(bytes.length, reportBytesMax, 'bytes');
     if (typeof this.#state !== 'string') return Promise.reject(this.#state);
     return new Promise((resolve, reject) => {
@@ -263,10 +259,6 @@ export class ResumingStream {
     clearTimeout(this.#offlineTimer);
     this.#offlineTimer = undefined;
     this.#unsent = this.#reports.values();
-    for (const permit of this.permits) {
-      const value = { ...permit, action: PermitAction.KEEP };
-      this.#send({ reports: [{ kind: { kind: 'permit', value } }] });
-    }
     this.#flush();
     if (this.#state === 'draining') this.#send({ drain: true });
   }

@@ -1,13 +1,12 @@
 /** A job of a worker: links its claim to the stream, and turns the end of its handler into a report. */
-import { type Assignment, PermitAction, type SettleItemInit } from '@tuplet/proto/contract';
+import type { Assignment, SettleItemInit } from '@tuplet/proto/contract';
 import type { CallOptions } from '../calls/options.ts';
 import { timeLeft, withinTimeout } from '../calls/time-left.ts';
-import { ActiveClaim, hasEnded } from '../claims/active-claim.ts';
+import { ActiveClaim } from '../claims/active-claim.ts';
 import type { Claim } from '../claims/claim.ts';
 import type { ClaimCalls } from '../claims/claim-calls.ts';
 import type { ClaimLink, ClaimWorker } from '../claims/claim-link.ts';
 import { BatchFailure, Failure, Postponement, Requeue } from '../claims/failure.ts';
-import { claimLost } from '../engine/reasons.ts';
 import { messageOf, TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
 import { tagOf } from '../tracing/traces.ts';
@@ -18,7 +17,7 @@ import type { WorkerOptions } from './worker-options.ts';
 const fullReasons: ReadonlySet<string> = new Set(['SPACE_FULL', 'DISK_FULL', 'MEMORY_FULL']);
 /** Pause before a `save` without room is repeated, in ms. */
 const roomPollMs = 1_000;
-/** Pause of a job that has had no room until its worker was closed, or cannot use its limit, in ms. */
+/** Pause of a job that has had no room until its worker was closed, in ms. */
 const postponeMs = 5_000;
 /** Longest pause before a job is tried again that could not take its tuples, in ms. */
 const busyRetryMs = 1_000;
@@ -59,13 +58,10 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
   readonly worker: ClaimWorker = this;
   isInBatch = false;
   leave: () => void = ignore;
-  /** Set if the job must return to the space, even if its handler catches this error. */
-  postponement: Postponement | undefined;
   readonly #owner: JobOwner;
   /** The steps that run or store their results. */
   #steps: Set<Promise<unknown>> | undefined;
   #hasLeftSteps = false;
-  #permits = 0;
   #hasBatchFailed = false;
   #hasWarned = false;
 
@@ -84,11 +80,10 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
     return this.claim.ending === undefined && (onDead ?? deadlineMs) !== undefined;
   }
 
-  settle(value: SettleItemInit, options?: CallOptions): Promise<void> {
-    const isEnd = endKinds.has(value.outcome?.kind);
-    if (this.postponement && isEnd && value.outcome?.kind !== 'release') throw this.postponement;
+  settle(item: SettleItemInit, options?: CallOptions): Promise<void> {
+    const isEnd = endKinds.has(item.outcome?.kind);
     if (options?.signal?.aborted) throw TupletError.cancelled(options.signal.reason);
-    const report = { kind: { kind: 'settle', value }, batchFailed: this.#hasBatchFailed } as const;
+    const report = { settle: item, batchFailed: this.#hasBatchFailed };
     const reply = this.#owner.stream.report(report, isEnd, (error) => this.#warnIfFull(error));
     if (isEnd) this.#owner.reported(this);
     const replied = isEnd ? () => this.#owner.ended(this) : ignore;
@@ -116,31 +111,6 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
     await Promise.allSettled(this.#steps ?? []);
   }
 
-  async limited<Result>(limit: string, run: () => Result): Promise<Awaited<Result>> {
-    const { stream } = this.#owner;
-    this.#permits += 1;
-    const permit = { claim: this.assignment.claim, limit, number: this.#permits };
-    const send = (action: PermitAction): Promise<void> =>
-      stream.report({ kind: { kind: 'permit', value: { ...permit, action } } });
-    await send(PermitAction.ACQUIRE).catch((error: TupletError) => {
-      if (hasEnded(error)) throw claimLost(undefined, error);
-      if (error.reason === 'TUPLE_STOPPED') throw this.claim.interruption ?? error;
-      // Postpone instead of failing: a misconfigured limit would otherwise make every job dead.
-      this.postponement ??=
-        error.reason === 'CANCELLED'
-          ? new Requeue(error.message)
-          : new Postponement(`cannot use the limit ${limit}: ${error.message}`, postponeMs);
-      throw this.postponement;
-    });
-    stream.permits.add(permit);
-    try {
-      return await run();
-    } finally {
-      stream.permits.delete(permit);
-      send(PermitAction.RELEASE).catch(ignore);
-    }
-  }
-
   async whenRoom(call: () => Promise<unknown>): Promise<unknown> {
     const { closing, options } = this.#owner;
     for (;;) {
@@ -164,13 +134,12 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
 
   /** Whether the job returns to the space although it has not failed. */
   isReturning(returned: Return): boolean {
-    if (this.postponement !== undefined || this.claim.interruption instanceof Failure) return true;
+    if (this.claim.interruption instanceof Failure) return true;
     return returned.status === 'rejected' && readable(returned.reason) instanceof Postponement;
   }
 
   /** Reports how the handler has ended, unless it has ended the claim itself. Never rejects. */
   finish(returned: Return): Promise<void> | undefined {
-    if (this.postponement !== undefined) return this.#fail(this.postponement, false);
     if (returned.status === 'rejected') return this.#fail(readable(returned.reason), false);
     this.#hasLeftSteps = Boolean(this.#steps?.size);
     // A retry could skip that step, and complete the job without the later ones.

@@ -63,12 +63,6 @@ export const shopMutants: readonly Mutant[] = [
     'known',
   ),
   one(
-    'a new leader forgets the permits of the last one',
-    `${leader}/permits.js`,
-    'const opensMs = this.#ledSinceMs + unknownMs;',
-    'const opensMs = 0;',
-  ),
-  one(
     'a named reader finishes one event too many',
     `${partition}/events/named-readers.js`,
     'advance(kept, reader, change.through)',

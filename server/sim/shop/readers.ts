@@ -10,10 +10,7 @@ import type { ShopAtRest } from './checkers.ts';
 import { shopName } from './settings.ts';
 
 const space = { name: shopName };
-/** Named readers cannot get `changed`. */
-const allKinds = (Object.keys(loggedEventKinds) as LoggedEventKind[]).filter(
-  (kind) => kind !== 'changed',
-);
+const allKinds = Object.keys(loggedEventKinds) as LoggedEventKind[];
 
 /** A reader whose creation was confirmed. */
 interface Reader {

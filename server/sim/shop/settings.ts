@@ -16,12 +16,6 @@ export const shopName = 'shop';
  * mails and texts share a limit for each key, and tasks are ordered by key.
  */
 export const jobTags = ['order', 'digest', 'mail', 'text', 'task'] as const;
-/** The limits of steps. Only the permits of the last one are logged. */
-export const stepLimits = [
-  { tag: 'printer', atOnce: 1, max: 0, perMs: 0 },
-  { tag: 'payments', atOnce: 0, max: 1, perMs: 3_000 },
-  { tag: 'daily', atOnce: 0, max: 2, perMs: 86_400_000 },
-] as const;
 /** The result of a job. No worker takes it. */
 export const resultTag = 'result';
 /** The reason of each stop that a client asks for. */
@@ -80,7 +74,6 @@ export function definitionsOf(
     { ...keyed('task'), isOrdered: true },
     { ...keyed('order'), isFair: true, perKey: further() },
     { ...keyed('digest'), perKey: further() },
-    ...stepLimits.map(({ tag, ...total }) => ({ ...plainDefinition([tag], version), total })),
   ];
 }
 
@@ -118,7 +111,6 @@ export const shopPaths: readonly string[] = [
   'a write left a started job alone',
   'a replaced job was removed when it returned',
   'jobs reached a limit that tags share',
-  'steps reached their limit',
   'the definitions of the shop changed',
   'fair sharing passed over an older job',
   'a named reader got events',
@@ -129,6 +121,5 @@ export const shopPaths: readonly string[] = [
   'a block of a history was in a file',
   'jobs were removed from a history',
   'a copy was claimed',
-  'a copy replaced an earlier one',
   'a job kept its delay while the clock was set',
 ];

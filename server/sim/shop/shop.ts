@@ -1,5 +1,5 @@
 /**
- * Clients that mix stops, debouncing, shared limits, limits of steps, fair sharing, traces, copies and named
+ * Clients that mix stops, debouncing, shared limits, fair sharing, traces, copies and named
  * readers in one space, remove finished jobs and set clocks. They call the routers of random gateways, beside the other clients of a run.
  */
 import { encodeTemplate, encodeTuple, eventTag, type Value } from '@tuplet/proto';
@@ -19,7 +19,6 @@ import { Books, fieldsOf } from './books.ts';
 import { checkShop } from './checkers.ts';
 import { Keyed } from './keyed.ts';
 import { LedgerClients } from './ledger.ts';
-import { LimitedCalls } from './permits.ts';
 import { Readers } from './readers.ts';
 import {
   definitionsOf,
@@ -31,7 +30,6 @@ import {
   shopName,
   shopOptionsOf,
   shopSettingsOf,
-  stepLimits,
   stopReason,
 } from './settings.ts';
 import { Workers } from './workers.ts';
@@ -63,7 +61,6 @@ export class Shop {
   readonly #random: Prng;
   readonly #options: ShopOptions;
   readonly #books = new Books();
-  readonly #permits: LimitedCalls;
   readonly #readers: Readers;
   readonly #workflows: Workflows;
   readonly #workers: Workers;
@@ -71,7 +68,6 @@ export class Shop {
   readonly #ledger: LedgerClients;
   /** Recent jobs, of which some are stopped. */
   readonly #recent: TupleId[] = [];
-  #lastCopy: { readonly id: TupleId; readonly tag: string; readonly key: number } | undefined;
   #isOpen = true;
   #uniques = 0;
   #version = 0;
@@ -81,7 +77,6 @@ export class Shop {
     this.#random = new Prng(place.seed, 'shop');
     this.#options = shopOptionsOf(this.#random);
     const call = this.#call.bind(this);
-    this.#permits = new LimitedCalls(call, () => place.scheduler.nowMs);
     this.#readers = new Readers(this.#books, this.#random, call);
     const clients = { call, pause: this.#pause.bind(this) };
     this.#workflows = new Workflows(place, clients);
@@ -90,7 +85,7 @@ export class Shop {
     this.#ledger = new LedgerClients(place, clients);
     place.tap.follow(shopName, (partition, event) => {
       const { kind, tuple, timestampMs: endedAtMs } = event;
-      if (kind !== 'changed' && fieldsOf(tuple).tag === eventTag) {
+      if (fieldsOf(tuple).tag === eventTag) {
         this.#readers.committed(event);
         // Histories leave out the events of named readers.
         if (kind === 'cancelled')
@@ -130,7 +125,6 @@ export class Shop {
     const { map } = seen;
     const shop = { books, options, record, map, states, space: id, hasAllEvents: !tap.isBlind };
     checkShop(shop);
-    this.#permits.check(shop);
     this.#readers.check(shop);
     this.#workflows.judge(seen, options.setsClocks);
     this.#workers.judge();
@@ -215,14 +209,11 @@ export class Shop {
     this.#recent.push(answer.tuple.id);
   }
 
-  /** Semantics 3.38. As a mirror does, it often updates its last copy. */
+  /** Semantics 3.38. */
   async #copy(): Promise<void> {
     const random = this.#random;
-    const earlier = random.chance(1, 2) ? this.#lastCopy : undefined;
-    const { tag, key } = earlier ?? {
-      tag: random.pick(['mail', 'task']),
-      key: random.below(keysCount),
-    };
+    const tag = random.pick(['mail', 'task']);
+    const key = random.below(keysCount);
     const failures = random.below(3);
     const original: Original = {
       id: 0,
@@ -239,16 +230,8 @@ export class Shop {
       steps: failures > 0 ? [{ kind: 'step', name: 'copied', result: undefined }] : [],
       stop: random.chance(1, 6) ? stopReason : undefined,
     };
-    const tuple = {
-      ...this.#newTuple(tag, key, original),
-      ...(earlier && { replaces: earlier.id }),
-    };
-    const request = { space, operation: undefined, tuples: [{ ...tuple, original }] };
-    const answer = await this.#call({ kind: 'write-many', ...request });
-    const [written] = answer?.kind === 'outcomes' ? answer.outcomes : [];
-    if (written === undefined || !('id' in written)) return;
-    if (written.id === earlier?.id) this.#place.record.count('a copy replaced an earlier one');
-    this.#lastCopy = { id: written.id, tag, key };
+    const tuples = [{ ...this.#newTuple(tag, key, original), original }];
+    await this.#call({ kind: 'write-many', space, operation: undefined, tuples });
   }
 
   /** The partition of a recent job, while a host leads it. */
@@ -352,10 +335,11 @@ export class Shop {
     const job = await this.#claim(tag, waitMs, isFair || random.chance(1, 2));
     if (job === undefined) return;
     await this.#pause(random.pick([20, 400]));
-    // An update of a copy would undo the stop.
+    // The checker expects a copy to have the stop of its original.
     const isCopy = this.#books.originalOf(job) !== undefined;
     if (!isCopy && random.chance(1, 8)) await this.#stop(job.id);
-    if (random.chance(1, 2)) await this.#limitedStep(job);
+    if (random.chance(1, 2))
+      await this.#settle(job, { kind: 'step', name: 'charge', result: undefined });
     // Then the claim times out.
     if (random.chance(1, 7)) return;
     const result = { ...this.#newTuple(resultTag, 0), leaseMs: 2_000 };
@@ -369,13 +353,6 @@ export class Shop {
       { kind: 'release', retryMs: random.pick([0, tag === 'task' ? 50 : longDelayMs]) },
     ]);
     await this.#settle(job, outcome);
-  }
-
-  /** Semantics 5.28. */
-  async #limitedStep(job: StoredTuple): Promise<void> {
-    const limit = this.#random.pick(stepLimits);
-    if (!(await this.#permits.run(job, limit, () => this.#pause(300)))) return;
-    await this.#settle(job, { kind: 'step', name: 'charge', result: undefined });
   }
 
   async #claim(tag: string, waitMs: number, canEnd: boolean): Promise<StoredTuple | undefined> {

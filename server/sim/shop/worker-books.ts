@@ -87,8 +87,6 @@ export class WorkerBooks {
   }
 
   #committed({ kind, tuple }: SpaceEvent): void {
-    // The end of a session first only marks its claims.
-    if (kind === 'changed') return;
     const { record, tap } = this.#place;
     const claimed = this.#claimed.get(tuple.id);
     if (kind === 'claimed') this.#claimed.set(tuple.id, tuple);

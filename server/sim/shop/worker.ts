@@ -146,7 +146,7 @@ export class SimWorker {
       ? ({ kind: 'complete', value: { results } } as const)
       : { kind: this.#random.pick(['fail', 'release'] as const), value: { retryIn } };
     const batchFailed = outcome.kind === 'fail' && this.#random.chance(1, 2);
-    return { kind: { kind: 'settle', value: { claim, outcome } }, batchFailed };
+    return { settle: { claim, outcome }, batchFailed };
   }
 
   #replied({ id, error, resendIn }: contract.ReportReply): void {

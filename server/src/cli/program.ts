@@ -7,7 +7,6 @@ import { addHistory } from '@tuplet/tools/commands/history-command';
 import { addJobsCommands } from '@tuplet/tools/commands/jobs-commands';
 import { addKeyCommands } from '@tuplet/tools/commands/key-commands';
 import { addMcp } from '@tuplet/tools/commands/mcp-command';
-import { addMirror } from '@tuplet/tools/commands/mirror-command';
 import { addNotifyCommand } from '@tuplet/tools/commands/notify-command';
 import { addReaderCommands } from '@tuplet/tools/commands/reader-commands';
 import { addRun } from '@tuplet/tools/commands/run-command';
@@ -69,7 +68,6 @@ export function tupletProgram(): Command {
   addClusterCommands(program);
   addBackup(program);
   addExportCommands(program);
-  addMirror(program, loadServer);
 
   program.commandsGroup('Monitoring and help:');
   addConsole(program);

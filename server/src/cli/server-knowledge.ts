@@ -1,13 +1,11 @@
 /** What only a server knows, for commands of the package `tools`. */
 import { encodeValue } from '@tuplet/proto';
-import { Definition, NotifyRequest } from '@tuplet/proto/contract';
+import { Definition } from '@tuplet/proto/contract';
 import type { ServerChecks } from '@tuplet/tools/apply/changes';
-import type { OriginOf } from '@tuplet/tools/mirror/space-mirror';
 import { spaceNameProblem, spaceSettingsProblem } from '../core/cluster/space-checks.ts';
 import { accessProblem } from '../edge/access/users-and-roles.ts';
 import { definitionOf } from '../edge/api/definition-codec.ts';
 import { RejectedError } from '../edge/api/rejected.ts';
-import { decodeCursor } from '../node/notify/cursor.ts';
 
 /** `tuplet apply` checks the whole file before it changes anything. */
 export const serverChecks: ServerChecks = {
@@ -31,11 +29,4 @@ export const serverChecks: ServerChecks = {
     }
   },
   access: (access) => accessProblem(access)?.message,
-};
-
-/** `tuplet mirror` must not replace the copy of another space. */
-export const originOf: OriginOf = (position) => {
-  const { from } = NotifyRequest.decode(Buffer.from(position, 'base64url'));
-  const cursor = from?.kind === 'cursor' ? decodeCursor(from.value) : undefined;
-  return cursor && `${cursor.clusterId}/${cursor.space}`;
 };

@@ -28,8 +28,6 @@ export const featureLevels = {
   blankDroppedEvents: 17,
   /** Entries leave out or postpone work that grows with the backlog of a space. */
   boundedEntries: 17,
-  /** There are events of the kind `changed`. */
-  changedEvent: 17,
   /** A tuple can be a copy of one in another cluster. */
   copies: 17,
   /** Definitions replace ordered groups, take limits and fair rules. */

@@ -200,11 +200,7 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
   'claim.undo': (_, { claim }) => claim.undo(),
   'claim.extend': (c, { claim }) => claim.extend(c.ms),
   'claim.step': (c, { claim }) =>
-    claim.step(
-      c.name,
-      (key) => serve<string>({ event: 'step', of: c.id, key }, [claim]),
-      options(c),
-    ),
+    claim.step(c.name, (key) => serve<string>({ event: 'step', of: c.id, key }, [claim])),
   'claim.sleep': (c, { claim }) => claim.sleep(c.name, c.ms),
   'claim.waitFor': (c, { claim }) => claim.waitFor(c.name, toTemplate(c.template), options(c)),
   pause: (c) => pause(c.ms),

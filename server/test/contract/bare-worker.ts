@@ -11,9 +11,7 @@ import { t as m, templateBytes } from '@tuplet/client';
 import { readStatus } from '@tuplet/proto';
 import {
   type Assignment,
-  type ReportKindInit,
   type SettleItemInit,
-  type StepPermitInit,
   WorkerService,
   WorkRequest,
   type WorkRequestInit,
@@ -77,26 +75,17 @@ export class BareWorker {
   }
 
   /** Resolves with the reason of the error, if any. */
-  settle(
+  async settle(
     { claim }: Assignment,
     outcome: SettleItemInit['outcome'] = { kind: 'complete', value: {} },
   ): Promise<string | undefined> {
-    return this.#report({ kind: 'settle', value: { claim, outcome } });
-  }
-
-  /** Like `settle`. */
-  permit(value: StepPermitInit): Promise<string | undefined> {
-    return this.#report({ kind: 'permit', value });
+    const id = ++this.#reports;
+    this.send({ reports: [{ id, settle: { claim, outcome } }] });
+    const { error } = await this.first(({ replies }) => replies.find((reply) => reply.id === id));
+    return error === null ? undefined : readStatus(error).reason;
   }
 
   cut(): void {
     this.#stream.cancel();
-  }
-
-  async #report(kind: ReportKindInit): Promise<string | undefined> {
-    const id = ++this.#reports;
-    this.send({ reports: [{ id, kind }] });
-    const { error } = await this.first(({ replies }) => replies.find((reply) => reply.id === id));
-    return error === null ? undefined : readStatus(error).reason;
   }
 }

@@ -252,7 +252,7 @@ test('a job is dead if its handler does not await a step, and the process contin
   await using _single = space.worker(['job', 1], (_, claim) => void twoSteps(claim), options);
   await using _batch = space.worker(
     ['job', m.atLeast(2)],
-    (jobs, _, batch) => void batch.step('embed', () => jobs.map(() => 1), { limit: 'missing' }),
+    (jobs, _, batch) => void batch.step('embed', () => jobs.map(() => 1)),
     { ...options, batch: 2 },
   );
   await space.writeMany([1, 2, 3].map((n) => ['job', n]));

@@ -18,7 +18,7 @@ const count = (space: Space, state: TupleState) => space.count(job, { states: [s
 /** A report without an id. */
 function completion({ claim }: Assignment, tuple?: Uint8Array): ReportInit {
   const outcome = { kind: 'complete', value: { results: tuple ? [{ tuple }] : [] } } as const;
-  return { kind: { kind: 'settle', value: { claim, outcome } } };
+  return { settle: { claim, outcome } };
 }
 
 test('a job keeps its slot until the worker reports its end, also after a cancel [14.1, 14.5]', async (t) => {

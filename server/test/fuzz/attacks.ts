@@ -90,7 +90,7 @@ const invalidReports = frame(
   work.request.encode({
     reports: invented.slice(0, 1_000).map(({ claim }) => ({
       id: 1,
-      kind: { kind: 'settle', value: { claim, outcome: invalidEnd } },
+      settle: { claim, outcome: invalidEnd },
     })),
   }),
 );

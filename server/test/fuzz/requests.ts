@@ -232,13 +232,8 @@ const claimed: Send = async (caller) => {
 let assignments: readonly contract.Assignment[] = [];
 
 function reportOf(random: Prng, { claim }: contract.Assignment): contract.ReportInit {
-  const action = random.below(4) as contract.PermitAction;
-  const limit = random.pick(['job', 'a', 'a/job']);
-  const kind: contract.ReportKindInit =
-    claim === null || random.chance(1, 4)
-      ? { kind: 'permit', value: { claim, action, limit, number: random.below(3) } }
-      : { kind: 'settle', value: settleItem(random, [claim]) };
-  return { id: random.below(3), kind, batchFailed: random.chance(1, 4) };
+  const settle = claim && settleItem(random, [claim]);
+  return { id: random.below(3), settle, batchFailed: random.chance(1, 4) };
 }
 
 /** A worker that resumes and reports its own jobs and those of others, until its deadline. */

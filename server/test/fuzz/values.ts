@@ -11,8 +11,8 @@ import {
 } from '@tuplet/proto';
 import type { Prng } from '../prng.ts';
 
-export const spaces = ['default', 'a', 'b', 'limits'] as const;
-const tags = ['job', 'state', 'a', 1, 'tuplet/schedule', 'tuplet/mirror', 'tuplet/pump'] as const;
+export const spaces = ['default', 'a', 'b'] as const;
+const tags = ['job', 'state', 'a', 1, 'tuplet/schedule', 'tuplet/pump'] as const;
 const numbers = [
   ...[0, 1, 2, 63, 64, 255, 999, 1_000, 1_001, 4_096, 65_536, 2 ** 31 - 1, 2 ** 31, 2 ** 32 - 1],
   ...[2 ** 32, 3_155_760_000_000, 2 ** 53 - 1, -1, -(2 ** 53 - 1)],

@@ -106,8 +106,6 @@ test('an order with retries and killed workers in TypeScript and Python is one t
   const url = await startServer(t);
   await using client = await connect(url);
   const space = client.space('default');
-  await client.admin.createSpace('limits');
-  await client.space('limits').define('printer', { concurrency: { total: 9 } });
   const request = await trace.getTracer('shop').startActiveSpan('request', async (span) => {
     await space.write(['order', 'secret']);
     span.end();

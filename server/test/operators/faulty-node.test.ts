@@ -25,7 +25,6 @@ const local: ReadonlySet<string> = new Set([
   'cluster up',
   'console',
   'mcp',
-  'mirror',
   'run',
   'scaler',
 ]);

@@ -180,7 +180,7 @@ test('an agent cannot write tuples that control servers and programs [11.9]', as
   const { claim } = (await call('claim_tuple', task)) as Claimed;
   for (const tuple of [
     ['tuplet/schedule', 'it', 1, 1_000, 'UTC', ['task'], null],
-    ['tuplet/mirror', null],
+    ['tuplet/pump', null],
   ]) {
     const tuples = [['fine'], tuple];
     t.regex(String(await call('write_tuples', { tuples })), /"tuplet\/\w+" is reserved/);

@@ -1,18 +1,12 @@
-/** Compares an import and a mirror with their original, in everything that a worker can see. */
+/** Compares an import with its original, in everything that a worker can see. */
 
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
-import { isDeepStrictEqual } from 'node:util';
 import { type Client, connect, float, t as m, metaOf, type Space } from '@tuplet/client';
-import { DefinitionMirror } from '@tuplet/tools/mirror/definition-mirror';
-import { mirrorSpace } from '@tuplet/tools/mirror/space-mirror';
 import test, { type ExecutionContext } from 'ava';
 import { exportCluster } from '../../src/cli/backup/export-file.ts';
 import { type ImportOptions, importFile } from '../../src/cli/backup/import-file.ts';
-import { originOf } from '../../src/cli/server-knowledge.ts';
-import { startHouse } from '../contract/house.ts';
 import { startRealTimeNode } from '../example.ts';
 import { startSecured } from '../gateway/secured.ts';
 
@@ -52,7 +46,7 @@ async function fill(space: Space): Promise<void> {
   await space.writeMany(names.map((name) => ['job', name]));
 }
 
-/** Changes the tuples of `fill`. Some of these changes have none of the usual events. */
+/** Changes the tuples of `fill`. */
 async function work(space: Space): Promise<void> {
   await space.renew(await space.read(['job', 'renewed']).then((job) => job ?? 0), hourMs);
   await space.jobs.stop(['job', 'stopped'], 'the customer has cancelled');
@@ -86,27 +80,6 @@ async function visible(space: Space): Promise<readonly object[]> {
       all.push({ tuple, ...meta, ...returned, reasons, steps, crashes, failedAt, ending, due });
     }
   return all;
-}
-
-/** Mirrors a space during `change`, and until the copy is equal. */
-async function mirror(
-  t: ExecutionContext,
-  { source, target }: { readonly source: Space; readonly target: Space },
-  change?: () => Promise<unknown>,
-): Promise<void> {
-  await target.writeIfAbsent(['tuplet/mirror', null], ['tuplet/mirror', m.rest]);
-  const end = new AbortController();
-  const options = { source, target, signal: end.signal, originOf, onProgress: () => undefined };
-  const mirroring = mirrorSpace(options);
-  const becomesEqual = async (): Promise<void> => {
-    const isEqual = async (): Promise<boolean> =>
-      isDeepStrictEqual(await visible(target), await visible(source));
-    for (let tries = 0; tries < 400 && !(await isEqual()); tries += 1) await pause(20);
-    t.deepEqual(await visible(target), await visible(source));
-  };
-  await Promise.race([mirroring, becomesEqual().then(change).then(becomesEqual)]);
-  end.abort();
-  await mirroring;
 }
 
 function newFile(t: ExecutionContext): string {
@@ -153,24 +126,6 @@ test('an import has the definitions of its original, also in another space', asy
   for (const copy of [to.space('shop'), to.space('other')]) {
     t.deepEqual(await copy.definitions(), await shop.definitions());
     t.deepEqual(await copy.get('user', ['eu', 7]), ['user', 'eu', { id: 7 }]);
-  }
-});
-
-test('an import and a mirror have the index, and follow atomic calls [7.18]', async (t) => {
-  const [{ from, to, source, target }, third] = await Promise.all([newClusters(t), newClusters(t)]);
-  await source.define('job', { key: 1, unique: true, index: [2] });
-  await source.atomic([0, 1, 2, 3, 4, 5].map((id) => ({ put: ['job', id, id % 2] })));
-  const move = { update: ['job', 0], range: { limit: 2 }, set: { 2: 1 } };
-  await new DefinitionMirror(source, target, {}).follow();
-  await mirror(t, { source, target }, () => source.atomic([move, { delete: ['job', 3] }]));
-  await imported(t, third.to, await exported(t, from));
-  const all = { read: ['job'], range: { limit: 9 } };
-  for (const copy of [to, third.to]) {
-    const found = (await copy.space('jobs').atomic([all])).tuples(all);
-    t.deepEqual(
-      found.map(({ fields }) => Number(fields[1])),
-      [4, 1, 5, 0, 2],
-    );
   }
 });
 
@@ -226,7 +181,7 @@ test('an import is equal to its original, whatever the quotas [3.38]', async (t)
 });
 
 test('a step has the same key in a job, its copy, and a copy of that [3.38]', async (t) => {
-  const { to, source, target } = await newClusters(t);
+  const { from, to, source, target } = await newClusters(t);
   const third = to.space('default');
   const keyIn = async (space: Space): Promise<string> => {
     const claim = await space.claim(['job']);
@@ -239,11 +194,10 @@ test('a step has the same key in a job, its copy, and a copy of that [3.38]', as
     await claim.release();
     return found;
   };
-  // The mirror must not keep the copy of the first tuple for the second one.
+  // The copy must get another id than its original.
   const [first] = await source.writeMany([['job'], ['job']]);
-  await mirror(t, { source, target });
   await source.cancel(first ?? 0);
-  await mirror(t, { source, target });
+  await imported(t, to, await exported(t, from));
   await third.copies.write([
     { tuple: ['job'], original: metaOf(await target.read(['job'])) ?? {} },
   ]);
@@ -253,7 +207,7 @@ test('a step has the same key in a job, its copy, and a copy of that [3.38]', as
 });
 
 test('the copy of a job with steps to undo still waits for a worker with onDead [3.38, 5.26]', async (t) => {
-  const { source, target } = await newClusters(t);
+  const { from, to, source, target } = await newClusters(t);
   const onDead = () => [['refunded']];
   await source.write(['job']);
   const worker = source.worker(
@@ -266,7 +220,7 @@ test('the copy of a job with steps to undo still waits for a worker with onDead 
   );
   await source.read(['job'], { states: ['delayed'], waitMs: 60_000 });
   await worker.close();
-  await mirror(t, { source, target });
+  await imported(t, to, await exported(t, from));
   await target.jobs.stop(['job'], 'too late');
   t.is(await target.claim(['job'], { waitMs: 0 }), undefined);
   t.is(await target.count(['job'], { states: ['dead'] }), 0);
@@ -275,139 +229,20 @@ test('the copy of a job with steps to undo still waits for a worker with onDead 
 });
 
 test('the copy of a replaced job does not run beside its newer version [3.35, 3.38]', async (t) => {
-  const { source, target } = await newClusters(t);
+  const { from, to, source, target } = await newClusters(t);
   const job = ['version', m.int] as const;
   await source.write(['version', 1]);
   await source.claim(job);
-  await mirror(t, { source, target }, async () => {
-    await source.write(['version', 2], { replaces: job, delayMs: hourMs });
-    await target.read(['version', 2], { states, waitMs: 60_000 });
-  });
+  await source.write(['version', 2], { replaces: job, delayMs: hourMs });
+  await imported(t, to, await exported(t, from));
   t.is(await target.claim(job, { waitMs: 0 }), undefined);
   t.deepEqual(await target.readMany(job, { states: ['delayed'] }), [['version', 2]]);
 });
 
-test('a mirror follows its original, whatever the quotas, and invents no history [3.38]', async (t) => {
-  const spaces = await newClusters(t);
-  await fill(spaces.source);
-  await mirror(t, spaces, () => work(spaces.source));
-  for await (const { tuple, outcome } of spaces.target.jobs.history())
-    t.fail(`the history calls ${tuple} ${outcome}`);
-});
-
-test('a mirror leaves the schedules of both clusters alone', async (t) => {
-  const spaces = await newClusters(t);
-  const { source, target } = spaces;
-  await source.schedules.set('before', '0 3 1 1 *', ['report']);
-  await target.schedules.set('own', '0 3 1 1 *', ['report']);
-  await mirror(t, spaces, async () => {
-    await source.schedules.set('meanwhile', '0 3 1 1 *', ['report']);
-    await source.write(['job', 1]);
-  });
-  t.like(await target.schedules.list(), { length: 1, 0: { name: 'own' } });
-});
-
-test('a mirror that was down keeps the order, and the copies that are still right', async (t) => {
-  const spaces = await newClusters(t);
-  const { source, target } = spaces;
-  await fill(source);
-  await source.writeMany(['a', 'b', 'a'].map((name) => ['job', name]));
-  await mirror(t, spaces);
-  const kept = await target.read(['limited', 0]);
-  await work(source);
-  await source.take(['job', 'a']);
-  await mirror(t, spaces);
-  t.deepEqual(metaOf(await target.read(['limited', 0])), metaOf(kept));
-});
-
-test('a mirror that was down keeps the order of a key whose jobs are from before and after a split [6.17]', async (t) => {
-  const spaces = await newClusters(t);
-  const { from, source, target } = spaces;
-  const keys = [1, 2, 3, 4, 5, 6, 7, 8];
-  await source.define('job', { key: 1 });
-  await source.writeMany(keys.map((key) => ['job', key, 'first']));
-  await from.admin.splitPartition({ space: 'jobs', tag: 'job' });
-  await source.writeMany(keys.map((key) => ['job', key, 'second']));
-  const mirrorUntil = async (text: string): Promise<void> => {
-    const end = new AbortController();
-    await target.writeIfAbsent(['tuplet/mirror', null], ['tuplet/mirror', m.rest]);
-    const mirroring = mirrorSpace({
-      source,
-      target,
-      signal: end.signal,
-      originOf,
-      onProgress() {},
-    });
-    const count = async (last: unknown): Promise<number> =>
-      await target.count(['job', m.int, last as string]);
-    while ((await count(text)) < 8 || (await count(m.string)) !== 16) await pause(20);
-    end.abort();
-    await mirroring;
-  };
-  await mirrorUntil('first');
-  for (const key of keys) await source.replace(['job', key, 'first'], ['job', key, 'changed']);
-  await mirrorUntil('changed');
-  for (const key of keys)
-    t.deepEqual(await target.take(['job', key, m.string]), ['job', key, 'changed']);
-});
-
-test('a copy whose tag has split gives up its unique key with its source [6.19]', async (t) => {
-  const spaces = await newClusters(t);
-  const { to, source, target } = spaces;
-  await source.define('user', { key: 1, unique: true });
-  await source.put(['user', 1, 'ann']);
-  await mirror(t, spaces);
-  await to.admin.splitPartition({ space: 'jobs', tag: 'user' });
-  await source.define('user', { key: 2, version: 2 });
-  await new DefinitionMirror(source, target, {}).follow();
-  t.like(await target.definitions(), [{ key: 1, unique: undefined }]);
-});
-
-test('a mirror keeps the copy of a tuple that its source has lost, also after a restart [4.31]', async (t) => {
-  // The node takes further options, which the type leaves out.
-  const options = { partitions: 1, largeMemoryBytes: 0 };
-  const { node, space: source } = await startHouse(t, options);
-  const { space: target } = await startHouse(t);
-  const mails = Array.from({ length: 40 }, (_, n) => ['mail', n, 'x'.repeat(2_000)]);
-  await source.writeMany(mails);
-  while ((await node.disk.list('files')).length === 0) await node.advance(200);
-  await node.advance(1_000);
-  await target.write(['tuplet/mirror', null]);
-  const warnings: string[] = [];
-  const mirrorUntil = async (reached: () => Promise<unknown>): Promise<void> => {
-    const end = new AbortController();
-    const spaces = { source, target, signal: end.signal, originOf, onProgress: () => undefined };
-    const mirroring = mirrorSpace({ ...spaces, onWarning: (text) => warnings.push(text) });
-    await Promise.race([mirroring, reached()]);
-    end.abort();
-    await mirroring;
-  };
-  await mirrorUntil(async () => {
-    await target.read(['mail', 39, m.any], { waitMs: 60_000 });
-    const [name] = await node.disk.list('files');
-    await (await node.disk.open(`files/${name}`)).write(20, Uint8Array.of(7, 7, 7, 7));
-    // This notices the damage.
-    void source.read(['mail', 0, m.any]).catch(() => undefined);
-    while ((await target.count(['mail', m.rest], { states: ['ready'] })) === 40)
-      await node.advance(200);
-  });
-  await source.take(['mail', 39, m.any]);
-  await mirrorUntil(async () => {
-    while ((await target.count(['mail', 39, m.any])) > 0);
-  });
-  t.deepEqual(await target.readMany(['mail', m.rest], { states: ['dead'] }), [mails[0]]);
-  t.regex(
-    warnings.join(),
-    /^the first cluster has lost tuple \d+ [^,]+, and cancel it in the second$/,
-  );
-});
-
-test('only an administrator can write or remove a copy [3.38]', async (t) => {
+test('only an administrator can write a copy [3.38]', async (t) => {
   const { admin, user, client } = await startSecured(t);
   await admin.admin.createSpace('shop');
   const space = (await client(await user('ann', ['read', 'write', 'take']))).space('shop');
   const denied = { reason: 'PERMISSION_DENIED' };
   t.like((await space.copies.write([{ tuple: ['job'], original: {} }]))[0], { error: denied });
-  const { id } = await space.write(['job']);
-  t.like(await t.throwsAsync(space.copies.delete(id)), denied);
 });

@@ -295,7 +295,7 @@ function addCountingTools(host: Host): void {
   });
 }
 
-/** Programs such as `tuplet mirror` obey tuples with these tags, so an agent must not write them. */
+/** The server and the pump for PostgreSQL obey tuples with these tags, so an agent must not write them. */
 const reservedTags = 'tuplet/';
 
 function tuplesOf(all: readonly (readonly unknown[])[]) {

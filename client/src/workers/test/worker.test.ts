@@ -86,9 +86,9 @@ class FakeNode {
   /** Waits for the next report, and replies to it, unless `reply` is `lost`. */
   async next(reply?: ErrorReason | 'lost'): Promise<SettleItem> {
     await until(() => this.reports.length > 0);
-    const { id, kind } = this.reports.shift() as Report;
+    const { id, settle } = this.reports.shift() as Report;
     if (reply !== 'lost') await this.send({ replies: [{ id, error: reply && status(reply) }] });
-    return kind?.value as SettleItem;
+    return settle as SettleItem;
   }
 
   cut(): void {

@@ -15,7 +15,6 @@ const tagsMax = 12;
 const stageAfter: Readonly<Record<EventKind, Stage>> = {
   written: 'waiting',
   replaced: 'waiting',
-  changed: 'waiting',
   returned: 'waiting',
   failed: 'waiting',
   ready: 'waiting',

@@ -156,6 +156,6 @@ export class JoinedClaims {
 }
 
 /** Sorts claims by the partition of their anchors. */
-export function byPartition(claims: readonly JoinedClaim[]): Map<PartitionId, JoinedClaim[]> {
+function byPartition(claims: readonly JoinedClaim[]): Map<PartitionId, JoinedClaim[]> {
   return groupBy(claims, ({ anchor }) => originOf(anchor));
 }

@@ -39,7 +39,6 @@ import { LeaderContext } from './leader-context.ts';
 import { Mutations } from './mutations.ts';
 import { ReaderCalls } from './named-reader-calls.ts';
 import { OutboxMessages } from './outbox-delivery.ts';
-import { Permits } from './permits.ts';
 import type { LeaderOptions, Settle } from './ports.ts';
 import type { Queue } from './queues/queue.ts';
 import { Reads } from './reads.ts';
@@ -82,7 +81,6 @@ export class Leader implements RowObserver {
   readonly #joined: JoinedClaims;
   readonly #claims: ClaimWatches;
   readonly #readers: ReaderCalls;
-  readonly #permits: Permits;
   readonly #sweeps: Sweeps;
   readonly #waitingJobs: WaitingJobs;
 
@@ -101,7 +99,6 @@ export class Leader implements RowObserver {
     this.#joined = new JoinedClaims(context);
     this.#claims = new ClaimWatches(context);
     this.#readers = new ReaderCalls(context, this.#takes, this.#outboxMessages);
-    this.#permits = new Permits(context);
     this.#sweeps = new Sweeps(context, this.#outboxMessages);
     this.#waitingJobs = new WaitingJobs(context);
   }
@@ -188,7 +185,6 @@ export class Leader implements RowObserver {
         return;
       case 'claims-ended':
         this.#joined.ended(message);
-        this.#permits.ended(message);
         return;
       default:
         unreachable(message);
@@ -204,7 +200,6 @@ export class Leader implements RowObserver {
     this.#reads.dropRouter(from);
     this.#admission.dropRouter(from);
     this.#claims.dropRouter(from);
-    this.#permits.dropRouter(from);
     this.#sweeps.dropRouter(from);
   }
 
@@ -223,7 +218,6 @@ export class Leader implements RowObserver {
     if (outcome.kind === 'miss' && (command.kind === 'hand' || command.kind === 'replace'))
       this.#mutations.atomics.letRetryPass();
     this.#claims.applied(command, outcome);
-    if (command.kind === 'limit' || command.kind === 'define') this.#permits.tick();
     if (command.kind === 'set-clock') this.#context.queues.reset();
     if (command.kind === 'end') this.#sessionEnded(command.session);
   }
@@ -253,13 +247,13 @@ export class Leader implements RowObserver {
 
   /**
    * In how many ms a tick must run: when the lease, delay or claim of a tuple ends, a log entry has
-   * waited long enough, a permit is due, or a rate limit has room. Infinity if none is known. Everything else can wait for a regular tick.
+   * waited long enough, or a rate limit has room. Infinity if none is known. Everything else can wait for a regular tick.
    */
   dueInMs(): number {
     const { state, ports, queues, waitEndMs, nowMs } = this.#context;
     const deadlineMs = state.tuples.deadlines.nextMs;
     const rateMs = Number.isFinite(queues.nextMs) ? queues.nextMs - ports.timestampMs() : Infinity;
-    const waitMs = Math.min(Math.min(waitEndMs, this.#permits.dueMs) - nowMs, rateMs);
+    const waitMs = Math.min(waitEndMs - nowMs, rateMs);
     if (deadlineMs === Number.POSITIVE_INFINITY) return waitMs;
     const leftMs = deadlineMs - ports.timestampMs();
     // If the deadline has passed, the entry that removes the tuple is in flight.
@@ -274,7 +268,7 @@ export class Leader implements RowObserver {
     const { sessions, outbox, jobs } = this.#context.state;
     const { known, home } = sessions.counts;
     const calls = this.#takes.count + this.#admission.parkedCount;
-    const others = this.#sweeps.count + this.#permits.count + this.#context.busy.count;
+    const others = this.#sweeps.count + this.#context.busy.count;
     return known + home + calls + others + jobs.joined.size + outbox.receivers().length === 0;
   }
 
@@ -292,7 +286,6 @@ export class Leader implements RowObserver {
     this.#outboxMessages.tick();
     this.#joined.tick();
     this.#readers.tick();
-    this.#permits.tick();
     this.#context.tick();
     this.flush();
   }
@@ -467,9 +460,6 @@ export class Leader implements RowObserver {
         return;
       case 'reader-call':
         this.#readers.ask(from, message);
-        return;
-      case 'permit':
-        this.#permits.receive(from, message);
         return;
       case 'sweep':
         this.#sweeps.receive(from, message);

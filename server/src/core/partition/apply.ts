@@ -217,8 +217,7 @@ export function applyCancel(state: PartitionState, command: CancelCommand): Outc
   }
   const found =
     exists && canCancel(state, row) && (command.reason !== undefined || !rows.isClaimed(row));
-  if (found && command.isCopy) state.finished.skip(row);
-  if (found) cancelJob(state, row, command.isCopy ? undefined : (command.reason ?? ''));
+  if (found) cancelJob(state, row, command.reason ?? '');
   return finish(state, command, { kind: 'cancelled', found });
 }
 
@@ -262,7 +261,6 @@ export function applyRenew(state: PartitionState, command: RenewCommand): Outcom
     row !== noRow && rows.space(row) === command.space && rows.leaseEndMs(row) > state.timestampMs;
   if (found) {
     state.tuples.renew(row, endOf(state.timestampMs, command.leaseMs));
-    state.eventLog.addChanged(state, row);
   }
   const leaseEndMs = found ? finite(rows.leaseEndMs(row)) : undefined;
   return finish(state, command, { kind: 'renewed', found, leaseEndMs });
@@ -358,7 +356,7 @@ export function applyDropSpace(state: PartitionState, command: DropSpaceCommand)
     state.level >= featureLevels.blankDroppedEvents &&
     droppedRows(state, command.space).next().done === true
   )
-    state.eventLog.blank((space) => space === command.space);
+    state.eventLog.blank(command.space);
   state.eventLog.forgetCounts(command.space);
   tuples.tags.forget(command.space);
   return { kind: 'done' };

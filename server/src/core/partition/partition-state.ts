@@ -13,7 +13,6 @@ import type {
   Entry,
   LeadCommand,
   OpenSessionCommand,
-  PermitsCommand,
 } from '../../schema/gen/log.ts';
 import type { Split } from '../../schema/gen/map.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
@@ -38,7 +37,6 @@ import {
 } from './apply.ts';
 import { applyDefine, type Preparation } from './definitions/define.ts';
 import { Definitions } from './definitions/definitions.ts';
-import { allKeys, withTakes } from './definitions/recent-takes.ts';
 import { DroppedIds } from './dropped-space-ids.ts';
 import { EventLog } from './events/event-log.ts';
 import { NamedReaders } from './events/named-readers.ts';
@@ -200,8 +198,6 @@ export class PartitionState {
     if (entry.timestampMs > this.timestampMs) this.timestampMs = entry.timestampMs;
     const aheadUs = Math.max(0, this.aheadUs - 1_000 * (this.timestampMs - lastMs));
     this.aheadUs = entry.level < featureLevels.atomic ? 0 : aheadUs;
-    if (entry.level < featureLevels.changedEvent && this.level >= featureLevels.changedEvent)
-      this.eventLog.blank((_, kind) => kind === 'changed');
     if (entry.level < featureLevels.repair && this.level >= featureLevels.repair)
       this.lostTuples = 0;
     if (entry.level < featureLevels.copies && this.level >= featureLevels.copies)
@@ -486,9 +482,6 @@ function applyCommand(state: PartitionState, command: Command): Outcome {
       return applyAtomic(state, command);
     case 'split':
       return applySplit(state, command);
-    case 'permits': // P1
-      countPermits(state, command);
-      return { kind: 'done' };
     case 'reader':
       return applyReader(state, command);
     case 'keep-done':
@@ -510,16 +503,6 @@ function applyCommand(state: PartitionState, command: Command): Outcome {
     default:
       return unreachable(command);
   }
-}
-
-function countPermits(state: PartitionState, command: PermitsCommand): void {
-  const { takes, definition } = state.definitions.ofTag(command.space, command.tag) ?? {};
-  if (takes === undefined || definition === undefined) state.takeLimits.countPermits(command);
-  else if (definition.total.max > 0)
-    takes.set(
-      allKeys,
-      withTakes(takes.get(allKeys), definition.total, state.timestampMs, command.count),
-    );
 }
 
 function applyLead(state: PartitionState, { lost }: LeadCommand): Outcome {

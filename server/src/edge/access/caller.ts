@@ -168,9 +168,8 @@ export class Caller {
   }
 }
 
-/** Copies ignore quotas, and their removal leaves no trace in the history. */
+/** Copies ignore quotas. */
 function isCopy(request: Request): boolean {
-  if (request.kind === 'cancel') return request.isCopy === true;
   return request.kind === 'write-many' && request.tuples.some(({ original }) => original);
 }
 

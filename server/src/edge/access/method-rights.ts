@@ -51,7 +51,7 @@ export const rules: Readonly<Record<MethodName, Rule>> = {
   settle: ['take'],
   settleMany: ['take'],
   watchClaim: ['take'],
-  // Results also need `write`, and a step with a limit needs `take` in the space that defines it.
+  // Results also need `write`.
   work: ['take'],
   setSchedule: ['read', 'take', 'write'],
   deleteSchedule: ['take'],

@@ -274,7 +274,7 @@ function aggregateOf(message: contract.AggregateRequest): Request {
 }
 
 function cancelOf(message: contract.CancelRequest): Request {
-  const { tupleId, claim, stop, isCopy } = message;
+  const { tupleId, claim, stop } = message;
   if (claim !== null && stop !== null)
     reject('REQUEST_INVALID', 'stop', 'must not be set with `claim`: a stopped tuple stays');
   return {
@@ -283,7 +283,6 @@ function cancelOf(message: contract.CancelRequest): Request {
     tuple: positive(tupleId, 'tuple_id'),
     ...(claim !== null && { reason: shortened(claim.reason) || 'the tuple was cancelled' }),
     ...(stop !== null && { stop: stopReasonOf(stop) }),
-    ...(isCopy && { isCopy }),
   };
 }
 
@@ -322,12 +321,10 @@ export function textOf(text: string, field: string): string {
 
 /** The kinds of events that a named reader can get, with their bits in its options. */
 export const readerKindBits: ReadonlyMap<contract.EventKind, number> = new Map(
-  Object.entries(loggedEventKinds)
-    .filter(([name]) => name !== 'changed')
-    .map(([name, number]) => [
-      EventKind[name.toUpperCase() as keyof typeof EventKind],
-      1 << number,
-    ]),
+  Object.entries(loggedEventKinds).map(([name, number]) => [
+    EventKind[name.toUpperCase() as keyof typeof EventKind],
+    1 << number,
+  ]),
 );
 
 function readerOf(message: contract.CreateReaderRequest): Request {
@@ -337,7 +334,7 @@ function readerOf(message: contract.CreateReaderRequest): Request {
     reject('REQUEST_TOO_LARGE', 'template', text, readerTemplateBytesMax);
   }
   if (message.kinds.some((kind) => !readerKindBits.has(kind)))
-    reject('REQUEST_INVALID', 'kinds', 'a named reader cannot get PRESENT or CHANGED');
+    reject('REQUEST_INVALID', 'kinds', 'a named reader cannot get PRESENT');
   const wanted = message.kinds.length > 0 ? message.kinds : [...readerKindBits.keys()];
   const kinds = wanted.reduce<number>((bits, kind) => bits | (readerKindBits.get(kind) ?? 0), 0);
   const named = { space: spaceOf(message.space), name: readerNameOf(message.name) };
@@ -466,20 +463,20 @@ function itemsOf({ items, trace }: contract.WriteManyRequest): readonly Requeste
   const shared = traceOf(trace, '');
   return items.map((item, position) => {
     const path = `items[${position}].`;
-    if (item.original !== null) return copyOf(item, item.original, path);
     if (item.replaces !== 0)
       reject(
         'REQUEST_INVALID',
         `${path}replaces`,
-        'only copies and the results of a claim can replace a tuple',
+        'only the results of a claim can replace a tuple',
       );
+    if (item.original !== null) return copyOf(item, item.original, path);
     return tupleOf(item.tuple, item.lease, item.delay, path, shared);
   });
 }
 
 /** A copy is never claimed. A claim of the original counts as returned, but not as failed. */
 function copyOf(
-  { tuple, lease, delay, replaces }: contract.WriteItem,
+  { tuple, lease, delay }: contract.WriteItem,
   stored: contract.StoredTuple,
   path: string,
 ): RequestedTuple {
@@ -511,8 +508,7 @@ function copyOf(
     cause: causeOf.get(job?.ending?.cause),
     canEnd: job?.canEnd || undefined,
   };
-  const copy = { ...tupleOf(tuple, null, null, path, traceOf(trace, `${field}.`)), original };
-  return replaces === 0 ? copy : { ...copy, replaces: replaces as TupleId };
+  return { ...tupleOf(tuple, null, null, path, traceOf(trace, `${field}.`)), original };
 }
 
 /** Leaves out the cause of a stop, as `savedCause` does. */

@@ -349,7 +349,6 @@ const kindTo: { readonly [kind in NotifyKind]: EventKind } = {
   failed: EventKind.FAILED,
   dead: EventKind.DEAD,
   ready: EventKind.READY,
-  changed: EventKind.CHANGED,
 };
 const kindOf: ReadonlyMap<EventKind, NotifyKind> = new Map(
   (Object.keys(kindTo) as NotifyKind[]).map((kind) => [kindTo[kind], kind]),

@@ -2,7 +2,6 @@
 import { durationMsMax, durationOfMs, manyMax } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { unreachable } from '../../base/assert.ts';
-import type { PermitRequest } from '../../node/router/request.ts';
 import {
   type Assignment,
   type Report,
@@ -80,14 +79,13 @@ export function decodeRunning({ running }: contract.WorkStart): readonly Assignm
 }
 
 /** Throws RejectedError, unless the report can still end its job. */
-export function decodeReport({ id, kind, batchFailed }: contract.Report): Report {
-  if (kind === null) reject('REQUEST_INVALID', 'kind', 'missing; set `settle` or `permit`');
-  if (kind.kind === 'permit') return { kind: 'permit', id, request: decodePermit(kind.value) };
+export function decodeReport({ id, settle, batchFailed }: contract.Report): Report {
+  if (settle === null) reject('REQUEST_INVALID', 'settle', 'missing');
   try {
-    const item = settleItemOf(id === 0 ? withOwnMemory(kind.value) : kind.value, '');
-    return { kind: 'settle', id, item, hasBatchFailed: batchFailed };
+    const item = settleItemOf(id === 0 ? withOwnMemory(settle) : settle, '');
+    return { id, item, hasBatchFailed: batchFailed };
   } catch (error) {
-    const { claim, outcome } = kind.value;
+    const { claim, outcome } = settle;
     if (!(error instanceof RejectedError) || outcome === null || !endsClaim(outcome)) throw error;
     return rejectedEnd({ id, item: claimKeyOf(claim, 'claim') }, error.failure);
   }
@@ -96,27 +94,6 @@ export function decodeReport({ id, kind, batchFailed }: contract.Report): Report
 /** A report without an id can wait for room for hours, and must not keep its whole message in memory. */
 function withOwnMemory(item: contract.SettleItem): contract.SettleItem {
   return contract.SettleItem.decode(contract.SettleItem.encode(item).slice());
-}
-
-const permitActions = new Map<contract.PermitAction, PermitRequest['action']>([
-  [contract.PermitAction.ACQUIRE, 'acquire'],
-  [contract.PermitAction.KEEP, 'keep'],
-  [contract.PermitAction.RELEASE, 'release'],
-]);
-
-function decodePermit({ claim, limit, number, action: asked }: contract.StepPermit): PermitRequest {
-  const action = permitActions.get(asked);
-  if (action === undefined) reject('REQUEST_INVALID', 'action', 'must be ACQUIRE, KEEP or RELEASE');
-  const tagAt = textOf(limit, 'limit').lastIndexOf('/') + 1;
-  return {
-    kind: 'permit',
-    space: { name: `${limit.slice(0, tagAt)}limits` },
-    tag: limit.slice(tagAt),
-    claim: claimKeyOf(claim, 'claim'),
-    number,
-    action,
-    waitMs: action === 'acquire' ? Infinity : 0,
-  };
 }
 
 export function encodeResponse(messages: readonly ToWorker[]): Buffer {

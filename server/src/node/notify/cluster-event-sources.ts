@@ -1,7 +1,6 @@
 import type { Clock } from '../../base/environment.ts';
 import type { GroupId, NodeId, PartitionId } from '../../base/ids.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
-import { levelProblem, needLevel } from '../../schema/levels.ts';
 import type { PartitionHost } from '../groups/partition-host.ts';
 import type { EventHost } from '../peer-rpc/handlers.ts';
 import type { PeerRpc } from '../peer-rpc/peer-rpc.ts';
@@ -51,12 +50,6 @@ export class ClusterEventSources {
     };
     return {
       clusterId: host.map.cluster.clusterId,
-      levelProblem: (needed, what) =>
-        levelProblem(
-          (writer) => needLevel(writer, needed, what),
-          undefined,
-          host.map.cluster.level,
-        ),
       eventBytesMax: host.eventBytesMax,
       open: (...what) => new ClusterEventReader(sources, ...what),
       nowMs: () => clock.monotonicMs(),

@@ -51,8 +51,6 @@ export interface EventReader {
 /** The event logs of all partitions. */
 export interface EventSources {
   readonly clusterId: string;
-  /** Why the cluster's level is too low for `what`. Undefined if it is at least `needed`. */
-  levelProblem(needed: number, what: string): string | undefined;
   /** Maximum size of each partition's event log, in bytes. */
   readonly eventBytesMax: number;
   /**

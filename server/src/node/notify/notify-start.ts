@@ -9,7 +9,6 @@ import { notifyMessageBytes, splitPartitionsMax } from '../../base/limits.ts';
 import { ancestry } from '../../core/cluster/lineage.ts';
 import type { Split } from '../../schema/gen/map.ts';
 import type { EventPlace } from '../../schema/gen/results.ts';
-import { featureLevels } from '../../schema/levels.ts';
 import { type Failure, invalid, isFailure } from '../router/failure.ts';
 import type { SpaceRef } from '../router/request.ts';
 import type { SpaceDirectory } from '../router/routing.ts';
@@ -110,9 +109,8 @@ export function openNotify(
           'kinds',
           'present tuples only come if the stream begins with all',
         );
-  const failure = rejection ?? tooEarly(eventSources, kinds);
-  if (failure !== undefined) {
-    opened(failure);
+  if (rejection !== undefined) {
+    opened(rejection);
     return;
   }
   const woken = new Set<PartitionId>();
@@ -140,14 +138,6 @@ export function openNotify(
 
 function isListing(after: After): boolean {
   return after === 'all' || (typeof after === 'object' && after.listed !== allListed);
-}
-
-/** Why the cluster's level is too low for a stream. */
-function tooEarly(eventSources: EventSources, kinds: ReadonlySet<NotifyKind>): Failure | undefined {
-  // Otherwise, a mirror would miss stops and steps without an error.
-  if (!kinds.has('changed')) return undefined;
-  const message = eventSources.levelProblem(featureLevels.changedEvent, 'the event CHANGED');
-  return message === undefined ? undefined : { reason: 'NEEDS_UPGRADE', message };
 }
 
 function placesOf(

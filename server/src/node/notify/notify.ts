@@ -374,7 +374,7 @@ export class NotifyStream {
    */
   #wanted({ space, kind }: EventLabel, record: Uint8Array): SpaceEvent | undefined {
     if (space !== this.#space) return undefined;
-    if (this.#kinds.size > 0 ? !this.#kinds.has(kind) : kind === 'changed') return undefined;
+    if (this.#kinds.size > 0 && !this.#kinds.has(kind)) return undefined;
     return tuplesIn(record).some((tuple) => this.#matches(tuple)) ? decodeEvent(record) : undefined;
   }
 

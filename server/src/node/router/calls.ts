@@ -1,6 +1,5 @@
 /** Validates a request and builds the state machine that serves it. */
 
-import { encodeTemplate } from '@tuplet/proto';
 import { type CallId, type PartitionId, partitionOf, type SessionId } from '../../base/ids.ts';
 import { descendants, holdersOfTuple, rootOf } from '../../core/cluster/lineage.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
@@ -21,7 +20,6 @@ import {
 import { DirectTake, type Taking } from './kinds/direct-take.ts';
 import type { NodeSessions } from './kinds/node-sessions.ts';
 import { OfferedTake } from './kinds/offered-take.ts';
-import { AskPermit } from './kinds/permit.ts';
 import { answered, ProcedureCall } from './kinds/procedure.ts';
 import { ReaderCall } from './kinds/reader-call.ts';
 import { CountCall, ReadCall } from './kinds/reading.ts';
@@ -35,7 +33,6 @@ import type {
   AcknowledgeRequest,
   ChangeJobsRequest,
   CountRequest,
-  PermitRequest,
   ReadRequest,
   Request,
   TakeRequest,
@@ -89,8 +86,6 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
       const claim = { space: space.id, tuple, revision, waits: waitMs > 0 };
       return new WatchClaimCall(ports, number, holders, claim);
     }
-    case 'permit':
-      return permit(making, request);
     case 'set-schedule':
       return new ProcedureCall(ports, number, setSchedule(space, request));
     case 'delete-schedule':
@@ -265,18 +260,6 @@ function changeJobs({ maker, number, space }: Making, request: ChangeJobsRequest
     selection,
     change: request.change,
   });
-}
-
-/** The partition of a limit is that of the tuple `[tag]`. */
-function permit({ maker, number, space }: Making, request: PermitRequest): Call | Failure {
-  const { claim, action, tag } = request;
-  const holders = space.holdersOfClaim(claim, 'claim.tuple_id');
-  if (isFailure(holders)) return holders;
-  const template = encodeTemplate([{ matchers: [{ kind: 'actual', value: tag }] }]);
-  const target = space.target(template, 'tag', true);
-  if (isFailure(target)) return target;
-  const asked = { space: space.id, tag, claim, number: request.number, action };
-  return new AskPermit(maker.ports, number, target, asked);
 }
 
 /** Finds the target of a read or take, which can wait and can ask for several tuples. */

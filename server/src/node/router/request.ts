@@ -16,7 +16,6 @@ import type {
 import type {
   DefinitionsAnswer,
   Order,
-  PermitCall,
   Position,
   ReaderOperation,
   ReaderState,
@@ -231,8 +230,6 @@ export interface CancelRequest {
   readonly reason?: string | undefined;
   /** Set to stop the job for this reason, instead of removing the tuple. */
   readonly stop?: string | undefined;
-  /** See CancelCommand. */
-  readonly isCopy?: boolean;
 }
 /** Cancels, stops or retries all matching jobs. */
 export interface ChangeJobsRequest {
@@ -251,13 +248,6 @@ interface WatchClaimRequest {
   readonly tuple: TupleId;
   readonly revision: LogIndex;
   /** 0 to return at once, Infinity to wait without a limit. */
-  readonly waitMs: number;
-}
-/** Gets, keeps or returns the permit of a step. */
-export interface PermitRequest extends Pick<PermitCall, 'tag' | 'claim' | 'number' | 'action'> {
-  readonly kind: 'permit';
-  readonly space: SpaceRef;
-  /** More than 0 only to acquire. */
   readonly waitMs: number;
 }
 export interface SetScheduleRequest {
@@ -378,7 +368,6 @@ export type Request =
   | ChangeJobsRequest
   | SettleRequest
   | WatchClaimRequest
-  | PermitRequest
   | SetScheduleRequest
   | CreateReaderRequest
   | ListRequest
@@ -531,7 +520,7 @@ export type Answer =
   | DefinitionsAnswer
   /** read, take. */
   | { readonly kind: 'nothing' }
-  /** read, take, watch-claim, change-jobs, permit. */
+  /** read, take, watch-claim, change-jobs. */
   | { readonly kind: 'cancelled' }
   /** watch-claim: the claim has not ended. */
   | { readonly kind: 'claimed' }
@@ -539,7 +528,6 @@ export type Answer =
   | { readonly kind: 'readers'; readonly byPartition: readonly (readonly ReaderState[])[] }
   | { readonly kind: 'reader-created' }
   | { readonly kind: 'readers-listed'; readonly readers: readonly ReaderSummary[] }
-  | { readonly kind: 'permit'; readonly isGranted: boolean; readonly isHeld: boolean }
   /** set-schedule. Undefined: it is paused. */
   | { readonly kind: 'scheduled'; readonly next: Timestamp | undefined }
   /** replace, increment. Undefined: no tuple matched. */

@@ -23,12 +23,10 @@ const watchesPerTickMax = 1_024;
 const unsettledSlack = 16;
 
 /** The place of one job or batch among the `concurrency` of a worker. */
-export interface Slot {
+interface Slot {
   jobs: readonly AssignedJob[];
   /** How many of them are in each state. */
   readonly counts: Record<JobState, number>;
-  /** Number of its steps that wait for a permit. */
-  waitingSteps: number;
   /** Whether the batch has failed as a whole. */
   hasFailed: boolean;
 }
@@ -116,7 +114,7 @@ export class AssignedJobs {
   add(assignments: readonly Assignment[], ping: number | undefined): void {
     const { nowMs, options } = this.#context;
     const counts = { running: 0, reported: 0, blocked: 0 };
-    const slot: Slot = { jobs: [], counts, waitingSteps: 0, hasFailed: false };
+    const slot: Slot = { jobs: [], counts, hasFailed: false };
     if (this.lacksRoom && this.#used >= options.concurrency) this.#spare = slot;
     slot.jobs = assignments.map((assignment) => {
       const job: AssignedJob = {
@@ -201,7 +199,7 @@ export class AssignedJobs {
   }
 }
 
-export function claimName({ tuple, revision }: ClaimKey): string {
+function claimName({ tuple, revision }: ClaimKey): string {
   return `${tuple} ${revision}`;
 }
 

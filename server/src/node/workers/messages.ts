@@ -3,10 +3,10 @@ import type { Sequence, SessionId } from '../../base/ids.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import type { Failure } from '../router/failure.ts';
-import type { ClaimRequest, PermitRequest, SettleItem } from '../router/request.ts';
+import type { ClaimRequest, SettleItem } from '../router/request.ts';
 
 /**
- * Maximum number of jobs of a worker, and of its permits. All jobs must fit into one `start`, where each
+ * Maximum number of jobs of a worker. All of them must fit into one `start`, where each
  * has 8 of the 131,072 fields of a request.
  */
 export const workerJobsMax = 16_000;
@@ -35,22 +35,13 @@ export interface Assignment extends TakenClaim {
   readonly batchId: number;
 }
 
-export interface SettleReport {
-  readonly kind: 'settle';
+export interface Report {
   readonly id: number;
   readonly item: SettleItem;
   readonly hasBatchFailed?: boolean;
   /** Why the worker's own end of the job was rejected. `item` then ends the job instead. */
   readonly rejection?: Failure;
 }
-
-export interface PermitReport {
-  readonly kind: 'permit';
-  readonly id: number;
-  readonly request: PermitRequest;
-}
-
-export type Report = SettleReport | PermitReport;
 
 export type ToWorker =
   | { readonly kind: 'session'; readonly session: SessionId }

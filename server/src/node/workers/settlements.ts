@@ -8,7 +8,7 @@ import { claimLost, type Failure, isFailure } from '../router/failure.ts';
 import { type Answer, type SettleItem, settledBytes, shortened } from '../router/request.ts';
 import { type AssignedJob, type AssignedJobs, interruptionIn } from './assigned-jobs.ts';
 import type { BatchSizes } from './batch-sizes.ts';
-import type { SettleReport, TakenClaim } from './messages.ts';
+import type { Report, TakenClaim } from './messages.ts';
 import { retryPauseMs, type WorkerContext } from './worker-context.ts';
 import type { WorkerSessions } from './worker-sessions.ts';
 
@@ -29,7 +29,7 @@ const jobStopped: Failure = { reason: 'TUPLE_STOPPED', message: 'the job was sto
 
 /** A report on its way to a partition. */
 interface Settlement {
-  readonly report: SettleReport;
+  readonly report: Report;
   /** Undefined if this stream has not assigned the job, or has already ended it. */
   readonly job: AssignedJob | undefined;
   /** Set for a job that the worker has never got. */
@@ -61,7 +61,7 @@ export class Settlements {
     this.#sizes = sizes;
   }
 
-  receive(reported: SettleReport): void {
+  receive(reported: Report): void {
     const job = this.#jobs.get(reported.item);
     const report = job === undefined ? reported : withoutBlame(reported, job);
     const { outcome } = report.item;
@@ -84,11 +84,11 @@ export class Settlements {
     }
   }
 
-  /** Extends the claims of jobs that have waited for a permit or for room. A timeout would count as a crash. */
+  /** Extends the claims of jobs that have waited for room. A timeout would count as a crash. */
   pauseTimeouts(passedMs: number): void {
     const { nowMs } = this.#context;
     for (const job of this.#jobs.all()) {
-      const isPaused = job.slot.waitingSteps > 0 || job.roomDueMs > nowMs;
+      const isPaused = job.roomDueMs > nowMs;
       if (job.timeoutAtMs === Infinity || (!isPaused && job.extendedMs === undefined)) continue;
       job.timeoutAtMs += passedMs;
       if (isPaused && nowMs - (job.extendedMs ?? -Infinity) < extendEveryMs) continue;
@@ -112,7 +112,7 @@ export class Settlements {
     this.#unsent.push(settlement);
   }
 
-  #count({ id, item }: SettleReport, by: 1 | -1): void {
+  #count({ id, item }: Report, by: 1 | -1): void {
     const [content, overhead] = [settledBytes(item), tupleCount(item) * itemBytes];
     this.bytes += by * (content + overhead);
     // The node keeps a report without an id for retries.
@@ -223,7 +223,7 @@ export function endsClaim({ kind }: { readonly kind: string }): boolean {
 export function rejectedEnd(
   { id, item }: { readonly id: number; readonly item: Omit<SettleItem, 'outcome'> },
   rejection: Failure,
-): SettleReport {
+): Report {
   const { reason, message, field } = rejection;
   // A retry would only repeat the work, and get the same results.
   const isFinal = errorRow(reason).code === 'INVALID_ARGUMENT';
@@ -236,7 +236,7 @@ export function rejectedEnd(
 }
 
 /** Turns a failure into a release if it is not the fault of the job. */
-function withoutBlame(report: SettleReport, job: AssignedJob): SettleReport {
+function withoutBlame(report: Report, job: AssignedJob): Report {
   if (report.item.outcome.kind !== 'fail') return report;
   const { batchSize } = job.assignment;
   const isShared = report.hasBatchFailed === true && batchSize > 1;
@@ -248,8 +248,8 @@ function withoutBlame(report: SettleReport, job: AssignedJob): SettleReport {
   };
 }
 
-function ownReport({ tuple, revision }: ClaimKey, outcome: SettleItem['outcome']): SettleReport {
-  return { kind: 'settle', id: 0, item: { tuple, revision, outcome } };
+function ownReport({ tuple, revision }: ClaimKey, outcome: SettleItem['outcome']): Report {
+  return { id: 0, item: { tuple, revision, outcome } };
 }
 
 /** How many tuples an item names or writes. */

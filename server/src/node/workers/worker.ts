@@ -7,7 +7,6 @@ import { BatchSizes } from './batch-sizes.ts';
 import { Fetcher } from './fetcher.ts';
 import type { Assignment, ClaimedJob, Report, WorkerOptions } from './messages.ts';
 import { Settlements } from './settlements.ts';
-import { StepPermits } from './step-permits.ts';
 import { watchForStrandedJobs } from './stranded-jobs.ts';
 import { WorkerContext, type WorkerPorts } from './worker-context.ts';
 import { WorkerSessions } from './worker-sessions.ts';
@@ -23,7 +22,7 @@ const unconfirmedBytesMax = 4_194_304;
 const jobBytes = 4_096;
 /** The node reads no further reports while the open ones have this many bytes. */
 const reportBytesMax = 8_388_608;
-/** Approximate memory of a job, a permit or a session, in bytes. */
+/** Approximate memory of a job or a session, in bytes. */
 export const entryBytes = 1_024;
 /** Adding this many jobs from earlier streams takes about 10 ms. */
 const namedPerTurnMax = 4_000;
@@ -53,7 +52,6 @@ export class Worker {
   readonly #jobs: AssignedJobs;
   readonly #fetcher: Fetcher;
   readonly #settlements: Settlements;
-  readonly #permits: StepPermits;
   #state: State = 'working';
   /** The highest id of a batch so far. */
   #batchId = 0;
@@ -75,7 +73,6 @@ export class Worker {
     this.#sessions = new WorkerSessions(context);
     this.#jobs = new AssignedJobs(context);
     this.#settlements = new Settlements(context, this.#sessions, this.#jobs, sizes);
-    this.#permits = new StepPermits(context, this.#jobs);
     this.#fetcher = new Fetcher(context, this.#sessions, sizes, {
       free: () => (this.#state === 'working' && this.#unanswered < 2 ? this.#jobs.free : 0),
       lacksRoom: () => this.#jobs.lacksRoom,
@@ -86,7 +83,7 @@ export class Worker {
 
   /** Approximate memory of the worker in this node, in bytes. The router counts its calls. */
   get bytes(): number {
-    const entries = this.#jobs.count + this.#permits.count + this.#sessions.count;
+    const entries = this.#jobs.count + this.#sessions.count;
     const contents = this.#settlements.keptBytes + this.#fetcher.bytes;
     return this.#context.options.template.length + entries * entryBytes + contents;
   }
@@ -115,8 +112,7 @@ export class Worker {
   }
 
   report(report: Report): void {
-    if (report.kind === 'settle') this.#settlements.receive(report);
-    else this.#permits.receive(report);
+    this.#settlements.receive(report);
   }
 
   setBusyHandlers(count: number): void {
@@ -151,7 +147,6 @@ export class Worker {
     if (state === 'disconnected') {
       this.#context.close();
       this.#jobs.stopWatching();
-      this.#permits.disconnect();
     }
     this.#context.ports.wake();
   }
@@ -218,13 +213,12 @@ export class Worker {
   }
 
   #tickLater(): void {
-    if (this.#isTicking || this.#jobs.count + this.#permits.count === 0) return;
+    if (this.#isTicking || this.#jobs.count === 0) return;
     this.#isTicking = true;
     const sinceMs = this.#context.nowMs;
     this.#context.after(tickMs, () => {
       this.#isTicking = false;
       this.#isWatchDue = true;
-      this.#permits.tick(this.#state === 'draining');
       this.#settlements.pauseTimeouts(this.#context.nowMs - sinceMs);
     });
   }

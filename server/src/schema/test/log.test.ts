@@ -250,10 +250,6 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
     ...{ kind: fc.constant('match' as const), tuples },
     job: fc.record({ tuple: as<TupleId>(wide), revision: as<LogIndex>(wide) }),
   }),
-  permits: fc.record({
-    ...{ kind: fc.constant('permits' as const), space },
-    ...{ tag: fc.string(), count: fc.integer({ min: 1, max: 1_000 }) },
-  }),
   'set-clock': fc.record({ kind: fc.constant('set-clock' as const), toMs: as<TimestampMs>(wide) }),
   'keep-done': fc.record({
     ...{ kind: fc.constant('keep-done' as const), space, mapTimestampMs: as<TimestampMs>(wide) },

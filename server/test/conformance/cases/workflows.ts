@@ -42,25 +42,6 @@ export const workflowFeatures: Features = {
       second.return([done]);
       await f.expect([done]);
     },
-
-    async 'a step with a limit waits for the step before it, also over a lost connection'(t, f) {
-      await f.admin.createSpace(`${f.name}/limits`);
-      await f.spaceNamed(`${f.name}/limits`).define('bank', { concurrency: { total: 1 } });
-      const limited = { ...charge, limit: `${f.name}/bank` };
-      await f.space.write(job);
-      const { worker, run } = await f.startJob({ concurrency: 2 });
-      const other = await worker.run();
-      const first = await run.send('claim.step', limited).run('step');
-      const waiting = other.send('claim.step', limited);
-      await allowMistake();
-      f.proxy.cut();
-      await allowMistake();
-      t.deepEqual(waiting.received('step'), []);
-      first.return('paid');
-      (await waiting.run('step')).return('paid');
-      for (const each of [run, other]) each.return([done]);
-      await f.expect([done, done]);
-    },
   },
 
   waits: {

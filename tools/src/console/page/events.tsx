@@ -16,7 +16,6 @@ const kinds: Readonly<Record<EventKind, string>> = {
   ready: 'ready',
   returned: 'ready',
   replaced: 'ready',
-  changed: 'ready',
   claimed: 'claimed',
   completed: 'claimed',
   taken: 'claimed',

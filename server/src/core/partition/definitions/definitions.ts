@@ -20,7 +20,7 @@ import type { Row } from '../tuples/rows.ts';
 import type { ContentObserver } from '../tuples/tuple-store.ts';
 import { ByTag } from './by-tag.ts';
 import { definitionBytes, isPlain, keyHasher } from './definition.ts';
-import { allKeys, RecentTakes, withoutTake, withTakes } from './recent-takes.ts';
+import { allKeys, RecentTakes, withoutTake, withTake } from './recent-takes.ts';
 import { UniqueKeys } from './unique-keys.ts';
 
 /** A definition that is in force. */
@@ -189,7 +189,7 @@ export class Definitions implements ContentObserver {
   /** Counts that a client gets a tuple now. */
   countTake(row: Row): void {
     const { timestampMs } = this.#state;
-    this.#changeTakes(row, (takes, rate) => withTakes(takes, rate, timestampMs, 1));
+    this.#changeTakes(row, (takes, rate) => withTake(takes, rate, timestampMs));
   }
 
   /** Forgets the take of a tuple at this time, because its worker has not begun the work. */

@@ -19,15 +19,14 @@ export const allKeys = 0;
 /** At most `max` takes in each period. */
 type Rate = Pick<Limit, 'max' | 'perMs'>;
 
-/** Returns the takes that still count, with so many further ones. */
-export function withTakes(
+/** Returns the takes that still count, with one more. */
+export function withTake(
   takes: readonly TakesUntil[],
   rate: Rate,
   nowMs: number,
-  added: number,
 ): readonly TakesUntil[] {
   const endMs = endOfTake(rate, nowMs);
-  const count = added + (takes.find((each) => each.endMs === endMs)?.count ?? 0);
+  const count = 1 + (takes.find((each) => each.endMs === endMs)?.count ?? 0);
   return [...takes.filter((each) => each.endMs > nowMs && each.endMs !== endMs), { endMs, count }];
 }
 

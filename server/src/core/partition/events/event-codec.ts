@@ -27,7 +27,6 @@ export const loggedEventKinds = {
   failed: 9,
   dead: 10,
   ready: 11,
-  changed: 12,
 } as const;
 
 const kindOf = new Map<number, LoggedEventKind>(
@@ -123,21 +122,17 @@ export function endedAs(outcome: EarlyOutcome): EventMore {
 
 const nothing = new Uint8Array(0);
 
-/** Selects events. */
-export type EventFilter = (space: SpaceId, kind: LoggedEventKind | undefined) => boolean;
-
 /** Reused for every event, because one entry passes all events of a partition to `blankedIf`. */
 const blank = new Uint8Array(eventHeadBytes);
 const blankView = viewOf(blank);
 
 /**
- * Replaces a selected event by one with the same position that belongs to no space, and has no fields.
+ * Replaces an event of this space by one with the same position that belongs to no space, and has no fields.
  * That one is valid until the next call.
  */
-export function blankedIf(isBlanked: EventFilter, record: Uint8Array): Uint8Array {
+export function blankedIf(space: SpaceId, record: Uint8Array): Uint8Array {
   copyBytes(blank, 0, record, 0, eventHeadBytes);
-  const kind = kindOf.get(blankView.getUint8(kindAt) & kindMask);
-  if (!isBlanked(blankView.getUint32(spaceAt, true) as SpaceId, kind)) return record;
+  if (blankView.getUint32(spaceAt, true) !== space) return record;
   blankView.setUint8(kindAt, loggedEventKinds.ready | (stateNumbers.ready << stateShift));
   blankView.setUint32(spaceAt, 0, true);
   blankView.setUint32(sizeAt, 0, true);
@@ -151,17 +146,8 @@ function isFailure(kind: LoggedEventKind): boolean {
 /** Reused for every event. */
 const content = new RowContent();
 
-/**
- * Size of an event about the current state of a row, in bytes. `changed` has no fields, because a large
- * tuple can have a thousand steps.
- */
-export function eventBytes(
-  kind: LoggedEventKind,
-  tuples: TupleStore,
-  row: Row,
-  more: EventMore | undefined,
-): number {
-  if (kind === 'changed') return eventHeadBytes;
+/** Size of an event about the current state of a row, in bytes. */
+export function eventBytes(tuples: TupleStore, row: Row, more: EventMore | undefined): number {
   const { rows } = tuples;
   const size = rows.stubBytes(row) > 0 ? tuples.bytesOf(row).length : rows.size(row);
   return eventHeadBytes + size + (more === undefined ? 0 : more.bytes.length);
@@ -180,7 +166,7 @@ export function putEvent(
   rows.read(row, content);
   const { leaseEndMs } = content;
   const isSpilled = content.stubBytes > 0;
-  const fields = kind === 'changed' ? nothing : isSpilled ? tuples.bytesOf(row) : undefined;
+  const fields = isSpilled ? tuples.bytesOf(row) : undefined;
   const size = fields?.length ?? content.size;
   const happened = loggedEventKinds[kind] | (stateNumbers[content.state] << stateShift);
   view.setUint32(at, 1 | (happened << 8) | (content.slot << 16), true);
@@ -246,7 +232,7 @@ export function encodeEvent(
   row: Row,
   more: EventMore | undefined,
 ): Uint8Array {
-  const bytes = new Uint8Array(eventBytes(kind, tuples, row, more));
+  const bytes = new Uint8Array(eventBytes(tuples, row, more));
   putEvent({ bytes, view: viewOf(bytes), writeAt: 0 }, kind, head, tuples, row, more);
   return bytes;
 }

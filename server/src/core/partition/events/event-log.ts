@@ -23,7 +23,6 @@ import {
   blankedIf,
   decodeEvent,
   type EarlyOutcome,
-  type EventFilter,
   type EventHead,
   type EventMore,
   encodeEvent,
@@ -195,15 +194,10 @@ export class EventLog {
     }
     const log = this.#log;
     if (log.count === 0) copyHead(last, this.#oldest);
-    const length = eventBytes(kind, tuples, row, more);
+    const length = eventBytes(tuples, row, more);
     putEvent(log.room(length), kind, last, tuples, row, more);
     if (!isFirst) log.patch(this.#newest, lastFlagAt, 0);
     this.#newest = log.commit(length);
-  }
-
-  /** Tells mirrors that a tuple was renewed or stopped, or has a further step. */
-  addChanged(state: EventSource, row: Row): void {
-    if (state.level >= featureLevels.changedEvent) this.add('changed', state, row);
   }
 
   /**
@@ -226,9 +220,9 @@ export class EventLog {
     if (this.#last.timestampMs > nowMs + this.#limits.eventAgeMs) this.#cutAll();
   }
 
-  /** Removes the content of some events. Streams pass over them, and their cursors stay valid. */
-  blank(isBlanked: EventFilter): void {
-    this.#rewrite((record) => blankedIf(isBlanked, record));
+  /** Removes the content of a space's events. Streams pass over them, and their cursors stay valid. */
+  blank(space: SpaceId): void {
+    this.#rewrite((record) => blankedIf(space, record));
   }
 
   #rewrite(change: (record: Uint8Array) => Uint8Array): void {

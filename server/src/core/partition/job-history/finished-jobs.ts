@@ -134,12 +134,6 @@ export class FinishedJobs {
     this.#dueMs = Math.min(this.#dueMs, history.dueMs);
   }
 
-  /** The end of a job is not recorded, so the history is only complete from now on. */
-  skip(row: Row): void {
-    const history = this.#spaces.get(this.#state.tuples.rows.space(row));
-    if (history !== undefined) history.sinceMs = this.#state.timestampMs + 1;
-  }
-
   /** The items of a snapshot of the present state. The state can change while they are read. */
   items(): Iterable<SavedItem> {
     const cuts = [...this.#spaces.values()].map(({ options, sinceMs, cutMs, blocks, open }) => ({

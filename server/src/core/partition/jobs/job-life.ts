@@ -135,7 +135,6 @@ export function writeTuple(
     // A job wakes only one newer version. With different templates, an earlier one can still exist.
     releaseNewer(state, each);
     change(state, each, { newer: id });
-    state.eventLog.addChanged(state, each);
   }
   return { id, revision, leaseEndMs: finite(leaseEndMs) };
 }
@@ -354,7 +353,6 @@ export function keepStep(state: PartitionState, row: Row, step: Step): void {
   if (step.isOpen && steps.some(({ name }) => name === step.name)) return;
   const timed = state.finished.keeps(row) ? { ...step, atMs: state.timestampMs } : step;
   change(state, row, { steps: withStep(steps, timed) });
-  state.eventLog.addChanged(state, row);
 }
 
 /** Removes a claimed tuple. If its worker has only ended it, its work does not count as done. */
@@ -632,7 +630,7 @@ function finishWait(
 }
 
 /** Ends the wait of a job, if it has one. It has taken the matches of the partition `from`. */
-export function endWait(state: PartitionState, row: Row, from?: PartitionId): void {
+function endWait(state: PartitionState, row: Row, from?: PartitionId): void {
   const { wait } = state.jobs.of(row);
   if (wait === undefined) return;
   const { rows } = state.tuples;
@@ -695,7 +693,6 @@ function beginEnding(state: PartitionState, row: Row, cause: EndingCause, reason
   if (state.jobs.of(row).ending !== undefined) return;
   const ending: Ending = { cause, reason, hasBegun: false };
   change(state, row, { ending });
-  state.eventLog.addChanged(state, row);
 }
 
 /** Makes a job ending, and ends its delay or its wait. A claim continues. */

@@ -10,7 +10,6 @@
  * or ceases to share a limit.
  */
 import {
-  encodeTuple,
   equalBytes,
   FieldOffsets,
   type Hash64,
@@ -18,18 +17,17 @@ import {
   keyOf,
   NumberMap,
   tagsOfRule,
-  limits as tupleLimits,
   Writer,
   writeFieldKey,
 } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
 import { DeadlineHeap } from '../../../base/deadline-heap.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
-import type { LimitCommand, PermitsCommand } from '../../../schema/gen/log.ts';
+import type { LimitCommand } from '../../../schema/gen/log.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import type { RecentTakes, TakesUntil } from '../../../schema/gen/snapshot.ts';
 import { featureLevels } from '../../../schema/levels.ts';
-import { withoutTake, withTakes } from '../definitions/recent-takes.ts';
+import { withoutTake, withTake } from '../definitions/recent-takes.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { limitGroupsFrom, noRow, type Row } from '../tuples/rows.ts';
 import { isComplete } from '../tuples/stub.ts';
@@ -283,7 +281,7 @@ export class TakeLimits {
     if (from !== to) {
       this.#count(group, row, from, -1);
       this.#count(group, row, to, 1);
-      if (isHeld(to) && from !== undefined) this.#countTakes(group, 1);
+      if (isHeld(to) && from !== undefined) this.#countTakes(group);
     }
     this.#giveTurn(group);
     if (group.waiting === undefined && group.ready + group.held === 0) this.#rest(key, group);
@@ -314,25 +312,9 @@ export class TakeLimits {
     group.takes = withoutTake(group.takes, group.limit, takenAtMs);
   }
 
-  /** P1: counts permits of steps like takes of the tuple `[tag]`. */
-  countPermits({ space, tag, count }: PermitsCommand): void {
-    const tuple = encodeTuple([tag], tupleLimits);
-    const key = this.groupOf(space, tuple);
-    if (key === 0) return;
-    const group = this.#groups.get(key) ?? this.#add(key, space, tuple);
-    this.#countTakes(group, count);
-    this.#giveTurn(group);
-    if (group.waiting === undefined && group.ready + group.held === 0) this.#rest(key, group);
-  }
-
-  /** What `countPermits` has counted. */
-  permitsOf(space: SpaceId, tag: string): readonly TakesUntil[] {
-    return this.#groups.get(this.groupOf(space, encodeTuple([tag], tupleLimits)))?.takes ?? noTakes;
-  }
-
-  #countTakes(group: LimitGroup, count: number): void {
+  #countTakes(group: LimitGroup): void {
     if (group.limit.max === Number.POSITIVE_INFINITY) return;
-    group.takes = withTakes(group.takes, group.limit, this.#state.timestampMs, count);
+    group.takes = withTake(group.takes, group.limit, this.#state.timestampMs);
   }
 
   /** The takes that count now. */

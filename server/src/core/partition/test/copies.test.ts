@@ -1,5 +1,4 @@
 import test from 'ava';
-import type { TupleId } from '../../../base/ids.ts';
 import type { NewTuple, Original } from '../../../schema/gen/log.ts';
 import { Driver, home, tuple } from './testing-driver.ts';
 
@@ -29,12 +28,9 @@ function copy(d: Driver, original: Partial<Original>, more: Partial<NewTuple> = 
   return events.map(({ kind, tuple }) => `${kind} ${tuple.state} ${tuple.deliveries}`);
 }
 
-test('the events of a copy show its deliveries, and that it is no longer ready [3.38]', (t) => {
+test('the events of a copy show its deliveries [3.38]', (t) => {
   const d = new Driver();
   t.deepEqual(copy(d, { deliveries: 1 }), ['written ready 1']);
-  const replaces = (2 ** 44 + 1) as TupleId;
-  const events = copy(d, { deliveries: 2, dueMs: d.timestampMs + 1_000 }, { replaces });
-  t.deepEqual(events, ['replaced ready 2', 'returned delayed 2']);
 });
 
 test('a tuple has an event if a copy takes its place in an ordered group [3.38]', (t) => {

@@ -140,8 +140,6 @@ export class StateModel {
   requests: { key: string; timestampMs: number; result: Result }[] = [];
   ledSinceMs = 0;
   events: SpaceEvent[] = [];
-  /** Whether the level has `changed` and blank events. */
-  #hasChanged = false;
   index = 0 as LogIndex;
   timestampMs = 0 as TimestampMs;
   tupleCounter = 0;
@@ -167,8 +165,6 @@ export class StateModel {
       for (const { limitGroup } of this.tuples.values())
         if (limitGroup !== undefined) this.#changed.add(limitGroup);
     this.#level = entry.level;
-    this.#hasChanged = entry.level >= featureLevels.changedEvent;
-    if (!this.#hasChanged) this.#blank(({ kind }) => kind === 'changed');
     const lastMs = this.timestampMs;
     this.timestampMs = Math.max(this.timestampMs, entry.timestampMs) as TimestampMs;
     const before = this.events.length;
@@ -309,8 +305,7 @@ export class StateModel {
         return this.#forgetSession(command);
       case 'drop-space':
         return this.#dropSpace(command);
-      // At the level of this model, named readers and permits change no tuples.
-      case 'permits':
+      // At the level of this model, named readers change no tuples.
       case 'reader':
       // Nor do histories: see finished-jobs.test.ts.
       case 'keep-done':
@@ -596,7 +591,6 @@ export class StateModel {
     else if (settlement.kind === 'extend') tuple.dueMs = this.timestampMs + settlement.timeoutMs;
     else if (settlement.kind === 'step') {
       tuple.steps = [...tuple.steps.filter(({ name }) => name !== settlement.name), settlement];
-      this.#event('changed', tuple.id);
     } else {
       this.#forgetTake(tuple);
       if (settlement.kind === 'fail') this.#fail(tuple, settlement);
@@ -801,7 +795,6 @@ export class StateModel {
       const found = tuple?.space === command.space && !this.#over(tuple);
       if (found && tuple.stop === undefined) {
         tuple.stop = { reason: command.stop, isEnding: false };
-        this.#event('changed', tuple.id);
         if (tuple.state === 'delayed' || (tuple.state === 'queued' && tuple.group > 0))
           tuple.dueMs = Infinity;
         if (tuple.state === 'delayed') this.#becomeReady(tuple);
@@ -827,7 +820,6 @@ export class StateModel {
     const tuple = this.tuples.get(command.tuple);
     const found = tuple?.space === command.space && !this.#over(tuple);
     if (found) tuple.leaseEndMs = this.#leaseEnd(command.leaseMs);
-    if (found) this.#event('changed', tuple.id);
     const leaseEndMs = found ? tuple.leaseEndMs : undefined;
     const result: Result = { kind: 'renewed', found, leaseEndMs };
     this.#remember(command.operation, result);
@@ -937,7 +929,8 @@ export class StateModel {
     const isEmpty = this.listed(command.space).every(
       (id) => this.tuples.get(id)?.state === 'handed',
     );
-    if (this.#hasChanged && isEmpty) this.#blank(({ space }) => space === command.space);
+    if (this.#level >= featureLevels.blankDroppedEvents && isEmpty)
+      this.#blank(({ space }) => space === command.space);
     return { kind: 'done' };
   }
 
@@ -1092,10 +1085,7 @@ export class StateModel {
   #event(kind: SpaceEvent['kind'], id: TupleId, old?: SpaceEvent['old'], reason?: string): void {
     const tuple = this.tuples.get(id);
     if (tuple === undefined) throw new Error('an event is about a tuple');
-    if (kind === 'changed' && !this.#hasChanged) return;
-    const isInPlace = kind === 'replaced' || kind === 'changed';
-    const fields = kind === 'changed' && { bytes: new Uint8Array() };
-    if (!isInPlace && tuple.limitGroup !== undefined) this.#changed.add(tuple.limitGroup);
+    if (kind !== 'replaced' && tuple.limitGroup !== undefined) this.#changed.add(tuple.limitGroup);
     const hasDue = kind === 'written' && tuple.state === 'delayed';
     const dueMs = tuple.dueMs as TimestampMs;
     const due = { session: undefined, claimedAtMs: undefined, dueMs, reasons: [], steps: [] };
@@ -1108,7 +1098,7 @@ export class StateModel {
       timestampMs: this.timestampMs,
       space: tuple.space,
       slot: tuple.slot,
-      tuple: { ...this.stored(id), ...fields, job: hasDue ? due : undefined },
+      tuple: { ...this.stored(id), job: hasDue ? due : undefined },
       old,
       reason,
     });

@@ -225,7 +225,6 @@ function follow(t: ExecutionContext, read: EventReader['read']) {
     spaces: new RouterBench({ partitions: 1 }).router.spaces,
     eventSources: {
       clusterId: '0',
-      levelProblem: () => undefined,
       eventBytesMax: 100_000,
       open: (_partition, run) => {
         wake = run;

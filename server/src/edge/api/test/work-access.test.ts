@@ -1,6 +1,6 @@
 /** The rights and the account of a worker's user. */
 import { t as m, type Right } from '@tuplet/client';
-import { PermitAction, type WorkStartInit } from '@tuplet/proto/contract';
+import type { WorkStartInit } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { BareWorker } from '../../../../test/contract/bare-worker.ts';
 import { startSecured } from '../../../../test/gateway/secured.ts';
@@ -26,20 +26,6 @@ test('the results of a worker need the right to write [10.8]', async (t) => {
   t.is(await worker.settle(await worker.job(), outcome), 'PERMISSION_DENIED');
   t.is(await space.count(['done']), 0);
   t.is(await space.count(['job', m.rest], { states: ['claimed'] }), 0);
-});
-
-test('a permit needs the right to take in the space of its limit [10.8]', async (t) => {
-  const { client, user } = await setUp(t);
-  for (const name of ['limits', 'jobs/limits']) {
-    await client.admin.createSpace(name);
-    await client.space(name).define('mail', { concurrency: { total: 1 } });
-  }
-  const worker = (await user('taker', ['take']))();
-  const { claim } = await worker.job();
-  for (const action of [PermitAction.ACQUIRE, PermitAction.KEEP, PermitAction.RELEASE]) {
-    t.is(await worker.permit({ claim, action, limit: 'mail', number: 1 }), 'PERMISSION_DENIED');
-    t.is(await worker.permit({ claim, action, limit: 'jobs/mail', number: 2 }), undefined);
-  }
 });
 
 test('a worker can neither resume nor end the session of another user [10.9]', async (t) => {
@@ -81,7 +67,7 @@ test('results that wait for room end their stream if they overdraw the account [
   for (const [at, job] of jobs.entries())
     for (let each = 0; each < 8; each += 1) {
       const value = { claim: job.claim, outcome };
-      workers[at]?.send({ reports: [{ kind: { kind: 'settle', value } }] });
+      workers[at]?.send({ reports: [{ settle: value }] });
       // Waits until the node has read the report. A burst would exceed the limit for requests first.
       await Promise.race([workers[at]?.settle(job, extend), ended]);
     }

@@ -17,7 +17,7 @@ test('a worker can name as many jobs as it can have [14.3]', (t) => {
 test('a report without an id shares no memory with its message [10.14]', (t) => {
   const outcome = { kind: 'complete', value: { results: [{ tuple: Uint8Array.of(7) }] } } as const;
   const value = { claim: { tupleId: 1, revision: 1 }, outcome };
-  const message = Report.encode({ kind: { kind: 'settle', value } });
+  const message = Report.encode({ settle: value });
   const report = decodeReport(Report.decode(message));
   message.fill(0);
   t.like(report, { item: { outcome: { results: [{ bytes: Uint8Array.of(7) }] } } });

@@ -85,7 +85,7 @@ test('the sessions of a worker are renewed a few at a time [10.14]', (t) => {
 const reports = many.map((tupleId) => {
   const outcome = { kind: 'complete', value: {} } as const;
   const value = { claim: { tupleId, revision: 1 }, outcome };
-  return { id: 1, kind: { kind: 'settle', value } } as const;
+  return { id: 1, settle: value } as const;
 });
 
 test('open reports count in the account at once, also with an id [10.14]', (t) => {

@@ -213,8 +213,6 @@ function beginsWork(message: ToLeader): boolean {
   switch (message.kind) {
     case 'reader-call':
       return !message.cancelled;
-    case 'permit':
-      return message.action === 'acquire' || message.action === 'try';
     case 'take':
     case 'mutate':
     case 'read':

@@ -368,11 +368,6 @@ export const toLeaders: Makers<ToLeader> = {
     space: space(prng),
     keys: several(prng, 1, key),
   }),
-  permit: (prng) => ({
-    ...{ kind: 'permit', call: call(prng), space: space(prng), tag: shortWord(prng) },
-    ...{ claim: { tuple: wide(prng), revision: wide(prng) }, number: prng.below(9) },
-    action: prng.pick(['acquire', 'try', 'cancel', 'keep', 'release']),
-  }),
   sweep: (prng) => ({
     kind: 'sweep',
     call: call(prng),
@@ -547,7 +542,6 @@ export const answers: Makers<Answer> = {
     leaseMs: duration(prng),
   }),
   done: () => ({ kind: 'done' }),
-  permitted: (prng) => ({ kind: 'permitted', isHeld: flag(prng) }),
   readers: (prng) => ({
     kind: 'readers',
     readers: several(prng, 0, () => ({

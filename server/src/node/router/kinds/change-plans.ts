@@ -295,8 +295,7 @@ function cancelOrRenew(request: CancelRequest | RenewRequest, space: RoutedSpace
     return planFor(space, holders, { kind, space: space.id, tuple, leaseMs: request.leaseMs });
   const { reason, stop } = request;
   const why = { ...(reason !== undefined && { reason }), ...(stop !== undefined && { stop }) };
-  const copy = request.isCopy && { isCopy: true };
-  return planFor(space, holders, { kind, space: space.id, tuple, ...why, ...copy });
+  return planFor(space, holders, { kind, space: space.id, tuple, ...why });
 }
 
 /** Y5: each partition that can have one of the claims gets the whole request. Usually there is one. */

@@ -22,7 +22,7 @@ function start() {
   const job = { tuple: 1, revision: 1 } as Assignment;
   jobs.add([job], 1);
   const report = (outcome: SettleItem['outcome']): void => {
-    settlements.receive({ kind: 'settle', id: 1, item: { ...job, outcome } });
+    settlements.receive({ id: 1, item: { ...job, outcome } });
     settlements.flush();
   };
   return { calls, jobs, settlements, report };

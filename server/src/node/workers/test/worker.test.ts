@@ -88,7 +88,7 @@ test('one backlog is taken in two halves [X4]', (t) => {
   while (takeSizes().length > 0) fill();
   for (let tuple = 1; tuple <= 16; tuple += 1) {
     const item = { tuple, revision: 1, outcome: { kind: 'complete', results: [] } };
-    worker.report({ kind: 'settle', id: 0, item } as never);
+    worker.report({ id: 0, item } as never);
   }
   worker.advance();
   t.deepEqual(takeSizes(), [8]);

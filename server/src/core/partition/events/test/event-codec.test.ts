@@ -33,7 +33,7 @@ interface Written {
 function encode(t: { true(value: boolean): void }, event: Written): Uint8Array {
   const tuples = new TupleStore(new Family(partition));
   const row = tuples.add(event.columns, event.bytes);
-  const length = eventBytes(event.kind, tuples, row, event.more);
+  const length = eventBytes(tuples, row, event.more);
   const bytes = new Uint8Array(before + length).fill(0xee);
   const room = { bytes, view: new DataView(bytes.buffer), writeAt: before };
   putEvent(room, event.kind, event.head, tuples, row, event.more);
@@ -76,10 +76,7 @@ test('events are encoded in memory and in snapshots as specified in snapshot.pro
 const wide = fc.integer({ min: 1, max: 2 ** 48 - 1 });
 const word = fc.nat({ max: 2 ** 32 - 1 });
 const size = { minLength: 1, maxLength: 300 };
-// `changed` has no fields of the tuple.
-const kinds = (Object.keys(loggedEventKinds) as LoggedEventKind[]).filter(
-  (kind) => kind !== 'changed',
-);
+const kinds = Object.keys(loggedEventKinds) as LoggedEventKind[];
 const anyRevision = fc.integer({ min: 1, max: 2 ** 52 - 1 }) as fc.Arbitrary<LogIndex>;
 const columnsOf = fc.record({
   counter: fc.integer({ min: 1, max: 2 ** 44 - 1 }),
