@@ -29,7 +29,7 @@ export const suites = {
     folders: ['server/dist/test/documents'],
   },
   tools: {
-    about: 'the code behind commands, console, mirrors and benchmarks',
+    about: 'the code behind commands, console and benchmarks',
     folders: ['tools/dist/src', 'server/dist/test/tools', 'bench/dist/src'],
   },
   simulator: {

@@ -96,7 +96,6 @@ export const folders: Readonly<Record<string, string>> = {
   'tools/src/commands': 'The commands, one file for each or for a group of them.',
   'tools/src/language': 'How tuples and templates are typed and printed.',
   'tools/src/apply': 'Spaces, roles and users from a file.',
-  'tools/src/mirror': 'Copies of spaces in other clusters.',
   'tools/src/run': 'Runs workers in processes, and adapts their number to the load.',
   'tools/src/scaler': 'Answers KEDA, which scales workers in Kubernetes.',
   'tools/src/jobs': 'Why jobs wait or have failed, for the commands and the console.',

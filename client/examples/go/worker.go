@@ -22,7 +22,7 @@ func work(client pb.WorkerServiceClient, start *pb.WorkStart, handle func(*pb.Tu
 	run := func(job *pb.Assignment) {
 		end := handle(job.Tuple.Tuple)
 		end.Claim = job.Claim
-		send(&pb.WorkRequest{Reports: []*pb.Report{{Kind: &pb.Report_Settle{Settle: end}}}})
+		send(&pb.WorkRequest{Reports: []*pb.Report{{Settle: end}}})
 	}
 	send(&pb.WorkRequest{Start: start})
 	for {

@@ -185,9 +185,7 @@ async def worker(c, on):
 
 
 def step(c, claim):
-    return claim.step(
-        c.name, lambda key: serve([claim], event="step", of=c.id, key=key), **c.options
-    )
+    return claim.step(c.name, lambda key: serve([claim], event="step", of=c.id, key=key))
 
 
 OPERATIONS = {

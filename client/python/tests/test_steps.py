@@ -1,7 +1,6 @@
-"""The steps of a job, and their limits."""
+"""The steps of a job."""
 
 import asyncio
-import time
 
 import tuplet
 
@@ -31,52 +30,6 @@ async def test_a_retry_skips_finished_steps(space):
             done = await space.take(("done", ...))
     assert done == ("done", ["paid", 7], "order", "charged", ["paid", 7])
     assert [key.split("-")[-1] for key in keys] == ["charge", "note", "ship"], keys
-
-
-async def test_steps_share_a_limit(client, space, create_space):
-    limits = client.space(create_space("limits"))
-    await limits.define("payments", concurrency={"total": 1})
-    await limits.define("daily", rate={"total": "1/d"})
-    running, counts, hidden = [], [], []
-
-    def call(key):
-        running.append(key)
-        counts.append(len(running))
-        time.sleep(0.05)
-        running.remove(key)
-
-    def plain_handler(claim):
-        claim.step("call", call, limit="payments")
-        return [("paid",)]
-
-    async def handler(claim):
-        await claim.step("call", lambda key: asyncio.to_thread(call, key), limit="payments")
-        return [("paid",)]
-
-    async def hide(claim):
-        hidden.append(claim.tuple)
-        try:
-            await claim.step("call", call, limit=claim.tuple[1])
-        except tuplet.TupletError:
-            return [("paid",)]
-
-    async with space.worker(("pay", int), handler, concurrency=2):
-        async with space.worker(("pay", int), plain_handler, concurrency=2):
-            for n in range(6):
-                await space.write(("pay", n))
-            for n in range(6):
-                await space.take(("paid",))
-    # The first limit is not defined, and the second one is used up when the worker stops.
-    async with space.worker(("hide", str), hide):
-        await space.write(("hide", "daily"))
-        while await space.count(("hide", "daily")):
-            await asyncio.sleep(0.01)
-        await space.write(("hide", "missing"))
-        await space.write(("hide", "daily"))
-        while len(hidden) < 3:
-            await asyncio.sleep(0.01)
-    assert await space.take(("hide", "daily"), wait=0)
-    assert counts == [1] * 7 and await space.count(("paid",)) == 0, counts
 
 
 async def test_a_failed_step_is_repeated_before_others_begin(space):

@@ -94,12 +94,10 @@ class Claim:
         return self._steps.earlier
 
     @overload
-    async def step(
-        self, name: str, run: Callable[[str], Awaitable[T]], *, limit: str | None = None
-    ) -> T: ...
+    async def step(self, name: str, run: Callable[[str], Awaitable[T]]) -> T: ...
     @overload
-    async def step(self, name: str, run: Callable[[str], T], *, limit: str | None = None) -> T: ...
-    async def step(self, name: str, run: Callable[[str], Any], *, limit: str | None = None) -> Any:
+    async def step(self, name: str, run: Callable[[str], T]) -> T: ...
+    async def step(self, name: str, run: Callable[[str], Any]) -> Any:
         """Runs a step of the work, and stores what it returns. A retry of the work skips the step.
 
             payment = await claim.step("charge", lambda key: charge(order, key))
@@ -116,16 +114,13 @@ class Claim:
             name: 1 to 200 characters. Each step of a handler needs its own.
             run: gets the key. Its result is stored as a field of a tuple would be, so a tuple comes
                 back as a list. The steps of a claim can store 256 KiB together.
-            limit: the step waits until this limit allows another call, for all workers together.
-                `payments` is the definition of this tag in the space `limits`, and `shop/payments`
-                the one in `shop/limits`. Only in a worker.
         """
 
         async def run_one(_: object, keys: list[str]) -> list[Any]:
             return [await resolved(run(keys[0]))]
 
         self._check_alone()
-        return (await run_step([self], name, run_one, limit))[0]
+        return (await run_step([self], name, run_one))[0]
 
     async def sleep(self, name: str, seconds: Seconds) -> None:
         """A step that pauses the job without a worker.
@@ -318,16 +313,14 @@ class Claim:
 class Batch(tuple[Claim, ...]):
     """The claims of a batch."""
 
-    async def step(
-        self, name: str, run: Callable[[list[Any], list[str]], Any], *, limit: str | None = None
-    ) -> list[Any]:
+    async def step(self, name: str, run: Callable[[list[Any], list[str]], Any]) -> list[Any]:
         """Like `Claim.step`, with one call for the whole batch. Returns the results of all jobs.
 
         `run` gets the tuples that have not finished this step, and their keys. It returns a result
-        for each, which is stored with that job. A `limit` counts the call once.
+        for each, which is stored with that job.
         """
         try:
-            return await run_step(self, name, run, limit)
+            return await run_step(self, name, run)
         except TupletError as error:
             if error.reason in _LOST and any(claim.lost for claim in self):
                 raise Postponed("a job of the batch was stopped or lost") from error
@@ -366,5 +359,5 @@ class SyncClaim:
 class SyncBatch(tuple[SyncClaim, ...]):
     """The claims of a batch: see `tuplet.Batch`."""
 
-    def step(self, name: str, run: Callable[..., Any], *, limit: str | None = None) -> Any:
-        return self[0]._block(Batch(each._inner for each in self).step, name, run, limit=limit)
+    def step(self, name: str, run: Callable[..., Any]) -> Any:
+        return self[0]._block(Batch(each._inner for each in self).step, name, run)

@@ -8,7 +8,7 @@ from typing import Any
 from ._contract import TupletError
 from ._values import Seconds, duration_of, seconds_of
 
-# Pause of a job that cannot use its limit, or has no room for a step.
+# Pause of a job that has no room for a step.
 POSTPONE_SECONDS = 5
 
 

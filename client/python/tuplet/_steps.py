@@ -1,19 +1,18 @@
-"""Runs the steps of jobs, and skips those of earlier attempts (semantics 5.20, 5.21 and 5.28)."""
+"""Runs the steps of jobs, and skips those of earlier attempts (semantics 5.20 and 5.21)."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from contextlib import AsyncExitStack
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import quote
 
 from ._awaiting import all_awaited
-from ._contract import TupletError, log
-from ._failure import POSTPONE_SECONDS, Postponed, failure_of
+from ._contract import TupletError
+from ._failure import failure_of
 from ._threads import resolved
-from ._values import duration_of, plain, plain_tuple, shown, value_of
+from ._values import plain, plain_tuple, value_of
 
 if TYPE_CHECKING:
     from ._claim import Claim
@@ -76,7 +75,7 @@ class Steps:
             await asyncio.wait(self.running, timeout=_FINISH_SECONDS)
 
 
-async def run_step(claims: Sequence[Claim], name: str, run: Any, limit: str | None) -> list[Any]:
+async def run_step(claims: Sequence[Claim], name: str, run: Any) -> list[Any]:
     """Returns the result of a step for each job. Calls `run(tuples, keys)` for those without one."""
     for claim in claims:
         claim._check()
@@ -85,7 +84,7 @@ async def run_step(claims: Sequence[Claim], name: str, run: Any, limit: str | No
     for claim in due:
         claim._steps.running.add(ended)
     try:
-        values = await _call(due, name, run, limit) if due else []
+        values = await _call(due, name, run) if due else []
         storing = asyncio.ensure_future(_all(map(_store, due, [name] * len(due), values)))
         try:
             results = dict(zip(due, await asyncio.shield(storing)))
@@ -104,40 +103,23 @@ async def run_step(claims: Sequence[Claim], name: str, run: Any, limit: str | No
     return [results[each] if each in results else each.steps[name].result for each in claims]
 
 
-async def _call(claims: list[Claim], name: str, run: Any, limit: str | None) -> Sequence[Any]:
-    first, worker = claims[0], claims[0]._worker
-    async with AsyncExitStack() as stack:
-        # The permit comes first, or `on_dead` would believe that a waiting step has begun.
-        if limit is not None:
-            if worker is None:
-                raise ValueError("a step with a limit needs a worker; use space.worker")
-            permit = worker._stream.permit(first._version, limit)
-            if error := await stack.enter_async_context(permit):
-                _postpone(claims, limit, error)
-        if not first.ending and (first._options.can_end or first._options.HasField("deadline")):
-            await _all(claim._continue(begin=name) for claim in claims)
-        for claim in claims:
-            claim._check()
-        stack.enter_context(first._span(name))
-        stack.callback(stepping.reset, stepping.set(claims))
-        keys = [claim._steps.key(name) for claim in claims]
-        async with all_awaited():
-            values = await resolved(run([claim.tuple for claim in claims], keys))
+async def _call(claims: list[Claim], name: str, run: Any) -> Sequence[Any]:
+    first = claims[0]
+    if not first.ending and (first._options.can_end or first._options.HasField("deadline")):
+        await _all(claim._continue(begin=name) for claim in claims)
+    for claim in claims:
+        claim._check()
+    keys = [claim._steps.key(name) for claim in claims]
+    token = stepping.set(claims)
+    try:
+        with first._span(name):
+            async with all_awaited():
+                values = await resolved(run([claim.tuple for claim in claims], keys))
+    finally:
+        stepping.reset(token)
     if not isinstance(values, (list, tuple)) or len(values) != len(claims):
         raise TypeError(f"return a list with a result for each of the step's {len(claims)} jobs")
     return values
-
-
-def _postpone(claims: list[Claim], limit: str, error: TupletError) -> None:
-    """A failure would let all jobs die, although the mistake is not theirs."""
-    claims[0]._check()
-    pause = None if error.reason == "CANCELLED" else POSTPONE_SECONDS
-    postponed = Postponed(f"cannot use the limit {limit}: {error}", retry_in=duration_of(pause))
-    if pause:
-        log.warning("%s is postponed: %s", shown(claims[0].id, claims[0].tuple), postponed)
-    for claim in claims:
-        claim._postponed = postponed
-    raise postponed
 
 
 async def _store(claim: Claim, name: str, result: Any) -> Any:

@@ -7,8 +7,8 @@ import itertools
 import math
 import threading
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any
@@ -61,13 +61,11 @@ class WorkStream:
         self._loop = asyncio.get_running_loop()
         self.ended: asyncio.Future[Exception | None] = self._loop.create_future()
         self._ids = itertools.count(1)
-        # Protects what a new stream repeats: the outbox, reports, permits and flags.
+        # Protects what a new stream repeats: the outbox, reports and flags.
         self._lock = threading.Lock()
         # Encoded requests for the current stream. None closes it.
         self._outbox: SimpleQueue[bytes | None] = SimpleQueue()
         self._reports: dict[int, _Report] = {}
-        # The KEEP of each permit, by the id of its ACQUIRE.
-        self._permits: dict[int, bytes] = {}
         self.is_draining = self._is_closed = False
         self._jobs: dict[tuple[int, int], Any] = {}
         # The handlers that still run although they have ended their jobs.
@@ -82,8 +80,8 @@ class WorkStream:
 
     def report(self, ends: tuple[int, int] | None = None, **fields: Any) -> asyncio.Future[Any]:
         """Sends a report until it has a final reply. The result is its error, or None."""
-        number, reply = fields.setdefault("id", next(self._ids)), self._loop.create_future()
-        request = Request(reports=[fields]).SerializeToString()
+        number, reply = next(self._ids), self._loop.create_future()
+        request = Request(reports=[{"id": number, **fields}]).SerializeToString()
         check_size(len(request) + 3)  # `busy` needs up to three bytes.
         with self._lock:
             if self._is_closed:
@@ -92,23 +90,6 @@ class WorkStream:
                 self._reports[number] = _Report(request, reply, ends)
                 self._outbox.put(request)
         return reply
-
-    @asynccontextmanager
-    async def permit(self, claim: Any, limit: str) -> AsyncIterator[TupletError | None]:
-        """Waits for the permit of a step, and holds it. Yields the error if there is none."""
-        number = next(self._ids)
-        permit = {"claim": claim, "limit": limit, "number": number % 2**32}
-        keep = Request(reports=[{"permit": {**permit, "action": "PERMIT_ACTION_KEEP"}}])
-        reply = self.report(id=number, permit={**permit, "action": "PERMIT_ACTION_ACQUIRE"})
-        with self._lock:
-            self._permits[number] = keep.SerializeToString()
-        try:
-            yield await reply
-        finally:
-            with self._lock:
-                del self._permits[number]
-                self._reports.pop(number, None)
-            self.report(permit={**permit, "action": "PERMIT_ACTION_RELEASE"})
 
     def free(self, run: object) -> None:
         """Notes that a handler has ended."""
@@ -164,8 +145,6 @@ class WorkStream:
             for report in self._reports.values():
                 report.is_in_doubt = True
                 outbox.put(report.request)
-            for number in self._permits.keys() - self._reports.keys():
-                outbox.put(self._permits[number])
         # This thread must not enter gRPC while a handler forks, or the child would hang.
         server, forked = self._client._server, self._client._forked
         forked.wait()

@@ -62,7 +62,6 @@ const groups: Record<string, (string | [title: string, path: string])[]> = {
     'docs/guides/monitor.md',
     'docs/guides/maintain.md',
     'docs/guides/backup.md',
-    'docs/guides/second-cluster.md',
     'docs/guides/repair.md',
     'docs/reference/processes.md',
   ],

@@ -303,8 +303,7 @@ export class Shop {
     const unique = `${this.#uniques}${'.'.repeat(this.#random.pick([0, 40, this.#options.isTight ? 2_000 : 200]))}`;
     const bytes = encodeTuple([tag, key, unique]);
     const id = String(this.#uniques);
-    // A copy keeps the trace of the earlier one.
-    const isTraced = original === undefined && this.#random.chance(1, 3);
+    const isTraced = this.#random.chance(1, 3);
     const trace = isTraced ? `00-${id.padStart(32, '0')}-${id.padStart(16, '0')}-01` : undefined;
     this.#books.writes.set(unique, { askedAt: this.#books.now(), bytes, trace, original });
     return { bytes, trace, leaseMs: undefined };

@@ -27,7 +27,7 @@ url, hangs = sys.argv[1], len(sys.argv) > 2
 
 
 async def ship(claim):
-    await claim.step("pack", lambda key: space.write(("label", "secret")), limit="printer")
+    await claim.step("pack", lambda key: space.write(("label", "secret")))
     if hangs:
         await claim.step("hang", lambda key: print("hanging", flush=True) or asyncio.sleep(3600))
     return [("shipped", "secret")]

@@ -60,7 +60,6 @@ ${examples(
   'define webhook --rate-per-key 0        # no rate limit any more',
   'define webhook --reset                 # a plain tag again',
   'define mail --key 1.tenant --fair --weight acme=3',
-  "define payments --space limits --rate 5/s    # for steps with { limit: 'payments' }",
 )}`;
 
 export function addDefine(program: Command): void {

@@ -27,6 +27,6 @@ fn run(job: Assignment, handle: Handler) -> WorkRequest {
     let failure = Outcome::Fail(ClaimFailure { reason: "panicked".into(), ..Default::default() });
     let outcome = std::panic::catch_unwind(|| handle(tuple)).unwrap_or(failure);
     let end = SettleItem { claim: job.claim, outcome: Some(outcome), ..Default::default() };
-    let report = Report { kind: Some(report::Kind::Settle(end)), ..Default::default() };
+    let report = Report { settle: Some(end), ..Default::default() };
     WorkRequest { reports: vec![report], ..Default::default() }
 }

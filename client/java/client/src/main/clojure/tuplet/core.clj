@@ -360,12 +360,9 @@
   `(call-with-claim ~space ~template (fn [~tuple] ~@body)))
 
 (defn step!
-  "Calls f with a key that is the same for each attempt, and stores its result. A retry skips the step.
-  Option: :limit, the name of a limit that the step waits for."
-  ([name f] (step! name f nil))
-  ([name f options]
-   (plain (.step (claim) (stored name) (stored (:limit (checked options :limit))) Object
-                 (reify Claim$Step (run [_ key] (stored (f key))))))))
+  "Calls f with a key that is the same for each attempt, and stores its result. A retry skips the step."
+  [name f]
+  (plain (.step (claim) (stored name) Object (reify Claim$Step (run [_ key] (stored (f key)))))))
 
 (defn sleep! "Pauses the job without a worker. The handler then runs again, and skips its steps." [name time]
   (.sleep (claim) (stored name) (duration time)))

@@ -90,14 +90,13 @@ public final class Batch<T extends Record> {
   }
 
   /**
-   * Like {@link Claim#step(String, String, Class, Claim.Step)}, with one call for all jobs. Returns
-   * the result of each. The limit counts the call once, and can be null.
+   * Like {@link Claim#step(String, Class, Claim.Step)}, with one call for all jobs. Returns the
+   * result of each.
    */
-  public <V> List<V> step(String name, String limit, Class<V> type, Step<T, V> step)
-      throws Exception {
+  public <V> List<V> step(String name, Class<V> type, Step<T, V> step) throws Exception {
     Batch.Step<Claim<T>, V> body =
         (open, keys) -> step.run(open.stream().map(Claim::tuple).toList(), keys);
-    return Steps.run(claims, name, limit, type, body);
+    return Steps.run(claims, name, type, body);
   }
 
   /** Notes that a job is stopped or lost. Returns true when the last is lost. */

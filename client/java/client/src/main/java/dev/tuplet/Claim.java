@@ -174,18 +174,9 @@ public final class Claim<T extends Record> implements AutoCloseable {
    * @throws Exception what the step has thrown
    */
   public <V> V step(String name, Class<V> type, Step<? extends V> step) throws Exception {
-    return step(name, null, type, step);
-  }
-
-  /**
-   * Like {@link #step(String, Class, Step)}, but first waits until a limit allows another call.
-   * {@code payments} is the definition of this tag in the space {@code limits}. Needs a worker.
-   */
-  public <V> V step(String name, String limit, Class<V> type, Step<? extends V> step)
-      throws Exception {
     steps.checkAlone();
     Batch.Step<Claim<T>, V> body = (own, keys) -> Collections.singletonList(step.run(keys.get(0)));
-    return Steps.run(List.of(this), name, limit, type, body).get(0);
+    return Steps.run(List.of(this), name, type, body).get(0);
   }
 
   /**

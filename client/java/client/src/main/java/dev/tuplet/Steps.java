@@ -1,33 +1,24 @@
 package dev.tuplet;
 
 import dev.tuplet.v1.ClaimRelease;
-import dev.tuplet.v1.PermitAction;
-import dev.tuplet.v1.Report;
 import dev.tuplet.v1.SettleItem;
 import dev.tuplet.v1.Step;
 import dev.tuplet.v1.Value;
 import dev.tuplet.v1.Wait;
-import java.lang.System.Logger.Level;
 import java.net.URLEncoder;
 import java.nio.charset.StandardCharsets;
-import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
-import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.ReentrantReadWriteLock;
 import java.util.function.BiConsumer;
 
 /** Runs the steps and waits of a claim, and skips those that an earlier attempt has finished. */
 final class Steps {
-  /** The pause of a job whose limit is not available, for example because it is not defined. */
-  private static final Duration LIMIT_PAUSE = Duration.ofSeconds(5);
-
   /** Leaves a handler whose job continues later. It passes {@code catch (Exception e)}. */
   static final class Postponed extends Error {
     private static final long serialVersionUID = 1;
@@ -45,7 +36,6 @@ final class Steps {
   private final Claim<?> claim;
   private final Set<String> begun = ConcurrentHashMap.newKeySet();
   private final Map<String, Throwable> failed = new ConcurrentHashMap<>();
-  private final AtomicInteger permits = new AtomicInteger();
 
   /** Each running step holds the read lock. */
   private final ReentrantReadWriteLock running = new ReentrantReadWriteLock();
@@ -56,8 +46,7 @@ final class Steps {
 
   /** Runs a step with one call for all claims that have not finished it. */
   static <C extends Claim<?>, V> List<V> run(
-      List<C> claims, String name, String limit, Class<V> type, Batch.Step<C, V> body)
-      throws Exception {
+      List<C> claims, String name, Class<V> type, Batch.Step<C, V> body) throws Exception {
     if (type.getTypeParameters().length > 0)
       throw new IllegalArgumentException(
           "a step cannot restore the content of a " + type.getName() + "; return it in a record");
@@ -73,7 +62,7 @@ final class Steps {
         }
       }
       if (!open.isEmpty()) {
-        var values = open.get(0).steps.limited(limit, () -> call(open, name, body));
+        var values = call(open, name, body);
         store(open, name, values, (claim, value) -> results.put(claim, decode(value, type)));
       }
       for (var claim : open) claim.steps.failed.remove(name);
@@ -127,28 +116,6 @@ final class Steps {
 
   private static <V> V decode(Value result, Class<V> type) {
     return Values.convert(Values.decode(result), type);
-  }
-
-  private <V> V limited(String limit, Callable<V> body) throws Exception {
-    if (limit == null) return body.call();
-    if (claim.worker == null) throw new IllegalStateException("a step with a limit needs a worker");
-    var report = Report.newBuilder();
-    var permit = report.getPermitBuilder().setClaim(claim.version).setLimit(limit);
-    permit.setNumber(permits.incrementAndGet()).setAction(PermitAction.PERMIT_ACTION_ACQUIRE);
-    try {
-      Sender.join(claim.worker.stream.report(report.clone()));
-    } catch (TupletException error) {
-      if (claim.loss.isDone() || error.reason().equals("CANCELLED"))
-        throw postpone(ClaimRelease.newBuilder());
-      Sender.LOG.log(Level.WARNING, "postponed " + claim + ": " + error.getMessage());
-      throw postpone(ClaimRelease.newBuilder().setRetryIn(Values.duration(LIMIT_PAUSE)));
-    }
-    try {
-      return body.call();
-    } finally {
-      permit.setAction(PermitAction.PERMIT_ACTION_RELEASE);
-      claim.worker.stream.report(report);
-    }
   }
 
   /** Returns only if an earlier attempt has finished the wait. */

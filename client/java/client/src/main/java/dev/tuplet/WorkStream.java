@@ -2,10 +2,8 @@ package dev.tuplet;
 
 import com.google.protobuf.Message;
 import dev.tuplet.v1.Assignment;
-import dev.tuplet.v1.PermitAction;
 import dev.tuplet.v1.Report;
 import dev.tuplet.v1.ReportReply;
-import dev.tuplet.v1.StepPermit;
 import dev.tuplet.v1.TupleVersion;
 import dev.tuplet.v1.WorkRequest;
 import dev.tuplet.v1.WorkResponse;
@@ -16,7 +14,6 @@ import java.time.Duration;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.HashMap;
-import java.util.HashSet;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -46,7 +43,6 @@ final class WorkStream {
   private final WorkStart.Builder start;
   private final Map<TupleVersion, Assignment> running = new HashMap<>();
   private final Map<Long, Pending> pending = new LinkedHashMap<>();
-  private final Set<StepPermit> permits = new HashSet<>();
   private final Queue<Report> unsent = new ArrayDeque<>();
   private final List<Assignment> batch = new ArrayList<>();
 
@@ -88,7 +84,6 @@ final class WorkStream {
         () -> {
           own.report = report.setId(++lastId).build();
           pending.put(lastId, own);
-          if (report.hasPermit()) permits.remove(kept(report.getPermit()));
           if (isClosed && call == null) close();
           else queue(own.report);
         });
@@ -132,7 +127,6 @@ final class WorkStream {
     start.clearRunning().addAllRunning(running.values());
     send(WorkRequest.newBuilder().setStart(start));
     pending.values().forEach(each -> queue(each.report));
-    permits.forEach(permit -> queue(Report.newBuilder().setId(++lastId).setPermit(permit).build()));
     expectMessage();
   }
 
@@ -216,14 +210,8 @@ final class WorkStream {
       // The first sending has probably ended the job.
       if (own.mayHaveArrived && TupletException.has(error, "CLAIM_LOST")) error = null;
     }
-    if (error == null && own.report.getPermit().getAction() == PermitAction.PERMIT_ACTION_ACQUIRE)
-      permits.add(kept(own.report.getPermit()));
     if (error == null) own.complete(null);
     else own.completeExceptionally(error);
-  }
-
-  private static StepPermit kept(StepPermit permit) {
-    return permit.toBuilder().setAction(PermitAction.PERMIT_ACTION_KEEP).build();
   }
 
   private void queue(Report report) {

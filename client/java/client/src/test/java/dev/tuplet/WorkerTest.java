@@ -167,7 +167,7 @@ class WorkerTest extends ServerTestBase {
     var options = WorkerOptions.defaults().batch(3).batchWait(Duration.ofMinutes(1));
     Batch.Handler<Tuple> handler =
         batch -> {
-          var results = batch.step("negate", null, Long.class, negate);
+          var results = batch.step("negate", Long.class, negate);
           batch.complete(batch.claims().get(0), List.of(Tuple.of("embedded", results)));
         };
     try (var worker = space.batchWorker(Template.of("embed", Long.class), options, handler)) {

@@ -421,8 +421,7 @@ public final class Driver {
         return claim.update(c.template(), old -> c.tuple());
       }
       case "claim.step" -> {
-        return claim.step(
-            name, c.text("limit"), Object.class, key -> run(c, "step", List.of(claim), key));
+        return claim.step(name, Object.class, key -> run(c, "step", List.of(claim), key));
       }
       case "claim.waitFor" -> {
         return claim.waitFor(name, c.template(), 1, c.time("timeoutMs")).stream().findFirst();
