@@ -65,7 +65,7 @@ function checkCopy({ record }: ShopAtRest, { tuple }: Claimed, original: Origina
   const say = (text: string): void => record.say('copies', `copy ${tuple.id} ${text}`);
   record.count('a copy was claimed');
   if (original.isDead) say('was claimed, although its original is dead');
-  if (original.dueMs !== undefined && !original.isQueued) say('was claimed during its delay');
+  if (original.dueMs !== undefined) say('was claimed during its delay');
   if ((tuple.failures ?? 0) < original.failures) say('has lost failures');
   const stop = tuple.job?.cause === 'failed' ? undefined : tuple.job?.stopReason;
   if (stop !== original.stop) say(`has the stop ${stop}`);

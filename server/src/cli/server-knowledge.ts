@@ -11,12 +11,11 @@ import { RejectedError } from '../edge/api/rejected.ts';
 export const serverChecks: ServerChecks = {
   space: (name, settings) =>
     (spaceNameProblem(name, 'name') ?? spaceSettingsProblem({ ...settings, rules: [] }))?.message,
-  definition: ({ key = [], index = [], weights = {}, priority = '', ...others }) => {
+  definition: ({ key = [], weights = {}, priority = '', ...others }) => {
     const message = Definition.encode({
       ...others,
       tags: [encodeValue('tag')],
       key: [key].flat().map(String),
-      index: index.map(String),
       weights: Object.entries(weights).map(([name, weight]) => ({ key: name, weight })),
       priority: String(priority),
     });

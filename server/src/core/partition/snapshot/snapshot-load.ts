@@ -87,8 +87,6 @@ export class SnapshotLoader {
     const { handed, claimed } = state.tuples.counts();
     if (handed !== this.#handed) throw malformed('a tuple is handed over, but to no operation');
     if (claimed !== this.#claimed) throw malformed('a tuple is claimed, but has no job');
-    if (!state.groups.load()) throw malformed('the order of a group is invalid');
-    state.takeLimits.postponeTurns();
     return state;
   }
 
@@ -198,8 +196,7 @@ export class SnapshotLoader {
     if (known.operations.has(sequence)) throw malformed('an operation appears twice');
     // Only these results can be large. Their tuple tells which budget they count towards.
     const row = change?.kind === 'replaced' ? state.tuples.rowOf(change.new.id) : noRow;
-    const named = change?.kind === 'atomic' ? change.space : undefined;
-    const space = row === noRow ? named : state.tuples.rows.space(row);
+    const space = row === noRow ? undefined : state.tuples.rows.space(row);
     state.sessions.add({ session: known.id, sequence }, { handed, change, bytes, space, atMs });
     this.#handed += handed.filter((row) => !state.tuples.rows.isClaimed(row)).length;
   }
@@ -221,13 +218,10 @@ export function readHeader(
   state.timestampMs = header.timestampMs;
   state.tupleCounter = header.tupleCounter;
   state.sessionCounter = header.sessionCounter;
-  state.aheadUs = header.aheadUs ?? 0;
   state.requests.ledSinceMs = header.ledSinceMs ?? 0;
   state.lostTuples = header.lostTuples ?? 0;
   state.eventLog.loadPlaces(header.cut, header.last);
   state.outbox.loadNumbers(header.sent, header.received);
-  if (!state.takeLimits.load(header.takeLimits ?? [], header.recentTakes ?? []))
-    throw malformed('recent takes have no limit');
   if (!state.dropped.load(header.droppedSpaces))
     throw malformed('the ranges of dropped spaces are invalid');
   return { state, tuples: header.tuples };

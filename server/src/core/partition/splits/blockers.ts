@@ -3,7 +3,6 @@ import type { TupleId } from '../../../base/ids.ts';
 import type { Definition } from '../../../schema/gen/log.ts';
 import type { Cut } from '../../../schema/gen/map.ts';
 import { hasKeyOf, isLimit } from '../definitions/definition.ts';
-import { hasOldRules } from '../legacy/convert-rules.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { noRow } from '../tuples/rows.ts';
 import { sideOf } from './division.ts';
@@ -19,16 +18,15 @@ export function definitionBlocker(definition: Definition | undefined): string | 
     return 'it has no key; define one, such as the field with the id of a job';
   if (isLimit(definition.total))
     return 'it has a total limit, which one partition must count; use limits for each key instead';
-  if (definition.index?.length) return 'it has an index, which one partition must sort';
   if (definition.forbidsSplit) return 'its definition has split: false';
   if (definition.isUsedWhole)
-    return `its programs may need it in one partition; make sure that none uses it in atomic calls, and that the templates of replace, increment, writeIfAbsent, replaces and waits for several tuples contain the key, then define it with split: true and version ${definition.version + 1}`;
+    return `its programs may need it in one partition; make sure that the templates of replace, increment, writeIfAbsent, replaces and waits for several tuples contain the key, then define it with split: true and version ${definition.version + 1}`;
   return undefined;
 }
 
 /** Whether a cut is safe in the present state. The leader has checked it earlier, but much can have changed since. */
 export function canCut(state: PartitionState, cut: Cut): boolean {
-  if (!isQuiet(state) || hasOldRules(state)) return false;
+  if (!isQuiet(state)) return false;
   if (cut.keys === undefined) return true;
   const { space, tags } = cut.keys;
   const { definition } = state.definitions.ofTag(space, tags[0] ?? null) ?? {};

@@ -282,7 +282,7 @@ test('§2: every entry of a session raises its low watermark, and unacknowledged
 
 test('S1: a partition is recorded as touched only while the session is open at its home [4.6]', (t) => {
   const d = new Driver();
-  const opened = d.do({ kind: 'open-session', leaseMs: 5_000, name: 'worker' });
+  const opened = d.do({ kind: 'open-session', leaseMs: 5_000, name: 'worker', partitions: 0 });
   const session = (2 ** 44 + 1) as SessionId;
   t.deepEqual(opened, { kind: 'session-opened', session, leaseMs: 5_000 });
   const touch = (partition: number) =>
@@ -297,7 +297,7 @@ test('S1: a partition is recorded as touched only while the session is open at i
   d.do({ kind: 'forget-session', session });
   t.is(d.state.sessions.home(session), undefined);
   t.deepEqual(touch(6), { kind: 'session', open: false });
-  const next = d.do({ kind: 'open-session', leaseMs: 5_000, name: '' });
+  const next = d.do({ kind: 'open-session', leaseMs: 5_000, name: '', partitions: 0 });
   t.deepEqual(next, { kind: 'session-opened', session: session + 1, leaseMs: 5_000 } as never);
 });
 
@@ -315,7 +315,7 @@ test('S1, S3: an ended session cannot become known again while its mark exists [
 test('S3: a session leaves a mark at its home only if it touched that partition [4.7]', (t) => {
   const d = new Driver();
   const open = (): SessionId => {
-    const opened = d.do({ kind: 'open-session', leaseMs: 5_000, name: '' });
+    const opened = d.do({ kind: 'open-session', leaseMs: 5_000, name: '', partitions: 0 });
     return opened.kind === 'session-opened' ? opened.session : away;
   };
   const [near, far, lone] = [open(), open(), open()];

@@ -46,7 +46,6 @@ interface PartitionState {
   readonly handed: number;
   readonly claimed: number;
   readonly delayed: number;
-  readonly queued: number;
   readonly dead: number;
   readonly waiters: number;
   readonly sessions: number;

@@ -211,12 +211,11 @@ export class Inbox {
 /** Whether a message starts new work, so that it can be rejected when the inbox is full. */
 function beginsWork(message: ToLeader): boolean {
   switch (message.kind) {
-    case 'reader-call':
-      return !message.cancelled;
     case 'take':
     case 'mutate':
     case 'read':
     case 'count':
+    case 'reader-call':
     case 'open-session':
       return true;
     default:
