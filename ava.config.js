@@ -30,7 +30,7 @@ export const suites = {
   },
   tools: {
     about: 'the code behind commands, console and benchmarks',
-    folders: ['tools/dist/src', 'server/dist/test/tools', 'bench/dist/src'],
+    folders: ['client/tools/dist/src', 'server/dist/test/tools', 'bench/dist/src'],
   },
   simulator: {
     about: 'the simulator and the checkers themselves',

@@ -24,7 +24,7 @@ jobs:
         with:
           node-version: 24
           package-manager-cache: false
-      - run: node scripts/version.mjs --check "$GITHUB_REF_NAME"
+      - run: node client/packages/version.mjs --check "$GITHUB_REF_NAME"
       - run: npm ci && npm run packages
       # A broken image must fail the release before anything is published.
       - run: docker build -f server/deploy/Dockerfile -t tuplet . && docker run --rm tuplet --version

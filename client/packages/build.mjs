@@ -108,7 +108,9 @@ async function buildPackage(each) {
   if (contained.size > 0) writeFileSync(join(out, 'LICENSES'), licensesOf([...contained].sort()));
   writeFileSync(join(out, 'README.md'), readmeOf(folder));
   if (hasConsole)
-    cpSync(join(root, 'tools/dist/src/console/page'), join(out, 'esm/page'), { recursive: true });
+    cpSync(join(root, 'client/tools/dist/src/console/page'), join(out, 'esm/page'), {
+      recursive: true,
+    });
   for (const file of Object.values(about.bin ?? {})) {
     const command = join(out, file);
     writeFileSync(command, readFileSync(command, 'utf8').replace(/dist\/src\/\w+\//, 'esm/'));

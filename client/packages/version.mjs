@@ -1,9 +1,9 @@
 /**
  * Sets or checks the version of all packages. Run it in the root of the repository.
  *
- *     node scripts/version.mjs 0.10.0          sets it, and renames *Unreleased* in the changelog
- *     node scripts/version.mjs --check         fails unless all files have the changelog's version
- *     node scripts/version.mjs --check v0.10.0 also fails unless this commit can have that tag
+ *     node client/packages/version.mjs 0.10.0          sets it, and renames *Unreleased* in the changelog
+ *     node client/packages/version.mjs --check         fails unless all files have the changelog's version
+ *     node client/packages/version.mjs --check v0.10.0 also fails unless this commit can have that tag
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 

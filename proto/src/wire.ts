@@ -27,10 +27,7 @@ export class Writer {
   bytes: Uint8Array;
   /** Bytes written so far. */
   position = 0;
-  /**
-   * The level of the cluster (server/src/schema/levels.ts). It decides what the messages between
-   * servers can contain.
-   */
+  /** For formats that change over time: the feature level to write. The contract does not use it. */
   level = 0;
 
   constructor(capacity = 1_024) {

@@ -1,26 +1,21 @@
 /**
  * Generates src/gen/contract.ts from the .proto files, and src/gen/errors.ts from errors.json. Each
  * message becomes a readonly interface, a type for encoding it, and a codec based on src/wire.ts.
- * internal.mjs generates the messages between servers. The Python package gets the contract and the
- * errors as JSON, so that it can be installed without a compiler and without the repository.
+ * The Python package gets the contract and the errors as JSON, so that it can be installed without
+ * a compiler and without the repository.
  *
  * node tools/generate.mjs           writes the TypeScript, which is not in git. Each build runs this
  * node tools/generate.mjs --python  also writes the files for Python, which are in git
  * node tools/generate.mjs --check   exits with code 1 if those are out of date
- * node tools/generate.mjs --next    the messages of a later version, for tests (internal.mjs)
- * node tools/generate.mjs --release also remembers the messages of a new version (released.mjs)
  *
  * In other messages, the fields of type Tuple, Template and Value become `bytes`, which has the same
  * wire format. The hand-written codecs decode them.
  */
 import { execFileSync } from 'node:child_process';
-import { createHash } from 'node:crypto';
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import protobuf from 'protobufjs';
-import { internalFiles, internalProtos, levelMax } from './internal.mjs';
-import { camel, descend, doc, home, load, pascal } from './names.mjs';
-import { problemsOf, writeReleased } from './released.mjs';
+import { camel, descend, doc, home, loadContract, pascal, writeSource } from './names.mjs';
 
 const OPAQUE = new Set(['.tuplet.v1.Tuple', '.tuplet.v1.Template', '.tuplet.v1.Value']);
 /** The SDK finds the replies in these messages itself, and decodes each on its own. */
@@ -97,16 +92,6 @@ const SCALARS = {
     read: 'reader.double()',
   },
 };
-
-function protoFiles() {
-  const folders = ['tuplet/v1', 'google/rpc'];
-  return folders.flatMap((folder) =>
-    readdirSync(join(home, folder))
-      .filter((name) => name.endsWith('.proto'))
-      .sort()
-      .map((name) => `${folder}/${name}`),
-  );
-}
 
 const local = (name) => (RESERVED.has(name) ? `${name}_` : name);
 const isOurs = (item) => item.fullName.startsWith('.tuplet.');
@@ -413,23 +398,6 @@ export type ErrorReason =${reasons.join('')};
 export const errorRows: Readonly<Record<ErrorReason, ErrorRow>> = {\n${lines.join('')}};\n`;
 }
 
-/** The formatter gets the text through stdin, because it ignores the folder of the generated files. */
-function formatted(text) {
-  const cwd = join(home, '..');
-  const biome = join(cwd, 'node_modules/@biomejs/biome/bin/biome');
-  const args = [biome, 'format', '--stdin-file-path=proto/src/generated.ts'];
-  return execFileSync(process.execPath, args, { cwd, input: text, encoding: 'utf8' });
-}
-
-/** Formatting takes most of the time, so the last line of a file has a hash of what it was made from. */
-function writeSource(path, text) {
-  const target = join(home, '..', path);
-  const last = `// ${createHash('sha256').update(text).digest('hex')}\n`;
-  if (existsSync(target) && readFileSync(target, 'utf8').endsWith(last)) return;
-  mkdirSync(dirname(target), { recursive: true });
-  writeFileSync(target, formatted(text) + last);
-}
-
 /** The .proto files that Python programs need, as a FileDescriptorSet with a line for each message. */
 function pythonContract() {
   const files = [
@@ -454,20 +422,8 @@ function pythonErrors() {
   return `[\n${rows.map((row) => JSON.stringify(row, columns)).join(',\n')}\n]\n`;
 }
 
-const all = load([...protoFiles(), ...internalProtos]);
-if (process.argv.includes('--release')) writeReleased(all, levelMax);
-const problems = problemsOf(all, levelMax);
-if (problems.length > 0) {
-  process.stderr.write(`${problems.join('\n')}\n`);
-  process.exit(1);
-}
-
-const texts = {
-  'proto/src/gen/contract.ts': new Contract(load(protoFiles())).text(),
-  'proto/src/gen/errors.ts': errorsText(),
-  ...internalFiles(),
-};
-for (const [path, text] of Object.entries(texts)) writeSource(path, text);
+writeSource('proto/src/gen/contract.ts', new Contract(loadContract()).text());
+writeSource('proto/src/gen/errors.ts', errorsText());
 
 for (const [name, textOf] of Object.entries({ contract: pythonContract, errors: pythonErrors })) {
   const path = `client/python/tuplet/${name}.json`;

@@ -29,7 +29,7 @@ const sources = [
   'proto/src',
   'client/src',
   'client/test',
-  'tools/src',
+  'client/tools/src',
   'server/src',
   'server/sim',
   'server/test',

@@ -4,18 +4,17 @@
  * reserved. In the messages between
  * servers and in their logs, fields can only be added, with the level from which they exist.
  *
- * node tools/generate.mjs --release   writes released.json. Only for a new version.
+ * node server/proto/generate.mjs --release   writes released.json. Only for a new version.
  */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import protobuf from 'protobufjs';
-import { home } from './names.mjs';
 
-const path = join(home, 'released.json');
+const path = join(import.meta.dirname, 'released.json');
 const internal = '.tuplet.internal.';
 
 /** All fields and enum values: what determines their bytes, by name. */
-function contentsOf(root) {
+function contentsOf(messages) {
   const contents = new Map();
   const visit = (item) => {
     if (item instanceof protobuf.Enum)
@@ -31,12 +30,12 @@ function contentsOf(root) {
     }
     for (const inner of item.nestedArray ?? []) visit(inner);
   };
-  visit(root.lookup('tuplet'));
+  for (const each of Object.values(messages)) visit(each.lookup('tuplet'));
   return contents;
 }
 
-export function writeReleased(root, level) {
-  const shapes = [...contentsOf(root)].map(([name, { shape }]) => [name, shape]).sort();
+export function writeReleased(messages, level) {
+  const shapes = [...contentsOf(messages)].map(([name, { shape }]) => [name, shape]).sort();
   writeFileSync(
     path,
     `${JSON.stringify({ level, ...Object.fromEntries(shapes) }, undefined, 2)}\n`,
@@ -47,14 +46,16 @@ export function writeReleased(root, level) {
  * Returns what is wrong: messages of the last release that have changed, and new parts of them without
  * a level.
  */
-export function problemsOf(root, levelMax) {
+export function problemsOf(messages, levelMax) {
   // Until the first release, every message can change.
   if (!existsSync(path)) return [];
   const { level, ...released } = JSON.parse(readFileSync(path, 'utf8'));
-  const contents = contentsOf(root);
+  const contents = contentsOf(messages);
   const isRetired = (name, shape) =>
     !name.startsWith(internal) &&
-    (root.lookup(name.slice(0, name.lastIndexOf('.')))?.isReservedId(Number.parseInt(shape, 10)) ??
+    (messages.contract
+      .lookup(name.slice(0, name.lastIndexOf('.')))
+      ?.isReservedId(Number.parseInt(shape, 10)) ??
       true);
   const problems = Object.entries(released)
     .filter(([name, shape]) => contents.get(name)?.shape !== shape && !isRetired(name, shape))

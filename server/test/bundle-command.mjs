@@ -30,7 +30,9 @@ await build({
   },
 });
 // `tuplet console` expects its page beside its code.
-await cp(join(root, 'tools/dist/src/console/page'), join(outdir, 'page'), { recursive: true });
+await cp(join(root, 'client/tools/dist/src/console/page'), join(outdir, 'page'), {
+  recursive: true,
+});
 
 /** Packages with `.proto` files find them relative to their own folder. */
 function keepFolders({ onLoad }) {

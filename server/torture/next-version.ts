@@ -8,7 +8,7 @@ import { basename, join } from 'node:path';
 import { levels } from '../src/schema/levels.ts';
 import { linkModules, repositoryRoot } from '../test/repository.ts';
 
-const sources = ['package.json', 'tsconfig.json', 'buf.yaml', 'proto', 'client', 'tools', 'server'];
+const sources = ['package.json', 'tsconfig.json', 'buf.yaml', 'proto', 'client', 'server'];
 const levelsFile = 'server/src/schema/levels.ts';
 
 /** Builds the next version in a folder, which takes some seconds. Returns its `server.js`. */
@@ -26,7 +26,7 @@ export function buildNextVersion(folder: string): string {
       stdio: ['ignore', 'ignore', 'inherit'],
     });
   };
-  run('proto/tools/generate.mjs', '--next');
+  run('server/proto/generate.mjs', '--next');
   const path = join(folder, levelsFile);
   const text = readFileSync(path, 'utf8');
   const next = text.replace(`levelMax: ${levels.levelMax} `, `levelMax: ${levels.levelMax + 1} `);

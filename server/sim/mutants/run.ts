@@ -41,7 +41,7 @@ class Copy {
   readonly folder: string = mkdtempSync(join(tmpdir(), 'tuplet-mutants-'));
 
   constructor() {
-    for (const name of ['proto', 'client', 'tools', 'server']) {
+    for (const name of ['proto', 'client', 'client/tools', 'server']) {
       mkdirSync(join(this.folder, name));
       cpSync(join(root, name, 'package.json'), join(this.folder, name, 'package.json'));
       cpSync(join(root, name, 'dist'), join(this.folder, name, 'dist'), { recursive: true });

@@ -70,14 +70,14 @@ test('no import of the server runs upwards', (t) => {
 });
 
 test('the tools import nothing of the server, only the SDK', (t) => {
-  const tools = all.filter((path) => /^tools\/src\/.*\.tsx?$/.test(path));
+  const tools = all.filter((path) => /^client\/tools\/src\/.*\.tsx?$/.test(path));
   t.true(tools.length > 0);
   const outside = tools.flatMap((path) =>
     [...text(path).matchAll(/(?:from|import\() ?'([^']+)'/g)]
       .map(([, target = '']) => target)
       .filter((target) =>
         target.startsWith('.')
-          ? !join(dirname(path), target).startsWith('tools/src/')
+          ? !join(dirname(path), target).startsWith('client/tools/src/')
           : /^(@tuplet\/(?!client$|proto$|proto\/)|tuplet)/.test(target),
       )
       .map((target) => `${path} imports ${target}`),
@@ -137,12 +137,12 @@ test('no two exported classes have the same name', (t) => {
 test('all output of the command line is escaped, so that data cannot control the terminal', (t) => {
   // The page of the console runs in a browser.
   const program = all.filter(
-    (path) => /^(server|tools)\/src\/(?!console\/page\/)/.test(path) && !isTest(path),
+    (path) => /^(server|client\/tools)\/src\/(?!console\/page\/)/.test(path) && !isTest(path),
   );
   // A backtick begins the text of a program for users, which can print directly.
   const direct = hits(program, /(?<!`)\b(std(out|err)\.write|console\.)/);
   t.deepEqual(
-    direct.filter((hit) => !hit.startsWith('tools/src/terminal.ts:')),
+    direct.filter((hit) => !hit.startsWith('client/tools/src/terminal.ts:')),
     [],
   );
 });
@@ -171,7 +171,7 @@ test('every reason in errors.json is used exactly where its row says', (t) => {
       .filter((path) => folder.test(path) && path.endsWith('.ts') && !isTest(path))
       .map(text)
       .join('\n');
-  const server = sources(/^(server|tools|proto)\/src\//);
+  const server = sources(/^(server|client\/tools|proto)\/src\//);
   const client = sources(/^client\/src\//);
   const wrong = Object.entries(errorRows).filter(([reason, { by }]) => {
     if (by === 'server') return !server.includes(`'${reason}'`);
@@ -187,7 +187,7 @@ test('every reason in errors.json is used exactly where its row says', (t) => {
 
 test('a number that only one file of the product uses is not exported', (t) => {
   const sources = all
-    .filter((path) => /^(server|tools|client|proto)\/src\/.*\.ts$/.test(path))
+    .filter((path) => /^(server|client\/tools|client|proto)\/src\/.*\.ts$/.test(path))
     .filter((path) => !isTest(path) && !/\/test\//.test(path))
     .map(text);
   const numbers = sources.flatMap((source) => [
@@ -261,7 +261,7 @@ test('every reference to the semantics or the protocol points to an existing rul
 });
 
 test('every compiled file has a source', (t) => {
-  for (const workspace of ['proto', 'client', 'tools', 'server', 'bench']) {
+  for (const workspace of ['proto', 'client', 'client/tools', 'server', 'bench']) {
     const built = join(repositoryRoot, workspace, 'dist');
     // The bundle for the package has its own names.
     const isCompiled = (file: string): boolean =>

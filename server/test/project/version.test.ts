@@ -6,7 +6,7 @@ import test, { type ExecutionContext } from 'ava';
 import { repositoryRoot } from '../repository.ts';
 
 function run(cwd: string, ...args: string[]): { stdout: string; stderr: string } {
-  const script = join(repositoryRoot, 'scripts/version.mjs');
+  const script = join(repositoryRoot, 'client/packages/version.mjs');
   const result = spawnSync(process.execPath, [script, ...args], { cwd, encoding: 'utf8' });
   if ((result.status === 0) !== (result.stderr === ''))
     throw new Error(`exit status ${result.status} with the errors "${result.stderr}"`);

@@ -1,4 +1,4 @@
-/** Builds the page of `tuplet console` into `tools/dist`. `npm run build` runs it. */
+/** Builds the page of `tuplet console` into `client/tools/dist`. `npm run build` runs it. */
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 

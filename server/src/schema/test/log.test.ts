@@ -32,7 +32,7 @@ import { type ReaderChange, readEntry, writeEntry } from '../gen/log.ts';
 import { levels, levelsText } from '../levels.ts';
 
 /** The loader's codecs are those of the protobufjs runtime. */
-const includeDirs = [fileURLToPath(new URL('../../../../../proto/', import.meta.url))];
+const includeDirs = [fileURLToPath(new URL('../../../../proto/', import.meta.url))];
 const loaded = loadSync('tuplet/internal/v1/log.proto', {
   includeDirs,
   longs: Number,

@@ -36,7 +36,7 @@ import {
 
 /** The codecs of the protobufjs runtime. */
 const loaded = loadSync('tuplet/internal/v1/coordination.proto', {
-  includeDirs: [fileURLToPath(new URL('../../../../../../proto/', import.meta.url))],
+  includeDirs: [fileURLToPath(new URL('../../../../../proto/', import.meta.url))],
   longs: Number,
   enums: String,
 });

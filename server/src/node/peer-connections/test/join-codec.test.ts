@@ -16,7 +16,7 @@ import {
 import { levels } from '../../../schema/levels.ts';
 import { encodeBuffer } from '../peer-codec.ts';
 
-const includeDirs = [fileURLToPath(new URL('../../../../../../proto/', import.meta.url))];
+const includeDirs = [fileURLToPath(new URL('../../../../../proto/', import.meta.url))];
 const loaded = loadSync('tuplet/internal/v1/peer.proto', { includeDirs, longs: Number });
 
 /** Decodes our bytes with the protobufjs runtime, and checks that it gives the same encoding. */

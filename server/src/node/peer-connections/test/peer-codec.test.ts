@@ -28,7 +28,7 @@ import {
 } from '../peer-codec.ts';
 
 /** The codecs of the protobufjs runtime. */
-const includeDirs = [fileURLToPath(new URL('../../../../../../proto/', import.meta.url))];
+const includeDirs = [fileURLToPath(new URL('../../../../../proto/', import.meta.url))];
 const loaded = loadSync('tuplet/internal/v1/peer.proto', { includeDirs, longs: Number });
 
 function runtime(name: string): MessageTypeDefinition<object, object> {

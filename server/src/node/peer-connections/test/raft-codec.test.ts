@@ -21,7 +21,7 @@ import { type GroupMessage, raftBatch } from '../raft-codec.ts';
 type RaftBatch = Batch<GroupMessage>;
 
 /** The codecs of the protobufjs runtime. */
-const includeDirs = [fileURLToPath(new URL('../../../../../../proto/', import.meta.url))];
+const includeDirs = [fileURLToPath(new URL('../../../../../proto/', import.meta.url))];
 const loaded = loadSync('tuplet/internal/v1/raft.proto', {
   includeDirs,
   longs: Number,

@@ -20,7 +20,7 @@ import {
   tuple,
 } from '../../test/testing-driver.ts';
 
-const includeDirs = [fileURLToPath(new URL('../../../../../../../proto/', import.meta.url))];
+const includeDirs = [fileURLToPath(new URL('../../../../../../proto/', import.meta.url))];
 const loaded = loadSync('tuplet/internal/v1/snapshot.proto', {
   includeDirs,
   longs: Number,
