@@ -28,8 +28,8 @@ def create_space(server):
     """Creates a space with these quotas, and returns its name. It is dropped after the module."""
     names = []
 
-    def create(name=None, **quotas):
-        name = name or f"test-{uuid.uuid4()}"
+    def create(**quotas):
+        name = f"test-{uuid.uuid4()}"
         client.admin.create_space(name, **quotas)
         names.append(name)
         return name

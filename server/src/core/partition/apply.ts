@@ -194,8 +194,7 @@ export function applyCancel(state: PartitionState, command: CancelCommand): Outc
   }
   const found =
     exists && canCancel(state, row) && (command.reason !== undefined || !rows.isClaimed(row));
-  if (found && command.isCopy) state.finished.skip(row);
-  if (found) cancelJob(state, row, command.isCopy ? undefined : (command.reason ?? ''));
+  if (found) cancelJob(state, row, command.reason ?? '');
   return finish(state, command, { kind: 'cancelled', found });
 }
 
@@ -237,10 +236,7 @@ export function applyRenew(state: PartitionState, command: RenewCommand): Outcom
   const { rows } = state.tuples;
   const found =
     row !== noRow && rows.space(row) === command.space && rows.leaseEndMs(row) > state.timestampMs;
-  if (found) {
-    state.tuples.renew(row, endOf(state.timestampMs, command.leaseMs));
-    state.eventLog.add('changed', state, row);
-  }
+  if (found) state.tuples.renew(row, endOf(state.timestampMs, command.leaseMs));
   const leaseEndMs = found ? finite(rows.leaseEndMs(row)) : undefined;
   return finish(state, command, { kind: 'renewed', found, leaseEndMs });
 }

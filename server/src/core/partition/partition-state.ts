@@ -13,7 +13,6 @@ import type {
   Entry,
   LeadCommand,
   OpenSessionCommand,
-  PermitsCommand,
 } from '../../schema/gen/log.ts';
 import type { Split } from '../../schema/gen/map.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
@@ -37,7 +36,6 @@ import {
 } from './apply.ts';
 import { applyDefine, type Preparation } from './definitions/define.ts';
 import { Definitions } from './definitions/definitions.ts';
-import { allKeys, withTakes } from './definitions/recent-takes.ts';
 import { DroppedIds } from './dropped-space-ids.ts';
 import { EventLog } from './events/event-log.ts';
 import { NamedReaders } from './events/named-readers.ts';
@@ -443,9 +441,6 @@ function applyCommand(state: PartitionState, command: Command): Outcome {
       return applyKeyed(state, command);
     case 'split':
       return applySplit(state, command);
-    case 'permits': // P1
-      countPermits(state, command);
-      return { kind: 'done' };
     case 'reader':
       return applyReader(state, command);
     case 'keep-done':
@@ -467,16 +462,6 @@ function applyCommand(state: PartitionState, command: Command): Outcome {
     default:
       return unreachable(command);
   }
-}
-
-function countPermits(state: PartitionState, command: PermitsCommand): void {
-  const { takes, definition } = state.definitions.ofTag(command.space, command.tag) ?? {};
-  if (takes === undefined || definition === undefined) return;
-  if (definition.total.max > 0)
-    takes.set(
-      allKeys,
-      withTakes(takes.get(allKeys), definition.total, state.timestampMs, command.count),
-    );
 }
 
 function applyLead(state: PartitionState, { lost }: LeadCommand): Outcome {

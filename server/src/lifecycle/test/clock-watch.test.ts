@@ -9,7 +9,7 @@ const hourMs = 3_600_000;
 const followAfterMs = 5 * 60_000;
 
 /** Node 1 leads a partition. The clocks of the nodes are so many hours ahead of it. Undefined: down. */
-function leader(hours: readonly (number | undefined)[], level = levels.levelMax) {
+function leader(hours: readonly (number | undefined)[]) {
   const clock = new HandClock();
   clock.suspendedMs = (hours[0] ?? 0) * hourMs;
   let setMs = 0;
@@ -17,7 +17,7 @@ function leader(hours: readonly (number | undefined)[], level = levels.levelMax)
   const watch = new ClockWatch({
     clock,
     log: { tell: () => undefined },
-    cluster: { level, nodes: () => nodes } as unknown as ClusterMap,
+    cluster: {  nodes: () => nodes } as unknown as ClusterMap,
     host: {
       clocks: (nowMs) => [{ partition: 1 as PartitionId, clockMs: (nowMs + setMs) as TimestampMs }],
       setClock: (_, byMs) => {
@@ -62,8 +62,3 @@ test('the wrong clock of a minority raises an alarm, and sets no partition [4.33
   }
 });
 
-test('before the cluster is upgraded, the alarm names that as the fix', (t) => {
-  const { watch, after } = leader([2], 16);
-  t.is(after(2 * followAfterMs), 0);
-  t.regex(watch.mismatch ?? '', /tuplet cluster upgrade/);
-});

@@ -109,7 +109,7 @@ export class Fetcher {
     this.#layout = ports.spaces.partitions;
     this.#target ??= this.#context.target();
     const count = this.#target?.partitions.length ?? ports.spaces.partitions;
-    const takesTurns = this.#target?.isFair || this.#target?.template.ranked !== undefined;
+    const takesTurns = this.#target?.template.ranked !== undefined;
     // The jobs that make room can be in any partition.
     const lackedRoom = this.#host.lacksRoom();
     const partition =

@@ -32,7 +32,7 @@ import { type ReaderChange, readEntry, writeEntry } from '../gen/log.ts';
 import { levels, levelsText } from '../levels.ts';
 
 /** The loader's codecs are those of the protobufjs runtime. */
-const includeDirs = [fileURLToPath(new URL('../../../../../proto/', import.meta.url))];
+const includeDirs = [fileURLToPath(new URL('../../../../proto/', import.meta.url))];
 const loaded = loadSync('tuplet/internal/v1/log.proto', {
   includeDirs,
   longs: Number,
@@ -224,10 +224,6 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
   match: fc.record({
     ...{ kind: fc.constant('match' as const), tuples },
     job: fc.record({ tuple: as<TupleId>(wide), revision: as<LogIndex>(wide) }),
-  }),
-  permits: fc.record({
-    ...{ kind: fc.constant('permits' as const), space },
-    ...{ tag: fc.string(), count: fc.integer({ min: 1, max: 1_000 }) },
   }),
   'set-clock': fc.record({ kind: fc.constant('set-clock' as const), toMs: as<TimestampMs>(wide) }),
   'keep-done': fc.record({

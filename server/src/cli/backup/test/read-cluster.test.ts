@@ -1,5 +1,6 @@
 /** Reading a cluster whose leader is lost in the meantime. */
 
+import { checkClusterFormat } from '../read-cluster.ts';
 import { once } from 'node:events';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -145,6 +146,11 @@ test('a partition whose leader is lost is read again and counted once', async (t
   t.is(groups[1]?.bySpace.get(home), tuples);
   t.is(groups[1]?.bytes, partitionState().length);
   t.deepEqual(ends, [1, 0]);
+});
+
+test('a cluster of another format is rejected', async (t) => {
+const client = { admin: { describeCluster: async () => ({ dataFormat: 99 }) } };
+await t.throwsAsync(checkClusterFormat(client as never, signal), { message: /has format 99/ });
 });
 
 test('an export and a backup contain each tuple once, even if a leader was lost meanwhile', async (t) => {

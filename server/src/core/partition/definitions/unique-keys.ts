@@ -64,7 +64,7 @@ export class UniqueKeys {
 
   /** Whether a row is the present tuple of its key. */
   hasKey(row: Row): boolean {
-    const { jobs, level } = this.#state;
+    const { jobs } = this.#state;
     if (!this.#isPresent(row) || isLeftToUndo(this.#state, row)) return false;
     if (jobs.of(row).ending === undefined) return true;
     // An operator can revive a job whose `onDead` has failed, and another tuple can have its key by then.

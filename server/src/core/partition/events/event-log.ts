@@ -193,7 +193,7 @@ export class EventLog {
     }
     const log = this.#log;
     if (log.count === 0) copyHead(last, this.#oldest);
-    const length = eventBytes(kind, tuples, row, more);
+    const length = eventBytes(tuples, row, more);
     putEvent(log.room(length), kind, last, tuples, row, more);
     if (!isFirst) log.patch(this.#newest, lastFlagAt, 0);
     this.#newest = log.commit(length);
@@ -219,7 +219,7 @@ export class EventLog {
     if (this.#last.timestampMs > nowMs + this.#limits.eventAgeMs) this.#cutAll();
   }
 
-  /** Removes the content of some events. Streams pass over them, and their cursors stay valid. */
+  /** Removes the content of a space's events. Streams pass over them, and their cursors stay valid. */
   blank(space: SpaceId): void {
     this.#rewrite((record) => blankedIf(space, record));
   }
