@@ -63,14 +63,9 @@ export async function startHouse(
  * Defines a tag with its second field as the key, and splits it into four partitions. Leaves no
  * tuples.
  */
-export async function splitTag(
-  client: Client,
-  name: string,
-  tag: string,
-  options: { readonly fair?: boolean } = {},
-): Promise<void> {
+export async function splitTag(client: Client, name: string, tag: string): Promise<void> {
   const space = client.space(name);
-  await space.define(tag, { key: 1, ...options });
+  await space.define(tag, { key: 1 });
   await space.writeMany(Array.from({ length: 100 }, (_, key) => [tag, key]));
   for (let splits = 0; splits < 3; splits += 1)
     await client.admin.splitPartition({ space: name, tag });

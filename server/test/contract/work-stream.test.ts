@@ -165,28 +165,25 @@ test('an invalid start ends the stream, and names its field [14.1]', async (t) =
     t.regex((await new BareWorker(t, node.address, start).ended).details, message);
 });
 
-for (const isFair of [false, true])
-  test(`a spread queue ${isFair ? 'stays fair' : 'runs its oldest jobs first'} [14.7]`, async (t) => {
-    const { node, client } = await startHouse(t, { partitions: 16 });
-    await client.admin.createSpace('spread');
-    await splitTag(client, 'spread', 'job', { fair: isFair });
-    const space = client.space('spread');
-    for (let tenant = 0; tenant < 40; tenant += 1) {
-      await space.writeMany(Array(50).fill(['job', tenant]));
-      await node.advance(20);
-    }
-    const order: number[] = [];
-    const worker = space.worker(['job', m.int], ([, tenant]) => void order.push(tenant), {
-      concurrency: 8,
-    });
-    while (order.length < 2_000) await space.count();
-    await worker.close();
-    // If the partitions only took turns, the oldest tenants would end near job 800.
-    const seen = isFair
-      ? new Set(order.slice(0, 120)).size
-      : order.findLastIndex((tenant) => tenant < 3);
-    t.true(isFair ? seen === 40 : seen < 300, `${seen}`);
+test('a queue that has split runs its oldest jobs first [14.7]', async (t) => {
+  const { node, client } = await startHouse(t, { partitions: 16 });
+  await client.admin.createSpace('spread');
+  await splitTag(client, 'spread', 'job');
+  const space = client.space('spread');
+  for (let tenant = 0; tenant < 40; tenant += 1) {
+    await space.writeMany(Array(50).fill(['job', tenant]));
+    await node.advance(20);
+  }
+  const order: number[] = [];
+  const worker = space.worker(['job', m.int], ([, tenant]) => void order.push(tenant), {
+    concurrency: 8,
   });
+  while (order.length < 2_000) await space.count();
+  await worker.close();
+  // If the partitions only took turns, the oldest tenants would end near job 800.
+  const seen = order.findLastIndex((tenant) => tenant < 3);
+  t.true(seen < 300, `${seen}`);
+});
 
 test('very many small results end neither the stream nor the other jobs [14.4]', async (t) => {
   const { space } = await startHouse(t);

@@ -2,7 +2,6 @@ import test from 'ava';
 import { HandClock } from '../../../test/router/bench.ts';
 import type { NodeId, PartitionId, TimestampMs } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
-import { levels } from '../../schema/levels.ts';
 import { ClockWatch } from '../clock-watch.ts';
 
 const hourMs = 3_600_000;
@@ -17,7 +16,7 @@ function leader(hours: readonly (number | undefined)[]) {
   const watch = new ClockWatch({
     clock,
     log: { tell: () => undefined },
-    cluster: {  nodes: () => nodes } as unknown as ClusterMap,
+    cluster: { nodes: () => nodes } as unknown as ClusterMap,
     host: {
       clocks: (nowMs) => [{ partition: 1 as PartitionId, clockMs: (nowMs + setMs) as TimestampMs }],
       setClock: (_, byMs) => {
@@ -61,4 +60,3 @@ test('the wrong clock of a minority raises an alarm, and sets no partition [4.33
     t.not(watch.mismatch, undefined);
   }
 });
-

@@ -116,10 +116,7 @@ export class Fetcher {
       count === 1 || lackedRoom ? undefined : this.#backlogs.next(count, takesTurns, nowMs);
     // Several takes would share the jobs of a batch, or multiply the offers.
     const isExclusive = claim.batch !== undefined || (count > 1 && partition === undefined);
-    const openShare = isExclusive ? free : this.#shareOf(free);
-    // Otherwise the tenants of a few partitions would fill all slots.
-    const fairShare = this.#target?.isFair ? Math.ceil(options.concurrency / count) : Infinity;
-    const share = Math.min(openShare, fairShare);
+    const share = isExclusive ? free : this.#shareOf(free);
     const max =
       claim.batch === undefined ? Math.min(share, manyMax) : this.#batchSize - this.#batch.size;
     const waitMs = partition === undefined ? this.#batch.leftMs : 0;

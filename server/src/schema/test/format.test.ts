@@ -1,4 +1,5 @@
 /** Fails if the bytes in files or between nodes change, but `dataFormat` stays. */
+
 import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,6 +9,7 @@ import protobuf from 'protobufjs';
 import { DiskWorld, entryOf, markOf } from '../../../sim/disk-world.ts';
 import { repositoryRoot } from '../../../test/repository.ts';
 import { dataFormat } from '../../base/format-error.ts';
+import type { TimestampMs } from '../../base/ids.ts';
 import { away, Driver, home, op } from '../../core/partition/test/testing-driver.ts';
 import { StepKind, Transition } from '../../core/raft/change.ts';
 import { encodeChange } from '../../core/raft/change-codec.ts';
@@ -25,7 +27,10 @@ function messageShapes(): readonly string[] {
       protobuf.parse(readFileSync(join(repositoryRoot, folder, name), 'utf8'), root);
   const internal = (root.lookup('tuplet.internal.v1') as protobuf.Namespace).nestedArray;
   // These are stored as bytes. The loop adds the types that they use.
-  const types = new Set([...internal, ...['Tuple', 'Template', 'Access'].map((name) => root.lookup(`tuplet.v1.${name}`))]);
+  const types = new Set([
+    ...internal,
+    ...['Tuple', 'Template', 'Access'].map((name) => root.lookup(`tuplet.v1.${name}`)),
+  ]);
   const lines: string[] = [];
   for (const type of types) {
     if (type instanceof protobuf.Enum)
@@ -58,7 +63,13 @@ async function storageSamples(): Promise<readonly Uint8Array[]> {
 function* partitionSamples(): Generator<Uint8Array> {
   const driver = new Driver();
   driver.level = levels.levelMin;
-  driver.do({ kind: 'keep-done', space: home, KEEP });
+  driver.do({
+    kind: 'keep-done',
+    space: home,
+    mapTimestampMs: 1 as TimestampMs,
+    keepMs: 60_000,
+    bytesMax: 2 ** 20,
+  });
   driver.know(away);
   driver.hand(op(away, 1), driver.write('handed', { leaseMs: 1_000 }));
   driver.cancel(driver.write('cancelled'));
@@ -67,20 +78,41 @@ function* partitionSamples(): Generator<Uint8Array> {
 }
 
 function otherSamples(): readonly (Uint8Array | string)[] {
-  const values = [null, true, -1, new Float(1.5), 'a', Uint8Array.of(1), new Timestamp(1, 2), new Map([['b', [2]]])];
+  const values = [
+    null,
+    true,
+    -1,
+    new Float(1.5),
+    'a',
+    Uint8Array.of(1),
+    new Timestamp(1, 2),
+    new Map([['b', [2]]]),
+  ];
   const steps = Object.values(StepKind).map((kind) => ({ kind, replica: 1 }));
   return [
     encodeTuple(values),
     keyOf(values),
     String(new Routing('space').slotOfTag('tag')),
     encodeChange({ transition: Transition.auto, steps, context: Uint8Array.of(2) }),
-    encodeConfiguration({ voters: [1], outgoing: [2], learners: [3], learnersNext: [2], autoLeave: true }),
+    encodeConfiguration({
+      voters: [1],
+      outgoing: [2],
+      learners: [3],
+      learnersNext: [2],
+      autoLeave: true,
+    }),
   ];
 }
 
 test('the format rises whenever messages or files change without a level', async (t) => {
   const hash = createHash('sha256');
-  for (const part of [...messageShapes(), ...(await storageSamples()), ...partitionSamples(), ...otherSamples()]) hash.update(part);
+  for (const part of [
+    ...messageShapes(),
+    ...(await storageSamples()),
+    ...partitionSamples(),
+    ...otherSamples(),
+  ])
+    hash.update(part);
   t.is(
     `${dataFormat} ${hash.digest('hex').slice(0, 16)}`,
     pinned,

@@ -1,6 +1,5 @@
 /** Reading a cluster whose leader is lost in the meantime. */
 
-import { checkClusterFormat } from '../read-cluster.ts';
 import { once } from 'node:events';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -25,7 +24,7 @@ import { writeClusterMapState } from '../../../schema/gen/map.ts';
 import { levels } from '../../../schema/levels.ts';
 import { exportCluster } from '../export-file.ts';
 import { openBackup } from '../open-backup.ts';
-import { readCluster, undelivered } from '../read-cluster.ts';
+import { checkClusterFormat, readCluster, undelivered } from '../read-cluster.ts';
 import { writeBackup } from '../write-backup.ts';
 
 const partition = 1;
@@ -149,8 +148,8 @@ test('a partition whose leader is lost is read again and counted once', async (t
 });
 
 test('a cluster of another format is rejected', async (t) => {
-const client = { admin: { describeCluster: async () => ({ dataFormat: 99 }) } };
-await t.throwsAsync(checkClusterFormat(client as never, signal), { message: /has format 99/ });
+  const client = { admin: { describeCluster: async () => ({ dataFormat: 99 }) } };
+  await t.throwsAsync(checkClusterFormat(client as never, signal), { message: /has format 99/ });
 });
 
 test('an export and a backup contain each tuple once, even if a leader was lost meanwhile', async (t) => {

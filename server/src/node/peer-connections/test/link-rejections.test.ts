@@ -1,10 +1,11 @@
-import { askToJoin } from '../join-request.ts';
 import { status } from '@grpc/grpc-js';
 import test, { type ExecutionContext } from 'ava';
 import { endOf } from '../../../../test/transport/end-of.ts';
 import { nodeId, pair, TestNode, TestWire } from '../../../../test/transport/links.ts';
 import { dataFormat } from '../../../base/format-error.ts';
 import { levels } from '../../../schema/levels.ts';
+import { hostClock } from '../../system/clock.ts';
+import { askToJoin } from '../join-request.ts';
 import { Lane } from '../lane.ts';
 import { encodeHello, writeFrames } from '../peer-codec.ts';
 import { linkTickMs } from '../peer-link.ts';
@@ -193,17 +194,17 @@ test('a node that does not support the level of the cluster is rejected, and lea
 });
 
 test('a node with another data format is rejected, and learns why', async (t) => {
-const a = await TestNode.open({ node: 1 });
-const version = { ...levels, format: 99 };
-const told = new RegExp(`has data format 99, expected format ${dataFormat}`);
-const caller = { cluster: 'c1', from: two, to: nodeId(1), life: 2, address: '', ...version };
-const hello = { ...caller, lane: Lane.raft, logFrame: 0, heartbeatMs: 100, level: 0 };
-t.regex((await endOf(a.address, encodeHello(hello))).details, told);
-const request = { key: '', name: '', zone: '', peerAddress: '', initialMember: 0, ...version };
-const seed = { address: a.address, credentials: insecure, clock: hostClock };
-const outcome = await askToJoin(seed, request);
-t.regex(outcome.kind === 'rejected' ? outcome.message : '', told);
-await closeAll(a);
+  const a = await TestNode.open({ node: 1 });
+  const version = { ...levels, format: 99 };
+  const told = new RegExp(`has data format 99, expected format ${dataFormat}`);
+  const caller = { cluster: 'c1', from: two, to: nodeId(1), life: 2, address: '', ...version };
+  const hello = { ...caller, lane: Lane.raft, logFrame: 0, heartbeatMs: 100, level: 0 };
+  t.regex((await endOf(a.address, encodeHello(hello))).details, told);
+  const request = { key: '', name: '', zone: '', peerAddress: '', initialMember: 0, ...version };
+  const seed = { address: a.address, credentials: { kind: 'insecure' } as const, clock: hostClock };
+  const outcome = await askToJoin(seed, request);
+  t.regex(outcome.kind === 'rejected' ? outcome.message : '', told);
+  await closeAll(a);
 });
 
 test('an invalid hello is rejected', async (t) => {
