@@ -97,15 +97,10 @@ export class Fetcher {
     this.#host.release(this.#batch.clear());
   }
 
-  /** Call it from time to time, because the rules of the space can change. */
-  forgetRules(): void {
-    this.#target = undefined;
-  }
-
   #take(free: number): void {
     const { options, ports, nowMs } = this.#context;
     const { space, template, claim } = options;
-    if (this.#layout !== ports.spaces.partitions) this.forgetRules();
+    if (this.#layout !== ports.spaces.partitions) this.#target = undefined;
     this.#layout = ports.spaces.partitions;
     this.#target ??= this.#context.target();
     const count = this.#target?.partitions.length ?? ports.spaces.partitions;

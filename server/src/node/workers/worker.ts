@@ -200,7 +200,6 @@ export class Worker {
     this.#unanswered += 1;
     // Other workers should get the next jobs.
     if (this.#unanswered === 2) this.#fetcher.withdraw();
-    this.#fetcher.forgetRules();
     this.#sendPing();
     this.#context.after(pingMs, () => this.#checkAlive());
   }

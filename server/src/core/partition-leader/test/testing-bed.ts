@@ -49,7 +49,7 @@ import type {
 } from '../../../schema/gen/log.ts';
 import type { SpaceQuotas } from '../../../schema/gen/map.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
-import { featureLevels, levels } from '../../../schema/levels.ts';
+import { levels } from '../../../schema/levels.ts';
 import { plainDefinition } from '../../partition/definitions/definition.ts';
 import { PartitionState } from '../../partition/partition-state.ts';
 import { beginWork } from '../comparison-budget.ts';
@@ -262,14 +262,6 @@ export class TestingPartition {
 /** Creates a group with a leader that serves. */
 export function newGroup(partition = 1, limits: Partial<StateLimits> = {}): TestingPartition {
   const group = new TestingPartition(partition, limits);
-  group.elect();
-  return group;
-}
-
-/** Like `newGroup`, in a cluster that still applies ordered groups and take limits. */
-export function newOldGroup(limits: Partial<StateLimits> = {}): TestingPartition {
-  const group = new TestingPartition(1, limits);
-  group.map.level = featureLevels.definitions - 1;
   group.elect();
   return group;
 }
