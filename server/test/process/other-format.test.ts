@@ -38,7 +38,7 @@ const serve = 'serve --listen 127.0.0.1:0';
 for (const [file, command] of [
   ['log/identity', `${serve} --data old`],
   ['log/identity', `${serve} --data old --check`],
-  ['log/identity', 'backup new --data old'],
+  ['log/identity', 'backup new --from-folder old'],
   ['node.json', `${serve} --data old --processes 2`],
   ['manifest.json', `${serve} --data new --restore old`],
 ] as const)

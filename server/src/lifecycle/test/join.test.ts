@@ -1,3 +1,4 @@
+import { dataFormat } from '../../base/format-error.ts';
 import test, { type ExecutionContext } from 'ava';
 import { Prng } from '../../../test/prng.ts';
 import type { NodeId } from '../../base/ids.ts';
@@ -137,13 +138,13 @@ test('an identity that is unreadable or of another format is rejected', async (t
   const disk = new MemoryDisk();
   await writeNodeIdentity(disk, { key: 'a'.repeat(32), isBegun: false });
   t.deepEqual(await readNodeIdentity(disk), {
-    format: 1,
+    format: dataFormat,
     key: 'a'.repeat(32),
     isBegun: false,
   } as never);
   const texts: readonly (readonly [string, RegExp])[] = [
     ['{"format":2,"key":"x"}', /identity/],
-    ['{"format":1,"key":"x"}', /no valid node key/],
+    [`{"format":${dataFormat},"key":"x"}`, /no valid node key/],
     ['{"form', /is damaged/],
   ];
   for (const [text, message] of texts) {

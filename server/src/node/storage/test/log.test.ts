@@ -450,13 +450,13 @@ test("a log of another format is rejected with the format's number", async (t) =
   const { log } = await world.open();
   await world.time.until(log.close());
   const identity = world.disk.contents('log/identity') ?? new Uint8Array();
-  identity[4] = 5;
+  identity[4] = 1;
   new DataView(identity.buffer).setUint32(28, checksum(identity.subarray(0, 28), 0), true);
   const file = await world.time.until(world.disk.open('log/identity'));
   await world.time.until(file.write(0, identity));
   await t.throwsAsync(world.open(), {
     name: 'FormatError',
-    message: 'log/identity: the log has format 5, this version reads format 4',
+    message: /^log\/identity: the log has format 1, this version reads format \d+; /,
   });
 });
 

@@ -98,7 +98,7 @@ test('a finished snapshot survives an immediate power cut', async (t) => {
     await take(world, snapshots, markOf(3, 700), [bytesOf(3000, seed)]);
     world.crash();
     const again = await open(world);
-    t.is(again.snapshots.newest(group)?.bytes, 32 + 12 + 8 + 3000 + 32, `seed ${seed}`);
+    t.is(again.snapshots.newest(group)?.bytes, 32 + 12 + 8 + 8 + 3000 + 32, `seed ${seed}`);
   }
 });
 
