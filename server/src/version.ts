@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 
-/** The version of this package and the commit of its source, if known: `0.9.0+8c55528a`. */
+/** The version of this package and the commit of its source, if known: `1.0.0+8c55528a`. */
 export const version: string = readVersion();
 
 function readVersion(): string {

@@ -112,7 +112,7 @@ test.serial(
       t.notRegex(readFileSync(`${base}.pom`, 'utf8'), /\$\{|<parent>/);
     }
     t.deepEqual(
-      new Set(readme.match(/(?<=[">])\d+\.\d+\.\d+(?="|<\/version)/g)),
+      new Set(readme.match(/(?<=[">])\d+\.\d+\.\d[\w.-]*(?="|<\/version)/g)),
       new Set([version]),
     );
   },

@@ -25,7 +25,7 @@ function checkout(t: ExecutionContext): string {
   return root;
 }
 
-test('all packages have the newest version of the changelog', (t) => {
+test('all packages have the same version', (t) => {
   t.is(checked.stderr, '');
 });
 
@@ -36,7 +36,7 @@ test('our packages depend on each other as "*", which needs no change in a relea
 
 test('one command sets the version everywhere, and only its tag can be released', (t) => {
   const root = checkout(t);
-  t.regex(run(root, '--check').stderr, /but CHANGELOG.md has 9.9.0/);
+  t.regex(run(root, '--check', 'v9.9.0').stderr, /but CHANGELOG.md has 9.9.0/);
   run(root, '9.10.0');
   t.is(run(root, '--check', 'v9.10.0').stderr, '');
   t.regex(run(root, '--check', 'v9.11.0').stderr, /the version is 9.10.0/);
@@ -45,7 +45,33 @@ test('one command sets the version everywhere, and only its tag can be released'
   t.regex(run(root, '--check', 'v9.10.0').stderr, /has changes after 9.10.0/);
 });
 
+test('a development version and release candidates precede their release', (t) => {
+  const root = checkout(t);
+  const read = (file: string): string => readFileSync(join(root, file), 'utf8');
+  for (const [version, python, maven] of [
+    ['10.0.0-dev', '10.0.0.dev0', '10.0.0-SNAPSHOT'],
+    ['10.0.0-rc.1', '10.0.0rc1', '10.0.0-rc.1'],
+    ['10.0.0', '10.0.0', '10.0.0'],
+  ] as const) {
+    t.is(run(root, version).stderr, '');
+    t.is(run(root, '--check').stderr, '');
+    t.true(read('client/python/pyproject.toml').includes(`version = "${python}"`));
+    t.true(read('client/java/pom.xml').includes(`<revision>${maven}<`));
+    const canBeTagged = run(root, '--check', `v${version}`).stderr === '';
+    t.is(canBeTagged, version !== '10.0.0-dev');
+    if (canBeTagged)
+      writeFileSync(join(root, 'CHANGELOG.md'), `## Unreleased\n\n${read('CHANGELOG.md')}`);
+  }
+});
+
+test('the check names a file with another version', (t) => {
+  const root = checkout(t);
+  writeFileSync(join(root, 'client/java/pom.xml'), '<revision>9.8.0</revision>');
+  t.regex(run(root, '--check').stderr, /pom.xml has 9.8.0/);
+});
+
 test('a new version must be higher than the last release', (t) => {
   const root = checkout(t);
-  for (const version of ['9.9.0', '9.8.10']) t.regex(run(root, version).stderr, /must be higher/);
+  for (const version of ['9.9.0', '9.8.10', '9.9.0-rc.1', '9.9.0-dev'])
+    t.regex(run(root, version).stderr, /must be higher/);
 });
