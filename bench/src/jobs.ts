@@ -170,8 +170,7 @@ export async function workOff(space: Space, count: number, t: typeof sdk.t = sdk
     { concurrency: inFlight },
   );
   await done;
-  // The SDK of `--before` may have no `close`.
-  await worker[Symbol.asyncDispose]();
+  await worker.close();
 }
 
 async function measure(
@@ -213,7 +212,7 @@ function summary(rows: readonly JobsRow[]): void {
   );
 }
 
-/** Compares jobs in ordered groups with jobs without groups, on one node. */
+/** Compares ordered jobs with unordered ones, on one node. */
 export async function groupedJobs(
   folder: string,
   { jobs: count, groups, rounds }: { jobs: number; groups: number; rounds: number },

@@ -175,7 +175,7 @@ const inspections: readonly Inspection[] = [
   },
   {
     name: 'jobs-grouped',
-    says: '150,000 jobs in 1,000 ordered groups, compared with jobs without groups',
+    says: '150,000 ordered jobs with 1,000 keys, compared with unordered jobs',
     run: (folder, { rounds }) => groupedJobs(folder, { rounds, jobs: 150_000, groups: 1_000 }),
   },
   {

@@ -72,8 +72,13 @@ async function optionsOf(nodes: number): Promise<string[][]> {
   if (nodes === 1) return [[]];
   const ports = await freePorts(nodes);
   const initialMembers = ports.map((port, at) => `${at + 1}=127.0.0.1:${port}`).join(',');
-  // The old name of --initial-members, because `before` can be a checkout of 0.8.0.
-  return ports.map((_, at) => ['--node', `${at + 1}`, '--founders', initialMembers, '--insecure']);
+  return ports.map((_, at) => [
+    '--node',
+    `${at + 1}`,
+    '--initial-members',
+    initialMembers,
+    '--insecure',
+  ]);
 }
 
 /** Starts new nodes and returns the pairs in each of the following seconds. */

@@ -31,8 +31,7 @@ export async function startTupletNodes(
 ): Promise<MeasuredServer[]> {
   const ports = await freePorts(count);
   const initialMembers = ports.map((port, at) => `${at + 1}=127.0.0.1:${port}`).join(',');
-  // The old name of --initial-members, because `before` can be a checkout of 0.8.0.
-  const bootstrap = ['--founders', initialMembers, '--insecure', ...more];
+  const bootstrap = ['--initial-members', initialMembers, '--insecure', ...more];
   return await Promise.all(
     ports.map((_port, at) =>
       MeasuredServer.start(folder, {

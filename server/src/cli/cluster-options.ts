@@ -62,7 +62,6 @@ function addPlaceOptions(command: Command): Command {
       '1=host:port,2=host:port,...: the first nodes of a cluster, with their addresses for other nodes. Keep it in the command: an initial member with an empty folder joins the existing cluster',
       initialMembersArgument,
     )
-    .addOption(new Option('--founders <list>', 'the old name of --initial-members').hideHelp())
     .option(
       '--replicas <count>',
       `replicas of each partition of a new cluster, 1 to ${replicasMax} (default: ${replicasDefault})`,

@@ -17,13 +17,6 @@ interface Setting {
 /** Values by option name, such as `log-level`. */
 type Settings = Map<string, Setting>;
 
-/** The present names of options, by their names in the last version. These are hidden options. */
-const renamed: ReadonlyMap<string, string> = new Map([
-  ['founders', 'initial-members'],
-  ['history-bytes', 'event-bytes'],
-  ['history-age', 'event-age'],
-]);
-
 /** Combines the options of a command from all sources. */
 export class Configuration {
   readonly #command: Command;
@@ -107,8 +100,7 @@ export class Configuration {
     }
     const path = (this.#given.get('config') ?? inEnvironment.get('config'))?.text;
     const inFile = path === undefined ? [] : await this.#fileOf(path);
-    const all = [...inFile, ...inEnvironment, ...this.#given];
-    return new Map(all.map(([name, setting]) => [renamed.get(name) ?? name, setting]));
+    return new Map([...inFile, ...inEnvironment, ...this.#given]);
   }
 
   async #fileOf(path: string): Promise<Settings> {

@@ -199,7 +199,6 @@ function bootstrap(ports: readonly number[], proxies: ReadonlyMap<string, PeerPr
       const way = proxies.get(`${at + 1}-${other + 1}`);
       return `${other + 1}=127.0.0.1:${way?.port ?? port}`;
     });
-    // The old name of --initial-members, which released versions know too.
-    return ['--node', String(at + 1), '--founders', initialMembers.join(',')];
+    return ['--node', String(at + 1), '--initial-members', initialMembers.join(',')];
   });
 }

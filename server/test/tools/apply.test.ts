@@ -235,11 +235,6 @@ test('a mistake in a file is reported with its line and the fix', (t) => {
     t.true(t.throws(() => itemsIn('f', text)).message.startsWith(`f:${message}`), text);
 });
 
-test('a file of 0.11.0 sets maxErrors with maxFailures', (t) => {
-  const [space] = itemsIn('f', 'spaces: { locks: { maxFailures: 0 } }');
-  t.deepEqual(space?.settings, { maxErrors: 0 });
-});
-
 test('a mistake in a file is reported without a server', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'tuplet-apply-'));
   t.teardown(() => rmSync(folder, { recursive: true }));

@@ -93,12 +93,10 @@ function settingsOf<T>(
   readers: {
     readonly [Name in keyof T]-?: Reader<Exclude<T[Name], undefined>>;
   },
-  renamed?: ReadonlyMap<string, string>,
 ): Reader<T> {
   const known = new Map<string, Reader<unknown>>(Object.entries(readers));
   return (value, place) => {
-    const settings = entriesOf(value, place).map(([written, each, at]) => {
-      const name = renamed?.get(written) ?? written;
+    const settings = entriesOf(value, place).map(([name, each, at]) => {
       const read = known.get(name) ?? at.fail(`unknown, expected ${[...known.keys()].join(', ')}`);
       return [name, read(each, at)];
     });
@@ -172,23 +170,19 @@ const fileSettings = settingsOf<{
   readonly users?: Readonly<Record<string, UserEntry>>;
 }>({
   spaces: mapOf(
-    settingsOf(
-      {
-        maxTuples: parsed(parseCount(0)),
-        maxBytes: parsed(parseSize(0)),
-        maxWriteRate: parsed(parseCount(0)),
-        maxReaderBytes: parsed(parseSize(0)),
-        keepDone: parsed((text) => formatDuration(parseDuration(text))),
-        maxDoneBytes: parsed(parseSize(1)),
-        definitions,
-        maxErrors: parsed(parseCount(0, failureLimitMax)),
-        tupleBytesMax: parsed(parseSize(1, limits.tupleBytesMax)),
-        like: string,
-        together,
-      },
-      // The name until 0.11.0.
-      new Map([['maxFailures', 'maxErrors']]),
-    ),
+    settingsOf({
+      maxTuples: parsed(parseCount(0)),
+      maxBytes: parsed(parseSize(0)),
+      maxWriteRate: parsed(parseCount(0)),
+      maxReaderBytes: parsed(parseSize(0)),
+      keepDone: parsed((text) => formatDuration(parseDuration(text))),
+      maxDoneBytes: parsed(parseSize(1)),
+      definitions,
+      maxErrors: parsed(parseCount(0, failureLimitMax)),
+      tupleBytesMax: parsed(parseSize(1, limits.tupleBytesMax)),
+      like: string,
+      together,
+    }),
   ),
   roles: mapOf(settingsOf({ admin: flag, grants: mapOf(rights) })),
   users: mapOf(settingsOf({ roles: listOf(string) })),

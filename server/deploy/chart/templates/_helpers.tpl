@@ -56,7 +56,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{/* The fixed list of --initial-members. */}}
 {{- define "tuplet.initialMembers" -}}
 {{- $members := list -}}
-{{- range $i := until (int (.Values.cluster.founders | default .Values.cluster.initialMembers)) -}}
+{{- range $i := until (int .Values.cluster.initialMembers) -}}
 {{- $members = append $members (printf "%d=%s-%d.%s:7448" (add1 $i) (include "tuplet.name" $) $i (include "tuplet.domain" $)) -}}
 {{- end -}}
 {{- join "," $members -}}

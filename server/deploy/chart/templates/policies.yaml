@@ -34,7 +34,7 @@ spec:
         - podSelector:
             matchLabels: {{- include "tuplet.jobSelector" $ | nindent 14 }}
         {{- end }}
-        {{- if ($.Values.scaler).enabled }}
+        {{- if $.Values.scaler.enabled }}
         - podSelector:
             matchLabels: {{- include "tuplet.scalerSelector" $ | nindent 14 }}
         {{- end }}

@@ -1,5 +1,4 @@
-{{- /* After `helm upgrade --reuse-values` from an older chart, these values have no defaults. */}}
-{{- if (.Values.scaler).enabled }}
+{{- if .Values.scaler.enabled }}
 {{- $name := include "tuplet.name" . }}
 {{- $hasTls := include "tuplet.clientsSecret" . }}
 {{- if and (or $hasTls .Values.auth.enabled) (not (and $hasTls (has "scaler" .Values.tls.clients.users))) }}
@@ -89,6 +88,6 @@ spec:
     - ports: [{ port: keda }]
       from:
         - namespaceSelector:
-            matchLabels: { kubernetes.io/metadata.name: {{ .Values.scaler.kedaNamespace | default "keda" | quote }} }
+            matchLabels: { kubernetes.io/metadata.name: {{ .Values.scaler.kedaNamespace | quote }} }
 {{- end }}
 {{- end }}

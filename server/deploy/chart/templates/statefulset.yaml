@@ -4,7 +4,7 @@
 {{- $clientAuth := include "tuplet.clientAuth" . -}}
 {{- $adminSecret := include "tuplet.adminSecret" . -}}
 {{- $replicas := int .Values.replicas -}}
-{{- $members := int (.Values.cluster.founders | default .Values.cluster.initialMembers) -}}
+{{- $members := int .Values.cluster.initialMembers -}}
 
 {{- /* A running cluster can have fewer pods than initial members. Argo CD renders each upgrade as an
 installation, but it cannot use the chart's own certificates. */ -}}
@@ -15,7 +15,7 @@ installation, but it cannot use the chart's own certificates. */ -}}
 {{- range dig "spec" "template" "spec" "containers" list (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) -}}
 {{- range .args -}}
 {{- $count := splitList "," . | len -}}
-{{- if and (regexMatch "^--(initial-members|founders)=" .) (ne $count $members) -}}
+{{- if and (hasPrefix "--initial-members=" .) (ne $count $members) -}}
 {{- fail (printf "cluster.initialMembers cannot be changed after the installation: set it to %d, got %d" $count $members) -}}
 {{- end -}}
 {{- end -}}
@@ -71,8 +71,7 @@ spec:
             - tuplet
           args:
             - --data=/data/node
-            # The old name of --initial-members, so that the image of the last version starts too.
-            - --founders={{ include "tuplet.initialMembers" . }}
+            - --initial-members={{ include "tuplet.initialMembers" . }}
             - --replicas={{ .Values.cluster.replicationFactor }}
             - --processes={{ .Values.processes }}
             - --heartbeat={{ .Values.heartbeat }}

@@ -64,7 +64,7 @@ type ServeEnvironment = (
   dataDir: string,
 ) => Promise<Pick<NodeOptions, 'disk' | 'clock' | 'segmentBytes' | 'scrubPauseMs'>>;
 
-/** Hidden, because partitions split by themselves. Tests need it, and so do the command lines of old clusters. */
+/** Hidden, because partitions split by themselves. Tests need it. */
 export function partitionsOption(): Option {
   return new Option('--partitions <count>', 'partitions of a new cluster')
     .argParser(parseCount(1, 256))
@@ -127,8 +127,6 @@ export function addServe(program: Command, environment?: ServeEnvironment): void
       'how long it keeps them, such as 30s or 2h; 0: not at all; use the same value on all nodes (default: 10m)',
       parseDuration,
     )
-    .addOption(new Option('--history-bytes <size>', 'the old name of --event-bytes').hideHelp())
-    .addOption(new Option('--history-age <duration>', 'the old name of --event-age').hideHelp())
     .option(
       '--memory-bytes <size>',
       'resident memory of the server, above which it rejects writes, such as 8GB (default: 3/4 of the machine or container)',

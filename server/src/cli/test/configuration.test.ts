@@ -15,7 +15,6 @@ function serving(
   const command = new Command('serve')
     .option('--memory-bytes <size>', 'memory', parseSize(1))
     .option('--initial-members <list>', 'nodes')
-    .option('--founders <list>', 'its old name')
     .option('--listen <address>', 'address', 'localhost:7447')
     .option('--insecure', 'no TLS')
     .option('--config <file>', 'file')
@@ -226,18 +225,7 @@ test('the output of --check is a file for --config with the same options', async
   );
   for (const environment of [{}, Object.fromEntries(variables)]) {
     const { options, names, text } = await checked(environment);
-    const old = ['founders', 'history-bytes', 'history-age'];
-    t.deepEqual(names.sort(), [...Object.keys(served), ...old, 'config', 'check'].sort());
+    t.deepEqual(names.sort(), [...Object.keys(served), 'config', 'check'].sort());
     t.deepEqual((await checked({ TUPLET_CONFIG: fileWith(t, text) })).options, options);
   }
-});
-
-test('an option can have its old name in each source, with the usual priority', async (t) => {
-  const config = fileWith(t, 'founders: 1=file:1');
-  const read = async (args: readonly string[], environment = {}): Promise<OptionValues> =>
-    (await serving(['--config', config, ...args], environment).configuration.read()).options;
-  t.like(await read([]), { initialMembers: '1=file:1', founders: undefined });
-  t.like(await read([], { TUPLET_FOUNDERS: '1=variable:1' }), { initialMembers: '1=variable:1' });
-  t.like(await read(['--founders', '1=old:1']), { initialMembers: '1=old:1' });
-  t.like(await read(['--initial-members', '1=new:1']), { initialMembers: '1=new:1' });
 });
