@@ -124,8 +124,8 @@ async def test_arguments_that_the_server_would_misread_are_rejected(client, spac
         await space.define("mail", concurrency=5)
     with pytest.raises(ValueError, match="needs order_by"):
         await space.read(("mail",), descending=True)
-    with pytest.raises(ValueError, match="queued"):
-        await space.count(states=["queued"])
+    with pytest.raises(ValueError, match="asleep"):
+        await space.count(states=["asleep"])
     with pytest.raises(TypeError, match="list of keys"):
         await space.get_many("user", "ann")
     with pytest.raises(TypeError, match="lists of tags"):

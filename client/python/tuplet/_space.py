@@ -336,7 +336,7 @@ class Space(Grid):
         try:
             await self._call("Replace", operation=new_id(), claim=claim, tuple=tuple_of(fields))
         except TupletError as error:
-            if error.reason in ("ROUTE_CHANGES", "GROUP_CHANGES"):
+            if error.reason == "ROUTE_CHANGES":
                 fix = "Keep these fields, or return the new tuple as a result of the handler."
                 raise TupletError(error.reason, error.message, fix) from None
             raise

@@ -72,7 +72,6 @@ class WorkStream:
         self._jobs: dict[tuple[int, int], Any] = {}
         # The handlers that still run although they have ended their jobs.
         self.busy: set[object] = set()
-        self._has_warned = False
         self._patience = 1
         self._channel: Any = None
         self._call: Any = None
@@ -182,9 +181,6 @@ class WorkStream:
                     self._receive(response, batch)
                     forked.wait()
             except grpc.RpcError:
-                if call.code() is grpc.StatusCode.UNIMPLEMENTED and not self._has_warned:
-                    self._has_warned = True
-                    log.warning("a node is too old for this worker; upgrade the servers")
                 return self._client._failed(call, server, is_unfit=True)
             finally:
                 self._heard_at = math.inf

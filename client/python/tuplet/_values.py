@@ -178,12 +178,10 @@ def version_of(stored: Any) -> dict[str, int]:
 
 
 def states_of(states: Iterable[str]) -> list[int]:
-    """Encodes states. Servers up to 0.12.0 call some ready tuples queued."""
+    """Encodes states."""
     chosen = list(states)
     if any(state not in _STATES for state in chosen):
         raise ValueError(f"states must be among {', '.join(_STATES)}, got {states!r}")
-    if "ready" in chosen:
-        chosen.append("queued")
     return [number("TupleState", state) for state in chosen]
 
 

@@ -2,7 +2,7 @@
 
 import { inspect } from 'node:util';
 import { durationMsMax, manyMax, mostSimilar, noFailureLimit } from '@tuplet/proto';
-import * as contract from '@tuplet/proto/contract';
+import type * as contract from '@tuplet/proto/contract';
 import { errorFor } from '../error.ts';
 
 /** Default timeout of calls that do not wait, in ms, including retries. */
@@ -61,12 +61,11 @@ export const stateNumbers = {
  */
 export type TupleState = keyof typeof stateNumbers;
 
-/** Converts states for a request. Servers up to 0.12.0 call some ready tuples queued. */
+/** Converts states for a request. */
 export function toStates(
   states: readonly TupleState[] | undefined,
 ): readonly contract.TupleState[] {
-  const numbers = numbersOf('states', states, stateNumbers);
-  return states?.includes('ready') ? [...numbers, contract.TupleState.QUEUED] : numbers;
+  return numbersOf('states', states, stateNumbers);
 }
 
 /** The position of a field, from 0, or a path into a record, such as `'4.address.city'`. */

@@ -316,7 +316,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
       await (this.#link.worker?.whenRoom(replace) ?? replace());
     } catch (error) {
       const failure = this.#learn(error);
-      const isMoved = failure.reason === 'ROUTE_CHANGES' || failure.reason === 'GROUP_CHANGES';
+      const isMoved = failure.reason === 'ROUTE_CHANGES';
       return failed(isMoved ? failure.saying(movedMessage) : failure, methods.save);
     }
   }

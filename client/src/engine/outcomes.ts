@@ -19,7 +19,6 @@ const largeResultBytes = 16_384;
 const storedReasons: ReadonlySet<string> = new Set([
   'REVISION_CHANGED',
   'ROUTE_CHANGES',
-  'GROUP_CHANGES',
   'FIELD_NOT_NUMERIC',
   'INCREMENT_OVERFLOW',
   'TUPLE_TOO_LARGE',

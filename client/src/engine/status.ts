@@ -49,7 +49,7 @@ export function errorOf(failure: ReceivedFailure): TupletError {
 }
 
 /** The server is too old for a call or an option. `why` is its own message. */
-export function olderServer(why: string): TupletError {
+function olderServer(why: string): TupletError {
   const message = `the server is older than this program and does not know this call or an option of it: upgrade all servers, then run \`tuplet cluster upgrade\` (${why})`;
   return errorFor('NEEDS_UPGRADE', message);
 }

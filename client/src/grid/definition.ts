@@ -49,7 +49,6 @@ export interface Definition {
 export interface TagDefinition extends Definition {
   /** One tag, or several that share the order and the limits. */
   readonly tags: readonly Value[];
-  /** 0 if an upgrade has made it from the rules of an older version. */
   readonly version: number;
 }
 

@@ -1,7 +1,7 @@
 /** Converts errors of gRPC to `TupletError`, and decides which of them mean a lost connection. */
 import { type StatusObject, status } from '@grpc/grpc-js';
 import { decodeStatus, STATUS_TRAILER } from '@tuplet/proto';
-import { errorOf, olderServer } from '../engine/status.ts';
+import { errorOf } from '../engine/status.ts';
 import { errorFor, type TupletError } from '../error.ts';
 
 /** The codes that gRPC itself reports if a connection cannot be opened or breaks. */
@@ -14,13 +14,6 @@ const brokenCodes: ReadonlySet<number> = new Set([
 ]);
 
 /**
- * An older server's answer to a method that it lacks. Lists only newer methods: a service that
- * lacks the old ones is not Tuplet.
- */
-const unknownMethod =
-  /does not implement the method \/tuplet\.v1\.(AdminService\/SnapshotCluster|HistoryService|WorkerService)/;
-
-/**
  * Converts the error of a gRPC call. Errors of Tuplet servers have a reason. Any other error comes
  * from gRPC, a proxy or another service, so the connection counts as lost.
  */
@@ -29,7 +22,6 @@ export function errorOfStatus(error: StatusObject): TupletError {
   const failure = typeof trailer === 'object' ? decodeStatus(trailer) : undefined;
   if (failure !== undefined && failure.reasonText !== '') return errorOf(failure);
   const details = readable(error.details || `${error.code} ${status[error.code]}`);
-  if (unknownMethod.test(details)) return olderServer(details);
   if (error.code === status.DEADLINE_EXCEEDED) return errorFor('DEADLINE', details);
   const message = brokenCodes.has(error.code) ? details : `another service answered: ${details}`;
   const lost = errorFor('CONNECTION_LOST', message);

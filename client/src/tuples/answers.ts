@@ -75,7 +75,7 @@ export interface Job {
   readonly crashes: number;
   /** The last 5 reasons for failures, the oldest first. */
   readonly reasons: readonly string[];
-  /** When it has last failed. Undefined if it has not, or before version 0.8.0. */
+  /** When it has last failed. Undefined if it has not. */
   readonly failedAt: Timestamp | undefined;
   /** The steps that workers have finished: see `Claim.step`. */
   readonly steps: readonly Step[];

@@ -69,7 +69,7 @@ export function originOf(key: {
  */
 export function routerIds(random: Random, node: NodeId): readonly [RouterId, RouterId] {
   const life = 1 + (random.uint32() >>> 11);
-  // Older versions use this form. Its ids are small integers, which waiters store without boxing.
+  // These ids are small integers, which waiters store without boxing.
   if (node < 256) return [life * 512 + node, life * 512 + 256 + node];
   const id = node * 2 ** 23 + life * 2;
   return [id, id + 1];

@@ -57,7 +57,7 @@ test('a worker that has lost its claim cannot save, even if the tuple is free ag
   t.deepEqual(await space.read(job), ['job', 2]);
 });
 
-test('saved progress must stay in the partition and the ordered group [5.19]', async (t) => {
+test('saved progress must keep the partition and the key [5.19]', async (t) => {
   const { client } = await startHouse(t);
   await client.admin.createSpace('mail');
   await client.space('mail').define('mail', { key: 1, ordered: true });
@@ -71,7 +71,7 @@ test('saved progress must stay in the partition and the ordered group [5.19]', a
     ['mail', 'dan', 1],
   ]) {
     const error = await t.throwsAsync(claim.save(tuple), { instanceOf: TupletError });
-    t.regex(error.reason, /ROUTE_CHANGES|GROUP_CHANGES/);
+    t.is(error.reason, 'ROUTE_CHANGES');
     t.regex(error.message, /complete the claim with the new tuple as its result/);
   }
   await t.throwsAsync(claim.save(['mail', new Map()] as never), { message: /instance of Map/ });

@@ -21,8 +21,8 @@ import {
 
 const { methods } = contract.TupleSpaceService;
 const { methods: admin } = contract.AdminService;
-const { READY, CLAIMED, DELAYED, QUEUED, DEAD } = contract.TupleState;
-const states = [READY, CLAIMED, DELAYED, QUEUED, DEAD] as const;
+const { READY, CLAIMED, DELAYED, DEAD } = contract.TupleState;
+const states = [READY, CLAIMED, DELAYED, DEAD] as const;
 /** Calls that still wait after this time are cancelled, in ms. */
 const callMs = 2_000;
 /**

@@ -1,6 +1,6 @@
 /** Compares an import and a mirror with their original, in everything that a worker can see. */
 
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -164,36 +164,6 @@ test('an import does not change a definition, and warns if the file has another 
   await imported(t, to, await exported(t, from), { onWarning: (text) => warnings.push(text) });
   t.deepEqual(await target.definitions(), [{ tags: ['user'], key: 1, unique: true, version: 1 }]);
   t.regex(warnings.join(), /^space jobs keeps its definition user --key 1 --unique, but/);
-});
-
-test('the rules in an export of 0.12.0 become definitions and groups of tags', async (t) => {
-  const { to } = await newClusters(t);
-  const rules = [
-    { tag: 'job', spread: 64, fields: [2] },
-    { tags: ['in', { $bytes: '01' }], spread: 8, fields: [1], ordered: true },
-  ];
-  const takeLimits = [{ tag: 'call', max: 5, perMs: 250 }];
-  const lines = [
-    { space: 'old', rules, takeLimits, fair: [{ tag: 'mail', by: 1 }] },
-    { space: 'alike', like: 'old' },
-    { space: 'old', tuple: ['in', 'ann', 1] },
-    { space: 'old', tuple: ['in', 'ann', 2], state: 'queued' },
-    { space: 'old', tuple: ['in', 'ann', 3], state: 'queued', delayEnd: '2100-01-01T00:00:00Z' },
-  ];
-  const file = newFile(t);
-  writeFileSync(file, lines.map((line) => JSON.stringify(line)).join('\n'));
-  await imported(t, to, file);
-  const old = to.space('old');
-  const ordered = { tags: ['in', Uint8Array.of(1)], key: 1, ordered: true, version: 1 };
-  t.deepEqual(await old.definitions(), [
-    { tags: ['call'], rate: { total: '5/250ms' }, version: 1 },
-    ordered,
-    { tags: ['mail'], key: 1, fair: true, version: 1 },
-  ]);
-  t.deepEqual(await to.space('alike').definitions(), [ordered]);
-  t.deepEqual((await to.admin.describeSpace('old')).together, [ordered.tags]);
-  t.is(await old.count(['in', m.rest], { states: ['ready'] }), 2);
-  t.deepEqual(await old.readMany(['in', m.rest], { states: ['delayed'] }), [['in', 'ann', 3]]);
 });
 
 test('an import is equal to its original, whatever the quotas [3.38]', async (t) => {

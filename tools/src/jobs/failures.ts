@@ -30,7 +30,7 @@ export function reasonOf(tuple: Tuple): string | undefined {
   return failures === 0 ? undefined : (job?.reasons.at(-1) ?? '');
 }
 
-/** When a job has last failed, in Unix ms. If it has not, or before version 0.8.0, when it was written. */
+/** When a job has last failed, in Unix ms. If it has not, when it was written. */
 function failedMsOf(tuple: Tuple): number {
   return metaOf(tuple)?.job?.failedAt?.toMilliseconds() ?? writtenMsOf(tuple);
 }

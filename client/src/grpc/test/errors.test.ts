@@ -3,17 +3,10 @@ import test from 'ava';
 import { errorOf } from '../../engine/status.ts';
 import { errorOfStatus } from '../errors.ts';
 
-function errorFor(method: string) {
-  const details = `The server does not implement the method ${method}`;
-  return errorOfStatus({ code: status.UNIMPLEMENTED, details, metadata: new Metadata() });
-}
-
-test('a call that an older server does not know needs an upgrade', (t) => {
-  const error = errorFor('/tuplet.v1.AdminService/SnapshotCluster');
-  t.like(error, { reason: 'NEEDS_UPGRADE', definite: true, retryable: false });
-  t.regex(error.message, /older than this program .* upgrade all servers.*SnapshotCluster/);
-  for (const known of ['DescribeSpace', 'ReadGroup'])
-    t.like(errorFor(`/tuplet.v1.AdminService/${known}`), { reason: 'CONNECTION_LOST' });
+test('a service that lacks a method is not Tuplet, so the connection counts as lost', (t) => {
+  const details = 'The server does not implement the method /tuplet.v1.AdminService/DescribeSpace';
+  const error = errorOfStatus({ code: status.UNIMPLEMENTED, details, metadata: new Metadata() });
+  t.like(error, { reason: 'CONNECTION_LOST' });
 });
 
 test('an option that an older server does not know needs an upgrade', (t) => {

@@ -13,7 +13,6 @@ import {
 } from '@tuplet/proto';
 import type { SpaceId } from '../../base/ids.ts';
 import { routingOf } from '../../core/cluster/space-checks.ts';
-import { definitionsOfRulesIn } from '../../core/partition/legacy/convert-rules.ts';
 import { fileMode } from '../../node/system/make-folders.ts';
 import type { NewTuple, SpaceDefinition } from '../../schema/gen/log.ts';
 import type { ClusterMapState, SpaceRecord } from '../../schema/gen/map.ts';
@@ -201,7 +200,7 @@ function takenMatches(
   return [...jobs.values()].filter(isTaken).map(({ tuple }) => tuple);
 }
 
-/** `found`: the definitions in a partition. If a space has none there, its old rules may not be converted yet. */
+/** `found`: the definitions in a partition. */
 function definitionLines(
   { partitions, splits = [] }: ClusterMapState,
   spaces: readonly SpaceRecord[],
@@ -211,10 +210,9 @@ function definitionLines(
   const lines = spaces.flatMap((space) => {
     const { id, name } = space;
     const own = found.filter((each) => each.space === id).map(({ definition }) => definition);
-    const all = own.length > 0 ? own : definitionsOfRulesIn(space, partition, partitions);
     // After a split, other partitions have copies, which can be outdated.
     const layout = new Layout({ id, routing: routingOf(space) }, partitions, splits);
-    return all
+    return own
       .filter(({ tags }) => layout.partitionsOfTag(tags[0] ?? null)[0] === partition)
       .map((definition) => `${definitionLine(name, definition)}\n`);
   });

@@ -11,27 +11,22 @@ import {
 import { decodeTuple, decodeValue, limits, tagsOfRule, type Value } from '@tuplet/proto';
 import { togetherToJson, valueFromJson, valueToJson } from '@tuplet/tools/value-json';
 import { optionsOf } from '../../core/partition/definitions/definition.ts';
-import { definitionsOfRules } from '../../core/partition/legacy/convert-rules.ts';
 import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';
 import { traceOf } from '../../edge/api/encode.ts';
 import type { NewTuple, Definition as StoredDefinition } from '../../schema/gen/log.ts';
 import type { ClusterMapState, SpaceRecord } from '../../schema/gen/map.ts';
 import type { SnapshotJob } from '../../schema/gen/snapshot.ts';
 
-export type ExportedDefinition = Definition & { readonly tags: readonly Writable[] };
+export interface ExportedDefinition extends Definition {
+  readonly tags: readonly Writable[];
+  /** A file can declare an index. The import leaves it out, with a warning. */
+  readonly index?: unknown;
+}
 
 export type ExportLine =
-  | {
-      readonly kind: 'space';
-      readonly space: string;
-      /** Undefined in the line of a definition. */
-      readonly settings: SpaceSettings | undefined;
-      readonly definitions: readonly ExportedDefinition[];
-    }
+  | { readonly kind: 'space'; readonly space: string; readonly settings: SpaceSettings }
+  | { readonly kind: 'definition'; readonly space: string; readonly definition: ExportedDefinition }
   | { readonly kind: 'tuple'; readonly space: string; readonly copy: Copy };
-
-/** The rules of the spaces in a file of version 0.12.0 or older. A space that is `like` another one has its rules. */
-export type OldRules = Map<string, SpaceRecord['rules']>;
 
 /** Limits that accept every tuple that a space can contain. */
 const bounds = { tupleBytesMax: limits.storedBytesMax };
@@ -81,8 +76,7 @@ export function tupleLine(space: string, stored: Uint8Array, tuple: LoadedTuple)
     id: tuple.originalId || tuple.id,
     writtenAt: timeOf(tuple.writtenAtMs),
     leaseEnd: timeOf(tuple.leaseEndMs),
-    delayEnd: state === 'delayed' || state === 'queued' ? timeOf(tuple.dueMs) : undefined,
-    // Versions up to 0.8.0 know `dead`, but not `state`.
+    delayEnd: state === 'delayed' ? timeOf(tuple.dueMs) : undefined,
     ...(state === 'dead' ? { dead: true } : state !== 'ready' && { state }),
     deliveries: deliveries || undefined,
     failures: failures || undefined,
@@ -149,26 +143,20 @@ function lineOf(content: object): string {
 
 /**
  * Parses a line. Throws an error with a message for the operator. `createSpace` checks the settings
- * of a space. Pass the same `oldRules` for all lines of a file.
+ * of a space.
  */
-export function parseLine(text: string, oldRules: OldRules = new Map()): ExportLine {
+export function parseLine(text: string): ExportLine {
   const { space, tuple, definition, ...others } = Object(JSON.parse(text));
   if (typeof space !== 'string') throw new TypeError('space is missing');
   if (definition !== undefined)
-    return {
-      kind: 'space',
-      space,
-      settings: undefined,
-      definitions: [parseDefinition(definition)],
-    };
-  if (tuple === undefined) return parseSpace(space, others, oldRules);
+    return { kind: 'definition', space, definition: parseDefinition(definition) };
+  if (tuple === undefined) return { kind: 'space', space, settings: parseSettings(others) };
   if (!Array.isArray(tuple)) throw new TypeError('tuple must be a list');
   const { state, dead, deliveries, failures, crashes, reasons, steps, stopReason, trace } = others;
   const timeIn = (name: string): Timestamp | undefined => parseTime(name, others[name]);
   const original: Original = {
     id: others.id,
-    // Up to 0.12.0, a job that waited for its turn was `queued`.
-    state: dead === true ? 'dead' : state === 'queued' ? 'delayed' : state,
+    state: dead === true ? 'dead' : state,
     writtenAt: timeIn('writtenAt'),
     leaseEnd: timeIn('leaseEnd'),
     deliveries,
@@ -199,34 +187,9 @@ function parseDefinition(json: unknown): ExportedDefinition {
   return { ...options, tags: tags.map(valueFromJson) };
 }
 
-/** Up to 0.12.0, a space had rules instead of definitions. They are converted as in an upgrade. */
-function parseSpace(space: string, json: unknown, oldRules: OldRules): ExportLine {
-  // Until 0.11.0, `maxErrors` was called `maxFailures`.
-  const { maxFailures, rules: own = [], takeLimits = [], fair = [], ...settings } = Object(json);
-  const rules = oldRules.get(settings.like) ?? own.map(parseRule);
-  oldRules.set(space, rules);
-  const quotas = { takeLimits: takeLimits.map(parseRule), fair: fair.map(parseRule) };
-  const definitions = definitionsOfRules({ rules, settings: { quotas } } as SpaceRecord).map(
-    (each) => ({ tags: each.tags.map(parseTag), ...optionsOf(each) }),
-  );
-  const groups = groupsOf(own.map(parseRule));
-  const read = {
-    ...(maxFailures !== undefined && { maxErrors: maxFailures }),
-    ...(settings.together !== undefined && { together: valueFromJson(settings.together) }),
-    ...(groups && !settings.together && { together: groups.map((tags) => tags.map(parseTag)) }),
-  };
-  return { kind: 'space', space, settings: { ...settings, ...read }, definitions };
-}
-
-/** A rule or take limit as the cluster map had it. Only equal tags matter, so their JSON texts stand for them. */
-function parseRule(json: unknown): object {
-  const { tag, tags = [tag], ...rule } = Object(json);
-  const [first, ...moreTags] = tags.map((each: unknown) => JSON.stringify(each));
-  return { fields: [], atOnce: 0, max: 0, perMs: 0, ...rule, tag: first, moreTags };
-}
-
-function parseTag(text: Value): Writable {
-  return valueFromJson(JSON.parse(String(text)));
+function parseSettings(json: unknown): SpaceSettings {
+  const { together, ...settings } = Object(json);
+  return together === undefined ? settings : { ...settings, together: valueFromJson(together) };
 }
 
 function parseTime(name: string, text: unknown): Timestamp | undefined {

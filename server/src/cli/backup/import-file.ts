@@ -9,7 +9,7 @@ import { eventTag, scheduleTag } from '@tuplet/proto';
 import { definitionsWith, definitionText, isInForce } from '@tuplet/tools/definitions';
 import { fileMode } from '../../node/system/make-folders.ts';
 import { BackupError } from './backup-error.ts';
-import { type ExportedDefinition, type OldRules, parseLine } from './export-line.ts';
+import { type ExportedDefinition, parseLine } from './export-line.ts';
 
 /** Maximum number of lines sent at the same time. */
 const batchLinesMax = 500;
@@ -52,6 +52,8 @@ export interface Imported {
   readonly tuples: number;
   /** Number of tuples skipped because their lease has expired. */
   readonly ended: number;
+  /** Number of events skipped. An export has no named readers, so no reader would ever get them. */
+  readonly events: number;
   /** Whether the signal stopped the import before the end of the file. */
   readonly interrupted: boolean;
   /** The reason for stopping, if lines failed. */
@@ -70,24 +72,24 @@ interface ImportFailure {
 }
 
 /** The result of one line. */
-type Fate = 'written' | 'ended' | 'created' | Error;
+type Fate = 'written' | 'ended' | 'event' | 'created' | Error;
 
 /**
  * Imports the file until its end, or until a batch has failed lines. Rejects if the file cannot be
  * read.
  */
 export async function importFile(client: Client, options: ImportOptions): Promise<Imported> {
-  let done: Imported = { line: options.after, tuples: 0, ended: 0, interrupted: false };
-  const oldRules: OldRules = new Map();
+  let done: Imported = { line: options.after, tuples: 0, ended: 0, events: 0, interrupted: false };
   for await (const batch of batchesOf(options)) {
     if (options.signal.aborted) return { ...done, interrupted: true };
-    const fates = await importBatch(client, batch, options, oldRules);
+    const fates = await importBatch(client, batch, options);
     const count = (fate: Fate): number => fates.filter((each) => each === fate).length;
     done = {
       ...done,
       line: batch.at(-1)?.number ?? done.line,
       tuples: done.tuples + count('written'),
       ended: done.ended + count('ended'),
+      events: done.events + count('event'),
     };
     const failure = await failureOf(batch, fates, options);
     if (failure !== undefined) return { ...done, failure };
@@ -137,24 +139,23 @@ async function importBatch(
   client: Client,
   batch: readonly Line[],
   options: ImportOptions,
-  oldRules: OldRules,
 ): Promise<Fate[]> {
   const fates: Fate[] = [];
   const spaces = new Map<string, Map<number, Copy>>();
   for (const [at, { text }] of batch.entries()) {
     try {
-      const line = parseLine(text, oldRules);
+      const line = parseLine(text);
       const space = options.space ?? line.space;
       if (line.kind === 'space') {
         const settings = { ...line.settings, ifNotExists: true };
-        if (options.space === undefined && line.settings !== undefined)
+        if (options.space === undefined)
           await client.admin.createSpace(space, settings, { timeoutMs });
-        for (const each of line.definitions)
-          await importDefinition(client.space(space), each, options);
         fates[at] = 'created';
-      }
-      // An export has no named readers, so no reader would ever get these events.
-      else if (hasExpired(line.copy) || line.copy.tuple[0] === eventTag) fates[at] = 'ended';
+      } else if (line.kind === 'definition') {
+        await importDefinition(client.space(space), line.definition, options);
+        fates[at] = 'created';
+      } else if (hasExpired(line.copy)) fates[at] = 'ended';
+      else if (line.copy.tuple[0] === eventTag) fates[at] = 'event';
       else if (line.copy.tuple[0] === scheduleTag)
         fates[at] = await importSchedule(client.space(space), line.copy);
       else spaces.set(space, (spaces.get(space) ?? new Map()).set(at, line.copy));
@@ -178,11 +179,13 @@ async function importBatch(
 /** A tag that has a definition keeps it, because programs may rely on it. */
 async function importDefinition(
   target: Space,
-  { tags, ...definition }: ExportedDefinition,
+  { tags, index, ...definition }: ExportedDefinition,
   { onWarning }: ImportOptions,
 ): Promise<void> {
-  // An old rule that only spread its tag. With version 1, it would contradict the first `define` of a program.
-  if (Object.keys(definition).join() === 'key') return;
+  if (index !== undefined)
+    onWarning?.(
+      `space ${target.name}: skipped the unsupported option index in the definition of ${tags.join(', ')}`,
+    );
   const present = definitionsWith(await target.definitions({ timeoutMs }), tags);
   if (present.length === 0)
     await target.define(tags as readonly string[], definition, { timeoutMs });

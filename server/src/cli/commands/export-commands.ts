@@ -115,9 +115,11 @@ function again(file: string, { into, server }: ImportCommandOptions): string {
 }
 
 function conclusion(command: string, done: Imported): string {
-  const { line, tuples, ended, interrupted, failure } = done;
+  const { line, tuples, ended, events, interrupted, failure } = done;
   const over = ended === 0 ? '' : `, ${ended} expired tuples skipped`;
-  const imported = `${tuples} tuples imported${over}`;
+  const unread =
+    events === 0 ? '' : `, ${events} events of named readers skipped (create the readers again)`;
+  const imported = `${tuples} tuples imported${over}${unread}`;
   const resume = `continue with: ${command} --after ${line}`;
   if (interrupted) return `${imported}, up to line ${line}; interrupted\n${resume}`;
   if (failure === undefined) return imported;

@@ -2,16 +2,7 @@
  * Decides whether a client has the rights for a call, including those that depend on the contents
  * of the request.
  */
-import {
-  canonicalTuple,
-  FieldOffsets,
-  isProblem,
-  limits,
-  type Right,
-  reservedTagOf,
-  rights,
-  scheduleTag,
-} from '@tuplet/proto';
+import { type Right, rights } from '@tuplet/proto';
 import type { SpaceId } from '../../base/ids.ts';
 import { requestUserBytes } from '../../base/limits.ts';
 import type { Failure } from '../../node/router/failure.ts';
@@ -33,7 +24,6 @@ const bitsOf = (names: readonly Right[]): Bits =>
 
 const writes = bitsOf(['write']);
 const takes = bitsOf(['take']);
-const offsets = new FieldOffsets();
 
 /** The rights that a method needs, for methods with a fixed list. */
 const needs = new Map<string, Bits>(
@@ -167,12 +157,8 @@ function isCopy(request: Request): boolean {
   return request.kind === 'write-many' && request.tuples.some(({ original }) => original);
 }
 
-/** SDKs up to 0.10.0 set a schedule with `writeIfAbsent`. It replaces the one with the same name. */
 function replacesTuples(request: Request): boolean {
-  if (request.kind === 'write') return request.replaces !== undefined;
-  if (request.kind !== 'write-if-absent') return false;
-  const bytes = canonicalTuple(request.tuple.bytes, limits);
-  return !isProblem(bytes) && reservedTagOf(bytes, offsets.scan(bytes)) === scheduleTag;
+  return request.kind === 'write' && request.replaces !== undefined;
 }
 
 function denied(message: string): Failure {

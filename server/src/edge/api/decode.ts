@@ -116,17 +116,13 @@ export function requestOf(call: RouterCall): Request {
       return {
         kind: 'write-if-absent',
         ...head(call.value),
-        tuple: {
-          ...tupleOf(
-            call.value.tuple,
-            call.value.lease,
-            call.value.delay,
-            '',
-            traceOf(call.value.trace, ''),
-          ),
-          // SDKs up to 0.10.0 create schedules with this call.
-          isSchedule: true,
-        },
+        tuple: tupleOf(
+          call.value.tuple,
+          call.value.lease,
+          call.value.delay,
+          '',
+          traceOf(call.value.trace, ''),
+        ),
         absent: required(call.value.absent, 'absent'),
       };
     case 'put': {
@@ -486,7 +482,7 @@ function copyOf(
     leaseEndMs: instantMs(leaseEnd, `${field}.lease_end`),
     dueMs: isHeld ? undefined : instantMs(due, `${field}.job.due`),
     isDead: state === TupleState.DEAD,
-    isQueued: state === TupleState.QUEUED,
+    isQueued: false,
     // Takes return the steps only of a tuple that has returned.
     deliveries: Math.min(Math.max(deliveries + Number(isHeld), steps.length > 0 ? 1 : 0), 2 ** 31),
     failures,
@@ -799,7 +795,7 @@ function traceOf(trace: contract.TraceContext | null, path: string): string | un
 /** The states that a call names, or `usual` if it names none (semantics 3.16). */
 export function statesOf(states: readonly contract.TupleState[], usual: States = visible): States {
   if (states.length === 0) return usual;
-  return [...new Set(states.flatMap((state) => stateOf.get(state) ?? ready))];
+  return [...new Set(states.map((state) => stateOf.get(state) ?? 'ready'))];
 }
 
 /** Whether a search leaves out tuples that have never failed. */
@@ -812,17 +808,14 @@ function hasFailedOnly(
   return failed;
 }
 
-/** Until the rules of an older version are converted, some ready tuples have the state `queued`. */
-const ready: States = ['ready', 'queued'];
 const stateOf: ReadonlyMap<contract.TupleState, States[number]> = new Map([
   [TupleState.HANDED, 'handed'],
   [TupleState.CLAIMED, 'claimed'],
   [TupleState.DELAYED, 'delayed'],
-  [TupleState.QUEUED, 'queued'],
   [TupleState.DEAD, 'dead'],
 ]);
 
-const visible: States = [...ready, 'claimed'];
+const visible: States = ['ready', 'claimed'];
 const unfinished: States = [...visible, 'delayed', 'dead'];
 
 /** Returns an id, sequence number or revision. Throws RejectedError if it is missing. */

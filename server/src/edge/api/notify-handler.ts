@@ -333,7 +333,7 @@ function fitsMessage({ event: { tuple, old } }: NotifyEvent): boolean {
 }
 
 /** By default, a stream sends all tuples except those that another client has taken. */
-const presentStates: readonly TupleState[] = ['ready', 'claimed', 'delayed', 'queued', 'dead'];
+const presentStates: readonly TupleState[] = ['ready', 'claimed', 'delayed', 'dead'];
 
 /** The kinds of events in the contract. */
 const kindTo: { readonly [kind in NotifyKind]: EventKind } = {

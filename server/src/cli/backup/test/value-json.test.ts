@@ -130,11 +130,6 @@ test('a space keeps its failure limit', (t) => {
   }
 });
 
-test('an export of 0.11.0 sets maxErrors with maxFailures', (t) => {
-  const line = parseLine('{"space":"locks","maxFailures":0}');
-  t.deepEqual(line, { kind: 'space', space: 'locks', settings: { maxErrors: 0 }, definitions: [] });
-});
-
 test('a space keeps what is together', (t) => {
   const rules = [{ tag: 'job', moreTags: [new Float(1)], spread: 8, fields: [1], ordered: true }];
   const settings = { rules, like: undefined, tupleBytesMax: 9, together: true };

@@ -11,21 +11,13 @@ import {
   timestampOfMs,
 } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import { mergeQuotas } from '../../../core/cluster/merge-quotas.ts';
 import { failuresMaxOf, withHistoryOf } from '../../../core/cluster/space-checks.ts';
 import type { MapPort } from '../../../node/groups/map-port.ts';
 import { type Failure, invalid, isFailure, noSpace } from '../../../node/router/failure.ts';
 import type { Answer } from '../../../node/router/request.ts';
 import type { Router } from '../../../node/router/router.ts';
 import type { SpaceDirectory } from '../../../node/router/routing.ts';
-import type {
-  SetQuotasCommand,
-  SpaceQuotas,
-  SpaceRecord,
-  SpaceSettings,
-  Split,
-} from '../../../schema/gen/map.ts';
-import { featureLevels } from '../../../schema/levels.ts';
+import type { SpaceQuotas, SpaceRecord, SpaceSettings, Split } from '../../../schema/gen/map.ts';
 import type { AccessMap } from '../../access/access-control.ts';
 import type { Caller } from '../../access/caller.ts';
 import { callerOf, clientText } from '../authenticate.ts';
@@ -184,7 +176,7 @@ const spaceMethods: AdminMethods<
       quotas: quotasOf(quotas, 'quotas'),
       kept: { ...(kept ?? none), takeLimits: true, fair: true },
     };
-    await changeMap(ports, await atLevel({ kind: 'set-quotas', name, ...change }, ports), 'done');
+    await changeMap(ports, { kind: 'set-quotas', name, ...change }, 'done');
     changed(`set the quotas of space ${name}`);
     // The caller may read the quotas through this node right away.
     await new Promise(ports.spaces.checkMap);
@@ -259,20 +251,6 @@ const nodeMethods: AdminMethods<'describeNode' | 'explainTake'> = {
     return { searches };
   },
 };
-
-/**
- * At level 16, the map cannot merge a change of quotas, so this node does it. As in older
- * versions, one of two simultaneous changes can then be lost.
- */
-async function atLevel(command: SetQuotasCommand, ports: AdminPorts): Promise<SetQuotasCommand> {
-  const { map, spaces, cluster } = ports;
-  if (cluster.map.level >= featureLevels.keptQuotas) return command;
-  await catchUp(spaces);
-  if (cluster.map.level >= featureLevels.keptQuotas) return command;
-  const quotas = mergeQuotas(map.space(command.name)?.settings.quotas, command);
-  if (quotas !== undefined && 'reason' in quotas) throw new RejectedError(problemFailure(quotas));
-  return { ...command, quotas, kept: undefined };
-}
 
 /** The map recognizes a repeated request by its id. */
 function identityOf(requestId: Uint8Array): { readonly requestId?: string } {

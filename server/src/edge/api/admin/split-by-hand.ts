@@ -9,7 +9,6 @@ import { invalid, isFailure, noLeader } from '../../../node/router/failure.ts';
 import type { RoutedSpace } from '../../../node/router/routing.ts';
 import type { NodeStatus, PlanSplit } from '../../../schema/gen/coordination.ts';
 import type { Split } from '../../../schema/gen/map.ts';
-import { featureLevels, oldClusterAdvice } from '../../../schema/levels.ts';
 import { RejectedError, reject } from '../rejected.ts';
 import type { AdminPorts } from './admin.ts';
 import type { ClusterPorts } from './cluster-admin.ts';
@@ -26,8 +25,6 @@ export async function splitByHand(
   statuses: readonly (NodeStatus & { readonly node: NodeId })[],
 ): Promise<Split> {
   await catchUp(spaces);
-  if (map.level < featureLevels.splits)
-    reject('NEEDS_UPGRADE', '', `splits need level ${featureLevels.splits}; ${oldClusterAdvice}`);
   const { partition: parent, only } = chosen(request, spaces, map.partitions);
   const { bytes = 0 } =
     statuses.flatMap(({ groups }) => groups).find(({ group }) => group === parent) ?? {};

@@ -392,8 +392,6 @@ public final class Space extends Grid {
   static List<TupleState> encode(State... states) {
     var encoded = new ArrayList<TupleState>();
     for (var state : states) encoded.add(TupleState.valueOf("TUPLE_STATE_" + state));
-    // Servers up to 0.12.0 call some ready tuples queued.
-    if (List.of(states).contains(State.READY)) encoded.add(TupleState.TUPLE_STATE_QUEUED);
     return encoded;
   }
 }

@@ -118,11 +118,7 @@ public final class View<K, T extends Record> implements AutoCloseable {
           !REMOVALS.contains(kind)
               && template.matches(stored.getTuple())
               && switch (stored.getState()) {
-                case TUPLE_STATE_UNSPECIFIED,
-                    TUPLE_STATE_READY,
-                    TUPLE_STATE_QUEUED,
-                    TUPLE_STATE_CLAIMED ->
-                    true;
+                case TUPLE_STATE_UNSPECIFIED, TUPLE_STATE_READY, TUPLE_STATE_CLAIMED -> true;
                 default -> false;
               };
       var old = leaving.contains(id) ? null : byId.get(id);
