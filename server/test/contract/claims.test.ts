@@ -1,5 +1,5 @@
 /**
- * Semantics §5, §7 and §9 against a real node: claims, delays, ordered groups, and results in other
+ * Semantics §5, §7 and §9 against a real node: claims, delays, ordered jobs, and results in other
  * partitions.
  */
 import { t as m, metaOf } from '@tuplet/client';

@@ -71,10 +71,10 @@ export const firing: Readonly<Record<string, Readonly<Record<string, string>>>> 
     ]),
   ),
   TupletMixedVersions: {
-    [`tuplet_build_info{${fullTags}, instance="1", version="0.3.0"}`]: '1x90',
-    [`tuplet_build_info{${fullTags}, instance="2", version="0.9.0"}`]: '1x90',
-    'tuplet_build_info{namespace="b", job="t", instance="1", version="0.3.0"}': '1x90',
-    'tuplet_build_info{namespace="b", job="t", instance="2", version="0.3.0"}': '1x90',
+    [`tuplet_build_info{${fullTags}, instance="1", version="1.0.0"}`]: '1x90',
+    [`tuplet_build_info{${fullTags}, instance="2", version="1.1.0"}`]: '1x90',
+    'tuplet_build_info{namespace="b", job="t", instance="1", version="1.0.0"}': '1x90',
+    'tuplet_build_info{namespace="b", job="t", instance="2", version="1.0.0"}': '1x90',
   },
   TupletReplicaLagging: {
     [`tuplet_replica_lag_entries{${fullTags}, instance="1", partition="7", peer="node-2"}`]:

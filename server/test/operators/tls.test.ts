@@ -64,7 +64,7 @@ test('a cluster with TLS accepts only nodes with a certificate of its CA', async
     await ended;
   }
   t.is((await client.admin.describeCluster()).nodes.length, 4);
-  // Node.js used to warn at the start of nodes that connect to IP addresses.
+  // Node.js warns if a TLS connection has an IP address as its server name.
   t.notRegex(said, /DeprecationWarning/);
   await client.close();
 });
