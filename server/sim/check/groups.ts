@@ -1,4 +1,4 @@
-/** Ordered keys (semantics 7.10), and the groups of older versions: one tuple at a time, the oldest first. */
+/** Ordered keys (semantics 7.10): one tuple at a time, the oldest first. */
 import {
   type Checker,
   claimedBy,
@@ -36,8 +36,6 @@ export function receiptTimesOf(history: History): ReadonlyMap<string, number> {
 /** A tuple of a group, after its last event. */
 interface Member {
   readonly event: EventJson;
-  /** It was dead, and is now behind the tuple that is first. */
-  readonly isBehind: boolean;
   /** When it was written or revived. */
   readonly liveSince: number;
 }
@@ -63,16 +61,11 @@ class Groups {
         this.#enter(members, event, time);
       }
     }
-    for (const operation of this.#history.operations) {
-      if (operation.operation === 'survey' && this.#history.quietAt !== undefined) {
-        this.#judgeRest(operation.arguments.space ?? '', operation.result.found ?? []);
-      }
-    }
     return this.violations;
   }
 
   #enter(members: Map<number, Member>, event: EventJson, time: number): void {
-    const { id, kind, state } = event;
+    const { id, kind } = event;
     if (kind === 'TAKEN' || kind === 'CLAIMED') {
       for (const other of members.values()) {
         if (!this.#holdsUp(other, event, time)) continue;
@@ -85,11 +78,11 @@ class Groups {
     const liveSince = before === undefined || wasDead ? time : before.liveSince;
     const isGone = kind === 'EXPIRED' || kind === 'CANCELLED' || kind === 'COMPLETED';
     if (isGone) members.delete(id);
-    else members.set(id, { event, isBehind: wasDead && state === 'queued', liveSince });
+    else members.set(id, { event, liveSince });
   }
 
   /** Whether another tuple of the group must be gone before this one can be handed out. */
-  #holdsUp({ event: other, isBehind, liveSince }: Member, event: EventJson, time: number): boolean {
+  #holdsUp({ event: other, liveSince }: Member, event: EventJson, time: number): boolean {
     const { id } = event;
     if (other.id === id || other.state === 'dead') return false;
     if (other.state === 'claimed') return true;
@@ -98,7 +91,7 @@ class Groups {
     }
     // The leader may have chosen the tuple before an older one was revived.
     const wasRevived = other.kind === 'RETURNED' && liveSince > this.#askedAt(event);
-    return other.id < id && !isBehind && !wasRevived;
+    return other.id < id && !wasRevived;
   }
 
   /** When the call began that has got a tuple. 0 if it had no answer. */
@@ -108,20 +101,6 @@ class Groups {
       [...receivedBy(each), ...claimedBy(each)].some(isIt),
     );
     return call?.invoked ?? 0;
-  }
-
-  /** At rest, no group of an older version has only queued tuples. */
-  #judgeRest(space: string, found: readonly { tuple: TupleJson; state: string }[]): void {
-    const queued = new Set<string>();
-    const busy = new Set<string>();
-    for (const { tuple, state } of found) {
-      const group = orderedKeyOf(this.#history.spaces.get(space), tuple);
-      if (group === undefined || state === 'dead') continue;
-      (state === 'queued' ? queued : busy).add(group);
-    }
-    for (const group of queued) {
-      if (!busy.has(group)) this.#say(`all tuples of the group ${group} are queued`);
-    }
   }
 
   #say(message: string): void {

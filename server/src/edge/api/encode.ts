@@ -205,7 +205,6 @@ const stateNumbers: Readonly<Record<StoredTuple['state'], TupleState>> = {
   handed: TupleState.HANDED,
   claimed: TupleState.CLAIMED,
   delayed: TupleState.DELAYED,
-  queued: TupleState.READY,
   dead: TupleState.DEAD,
 };
 

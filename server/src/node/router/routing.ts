@@ -134,14 +134,13 @@ export class RoutedSpace {
       if (problem !== undefined) return invalid('REQUEST_INVALID', problem.field, problem.message);
     }
     const slot = this.#routing.slotOfTuple(bytes, offsets) as Slot;
-    const group = this.#routing.groupOfTuple(this.id, bytes, offsets);
     const partition = this.#layout.partitionOfTuple(slot, bytes, offsets) as PartitionId;
     const isHere =
       tuple.replaces && holdersOfTuple(this.splits, tuple.replaces).includes(partition);
     const replaces = isHere ? tuple.replaces : undefined;
     return {
       partition,
-      tuple: { slot, bytes, leaseMs, delayMs, group, replaces, schedule, trace, original },
+      tuple: { slot, bytes, leaseMs, delayMs, replaces, schedule, trace, original },
     };
   }
 

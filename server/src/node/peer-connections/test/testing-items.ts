@@ -455,12 +455,9 @@ export const toLeaders: Makers<ToLeader> = {
       { kind: 'list' },
       { kind: 'create', options: readerOptions(prng), slots: { slots: [0, 4_095] as Slot[] } },
       { kind: 'delete', ...reader },
-      { kind: 'watch', ...reader, epoch: orZero(prng), turn: orZero(prng) },
-      { kind: 'fetch', ...reader, consumer, max: prng.between(1, 1_000) },
-      { kind: 'finish', ...reader, consumer, through: orZero(prng), continues: flag(prng) },
     ]);
     const asked = { call: call(prng), space: space(prng), cancelled: flag(prng) };
-    return { kind: 'reader-call', ...asked, user: flag(prng) ? 'ann' : undefined, request };
+    return { kind: 'reader-call', ...asked, request };
   },
   'watch-claim': (prng) => ({
     kind: 'watch-claim',
@@ -536,9 +533,6 @@ export const answers: Makers<Answer> = {
       ...{ options: readerOptions(prng), overflowed: flag(prng), events: orZero(prng) },
       ...{ bytes: orZero(prng), oldestMs: orZero(prng), bytesMax: orZero(prng) },
     })),
-    events: several(prng, 0, () => ({ number: orZero(prng), record: new Uint8Array(64) })),
-    holds: flag(prng),
-    turn: orZero(prng),
   }),
   'not-leader': (prng) => ({ kind: 'not-leader', definite: flag(prng) }),
 };

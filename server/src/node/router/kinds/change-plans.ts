@@ -58,11 +58,9 @@ import type { Part } from './mutation.ts';
 import { answerWriteMany, planWriteMany } from './write-many.ts';
 
 const { messageBytesMax } = limits;
-/** More results need the level `jobLife`. */
-const fewResultsMax = 100;
 const noPartitions: readonly PartitionId[] = [];
 const completedAlone = {
-  settlement: { kind: 'complete', tuples: [], outboxMessages: [], hasMany: undefined },
+  settlement: { kind: 'complete', tuples: [], outboxMessages: [] },
   bytes: 0,
 } as const;
 const offsets = new FieldOffsets();
@@ -225,7 +223,6 @@ function replace({ bytes, target, leaseMs }: ReplaceRequest, space: RoutedSpace)
     slot: tuple.slot,
     bytes: tuple.bytes,
     leaseMs,
-    group: tuple.group,
   };
   return planFor(space, [partition], change);
 }
@@ -356,7 +353,6 @@ function settlementOf(
   if (outcome.kind === 'wait') return waitOf(outcome, space, `${field}wait.template`);
   if (outcome.kind !== 'complete') return { settlement: outcome, bytes: 0 };
   if (outcome.results.length + others.length === 0) return completedAlone;
-  const hasMany = outcome.results.length > fewResultsMax || undefined;
   const tuples: NewTuple[] = [];
   const parts = new Map(others.map((other): [PartitionId, NewTuple[]] => [other, []]));
   parts.set(partition, tuples);
@@ -374,7 +370,7 @@ function settlementOf(
     partition: to,
     tuples: outboxMessage,
   }));
-  return { settlement: { kind: 'complete', tuples, outboxMessages, hasMany, layout }, bytes };
+  return { settlement: { kind: 'complete', tuples, outboxMessages, layout }, bytes };
 }
 
 function waitOf(

@@ -22,7 +22,7 @@ export class ReaderCall extends RepeatableCall {
   }
 
   protected override messageTo(_: PartitionId, call: CallId): ToLeader {
-    return { kind: 'reader-call', call, ...this.#query, user: undefined, cancelled: false };
+    return { kind: 'reader-call', call, ...this.#query };
   }
 
   protected override gather(message: FromLeader): Answer | undefined {

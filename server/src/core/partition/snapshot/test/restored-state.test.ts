@@ -48,7 +48,7 @@ test('a handed-over tuple is given back in its old place, with one more delivery
 
 test('a restored space keeps the log index and the timestamp, but no sessions, results or events', (t) => {
   const before = held();
-  before.do({ kind: 'open-session', leaseMs: 5_000, name: '' });
+  before.do({ kind: 'open-session', leaseMs: 5_000, name: '', partitions: 0 });
   const d = restored(chunksOf(before.state));
   t.is(d.state.appliedIndex, before.state.appliedIndex);
   t.is(d.state.timestampMs, before.state.timestampMs);
@@ -83,8 +83,8 @@ test('a restored space skips the ids that the original cluster may have used sin
   const d = restored(chunksOf(before.state));
   const since = Array.from({ length: 100 }, () => before.write('y'));
   t.true(d.write('z') > Math.max(...since));
-  const opened = d.do({ kind: 'open-session', leaseMs: 5_000, name: '' });
-  const opening = before.do({ kind: 'open-session', leaseMs: 5_000, name: '' });
+  const opened = d.do({ kind: 'open-session', leaseMs: 5_000, name: '', partitions: 0 });
+  const opening = before.do({ kind: 'open-session', leaseMs: 5_000, name: '', partitions: 0 });
   const id = (outcome: unknown): SessionId => Reflect.get(outcome as object, 'session');
   t.true(id(opened) > id(opening));
 });
