@@ -6,7 +6,7 @@
 import { defined } from '@tuplet/tools/defined';
 import { parseCount, parseDuration } from '@tuplet/tools/duration';
 import { UsageError } from '@tuplet/tools/exit';
-import { type Command, InvalidArgumentError, Option } from 'commander';
+import { type Command, InvalidArgumentError } from 'commander';
 import { addressOf, advertisedAddress, isLoopback, withPort } from '../base/address.ts';
 import type { NodeId } from '../base/ids.ts';
 import {

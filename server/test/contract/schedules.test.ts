@@ -52,11 +52,24 @@ test('another schedule of the same name replaces the old one [11.5]', async (t) 
   t.deepEqual(await space.take([m.string]), ['new']);
   t.is(await space.takeIfExists([m.string]), undefined);
   t.like(await space.schedules.list(), [{ name: 'it', when: { every: 20_000 }, tuple: ['new'] }]);
-  // An old version that its client could not remove does not run.
-  const old = ['tuplet/schedule', 'it', 1, 1_000, 'UTC', ['old'], new Date()];
-  await space.writeIfAbsent(old, ['tuplet/schedule', 'it', 1, m.rest], { delayMs: 1_000 });
-  await node.advance(2_000);
+});
+
+test('a replaced schedule does not run, even if the call that replaced it was aborted [11.5]', async (t) => {
+  const { node, space } = await startHouse(t);
+  await space.schedules.set('it', { every: 10_000 }, ['old']);
+  // This keeps the new version from starting, and so the call from removing the old one.
+  const claimed = space.claim(['tuplet/schedule', 'it', 2, m.rest]);
+  await space.claim(['tuplet/schedule', 'it', 2, m.rest], { waitMs: 0 });
+  const controller = new AbortController();
+  const set = space.schedules.set('it', minutely, ['new'], { signal: controller.signal });
+  const claim = await claimed;
+  controller.abort();
+  await t.throwsAsync(set);
+  await claim.release();
+  await node.advance(1_000);
   const states = ['ready', 'claimed', 'delayed'] as const;
+  t.is(await space.count(['tuplet/schedule', 'it', m.rest], { states }), 2);
+  await node.advance(10_000);
   while ((await space.count(['tuplet/schedule', 'it', 1, m.rest], { states })) > 0) {
     // The server removes it.
   }
@@ -128,11 +141,7 @@ test('only the call that creates schedules can write one [11.9]', async (t) => {
   await t.throwsAsync(space.schedules.set('outer', { every: 1_000 }, planted), {
     message: /a schedule cannot write schedules/,
   });
-  // No later version could replace this one.
-  const last = ['tuplet/schedule', 'it', Number.MAX_SAFE_INTEGER, ...planted.slice(3)];
-  await t.throwsAsync(space.writeIfAbsent(last, ['tuplet/schedule', 'it', m.rest]), {
-    message: /version of a schedule must be a whole number up to/,
-  });
+  await t.throwsAsync(space.writeIfAbsent(planted, ['tuplet/schedule', 'it', m.rest]), reserved);
   await node.advance(3_000);
   t.is(await space.takeIfExists(['tick']), undefined);
 });
@@ -175,20 +184,19 @@ test('a schedule runs, however many others clients have claimed [11.1]', async (
   const end = new Promise<void>((resolve) => {
     release = resolve;
   });
+  for (let number = 1; number <= count; number += 1) {
+    // 50 fit into one answer. Of more, the node would claim some before the worker.
+    const every = 10_000 * Math.ceil(number / 50);
+    await space.schedules.set(`held ${number}`, { every }, ['x'.repeat(16_000)]);
+  }
   const worker = space.worker(
-    ['tuplet/schedule', 'held', m.int, m.rest],
+    ['tuplet/schedule', m.prefix('held'), m.rest],
     () => {
       claimed += 1;
       return end;
     },
     { concurrency: count },
   );
-  for (let version = 1; version <= count; version += 1) {
-    const held = ['tuplet/schedule', 'held', version, 1_000, 'UTC', ['x'.repeat(16_000)], null];
-    const same = ['tuplet/schedule', 'held', version, m.rest] as const;
-    // 50 fit into one answer. Of more, the node would claim some before the worker.
-    await space.writeIfAbsent(held, same, { delayMs: 10_000 * Math.ceil(version / 50) });
-  }
   while (claimed < count) await node.advance(60_000);
   await space.schedules.set('it', { every: 10_000 }, report);
   await node.advance(10_200);

@@ -1,6 +1,13 @@
 /** Random requests for everything that servers interpret: schedules, definitions, templates and tags. */
 import type { Client } from '@tuplet/client';
-import { encodeTemplate, encodeTuple, encodeValue, type Method, type Value } from '@tuplet/proto';
+import {
+  durationOfMs,
+  encodeTemplate,
+  encodeTuple,
+  encodeValue,
+  type Method,
+  type Value,
+} from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import type { BareClient } from '../gateway/client.ts';
 import type { Prng } from '../prng.ts';
@@ -17,6 +24,7 @@ import {
   tupleBytes,
   value,
   when,
+  zones,
 } from './values.ts';
 
 const { methods } = contract.TupleSpaceService;
@@ -252,21 +260,23 @@ const searchOf = (random: Prng) => ({
   order: orderOf(random),
 });
 
-/** Writes a valid schedule for each of `hardTimes`. */
+/** Sets a schedule for each of `hardTimes`. */
 export async function sendHardTimes({ bare }: Pick<Caller, 'bare'>): Promise<void> {
   for (const [at, time] of hardTimes.entries()) {
-    const name = `hard ${at}`;
-    const absent = template('tuplet/schedule', name, any);
-    const tuple = encodeTuple(['tuplet/schedule', name, 1, time, 'UTC', ['tick'], null]);
-    const request = { space: { name: 'default' }, absent, tuple };
-    await bare.call(methods.writeIfAbsent, request, 10 * callMs).catch(() => undefined);
+    const times =
+      typeof time === 'string'
+        ? ({ kind: 'cron', value: time } as const)
+        : ({ kind: 'every', value: durationOfMs(Number(time)) } as const);
+    const tuple = encodeTuple(['tick']);
+    const request = { space: { name: 'default' }, name: `hard ${at}`, when: times, tuple };
+    await bare.call(methods.setSchedule, request, 10 * callMs).catch(() => undefined);
   }
 }
 
 /** All requests, by name. */
 export const sends: Readonly<Record<string, Send>> = {
   schedule: scheduled,
-  'schedule without the SDK': call(methods.writeIfAbsent, (random) => {
+  'schedule as a plain tuple': call(methods.writeIfAbsent, (random) => {
     const tuple = schedule(random);
     const first = tuple.slice(0, 2).map((each) => ({ kind: 'actual', value: each }) as const);
     const absent = encodeTemplate([{ matchers: first, rest: true }]);
@@ -368,8 +378,9 @@ export const sends: Readonly<Record<string, Send>> = {
   setSchedule: call(methods.setSchedule, (random) => ({
     ...{ space: spaceOf(random), name: readerNameOf(random), tuple: tupleBytes(random) },
     when: random.chance(1, 2)
-      ? ({ kind: 'cron', value: random.pick(['* * * * *', String(value(random))]) } as const)
+      ? ({ kind: 'cron', value: random.pick(['* * * * *', String(when(random))]) } as const)
       : ({ kind: 'every', value: duration(random) ?? {} } as const),
+    timeZone: random.chance(1, 3) ? random.pick(zones) : '',
     ...{
       change: { kind: 'paused', value: random.chance(1, 4) } as const,
       ifSame: random.chance(1, 8),

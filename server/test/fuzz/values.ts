@@ -18,7 +18,12 @@ const numbers = [
   ...[2 ** 32, 3_155_760_000_000, 2 ** 53 - 1, -1, -(2 ** 53 - 1)],
 ];
 const floats = [0.5, 1_000.5, 14_062.5, 1e300, Number.NaN, Infinity, -Infinity, 5e-324];
-const zones = ['Europe/Berlin', 'Australia/Lord_Howe', 'Nowhere', '\u0000'];
+export const zones: readonly string[] = [
+  'Europe/Berlin',
+  'Australia/Lord_Howe',
+  'Nowhere',
+  '\u0000',
+];
 /** A size of a text, a list or bytes: mostly small, and seldom as large as a tuple can be. */
 function size(random: Prng): number {
   if (random.chance(1, 300)) return 1_040_000;

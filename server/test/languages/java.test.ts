@@ -15,7 +15,8 @@ import { checkShop } from './shop.ts';
 import { checkCopy, checkRestarts, startServer } from './squares.ts';
 
 const project = join(repositoryRoot, 'client', 'java');
-const { version } = JSON.parse(readFileSync(join(repositoryRoot, 'client/package.json'), 'utf8'));
+const pom = readFileSync(join(repositoryRoot, 'client/java/pom.xml'), 'utf8');
+const version = /<revision>(.+)</.exec(pom)?.[1];
 const readme = readFileSync(join(project, 'README.md'), 'utf8');
 const blocks = codeBlocks('client/java/README.md', readme);
 const guide = 'docs/guides/from-hazelcast.md';

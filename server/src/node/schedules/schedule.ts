@@ -1,6 +1,6 @@
 /**
  * Checks schedules and finds their next run. A schedule is checked before it is stored, and again at each
- * run, because clients can change it later, or write it through an older server.
+ * run, because clients can change it later.
  */
 import {
   decodeTuple,

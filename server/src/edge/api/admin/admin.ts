@@ -28,7 +28,7 @@ import { failureOf, grpcErrorOf, isRejection } from '../status.ts';
 import { accessMethods } from './access-admin.ts';
 import { type StreamName, type StreamPorts, streamMethods } from './admin-streams.ts';
 import { type ClusterPorts, clusterMethods } from './cluster-admin.ts';
-import { catchUp, changeMap, problemFailure } from './map-failure.ts';
+import { changeMap, problemFailure } from './map-failure.ts';
 
 interface PartitionState {
   readonly partition: number;

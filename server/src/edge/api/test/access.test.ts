@@ -41,10 +41,6 @@ const calls: readonly (readonly [Needed, contract.CallRequestInit])[] = [
     ['read', 'write'],
     { kind: 'writeIfAbsent', value: { space, tuple: tuple('job', 1), absent: template('job', 1) } },
   ],
-  [
-    ['read', 'take', 'write'],
-    { kind: 'writeIfAbsent', value: { space, tuple: tuple('tuplet/schedule'), absent: job } },
-  ],
   [['read'], { kind: 'read', value: { space, template: job, wait: now } }],
   [['read'], { kind: 'readMany', value: { space, template: job, max: 1, wait: now } }],
   [['read'], { kind: 'count', value: { space } }],

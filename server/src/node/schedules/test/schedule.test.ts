@@ -1,5 +1,6 @@
+import { encodeTuple } from '@tuplet/proto';
 import test from 'ava';
-import { nextRunMs } from '../schedule.ts';
+import { nextRunMs, scheduleOf } from '../schedule.ts';
 
 const berlin = 'Europe/Berlin';
 
@@ -39,6 +40,11 @@ test('missed runs are not made up for, and an interval does not drift [11.3]', (
   // The clock of the next node is a little behind. The same run must not happen twice.
   t.is(nextRunMs(hour, 'UTC', planned, planned - 90), planned + hour);
   t.is(nextRunMs('0 * * * *', 'UTC', planned, planned - 90), planned + hour);
+});
+
+test('a version so high that no later one could replace it is invalid', (t) => {
+  const fields = ['tuplet/schedule', 'it', Number.MAX_SAFE_INTEGER, 1_000, 'UTC', ['tick'], null];
+  t.throws(() => scheduleOf(encodeTuple(fields)), { message: /must be a whole number up to/ });
 });
 
 test('an invalid schedule names the value and what is expected', (t) => {
