@@ -135,15 +135,14 @@ function keepDoneMsOf(time: string | number): number {
 
 /** Computes the partitions of a space's tuples. */
 export function layoutOf(
-  { id, routingName, rules, settings }: contract.SpaceDescription,
+  { id, routingName, settings }: contract.SpaceDescription,
   { partitions, splits }: contract.DescribeSpaceResponse,
 ): Layout {
-  const decoded = rules.map(({ tag, moreTags, ...rule }) => ({
-    ...rule,
-    tag: tag && decodeValue(tag),
-    moreTags: moreTags.map((each) => decodeValue(each)),
-  }));
-  const routing = new Routing(routingName, decoded, settings?.together);
+  const rules = (settings?.tagGroups ?? []).map(({ tags }) => {
+    const [tag = null, ...moreTags] = tags.map((each) => decodeValue(each));
+    return { tag, moreTags, spread: 1, fields: [] };
+  });
+  const routing = new Routing(routingName, rules, settings?.together);
   const cuts = splits.map(({ parent, child, slot, tags, key, hash }) => {
     const paths = key.flatMap((text) => parseFieldPath(text) ?? []);
     const keys = { space: id, tags: tags.map((tag) => decodeValue(tag)), key: paths, hash };

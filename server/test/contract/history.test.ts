@@ -12,8 +12,7 @@ import type { TestNode } from '../../src/testing.ts';
 import { failureOf } from '../gateway/client.ts';
 import { startSecured } from '../gateway/secured.ts';
 import { runCommand } from '../process/command.ts';
-import { advanceUntil, type House, startHouse } from './house.ts';
-import { createOldSpace } from './old-spaces.ts';
+import { advanceUntil, createSplitSpace, type House, startHouse } from './house.ts';
 
 const { searchHistory } = contract.HistoryService.methods;
 const orders = ['order', f.int, f.rest] as const;
@@ -26,9 +25,8 @@ async function startShop(t: ExecutionContext, more: object = {}): Promise<House 
 
 /** Its orders are in all partitions. */
 async function startSpreadShop(t: ExecutionContext): Promise<House & { shop: Space }> {
-  const house = await startHouse(t, { partitions: 4 });
-  const rules = [{ tag: 'order', spread: 64, fields: [1] }];
-  await createOldSpace(house.client, 'shop', { rules });
+  const house = await startHouse(t, { partitions: 1 });
+  await createSplitSpace(house.client, 'shop', ['order']);
   await house.client.admin.setSpaceQuotas('shop', { keepDone: '30d' });
   return { ...house, shop: house.client.space('shop') };
 }

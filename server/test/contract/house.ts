@@ -1,6 +1,12 @@
 /** The fixture of the API tests: a node in this process, the SDK, and a bare gRPC client. */
 import { setTimeout as pause } from 'node:timers/promises';
-import { type Client, type ConnectOptions, connect, type Space } from '@tuplet/client';
+import {
+  type Client,
+  type ConnectOptions,
+  connect,
+  type Definition,
+  type Space,
+} from '@tuplet/client';
 import * as contract from '@tuplet/proto/contract';
 import type { ExecutionContext } from 'ava';
 import { startTestNode, type TestNode, type TestNodeOptions } from '../../src/testing.ts';
@@ -57,6 +63,19 @@ export async function startHouse(
   if (options.disk === undefined) await client.admin.createSpace(jobs.name);
   const space = client.space(jobs.name);
   return { node, client, space, bare: bareClient(), bareClient, sdkClient };
+}
+
+/** Creates a space in which these tags have the key 1, and have split into four partitions. */
+export async function createSplitSpace(
+  client: Client,
+  name: string,
+  tags: readonly [string, ...string[]],
+  definition: Definition = {},
+): Promise<void> {
+  await client.admin.createSpace(name, { together: tags.length > 1 && [tags] });
+  await client.space(name).define(tags, { key: 1, ...definition });
+  for (let splits = 0; splits < 3; splits += 1)
+    await client.admin.splitPartition({ space: name, tag: tags[0] });
 }
 
 /**

@@ -236,13 +236,6 @@ test('a view follows its space, and a tuple that no longer matches leaves it [8.
   await prices.done;
 });
 
-test('a cluster that cannot report steps and stops yet says so to a mirror [10.7]', async (t) => {
-  const { client, space } = await startHouse(t);
-  await client.admin.setLevel(16);
-  const error = await t.throwsAsync(space.notify(undefined, { kinds: ['changed'] }).next());
-  t.like(error, { reason: 'NEEDS_UPGRADE' });
-});
-
 /** Resolves when a view of jobs has seen all earlier changes. */
 async function caughtUp(space: Space, view: View<unknown, unknown>): Promise<void> {
   // It has the same partition as the other jobs.

@@ -14,8 +14,7 @@ import test from 'ava';
 import { tupletProgram } from '../../src/cli/program.ts';
 import { repositoryRoot } from '../repository.ts';
 import { BareWorker } from './bare-worker.ts';
-import { advanceUntil, startHouse } from './house.ts';
-import { createOldSpace } from './old-spaces.ts';
+import { advanceUntil, createSplitSpace, startHouse } from './house.ts';
 
 const { methods } = TupleSpaceService;
 const orders = ['order', f.int] as const;
@@ -100,7 +99,7 @@ test('another template or other kinds do not change a reader [12.1, 12.8]', asyn
 
 test('processes share a name: each event comes once, in the order of its slot [12.3]', async (t) => {
   const { client, sdkClient } = await startHouse(t, { partitions: 4 });
-  await createOldSpace(client, 'shop', { rules: [{ tag: 'order', spread: 64, fields: [1] }] });
+  await createSplitSpace(client, 'shop', ['order']);
   const space = client.space('shop');
   const numbered = ['order', f.int, f.int] as const;
   await space.readers.create('billing', numbered, { kinds: ['written'] });

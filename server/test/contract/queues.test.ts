@@ -1,9 +1,8 @@
-/** Order, limits, fairness and priorities over a real node (semantics 7.7 to 7.15). */
+/** Order, limits, fairness and priorities over a real node (semantics 7.7 to 7.14). */
 import { t as m, type Space, TupletError, templateBytes } from '@tuplet/client';
 import { Outcome, TupleSpaceService } from '@tuplet/proto/contract';
 import test from 'ava';
 import { BareSession, countOf, ifExists, jobs, startHouse } from './house.ts';
-import { createOldSpace } from './old-spaces.ts';
 
 /** Claims as many matching jobs as there are, and returns their contents. */
 async function claimAll(space: Space, ...job: readonly string[]) {
@@ -409,42 +408,6 @@ test('no call changes the key of a tuple [7.6]', async (t) => {
   ])
     t.like(await t.throwsAsync(call), { reason: 'ROUTE_CHANGES' });
   t.deepEqual(await space.increment(['job', 7, m.int], 2), ['job', 7, 2]);
-});
-
-test('when the level rises, old rules become definitions, and their backlog and recent takes stay [7.15]', async (t) => {
-  const { client } = await startHouse(t);
-  await client.admin.setLevel(18);
-  const takeLimits = [{ tag: 'call', fields: [1], atOnce: 0, max: 1, perMs: 3_600_000 }];
-  await createOldSpace(client, 'old', {
-    rules: [{ tag: 'job', fields: [1], spread: 8, ordered: true }],
-    quotas: {
-      tuplesMax: 0,
-      bytesMax: 0,
-      writeRateMax: 0,
-      takeLimits,
-      fair: [{ tag: 'call', by: 1 }],
-    },
-  });
-  const space = client.space('old');
-  await space.writeMany([...jobsOf('ann', 3), ['call', 'ann'], ['call', 'ann']]);
-  await space.take(['call', 'ann']);
-  const first = await space.claim(['job', m.rest]);
-  const expected = [
-    { tags: ['call'], key: 1, fair: true, rate: { perKey: '1/h' }, version: 0 },
-    { tags: ['job'], key: 1, ordered: true, version: 0 },
-  ];
-  t.deepEqual(await space.definitions(), expected);
-  t.like(await t.throwsAsync(space.define('job', { key: 1 })), { reason: 'NEEDS_UPGRADE' });
-  await client.admin.setLevel(19);
-  t.deepEqual(await space.definitions(), expected);
-  t.is(await space.takeIfExists([m.any, 'ann', m.rest]), undefined);
-  await space.write(['job', 'ann', 3]);
-  await first.complete();
-  t.deepEqual(await run(space, 3, 2), [1, 2, 3]);
-  await t.throwsAsync(space.define('job', { key: 1, unique: true }), {
-    message: /has spread tag "job".*tuplet export/,
-  });
-  await space.define('job', { key: 1, ordered: true, rate: { perKey: '5/s' } });
 });
 
 for (const limit of [{ ordered: true }, { concurrency: { perKey: 1 } }])

@@ -5,7 +5,6 @@ import { TupleSpaceService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { template, tuple } from '../router/bench.ts';
 import { BareSession, type House, jobs, startHouse } from './house.ts';
-import { createOldSpace } from './old-spaces.ts';
 
 const { methods } = TupleSpaceService;
 
@@ -240,22 +239,6 @@ test('simultaneous changes of different quotas all apply [10.10]', async (t) => 
     maxReaderBytes: 2 ** 16,
   });
 });
-
-for (const level of [16, 17])
-  test(`at level ${level}, a change keeps the other quotas, and the take limits of an older version [10.10]`, async (t) => {
-    const { client } = await startHouse(t);
-    const { admin } = client;
-    await admin.setLevel(level);
-    const takeLimits = [{ tag: 'mail', fields: [], atOnce: 1, max: 0, perMs: 0 }];
-    await createOldSpace(client, 'old', {
-      quotas: { tuplesMax: 5, bytesMax: 0, writeRateMax: 0, takeLimits },
-    });
-    await admin.setSpaceQuotas('old', { maxBytes: 1_000 });
-    t.like(await admin.describeSpace('old'), { maxTuples: 5, maxBytes: 1_000 });
-    t.deepEqual(await client.space('old').definitions(), [
-      { tags: ['mail'], concurrency: { total: 1 }, version: 0 },
-    ]);
-  });
 
 test('idle clients do not keep the budget of a space for their large results [10.13]', async (t) => {
   const { node, space } = await limited(t, { maxBytes: 2e6 });

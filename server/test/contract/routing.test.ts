@@ -7,8 +7,7 @@ import { TupleState } from '@tuplet/proto/contract';
 import test from 'ava';
 import { startTestNode } from '../../src/testing.ts';
 import { any, template, tuple } from '../router/bench.ts';
-import { countOf, ifExists, jobs, startHouse } from './house.ts';
-import { createOldSpace } from './old-spaces.ts';
+import { countOf, createSplitSpace, ifExists, jobs, startHouse } from './house.ts';
 
 const { methods } = contract.TupleSpaceService;
 const admin = contract.AdminService.methods;
@@ -82,32 +81,15 @@ test('equal tags share a slot, whatever their kind and the other fields are [6.2
   ]);
 });
 
-test('an old rule spreads a tag over slots by the fields it names [6.3, 6.4]', async (t) => {
-  const { client } = await startHouse(t);
-  const rules = [{ tag: 'job', spread: 64, fields: [2, 1] }];
-  await createOldSpace(client, 'spread', { rules });
-  const space = client.space('spread');
-  const routing = new Routing('spread', rules);
-  const used = new Set<number>();
-  for (let at = 0; at < 60; at += 1) {
-    const { partition } = await space.write(['job', at, 'x', 'free']);
-    t.is(partition, partitionOf(routing, ['job', at, 'x']), 'the unnamed field does not matter');
-    used.add(partition);
-    t.is((await space.write(['other', at])).partition, partitionOf(routing, ['other']));
-  }
-  t.true(used.size > 5);
-  t.is(await space.count(['job', m.rest]), 60, 'the count includes all tuples');
-});
-
 test('a space created like another shares its routing [6.5]', async (t) => {
   const { client } = await startHouse(t);
-  const rules = [{ tag: 'job', spread: 64, fields: [1] }];
-  await createOldSpace(client, 'model', { rules });
+  const together = [['tag-0', 'tag-1', 'tag-2']];
+  await client.admin.createSpace('model', { together });
   await client.admin.createSpace('copy', { like: 'model' });
-  await createOldSpace(client, 'apart', { rules });
+  await client.admin.createSpace('apart', { together });
   const write = async (name: string): Promise<number[]> => {
     const written = [];
-    for (let at = 0; at < 40; at += 1) written.push(client.space(name).write(['job', at]));
+    for (let at = 0; at < 40; at += 1) written.push(client.space(name).write([`tag-${at}`]));
     return (await Promise.all(written)).map(({ partition }) => partition);
   };
   t.deepEqual(await write('copy'), await write('model'));
@@ -154,7 +136,7 @@ async function isPinned(
 
 test('a template is pinned by actual values in all hashed fields, never by not, range or prefix [6.8, 6.9]', async (t) => {
   const { bare, client } = await startHouse(t);
-  await createOldSpace(client, 's', { rules: [{ tag: 'job', spread: 8, fields: [1] }] });
+  await createSplitSpace(client, 's', ['job']);
   const inOf = (...values: (string | number)[]) => ({ kind: 'any-of', values }) as const;
   const exact = { kind: 'range', lower: { value: 1 }, upper: { value: 1 } } as const;
   const notNot = {
@@ -189,7 +171,7 @@ test('a template for two slots is not pinned, even if they share a partition [6.
 
 test('an unpinned template finds its tuple in any partition [6.10]', async (t) => {
   const { client, space } = await startHouse(t);
-  await createOldSpace(client, 's', { rules: [{ tag: 'job', spread: 64, fields: [1] }] });
+  await createSplitSpace(client, 's', ['job']);
   const spread = client.space('s');
   for (let at = 0; at < 40; at += 1) {
     await space.write([`tag-${at}`, at]);
@@ -261,21 +243,18 @@ test('a call to an unknown space fails with NOT_FOUND, and space ids are never r
   t.is(ids.size, 5);
 });
 
-test('an old rule with several tags puts tuples with equal fields into one slot, whatever their tag [6.13]', async (t) => {
+test('after a split, tags that are together have equal keys in one partition [6.13, 6.17]', async (t) => {
   const { client } = await startHouse(t);
-  const rules = [{ tag: 'order', moreTags: ['account'], spread: 64, fields: [1] }];
-  await createOldSpace(client, 'shop', { rules });
+  await createSplitSpace(client, 'shop', ['order', 'account']);
   t.deepEqual((await client.admin.describeSpace('shop')).together, [['order', 'account']]);
   const shop = client.space('shop');
-  const routing = new Routing('shop', [{ tag: 'order', spread: 64, fields: [1] }]);
   const used = new Set<number>();
   for (let at = 0; at < 40; at += 1) {
     const { partition } = await shop.write(['order', at, 'x']);
-    t.is(partition, partitionOf(routing, ['order', at]), 'the first tag is hashed');
     t.is((await shop.write(['account', at])).partition, partition);
     used.add(partition);
   }
-  t.true(used.size > 5);
+  t.is(used.size, 4);
   // Only a pinned template can wait for two tuples.
   const both = await shop.takeMany([m.oneOf('account', 'order'), 7, m.rest], { min: 2 });
   t.deepEqual(both, [
@@ -287,10 +266,9 @@ test('an old rule with several tags puts tuples with equal fields into one slot,
   t.is(await shop.count(['account', m.int]), 38);
 });
 
-test('an old ordered rule with several tags keeps one order for all of them [6.13, 7.15]', async (t) => {
+test('after a split, tags with one definition keep one order for each key [6.13, 6.17]', async (t) => {
   const { client } = await startHouse(t);
-  const rules = [{ tag: 'pay in', moreTags: ['pay out'], spread: 64, fields: [1], ordered: true }];
-  await createOldSpace(client, 'bank', { rules });
+  await createSplitSpace(client, 'bank', ['pay in', 'pay out'], { ordered: true });
   const bank = client.space('bank');
   await bank.write(['pay in', 'ann', 100]);
   await bank.write(['pay out', 'ann', 70]);
@@ -304,10 +282,10 @@ test('an old ordered rule with several tags keeps one order for all of them [6.1
 
 test('a space can keep all its tuples in one slot [6.14]', async (t) => {
   const { bare, client } = await startHouse(t);
-  const rules = [{ tag: 'job', spread: 64, fields: [1], ordered: true }];
-  await createOldSpace(client, 'shop', { together: true, rules });
+  await client.admin.createSpace('shop', { together: true });
+  await client.space('shop').define('job', { key: 1, ordered: true });
   await client.admin.createSpace('copy', { like: 'shop' });
-  const routing = new Routing('shop', rules, true);
+  const routing = new Routing('shop', [], true);
   for (const name of ['shop', 'copy']) {
     t.true((await client.admin.describeSpace(name)).together);
     const space = client.space(name);
@@ -320,7 +298,11 @@ test('a space can keep all its tuples in one slot [6.14]', async (t) => {
   }
   const shop = client.space('shop');
   await shop.write(['job', 7, 'second']);
-  t.is(await shop.takeIfExists(['job', 7, 'second']), undefined, 'the rule still orders its tag');
+  t.is(
+    await shop.takeIfExists(['job', 7, 'second']),
+    undefined,
+    'a definition still orders its tag',
+  );
   for (const [settings, message] of [
     [{ together: [['a', 'b']], like: 'shop' }, /cannot be combined/],
     [{ together: true, like: 'shop' }, /either like or together/],
@@ -328,20 +310,24 @@ test('a space can keep all its tuples in one slot [6.14]', async (t) => {
     t.regex((await t.throwsAsync(client.admin.createSpace('bad', settings))).message, message);
 });
 
-test('`increment` changes any field that cannot move a tuple to another slot or ordered group [3.11, 6.14]', async (t) => {
+test('`increment` changes any field that cannot move a tuple to another slot or key [3.11, 6.14]', async (t) => {
   const { client } = await startHouse(t);
-  const rules = [{ tag: 'seat', moreTags: [7], spread: 2, fields: [1], ordered: true }];
   await client.admin.createSpace('plain', { together: true });
-  await createOldSpace(client, 'ordered', { together: true, rules });
+  await client.admin.createSpace('ordered', { together: true });
+  await client.space('ordered').define(['seat', 7], { key: 1, ordered: true });
   const plain = client.space('plain');
   await plain.write([1, 'first']);
   t.deepEqual(await plain.increment([m.int, 'first'], 0, 5), [6, 'first']);
   const ordered = client.space('ordered');
   await ordered.write(['seat', 1, 1]);
   t.deepEqual(await ordered.increment([m.any, m.int, m.int], 2, 5), ['seat', 1, 6]);
-  // Field 1 determines the ordered group, and so does field 0, which can become 7.
-  for (const field of [0, 1]) {
-    const error = await t.throwsAsync(ordered.increment([m.any, m.int, m.int], field, 1));
+  await ordered.write([6, 1, 1]);
+  // Field 1 is the key, and the tag 6 would become 7, which has a key.
+  for (const [tag, field] of [
+    ['seat', 1],
+    [6, 0],
+  ] as const) {
+    const error = await t.throwsAsync(ordered.increment([tag, m.int, m.int], field, 1));
     t.like(error, { reason: 'ROUTE_CHANGES' });
   }
 });

@@ -5,8 +5,7 @@ import { type CallOptions, type Claim, float, t as m, metaOf, type Space } from 
 import * as contract from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { any, template, tuple } from '../router/bench.ts';
-import { advanceUntil, type House, ifExists, startHouse } from './house.ts';
-import { createOldSpace } from './old-spaces.ts';
+import { advanceUntil, createSplitSpace, type House, ifExists, startHouse } from './house.ts';
 
 const { methods } = contract.TupleSpaceService;
 const bank = { name: 'bank' };
@@ -18,8 +17,7 @@ async function accounts(
   t: ExecutionContext,
 ): Promise<{ house: Awaited<ReturnType<typeof startHouse>>; space: Space }> {
   const house = await startHouse(t);
-  const rules = [{ tag: 'account', spread: 64, fields: [1] }];
-  await createOldSpace(house.client, 'bank', { rules });
+  await createSplitSpace(house.client, 'bank', ['account']);
   const space = house.client.space('bank');
   await space.writeMany(names.map((name) => ['account', name, 100]));
   return { house, space };

@@ -6,8 +6,7 @@ import { decodeTuple, encodeTuple, readStatus } from '@tuplet/proto';
 import type { Assignment, ReportInit, WorkStartInit } from '@tuplet/proto/contract';
 import test from 'ava';
 import { BareWorker } from './bare-worker.ts';
-import { advanceUntil, startHouse } from './house.ts';
-import { createOldSpace } from './old-spaces.ts';
+import { advanceUntil, createSplitSpace, startHouse } from './house.ts';
 
 const job = ['job', m.rest] as const;
 const jobs = (count: number, from = 0) =>
@@ -167,16 +166,9 @@ test('an invalid start ends the stream, and names its field [14.1]', async (t) =
 });
 
 for (const isFair of [false, true])
-  test(`a spread queue ${isFair ? 'stays fair' : 'runs its oldest jobs first'} [14.7]`, async (t) => {
+  test(`a split queue ${isFair ? 'stays fair' : 'runs its oldest jobs first'} [14.7]`, async (t) => {
     const { node, client } = await startHouse(t, { partitions: 16 });
-    const rules = [{ tag: 'job', fields: [1], spread: 64 }];
-    const quotas = {
-      tuplesMax: 0,
-      bytesMax: 0,
-      writeRateMax: 0,
-      fair: isFair ? [{ tag: 'job', by: 1 }] : [],
-    };
-    await createOldSpace(client, 'spread', { rules, quotas });
+    await createSplitSpace(client, 'spread', ['job'], { fair: isFair });
     const space = client.space('spread');
     for (let tenant = 0; tenant < 40; tenant += 1) {
       await space.writeMany(Array(50).fill(['job', tenant]));
@@ -247,10 +239,9 @@ test('a worker that names a future session only loses its stream [14.3]', async 
   t.like(await Promise.race([worker.ended, opened]), { code: status.UNAVAILABLE });
 });
 
-test('a new stream keeps a job of a spread queue whose rule has several tags [14.3]', async (t) => {
+test('a new stream keeps a job of a split queue with several tags [14.3]', async (t) => {
   const { node, client } = await startHouse(t);
-  const rules = [{ tag: 'job', moreTags: ['other'], spread: 64, fields: [1] }];
-  await createOldSpace(client, 'spread', { rules });
+  await createSplitSpace(client, 'spread', ['job', 'other']);
   for (const tuple of jobs(4)) {
     await client.space('spread').write(tuple);
     const old = new BareWorker(t, node.address, { space: 'spread' });

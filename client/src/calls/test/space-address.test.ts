@@ -5,7 +5,7 @@ import { TupletError } from '../../error.ts';
 import { SpaceAddress } from '../space-address.ts';
 
 test('a space is addressed by name until its id and epoch are known', async (t) => {
-  const space = { id: 3, mapEpoch: 9, routingName: 'jobs', rules: [], partitions: 16 };
+  const space = { id: 3, mapEpoch: 9, routingName: 'jobs', partitions: 16 };
   const admin = { describeSpace: () => Promise.resolve(space) } as unknown as Admin;
   const address = new SpaceAddress('jobs', admin);
   const named = address.reference;
@@ -14,7 +14,7 @@ test('a space is addressed by name until its id and epoch are known', async (t) 
 });
 
 test('a deleted space is addressed by name again, in case it is recreated', async (t) => {
-  const space = { id: 3, mapEpoch: 9, routingName: 'jobs', rules: [], partitions: 16 };
+  const space = { id: 3, mapEpoch: 9, routingName: 'jobs', partitions: 16 };
   let answer = (): Promise<unknown> => Promise.resolve(space);
   const address = new SpaceAddress('jobs', { describeSpace: () => answer() } as unknown as Admin);
   const named = address.reference;

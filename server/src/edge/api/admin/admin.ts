@@ -311,7 +311,6 @@ function descriptionOf(record: SpaceRecord): contract.SpaceDescriptionInit {
       together: settings.together,
     },
     routingName,
-    rules: rules.map(ruleOf),
     createdAt: timestampOfMs(createdAtMs),
   };
 }
@@ -325,12 +324,4 @@ function quotasMessage({
     ...sizes,
     ...(keepDoneMs !== undefined && { keepDone: durationOfMs(keepDoneMs), doneBytesMax }),
   };
-}
-
-function ruleOf({
-  tag,
-  moreTags = [],
-  ...rule
-}: SpaceRecord['rules'][number]): contract.RoutingRuleInit {
-  return { ...rule, tag: encodeValue(tag), moreTags: moreTags.map((each) => encodeValue(each)) };
 }

@@ -401,7 +401,7 @@ test('spaces can be created, described, listed and dropped', async (t) => {
   };
   const created = await client.call(admin.createSpace, { name: 'jobs', settings });
   t.is(created.space?.name, 'jobs');
-  t.is(created.space?.rules[0]?.moreTags.length, 1);
+  t.is(created.space?.settings?.tagGroups[0]?.tags.length, 2);
   const exists = await client.failure(admin.createSpace, { name: 'jobs' });
   t.is(exists.reason, 'SPACE_EXISTS');
   t.is(exists.grpcCode, GrpcCode.ALREADY_EXISTS);
