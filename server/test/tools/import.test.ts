@@ -73,7 +73,7 @@ test('imported tuples have their values, keys and order', async (t) => {
 
 test('imported jobs have their states, times, failures and steps', async (t) => {
   const jobs = await shop.readMany(['job', m.string], { states: ['ready', 'delayed', 'dead'] });
-  t.deepEqual(Object.fromEntries(jobs.map((job) => [job[1], metaOf(job).state])), {
+  t.deepEqual(Object.fromEntries(jobs.map((job) => [job[1], metaOf(job)?.state])), {
     leased: 'ready',
     delayed: 'delayed',
     dead: 'dead',
@@ -84,7 +84,7 @@ test('imported jobs have their states, times, failures and steps', async (t) => 
   const textOf = (time?: Timestamp) => time && new Date(time.toMilliseconds()).toISOString();
   for (const found of jobs) {
     const line = lines.find(({ tuple }) => tuple?.[1] === found[1]);
-    const { writtenAt, leaseEnd, failures, job } = metaOf(found);
+    const { writtenAt, leaseEnd, failures, job } = metaOf(found) ?? {};
     t.deepEqual([writtenAt, leaseEnd, job?.due, job?.failedAt].map(textOf), [
       line.writtenAt,
       line.leaseEnd,
