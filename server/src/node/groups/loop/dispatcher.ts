@@ -211,8 +211,6 @@ export class Inbox {
 /** Whether a message starts new work, so that it can be rejected when the inbox is full. */
 function beginsWork(message: ToLeader): boolean {
   switch (message.kind) {
-    case 'permit':
-      return message.action === 'acquire' || message.action === 'try';
     case 'take':
     case 'mutate':
     case 'read':

@@ -1,11 +1,11 @@
 /**
  * Sets or checks the version of all packages. Run it in the root of the repository.
  *
- *     node scripts/version.mjs 1.2.3          sets it, and renames *Unreleased* in the changelog
- *     node scripts/version.mjs 1.2.3-rc.1     does the same for a release candidate
- *     node scripts/version.mjs 1.2.3-dev      sets a version that is never released
- *     node scripts/version.mjs --check        fails unless all files have the same version
- *     node scripts/version.mjs --check v1.2.3 also fails unless this commit can have that tag
+ *     node client/packages/version.mjs 1.2.3          sets it, and renames *Unreleased* in the changelog
+ *     node client/packages/version.mjs 1.2.3-rc.1     does the same for a release candidate
+ *     node client/packages/version.mjs 1.2.3-dev      sets a version that is never released
+ *     node client/packages/version.mjs --check        fails unless all files have the same version
+ *     node client/packages/version.mjs --check v1.2.3 also fails unless this commit can have that tag
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 
