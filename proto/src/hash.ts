@@ -1,4 +1,4 @@
-/** The hash function for slots, ordered groups and indexes (MurmurHash3). */
+/** The hash function for slots, keys and indexes (MurmurHash3). */
 import { byteAt } from './bytes.ts';
 
 /**

@@ -18,7 +18,7 @@ import {
 import { numberOf, type Value } from './value.ts';
 import { Writer } from './wire.ts';
 
-/** Spreads the tuples of one or more tags over several slots (semantics 6.3). */
+/** Spreads the tuples of one or more tags over several slots. */
 export interface RoutingRule {
   /** The tag: a tuple's first field. */
   readonly tag: Value;

@@ -61,8 +61,6 @@ export const folders: Readonly<Record<string, string>> = {
     'What each replica of a partition stores, and how log entries change it.',
   'server/src/core/partition/tuples': 'Tuples in memory.',
   'server/src/core/partition/definitions': 'Definitions of tags, unique keys and recent takes.',
-  'server/src/core/partition/legacy':
-    'The rules of versions up to 0.12.0, until they become definitions.',
   'server/src/core/partition/jobs': 'The life of a job: claims, steps, waits and ends.',
   'server/src/core/partition/job-history': 'The history of finished jobs.',
   'server/src/core/partition/events': 'Events for `notify` and named readers.',

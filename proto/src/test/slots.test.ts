@@ -63,7 +63,7 @@ test('§6 without a rule, the tag alone determines the slot, and equal tags shar
   t.is(slotOf([2, 'x']), slotOf([new Float(2)]));
 });
 
-test('§6 a rule spreads a tag by its fields; a missing field hashes as a zero byte [6.3, 6.4]', (t) => {
+test('§6 a rule spreads a tag by its fields; a missing field hashes as a zero byte [6.4]', (t) => {
   t.is(slotOf(['a', 5]), plainSlot('jobs', plainBucket([5], 7), 'a'));
   t.is(slotOf(['a']), plainSlot('jobs', plainBucket([undefined], 7), 'a'));
   t.is(slotOf([new Float(1), 'x', 'y']), plainSlot('jobs', plainBucket(['y', 'x'], 4_096), 1));

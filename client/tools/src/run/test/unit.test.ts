@@ -43,7 +43,7 @@ class World {
   nowMs = 0;
   jobMs = 100;
   perSecond = 0;
-  /** A take limit: how many jobs can be ready or running. */
+  /** A concurrency limit: how many jobs can be ready or running. */
   limit = Number.POSITIVE_INFINITY;
   /** Added to the age of jobs. */
   ageMs = 0;
@@ -180,7 +180,7 @@ test('many jobs that are soon done add no process, and few jobs that wait do', a
   t.deepEqual([slow.most, slow.fakes.size, slow.jobs.length], [3, 3, 0]);
 });
 
-test('jobs behind a take limit get no more processes than the limit can use', async (t) => {
+test('jobs behind a concurrency limit get no more processes than the limit can use', async (t) => {
   const world = new World();
   Object.assign(world, { limit: 3, perSecond: 100, jobMs: 1_000 });
   await world.pass(120_000);

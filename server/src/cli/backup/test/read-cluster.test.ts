@@ -20,7 +20,7 @@ import { ClusterMap } from '../../../core/cluster/cluster-map.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
 import { away, Driver, home, op } from '../../../core/partition/test/testing-driver.ts';
 import type { ClaimKey, NewTuple } from '../../../schema/gen/log.ts';
-import { type SpaceRecord, writeClusterMapState } from '../../../schema/gen/map.ts';
+import { writeClusterMapState } from '../../../schema/gen/map.ts';
 import { levels } from '../../../schema/levels.ts';
 import { exportCluster } from '../export-file.ts';
 import { openBackup } from '../open-backup.ts';
@@ -30,8 +30,7 @@ import { writeBackup } from '../write-backup.ts';
 const partition = 1;
 const tuples = 40;
 
-/** `rules`: those that an older version has given its space. */
-function mapState(partitions: number, rules: SpaceRecord['rules']): Uint8Array {
+function mapState(partitions: number): Uint8Array {
   const map = new ClusterMap();
   const initialMember = {
     id: 1 as NodeId,
@@ -49,8 +48,7 @@ function mapState(partitions: number, rules: SpaceRecord['rules']): Uint8Array {
     initialMembers: [initialMember],
   } as const;
   map.apply(1 as LogIndex, { level: levels.levelMax, timestampMs: 5 as TimestampMs, command });
-  const spaces = map.state().spaces.map((space) => ({ ...space, rules }));
-  return encodeMessage(writeClusterMapState, { ...map.state(), spaces });
+  return encodeMessage(writeClusterMapState, map.state());
 }
 
 function partitionState(): Uint8Array {
@@ -95,9 +93,8 @@ function clientOf(
   failures: number,
   retryable = true,
   partitions = [partitionState()],
-  rules: SpaceRecord['rules'] = [],
 ): { client: Client; readings: () => number } {
-  const states = [mapState(partitions.length, rules), ...partitions];
+  const states = [mapState(partitions.length), ...partitions];
   let readings = 0;
   async function* readGroup(group: number): AsyncGenerator<Uint8Array> {
     const state = states[group] ?? new Uint8Array(0);
@@ -148,19 +145,6 @@ test('a partition whose leader is lost is read again and counted once', async (t
   t.is(groups[1]?.bySpace.get(home), tuples);
   t.is(groups[1]?.bytes, partitionState().length);
   t.deepEqual(ends, [1, 0]);
-});
-
-test('an export has the definitions of rules that are not converted yet, before their tuples', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'tuplet-read-'));
-  t.teardown(() => rmSync(folder, { recursive: true, force: true }));
-  const file = join(folder, 'all.ndjson');
-  const rules = [{ tag: 'tuple', spread: 8, fields: [1], ordered: true }];
-  const { client } = clientOf(0, true, undefined, rules);
-  await exportCluster(client, { file, space: undefined, signal, onGroup });
-  t.is(
-    readFileSync(file, 'utf8').split('\n')[1],
-    '{"space":"default","definition":{"tags":["tuple"],"key":1,"ordered":true}}',
-  );
 });
 
 test('an export and a backup contain each tuple once, even if a leader was lost meanwhile', async (t) => {

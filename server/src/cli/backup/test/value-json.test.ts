@@ -131,9 +131,8 @@ test('a space keeps its failure limit', (t) => {
 });
 
 test('a space keeps what is together', (t) => {
-  const rules = [{ tag: 'job', moreTags: [new Float(1)], spread: 8, fields: [1], ordered: true }];
-  const settings = { rules, like: undefined, tupleBytesMax: 9, together: true };
-  const [line = ''] = spaceLines([{ id: 1, name: 'one', rules, settings } as never]);
+  const settings = { like: undefined, tupleBytesMax: 9, together: true };
+  const [line = ''] = spaceLines([{ id: 1, name: 'one', rules: [], settings } as never]);
   t.like(parseLine(line), { settings: { together: true } });
 });
 
@@ -148,7 +147,6 @@ test('a space created like another one is restored that way, or with its groups 
   const created = {
     kind: 'space',
     settings: { together: [['job', new Float(1)]], tupleBytesMax: 9 },
-    definitions: [],
   };
   t.deepEqual(lines(one, two), [
     { ...created, space: 'one' },
