@@ -18,7 +18,6 @@ import { nowNs } from './journal.ts';
 import { LeaderWatch } from './leader-watch.ts';
 import { mergeFolder } from './merge.ts';
 import { replaceAfterMs } from './node-faults.ts';
-import { unspread } from './spaces.ts';
 import { jobsLeft, survey, undelivered } from './survey.ts';
 import { accountsInUse, openAccounts } from './transfers.ts';
 import { upgradeAndBack } from './upgrade.ts';
@@ -65,8 +64,6 @@ export interface RoundSettings {
   readonly hasOutages: boolean;
   /** Instead of all faults: upgrade to the version with this `server.js`, and go back. */
   readonly next?: string | undefined;
-  /** The `server.js` with which the cluster starts. By default, that of this build. */
-  readonly script?: string | undefined;
 }
 
 /** The result of a round. */
@@ -101,7 +98,7 @@ export async function runRound(settings: RoundSettings): Promise<RoundReport> {
         ? ['--replace-after', `${replaceAfterMs}ms`]
         : []),
     ],
-    ...(settings.nodes > 2 ? { isProxied: true, script: settings.script ?? serverScript } : {}),
+    ...(settings.nodes > 2 ? { isProxied: true, script: serverScript } : {}),
     log: (node, text) =>
       appendFileSync(logPath, settings.nodes > 1 ? `node ${node} ${text}` : text),
   });
@@ -137,10 +134,8 @@ class Round {
     this.#folder = folder;
     this.#random = new Prng(settings.seed, `round ${settings.number}`);
     this.#disk = new DiskWatch(settings.folder, (line) => this.#lines.push(line));
-    const { seed, number, hasOutages, script } = settings;
-    // A cluster with a definition could not go back to a released version.
-    const jobs = script === undefined ? jobSpace : unspread(jobSpace);
-    const spaces = [...simSpaces.map(unspread), jobs, unspread(bankSpace)];
+    const { seed, number, hasOutages } = settings;
+    const spaces = [...simSpaces, jobSpace, bankSpace];
     this.#spaces = spaces;
     const sessionLeaseMs = hasOutages ? sessionLeaseMsDefault : sessionLeaseMsUsual;
     this.#sessionLeaseMs = sessionLeaseMs;
@@ -165,11 +160,11 @@ class Round {
     this.#disk.start();
     const client = await connect(this.#servers.url(), { name: 'judge' });
     this.#client = client;
-    for (const { name, rule, like, failuresMax: maxErrors } of this.#spaces) {
+    for (const { name, ordered, like, failuresMax: maxErrors } of this.#spaces) {
       const limit = maxErrors === undefined ? {} : { maxErrors };
       await client.admin.createSpace(name, like === undefined ? limit : { like });
-      if (rule?.ordered)
-        await client.space(name).define(rule.tag, { key: rule.fields, ordered: true });
+      if (ordered !== undefined)
+        await client.space(name).define(ordered.tag, { key: ordered.fields, ordered: true });
     }
     await openAccounts(client);
     if (this.#settings.nodes > 1) this.#leaders.start(client);

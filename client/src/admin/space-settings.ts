@@ -138,11 +138,10 @@ export function layoutOf(
   { id, routingName, settings }: contract.SpaceDescription,
   { partitions, splits }: contract.DescribeSpaceResponse,
 ): Layout {
-  const rules = (settings?.tagGroups ?? []).map(({ tags }) => {
-    const [tag = null, ...moreTags] = tags.map((each) => decodeValue(each));
-    return { tag, moreTags, spread: 1, fields: [] };
-  });
-  const routing = new Routing(routingName, rules, settings?.together);
+  const groups = settings?.tagGroups.map(({ tags }) => ({
+    tags: tags.map((tag) => decodeValue(tag)),
+  }));
+  const routing = new Routing(routingName, groups, settings?.together);
   const cuts = splits.map(({ parent, child, slot, tags, key, hash }) => {
     const paths = key.flatMap((text) => parseFieldPath(text) ?? []);
     const keys = { space: id, tags: tags.map((tag) => decodeValue(tag)), key: paths, hash };

@@ -5,7 +5,7 @@ import { type CallOptions, type Claim, float, t as m, metaOf, type Space } from 
 import * as contract from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { any, template, tuple } from '../router/bench.ts';
-import { advanceUntil, createSplitSpace, type House, ifExists, startHouse } from './house.ts';
+import { advanceUntil, type House, ifExists, splitTag, startHouse } from './house.ts';
 
 const { methods } = contract.TupleSpaceService;
 const bank = { name: 'bank' };
@@ -17,7 +17,8 @@ async function accounts(
   t: ExecutionContext,
 ): Promise<{ house: Awaited<ReturnType<typeof startHouse>>; space: Space }> {
   const house = await startHouse(t);
-  await createSplitSpace(house.client, 'bank', ['account']);
+  await house.client.admin.createSpace('bank');
+  await splitTag(house.client, 'bank', 'account');
   const space = house.client.space('bank');
   await space.writeMany(names.map((name) => ['account', name, 100]));
   return { house, space };

@@ -8,11 +8,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, type ClusterSnapshot, TupletError } from '@tuplet/client';
 import { malformed } from '@tuplet/proto';
 import { present } from '../../base/assert.ts';
+import { dataFormat, FormatError } from '../../base/format-error.ts';
 import type { SpaceId, TupleId } from '../../base/ids.ts';
 import { decodeMessage } from '../../base/wire-fields.ts';
 import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';
 import { TupleReader } from '../../core/partition/tuples/tuple-reader.ts';
-import { lostRecord } from '../../node/groups/history-spiller.ts';
 import { unpackRecord } from '../../node/storage/file-store.ts';
 import type { OutboxMessage, SpaceDefinition } from '../../schema/gen/log.ts';
 import { type ClusterMapState, readClusterMapState } from '../../schema/gen/map.ts';
@@ -145,6 +145,18 @@ async function readGroups(
   return { map: withLayout(map, partitions), groups: [read, ...groups] };
 }
 
+/** This command decodes the snapshots of the servers, so it needs their format. Throws FormatError. */
+export async function checkClusterFormat({ admin }: Client, signal: AbortSignal): Promise<void> {
+  const found = (await admin.describeCluster({ signal })).dataFormat;
+  if (found === dataFormat) return;
+  throw new FormatError({
+    what: 'cluster',
+    found: found === 0 ? 'an unknown format' : `format ${found}`,
+    read: `format ${dataFormat}`,
+    fix: 'run this command with the version of the servers',
+  });
+}
+
 /** The map is read last, so it can have splits that came after the snapshot. This removes them. */
 export function withLayout(map: ClusterMapState, partitions: number): ClusterMapState {
   return { ...map, splits: map.splits?.filter(({ child }) => child <= partitions) ?? [] };
@@ -236,8 +248,8 @@ export async function readPartition(
       if (item.kind === 'definition') reader.definition?.(item);
     },
     outboxMessage: (outboxMessage) => sent.push(outboxMessage),
-    history: ({ item }, record = lostRecord) => {
-      const isLost = item.kind === 'block' && !item.jobs && record.length === lostRecord.length;
+    history: ({ item }, record) => {
+      const isLost = item.kind === 'block' && !item.jobs && record === undefined;
       if (isLost) lost.jobs += item.count;
     },
   });

@@ -17,9 +17,6 @@ const batchBlocks = 32;
 /** Each turn gets one block, and one more for each of these bytes that wait, so that they cannot pile up. */
 const behindBytes = 2 * 1_024 * 1_024;
 
-/** Version 0.8.0 sends this in place of a record of a history that it cannot read. */
-export const lostRecord: Uint8Array = Uint8Array.of(0);
-
 /** The history with the most bytes that belong in files. Undefined if none has any. */
 export function fullestHistory(
   groups: readonly PartitionGroup[],
@@ -72,19 +69,18 @@ export class SavedBlocks {
   }
 
   /**
-   * What this replica has in place of a record that was left out or lost: an address, or a new record.
-   * Throws DecodeError if it was left out, but the replica does not know its block.
+   * What this replica has in place of a record that was left out: an address, or a new record.
+   * Throws DecodeError if the replica does not know its block.
    */
-  own(
-    state: PartitionState | undefined,
-    isLost: boolean,
-  ): { readonly address?: FileAddress | undefined; readonly record?: Uint8Array } {
+  own(state: PartitionState | undefined): {
+    readonly address?: FileAddress | undefined;
+    readonly record?: Uint8Array;
+  } {
     const { first = 0, closedAt } = this.#block ?? {};
     const block: Block | undefined = state?.finished.spaces
       .get(this.#space)
       ?.blockBefore(first + 1);
     if (block?.first !== first || block.closedAt !== closedAt) {
-      if (isLost) return {};
       throw malformed('it leaves out finished jobs that this replica does not have');
     }
     const { place } = block;

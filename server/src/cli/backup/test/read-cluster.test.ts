@@ -24,7 +24,7 @@ import { writeClusterMapState } from '../../../schema/gen/map.ts';
 import { levels } from '../../../schema/levels.ts';
 import { exportCluster } from '../export-file.ts';
 import { openBackup } from '../open-backup.ts';
-import { readCluster, undelivered } from '../read-cluster.ts';
+import { checkClusterFormat, readCluster, undelivered } from '../read-cluster.ts';
 import { writeBackup } from '../write-backup.ts';
 
 const partition = 1;
@@ -145,6 +145,11 @@ test('a partition whose leader is lost is read again and counted once', async (t
   t.is(groups[1]?.bySpace.get(home), tuples);
   t.is(groups[1]?.bytes, partitionState().length);
   t.deepEqual(ends, [1, 0]);
+});
+
+test('a cluster of another format is rejected', async (t) => {
+  const client = { admin: { describeCluster: async () => ({ dataFormat: 99 }) } };
+  await t.throwsAsync(checkClusterFormat(client as never, signal), { message: /has format 99/ });
 });
 
 test('an export and a backup contain each tuple once, even if a leader was lost meanwhile', async (t) => {

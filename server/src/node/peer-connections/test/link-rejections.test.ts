@@ -2,7 +2,10 @@ import { status } from '@grpc/grpc-js';
 import test, { type ExecutionContext } from 'ava';
 import { endOf } from '../../../../test/transport/end-of.ts';
 import { nodeId, pair, TestNode, TestWire } from '../../../../test/transport/links.ts';
+import { dataFormat } from '../../../base/format-error.ts';
 import { levels } from '../../../schema/levels.ts';
+import { hostClock } from '../../system/clock.ts';
+import { askToJoin } from '../join-request.ts';
 import { Lane } from '../lane.ts';
 import { encodeHello, writeFrames } from '../peer-codec.ts';
 import { linkTickMs } from '../peer-link.ts';
@@ -118,6 +121,7 @@ test('a node with the same number as this one is rejected', async (t) => {
     heartbeatMs: 100,
     level: 0,
     ...levels,
+    format: dataFormat,
   } as const;
   const { code, details, metadata } = await endOf(a.address, encodeHello(hello));
   t.is(code, status.FAILED_PRECONDITION);
@@ -187,6 +191,20 @@ test('a node that does not support the level of the cluster is rejected, and lea
   a.links.setLevel(levels.levelMax);
   await Promise.all([a.heard('connected 2'), b.heard('connected 1')]);
   await closeAll(a, b);
+});
+
+test('a node with another data format is rejected, and learns why', async (t) => {
+  const a = await TestNode.open({ node: 1 });
+  const version = { ...levels, format: 99 };
+  const told = new RegExp(`has data format 99, expected format ${dataFormat}`);
+  const caller = { cluster: 'c1', from: two, to: nodeId(1), life: 2, address: '', ...version };
+  const hello = { ...caller, lane: Lane.raft, logFrame: 0, heartbeatMs: 100, level: 0 };
+  t.regex((await endOf(a.address, encodeHello(hello))).details, told);
+  const request = { key: '', name: '', zone: '', peerAddress: '', initialMember: 0, ...version };
+  const seed = { address: a.address, credentials: { kind: 'insecure' } as const, clock: hostClock };
+  const outcome = await askToJoin(seed, request);
+  t.regex(outcome.kind === 'rejected' ? outcome.message : '', told);
+  await closeAll(a);
 });
 
 test('an invalid hello is rejected', async (t) => {
