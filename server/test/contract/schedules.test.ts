@@ -1,10 +1,12 @@
 /** Semantics §11 against a real node. */
 import { connect, t as m, metaOf, type Space } from '@tuplet/client';
+import { encodeTuple } from '@tuplet/proto';
+import { TupleSpaceService } from '@tuplet/proto/contract';
 import test from 'ava';
 import { startNode } from '../../src/lifecycle/node.ts';
 import { hostClock } from '../../src/node/system/clock.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
-import { startHouse } from './house.ts';
+import { jobs, startHouse } from './house.ts';
 
 const minutely = '* * * * *';
 const report = ['report', 'sales'] as const;
@@ -54,17 +56,24 @@ test('another schedule of the same name replaces the old one [11.5]', async (t) 
   t.like(await space.schedules.list(), [{ name: 'it', when: { every: 20_000 }, tuple: ['new'] }]);
 });
 
-test('a replaced schedule does not run, even if the call that replaced it was aborted [11.5]', async (t) => {
-  const { node, space } = await startHouse(t);
+test('a replaced schedule does not run, even if the call that replaced it was cancelled [11.5]', async (t) => {
+  const { node, space, bare } = await startHouse(t);
   await space.schedules.set('it', { every: 10_000 }, ['old']);
   // This keeps the new version from starting, and so the call from removing the old one.
   const claimed = space.claim(['tuplet/schedule', 'it', 2, m.rest]);
   await space.claim(['tuplet/schedule', 'it', 2, m.rest], { waitMs: 0 });
-  const controller = new AbortController();
-  const set = space.schedules.set('it', minutely, ['new'], { signal: controller.signal });
+  const { setSchedule, count } = TupleSpaceService.methods;
+  const when = { kind: 'cron', value: minutely } as const;
+  const set = bare.begin(setSchedule, {
+    space: jobs,
+    name: 'it',
+    when,
+    tuple: encodeTuple(['new']),
+  });
   const claim = await claimed;
-  controller.abort();
-  await t.throwsAsync(set);
+  set.cancel();
+  // This call follows the cancellation on the same connection.
+  await bare.call(count, { space: jobs });
   await claim.release();
   await node.advance(1_000);
   const states = ['ready', 'claimed', 'delayed'] as const;

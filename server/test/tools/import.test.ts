@@ -40,7 +40,7 @@ test('imported spaces have their settings, quotas and definitions', async (t) =>
     keepDone: 86_400_000,
     maxDoneBytes: 2 ** 21,
   });
-  t.like(await client.admin.describeSpace('archive'), { like: 'shop' });
+  t.like(await client.admin.describeSpace('archive'), { routingName: 'shop' });
   t.like(await client.admin.describeSpace('copy'), { together: true });
   t.deepEqual(await shop.definitions(), [
     lines.find(({ definition }) => definition?.tags[0] === 'mail').definition,
