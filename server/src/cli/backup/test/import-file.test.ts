@@ -65,9 +65,9 @@ test('an interrupted import can continue after the line that it names, without l
   });
   const file = fileOf(t, numbered(2_000));
   const done = await importFile(client, optionsOf(file, { signal: interrupt.signal }));
-  t.deepEqual(done, { line: 1_000, tuples: 1_000, ended: 0, interrupted: true });
+  t.deepEqual(done, { line: 1_000, tuples: 1_000, ended: 0, events: 0, interrupted: true });
   const rest = await importFile(client, optionsOf(file, { after: done.line }));
-  t.deepEqual(rest, { line: 2_000, tuples: 1_000, ended: 0, interrupted: false });
+  t.deepEqual(rest, { line: 2_000, tuples: 1_000, ended: 0, events: 0, interrupted: false });
   t.deepEqual(
     written,
     Array.from({ length: 2_000 }, (_, at) => at + 1),
