@@ -255,9 +255,10 @@ const searchOf = (random: Prng) => ({
   order: orderOf(random),
 });
 
-/** Sets a schedule for each of `hardTimes`. */
+/** Sets a schedule for each of `hardTimes` that the contract can express. */
 export async function sendHardTimes({ bare }: Pick<Caller, 'bare'>): Promise<void> {
   for (const [at, time] of hardTimes.entries()) {
+    if (typeof time === 'number' && !Number.isSafeInteger(Math.round(time))) continue;
     const times =
       typeof time === 'string'
         ? ({ kind: 'cron', value: time } as const)
