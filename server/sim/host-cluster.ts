@@ -5,6 +5,7 @@
 
 import { assert, present } from '../src/base/assert.ts';
 import type { CallId, GroupId, PartitionId, RouterId } from '../src/base/ids.ts';
+import { stateHashOf } from '../src/core/partition/snapshot/state-hash.ts';
 import type { ChangeStep } from '../src/core/raft/change.ts';
 import { Transition } from '../src/core/raft/change.ts';
 import { noBytes } from '../src/core/raft/message.ts';
@@ -234,7 +235,7 @@ export class HostCluster {
       const last = hosts.map((host) => host.replicaOf(partition)?.lastIndex);
       return new Set([...applied, ...last]).size === 1;
     }, 'replicas have applied the same');
-    return hosts.map((host) => host.stateOfPartition(partition).stateHash());
+    return hosts.map((host) => stateHashOf(host.stateOfPartition(partition)));
   }
 
   #serves({ host }: ClusterNode, partition: PartitionId): boolean {

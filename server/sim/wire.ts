@@ -293,7 +293,6 @@ export const tupleStates: readonly TupleState[] = [
   'handed',
   'claimed',
   'delayed',
-  undefined,
   'dead',
 ];
 

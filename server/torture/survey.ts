@@ -2,7 +2,7 @@
 import { type Client, type Space, t } from '@tuplet/client';
 import type { FoundJson } from '../sim/check/history.ts';
 import { readCluster } from '../src/cli/backup/read-cluster.ts';
-import { TupleReader } from '../src/core/partition/tuples/tuple-reader.ts';
+import { TupleReader } from '../src/core/partition/snapshot/tuple-reader.ts';
 import { foundJson, templateOf } from './convert.ts';
 import { jobKinds, jobSpace, jobsOf } from './jobs.ts';
 

@@ -66,7 +66,7 @@ export function timelineOf(history: History): Timeline {
   const lines = new Map<number, Line>();
   const renewals = renewalsOf(history);
   for (const [partition, events] of history.committed ?? nobody) {
-    const intervals = intervalsOf(history, events, renewals, violations);
+    const intervals = intervalsOf(events, renewals, violations);
     const lowest = new Float64Array(events.length).fill(Number.NEGATIVE_INFINITY);
     const highest = new Float64Array(events.length).fill(Number.POSITIVE_INFINITY);
     for (const { time, at } of events) highest[at] = time;
@@ -136,7 +136,6 @@ const removes: ReadonlySet<EventKindJson> = new Set(['EXPIRED', 'CANCELLED', 'CO
 const givesBack: ReadonlySet<EventKindJson> = new Set(['RETURNED', 'FAILED', 'DEAD']);
 
 function intervalsOf(
-  history: History,
   events: readonly Committed[],
   renewals: ReadonlyMap<number, number>,
   violations: Violation[],
@@ -151,9 +150,7 @@ function intervalsOf(
     };
     const before = open.get(event.id);
     const state = before?.state ?? 'none';
-    const isExpected = expectedStates[event.kind].some((each) =>
-      before === undefined ? each === 'none' : each !== 'none' && before.state === each,
-    );
+    const isExpected = expectedStates[event.kind].includes(state);
     if (gone.has(event.id) || !isExpected) {
       say(`${event.kind} of tuple ${event.id}, which is ${gone.has(event.id) ? 'gone' : state}`);
       if (state === 'none' && event.kind !== 'WRITTEN') continue;

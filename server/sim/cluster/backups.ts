@@ -4,7 +4,7 @@ import { restoredIdsSkipped } from '../../src/base/limits.ts';
 import { partitionIds } from '../../src/core/cluster/partition-ids.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
 import { RestoredState } from '../../src/core/partition/snapshot/restored-state.ts';
-import { TupleReader } from '../../src/core/partition/tuples/tuple-reader.ts';
+import { TupleReader } from '../../src/core/partition/snapshot/tuple-reader.ts';
 import { withAddresses } from '../../src/node/groups/snapshots/snapshot-records.ts';
 import type { ClusterSnapshot } from '../../src/node/peer-rpc/snapshot-cluster.ts';
 import { FileDamaged, SnapshotDamaged } from '../../src/node/storage/damage.ts';

@@ -1,7 +1,7 @@
 /** An operator who splits partitions, and the faults that are aimed at the steps of a split. */
 import { fieldPaths } from '@tuplet/proto';
 import type { GroupId, PartitionId } from '../../src/base/ids.ts';
-import { plainDefinition } from '../../src/core/partition/definitions/definition.ts';
+import { plainDefinition } from '../../src/core/partition/grid/definition.ts';
 import type { PartitionHost } from '../../src/node/groups/partition-host.ts';
 import { RoutedSpace } from '../../src/node/router/routing.ts';
 import type { PlanSplit } from '../../src/schema/gen/coordination.ts';

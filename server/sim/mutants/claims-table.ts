@@ -2,16 +2,16 @@
 import type { Edit, Mutant } from './table.ts';
 
 const apply = 'server/dist/src/core/partition/apply.js';
-const settle = 'server/dist/src/core/partition/jobs/settle.js';
+const settle = 'server/dist/src/core/partition/settle.js';
 const life = 'server/dist/src/core/partition/jobs/job-life.js';
 const job = 'server/dist/src/core/partition/jobs/job.js';
-const outbox = 'server/dist/src/core/partition/outbox.js';
-const queue = 'server/dist/src/core/partition-leader/queues/queue.js';
-const queuesOfLeader = 'server/dist/src/core/partition-leader/queues/queues.js';
-const keyed = 'server/dist/src/core/partition/definitions/keyed-changes.js';
+const outbox = 'server/dist/src/core/partition/tuples/outbox.js';
+const queue = 'server/dist/src/core/partition-leader/search/queues/queue.js';
+const queuesOfLeader = 'server/dist/src/core/partition-leader/search/queues/queues.js';
+const keyed = 'server/dist/src/core/partition/grid/key-checks.js';
 const snapshot = 'server/dist/src/core/partition/snapshot/snapshot.js';
 const items = 'server/dist/src/core/partition/snapshot/snapshot-items.js';
-const outboxMessages = 'server/dist/src/core/partition-leader/outbox-delivery.js';
+const outboxMessages = 'server/dist/src/core/partition-leader/tuples/outbox-delivery.js';
 const mutations = 'server/dist/src/core/partition-leader/mutations.js';
 
 function several(name: string, ...edits: readonly Edit[]): Mutant {
@@ -161,7 +161,7 @@ const definitions: readonly Mutant[] = [
   ),
   one(
     'a take ignores that its tag is shared fairly',
-    'server/dist/src/core/partition-leader/queues/queue-index.js',
+    'server/dist/src/core/partition-leader/search/queues/queue-index.js',
     'definition.isFair ? byShare : byAge',
     'byAge',
   ),
@@ -185,7 +185,7 @@ const definitions: readonly Mutant[] = [
   ),
   one(
     'a new definition forgets the recent takes of a rate',
-    'server/dist/src/core/partition/definitions/definitions.js',
+    'server/dist/src/core/partition/grid/definitions.js',
     'this.#takesAfter(before, definition)',
     'new RecentTakes()',
   ),

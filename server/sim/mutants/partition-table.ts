@@ -12,10 +12,10 @@ const maker = 'server/dist/src/node/groups/group-maker.js';
 const loop = 'server/dist/src/node/groups/loop/turn-loop.js';
 const installer = 'server/dist/src/node/groups/snapshots/snapshot-installer.js';
 const room = 'server/dist/src/node/groups/full-disk-or-memory.js';
-const takes = 'server/dist/src/core/partition-leader/takes.js';
+const takes = 'server/dist/src/core/partition-leader/tuples/takes.js';
 const life = 'server/dist/src/core/partition/jobs/job-life.js';
-const settle = 'server/dist/src/core/partition/jobs/settle.js';
-const sessions = 'server/dist/src/core/partition/sessions.js';
+const settle = 'server/dist/src/core/partition/settle.js';
+const sessions = 'server/dist/src/core/partition/sessions/sessions.js';
 const snapshot = 'server/dist/src/core/partition/snapshot/snapshot.js';
 const sessionlessTake = 'server/dist/src/node/router/kinds/sessionless-take.js';
 
@@ -60,15 +60,15 @@ const joined: readonly Mutant[] = [
   ),
   one(
     'a joined claim ends before the outbox message that completes it has arrived',
-    'server/dist/src/core/partition-leader/joined-claims.js',
+    'server/dist/src/core/partition-leader/jobs/joined-claims.js',
     'if (this.#context.state.outbox.receivedFrom(from) >= number)',
     'if (number >= 0)',
   ),
   one(
     'joined claims are completed although the first claim has ended',
     settle,
-    "if (settlement.kind === 'release' && !state.isClaimed(claimed))",
-    "if (settlement.kind === 'complete')\n            completeTuples(state, space, endingRows(state, space, [claimed, ...joined]), []);\n        if (settlement.kind === 'release' && !state.isClaimed(claimed))",
+    "if (settlement.kind === 'release' && !claimExists(state, claimed))",
+    "if (settlement.kind === 'complete')\n            completeTuples(state, space, endingRows(state, space, [claimed, ...joined]), []);\n        if (settlement.kind === 'release' && !claimExists(state, claimed))",
   ),
 ].map((mutant) => focused('transfers', mutant));
 

@@ -38,15 +38,15 @@ export function focused(profile: ClusterProfile, mutant: Mutant): Mutant {
 
 const apply = 'server/dist/src/core/partition/apply.js';
 const jobLife = 'server/dist/src/core/partition/jobs/job-life.js';
-const sessions = 'server/dist/src/core/partition/sessions.js';
+const sessions = 'server/dist/src/core/partition/sessions/sessions.js';
 const snapshot = 'server/dist/src/core/partition/snapshot/snapshot.js';
 const partitionState = 'server/dist/src/core/partition/partition-state.js';
 const offered = 'server/dist/src/node/router/kinds/offered-take.js';
-const takes = 'server/dist/src/core/partition-leader/takes.js';
+const takes = 'server/dist/src/core/partition-leader/tuples/takes.js';
 const leader = 'server/dist/src/core/partition-leader/leader.js';
-const home = 'server/dist/src/core/partition-leader/sessions.js';
+const home = 'server/dist/src/core/partition-leader/sessions/sessions.js';
 const mutations = 'server/dist/src/core/partition-leader/mutations.js';
-const reads = 'server/dist/src/core/partition-leader/reads.js';
+const reads = 'server/dist/src/core/partition-leader/tuples/reads.js';
 const search = 'server/dist/src/core/partition-leader/search/search.js';
 const housekeeping = 'server/dist/src/core/partition-leader/housekeeping.js';
 const log = 'server/dist/src/node/storage/log.js';
@@ -114,7 +114,7 @@ const waiting: readonly Mutant[] = [
   one('a tuple that becomes ready wakes no read', reads, 'waiting.woken = stored;', 'continue;'),
   one(
     'the last waiter is served first',
-    'server/dist/src/core/partition-leader/waiter.js',
+    'server/dist/src/core/partition-leader/tuples/waiter.js',
     'this.arrivalMs = Math.floor(context.nowMs - (query.waitedMs ?? 0));',
     'this.arrivalMs = -context.nowMs;',
     'pinned',
@@ -238,7 +238,7 @@ const receipts: readonly Mutant[] = [
   ),
   one(
     'deliveries are not counted',
-    'server/dist/src/core/partition/tuples/rows.js',
+    'server/dist/src/core/partition/store/rows.js',
     'this.setReturns(row, this.deliveries(row) + 1,',
     'this.setReturns(row, this.deliveries(row),',
   ),
@@ -307,7 +307,7 @@ const changes: readonly Mutant[] = [
   ),
   one(
     'an increment is lost',
-    'server/dist/src/core/partition/replace.js',
+    'server/dist/src/core/partition/grid/replace.js',
     'return incremented(tuples.bytesOf(row), change.field, change.delta);',
     'return state.appliedIndex % 4 === 0 ? { bytes: tuples.kept(row).bytes } : incremented(tuples.bytesOf(row), change.field, change.delta);',
   ),
@@ -520,7 +520,7 @@ const fileMutants: readonly Mutant[] = [
   ),
   one(
     'a tuple gets the record of its former content',
-    'server/dist/src/core/partition/tuples/tuple-store.js',
+    'server/dist/src/core/partition/store/tuple-store.js',
     'this.leaving.delete(row)',
     'undefined',
     'snapshots',

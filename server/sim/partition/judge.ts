@@ -1,5 +1,7 @@
 /** Invariants of all replicas after the quiet phase. */
+
 import type { PartitionId } from '../../src/base/ids.ts';
+import { stateHashOf } from '../../src/core/partition/snapshot/state-hash.ts';
 import { isJoint, membersOf } from '../../src/core/raft/configuration.ts';
 import type { RunRecord } from '../run-record.ts';
 import type { Cluster } from './cluster.ts';
@@ -54,7 +56,7 @@ function judgePartition(
     if (theirs.appliedIndex !== state.appliedIndex) {
       const message = `partition ${partition}: replica ${member} has applied ${theirs.appliedIndex} of ${state.appliedIndex}`;
       record.say('liveness', message);
-    } else if (theirs.stateHash() !== state.stateHash()) {
+    } else if (stateHashOf(theirs) !== stateHashOf(state)) {
       const message = `partition ${partition}: replicas ${own.id} and ${member} differ at ${theirs.appliedIndex}`;
       record.say('replicas equal', message);
     }

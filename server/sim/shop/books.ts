@@ -1,7 +1,8 @@
 /** What the clients of the shop asked and got, and what the partitions committed. The checkers read it. */
+
 import { decodeTuple, limits } from '@tuplet/proto';
 import type { PartitionId, TupleId } from '../../src/base/ids.ts';
-import type { SpaceEvent } from '../../src/core/partition/events/event-log.ts';
+import type { SpaceEvent } from '../../src/core/partition/events/event-codec.ts';
 import type { Original } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 

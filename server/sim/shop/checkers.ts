@@ -2,7 +2,7 @@
 import type { SpaceId, TupleId } from '../../src/base/ids.ts';
 import type { ClusterMap } from '../../src/core/cluster/cluster-map.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
-import type { Row } from '../../src/core/partition/tuples/rows.ts';
+import type { Row } from '../../src/core/partition/store/rows.ts';
 import type { Original } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import type { RunRecord } from '../run-record.ts';

@@ -9,7 +9,7 @@ import {
   type FieldPath,
   fieldPaths,
 } from '@tuplet/proto';
-import { noLimit, plainDefinition } from '../../src/core/partition/definitions/definition.ts';
+import { noLimit, plainDefinition } from '../../src/core/partition/grid/definition.ts';
 import type { SettleItem } from '../../src/node/router/request.ts';
 import type { Definition } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';

@@ -1,8 +1,9 @@
 /** The named readers of the shop, and their checker (semantics §12). */
+
 import { decodeTuple, encodeTemplate, eventTag, limits, type Value } from '@tuplet/proto';
 import type { PartitionId } from '../../src/base/ids.ts';
+import type { LoggedEventKind, SpaceEvent } from '../../src/core/partition/events/event-codec.ts';
 import { loggedEventKinds } from '../../src/core/partition/events/event-codec.ts';
-import type { LoggedEventKind, SpaceEvent } from '../../src/core/partition/events/event-log.ts';
 import type { Answer, Request } from '../../src/node/router/request.ts';
 import type { Prng } from '../../test/prng.ts';
 import { type Books, fieldsOf } from './books.ts';

@@ -1,6 +1,6 @@
 /** The space `shop` of a run: its rules and definitions, as the seed chooses them. */
 import { fieldPaths } from '@tuplet/proto';
-import { noLimit, plainDefinition } from '../../src/core/partition/definitions/definition.ts';
+import { noLimit, plainDefinition } from '../../src/core/partition/grid/definition.ts';
 import type { Definition } from '../../src/schema/gen/log.ts';
 import type { SpaceSettings } from '../../src/schema/gen/map.ts';
 import { Prng } from '../../test/prng.ts';

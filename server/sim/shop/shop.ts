@@ -2,9 +2,11 @@
  * Clients that mix stops, debouncing, shared limits, fair sharing, traces, copies and named
  * readers in one space, remove finished jobs and set clocks. They call the routers of random gateways, beside the other clients of a run.
  */
+
 import { encodeTemplate, encodeTuple, eventTag, type Value } from '@tuplet/proto';
 import { partitionOf, type TupleId } from '../../src/base/ids.ts';
-import { withoutMatches } from '../../src/core/partition/job-history/block-search.ts';
+import { described } from '../../src/core/partition/jobs/described.ts';
+import { withoutMatches } from '../../src/core/partition/jobs/history/block-search.ts';
 import type { PartitionHost } from '../../src/node/groups/partition-host.ts';
 import type { Answer, Request, SettleItem } from '../../src/node/router/request.ts';
 import type { Original } from '../../src/schema/gen/log.ts';
@@ -275,7 +277,7 @@ export class Shop {
       this.#recent
         .map((id) => tuples.rowOf(id))
         .filter((row) => row >= 0 && tuples.rows.state(row) === 'delayed')
-        .map((row) => led.state.described(row));
+        .map((row) => described(led.state, row));
     const before = delayed();
     record.fault('clock set');
     led.host.setClock(led.partition, byMs);

@@ -1,6 +1,7 @@
 /** Compares what workers have with the calls of their nodes and the committed events (protocol X1 to X3). */
+
 import { type Assignment, WorkRequest } from '@tuplet/proto/contract';
-import type { SpaceEvent } from '../../src/core/partition/events/event-log.ts';
+import type { SpaceEvent } from '../../src/core/partition/events/event-codec.ts';
 import type { Answer, Request, TakeRequest } from '../../src/node/router/request.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import type { WorkWatch } from '../gateway.ts';

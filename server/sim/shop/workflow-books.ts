@@ -1,6 +1,7 @@
 /** What the clients of the space `workflows` asked and got, and what the partitions committed. */
+
 import { decodeTuple, limits } from '@tuplet/proto';
-import type { SpaceEvent } from '../../src/core/partition/events/event-log.ts';
+import type { SpaceEvent } from '../../src/core/partition/events/event-codec.ts';
 import type { JobChange } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 

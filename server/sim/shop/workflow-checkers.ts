@@ -1,5 +1,7 @@
 /** The rules for the space `workflows`. They also count the paths that a run has reached. DESIGN.md lists them. */
+
 import { partitionOf, type SpaceId } from '../../src/base/ids.ts';
+import { described } from '../../src/core/partition/jobs/described.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import type { RunRecord } from '../run-record.ts';
@@ -52,7 +54,7 @@ export function checkWorkflows(atRest: AtRest): void {
   const left: StoredTuple[] = [];
   for (const state of atRest.states)
     for (let row = state.tuples.oldest(atRest.space); row >= 0; row = state.tuples.rows.next(row))
-      left.push(state.described(row));
+      left.push(described(state, row));
   const run = { ...atRest, left };
   checkMatches(run);
   checkWaiting(run);

@@ -1,10 +1,12 @@
 /** Semantics §4 against a real node: durability, linearizability, leases. */
+
 import { t as m, metaOf } from '@tuplet/client';
 import * as contract from '@tuplet/proto/contract';
 import { EventKind, Outcome, TupleState } from '@tuplet/proto/contract';
 import test from 'ava';
 import { HostWorld, operationOf } from '../../sim/host-world.ts';
 import type { PartitionId } from '../../src/base/ids.ts';
+import { SnapshotCut } from '../../src/core/partition/snapshot/snapshot.ts';
 import {
   away,
   Driver,
@@ -98,7 +100,7 @@ test('snapshots contain results and closed operations [4.14]', (t) => {
   d.giveBack(away, 2);
   const cancelled = d.cancel(b, op(away, 3));
   d.write('c');
-  const cut = d.state.beginSnapshot();
+  const cut = new SnapshotCut(d.state);
   const chunks: Uint8Array[] = [];
   for (let chunk = cut.next(64); chunk !== undefined; chunk = cut.next(64))
     chunks.push(chunk.slice());

@@ -10,7 +10,7 @@ import {
 } from '@tuplet/client';
 import { decodeTuple, decodeValue, limits, tagsOfRule, type Value } from '@tuplet/proto';
 import { togetherToJson, valueFromJson, valueToJson } from '@tuplet/tools/value-json';
-import { optionsOf } from '../../core/partition/definitions/definition.ts';
+import { optionsOf } from '../../core/partition/grid/definition.ts';
 import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';
 import { traceOf } from '../../edge/api/encode.ts';
 import type { NewTuple, Definition as StoredDefinition } from '../../schema/gen/log.ts';

@@ -11,7 +11,7 @@ import { present } from '../../base/assert.ts';
 import type { SpaceId, TupleId } from '../../base/ids.ts';
 import { decodeMessage } from '../../base/wire-fields.ts';
 import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';
-import { TupleReader } from '../../core/partition/tuples/tuple-reader.ts';
+import { TupleReader } from '../../core/partition/snapshot/tuple-reader.ts';
 import { lostRecord } from '../../node/groups/history-spiller.ts';
 import { unpackRecord } from '../../node/storage/file-store.ts';
 import type { OutboxMessage, SpaceDefinition } from '../../schema/gen/log.ts';

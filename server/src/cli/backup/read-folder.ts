@@ -11,6 +11,7 @@ import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import { mapGroup } from '../../core/cluster/placements.ts';
 import { removeTuple } from '../../core/partition/jobs/job-life.ts';
 import { PartitionState } from '../../core/partition/partition-state.ts';
+import { SnapshotCut } from '../../core/partition/snapshot/snapshot.ts';
 import {
   completeSplit,
   loadLastCopy,
@@ -230,7 +231,7 @@ function* chunksOf(
   level: number,
   signal: AbortSignal,
 ): Generator<Uint8Array> {
-  const cut = state.beginSnapshot(level);
+  const cut = new SnapshotCut(state, level);
   for (let chunk = cut.next(); chunk !== undefined; chunk = cut.next()) {
     signal.throwIfAborted();
     yield chunk;

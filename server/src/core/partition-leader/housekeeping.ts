@@ -1,7 +1,7 @@
 import type { TupleId } from '../../base/ids.ts';
 import { idleTimestampMs } from '../../base/limits.ts';
-import { batches } from './entry-size.ts';
-import type { LeaderContext } from './leader-context.ts';
+import { batches } from './context/entry-size.ts';
+import type { LeaderContext } from './context/leader-context.ts';
 
 /** Proposes the log entries that no call asks for, at most one of each kind at a time. */
 export class Housekeeping {

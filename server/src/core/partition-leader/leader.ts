@@ -24,30 +24,32 @@ import type {
 } from '../../schema/gen/coordination.ts';
 import type { Command } from '../../schema/gen/log.ts';
 import { earlierOf } from '../partition/apply.ts';
-import { holdsBack } from '../partition/definitions/definition.ts';
+import { holdsBack } from '../partition/grid/definition.ts';
 import type { Outcome } from '../partition/outcome.ts';
 import { isQuiet } from '../partition/splits/blockers.ts';
-import { noRow, type Row } from '../partition/tuples/rows.ts';
-import { type RowObserver, totalOf } from '../partition/tuples/tuple-store.ts';
-import { isDropped, spaceDropped } from './admission.ts';
-import { ClaimWatches } from './claim-watches.ts';
-import { beginWork, rowBytes } from './comparison-budget.ts';
-import { batches } from './entry-size.ts';
+import { noRow, type Row } from '../partition/store/rows.ts';
+import { type RowObserver, totalOf } from '../partition/store/tuple-store.ts';
+import { isDropped, spaceDropped } from './context/admission.ts';
+import { batches } from './context/entry-size.ts';
+import { LeaderContext } from './context/leader-context.ts';
+import type { LeaderOptions, Settle } from './context/ports.ts';
+import { ReaderCalls } from './events/named-reader-calls.ts';
+import { DefineCalls } from './grid/define-calls.ts';
 import { Housekeeping } from './housekeeping.ts';
-import { JoinedClaims } from './joined-claims.ts';
-import { LeaderContext } from './leader-context.ts';
+import { ClaimWatches } from './jobs/claim-watches.ts';
+import { HistoryLimits } from './jobs/history-limits.ts';
+import { JoinedClaims } from './jobs/joined-claims.ts';
+import { Sweeps } from './jobs/sweeps.ts';
+import { WaitingJobs } from './jobs/waiting-jobs.ts';
 import { Mutations } from './mutations.ts';
-import { ReaderCalls } from './named-reader-calls.ts';
-import { OutboxMessages } from './outbox-delivery.ts';
-import type { LeaderOptions, Settle } from './ports.ts';
-import type { Queue } from './queues/queue.ts';
-import { Reads } from './reads.ts';
-import { Admission, SessionHome } from './sessions.ts';
+import { beginWork, rowBytes } from './search/comparison-budget.ts';
+import type { Queue } from './search/queues/queue.ts';
+import { Admission, SessionHome } from './sessions/sessions.ts';
 import { dependsOnLayout, templateForOnePartition } from './splits/layout-checks.ts';
 import { planSplit } from './splits/plan-split.ts';
-import { Sweeps } from './sweeps.ts';
-import { Takes } from './takes.ts';
-import { WaitingJobs } from './waiting-jobs.ts';
+import { OutboxMessages } from './tuples/outbox-delivery.ts';
+import { Reads } from './tuples/reads.ts';
+import { Takes } from './tuples/takes.ts';
 
 /** Current numbers of a leader, for operators. */
 export interface LeaderStats {
@@ -81,6 +83,8 @@ export class Leader implements RowObserver {
   readonly #joined: JoinedClaims;
   readonly #claims: ClaimWatches;
   readonly #readers: ReaderCalls;
+  readonly #defines: DefineCalls;
+  readonly #historyLimits: HistoryLimits;
   readonly #sweeps: Sweeps;
   readonly #waitingJobs: WaitingJobs;
 
@@ -99,8 +103,12 @@ export class Leader implements RowObserver {
     this.#joined = new JoinedClaims(context);
     this.#claims = new ClaimWatches(context);
     this.#readers = new ReaderCalls(context, this.#takes, this.#outboxMessages);
+    this.#defines = new DefineCalls(context);
+    this.#historyLimits = new HistoryLimits(context);
     this.#sweeps = new Sweeps(context, this.#outboxMessages);
-    this.#waitingJobs = new WaitingJobs(context);
+    this.#waitingJobs = new WaitingJobs(context, (space, template) =>
+      this.#defines.keepWhole(space, template),
+    );
   }
 
   /** Call it first. From now on, the leader observes the tuples. */
@@ -120,8 +128,8 @@ export class Leader implements RowObserver {
 
   /** Handles a message from a router. */
   receive(from: RouterId, message: ToLeader): void {
-    this.#context.limitUpdates.refresh();
-    this.#context.defines.resume();
+    this.#historyLimits.refresh();
+    this.#defines.resume();
     this.#settle();
     const { newestChild } = this.#context.state.family;
     if (newestChild > (message.layout ?? 0) && dependsOnLayout(message))
@@ -274,8 +282,8 @@ export class Leader implements RowObserver {
    * Call it about every 100 ms, under load more often, and when `dueInMs` has passed. See `rests`.
    */
   tick(): void {
-    this.#context.limitUpdates.refresh();
-    this.#context.defines.resume();
+    this.#historyLimits.refresh();
+    this.#defines.resume();
     this.#takes.tick();
     this.#housekeeping.tick();
     this.#home.tick();
@@ -402,7 +410,7 @@ export class Leader implements RowObserver {
 
   #dispatch(from: RouterId, message: ToLeader): void {
     const whole = templateForOnePartition(message);
-    if (whole !== undefined) this.#context.defines.keepWhole(whole.space, whole.template);
+    if (whole !== undefined) this.#defines.keepWhole(whole.space, whole.template);
     switch (message.kind) {
       case 'take':
         this.#takes.take(from, message);
@@ -439,7 +447,7 @@ export class Leader implements RowObserver {
         else this.#reads.get(from, message);
         return;
       case 'definitions':
-        this.#context.defines.receive(from, message);
+        this.#defines.receive(from, message);
         return;
       case 'acknowledge':
         this.#acknowledge(from, message);

@@ -5,18 +5,19 @@
  * low watermark.
  */
 
-import { assert, present } from '../../base/assert.ts';
+import { assert, present, unreachable } from '../../base/assert.ts';
 import { idIn, type Sequence, type SessionId, type SpaceId } from '../../base/ids.ts';
 import type {
   CancelCommand,
-  ChangeJobsCommand,
   ClaimOptions,
+  Command,
   DropSpaceCommand,
   EndCommand,
   ExpireCommand,
   HandCommand,
-  JobSelection,
   KeyedCommand,
+  LeadCommand,
+  OpenSessionCommand,
   Operation,
   ReaderCommand,
   ReceiptCommand,
@@ -28,41 +29,129 @@ import type {
   WriteCommand,
 } from '../../schema/gen/log.ts';
 import type { Result, StoredTuple, WrittenTuple } from '../../schema/gen/results.ts';
-import { writeCopy } from './copies.ts';
-import { changeByKey, writeBlocker } from './definitions/keyed-changes.ts';
-import { writeVersion } from './jobs/debounce.ts';
-import { finite, handedTuple } from './jobs/described.ts';
+import { writeCopy } from './grid/copies.ts';
+import { applyDefine } from './grid/define.ts';
+import { crossesKeys, writeBlocker } from './grid/key-checks.ts';
+import { changeByKey } from './grid/put.ts';
+import { newContents } from './grid/replace.ts';
+import { cancelOrStop, changeJobs } from './jobs/cancel.ts';
+import { olderVersions, writeVersion } from './jobs/debounce.ts';
+import { handedTuple } from './jobs/described.ts';
 import {
   admitsTake,
   cancelJob,
-  canRevive,
   claimJob,
   confirmTake,
-  endOf,
   forgetTake,
+  giveBack,
   handleTimeout,
   handTuple,
+  keepOrigin,
   loseClaims,
   returnTuples,
-  reviveJob,
-  stopJob,
   unclaim,
-  writeTuple,
 } from './jobs/job-life.ts';
-import { settle, stepsRejection, tooMuchJoined } from './jobs/settle.ts';
+import { removeLost } from './jobs/lost-tuples.ts';
+import { sendMatches } from './jobs/waits.ts';
 import type { OperationOutcome, Outcome } from './outcome.ts';
-import type { PartitionState } from './partition-state.ts';
-import { newContents } from './replace.ts';
-import { type ChangeResult, handedBytes, resultBytes } from './sessions.ts';
+import { allPartitions, type ChangeResult, handedBytes, resultBytes } from './sessions/sessions.ts';
+import { setClock } from './set-clock.ts';
+import { deliver, settle, stepsRejection, tooMuchJoined } from './settle.ts';
 import { forward } from './splits/forward.ts';
-import { noRow, type Row, stateNumbers } from './tuples/rows.ts';
-import { newMatches } from './write-if-absent.ts';
+import { applySplit } from './splits/split.ts';
+import type { SplitParts } from './splits/split-parts.ts';
+import { noRow, type Row } from './store/rows.ts';
+import { endOf, finite, rewriteTuple, writeTuple } from './tuples/write.ts';
+import { newMatches } from './tuples/write-if-absent.ts';
 
 const noRows: readonly Row[] = [];
 
+/** All parts of a partition's state that commands change. */
+export interface PartitionParts extends SplitParts {
+  sessionCounter: number;
+  lostTuples: number;
+}
+
+/** Applies the command of an entry. */
+// biome-ignore lint/complexity/noExcessiveLinesPerFunction: one case for each command.
+export function applyCommand(state: PartitionParts, command: Command): Outcome {
+  switch (command.kind) {
+    case 'write':
+      return applyWrite(state, command);
+    case 'hand':
+      return applyHand(state, command);
+    case 'receipt':
+      return applyReceipt(state, command);
+    case 'replace':
+      return applyReplace(state, command);
+    case 'cancel':
+      return applyCancel(state, command);
+    case 'change-jobs':
+      return { kind: 'changed', tuples: changeJobs(state, command) };
+    case 'match': // A2
+      return { kind: sendMatches(state, command) ? 'done' : 'miss' };
+    case 'renew':
+      return applyRenew(state, command);
+    case 'unchanged':
+      return applyUnchanged(state, command);
+    case 'expire':
+      return applyExpire(state, command);
+    case 'open-session':
+      return openSession(state, command);
+    case 'touch': // S1
+      return { kind: 'session', open: state.sessions.touch(command.session, command.partition) };
+    case 'know': // S1
+      return { kind: 'session', open: state.sessions.know(command.session) };
+    case 'end':
+      return applyEnd(state, command);
+    case 'settle':
+      return applySettle(state, command);
+    case 'deliver': // D1
+      deliver(state, command);
+      return { kind: 'done' };
+    case 'delivered': // D1
+      state.outbox.delivered(command.to, command.number);
+      return { kind: 'done' };
+    case 'give-back':
+      giveBack(state);
+      return { kind: 'done' };
+    case 'forget-session':
+      state.sessions.forget(command.session);
+      return { kind: 'done' };
+    case 'drop-space':
+      return applyDropSpace(state, command);
+    case 'define':
+      return state.dropped.has(command.space) ? { kind: 'miss' } : applyDefine(state, command);
+    case 'keyed':
+      return applyKeyed(state, command);
+    case 'split':
+      return { kind: applySplit(state, command) ? 'done' : 'miss' };
+    case 'reader':
+      return applyReader(state, command);
+    case 'keep-done':
+      state.finished.set(command);
+      return { kind: 'done' };
+    case 'set-clock':
+      setClock(state, command.toMs);
+      return { kind: 'done' };
+    case 'remove-done':
+      return { kind: state.finished.remove(command) ? 'done' : 'miss' };
+    case 'forget-requests':
+      state.requests.forgetOldest(command.request);
+      return { kind: 'done' };
+    case 'accept-loss':
+      state.lostTuples = 0;
+      return { kind: 'done' };
+    case 'lead':
+      return applyLead(state, command);
+    default:
+      return unreachable(command);
+  }
+}
+
 /** E2 `WRITE`. */
-export function applyWrite(state: PartitionState, command: WriteCommand): Outcome {
-  const { operation, space } = command;
+function applyWrite(state: PartitionParts, command: WriteCommand): Outcome {
+  const { operation, space, debounce } = command;
   const early = begin(state, operation);
   if (early !== undefined) return early;
   if (state.dropped.has(space)) return { kind: 'miss' };
@@ -72,22 +161,26 @@ export function applyWrite(state: PartitionState, command: WriteCommand): Outcom
     if (found.length > 0)
       return finish(state, command, { kind: 'unchanged', rejection: undefined });
   }
-  const blocker = writeBlocker(state, space, command.tuples, command.debounce?.others.template);
+  const blocker = writeBlocker(state, space, command.tuples, debounce?.others.template);
   if (blocker !== undefined && 'busy' in blocker) return { kind: 'miss', ...blocker };
   if (blocker !== undefined)
     return finish(state, command, { kind: 'unchanged', rejection: blocker });
   const tuples: WrittenTuple[] = [];
   for (const tuple of command.tuples) {
-    let written: ReturnType<typeof writeVersion>;
-    if (command.debounce && tuples.length === 0)
-      written = writeVersion(state, space, tuple, command.debounce);
-    else if (tuple.original) written = writeCopy(state, space, tuple, tuple.original);
-    else written = writeTuple(state, space, tuple);
-    // Only the first tuple replaces others, so nothing has changed.
-    if (written === undefined) return { kind: 'miss' };
-    if ('reason' in written)
-      return finish(state, command, { kind: 'unchanged', rejection: written });
-    tuples.push(written);
+    if (debounce !== undefined && tuples.length === 0) {
+      // Only the first tuple replaces others, so nothing has changed yet.
+      const older = olderVersions(state, space, debounce);
+      if (older === undefined) return { kind: 'miss' };
+      const rejection = crossesKeys(state, space, tuple.bytes, older);
+      if (rejection !== undefined) return finish(state, command, { kind: 'unchanged', rejection });
+      tuples.push(writeVersion(state, space, tuple, debounce, older));
+    } else if (tuple.original !== undefined)
+      tuples.push(writeCopy(state, space, tuple, tuple.original));
+    else {
+      const written = writeTuple(state, space, tuple);
+      keepOrigin(state, written.id, tuple);
+      tuples.push(written);
+    }
   }
   const outcome = finish(state, command, { kind: 'written', tuples });
   if (command.handOvers.length === 0) return outcome;
@@ -101,7 +194,7 @@ export function applyWrite(state: PartitionState, command: WriteCommand): Outcom
 }
 
 /** K2: puts or deletes the tuple with a unique key. */
-export function applyKeyed(state: PartitionState, { operation, change }: KeyedCommand): Outcome {
+function applyKeyed(state: PartitionParts, { operation, change }: KeyedCommand): Outcome {
   const early = begin(state, operation);
   if (early !== undefined) return early;
   if (state.dropped.has(change.space)) return { kind: 'miss' };
@@ -111,7 +204,7 @@ export function applyKeyed(state: PartitionState, { operation, change }: KeyedCo
 }
 
 /** E1 `ACCEPT`, E1 `HAND`: hands over all tuples or none. */
-export function applyHand(state: PartitionState, command: HandCommand): Outcome {
+function applyHand(state: PartitionParts, command: HandCommand): Outcome {
   const { operation } = command;
   const early = begin(state, operation);
   if (early !== undefined) return early;
@@ -133,7 +226,7 @@ export function applyHand(state: PartitionState, command: HandCommand): Outcome 
  * E3 `RECEIPT`. Applies the receipts before it raises the low watermark. Otherwise a message that
  * confirms a tuple and also closes its operation would return the tuple to the space.
  */
-export function applyReceipt(state: PartitionState, command: ReceiptCommand): Outcome {
+function applyReceipt(state: PartitionParts, command: ReceiptCommand): Outcome {
   const { tuples, sessions } = state;
   for (const { sequence, tuple } of command.receipts) {
     const row = tuples.rowOf(tuple);
@@ -149,7 +242,7 @@ export function applyReceipt(state: PartitionState, command: ReceiptCommand): Ou
 }
 
 /** Replaces or increments a tuple. See `newContents`. */
-export function applyReplace(state: PartitionState, command: ReplaceCommand): Outcome {
+function applyReplace(state: PartitionParts, command: ReplaceCommand): Outcome {
   const { operation, change } = command;
   const early = begin(state, operation);
   if (early !== undefined) return early;
@@ -158,13 +251,12 @@ export function applyReplace(state: PartitionState, command: ReplaceCommand): Ou
   const row = tuples.rowOf(command.tuple);
   const contents = newContents(state, row, change);
   if (contents === undefined) return { kind: 'miss' };
-  if ('reason' in contents)
+  if ('cause' in contents)
     return finish(state, changed, { kind: 'unchanged', rejection: contents });
   const { bytes, leaseMs } = contents;
-  const old = tuples.kept(row);
   const isClaimed = tuples.rows.isClaimed(row);
   // The revision of a claimed tuple identifies the claim.
-  const revision = isClaimed ? old.revision : state.appliedIndex;
+  const revision = isClaimed ? tuples.rows.revision(row) : state.appliedIndex;
   if (isClaimed) {
     // Count the tuple as received, so that the session's size does not depend on the new content.
     forgetTake(state, row);
@@ -172,64 +264,19 @@ export function applyReplace(state: PartitionState, command: ReplaceCommand): Ou
   }
   const leaseEndMs =
     leaseMs === undefined ? tuples.rows.leaseEndMs(row) : endOf(timestampMs, leaseMs);
-  tuples.replace(row, { revision, bytes, leaseEndMs });
-  state.eventLog.add('replaced', state, row, old);
+  const old = rewriteTuple(state, row, { revision, bytes, leaseEndMs });
   return finish(state, changed, { kind: 'replaced', old, new: tuples.kept(row) });
 }
 
-/**
- * Removes a tuple, unless a client has taken it. A claimed tuple needs a reason, and a joined claim
- * must not end alone (J1). Or stops its job.
- */
-export function applyCancel(state: PartitionState, command: CancelCommand): Outcome {
+function applyCancel(state: PartitionParts, command: CancelCommand): Outcome {
   const early = begin(state, command.operation);
-  if (early !== undefined) return early;
-  const row = state.tuples.rowOf(command.tuple);
-  const { rows } = state.tuples;
-  const exists =
-    row !== noRow && rows.space(row) === command.space && rows.leaseEndMs(row) > state.timestampMs;
-  if (command.stop !== undefined) {
-    if (exists) stopJob(state, row, command.stop);
-    return finish(state, command, { kind: 'cancelled', found: exists });
-  }
-  const found =
-    exists && canCancel(state, row) && (command.reason !== undefined || !rows.isClaimed(row));
-  if (found) cancelJob(state, row, command.reason ?? '');
-  return finish(state, command, { kind: 'cancelled', found });
-}
-
-function canCancel({ tuples, jobs }: PartitionState, row: Row): boolean {
-  return tuples.rows.state(row) !== 'handed' && !jobs.joined.has(row);
-}
-
-/** Whether a tuple exists, and has the space and one of the states of a selection. */
-export function isSelectable(state: PartitionState, row: Row, selection: JobSelection): boolean {
-  const { rows } = state.tuples;
-  if (row === noRow || rows.space(row) !== selection.space) return false;
-  const hasState = (selection.states & (1 << stateNumbers[rows.state(row)])) !== 0;
-  return hasState && (rows.isHeld(row) || rows.leaseEndMs(row) > state.timestampMs);
-}
-
-/** B1: cancels, stops or retries jobs. Each is compared again, because it can have changed meanwhile. */
-export function applyChangeJobs(state: PartitionState, command: ChangeJobsCommand): Outcome {
-  const { selection, change } = command;
-  const tuples = command.tuples.filter((id) => {
-    const row = state.tuples.rowOf(id);
-    if (!isSelectable(state, row, selection) || !state.tuples.matches(row, selection.template))
-      return false;
-    if (change.kind === 'stop') stopJob(state, row, change.reason);
-    else if (change.kind === 'retry' && canRevive(state, row))
-      reviveJob(state, row, change.retryMs);
-    else if (change.kind === 'cancel' && canCancel(state, row))
-      cancelJob(state, row, change.reason);
-    else return false;
-    return true;
-  });
-  return { kind: 'changed', tuples };
+  return (
+    early ?? finish(state, command, { kind: 'cancelled', found: cancelOrStop(state, command) })
+  );
 }
 
 /** Renews the lease of a tuple in any state. An expired lease cannot be renewed. */
-export function applyRenew(state: PartitionState, command: RenewCommand): Outcome {
+function applyRenew(state: PartitionParts, command: RenewCommand): Outcome {
   const early = begin(state, command.operation);
   if (early !== undefined) return early;
   const row = state.tuples.rowOf(command.tuple);
@@ -242,7 +289,7 @@ export function applyRenew(state: PartitionState, command: RenewCommand): Outcom
 }
 
 /** E6 `SETTLE`. */
-export function applySettle(state: PartitionState, command: SettleCommand): Outcome {
+function applySettle(state: PartitionParts, command: SettleCommand): Outcome {
   const early = begin(state, command.operation);
   if (early !== undefined) return early;
   if (state.dropped.has(command.space)) return { kind: 'miss' };
@@ -252,7 +299,7 @@ export function applySettle(state: PartitionState, command: SettleCommand): Outc
 }
 
 /** Creates or removes a named reader, or turns its oldest events into tuples (R1). */
-export function applyReader(state: PartitionState, command: ReaderCommand): Outcome {
+function applyReader(state: PartitionParts, command: ReaderCommand): Outcome {
   const { space, change } = command;
   if (state.dropped.has(space)) return { kind: 'done' };
   if (change?.kind === 'advance' && change.written !== undefined) {
@@ -270,7 +317,7 @@ export function applyReader(state: PartitionState, command: ReaderCommand): Outc
 }
 
 /** Changes nothing, but stores the answer, so that a repeated message gets the same one. */
-export function applyUnchanged(state: PartitionState, command: UnchangedCommand): Outcome {
+function applyUnchanged(state: PartitionParts, command: UnchangedCommand): Outcome {
   const { operation, rejection } = command;
   const earlier = begin(state, operation);
   if (earlier !== undefined) return earlier;
@@ -281,7 +328,7 @@ export function applyUnchanged(state: PartitionState, command: UnchangedCommand)
  * E5 `EXPIRE`: removes expired tuples, makes delayed tuples ready, and ends claims that have timed
  * out. Skips all other tuples.
  */
-export function applyExpire(state: PartitionState, command: ExpireCommand): Outcome {
+function applyExpire(state: PartitionParts, command: ExpireCommand): Outcome {
   const { rows } = state.tuples;
   for (const id of command.tuples) {
     const row = state.tuples.rowOf(id);
@@ -298,7 +345,7 @@ export function applyExpire(state: PartitionState, command: ExpireCommand): Outc
  * Tuples that were handed over stay until their receipt, because a client has them. If they are
  * returned instead, they are removed. Claims end, because no worker can settle them any more.
  */
-export function applyDropSpace(state: PartitionState, command: DropSpaceCommand): Outcome {
+function applyDropSpace(state: PartitionParts, command: DropSpaceCommand): Outcome {
   const { tuples, limits } = state;
   state.dropped.add(command.space);
   state.definitions.drop(command.space);
@@ -323,7 +370,7 @@ export function applyDropSpace(state: PartitionState, command: DropSpaceCommand)
 }
 
 /** The ready tuples of a space, then all others that were not handed over. */
-function* droppedRows(state: PartitionState, space: SpaceId): Generator<Row> {
+function* droppedRows(state: PartitionParts, space: SpaceId): Generator<Row> {
   const { rows } = state.tuples;
   const list = state.tuples.list(space);
   if (list === undefined) return;
@@ -334,7 +381,10 @@ function* droppedRows(state: PartitionState, space: SpaceId): Generator<Row> {
 }
 
 /** Adds the content of a large tuple that was changed, if the tuple still has this revision. */
-function withContent({ tuples }: PartitionState, result: Result | undefined): Result | undefined {
+function withContent(
+  { tuples }: Pick<PartitionParts, 'tuples'>,
+  result: Result | undefined,
+): Result | undefined {
   if (result?.kind !== 'replaced' || result.new.bytes.length > 0) return result;
   const row = tuples.rowOf(result.new.id);
   if (row === noRow || tuples.rows.revision(row) !== result.new.revision) return result;
@@ -345,7 +395,7 @@ function withContent({ tuples }: PartitionState, result: Result | undefined): Re
  * E4: ends a session. Returns its unconfirmed tuples to the space, and then the tuples that it has
  * claimed.
  */
-export function applyEnd(state: PartitionState, { session }: EndCommand): Outcome {
+function applyEnd(state: PartitionParts, { session }: EndCommand): Outcome {
   let held = state.sessions.end(session, state.timestampMs);
   if (state.jobs.count > 0) {
     const { rows } = state.tuples;
@@ -361,7 +411,7 @@ export function applyEnd(state: PartitionState, { session }: EndCommand): Outcom
  * watermark and never confirmed.
  */
 function raiseLowWatermark(
-  state: PartitionState,
+  state: PartitionParts,
   session: SessionId,
   lowWatermark: Sequence,
 ): void {
@@ -370,7 +420,7 @@ function raiseLowWatermark(
 }
 
 /** If such a tuple is claimed, its worker never got it, so this does not count as a failure. */
-function returnUnreceived(state: PartitionState, held: readonly (readonly Row[])[]): void {
+function returnUnreceived(state: PartitionParts, held: readonly (readonly Row[])[]): void {
   if (state.jobs.count > 0) for (const rows of held) for (const row of rows) unclaim(state, row);
   returnTuples(state, held);
 }
@@ -381,7 +431,7 @@ function returnUnreceived(state: PartitionState, held: readonly (readonly Row[])
  * limited time.
  */
 export function earlierOf(
-  state: PartitionState,
+  state: PartitionParts,
   operation: Operation,
 ): OperationOutcome | undefined {
   if (operation.kind === 'request') {
@@ -406,7 +456,7 @@ export function earlierOf(
  * effect.
  */
 function begin(
-  state: PartitionState,
+  state: PartitionParts,
   operation: Operation | undefined,
 ): OperationOutcome | undefined {
   if (operation === undefined) return undefined;
@@ -419,7 +469,7 @@ function begin(
 
 /** Stores the result of a change and returns it. */
 function finish(
-  state: PartitionState,
+  state: PartitionParts,
   { operation, space }: Pick<UnchangedCommand, 'operation' | 'space'>,
   result: ChangeResult,
 ): OperationOutcome & { readonly kind: 'result' } {
@@ -433,7 +483,7 @@ function finish(
 }
 
 function handOver(
-  state: PartitionState,
+  state: PartitionParts,
   operation: SessionOperation,
   rows: Row[],
   options: ClaimOptions | undefined,
@@ -451,8 +501,23 @@ function handOver(
   return { kind: 'handed', tuples: handed };
 }
 
+function applyLead(state: PartitionParts, { lost }: LeadCommand): Outcome {
+  state.requests.ledSinceMs = state.timestampMs;
+  state.preparation = undefined;
+  state.lostTuples += removeLost(state, lost?.tuples ?? []);
+  return { kind: 'done' };
+}
+
+function openSession(state: PartitionParts, command: OpenSessionCommand): Outcome {
+  const id = nextSession(state);
+  const { leaseMs, name, owner, partitions } = command;
+  const touched = allPartitions(partitions);
+  state.sessions.open({ id, leaseMs, name, owner, state: 'open', touched });
+  return { kind: 'session-opened', session: id, leaseMs };
+}
+
 /** The id of the next session. */
-export function nextSession(state: PartitionState): SessionId {
+function nextSession(state: PartitionParts): SessionId {
   state.sessionCounter += 1;
   return idIn(state.partition, state.sessionCounter) as SessionId;
 }

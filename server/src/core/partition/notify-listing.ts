@@ -1,11 +1,13 @@
 /** Reads what a notify stream sends next: events, or present tuples (semantics 8.11). */
+
 import { matching } from '@tuplet/proto';
 import { notifyMessageBytes } from '../../base/limits.ts';
 import type { EventsOutcome, Listing, TupleSlice } from '../../schema/gen/coordination.ts';
 import type { EventPlace, StoredTuple } from '../../schema/gen/results.ts';
 import { placeOf } from './events/event-codec.ts';
+import { answerBytes, described } from './jobs/described.ts';
 import type { PartitionState } from './partition-state.ts';
-import { noRow, type Row } from './tuples/rows.ts';
+import { noRow, type Row } from './store/rows.ts';
 
 /** How many tuples are compared for one slice. This takes less than 1 ms. */
 const rowsMax = 1_000;
@@ -71,8 +73,8 @@ function sliceOf(
       return { kind, revision, tuples, last };
     last = state.tuples.idOf(row);
     if (isWanted(state, listing, row)) {
-      bytes += state.answerBytes(row);
-      tuples.push(state.described(row));
+      bytes += answerBytes(state, row);
+      tuples.push(described(state, row));
     }
     row = state.tuples.rows.next(row);
   }

@@ -4,7 +4,7 @@
 
 import type { SessionId, TupleId } from '../../base/ids.ts';
 import type { Rejection, Result } from '../../schema/gen/results.ts';
-import type { Conflict } from './definitions/define.ts';
+import type { DefineOutcome } from './grid/define.ts';
 
 /** The outcome of an operation: its result, new or stored, or why it was rejected. */
 export type OperationOutcome =
@@ -26,10 +26,7 @@ export type Outcome =
    * must decide again, and first wait if a client has the tuple `busy`.
    */
   | { readonly kind: 'miss'; readonly busy?: TupleId }
-  /** K1: how far this replica has got with the index of a new unique key. */
-  | { readonly kind: 'prepared'; readonly isComplete: boolean }
-  /** K1: a tuple contradicts the key. Replicas can find different ones. */
-  | { readonly kind: 'conflict'; readonly conflict: Conflict }
+  | DefineOutcome
   | { readonly kind: 'received' }
   /** The jobs that were cancelled, stopped or retried. */
   | { readonly kind: 'changed'; readonly tuples: readonly TupleId[] }

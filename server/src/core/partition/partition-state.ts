@@ -4,64 +4,33 @@
  * data structures.
  */
 
-import { assert, unreachable } from '../../base/assert.ts';
+import { assert } from '../../base/assert.ts';
 import type { LogIndex, PartitionId, SpaceId, TimestampMs, TupleId } from '../../base/ids.ts';
 import { limits, type StateLimits } from '../../base/limits.ts';
-import type {
-  ClaimKey,
-  Command,
-  Entry,
-  LeadCommand,
-  OpenSessionCommand,
-} from '../../schema/gen/log.ts';
+import type { Entry } from '../../schema/gen/log.ts';
 import type { Split } from '../../schema/gen/map.ts';
-import type { StoredTuple } from '../../schema/gen/results.ts';
 import { levels } from '../../schema/levels.ts';
-import {
-  applyCancel,
-  applyChangeJobs,
-  applyDropSpace,
-  applyEnd,
-  applyExpire,
-  applyHand,
-  applyKeyed,
-  applyReader,
-  applyReceipt,
-  applyRenew,
-  applyReplace,
-  applySettle,
-  applyUnchanged,
-  applyWrite,
-  nextSession,
-} from './apply.ts';
-import { applyDefine, type Preparation } from './definitions/define.ts';
-import { Definitions } from './definitions/definitions.ts';
-import { DroppedIds } from './dropped-space-ids.ts';
+import type { PartitionParts } from './apply.ts';
+import { applyCommand } from './apply.ts';
 import { EventLog } from './events/event-log.ts';
 import { NamedReaders } from './events/named-readers.ts';
-import { PartitionFiles, type ReadRecord } from './file-references.ts';
-import { FinishedJobs } from './job-history/finished-jobs.ts';
-import { described, detailBytes } from './jobs/described.ts';
-import { giveBack } from './jobs/job-life.ts';
+import type { Preparation } from './grid/define.ts';
+import { Definitions } from './grid/definitions.ts';
+import { FinishedJobs } from './jobs/history/finished-jobs.ts';
 import { JobTable } from './jobs/job-table.ts';
-import { deliver } from './jobs/settle.ts';
 import { WaitTable } from './jobs/wait-table.ts';
-import { sendMatches } from './jobs/waits.ts';
-import { removeLost } from './lost-tuples.ts';
-import { Outbox } from './outbox.ts';
 import type { Outcome } from './outcome.ts';
-import { Returns } from './redelivery.ts';
-import { RequestResults } from './request-results.ts';
-import { contentsForgetMs, forgetOldContents } from './result-contents.ts';
-import { allPartitions, handedBytes, Sessions } from './sessions.ts';
-import { setClock } from './set-clock.ts';
-import { SnapshotCut } from './snapshot/snapshot.ts';
-import { stateHashOf } from './snapshot/state-hash.ts';
-import type { Division } from './splits/division.ts';
+import { Returns } from './sessions/redelivery.ts';
+import { RequestResults } from './sessions/request-results.ts';
+import { contentsForgetMs, forgetOldContents } from './sessions/result-contents.ts';
+import { handedBytes, Sessions } from './sessions/sessions.ts';
 import { Family } from './splits/family.ts';
-import { applySplit } from './splits/split.ts';
-import { noRow, type Row } from './tuples/rows.ts';
-import { TupleStore, type TupleUse } from './tuples/tuple-store.ts';
+import type { Division } from './splits/split-parts.ts';
+import { PartitionFiles, type ReadRecord } from './store/file-references.ts';
+import { noRow, type Row } from './store/rows.ts';
+import { TupleStore, type TupleUse } from './store/tuple-store.ts';
+import { DroppedIds } from './tuples/dropped-space-ids.ts';
+import { Outbox } from './tuples/outbox.ts';
 
 /**
  * How many of a space's first ready tuples are checked to find out how long the oldest has been
@@ -73,12 +42,10 @@ const readyPollMax = 16;
  * three bytes.
  */
 const snapshotHeadBytes = 10 * 1_024;
-/** Maximum size of a tuple in an answer without its fields and its job, in bytes. */
-const answerEnvelopeBytes = 96;
 /** Approximate overhead of each tuple in a snapshot, in bytes. */
 const snapshotItemBytes = 32;
 
-interface SpaceOptions {
+interface PartitionOptions {
   readonly partition: PartitionId;
   /** See `Family.splits`. */
   readonly splits?: readonly Split[] | undefined;
@@ -93,7 +60,7 @@ interface SpaceOptions {
  * each committed entry, in order. All other code only reads. Row numbers are valid until the next
  * `apply`. Views of bytes are valid until the next `apply` or compaction.
  */
-export class PartitionState {
+export class PartitionState implements PartitionParts {
   readonly partition: PartitionId;
   /** Limits of the state and its leader. */
   readonly limits: StateLimits;
@@ -144,11 +111,11 @@ export class PartitionState {
   splitAttempt = 0;
   /** Set from the entry of a split until `divide` is complete. Nothing else must use the state meanwhile. */
   division: Division | undefined;
-  readonly #options: SpaceOptions;
+  readonly #options: PartitionOptions;
 
-  constructor(options: SpaceOptions) {
-    const { partition, splits, limits: changed, read } = options;
+  constructor(options: PartitionOptions) {
     this.#options = options;
+    const { partition, splits, limits: changed, read } = options;
     this.partition = partition;
     this.family = new Family(partition, splits);
     this.limits = { ...limits, ...changed };
@@ -199,19 +166,6 @@ export class PartitionState {
   pass(index: LogIndex): void {
     assert(index === this.appliedIndex + 1, 'entries must be applied in order, each only once');
     this.appliedIndex = index;
-  }
-
-  /** A tuple with a copy of its bytes, and with its claim, delay and failures. */
-  described(row: Row): StoredTuple {
-    return described(this, row);
-  }
-
-  /** Maximum size of a row's tuple in an answer, in bytes. */
-  answerBytes(row: Row): number {
-    const { failures, steps, wait, ending, origin } = this.jobs.of(row);
-    const { reasons } = failures;
-    const details = detailBytes({ reasons, steps, wait, stopReason: ending?.reason }, origin.trace);
-    return answerEnvelopeBytes + this.tuples.rows.size(row) + details;
   }
 
   /**
@@ -272,19 +226,6 @@ export class PartitionState {
     for (const { id } of this.sessions.allKnown()) yield* this.sessions.handedTo(id);
   }
 
-  /** Whether a claim has not ended yet. */
-  isClaimed({ tuple, revision }: ClaimKey): boolean {
-    const { rows } = this.tuples;
-    const row = this.tuples.rowOf(tuple);
-    return row !== noRow && rows.isClaimed(row) && rows.revision(row) === revision;
-  }
-
-  /** Whether a job still waits in the wait that gave it this revision. */
-  isWaiting({ tuple, revision }: ClaimKey): boolean {
-    const row = this.tuples.rowOf(tuple);
-    return this.jobs.of(row).wait !== undefined && this.tuples.rows.revision(row) === revision;
-  }
-
   /** Memory used, in bytes. `tuples` includes their columns and index. */
   get heldBytes(): {
     readonly tuples: number;
@@ -335,22 +276,6 @@ export class PartitionState {
     return snapshotHeadBytes + parts + this.waits.bytes + items;
   }
 
-  /**
-   * Starts a snapshot of the current state. `apply` can continue. Only one snapshot can be written
-   * at a time. The state has no reference to it, so that its memory is freed when it is complete.
-   */
-  beginSnapshot(level?: number): SnapshotCut {
-    return new SnapshotCut(this, level);
-  }
-
-  /**
-   * Returns a hash that is equal for equal states, even if their memory differs. Reads the whole
-   * state.
-   */
-  stateHash(): bigint {
-    return stateHashOf(this);
-  }
-
   /** Checks the whole state. Expensive, for tests and the simulator. */
   verify(): void {
     const { tuples, sessions, requests, eventLog, timestampMs, dropped, returns } = this;
@@ -386,95 +311,4 @@ export class PartitionState {
       'a handed-over tuple must belong to an operation or be returning',
     );
   }
-}
-
-// biome-ignore lint/complexity/noExcessiveLinesPerFunction: one case for each command.
-function applyCommand(state: PartitionState, command: Command): Outcome {
-  switch (command.kind) {
-    case 'write':
-      return applyWrite(state, command);
-    case 'hand':
-      return applyHand(state, command);
-    case 'receipt':
-      return applyReceipt(state, command);
-    case 'replace':
-      return applyReplace(state, command);
-    case 'cancel':
-      return applyCancel(state, command);
-    case 'change-jobs':
-      return applyChangeJobs(state, command);
-    case 'match': // A2
-      return { kind: sendMatches(state, command) ? 'done' : 'miss' };
-    case 'renew':
-      return applyRenew(state, command);
-    case 'unchanged':
-      return applyUnchanged(state, command);
-    case 'expire':
-      return applyExpire(state, command);
-    case 'open-session':
-      return openSession(state, command);
-    case 'touch': // S1
-      return { kind: 'session', open: state.sessions.touch(command.session, command.partition) };
-    case 'know': // S1
-      return { kind: 'session', open: state.sessions.know(command.session) };
-    case 'end':
-      return applyEnd(state, command);
-    case 'settle':
-      return applySettle(state, command);
-    case 'deliver': // D1
-      deliver(state, command);
-      return { kind: 'done' };
-    case 'delivered': // D1
-      state.outbox.delivered(command.to, command.number);
-      return { kind: 'done' };
-    case 'give-back':
-      giveBack(state);
-      return { kind: 'done' };
-    case 'forget-session':
-      state.sessions.forget(command.session);
-      return { kind: 'done' };
-    case 'drop-space':
-      return applyDropSpace(state, command);
-    case 'define':
-      return applyDefine(state, command);
-    case 'keyed':
-      return applyKeyed(state, command);
-    case 'split':
-      return applySplit(state, command);
-    case 'reader':
-      return applyReader(state, command);
-    case 'keep-done':
-      state.finished.set(command);
-      return { kind: 'done' };
-    case 'set-clock':
-      setClock(state, command.toMs);
-      return { kind: 'done' };
-    case 'remove-done':
-      return { kind: state.finished.remove(command) ? 'done' : 'miss' };
-    case 'forget-requests':
-      state.requests.forgetOldest(command.request);
-      return { kind: 'done' };
-    case 'accept-loss':
-      state.lostTuples = 0;
-      return { kind: 'done' };
-    case 'lead':
-      return applyLead(state, command);
-    default:
-      return unreachable(command);
-  }
-}
-
-function applyLead(state: PartitionState, { lost }: LeadCommand): Outcome {
-  state.requests.ledSinceMs = state.timestampMs;
-  state.preparation = undefined;
-  removeLost(state, lost?.tuples ?? []);
-  return { kind: 'done' };
-}
-
-function openSession(state: PartitionState, command: OpenSessionCommand): Outcome {
-  const id = nextSession(state);
-  const { leaseMs, name, owner, partitions } = command;
-  const touched = allPartitions(partitions);
-  state.sessions.open({ id, leaseMs, name, owner, state: 'open', touched });
-  return { kind: 'session-opened', session: id, leaseMs };
 }

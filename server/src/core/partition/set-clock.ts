@@ -1,12 +1,18 @@
 /** Sets the clock of a partition, without ending or prolonging its timers (semantics 4.33). */
+
 import type { TimestampMs } from '../../base/ids.ts';
 import { outageMsMax } from '../../base/limits.ts';
-import { deadlineOf, endOf } from './jobs/job-life.ts';
-import type { PartitionState } from './partition-state.ts';
-import type { Row } from './tuples/rows.ts';
+import type { GridParts } from './grid/definitions.ts';
+import { deadlineOf } from './jobs/job-life.ts';
+import type { SplitParts } from './splits/split-parts.ts';
+import type { Row } from './store/rows.ts';
+import { endOf } from './tuples/write.ts';
 
 /** Sets the clock forward or back to `nowMs`. Reads all rows, but is rarely needed. */
-export function setClock(state: PartitionState, nowMs: TimestampMs): void {
+export function setClock(
+  state: GridParts & Pick<SplitParts, 'requests' | 'timestampMs'>,
+  nowMs: TimestampMs,
+): void {
   const { tuples, timestampMs: oldMs } = state;
   const { rows } = tuples;
   const byMs = nowMs - oldMs;
@@ -33,7 +39,10 @@ export function setClock(state: PartitionState, nowMs: TimestampMs): void {
   state.timestampMs = nowMs;
 }
 
-function hasFirstDelay({ tuples: { rows }, jobs }: PartitionState, row: Row): boolean {
+function hasFirstDelay(
+  { tuples: { rows }, jobs }: Pick<GridParts, 'tuples' | 'jobs'>,
+  row: Row,
+): boolean {
   const isNew = rows.deliveries(row) === 0 && jobs.of(row).ending === undefined;
   return isNew && rows.state(row) === 'delayed';
 }

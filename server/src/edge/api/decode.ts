@@ -37,9 +37,11 @@ import {
   sessionLeaseMsMax,
 } from '../../base/limits.ts';
 import { loggedEventKinds } from '../../core/partition/events/event-codec.ts';
-import { reasonsMax, replacedReason, timeMsMax } from '../../core/partition/jobs/job-life.ts';
+import { reasonsMax } from '../../core/partition/jobs/job-life.ts';
+import { jobReasons } from '../../core/partition/jobs/reasons.ts';
 import { roomBytes, stepsProblem } from '../../core/partition/jobs/steps.ts';
-import { failuresCounted } from '../../core/partition/tuples/rows.ts';
+import { failuresCounted } from '../../core/partition/store/rows.ts';
+import { timeMsMax } from '../../core/partition/tuples/write.ts';
 import { electionTicks } from '../../core/raft/options.ts';
 import type {
   ClaimRequest,
@@ -56,6 +58,7 @@ import { shortened } from '../../node/router/request.ts';
 import { textLengthMax } from '../../node/schedules/schedule.ts';
 import type { ClaimKey, JobChange, Original, Step } from '../../schema/gen/log.ts';
 import { namesTupleState } from '../../schema/gen/results.ts';
+import { describeRejection } from '../../schema/rejections.ts';
 import { definitionOf, fieldPathOf, orderOf, positionOf } from './definition-codec.ts';
 import {
   checkCount,
@@ -476,7 +479,7 @@ function copyOf(
   const due = job?.wait?.template ? null : (job?.due ?? null);
   const isHeld = state === TupleState.CLAIMED || state === TupleState.HANDED;
   // A copy is not claimed, so it would run beside the newer version.
-  const replaced = job?.replaced ? replacedReason : undefined;
+  const replaced = job?.replaced ? jobReasons.replaced : undefined;
   const original: Original = {
     id: stored.originalId || stored.tupleId,
     writtenAtMs: instantMs(writtenAt, `${field}.written_at`),
@@ -518,7 +521,8 @@ function copiedSteps(job: contract.Job, tupleBytes: number, field: string): read
     return { kind: 'step', name: stepNameOf(name, path), result: undefined, isOpen: true };
   });
   const steps = [...finished, ...begun];
-  const problem = stepsProblem(steps);
+  const rejection = stepsProblem(steps);
+  const problem = rejection && describeRejection(rejection);
   if (problem !== undefined) reject(problem.reason, `${field}.steps`, problem.message);
   if (steps.some(({ tuples }) => tuples) && roomBytes(tupleBytes, steps) < 0) {
     const message = `with the tuples of its steps, a job can have ${limits.tupleBytesMax} bytes`;

@@ -18,7 +18,7 @@ import {
 } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
 import { routingRulesMax, sortKeyBytesMax, tagBytesMax } from '../../base/limits.ts';
-import { isLimit } from '../../core/partition/definitions/definition.ts';
+import { isLimit } from '../../core/partition/grid/definition.ts';
 import type { Order, Position } from '../../schema/gen/coordination.ts';
 import type { Definition, Limit, Weight } from '../../schema/gen/log.ts';
 import { checkLength, reject } from './rejected.ts';

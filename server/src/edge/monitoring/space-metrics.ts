@@ -1,17 +1,18 @@
 /** The metrics with the label `space`: tuples, events, quotas and waiting calls. */
+
 import { decodeValue } from '@tuplet/proto';
 import type { PartitionId, SpaceId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
-import { holdsBack } from '../../core/partition/definitions/definition.ts';
+import type { LoggedEventKind } from '../../core/partition/events/event-codec.ts';
 import { loggedEventKinds } from '../../core/partition/events/event-codec.ts';
-import type { LoggedEventKind } from '../../core/partition/events/event-log.ts';
 import type { SpaceReaders } from '../../core/partition/events/named-readers.ts';
-import type { SpaceHistory } from '../../core/partition/job-history/space-history.ts';
+import { holdsBack } from '../../core/partition/grid/definition.ts';
+import type { SpaceHistory } from '../../core/partition/jobs/history/space-history.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
-import { countedTagsMax } from '../../core/partition/tuples/tag-counts.ts';
-import { totalOf } from '../../core/partition/tuples/tuple-store.ts';
+import { countedTagsMax } from '../../core/partition/store/tag-counts.ts';
+import { totalOf } from '../../core/partition/store/tuple-store.ts';
 import type { Leader } from '../../core/partition-leader/leader.ts';
-import type { Queue } from '../../core/partition-leader/queues/queue.ts';
+import type { Queue } from '../../core/partition-leader/search/queues/queue.ts';
 import type { SpaceLoad, TagLoad } from '../../schema/gen/coordination.ts';
 import type { SpaceQuotas } from '../../schema/gen/map.ts';
 import { type Metric, values } from './metric.ts';

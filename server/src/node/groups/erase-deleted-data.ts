@@ -7,7 +7,7 @@
 
 import { type FileAddress, placeAt } from '../../base/file-address.ts';
 import type { PartitionId } from '../../base/ids.ts';
-import type { Block, BlockPlace } from '../../core/partition/job-history/space-history.ts';
+import type { Block, BlockPlace } from '../../core/partition/jobs/history/space-history.ts';
 import type { FileWriter, StoredFile } from '../storage/file-store.ts';
 import type { AnyGroup } from './groups.ts';
 import type { HostOptions } from './host-options.ts';

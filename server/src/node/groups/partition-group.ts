@@ -14,10 +14,12 @@ import type {
 } from '../../base/ids.ts';
 import type { Outcome } from '../../core/partition/outcome.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
-import { noRow } from '../../core/partition/tuples/rows.ts';
-import { beginWork } from '../../core/partition-leader/comparison-budget.ts';
+import { SnapshotCut } from '../../core/partition/snapshot/snapshot.ts';
+import { stateHashOf } from '../../core/partition/snapshot/state-hash.ts';
+import { noRow } from '../../core/partition/store/rows.ts';
+import type { LeaderPorts, MapInfo } from '../../core/partition-leader/context/ports.ts';
 import { Leader } from '../../core/partition-leader/leader.ts';
-import type { LeaderPorts, MapInfo } from '../../core/partition-leader/ports.ts';
+import { beginWork } from '../../core/partition-leader/search/comparison-budget.ts';
 import type {
   Answer,
   BetweenLeaders,
@@ -26,6 +28,7 @@ import type {
 } from '../../schema/gen/coordination.ts';
 import type { Command, LeadCommand, SplitCommand } from '../../schema/gen/log.ts';
 import { readEntry, writeEntry } from '../../schema/gen/log.ts';
+import { rejected } from '../../schema/rejections.ts';
 import type { FullNode } from './full-disk-or-memory.ts';
 import {
   Group,
@@ -361,9 +364,9 @@ export class PartitionGroup extends Group<Command, Outcome> {
 
   override cut(level: number): GroupCut {
     const index = this.#state.appliedIndex;
-    const cut = this.#state.beginSnapshot(level);
+    const cut = new SnapshotCut(this.#state, level);
     // The hash includes the level.
-    const stateHash = this.#hashesCuts && level === this.stateLevel ? this.#state.stateHash() : 0n;
+    const stateHash = this.#hashesCuts && level === this.stateLevel ? stateHashOf(this.#state) : 0n;
     return {
       index,
       term: this.appliedTerm as Term,
@@ -497,8 +500,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
     } catch (error) {
       const isCall = 'operation' in command && command.kind !== 'unchanged';
       if (!(error instanceof EncodeError && isCall)) throw error;
-      const message = `the server cannot store the request: ${error.message}`;
-      const rejection = { reason: 'INTERNAL', message } as const;
+      const rejection = rejected('unencodable', error.message);
       return this.#log({ kind: 'unchanged', operation: command.operation, rejection }, settle);
     }
   }

@@ -1,10 +1,12 @@
 /** Enforces the quotas of spaces, whose use is spread over partitions and nodes. */
+
 import { type PartitionId, partitionOf, type SpaceId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
-import type { TupleUse } from '../../core/partition/tuples/tuple-store.ts';
+import type { TupleUse } from '../../core/partition/store/tuple-store.ts';
 import type { Change, SpaceUse } from '../../schema/gen/coordination.ts';
-import type { Command, NewTuple, RequestRejection, SettledClaim } from '../../schema/gen/log.ts';
+import type { Command, NewTuple, SettledClaim } from '../../schema/gen/log.ts';
 import type { SpaceQuotas, SpaceRecord } from '../../schema/gen/map.ts';
+import type { RequestRejection } from '../../schema/rejections.ts';
 import type { Peers } from './peers.ts';
 
 /**

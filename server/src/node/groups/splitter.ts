@@ -1,9 +1,11 @@
 /** Divides the state of a partition after the entry of a split, and creates this node's replica of the child. */
+
 import { DiskError } from '../../base/environment.ts';
 import type { PartitionId } from '../../base/ids.ts';
 import { turnSliceMs } from '../../base/limits.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
-import { type Division, divide } from '../../core/partition/splits/division.ts';
+import { divide } from '../../core/partition/splits/division.ts';
+import type { Division } from '../../core/partition/splits/split-parts.ts';
 import { diskFullRetryMs } from '../storage/segments.ts';
 import type { HostOptions } from './host-options.ts';
 import type { HostParts } from './host-parts.ts';

@@ -4,13 +4,13 @@ import { Fifo } from '@tuplet/proto';
 import type { Clock } from '../../base/environment.ts';
 import { type FileAddress, placeAt } from '../../base/file-address.ts';
 import type { LogIndex, PartitionId } from '../../base/ids.ts';
-import { filterTestOf } from '../../core/partition/job-history/block-filter.ts';
+import { filterTestOf } from '../../core/partition/jobs/history/block-filter.ts';
 import {
   jobTestOf,
   matchesIn,
   withoutMatches,
-} from '../../core/partition/job-history/block-search.ts';
-import type { Block, SpaceHistory } from '../../core/partition/job-history/space-history.ts';
+} from '../../core/partition/jobs/history/block-search.ts';
+import type { Block, SpaceHistory } from '../../core/partition/jobs/history/space-history.ts';
 import type { FindFinished, FinishedFound, NumberedJob } from '../../schema/gen/coordination.ts';
 import type { PartitionHost } from '../groups/partition-host.ts';
 

@@ -4,6 +4,7 @@
  * first their present tuples, as fast as its client accepts them. It stores one position per
  * partition and buffers at most one message.
  */
+
 import {
   countersPerPartition,
   FieldOffsets,
@@ -14,6 +15,7 @@ import {
 import { present } from '../../base/assert.ts';
 import type { LogIndex, PartitionId, SpaceId } from '../../base/ids.ts';
 import { notifyEventsMax, notifyMessageBytes } from '../../base/limits.ts';
+import type { LoggedEventKind, SpaceEvent } from '../../core/partition/events/event-codec.ts';
 import {
   decodeEvent,
   type EventLabel,
@@ -21,7 +23,6 @@ import {
   labelOf,
   tuplesIn,
 } from '../../core/partition/events/event-codec.ts';
-import type { LoggedEventKind, SpaceEvent } from '../../core/partition/events/event-log.ts';
 import { contentBytes } from '../../core/partition/jobs/described.ts';
 import type { Listing, TupleSlice } from '../../schema/gen/coordination.ts';
 import type { Split } from '../../schema/gen/map.ts';

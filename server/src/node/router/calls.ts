@@ -4,7 +4,7 @@ import { type CallId, type PartitionId, partitionOf, type SessionId } from '../.
 import { descendants, holdersOfTuple, rootOf } from '../../core/cluster/lineage.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import { failuresMaxOf } from '../../core/cluster/space-checks.ts';
-import { stateNumbers } from '../../core/partition/tuples/rows.ts';
+import { stateNumbers } from '../../core/partition/store/rows.ts';
 import type { Call, CallPorts } from './call.ts';
 import { type Failure, invalid, isFailure, stopped } from './failure.ts';
 import { changeCall, notPinned } from './kinds/change-plans.ts';

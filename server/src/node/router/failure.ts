@@ -2,11 +2,12 @@
  * Creates the errors that callers get from the router. Each reason is a row of `proto/errors.json`,
  * which defines its gRPC code and whether the call definitely had no effect.
  */
+
 import { type ErrorReason, limits } from '@tuplet/proto';
 import type { PartitionId } from '../../base/ids.ts';
 import { nameBytesMax, limits as stateLimits } from '../../base/limits.ts';
-import type { RequestRejection } from '../../schema/gen/log.ts';
 import type { Rejection } from '../../schema/gen/results.ts';
+import type { RequestRejection } from '../../schema/rejections.ts';
 
 /** Why a call failed. It is the call's answer. */
 export interface Failure {

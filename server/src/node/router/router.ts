@@ -18,7 +18,7 @@ import {
   splitPartitionsMax,
   workerBytesMax,
 } from '../../base/limits.ts';
-import { messageBytes } from '../../core/partition-leader/message-bytes.ts';
+import { messageBytes } from '../../core/partition-leader/context/message-bytes.ts';
 import type { FromLeader, ToLeader } from '../../schema/gen/coordination.ts';
 import type { Call } from './call.ts';
 import { type CallMaker, makeCall } from './calls.ts';

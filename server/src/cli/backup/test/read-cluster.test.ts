@@ -18,6 +18,7 @@ import type {
 import { encodeMessage } from '../../../base/wire-fields.ts';
 import { ClusterMap } from '../../../core/cluster/cluster-map.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
+import { SnapshotCut } from '../../../core/partition/snapshot/snapshot.ts';
 import { away, Driver, home, op } from '../../../core/partition/test/testing-driver.ts';
 import type { ClaimKey, NewTuple } from '../../../schema/gen/log.ts';
 import { type SpaceRecord, writeClusterMapState } from '../../../schema/gen/map.ts';
@@ -69,7 +70,7 @@ function partitionState(): Uint8Array {
 }
 
 function stateOf({ state }: Driver): Uint8Array {
-  const cut = state.beginSnapshot();
+  const cut = new SnapshotCut(state);
   const chunks: Uint8Array[] = [];
   for (let chunk = cut.next(); chunk !== undefined; chunk = cut.next()) chunks.push(chunk);
   return Buffer.concat(chunks);

@@ -18,6 +18,8 @@ import { restoredIdsSkipped } from '../../../base/limits.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
 import { ClusterMap } from '../../../core/cluster/cluster-map.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
+import { SnapshotCut } from '../../../core/partition/snapshot/snapshot.ts';
+import { stateHashOf } from '../../../core/partition/snapshot/state-hash.ts';
 import { away, loadState, op, other } from '../../../core/partition/test/testing-driver.ts';
 import { Entry, EntryKind } from '../../../core/raft/message.ts';
 import { bootstrapTerm, bootstrapWrite, lone } from '../../../node/groups/recovery/bootstrap.ts';
@@ -117,9 +119,9 @@ test('a backup from a folder has the newest snapshot and all entries, and change
     for (const index of [1, 2, 3]) state.pass(index as LogIndex);
     const mark = { group: first, index: 3 as LogIndex, term: bootstrapTerm };
     const writer = await storage.snapshots.begin(mark, { replica: 1, context: new Uint8Array(0) });
-    const cut = state.beginSnapshot();
+    const cut = new SnapshotCut(state);
     for (let chunk = cut.next(); chunk !== undefined; chunk = cut.next()) await writer.add(chunk);
-    await storage.complete(writer, state.stateHash());
+    await storage.complete(writer, stateHashOf(state));
   });
   const files = (): readonly (readonly [string, string])[] =>
     (readdirSync(data, { recursive: true }) as string[])

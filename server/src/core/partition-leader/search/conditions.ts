@@ -14,7 +14,7 @@ import {
 } from '@tuplet/proto';
 import { sortKeyBytesMax } from '../../../base/limits.ts';
 import type { Order, Position } from '../../../schema/gen/coordination.ts';
-import { hashKeys, type TupleIndex } from '../../partition/tuples/tuple-index.ts';
+import { hashKeys, type TupleIndex } from '../../partition/store/tuple-index.ts';
 
 /** An index has at most this many fields. Further ones rarely exclude more tuples. */
 const fieldsMax = 9;

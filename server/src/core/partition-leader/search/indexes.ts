@@ -4,10 +4,10 @@ import type { SpaceId } from '../../../base/ids.ts';
 import type { Order } from '../../../schema/gen/coordination.ts';
 import { namesTupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
-import { noRow, type Row } from '../../partition/tuples/rows.ts';
-import { TupleIndex } from '../../partition/tuples/tuple-index.ts';
-import { type RowObserver, totalOf } from '../../partition/tuples/tuple-store.ts';
-import { rowBytes } from '../comparison-budget.ts';
+import { noRow, type Row } from '../../partition/store/rows.ts';
+import { TupleIndex } from '../../partition/store/tuple-index.ts';
+import { type RowObserver, totalOf } from '../../partition/store/tuple-store.ts';
+import { rowBytes } from './comparison-budget.ts';
 
 /** How many rows are added to an index in one step. This takes 0.3 ms, twice per turn and partition. */
 const sliceRows = 500;

@@ -1,7 +1,7 @@
 /** Reads several parts of indexes as one list, by age. */
-import { noRow, type Row } from '../../partition/tuples/rows.ts';
-import type { RowCursor } from '../../partition/tuples/sorted-rows.ts';
-import type { TupleStore } from '../../partition/tuples/tuple-store.ts';
+import { noRow, type Row } from '../../partition/store/rows.ts';
+import type { RowCursor } from '../../partition/store/sorted-rows.ts';
+import type { TupleStore } from '../../partition/store/tuple-store.ts';
 
 /** It reads as many rows ahead as it has returned, but at most so many. */
 const aheadRowsMax = 64;

@@ -14,10 +14,10 @@ import { ExactSum } from '../../../base/sum.ts';
 import type { Position, SearchPlan } from '../../../schema/gen/coordination.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
-import { comparePositions } from '../../partition/tuples/order.ts';
-import { noRow, type Row } from '../../partition/tuples/rows.ts';
-import type { RowObserver, TupleStore } from '../../partition/tuples/tuple-store.ts';
-import { rowBytes, work } from '../comparison-budget.ts';
+import { comparePositions } from '../../partition/store/order.ts';
+import { noRow, type Row } from '../../partition/store/rows.ts';
+import type { RowObserver, TupleStore } from '../../partition/store/tuple-store.ts';
+import { rowBytes, work } from './comparison-budget.ts';
 import type { TupleMatcher, Wanted } from './tuple-matcher.ts';
 import type { RowFilter } from './walk.ts';
 

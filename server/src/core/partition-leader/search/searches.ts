@@ -1,6 +1,6 @@
 import { matching } from '@tuplet/proto';
 import type { RouterId } from '../../../base/ids.ts';
-import type { RowObserver } from '../../partition/tuples/tuple-store.ts';
+import type { RowObserver } from '../../partition/store/tuple-store.ts';
 import type { Search } from './search.ts';
 
 /**

@@ -7,9 +7,9 @@ import type { SpaceId } from '../../../base/ids.ts';
 import type { Order, Position } from '../../../schema/gen/coordination.ts';
 import { namesTupleState, type TupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
-import { comparePositions } from '../../partition/tuples/order.ts';
-import { noRow, type Row } from '../../partition/tuples/rows.ts';
-import type { TupleIndex } from '../../partition/tuples/tuple-index.ts';
+import { comparePositions } from '../../partition/store/order.ts';
+import { noRow, type Row } from '../../partition/store/rows.ts';
+import type { TupleIndex } from '../../partition/store/tuple-index.ts';
 import {
   type Conditions,
   conditionsOf,

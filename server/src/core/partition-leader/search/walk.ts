@@ -1,8 +1,8 @@
 /** Compares tuples with a template one by one, as long as the present piece of work allows. */
 import { MATCHES, matching, type Template } from '@tuplet/proto';
-import { noRow, type Row } from '../../partition/tuples/rows.ts';
-import type { TupleStore } from '../../partition/tuples/tuple-store.ts';
-import { rowBytes, work } from '../comparison-budget.ts';
+import { noRow, type Row } from '../../partition/store/rows.ts';
+import type { TupleStore } from '../../partition/store/tuple-store.ts';
+import { rowBytes, work } from './comparison-budget.ts';
 
 /** Decides whether a row is compared at all. Must be faster than comparing. */
 export type RowFilter = (row: Row) => boolean;

@@ -9,9 +9,9 @@ import type { Cut, SpaceRecord } from '../../../schema/gen/map.ts';
 import { routingOf } from '../../cluster/space-checks.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { definitionBlocker } from '../../partition/splits/blockers.ts';
-import type { Row } from '../../partition/tuples/rows.ts';
-import type { LeaderContext } from '../leader-context.ts';
-import { type Sample, sampleOf, samplesMax } from './load-sample.ts';
+import type { Row } from '../../partition/store/rows.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import { type Sample, sampleOf, samplesMax } from '../context/load-sample.ts';
 
 /** A split is useless unless each side gets at least this share of what the smaller one should get. */
 const usefulShare = 1 / 3;

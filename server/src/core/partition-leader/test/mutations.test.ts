@@ -3,7 +3,7 @@ import test from 'ava';
 import type { LogIndex, TupleId } from '../../../base/ids.ts';
 import type { Change } from '../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
-import { incremented } from '../../partition/increment.ts';
+import { incremented } from '../../partition/grid/increment.ts';
 import {
   any,
   handed,
@@ -63,7 +63,7 @@ function newForm(said: Said<'result'> | undefined): readonly Value[] {
 function results(group: TestingPartition): string[] {
   return group.take('result').map(({ result }) => {
     if (result.kind !== 'unchanged') return result.kind;
-    return result.rejection?.reason ?? 'unchanged';
+    return result.rejection ? describeRejection(result.rejection).reason : 'unchanged';
   });
 }
 
@@ -107,7 +107,7 @@ test('a request that was answered "nothing" never acts later, even under a new l
     first.map(({ kind }) => kind),
     ['unchanged', 'written', 'unchanged', 'unchanged'],
   );
-  t.like(first[3], { rejection: { reason: 'FIELD_NOT_NUMERIC' } });
+  t.like(first[3], { rejection: { cause: 'not-a-number' } });
   const row = group.state.tuples.oldest(testSpace);
   send('05', { kind: 'cancel', space: testSpace, tuple: group.state.tuples.idOf(row) });
   group.take('result');
@@ -500,13 +500,12 @@ test('increments that would exceed the size limit of a tuple are rejected', (t) 
   let tuple: Uint8Array = large(limits.tupleBytesMax - around - 10);
   const kinds = [1, 2].map((field) => {
     const sum = incremented(tuple, field, encodeValue(most));
-    if ('reason' in sum) return `${sum.reason}: ${sum.message}`;
+    if ('cause' in sum) return describeRejection(sum);
     tuple = sum.bytes;
     return 'new';
   });
-  // The message is part of the log format.
   const message = 'field 2: tuple has 3145736 bytes, limit 3145728';
-  t.deepEqual(kinds, ['new', `TUPLE_TOO_LARGE: ${message}`]);
+  t.deepEqual(kinds, ['new', { reason: 'TUPLE_TOO_LARGE', message }]);
 });
 
 test('a repeated increment in flight does not disturb later ones', (t) => {
@@ -654,7 +653,7 @@ test('a replaced tuple wakes the calls that match its new form', (t) => {
 test('§3: increment adds ints and floats by their rules, and rejects other kinds', (t) => {
   const sum = (value: Value, delta: Value): unknown => {
     const result = incremented(encodeTuple(['c', value]), 1, encodeValue(delta));
-    return 'bytes' in result ? decodeTuple(result.bytes)[1] : result.reason;
+    return 'bytes' in result ? decodeTuple(result.bytes)[1] : describeRejection(result).reason;
   };
   t.is(sum(5, -7), -2);
   t.is(sum(2 ** 53 - 1, 2), 2n ** 53n + 1n);

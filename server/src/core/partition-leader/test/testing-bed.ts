@@ -44,17 +44,17 @@ import type {
   Definition,
   Entry,
   NewTuple,
-  RequestRejection,
   SessionOperation,
 } from '../../../schema/gen/log.ts';
 import type { SpaceQuotas } from '../../../schema/gen/map.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import { featureLevels, levels } from '../../../schema/levels.ts';
-import { plainDefinition } from '../../partition/definitions/definition.ts';
+import type { RequestRejection } from '../../../schema/rejections.ts';
+import { plainDefinition } from '../../partition/grid/definition.ts';
 import { PartitionState } from '../../partition/partition-state.ts';
-import { beginWork } from '../comparison-budget.ts';
+import type { LeaderPorts, MapInfo, Settle } from '../context/ports.ts';
 import { Leader } from '../leader.ts';
-import type { LeaderPorts, MapInfo, Settle } from '../ports.ts';
+import { beginWork } from '../search/comparison-budget.ts';
 
 export const testSpace: SpaceId = 1 as SpaceId;
 export const testSlot: Slot = 7 as Slot;

@@ -8,11 +8,10 @@
 import { copyBytes, malformed, Reader, Writer } from '@tuplet/proto';
 import type { LogIndex, Slot, SpaceId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import { required } from '../../../base/wire-fields.ts';
-import type { EventPlace, JobInfo } from '../../../schema/gen/results.ts';
-import { type Row, RowContent, stateNumbers, tupleStates } from '../tuples/rows.ts';
-import type { TupleStore } from '../tuples/tuple-store.ts';
-import type { Room } from './byte-log.ts';
-import type { LoggedEventKind, SpaceEvent } from './event-log.ts';
+import type { EventPlace, JobInfo, StoredTuple } from '../../../schema/gen/results.ts';
+import type { Room } from '../store/byte-log.ts';
+import { type Row, RowContent, stateNumbers, tupleStates } from '../store/rows.ts';
+import type { TupleStore } from '../store/tuple-store.ts';
 
 /** The stored number of each kind of event. */
 export const loggedEventKinds = {
@@ -28,6 +27,28 @@ export const loggedEventKinds = {
   dead: 10,
   ready: 11,
 } as const;
+
+/** What has happened to a tuple. When a space is dropped, its tuples count as cancelled. */
+export type LoggedEventKind = keyof typeof loggedEventKinds;
+
+/** A change of one tuple. */
+export interface SpaceEvent {
+  readonly place: EventPlace;
+  readonly kind: LoggedEventKind;
+  /** Whether this is the last event of its revision. */
+  readonly last: boolean;
+  readonly timestampMs: TimestampMs;
+  readonly space: SpaceId;
+  readonly slot: Slot;
+  /** The tuple after the event, or before its removal. */
+  readonly tuple: StoredTuple;
+  /** The tuple before a replacement. */
+  readonly old: { readonly revision: LogIndex; readonly bytes: Uint8Array } | undefined;
+  /** Why a claim has failed. Undefined for other events. */
+  readonly reason: string | undefined;
+  /** For `cancelled`, if a worker has ended the job. */
+  readonly outcome?: EarlyOutcome;
+}
 
 const kindOf = new Map<number, LoggedEventKind>(
   (Object.keys(loggedEventKinds) as LoggedEventKind[]).map((kind) => [

@@ -12,16 +12,16 @@ import {
   reservedTagOf,
 } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
-import type { LogIndex, Slot, SpaceId, TimestampMs } from '../../../base/ids.ts';
+import type { LogIndex, SpaceId, TimestampMs } from '../../../base/ids.ts';
 import type { StateLimits } from '../../../base/limits.ts';
-import type { EventPlace, StoredTuple } from '../../../schema/gen/results.ts';
-import type { Row } from '../tuples/rows.ts';
-import type { TupleStore } from '../tuples/tuple-store.ts';
-import { ByteLog, type ByteLogCut, recordsOf } from './byte-log.ts';
+import type { EventPlace } from '../../../schema/gen/results.ts';
+import { ByteLog, type ByteLogCut, recordsOf } from '../store/byte-log.ts';
+import type { Row } from '../store/rows.ts';
+import type { TupleStore } from '../store/tuple-store.ts';
+import type { LoggedEventKind } from './event-codec.ts';
 import {
   blankedIf,
   decodeEvent,
-  type EarlyOutcome,
   type EventHead,
   type EventMore,
   encodeEvent,
@@ -37,28 +37,6 @@ import {
 import type { NamedReaders } from './named-readers.ts';
 
 const offsets = new FieldOffsets();
-
-/** What has happened to a tuple. When a space is dropped, its tuples count as cancelled. */
-export type LoggedEventKind = keyof typeof loggedEventKinds;
-
-/** A change of one tuple. */
-export interface SpaceEvent {
-  readonly place: EventPlace;
-  readonly kind: LoggedEventKind;
-  /** Whether this is the last event of its revision. */
-  readonly last: boolean;
-  readonly timestampMs: TimestampMs;
-  readonly space: SpaceId;
-  readonly slot: Slot;
-  /** The tuple after the event, or before its removal. */
-  readonly tuple: StoredTuple;
-  /** The tuple before a replacement. */
-  readonly old: { readonly revision: LogIndex; readonly bytes: Uint8Array } | undefined;
-  /** Why a claim has failed. Undefined for other events. */
-  readonly reason: string | undefined;
-  /** For `cancelled`, if a worker has ended the job. */
-  readonly outcome?: EarlyOutcome;
-}
 
 /**
  * How old the events can be, and how many bytes they can use together. Older ones are evicted. If a
@@ -172,7 +150,7 @@ export class EventLog {
   }
 
   /** Adds an event about the current state of a row. */
-  add(kind: LoggedEventKind, state: EventSource, row: Row, more?: EventMore): void {
+  add(kind: LoggedEventKind, state: EventParts, row: Row, more?: EventMore): void {
     const { tuples, appliedIndex, timestampMs } = state;
     const space = tuples.rows.space(row);
     let counts = this.#counts.get(space);
@@ -299,12 +277,7 @@ export class EventLog {
   }
 
   /** Gives the newest event to named readers, unless it is about one of their own tuples. */
-  #offer(
-    kind: LoggedEventKind,
-    { tuples, readers }: EventSource,
-    row: Row,
-    more?: EventMore,
-  ): void {
+  #offer(kind: LoggedEventKind, { tuples, readers }: EventParts, row: Row, more?: EventMore): void {
     const tagged = tuples.scanTag(row, offsets);
     const isOwn = reservedTagOf(tagged, offsets) === eventTag;
     if (isOwn) return;
@@ -333,7 +306,7 @@ export class EventLog {
 }
 
 /** The parts of the state that an event is created from. */
-interface EventSource {
+export interface EventParts {
   /** Log index of the entry. */
   readonly appliedIndex: LogIndex;
   readonly timestampMs: TimestampMs;

@@ -1,18 +1,15 @@
-/** Describes tuples and their jobs for clients, and says how large that makes an answer. */
-import type { TimestampMs } from '../../../base/ids.ts';
 import type { Step, Wait } from '../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
-import type { PartitionState } from '../partition-state.ts';
-import type { Row } from '../tuples/rows.ts';
+import type { Row } from '../store/rows.ts';
+import { finite } from '../tuples/write.ts';
 import { type Job, noJob } from './job.ts';
+import type { JobParts } from './job-parts.ts';
 import { bytesOfSteps } from './steps.ts';
 
-type Described = Pick<PartitionState, 'tuples' | 'jobs'>;
+/** Maximum size of a tuple in an answer without its fields and its job, in bytes. */
+const answerEnvelopeBytes = 96;
 
-/** Converts a time for a result. Infinity becomes undefined. */
-export function finite(timeMs: number): TimestampMs | undefined {
-  return timeMs === Number.POSITIVE_INFINITY ? undefined : (timeMs as TimestampMs);
-}
+type Described = Pick<JobParts, 'tuples' | 'jobs'>;
 
 /** A tuple for the client that takes it. It has its job only if earlier claims or a stop have left something. */
 export function handedTuple(state: Described, row: Row): StoredTuple {
@@ -88,4 +85,12 @@ export function detailBytes(
 /** Maximum size of a tuple's fields and details in an answer, in bytes. */
 export function contentBytes({ bytes, job, trace }: StoredTuple): number {
   return bytes.length + detailBytes(job ?? {}, trace);
+}
+
+/** Maximum size of a row's tuple in an answer, in bytes. */
+export function answerBytes({ tuples, jobs }: Described, row: Row): number {
+  const { failures, steps, wait, ending, origin } = jobs.of(row);
+  const { reasons } = failures;
+  const details = detailBytes({ reasons, steps, wait, stopReason: ending?.reason }, origin.trace);
+  return answerEnvelopeBytes + tuples.rows.size(row) + details;
 }

@@ -1,5 +1,5 @@
 /**
- * The life of a job: every change of a tuple's state, with its event and its place in the history.
+ * The life of a job: every later change of a written tuple's state, with its event and its place in the history.
  * docs/reference/job-life.md draws it. Commands decide which tuples change, and call these functions.
  *
  *     write ─▶ delayed ───────▶ ready ─▶ claimed ─▶ gone
@@ -9,20 +9,20 @@
  * A job that is stopped, late or exhausted is _ending_. It moves through the same states, but only a claim
  * that can end it gets it.
  */
+
 import { crashReason } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import {
-  idIn,
   type LogIndex,
   originOf,
   type PartitionId,
   type SessionId,
-  type Slot,
   type SpaceId,
   type TimestampMs,
   type TupleId,
 } from '../../../base/ids.ts';
 import type {
+  ClaimKey,
   ClaimOptions,
   EndingCause,
   FailClaim,
@@ -32,13 +32,14 @@ import type {
   Wait,
   WaitMessage,
 } from '../../../schema/gen/log.ts';
-import type { Attempt, TupleState, WrittenTuple } from '../../../schema/gen/results.ts';
-import { dueAt, endedAs, reasonFor } from '../events/event-codec.ts';
-import type { PartitionState } from '../partition-state.ts';
-import { handedBytes } from '../sessions.ts';
-import { failuresCounted, noRow, type Row } from '../tuples/rows.ts';
-import { finite } from './described.ts';
+import type { Attempt, WrittenTuple } from '../../../schema/gen/results.ts';
+import { endedAs, reasonFor } from '../events/event-codec.ts';
+import { handedBytes } from '../sessions/sessions.ts';
+import { failuresCounted, noRow, type Row } from '../store/rows.ts';
+import { endOf, writeTuple } from '../tuples/write.ts';
 import { type Claim, type Ending, type Job, lostClaim, noJob, type Rules } from './job.ts';
+import type { JobParts } from './job-parts.ts';
+import { jobReasons } from './reasons.ts';
 import { roomBytes, withStep } from './steps.ts';
 
 // Replicas must agree on these limits, so they can only change with a new level.
@@ -54,82 +55,43 @@ export const batchShrinking = 4;
 /** That takes a batch of 1,000 down to one job in this many crashes. */
 const shrinkingCrashes = 6;
 
-/** The latest time that a column can store. No real clock reaches it. */
-export const timeMsMax: number = 2 ** 48 - 1;
 const never = Number.POSITIVE_INFINITY;
 /** No claim has this revision, because the first entry of a partition claims nothing. */
 const noClaimsRevision = 1 as LogIndex;
-/** Why a job has ended that a newer version has replaced. */
-export const replacedReason = 'a newer tuple has replaced it';
 
-/** The timestamp plus a duration. Infinity without a duration. */
-export function endOf(timestampMs: TimestampMs, durationMs: number | undefined): number {
-  return durationMs === undefined ? never : Math.min(timestampMs + durationMs, timeMsMax);
-}
-
-function change({ jobs }: PartitionState, row: Row, parts: Partial<Job>): void {
+function change({ jobs }: Pick<JobParts, 'jobs'>, row: Row, parts: Partial<Job>): void {
   jobs.set(row, { ...jobs.of(row), ...parts });
 }
 
 // Before a claim.
 
-/** The fields of a new tuple. The object is reused for every write, because `add` copies it. */
-const newColumns = {
-  counter: 0,
-  revision: 0 as LogIndex,
-  writtenAtMs: 0 as TimestampMs,
-  space: 0 as SpaceId,
-  slot: 0 as Slot,
-  state: 'ready' as TupleState,
-  deliveries: 0,
-  failures: 0,
-  leaseEndMs: never,
-  dueMs: never,
-  originalId: 0,
-};
+/** Remembers the schedule or the trace that a new tuple comes from. */
+export function keepOrigin(state: JobParts, id: TupleId, { schedule, trace }: NewTuple): void {
+  if (schedule !== undefined) change(state, state.tuples.rowOf(id), { origin: { schedule } });
+  else if (trace !== undefined && state.jobs.hasRoomForTrace)
+    change(state, state.tuples.rowOf(id), { origin: { trace } });
+}
 
-/**
- * Writes a tuple, which is ready or delayed. It waits until `older`, which are versions that `replaceJob` has
- * left, are gone or dead.
- */
-export function writeTuple(
-  state: PartitionState,
+/** Writes a job that waits until `older`, which are versions that `replaceJob` has left, are gone or dead. */
+export function writeJob(
+  state: JobParts,
   space: SpaceId,
   tuple: NewTuple,
-  writtenAtMs: TimestampMs = state.timestampMs,
-  older?: readonly Row[],
+  writtenAtMs: TimestampMs | undefined,
+  older: readonly Row[],
 ): WrittenTuple {
-  const { appliedIndex: revision, timestampMs } = state;
-  const { original, trace, schedule } = tuple;
-  const leaseEndMs = endOf(timestampMs, tuple.leaseMs);
-  const dueMs = endOf(timestampMs, tuple.delayMs);
-  state.tupleCounter += 1;
-  newColumns.counter = state.tupleCounter;
-  newColumns.revision = revision;
-  newColumns.writtenAtMs = writtenAtMs;
-  newColumns.originalId = original?.id ?? 0;
-  newColumns.space = space;
-  newColumns.slot = tuple.slot;
-  newColumns.leaseEndMs = leaseEndMs;
-  newColumns.dueMs = dueMs;
-  newColumns.state = dueMs < never || older?.length ? 'delayed' : 'ready';
-  const row = state.tuples.add(newColumns, tuple.bytes);
-  if (original) state.tuples.rows.setReturns(row, original.deliveries, original.failures);
-  if (schedule !== undefined) change(state, row, { origin: { schedule } });
-  else if (trace !== undefined && state.jobs.hasRoomForTrace)
-    change(state, row, { origin: { trace } });
-  state.eventLog.add('written', state, row, dueMs < never ? dueAt(dueMs) : undefined);
-  const id = idIn(state.partition, state.tupleCounter) as TupleId;
-  for (const each of older ?? []) {
+  const written = writeTuple(state, space, tuple, writtenAtMs, older.length > 0);
+  keepOrigin(state, written.id, tuple);
+  for (const row of older) {
     // A job wakes only one newer version. With different templates, an earlier one can still exist.
-    releaseNewer(state, each);
-    change(state, each, { newer: id });
+    releaseNewer(state, row);
+    change(state, row, { newer: written.id });
   }
-  return { id, revision, leaseEndMs: finite(leaseEndMs) };
+  return written;
 }
 
 /** Makes a delayed tuple ready, unless it must still wait for an older version. */
-export function endDelay(state: PartitionState, row: Row): void {
+export function endDelay(state: JobParts, row: Row): void {
   const { tuples, jobs, timestampMs } = state;
   if (jobs.hasOlder(tuples.idOf(row)) && jobs.of(row).ending === undefined)
     tuples.setState(row, 'delayed', never);
@@ -140,11 +102,11 @@ export function endDelay(state: PartitionState, row: Row): void {
 }
 
 /** The lease, the delay, the wait or the claim of a tuple has run out. */
-export function handleTimeout(state: PartitionState, row: Row): void {
+export function handleTimeout(state: JobParts, row: Row): void {
   const { rows } = state.tuples;
   if (rows.isClaimed(row)) {
     forgetTake(state, row);
-    failJob(state, row, { reason: 'the claim has timed out', isCrash: true });
+    failJob(state, row, { reason: jobReasons.timedOut, isCrash: true });
   } else if (rows.leaseEndMs(row) <= state.timestampMs) expire(state, row);
   else {
     noticeDeadline(state, row);
@@ -157,6 +119,15 @@ export function handleTimeout(state: PartitionState, row: Row): void {
 
 // Claims.
 
+/** Whether a claim has not ended yet. */
+export function claimExists(
+  { tuples }: Pick<JobParts, 'tuples'>,
+  { tuple, revision }: ClaimKey,
+): boolean {
+  const row = tuples.rowOf(tuple);
+  return row !== noRow && tuples.rows.isClaimed(row) && tuples.rows.revision(row) === revision;
+}
+
 /** Whether a take with these options must leave a ready job to a claim that can end it. */
 export function isReserved({ ending, rules }: Job, options: ClaimOptions | undefined): boolean {
   return ending !== undefined && rules.canEnd === true && options?.canEnd !== true;
@@ -167,7 +138,7 @@ export function isReserved({ ending, rules }: Job, options: ClaimOptions | undef
  * and no other worker is known that can, they die: the client would do their work.
  */
 export function admitsTake(
-  state: PartitionState,
+  state: JobParts,
   rows: readonly Row[],
   options: ClaimOptions | undefined,
 ): boolean {
@@ -187,7 +158,7 @@ export function admitsTake(
 }
 
 /** Hands a ready tuple over to a take that removes it. The client has not confirmed it yet. */
-export function handTuple(state: PartitionState, row: Row): void {
+export function handTuple(state: JobParts, row: Row): void {
   state.definitions.countTake(row);
   state.tuples.setState(row, 'handed');
   state.eventLog.add('taken', state, row);
@@ -198,7 +169,7 @@ export function handTuple(state: PartitionState, row: Row): void {
  * comes from a worker that has lost its claim.
  */
 export function claimJob(
-  state: PartitionState,
+  state: JobParts,
   row: Row,
   { session, sequence }: Pick<Claim, 'session' | 'sequence'>,
   options: ClaimOptions,
@@ -227,7 +198,7 @@ export function claimJob(
 }
 
 /** E3: the client has confirmed the tuple. A detached claim no longer needs the session. */
-export function confirmTake(state: PartitionState, row: Row): void {
+export function confirmTake(state: JobParts, row: Row): void {
   const { claim } = state.jobs.of(row);
   if (claim === undefined) {
     state.finished.add(row, 'taken');
@@ -239,14 +210,14 @@ export function confirmTake(state: PartitionState, row: Row): void {
 }
 
 /** The claim ends, so the take that claimed the tuple needs no receipt any more. */
-export function forgetTake(state: PartitionState, row: Row): void {
+export function forgetTake(state: JobParts, row: Row): void {
   const { session, sequence } = state.jobs.of(row).claim ?? lostClaim;
   if (session === 0 || sequence === 0) return;
   state.sessions.receive(session, sequence, row, handedBytes(state.tuples.rows.size(row)));
 }
 
 /** Stores a step. One that begins does not replace a result. */
-export function keepStep(state: PartitionState, row: Row, step: Step): void {
+export function keepStep(state: JobParts, row: Row, step: Step): void {
   const { steps } = state.jobs.of(row);
   if (step.isOpen && steps.some(({ name }) => name === step.name)) return;
   const timed = state.finished.keeps(row) ? { ...step, atMs: state.timestampMs } : step;
@@ -254,7 +225,7 @@ export function keepStep(state: PartitionState, row: Row, step: Step): void {
 }
 
 /** Removes a claimed tuple. If its worker has only ended it, its work does not count as done. */
-export function completeJob(state: PartitionState, row: Row): void {
+export function completeJob(state: JobParts, row: Row): void {
   const { ending } = state.jobs.of(row);
   forgetTake(state, row);
   if (ending?.hasBegun) {
@@ -270,7 +241,7 @@ export function completeJob(state: PartitionState, row: Row): void {
 
 /** Returns a tuple that a client or worker had to its old place, without a failure. */
 export function releaseJob(
-  state: PartitionState,
+  state: JobParts,
   row: Row,
   { retryMs = 0, batchMax, isUnstarted }: Partial<ReleaseClaim> = {},
 ): void {
@@ -293,7 +264,7 @@ type FailedAttempt = Pick<FailClaim, 'reason'> &
 
 /** Like `releaseJob`, but counts a failure. After too many, the job is ending or dead. */
 export function failJob(
-  state: PartitionState,
+  state: JobParts,
   row: Row,
   { reason, retryMs = 0, isFinal = false, isCrash = false }: FailedAttempt,
 ): void {
@@ -354,7 +325,7 @@ function batchMaxAfterCrash({ rules, failures }: Job, crashes: number): number |
  * Ends the claims of a session that has ended, and returns their rows, sorted by age. The tuples
  * wait until they can return to the space.
  */
-export function loseClaims(state: PartitionState, session: SessionId): Row[] {
+export function loseClaims(state: JobParts, session: SessionId): Row[] {
   const { tuples, jobs } = state;
   const { rows } = tuples;
   const lost: Row[] = [];
@@ -372,7 +343,7 @@ export function loseClaims(state: PartitionState, session: SessionId): Row[] {
 }
 
 /** The client has closed the take before it got the tuple, so returning it is not a failure. */
-export function unclaim(state: PartitionState, row: Row): void {
+export function unclaim(state: JobParts, row: Row): void {
   if (!state.tuples.rows.isClaimed(row)) return;
   state.tuples.setState(row, 'handed');
   endClaim(state, row);
@@ -382,14 +353,14 @@ export function unclaim(state: PartitionState, row: Row): void {
  * Returns tuples to the space whose clients have not confirmed them, or whose claims ended with a
  * session. This entry returns a limited number, and GIVE-BACK entries return the rest.
  */
-export function returnTuples(state: PartitionState, held: readonly (readonly Row[])[]): void {
+export function returnTuples(state: JobParts, held: readonly (readonly Row[])[]): void {
   if (held.every((rows) => rows.length === 0)) return;
   for (const rows of held) state.returns.add(rows);
   giveBack(state);
 }
 
 /** Returns waiting tuples to the space, as many as one entry can. */
-export function giveBack(state: PartitionState): void {
+export function giveBack(state: JobParts): void {
   const { tuples, jobs, appliedIndex } = state;
   // If a tuple dies or expires, the history copies its steps.
   const sizeOf = (row: Row): number => tuples.rows.size(row) + jobs.stepBytesOf(row);
@@ -404,21 +375,22 @@ export function giveBack(state: PartitionState): void {
  * Call it when a tuple is about to return to the space. Returns false, and removes it, if it has expired, a
  * newer version has replaced it, or its space was dropped.
  */
-function returns(state: PartitionState, row: Row): boolean {
+function returns(state: JobParts, row: Row): boolean {
   const { rows } = state.tuples;
   noticeDeadline(state, row);
   if (rows.leaseEndMs(row) <= state.timestampMs) expire(state, row);
   else if (state.dropped.has(rows.space(row))) cancelJob(state, row, undefined);
   else if (state.jobs.of(row).newer !== undefined && !mustBeEnded(state.jobs.of(row)))
-    cancelJob(state, row, replacedReason);
+    cancelJob(state, row, jobReasons.replaced);
   else {
-    if (state.jobs.of(row).newer !== undefined) beginEnding(state, row, 'stopped', replacedReason);
+    if (state.jobs.of(row).newer !== undefined)
+      beginEnding(state, row, 'stopped', jobReasons.replaced);
     return true;
   }
   return false;
 }
 
-function endClaim(state: PartitionState, row: Row): void {
+function endClaim(state: JobParts, row: Row): void {
   const job = state.jobs.get(row);
   if (job !== undefined) state.jobs.set(row, unclaimed(job));
 }
@@ -431,7 +403,7 @@ export function unclaimed(job: Job): Job {
   return { ...job, claim: undefined, rules, attempts: failedAttempts(job) };
 }
 
-function retry(state: PartitionState, row: Row, retryMs: number): void {
+function retry(state: JobParts, row: Row, retryMs: number): void {
   // A late request by its last worker must change nothing.
   state.tuples.rows.setRevision(row, state.appliedIndex);
   // A job that has become ending during its claim must not wait for its end.
@@ -441,7 +413,7 @@ function retry(state: PartitionState, row: Row, retryMs: number): void {
 }
 
 /** Delays a job, at most until its deadline. */
-function delay(state: PartitionState, row: Row, delayMs: number | undefined): void {
+function delay(state: JobParts, row: Row, delayMs: number | undefined): void {
   const dueMs = Math.min(endOf(state.timestampMs, delayMs), deadlineOf(state, row));
   state.tuples.setState(row, 'delayed', dueMs);
 }
@@ -463,11 +435,20 @@ function failedAttempts({ attempts }: Job): Job['attempts'] {
 
 // Waits. waits.ts has the side of the partitions with the matches.
 
+/** Whether a job still waits in the wait that gave it this revision. */
+export function waitExists(
+  { tuples, jobs }: Pick<JobParts, 'tuples' | 'jobs'>,
+  { tuple, revision }: ClaimKey,
+): boolean {
+  const row = tuples.rowOf(tuple);
+  return jobs.of(row).wait !== undefined && tuples.rows.revision(row) === revision;
+}
+
 /**
  * A1: ends a claim, and delays its job until the wait is over. The job has made progress, so it forgets its
  * failures. A sleep counts as finished at once: the delay alone continues it, also in a copy of the job.
  */
-export function beginWait(state: PartitionState, row: Row, wait: Wait): void {
+export function beginWait(state: JobParts, row: Row, wait: Wait): void {
   const { rows } = state.tuples;
   if (!returns(state, row)) return;
   if (state.jobs.of(row).ending?.hasBegun === false) {
@@ -492,7 +473,7 @@ export function beginWait(state: PartitionState, row: Row, wait: Wait): void {
 
 /** A3: a waiting job takes the matches that a partition has sent. None: it has no room for them. */
 export function wakeJob(
-  state: PartitionState,
+  state: JobParts,
   row: Row,
   from: PartitionId,
   tuples: readonly Uint8Array[],
@@ -500,8 +481,7 @@ export function wakeJob(
   if (tuples.length === 0) {
     const { name = '' } = state.jobs.of(row).wait ?? {};
     endWait(state, row);
-    const reason = `the tuples that step ${JSON.stringify(name)} waits for are too large: a job can have 3 MiB with all of them; wait for small tuples, and read the large data by their keys`;
-    failJob(state, row, { reason, isFinal: true });
+    failJob(state, row, { reason: jobReasons.matchesTooLarge(name), isFinal: true });
   } else {
     finishWait(state, row, from, tuples);
     endDelay(state, row);
@@ -510,7 +490,7 @@ export function wakeJob(
 
 /** Stores the step of a wait. Without `tuples`, it has timed out. */
 function finishWait(
-  state: PartitionState,
+  state: JobParts,
   row: Row,
   from?: PartitionId,
   tuples: readonly Uint8Array[] = [],
@@ -523,7 +503,7 @@ function finishWait(
 }
 
 /** Ends the wait of a job, if it has one. It has taken the matches of the partition `from`. */
-function endWait(state: PartitionState, row: Row, from?: PartitionId): void {
+function endWait(state: JobParts, row: Row, from?: PartitionId): void {
   const { wait } = state.jobs.of(row);
   if (wait === undefined) return;
   const { rows } = state.tuples;
@@ -539,7 +519,7 @@ function endWait(state: PartitionState, row: Row, from?: PartitionId): void {
 
 /** Also uses the outbox for this partition itself, so that a wait works in only one way. */
 export function sendWaitMessage(
-  { outbox, dropped }: PartitionState,
+  { outbox, dropped }: Pick<JobParts, 'outbox' | 'dropped'>,
   partition: PartitionId,
   space: SpaceId,
   wait: WaitMessage,
@@ -552,7 +532,7 @@ export function sendWaitMessage(
 
 /** When a job becomes ending, unless it already is. Infinity if it has no deadline. */
 export function deadlineOf(
-  { tuples, jobs }: PartitionState,
+  { tuples, jobs }: Pick<JobParts, 'tuples' | 'jobs'>,
   row: Row,
   { deadlineMs }: Rules = jobs.of(row).rules,
 ): number {
@@ -561,35 +541,31 @@ export function deadlineOf(
 }
 
 /** Why the worker of a claim must stop at this time. Undefined if it can continue, or ends the job itself. */
-export function interruption(state: PartitionState, row: Row, nowMs: number): string | undefined {
+export function interruption(state: JobParts, row: Row, nowMs: number): string | undefined {
   const { ending, rules } = state.jobs.of(row);
   if (ending !== undefined) return ending.hasBegun ? undefined : ending.reason;
-  return deadlineOf(state, row) <= nowMs ? lateReason(rules) : undefined;
-}
-
-function lateReason({ deadlineMs }: Rules): string {
-  return `the job has missed its deadline of ${deadlineMs} ms`;
+  return deadlineOf(state, row) <= nowMs ? jobReasons.late(rules.deadlineMs) : undefined;
 }
 
 /** A deadline needs no timer: each change of a job that depends on it calls this first. */
 export function noticeDeadline(
-  state: PartitionState,
+  state: JobParts,
   row: Row,
   rules: Job['rules'] = state.jobs.of(row).rules,
 ): void {
   if (deadlineOf(state, row, rules) <= state.timestampMs)
-    beginEnding(state, row, 'late', lateReason(rules));
+    beginEnding(state, row, 'late', jobReasons.late(rules.deadlineMs));
 }
 
 /** The first cause counts. */
-function beginEnding(state: PartitionState, row: Row, cause: EndingCause, reason: string): void {
+function beginEnding(state: JobParts, row: Row, cause: EndingCause, reason: string): void {
   if (state.jobs.of(row).ending !== undefined) return;
   const ending: Ending = { cause, reason, hasBegun: false };
   change(state, row, { ending });
 }
 
 /** Makes a job ending, and ends its delay or its wait. A claim continues. */
-export function stopJob(state: PartitionState, row: Row, reason: string): void {
+export function stopJob(state: JobParts, row: Row, reason: string): void {
   if (state.jobs.of(row).ending !== undefined) return;
   noticeDeadline(state, row);
   beginEnding(state, row, 'stopped', reason);
@@ -603,7 +579,10 @@ function mustBeEnded({ rules, steps, ending }: Job): boolean {
 }
 
 /** Whether a job is dead because its `onDead` has failed. No newer version removes it or waits for it. */
-export function isLeftToUndo({ tuples, jobs }: PartitionState, row: Row): boolean {
+export function isLeftToUndo(
+  { tuples, jobs }: Pick<JobParts, 'tuples' | 'jobs'>,
+  row: Row,
+): boolean {
   const { rules, ending } = jobs.of(row);
   return tuples.rows.state(row) === 'dead' && rules.canEnd === true && ending !== undefined;
 }
@@ -612,20 +591,20 @@ export function isLeftToUndo({ tuples, jobs }: PartitionState, row: Row): boolea
  * Semantics 3.35: a newer version replaces a job. Returns whether that version must wait, because this one
  * is running, or has steps to undo.
  */
-export function replaceJob(state: PartitionState, row: Row): boolean {
+export function replaceJob(state: JobParts, row: Row): boolean {
   const { rows } = state.tuples;
   if (rows.isHeld(row)) return true;
   noticeDeadline(state, row);
   if (!mustBeEnded(state.jobs.of(row))) {
-    cancelJob(state, row, replacedReason);
+    cancelJob(state, row, jobReasons.replaced);
     return false;
   }
-  stopJob(state, row, replacedReason);
+  stopJob(state, row, jobReasons.replaced);
   return rows.state(row) !== 'dead';
 }
 
 /** Makes a tuple dead. The reason is for the history. */
-export function makeDead(state: PartitionState, row: Row, reason?: string): void {
+export function makeDead(state: JobParts, row: Row, reason?: string): void {
   state.tuples.setState(row, 'dead');
   state.eventLog.add('dead', state, row, reason === undefined ? undefined : reasonFor(reason));
   if (reason !== undefined) state.finished.add(row, 'dead', reason);
@@ -633,14 +612,17 @@ export function makeDead(state: PartitionState, row: Row, reason?: string): void
 }
 
 /** Whether a tuple has failed, and is dead or waits for its next attempt. */
-export function canRevive({ tuples: { rows }, timestampMs }: PartitionState, row: Row): boolean {
+export function canRevive(
+  { tuples: { rows }, timestampMs }: Pick<JobParts, 'tuples' | 'timestampMs'>,
+  row: Row,
+): boolean {
   if (rows.leaseEndMs(row) <= timestampMs) return false;
   if (rows.state(row) === 'dead') return true;
   return rows.state(row) === 'delayed' && rows.failures(row) > 0;
 }
 
 /** Gives a failed tuple new attempts, after a pause if `retryMs` is not 0. */
-export function reviveJob(state: PartitionState, row: Row, retryMs: number): void {
+export function reviveJob(state: JobParts, row: Row, retryMs: number): void {
   const { tuples } = state;
   const { rows } = tuples;
   rows.clearFailures(row);
@@ -653,21 +635,21 @@ export function reviveJob(state: PartitionState, row: Row, retryMs: number): voi
 // Removal.
 
 /** Removes a tuple that is not handed over. Without a reason, the history does not record it. */
-export function cancelJob(state: PartitionState, row: Row, reason: string | undefined): void {
+export function cancelJob(state: JobParts, row: Row, reason: string | undefined): void {
   forgetTake(state, row);
   state.eventLog.add('cancelled', state, row);
   if (reason !== undefined) state.finished.add(row, 'cancelled', reason);
   removeTuple(state, row);
 }
 
-function expire(state: PartitionState, row: Row): void {
+function expire(state: JobParts, row: Row): void {
   state.eventLog.add('expired', state, row);
   state.finished.add(row, 'expired');
   removeTuple(state, row);
 }
 
 /** Removes a tuple permanently. */
-export function removeTuple(state: PartitionState, row: Row): void {
+export function removeTuple(state: JobParts, row: Row): void {
   endWait(state, row);
   releaseNewer(state, row);
   state.jobs.delete(row);
@@ -675,7 +657,7 @@ export function removeTuple(state: PartitionState, row: Row): void {
 }
 
 /** Lets the version that has replaced a job continue, if that job was the last one. */
-function releaseNewer(state: PartitionState, row: Row): void {
+function releaseNewer(state: JobParts, row: Row): void {
   const { newer } = state.jobs.of(row);
   if (newer === undefined) return;
   change(state, row, { newer: undefined });

@@ -2,7 +2,7 @@ import { NumberMap } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import type { SessionId, SpaceId, TupleId } from '../../../base/ids.ts';
 import type { ClaimKey } from '../../../schema/gen/log.ts';
-import type { Row, TupleRows } from '../tuples/rows.ts';
+import type { Row, TupleRows } from '../store/rows.ts';
 import { isEmpty, type Job, lostClaim, noJob } from './job.ts';
 import { bytesOfSteps } from './steps.ts';
 

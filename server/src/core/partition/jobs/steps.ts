@@ -1,6 +1,8 @@
 /** The steps of a job, and their limits. Replicas must agree on these, so they cannot change. */
+
 import { limits } from '@tuplet/proto';
-import type { RequestRejection, Step } from '../../../schema/gen/log.ts';
+import type { Step, StoredRejection } from '../../../schema/gen/log.ts';
+import { rejected } from '../../../schema/rejections.ts';
 
 /** How many bytes the names and results of a job's steps can have, so that the job fits into one answer. */
 const resultBytesMax = 256 * 1_024;
@@ -59,10 +61,9 @@ export function roomBytes(tupleBytes: number, steps: readonly Step[]): number {
 }
 
 /** Returns why the steps of a tuple are too large, or undefined. */
-export function stepsProblem(steps: readonly Step[]): RequestRejection | undefined {
+export function stepsProblem(steps: readonly Step[]): StoredRejection | undefined {
   const { results } = sizeOf(steps);
   if (results <= resultBytesMax) return undefined;
   const { name = '' } = steps.at(-1) ?? {};
-  const message = `with the result of step ${JSON.stringify(name)}, the steps of the tuple have ${results} bytes, limit ${resultBytesMax}; return less from steps, or store the data elsewhere and return where it is`;
-  return { reason: 'REQUEST_TOO_LARGE', message };
+  return rejected('steps-too-large', name, results, resultBytesMax);
 }

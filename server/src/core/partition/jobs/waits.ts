@@ -3,11 +3,11 @@
  * That partition claims them and sends copies. The job's partition then decides whether it still waits. So a
  * match is taken exactly once, or returns unchanged to its place.
  */
+
 import { unreachable } from '../../../base/assert.ts';
 import { originOf, type PartitionId, type SpaceId } from '../../../base/ids.ts';
 import type { MatchCommand, WaitEnd, WaitMessage } from '../../../schema/gen/log.ts';
-import type { PartitionState } from '../partition-state.ts';
-import { noRow, type Row } from '../tuples/rows.ts';
+import { noRow, type Row } from '../store/rows.ts';
 import {
   claimJob,
   completeJob,
@@ -16,14 +16,16 @@ import {
   handleTimeout,
   releaseJob,
   sendWaitMessage,
+  waitExists,
   wakeJob,
 } from './job-life.ts';
+import type { JobParts } from './job-parts.ts';
 import { takenTupleBytes } from './steps.ts';
 import { templateOf } from './wait-table.ts';
 
 /** Applies a message that the partition `from` has sent. */
 export function receiveWaitMessage(
-  state: PartitionState,
+  state: JobParts,
   from: PartitionId,
   space: SpaceId,
   message: WaitMessage,
@@ -34,7 +36,7 @@ export function receiveWaitMessage(
       return;
     case 'matches': {
       // Otherwise, the end of the wait is already on its way to the sender.
-      if (!state.isWaiting(message.job)) return;
+      if (!waitExists(state, message.job)) return;
       const row = state.tuples.rowOf(message.job.tuple);
       // Copy the tuples, because the memory of the entry is reused.
       const tuples = message.tuples.map((tuple) => tuple.slice());
@@ -52,14 +54,14 @@ export function receiveWaitMessage(
 }
 
 /** Whether a wait can take a tuple that matches it. Only workers get jobs that are ending or late. */
-export function canBeTaken(state: PartitionState, row: Row): boolean {
+export function canBeTaken(state: JobParts, row: Row): boolean {
   const { tuples, jobs, timestampMs } = state;
   if (row === noRow || !tuples.rows.visible(row, timestampMs)) return false;
   return jobs.of(row).ending === undefined && deadlineOf(state, row) > timestampMs;
 }
 
 /** A2: claims the matches of a wait, and sends them. Returns false if the leader must search again. */
-export function sendMatches(state: PartitionState, { job, tuples: ids }: MatchCommand): boolean {
+export function sendMatches(state: JobParts, { job, tuples: ids }: MatchCommand): boolean {
   const { tuples, waits } = state;
   const wait = waits.get(job);
   const rows = ids.map((id) => tuples.rowOf(id));
@@ -81,7 +83,7 @@ export function sendMatches(state: PartitionState, { job, tuples: ids }: MatchCo
 }
 
 /** A3: forgets a wait, and removes or returns the matches that it has here. */
-function endMatches(state: PartitionState, space: SpaceId, end: WaitEnd): void {
+function endMatches(state: JobParts, space: SpaceId, end: WaitEnd): void {
   const { rows } = state.tuples;
   const { job, takenFrom = end.hasTaken ? state.partition : undefined } = end;
   state.waits.delete(job);

@@ -11,13 +11,13 @@ import { assert, present } from '../../../base/assert.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import { restoredIdsSkipped, type StateLimits } from '../../../base/limits.ts';
 import type { SnapshotJob } from '../../../schema/gen/snapshot.ts';
-import type { ReadRecord } from '../file-references.ts';
 import { loadedJob } from '../jobs/job.ts';
 import { unclaimed } from '../jobs/job-life.ts';
 import type { PartitionState } from '../partition-state.ts';
-import { noRow } from '../tuples/rows.ts';
-import { TupleReader } from '../tuples/tuple-reader.ts';
+import type { ReadRecord } from '../store/file-references.ts';
+import { noRow } from '../store/rows.ts';
 import type { LoadedTuple } from './tuple-load.ts';
+import { TupleReader } from './tuple-reader.ts';
 
 /**
  * Add the chunks of a snapshot in order; they can have any size. Every replica creates the same

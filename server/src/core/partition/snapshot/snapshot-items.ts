@@ -41,12 +41,12 @@ import {
   writeSnapshotOutboxMessage,
 } from '../../../schema/gen/snapshot.ts';
 import { levels } from '../../../schema/levels.ts';
-import type { ByteRun } from '../events/byte-log.ts';
 import { savedJob } from '../jobs/job.ts';
 import type { PartitionState } from '../partition-state.ts';
-import type { HomeSession } from '../sessions.ts';
-import { type RowContent, stateNumbers } from '../tuples/rows.ts';
-import type { Slabs } from '../tuples/slabs.ts';
+import type { HomeSession } from '../sessions/sessions.ts';
+import type { ByteRun } from '../store/byte-log.ts';
+import { type RowContent, stateNumbers } from '../store/rows.ts';
+import type { Slabs } from '../store/slabs.ts';
 import { tupleTags } from './tuple-load.ts';
 
 /**

@@ -24,7 +24,6 @@ import {
   readSnapshotOutboxMessage,
   type SnapshotEnd,
 } from '../../../schema/gen/snapshot.ts';
-import type { ReadRecord } from '../file-references.ts';
 import { loadedJob } from '../jobs/job.ts';
 import { PartitionState } from '../partition-state.ts';
 import {
@@ -33,8 +32,9 @@ import {
   handedBytes,
   type KnownSession,
   resultBytes,
-} from '../sessions.ts';
-import { noRow, type Row } from '../tuples/rows.ts';
+} from '../sessions/sessions.ts';
+import type { ReadRecord } from '../store/file-references.ts';
+import { noRow, type Row } from '../store/rows.ts';
 import { ItemStream } from './item-stream.ts';
 import { ItemCounts, ItemField } from './snapshot-items.ts';
 import { LoadedTuple, readAddress, readTuple } from './tuple-load.ts';

@@ -16,12 +16,12 @@ import type {
   SnapshotOutboxMessage,
 } from '../../../schema/gen/snapshot.ts';
 import { levels } from '../../../schema/levels.ts';
-import { type ByteLogCut, recordsOf, runsOf } from '../events/byte-log.ts';
-import type { SavedItem } from '../job-history/finished-jobs.ts';
+import type { SavedItem } from '../jobs/history/finished-jobs.ts';
 import { type Job, savedJob } from '../jobs/job.ts';
 import type { PartitionState } from '../partition-state.ts';
-import { closedOperation, type HomeSession, type KnownSession } from '../sessions.ts';
-import { type PageColumns, pageRows, RowContent, readCell } from '../tuples/rows.ts';
+import { closedOperation, type HomeSession, type KnownSession } from '../sessions/sessions.ts';
+import { type ByteLogCut, recordsOf, runsOf } from '../store/byte-log.ts';
+import { type PageColumns, pageRows, RowContent, readCell } from '../store/rows.ts';
 import {
   type ItemContents,
   ItemCounts,

@@ -6,9 +6,9 @@
 import { type Hash64, hashInto, Writer } from '@tuplet/proto';
 import type { TupleId } from '../../../base/ids.ts';
 import { levels } from '../../../schema/levels.ts';
-import { recordsOf } from '../events/byte-log.ts';
 import type { PartitionState } from '../partition-state.ts';
-import { type Row, RowContent } from '../tuples/rows.ts';
+import { recordsOf } from '../store/byte-log.ts';
+import { type Row, RowContent } from '../store/rows.ts';
 import { saveKnown } from './snapshot.ts';
 import {
   jobItems,

@@ -21,8 +21,8 @@ import {
 } from '../../../base/wire-fields.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../partition-state.ts';
-import { type TupleColumns, tupleStates } from '../tuples/rows.ts';
-import { stubBytesMax } from '../tuples/stub.ts';
+import { type TupleColumns, tupleStates } from '../store/rows.ts';
+import { stubBytesMax } from '../store/stub.ts';
 
 type TupleField =
   | 'id'

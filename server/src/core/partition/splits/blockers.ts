@@ -1,14 +1,15 @@
 /** Decides whether a partition can split now, and at a given cut. */
+
 import type { TupleId } from '../../../base/ids.ts';
 import type { Definition } from '../../../schema/gen/log.ts';
 import type { Cut } from '../../../schema/gen/map.ts';
-import { hasKeyOf, isLimit } from '../definitions/definition.ts';
-import type { PartitionState } from '../partition-state.ts';
-import { noRow } from '../tuples/rows.ts';
+import { hasKeyOf, isLimit } from '../grid/definition.ts';
+import { noRow } from '../store/rows.ts';
 import { sideOf } from './division.ts';
+import type { SplitParts } from './split-parts.ts';
 
 /** Y2: whether the outbox is empty, and no events wait for named readers. */
-export function isQuiet({ outbox, readers }: PartitionState): boolean {
+export function isQuiet({ outbox, readers }: Pick<SplitParts, 'outbox' | 'readers'>): boolean {
   return outbox.count === 0 && readers.bytes === 0;
 }
 
@@ -25,7 +26,7 @@ export function definitionBlocker(definition: Definition | undefined): string | 
 }
 
 /** Whether a cut is safe in the present state. The leader has checked it earlier, but much can have changed since. */
-export function canCut(state: PartitionState, cut: Cut): boolean {
+export function canCut(state: SplitParts, cut: Cut): boolean {
   if (!isQuiet(state)) return false;
   if (cut.keys === undefined) return true;
   const { space, tags } = cut.keys;

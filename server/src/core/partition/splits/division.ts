@@ -2,29 +2,26 @@
  * Divides the state of a partition between itself and a child (protocol Y3). The result is the same on every
  * replica. The work is done in slices, because a million tuples take seconds.
  */
+
 import { countersPerPartition, FieldOffsets, fieldPaths, KeyedTags } from '@tuplet/proto';
 import { addressOf, placeAt } from '../../../base/file-address.ts';
-import type { LogIndex, Sequence, SpaceId } from '../../../base/ids.ts';
-import type { Cut, Split } from '../../../schema/gen/map.ts';
-import { recordsOf } from '../events/byte-log.ts';
-import type { PartitionState } from '../partition-state.ts';
-import { handedBytes } from '../sessions.ts';
-import { noRow, type Row, RowContent } from '../tuples/rows.ts';
+import type { LogIndex, PartitionId, Sequence, SpaceId } from '../../../base/ids.ts';
+import type { Cut } from '../../../schema/gen/map.ts';
+import { handedBytes } from '../sessions/sessions.ts';
+import { recordsOf } from '../store/byte-log.ts';
+import { noRow, type Row, RowContent } from '../store/rows.ts';
+import type { Division, SplitParts } from './split-parts.ts';
 
 /** How many tuples, or stored results, one slice handles. This takes about a millisecond. */
 const sliceItems = 256;
 
 const offsets = new FieldOffsets();
 
-/** A split whose entry is applied, but whose tuples have not moved yet. */
-export interface Division {
-  readonly split: Split;
-  /** The first replicas of the child. */
-  readonly voters: readonly number[];
-}
-
 /** Returns a function that says whether a cut moves a tuple. */
-export function sideOf({ tuples }: PartitionState, { slot, keys }: Cut): (row: Row) => boolean {
+export function sideOf(
+  { tuples }: Pick<SplitParts, 'tuples'>,
+  { slot, keys }: Cut,
+): (row: Row) => boolean {
   const { rows } = tuples;
   if (keys === undefined) return (row) => rows.slot(row) >= slot;
   const tags = new KeyedTags(keys);
@@ -40,11 +37,11 @@ export function sideOf({ tuples }: PartitionState, { slot, keys }: Cut): (row: R
  * Completes the division of a state, and returns the child. Yields after each slice. Until it returns, neither
  * state must be used. `files` has the child's number for each file with tuples of the parent.
  */
-export function* divide(
-  parent: PartitionState,
+export function* divide<State extends SplitParts>(
+  parent: State & { emptyChild(partition: PartitionId): State },
   { split }: Division,
   files: ReadonlyMap<number, number>,
-): Generator<void, PartitionState> {
+): Generator<void, State> {
   const child = parent.emptyChild(split.child);
   const { misses } = parent.files;
   child.appliedIndex = (split.child * countersPerPartition) as LogIndex;
@@ -71,11 +68,7 @@ export function* divide(
 }
 
 /** Copies what does not belong to single tuples. A child with the keys of one tag needs only its space. */
-function* copySettings(
-  parent: PartitionState,
-  child: PartitionState,
-  { keys }: Cut,
-): Generator<void> {
+function* copySettings(parent: SplitParts, child: SplitParts, { keys }: Cut): Generator<void> {
   const isNeeded = (space: SpaceId): boolean => keys === undefined || keys.space === space;
   child.level = parent.level;
   child.timestampMs = parent.timestampMs;
@@ -103,8 +96,8 @@ function* copySettings(
 
 /** Returns the rows of the parent that the child now has, too. */
 function* copyTuples(
-  parent: PartitionState,
-  child: PartitionState,
+  parent: SplitParts,
+  child: SplitParts,
   cut: Cut,
   files: ReadonlyMap<number, number>,
 ): Generator<void, readonly Row[]> {
@@ -136,8 +129,8 @@ function* copyTuples(
 
 /** Both partitions keep all results of changes. Each keeps its own tuples of an unconfirmed take. */
 function* divideSessions(
-  parent: PartitionState,
-  child: PartitionState,
+  parent: SplitParts,
+  child: SplitParts,
   inChild: (row: Row) => Row,
 ): Generator<void> {
   for (const [session, endedMs] of parent.sessions.allEnded())

@@ -1,4 +1,5 @@
 /** What a partition knows about its ancestors and its children. */
+
 import { countersPerPartition, KeyedTags, keyOf, type Value } from '@tuplet/proto';
 import {
   counterOf,
@@ -12,8 +13,9 @@ import {
 import type { ClaimKey } from '../../../schema/gen/log.ts';
 import type { KeyCut, Split } from '../../../schema/gen/map.ts';
 import { ancestry, rootOf } from '../../cluster/lineage.ts';
+import type { TupleIds } from '../store/tuple-store.ts';
 
-export class Family {
+export class Family implements TupleIds {
   /** The splits of this partition, and the earlier ones of its ancestors. The oldest first. */
   splits: readonly Split[];
   /** Its own splits. */

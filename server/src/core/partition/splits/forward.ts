@@ -1,4 +1,5 @@
 /** Passes on the parts of an outbox message that belong to children of its receiver (protocol Y6). */
+
 import { FieldOffsets, KeyedTags } from '@tuplet/proto';
 import { unreachable } from '../../../base/assert.ts';
 import type { PartitionId } from '../../../base/ids.ts';
@@ -9,13 +10,16 @@ import type {
   WaitMessage,
 } from '../../../schema/gen/log.ts';
 import type { Cut } from '../../../schema/gen/map.ts';
-import type { PartitionState } from '../partition-state.ts';
+import { waitExists } from '../jobs/job-life.ts';
+import type { SplitParts } from './split-parts.ts';
+
+type ForwardParts = Pick<SplitParts, 'partition' | 'family' | 'outbox' | 'tuples' | 'jobs'>;
 
 const offsets = new FieldOffsets();
 
 /** Forwards what belongs to children that the sender has not known. Returns the tuples that stay. */
 export function forward(
-  state: PartitionState,
+  state: ForwardParts,
   from: PartitionId,
   message: Omit<OutboxMessage, 'number'>,
 ): readonly NewTuple[] {
@@ -48,7 +52,7 @@ function movedBy({ slot, keys }: Cut, all: readonly NewTuple[]): Set<NewTuple> {
 
 /** Y8: the child must learn which partitions the message means, because it gets it from another one. */
 function forwardedWait(
-  state: PartitionState,
+  state: ForwardParts,
   from: PartitionId,
   wait: WaitMessage,
 ): WaitMessage | undefined {
@@ -56,7 +60,7 @@ function forwardedWait(
     case 'request':
       return wait;
     case 'matches': {
-      if (state.isWaiting(wait.job)) return undefined;
+      if (waitExists(state, wait.job)) return undefined;
       // Copy the tuples, because the memory of the entry is reused.
       return {
         ...wait,

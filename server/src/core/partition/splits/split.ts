@@ -1,23 +1,23 @@
 /** Applies the entry of a split (protocol Y1). */
+
 import { DecodeError, Reader } from '@tuplet/proto';
 import { lengthTag } from '../../../base/wire-fields.ts';
 import type { SplitCommand } from '../../../schema/gen/log.ts';
-import type { Outcome } from '../outcome.ts';
-import type { PartitionState } from '../partition-state.ts';
 import { canCut } from './blockers.ts';
+import type { SplitParts } from './split-parts.ts';
 
-/** If the partition splits, sets `state.division`. The caller must then run `divide` before the next entry. */
-export function applySplit(state: PartitionState, command: SplitCommand): Outcome {
+/** Returns whether the partition splits. If so, the caller must run `divide` before the next entry. */
+export function applySplit(state: SplitParts, command: SplitCommand): boolean {
   const { attempt, child, cut, voters } = command;
-  if (attempt <= state.splitAttempt) return { kind: 'miss' };
+  if (attempt <= state.splitAttempt) return false;
   state.splitAttempt = attempt;
-  if (cut === undefined || !canCut(state, cut)) return { kind: 'miss' };
+  if (cut === undefined || !canCut(state, cut)) return false;
   const { partition: parent, appliedIndex: index, tupleCounter: counter } = state;
   const split = { parent, child, cut, index, counter };
   state.family.addChild(split);
   state.preparation = undefined;
   state.division = { split, voters };
-  return { kind: 'done' };
+  return true;
 }
 
 /** The field of a split in `Entry`. */

@@ -10,6 +10,8 @@ import type {
 } from '../../../base/ids.ts';
 import type { Command } from '../../../schema/gen/log.ts';
 import { levels } from '../../../schema/levels.ts';
+import { described } from '../jobs/described.ts';
+import { SnapshotCut } from '../snapshot/snapshot.ts';
 import {
   away,
   Driver,
@@ -540,7 +542,7 @@ test('a dropped space accepts no writes, even after a snapshot, but resent ones 
   t.is(d.do(write(1)).kind, 'result');
   // The space is empty and stays empty.
   for (let i = 0; i < 2; i += 1) d.do({ kind: 'drop-space', space: home });
-  const cut = d.state.beginSnapshot();
+  const cut = new SnapshotCut(d.state);
   const chunks = [cut.next(1e9) as Uint8Array];
   cut.abort();
   const loaded = loadState(chunks);
@@ -627,11 +629,11 @@ test('a job has the time of its last failure, also after a snapshot [5.11]', (t)
     d.do({ kind: 'hand', operation: op(away, sequence), tuples: [id], claim });
     d.do({ kind: 'expire', tuples: [id] }, 10);
   };
-  const failedAtMs = (state = d.state) => state.described(state.tuples.rowOf(id)).job?.failedAtMs;
+  const failedAtMs = (state = d.state) => described(state, state.tuples.rowOf(id)).job?.failedAtMs;
   for (const sequence of [1, 2]) crash(sequence);
   t.is(failedAtMs(), d.state.timestampMs);
   t.is(
-    failedAtMs(loadState([d.state.beginSnapshot().next(1e9) as Uint8Array])),
+    failedAtMs(loadState([new SnapshotCut(d.state).next(1e9) as Uint8Array])),
     d.state.timestampMs,
   );
 });

@@ -6,8 +6,11 @@ import fc from 'fast-check';
 import type { LogIndex, Sequence, SpaceId, TupleId } from '../../../base/ids.ts';
 import type { NewTuple, Operation, SessionOperation } from '../../../schema/gen/log.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
+import { described } from '../jobs/described.ts';
 import { PartitionState } from '../partition-state.ts';
-import type { Row } from '../tuples/rows.ts';
+import { SnapshotCut } from '../snapshot/snapshot.ts';
+import { stateHashOf } from '../snapshot/state-hash.ts';
+import type { Row } from '../store/rows.ts';
 import { loadState, resultIn } from './testing-driver.ts';
 import { readEvents } from './testing-events.ts';
 import {
@@ -54,7 +57,7 @@ function compare(state: PartitionState, model: StateModel): void {
   const expired = state.expiredRows(model.timestampMs);
   if (over.length <= limits.batchTuplesMax) deepStrictEqual(new Set(expired), new Set(over));
   for (const { id, state: tupleState, claim, reasons, dueMs, steps } of model.tuples.values()) {
-    const { job } = state.described(state.tuples.rowOf(id));
+    const { job } = described(state, state.tuples.rowOf(id));
     strictEqual(job?.session, claim?.session || undefined);
     strictEqual(job?.claimedAtMs !== undefined, tupleState === 'claimed');
     strictEqual(job?.dueMs ?? Infinity, dueMs);
@@ -226,8 +229,8 @@ test('a snapshot that is cut while entries continue equals the state at its inde
         twin.apply(at, entry);
       };
       before.forEach(first);
-      const hash = state.stateHash();
-      const cut = state.beginSnapshot();
+      const hash = stateHashOf(state);
+      const cut = new SnapshotCut(state);
       strictEqual(cut.appliedIndex, index);
       const chunks: Uint8Array[] = [];
       for (const choice of during) {
@@ -241,12 +244,12 @@ test('a snapshot that is cut while entries continue equals the state at its inde
       }
       const loaded = loadState(chunks, limits);
       loaded.verify();
-      strictEqual(loaded.stateHash(), hash);
+      strictEqual(stateHashOf(loaded), hash);
       compare(loaded, twin);
       for (const { index: at, entry } of during2) {
         deepStrictEqual(loaded.apply(at, entry), twin.apply(at, entry));
       }
-      strictEqual(loaded.stateHash(), state.stateHash());
+      strictEqual(stateHashOf(loaded), stateHashOf(state));
       for (const choice of after) {
         const { index: at, entry } = step(choice);
         deepStrictEqual(loaded.apply(at, entry), twin.apply(at, entry));
@@ -255,7 +258,7 @@ test('a snapshot that is cut while entries continue equals the state at its inde
       compare(state, model);
       state.verify();
       loaded.verify();
-      strictEqual(loaded.stateHash(), state.stateHash());
+      strictEqual(stateHashOf(loaded), stateHashOf(state));
     },
   );
   fc.assert(property, { numRuns: Math.ceil(numRuns / 3) });

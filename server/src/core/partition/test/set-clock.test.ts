@@ -2,6 +2,8 @@ import test from 'ava';
 import type { Sequence, SessionId, TimestampMs } from '../../../base/ids.ts';
 import type { Command } from '../../../schema/gen/log.ts';
 import { beginWait, claimJob } from '../jobs/job-life.ts';
+import { SnapshotCut } from '../snapshot/snapshot.ts';
+import { stateHashOf } from '../snapshot/state-hash.ts';
 import { Driver, loadState } from './testing-driver.ts';
 
 test('leases end in order after some have kept their dates and others have not [4.33]', (t) => {
@@ -11,21 +13,21 @@ test('leases end in order after some have kept their dates and others have not [
   for (const leaseMs of leases) d.write('older', { leaseMs });
   d.timestampMs += 10_000;
   for (const leaseMs of leases) d.write('newer', { leaseMs: leaseMs - 5_000 });
-  const hash = d.state.stateHash();
-  const cut = d.state.beginSnapshot();
+  const hash = stateHashOf(d.state);
+  const cut = new SnapshotCut(d.state);
   d.do({ kind: 'set-clock', toMs });
   for (const afterMs of [16_000, 22_000, 27_000]) {
     const due = leases.filter((ms) => ms <= afterMs).length;
     const dueNewer = leases.filter((ms) => ms - 5_000 <= afterMs).length;
     t.is(d.state.expiredRows((toMs + afterMs) as TimestampMs).length, due + dueNewer);
   }
-  t.is(loadState([cut.next(1e9) as Uint8Array]).stateHash(), hash, 'a snapshot keeps its times');
+  t.is(stateHashOf(loadState([cut.next(1e9) as Uint8Array])), hash, 'a snapshot keeps its times');
 });
 
 test('a replica that was loaded from a snapshot keeps the same events if the clock is set [4.33]', (t) => {
   const d = new Driver();
   const sameAfter = (command: Command, afterMs = 0): void => {
-    const state = loadState([d.state.beginSnapshot().next(1e9) as Uint8Array]);
+    const state = loadState([new SnapshotCut(d.state).next(1e9) as Uint8Array]);
     const loaded = Object.assign(new Driver(), { state, timestampMs: d.timestampMs });
     for (const each of [d, loaded]) each.do(command, afterMs);
     t.deepEqual(loaded.events(), d.events());

@@ -30,7 +30,7 @@ import type {
 import type { Rejection, Result } from '../../../schema/gen/results.ts';
 import { levels } from '../../../schema/levels.ts';
 import { earlierOf } from '../apply.ts';
-import type { SpaceEvent } from '../events/event-log.ts';
+import type { SpaceEvent } from '../events/event-codec.ts';
 import type { Outcome } from '../outcome.ts';
 import { PartitionState } from '../partition-state.ts';
 import { SnapshotLoader } from '../snapshot/snapshot-load.ts';

@@ -1,7 +1,8 @@
 import type { LogIndex } from '../../../base/ids.ts';
 import type { EventPlace } from '../../../schema/gen/results.ts';
+import type { SpaceEvent } from '../events/event-codec.ts';
 import { decodeEvent } from '../events/event-codec.ts';
-import type { EventLog, SpaceEvent } from '../events/event-log.ts';
+import type { EventLog } from '../events/event-log.ts';
 
 /** The position before every event. */
 export const beforeAllEvents: EventPlace = { revision: 0 as LogIndex, position: 0 };

@@ -349,7 +349,7 @@ function spaceOf(model: StateModel, tuple: TupleId, { d }: Choice): SpaceId {
 
 function makeUnchanged(_model: StateModel, choice: Choice): Command {
   const rejection =
-    choice.b % 2 === 0 ? undefined : ({ reason: 'ROUTE_CHANGES', message: 'no' } as const);
+    choice.b % 2 === 0 ? undefined : ({ cause: 'other-slot', values: ['1', '2'] } as const);
   return { kind: 'unchanged', operation: operation(choice), rejection };
 }
 

@@ -6,7 +6,6 @@
 import {
   decodeTuple,
   decodeValue,
-  type ErrorReason,
   encodeTuple,
   FieldOffsets,
   matchTuple,
@@ -43,6 +42,7 @@ import type {
   OpenSessionCommand,
   Operation,
   ReceiptCommand,
+  RejectionCause,
   RenewCommand,
   ReplaceCommand,
   RequestOperation,
@@ -56,7 +56,7 @@ import type {
   WriteCommand,
 } from '../../../schema/gen/log.ts';
 import type { Rejection, Result, StoredTuple, TupleState } from '../../../schema/gen/results.ts';
-import type { SpaceEvent } from '../events/event-log.ts';
+import type { SpaceEvent } from '../events/event-codec.ts';
 import type { OperationOutcome, Outcome } from '../outcome.ts';
 
 interface ModelTuple {
@@ -636,21 +636,15 @@ export class StateModel {
     const { operation, change } = command;
     const tuple = this.tuples.get(command.tuple);
     const isHere = tuple?.space === change.space;
-    const reject = (reason: ErrorReason, message: string): Outcome =>
-      this.#finish(operation, { kind: 'unchanged', rejection: { reason, message } });
+    const reject = (cause: RejectionCause, ...values: string[]): Outcome =>
+      this.#finish(operation, { kind: 'unchanged', rejection: { cause, values } });
     if (change.kind === 'replace' && change.target.kind === 'version') {
-      if (!isHere || tuple.revision !== change.target.revision)
-        return reject('REVISION_CHANGED', 'the tuple has changed since this revision');
-      if (tuple.state !== 'ready') {
-        const message = `the tuple is ${tuple.state}, and only ready tuples can be replaced`;
-        return reject('REVISION_CHANGED', message);
-      }
-      if (!this.#visible(tuple.id))
-        return reject('REVISION_CHANGED', 'the tuple has changed since this revision');
+      if (!isHere || tuple.revision !== change.target.revision) return reject('tuple-changed');
+      if (tuple.state !== 'ready') return reject('not-ready', tuple.state);
+      if (!this.#visible(tuple.id)) return reject('tuple-changed');
     } else if (change.kind === 'replace' && change.target.kind === 'claim') {
       const isClaimed = isHere && tuple.state === 'claimed';
-      if (!isClaimed || tuple.revision !== change.target.revision)
-        return reject('CLAIM_LOST', 'the claim has ended');
+      if (!isClaimed || tuple.revision !== change.target.revision) return reject('claim-ended');
     } else {
       const { template } = change.kind === 'replace' ? (change.target as TemplateTarget) : change;
       if (!isHere || !this.#visible(tuple.id) || !matches(template, tuple.bytes))
@@ -663,10 +657,8 @@ export class StateModel {
       const bytes = encodeTuple([sum, ...others]);
       tuple.bytes = bytes;
     } else {
-      if (change.slot !== tuple.slot) {
-        const message = `the new tuple belongs to slot ${change.slot}, but the old one to slot ${tuple.slot}`;
-        return reject('ROUTE_CHANGES', message);
-      }
+      if (change.slot !== tuple.slot)
+        return reject('other-slot', `${change.slot}`, `${tuple.slot}`);
       tuple.bytes = change.bytes.slice();
       if (change.leaseMs !== undefined) tuple.leaseEndMs = this.#leaseEnd(change.leaseMs);
     }

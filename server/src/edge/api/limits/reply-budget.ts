@@ -2,7 +2,7 @@
 
 import { NumberMap } from '@tuplet/proto';
 import { nameBytesMax } from '../../../base/limits.ts';
-import { definitionBytes } from '../../../core/partition/definitions/definition.ts';
+import { definitionBytes } from '../../../core/partition/grid/definition.ts';
 import { contentBytes } from '../../../core/partition/jobs/described.ts';
 import { isFailure } from '../../../node/router/failure.ts';
 import type { Answer } from '../../../node/router/request.ts';

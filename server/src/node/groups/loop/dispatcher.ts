@@ -4,7 +4,7 @@ import { Fifo } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import type { Cancel } from '../../../base/environment.ts';
 import type { PartitionId, RouterId, Term } from '../../../base/ids.ts';
-import { messageBytes } from '../../../core/partition-leader/message-bytes.ts';
+import { messageBytes } from '../../../core/partition-leader/context/message-bytes.ts';
 import type { BetweenLeaders, KeepSession, ToLeader } from '../../../schema/gen/coordination.ts';
 import type { HostOptions } from '../host-options.ts';
 import type { HostParts } from '../host-parts.ts';

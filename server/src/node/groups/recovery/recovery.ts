@@ -12,11 +12,12 @@ import { type StateLimits, snapshotTailShare, turnSliceMs } from '../../../base/
 import { decodeMessage } from '../../../base/wire-fields.ts';
 import { ClusterMap } from '../../../core/cluster/cluster-map.ts';
 import { mapGroup } from '../../../core/cluster/placements.ts';
-import { noFiles, type ReadRecord } from '../../../core/partition/file-references.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
 import { SnapshotLoader } from '../../../core/partition/snapshot/snapshot-load.ts';
+import { stateHashOf } from '../../../core/partition/snapshot/state-hash.ts';
 import { divide } from '../../../core/partition/splits/division.ts';
 import { isSplitEntry } from '../../../core/partition/splits/split.ts';
+import { noFiles, type ReadRecord } from '../../../core/partition/store/file-references.ts';
 import { applyChange } from '../../../core/raft/change.ts';
 import { decodeChange } from '../../../core/raft/change-codec.ts';
 import {
@@ -237,7 +238,7 @@ class LoadingState implements LoadingGroup {
 
   finish(recovered: RecoveredState, { mark, stateHash }: SnapshotSummary): void {
     const state = this.#loader.finish();
-    const loaded = stateHash === 0n ? 0n : state.stateHash();
+    const loaded = stateHash === 0n ? 0n : stateHashOf(state);
     if (state.files.misses === 0) checkHash(mark.group, stateHash, loaded);
     recovered.states.set(mark.group as PartitionId, state);
   }

@@ -8,6 +8,8 @@ import type { PartitionId } from '../../../base/ids.ts';
 import type { StateLimits } from '../../../base/limits.ts';
 import type { PartitionState } from '../../../core/partition/partition-state.ts';
 import { RestoredState } from '../../../core/partition/snapshot/restored-state.ts';
+import { SnapshotCut } from '../../../core/partition/snapshot/snapshot.ts';
+import { stateHashOf } from '../../../core/partition/snapshot/state-hash.ts';
 import { configurationOf, membersOf } from '../../../core/raft/configuration.ts';
 import { encodeConfiguration } from '../../../core/raft/configuration-codec.ts';
 import { noBytes } from '../../../core/raft/message.ts';
@@ -198,7 +200,7 @@ async function writeSnapshot(
   },
 ): Promise<number | undefined> {
   const writer = await storage.snapshots.begin(mark, origin);
-  const cut = state.beginSnapshot();
+  const cut = new SnapshotCut(state);
   try {
     for (;;) {
       const chunk = isEnding() ? 'ending' : cut.next();
@@ -212,7 +214,7 @@ async function writeSnapshot(
     }
     // With a hash, the next start would read all files. A split has no time for one.
     const isHashed = state.files.used.size === 0 && state.family.splits.length === 0;
-    return (await writer.finish(isHashed ? state.stateHash() : 0n)).bytes;
+    return (await writer.finish(isHashed ? stateHashOf(state) : 0n)).bytes;
   } finally {
     cut.abort();
   }

@@ -9,7 +9,7 @@ import type { PartitionState } from '../../../core/partition/partition-state.ts'
 import { ItemStream } from '../../../core/partition/snapshot/item-stream.ts';
 import { ItemField, writeRawItem } from '../../../core/partition/snapshot/snapshot-items.ts';
 import { LoadedTuple, readTupleFields } from '../../../core/partition/snapshot/tuple-load.ts';
-import { noRow } from '../../../core/partition/tuples/rows.ts';
+import { noRow } from '../../../core/partition/store/rows.ts';
 import { type FileStore, type FileWriter, isIntact, packRecord } from '../../storage/file-store.ts';
 import type { OpenSnapshot } from '../../storage/open-snapshot.ts';
 import type { SnapshotStore } from '../../storage/snapshots.ts';

@@ -7,7 +7,7 @@ import { defaultSpace, HostWorld } from '../../../../sim/host-world.ts';
 import { present } from '../../../base/assert.ts';
 import type { PartitionId, Sequence, SpaceId, TupleId } from '../../../base/ids.ts';
 import { idleTimestampMs } from '../../../base/limits.ts';
-import { jobTestOf, withoutMatches } from '../../../core/partition/job-history/block-search.ts';
+import { jobTestOf, withoutMatches } from '../../../core/partition/jobs/history/block-search.ts';
 import type { HostOptions } from '../host-options.ts';
 
 const p1 = 1 as PartitionId;

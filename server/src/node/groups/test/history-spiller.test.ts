@@ -1,9 +1,11 @@
 import { encodeTuple } from '@tuplet/proto';
 import test from 'ava';
 import type { GroupId, Slot, TimestampMs, TupleId } from '../../../base/ids.ts';
-import type { SpaceHistory } from '../../../core/partition/job-history/space-history.ts';
+import type { SpaceHistory } from '../../../core/partition/jobs/history/space-history.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
+import { SnapshotCut } from '../../../core/partition/snapshot/snapshot.ts';
 import { SnapshotLoader } from '../../../core/partition/snapshot/snapshot-load.ts';
+import { stateHashOf } from '../../../core/partition/snapshot/state-hash.ts';
 import { Driver, home } from '../../../core/partition/test/testing-driver.ts';
 import { FileStore, FileWriter } from '../../storage/file-store.ts';
 import { MemoryDisk } from '../../system/memory-disk.ts';
@@ -49,7 +51,7 @@ function historyIn({ finished }: PartitionState): SpaceHistory {
 
 /** Returns the state that a snapshot of `from` gives `to`. */
 async function sent(from: Replica, to: Replica, appliedThere = 0): Promise<PartitionState> {
-  const chunk = from.state.beginSnapshot().next(2 ** 20) as Uint8Array;
+  const chunk = new SnapshotCut(from.state).next(2 ** 20) as Uint8Array;
   const chunks = withRecords([chunk], from.files, appliedThere);
   const snapshots = { withReserve: <T>(write: () => Promise<T>) => write() };
   const storage = { files: to.files, snapshots };
@@ -61,7 +63,7 @@ async function sent(from: Replica, to: Replica, appliedThere = 0): Promise<Parti
 
 test('a follower gets only the blocks that it lacks, wherever it has the others [13.6]', async (t) => {
   const [leader, follower] = [await replicaOf(5, 4), await replicaOf(3, 2)];
-  const hash = leader.state.stateHash();
+  const hash = stateHashOf(leader.state);
   let reads = 0;
   const record = leader.files.record.bind(leader.files);
   leader.files.record = (address) => {

@@ -1,6 +1,7 @@
 import test from 'ava';
 import { defaultSpace, HostWorld } from '../../../../sim/host-world.ts';
 import type { PartitionId, SpaceId } from '../../../base/ids.ts';
+import { stateHashOf } from '../../../core/partition/snapshot/state-hash.ts';
 import type { HostOptions } from '../host-options.ts';
 import type { PartitionHost } from '../partition-host.ts';
 import { openData } from '../recovery/recovery.ts';
@@ -85,7 +86,7 @@ test('a snapshot plus the later entries gives the original state (same hash)', a
     for (const partition of [p1, p2]) {
       const state = data.recovered.stateOfPartition(partition);
       t.is(state.appliedIndex, host.stateOfPartition(partition).appliedIndex);
-      t.is(state.stateHash(), host.stateOfPartition(partition).stateHash());
+      t.is(stateHashOf(state), stateHashOf(host.stateOfPartition(partition)));
     }
     t.deepEqual(data.recovered.map.state(), host.map.cluster.state());
   }

@@ -231,7 +231,7 @@ export const results: Makers<Result> = {
   }),
   unchanged: (prng) => ({
     kind: 'unchanged',
-    rejection: maybe(prng, () => ({ reason: 'ROUTE_CHANGES', message: 'no' })),
+    rejection: maybe(prng, () => ({ cause: 'other-slot', values: ['1', '2'] })),
   }),
   settled: (prng) => ({
     kind: 'settled',

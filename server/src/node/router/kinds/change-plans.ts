@@ -16,11 +16,12 @@ import { present } from '../../../base/assert.ts';
 import { type CallId, type PartitionId, partitionOf, type TupleId } from '../../../base/ids.ts';
 import { logTupleOverheadBytes } from '../../../base/limits.ts';
 import { rootOf } from '../../../core/cluster/lineage.ts';
-import { numberBytesMax } from '../../../core/partition/increment.ts';
+import { numberBytesMax } from '../../../core/partition/grid/increment.ts';
 import { toByteString } from '../../../schema/fields.ts';
 import type { Change } from '../../../schema/gen/coordination.ts';
 import type { NewTuple, Operation, SettledClaim, Settlement } from '../../../schema/gen/log.ts';
 import type { Result } from '../../../schema/gen/results.ts';
+import { describeRejection } from '../../../schema/rejections.ts';
 import type { Call, CallPorts } from '../call.ts';
 import {
   claimLost,
@@ -472,7 +473,8 @@ function answerOf(kind: ChangeRequest['kind'], result: Result, partition: Partit
     case 'cancelled':
       return { kind: 'removed', found: result.found };
     case 'unchanged':
-      if (result.rejection !== undefined) return rejectedBy({ partition, ...result.rejection });
+      if (result.rejection !== undefined)
+        return rejectedBy({ partition, ...describeRejection(result.rejection) });
       if (kind === 'write-if-absent') return { kind: 'written', tuple: undefined };
       return kind === 'replace' || kind === 'increment'
         ? { kind: 'replaced', change: undefined }

@@ -3,7 +3,7 @@ import { identityOfValue, limits, valueText } from '@tuplet/proto';
 import { groupBy } from '../../../base/group-by.ts';
 import type { CallId, PartitionId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
-import { isLimit } from '../../../core/partition/definitions/definition.ts';
+import { isLimit } from '../../../core/partition/grid/definition.ts';
 import { contentBytes } from '../../../core/partition/jobs/described.ts';
 import type {
   DefinitionCall,

@@ -12,7 +12,7 @@ import type { CallId, PartitionId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
 import { ExactSum } from '../../../base/sum.ts';
 import { contentBytes } from '../../../core/partition/jobs/described.ts';
-import { comparePositions, noKey, sortKey } from '../../../core/partition/tuples/order.ts';
+import { comparePositions, noKey, sortKey } from '../../../core/partition/store/order.ts';
 import type {
   Count,
   FromLeader,

@@ -1,9 +1,11 @@
 /** Divides a write of many tuples among their partitions. Each partition writes all of its tuples or none, and each tuple has its own outcome. */
+
 import { limits } from '@tuplet/proto';
 import type { PartitionId } from '../../../base/ids.ts';
 import { holdersOfClaim } from '../../../core/cluster/lineage.ts';
 import type { NewTuple, Original } from '../../../schema/gen/log.ts';
 import type { WrittenTuple } from '../../../schema/gen/results.ts';
+import { describeRejection } from '../../../schema/rejections.ts';
 import { type Failure, identityReused, invalid, isFailure, rejectedBy } from '../failure.ts';
 import type { Answer, WriteManyRequest } from '../request.ts';
 import type { RoutedSpace } from '../routing.ts';
@@ -68,7 +70,8 @@ export function answerWriteMany(ended: readonly PartOutcome<WritePart>[]): Answe
   const outcomes: (WrittenTuple | Failure)[] = [];
   for (const { part, outcome } of ended) {
     const rejection = outcome.kind === 'unchanged' ? outcome.rejection : undefined;
-    const rejected = rejection && rejectedBy({ partition: part.partition, ...rejection });
+    const rejected =
+      rejection && rejectedBy({ partition: part.partition, ...describeRejection(rejection) });
     // A result of another kind means that the same identity was already used for another operation.
     const missing = isFailure(outcome) ? outcome : (rejected ?? identityReused);
     const written = outcome.kind === 'written' ? ownTuples(part, outcome.tuples) : [];

@@ -6,7 +6,7 @@
 import { encodeTemplate, equalBytes, eventTag, type MatcherSpec } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import { readersMax } from '../../../base/limits.ts';
-import { untakenStates } from '../../../core/partition/tuples/rows.ts';
+import { untakenStates } from '../../../core/partition/store/rows.ts';
 import type { ReaderOperation, ReaderState } from '../../../schema/gen/coordination.ts';
 import type { ReaderOptions } from '../../../schema/gen/log.ts';
 import { type Failure, isFailure } from '../failure.ts';

@@ -18,7 +18,7 @@ import {
   Timestamp,
   type Value,
 } from '@tuplet/proto';
-import { untakenStates } from '../../../core/partition/tuples/rows.ts';
+import { untakenStates } from '../../../core/partition/store/rows.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import { scheduleBytesMax } from '../../schedules/schedule.ts';
 import { type Failure, invalid } from '../failure.ts';

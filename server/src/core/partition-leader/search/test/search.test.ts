@@ -13,7 +13,6 @@ import type { StateLimits } from '../../../../base/limits.ts';
 import type { Read } from '../../../../schema/gen/coordination.ts';
 import type { NewTuple } from '../../../../schema/gen/log.ts';
 import { levels } from '../../../../schema/levels.ts';
-import { rowBytes } from '../../comparison-budget.ts';
 import {
   any,
   mutate,
@@ -34,6 +33,7 @@ import {
   withSession,
   write,
 } from '../../test/testing-bed.ts';
+import { rowBytes } from '../comparison-budget.ts';
 
 const offsets = new FieldOffsets();
 const upTo = (value: number): Template => template(any, range(0, value));

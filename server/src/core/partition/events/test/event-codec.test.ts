@@ -3,8 +3,9 @@ import fc from 'fast-check';
 import type { LogIndex, PartitionId, Slot, SpaceId, TimestampMs } from '../../../../base/ids.ts';
 import type { TupleState } from '../../../../schema/gen/results.ts';
 import { Family } from '../../splits/family.ts';
-import type { TupleColumns } from '../../tuples/rows.ts';
-import { TupleStore } from '../../tuples/tuple-store.ts';
+import type { TupleColumns } from '../../store/rows.ts';
+import { TupleStore } from '../../store/tuple-store.ts';
+import type { LoggedEventKind } from '../event-codec.ts';
 import {
   decodeEvent,
   dueAt,
@@ -16,7 +17,6 @@ import {
   putEvent,
   reasonFor,
 } from '../event-codec.ts';
-import type { LoggedEventKind } from '../event-log.ts';
 
 const partition = 3 as PartitionId;
 const before = 5;

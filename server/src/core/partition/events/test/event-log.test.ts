@@ -3,6 +3,7 @@ import type { LogIndex, TimestampMs, TupleId } from '../../../../base/ids.ts';
 import { limits } from '../../../../base/limits.ts';
 import type { EventPlace } from '../../../../schema/gen/results.ts';
 import { levels } from '../../../../schema/levels.ts';
+import { SnapshotCut } from '../../snapshot/snapshot.ts';
 import { away, Driver, home, loadState, op, replacing, tuple } from '../../test/testing-driver.ts';
 import { beforeAllEvents, readEvents } from '../../test/testing-events.ts';
 
@@ -87,7 +88,7 @@ test('after a pause, a single entry cuts the whole event log, even in a loaded s
   const { eventLog } = d.state;
   const { lastPlace } = eventLog;
   t.is(d.state.nextForgetMs(), d.state.timestampMs + limits.eventAgeMs);
-  const cut = d.state.beginSnapshot();
+  const cut = new SnapshotCut(d.state);
   const chunks: Uint8Array[] = [];
   for (let chunk = cut.next(); chunk !== undefined; chunk = cut.next()) chunks.push(chunk);
   const loaded = loadState(chunks);

@@ -3,7 +3,8 @@ import type { Slot, SpaceId, TimestampMs } from '../../../../base/ids.ts';
 import type { ReaderChange } from '../../../../schema/gen/log.ts';
 import type { PartitionState } from '../../partition-state.ts';
 import { RestoredState } from '../../snapshot/restored-state.ts';
-import type { SnapshotCut } from '../../snapshot/snapshot.ts';
+import { SnapshotCut } from '../../snapshot/snapshot.ts';
+import { stateHashOf } from '../../snapshot/state-hash.ts';
 import { Driver, home, loadState } from '../../test/testing-driver.ts';
 import { decodeEvent, loggedEventKinds } from '../event-codec.ts';
 
@@ -68,7 +69,7 @@ test('repeated and late entries neither lose events nor bring them back [12.2, 1
   t.deepEqual(eventsOf(d.state, 'it'), ['3 c']);
   change(d, { kind: 'advance', name: 'it', id: 5, through: 99 });
   d.write('d');
-  t.deepEqual(eventsOf(loadState(chunksOf(d.state.beginSnapshot())), 'it'), ['4 d']);
+  t.deepEqual(eventsOf(loadState(chunksOf(new SnapshotCut(d.state))), 'it'), ['4 d']);
   create(d, 'it', 6);
   t.deepEqual(eventsOf(d.state, 'it'), [], 'a new reader replaces what a removal has left');
   d.write('e');
@@ -89,7 +90,7 @@ test('the reader with the most bytes overflows, and an older map changes no limi
   for (const text of 'def') d.write(text);
   t.is(eventsOf(d.state, 'forgotten').length, 6, 'only the leader knows whether there is room');
   change(d, undefined, 1, 5);
-  t.is(eventsOf(loadState(chunksOf(d.state.beginSnapshot())), 'forgotten'), 'overflowed');
+  t.is(eventsOf(loadState(chunksOf(new SnapshotCut(d.state))), 'forgotten'), 'overflowed');
   t.deepEqual(eventsOf(d.state, 'rare'), ['1 a']);
   t.is(d.state.readers.bytes, eventBytes);
 });
@@ -98,11 +99,11 @@ test('a reader whose events have become tuples keeps snapshots at level 18 [12.4
   const d = new Driver();
   create(d, 'it', 1);
   d.write('a');
-  d.state.beginSnapshot(17).abort();
+  new SnapshotCut(d.state, 17).abort();
   const tuples = [{ slot: 0 as Slot, bytes: Uint8Array.of(1), leaseMs: undefined }];
   const written = { partition: d.state.partition, tuples };
   change(d, { kind: 'advance', name: 'it', id: 1, through: 1, written });
-  t.throws(() => d.state.beginSnapshot(17), { name: 'LevelTooLow' });
+  t.throws(() => new SnapshotCut(d.state, 17), { name: 'LevelTooLow' });
 });
 
 test('snapshots and backups have the readers as they were at their start [12.4]', (t) => {
@@ -111,14 +112,14 @@ test('snapshots and backups have the readers as they were at their start [12.4]'
   create(d, 'fast', 2);
   for (const text of 'abc') d.write(text);
   change(d, { kind: 'advance', name: 'fast', id: 2, through: 2 });
-  const hash = d.state.stateHash();
-  const cut = d.state.beginSnapshot();
+  const hash = stateHashOf(d.state);
+  const cut = new SnapshotCut(d.state);
   change(d, { kind: 'advance', name: 'slow', id: 1, through: 3 });
   d.write('d');
   const chunks = [...chunksOf(cut)];
   const loaded = loadState(chunks);
   loaded.verify();
-  t.is(loaded.stateHash(), hash);
+  t.is(stateHashOf(loaded), hash);
   t.deepEqual(eventsOf(loaded, 'slow'), ['1 a', '2 b', '3 c']);
   t.deepEqual(eventsOf(loaded, 'fast'), ['3 c']);
 
@@ -158,7 +159,7 @@ test('the limit counts the memory that each further reader of an event needs [12
   for (const name of 'abc') create(d, name, 1);
   d.write('x');
   t.is(d.state.readers.bytes, eventBytes + 16);
-  t.is(loadState(chunksOf(d.state.beginSnapshot())).readers.bytes, eventBytes + 16);
+  t.is(loadState(chunksOf(new SnapshotCut(d.state))).readers.bytes, eventBytes + 16);
   change(d, { kind: 'delete', name: 'a', id: 1 });
   t.is(d.state.readers.bytes, eventBytes + 8);
 });
@@ -177,7 +178,7 @@ test('a restored reader does not share memory with the Buffer that its backup wa
   const options = { name: 'it', id: 1, owner: undefined, template, kinds: written };
   change(d, { kind: 'create', options, slots: undefined });
   d.write('a');
-  const chunk = Buffer.concat([...chunksOf(d.state.beginSnapshot())]);
+  const chunk = Buffer.concat([...chunksOf(new SnapshotCut(d.state))]);
   const restoring = new RestoredState(new Set([home]));
   restoring.add(chunk);
   chunk.fill(0);

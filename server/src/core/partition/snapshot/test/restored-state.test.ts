@@ -1,15 +1,18 @@
 import { DecodeError, Reader } from '@tuplet/proto';
 import test from 'ava';
 import type { LogIndex, PartitionId, SessionId, SpaceId, TupleId } from '../../../../base/ids.ts';
+import { described } from '../../jobs/described.ts';
 import type { PartitionState } from '../../partition-state.ts';
 import { away, Driver, home, loadState, op, tuple } from '../../test/testing-driver.ts';
 import { RestoredState } from '../restored-state.ts';
+import { SnapshotCut } from '../snapshot.ts';
+import { stateHashOf } from '../state-hash.ts';
 
 const second = 2 as SpaceId;
 const both: ReadonlySet<SpaceId> = new Set([home, second]);
 
 function chunksOf(state: PartitionState, size = 1e9): Uint8Array[] {
-  const cut = state.beginSnapshot();
+  const cut = new SnapshotCut(state);
   const chunks: Uint8Array[] = [];
   for (let chunk = cut.next(size); chunk !== undefined; chunk = cut.next(size)) chunks.push(chunk);
   return chunks;
@@ -159,7 +162,7 @@ test('a job of a restored space keeps its finished steps [5.20]', (t) => {
   const claims = [{ tuple: id, revision, settlement: step }];
   before.do({ kind: 'settle', operation: undefined, space: home, claims });
   const { state } = restored(chunksOf(before.state));
-  t.deepEqual(state.described(state.tuples.rowOf(id)).job?.steps, [
+  t.deepEqual(described(state, state.tuples.rowOf(id)).job?.steps, [
     { ...step, isOpen: undefined, tuples: [] },
   ]);
 });
@@ -169,7 +172,7 @@ test('a job of a restored space is still stopped [5.26]', (t) => {
   const tuple = before.write('job');
   before.do({ kind: 'cancel', operation: undefined, space: home, tuple, stop: 'enough' });
   const { state } = restored(chunksOf(before.state));
-  t.is(state.described(state.tuples.rowOf(tuple)).job?.stopReason, 'enough');
+  t.is(described(state, state.tuples.rowOf(tuple)).job?.stopReason, 'enough');
 });
 
 test('a trace survives a restore and counts towards quotas [5.30]', (t) => {
@@ -179,7 +182,7 @@ test('a trace survives a restore and counts towards quotas [5.30]', (t) => {
   before.do({ ...write, space: home, tuples: [{ ...tuple('job'), trace }] });
   const d = restored(chunksOf(before.state));
   const row = d.state.tuples.rowOf((2 ** 44 + 1) as TupleId);
-  t.is(d.state.described(row).trace, trace);
+  t.is(described(d.state, row).trace, trace);
   const plain = new Driver();
   plain.do({ ...write, space: home, tuples: [tuple('job')] });
   t.is(d.state.keptIn(home).bytes, plain.state.keptIn(home).bytes + trace.length);
@@ -217,9 +220,9 @@ test('the result does not depend on chunk sizes, and is reproducible', (t) => {
   const { state } = restored(chunks);
   for (const size of [1, 7, 64]) {
     const again = restored(chunksOf(held().state, size));
-    t.is(again.state.stateHash(), state.stateHash());
+    t.is(stateHashOf(again.state), stateHashOf(state));
   }
-  t.not(state.stateHash(), held().state.stateHash());
+  t.not(stateHashOf(state), stateHashOf(held().state));
 });
 
 test('missing or extra bytes are rejected', (t) => {

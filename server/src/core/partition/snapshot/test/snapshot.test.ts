@@ -19,6 +19,8 @@ import {
   resultIn,
   tuple,
 } from '../../test/testing-driver.ts';
+import { SnapshotCut } from '../snapshot.ts';
+import { stateHashOf } from '../state-hash.ts';
 
 const includeDirs = [fileURLToPath(new URL('../../../../../../proto/', import.meta.url))];
 const loaded = loadSync('tuplet/internal/v1/snapshot.proto', {
@@ -81,7 +83,7 @@ function full(): Driver {
 }
 
 function chunksOf(state: PartitionState, size: number): Uint8Array[] {
-  const cut = state.beginSnapshot();
+  const cut = new SnapshotCut(state);
   const chunks: Uint8Array[] = [];
   for (let chunk = cut.next(size); chunk !== undefined; chunk = cut.next(size)) chunks.push(chunk);
   return chunks;
@@ -96,13 +98,13 @@ test('chunks of any size load the same space', (t) => {
     t.true(Buffer.concat(chunks).equals(whole));
     const copy = loadState(chunks);
     copy.verify();
-    t.is(copy.stateHash(), d.state.stateHash());
+    t.is(stateHashOf(copy), stateHashOf(d.state));
   }
 });
 
 test('a snapshot at a lower level has the same content, also the results of requests', (t) => {
   const { state } = full();
-  const cut = state.beginSnapshot(levels.levelMin);
+  const cut = new SnapshotCut(state, levels.levelMin);
   const copy = loadState([cut.next(1e9) ?? new Uint8Array(0)]);
   t.is(copy.level, levels.levelMin);
   const request = { kind: 'request', requestId: 'cc', space: home } as const;
@@ -127,7 +129,9 @@ test('a partition that was loaded from a snapshot at a higher level than its las
   d.level = levels.levelMin;
   d.do({ kind: 'give-back' });
   const copy = new Driver();
-  copy.state = loadState([d.state.beginSnapshot(levels.levelMax).next(1e9) ?? new Uint8Array(0)]);
+  copy.state = loadState([
+    new SnapshotCut(d.state, levels.levelMax).next(1e9) ?? new Uint8Array(0),
+  ]);
   copy.timestampMs = d.timestampMs;
   t.is(copy.state.snapshotLevel, levels.levelMax);
   for (const level of [levels.levelMax, levels.levelMin, levels.levelMax]) {
@@ -135,7 +139,7 @@ test('a partition that was loaded from a snapshot at a higher level than its las
       each.level = level;
       each.do({ kind: 'give-back' });
     }
-    t.is(copy.state.stateHash(), d.state.stateHash());
+    t.is(stateHashOf(copy.state), stateHashOf(d.state));
   }
 });
 
@@ -189,7 +193,7 @@ function eventsOf(run: Buffer): Buffer[] {
 test('an empty space survives its snapshot', (t) => {
   const d = new Driver();
   const copy = loadState(chunksOf(d.state, 100));
-  t.is(copy.stateHash(), d.state.stateHash());
+  t.is(stateHashOf(copy), stateHashOf(d.state));
   t.is(copy.partition, d.state.partition);
 });
 
@@ -206,13 +210,13 @@ test('a snapshot that is truncated or has extra bytes is rejected', (t) => {
 test('a snapshot with a modified byte never loads as the same state', (t) => {
   const d = full();
   const whole = Buffer.concat(chunksOf(d.state, 1e9));
-  const hash = d.state.stateHash();
+  const hash = stateHashOf(d.state);
   let rejected = 0;
   for (let at = 0; at < whole.length; at += 1) {
     const changed = Buffer.from(whole);
     changed[at] = (changed[at] as number) ^ 1;
     try {
-      if (loadState([changed]).stateHash() === hash) t.fail(`byte ${at}`);
+      if (stateHashOf(loadState([changed])) === hash) t.fail(`byte ${at}`);
     } catch {
       // Rejected as malformed or by an assertion. In a file, the checksum would reject it first.
       rejected += 1;
@@ -223,14 +227,14 @@ test('a snapshot with a modified byte never loads as the same state', (t) => {
 
 test('only one snapshot is cut at a time, and abandoning it frees its memory', (t) => {
   const d = full();
-  const cut = d.state.beginSnapshot();
+  const cut = new SnapshotCut(d.state);
   cut.next(10);
-  t.throws(() => d.state.beginSnapshot(), { message: /one snapshot/ });
+  t.throws(() => new SnapshotCut(d.state), { message: /one snapshot/ });
   cut.abort();
   cut.abort();
   d.write('z', { space: 3 });
   const copy = loadState(chunksOf(d.state, 50));
-  t.is(copy.stateHash(), d.state.stateHash());
+  t.is(stateHashOf(copy), stateHashOf(d.state));
 });
 
 test('a space keeps no reference to a finished snapshot', async (t) => {
@@ -238,7 +242,7 @@ test('a space keeps no reference to a finished snapshot', async (t) => {
   const collect = runInNewContext('gc') as () => void;
   const d = full();
   const begin = (): WeakRef<object> => {
-    const cut = d.state.beginSnapshot();
+    const cut = new SnapshotCut(d.state);
     while (cut.next() !== undefined);
     return new WeakRef(cut);
   };
@@ -255,8 +259,8 @@ test('states that differ in a single detail have different hashes', (t) => {
   const add = (change: (d: Driver) => void) => {
     const d = full();
     change(d);
-    t.false(seen.has(d.state.stateHash()));
-    seen.add(d.state.stateHash());
+    t.false(seen.has(stateHashOf(d.state)));
+    seen.add(stateHashOf(d.state));
   };
   add(() => {});
   add((d) => d.do({ kind: 'lead' }));
@@ -289,7 +293,7 @@ test('a loaded space assigns new ids, remembers requests, and gives back unackno
   }
   t.deepEqual(twin.events(), d.events());
   t.deepEqual(twin.ready(), d.ready());
-  t.is(twin.state.stateHash(), d.state.stateHash());
+  t.is(stateHashOf(twin.state), stateHashOf(d.state));
 });
 
 test('tuples of 3 MiB and their replacements fit in a snapshot with small chunks', (t) => {
@@ -307,5 +311,5 @@ test('tuples of 3 MiB and their replacements fit in a snapshot with small chunks
   d.do(replacing(id, 1, big.slice(1)));
   const chunks = chunksOf(d.state, 262_144);
   t.true(chunks.every((chunk) => chunk.length <= 262_144));
-  t.is(loadState(chunks).stateHash(), d.state.stateHash());
+  t.is(stateHashOf(loadState(chunks)), stateHashOf(d.state));
 });

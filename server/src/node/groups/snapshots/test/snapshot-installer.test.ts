@@ -1,4 +1,5 @@
 /** A snapshot from a leader arrives at a node with power cuts or a full disk. */
+
 import { Writer } from '@tuplet/proto';
 import test from 'ava';
 import { HostWorld } from '../../../../../sim/host-world.ts';
@@ -12,8 +13,10 @@ import type {
   TimestampMs,
 } from '../../../../base/ids.ts';
 import { PartitionState } from '../../../../core/partition/partition-state.ts';
+import { SnapshotCut } from '../../../../core/partition/snapshot/snapshot.ts';
 import { writeRawItem } from '../../../../core/partition/snapshot/snapshot-items.ts';
-import { AgeList } from '../../../../core/partition/tuples/age-list.ts';
+import { stateHashOf } from '../../../../core/partition/snapshot/state-hash.ts';
+import { AgeList } from '../../../../core/partition/store/age-list.ts';
 import { configurationOf } from '../../../../core/raft/configuration.ts';
 import {
   Entry,
@@ -54,13 +57,13 @@ async function contentOf(count: number): Promise<Content> {
 }
 
 function contentIn(state: PartitionState): Content {
-  const cut = state.beginSnapshot();
+  const cut = new SnapshotCut(state);
   const chunks: Uint8Array[] = [];
   for (let chunk = cut.next(4_096); chunk !== undefined; chunk = cut.next(4_096))
     chunks.push(chunk);
   const configuration = configurationOf([leader], [replica]);
   const snapshot = { index: state.appliedIndex, term: 2, configuration, payload: noBytes };
-  return { snapshot, chunks, stateHash: state.stateHash() };
+  return { snapshot, chunks, stateHash: stateHashOf(state) };
 }
 
 /** A node with its own map, and an empty replica of a partition with a remote leader. */
@@ -211,7 +214,7 @@ test('a snapshot from a leader replaces the state, is acknowledged, and survives
   const host = await world.joined();
   world.receive(host, content);
   await world.untilInstalled(host, content);
-  t.is(host.stateOfPartition(p2).stateHash(), content.stateHash);
+  t.is(stateHashOf(host.stateOfPartition(p2)), content.stateHash);
   t.deepEqual(host.replicaOf(p2)?.configuration, content.snapshot.configuration);
   t.is(world.snapshotFiles().length, 1);
   // The log continues after the snapshot.
@@ -226,7 +229,7 @@ test('a snapshot from a leader replaces the state, is acknowledged, and survives
   world.crash();
   const again = await world.life();
   t.is(again.replicaOf(p2)?.lastIndex, (index + 1) as LogIndex);
-  t.is(again.stateOfPartition(p2).stateHash(), content.stateHash);
+  t.is(stateHashOf(again.stateOfPartition(p2)), content.stateHash);
   t.is(again.stateOfPartition(p2).appliedIndex, content.snapshot.index as LogIndex);
   t.deepEqual(again.replicaOf(p2)?.configuration, content.snapshot.configuration);
   t.is(again.replicaOf(p2)?.term, leaderTerm as never, 'the snapshot has the term');
@@ -273,7 +276,7 @@ test('a power cut at any step leaves the old or the new state, and the new one i
         "the term is at least that of the log's last entry",
       );
     }
-    t.is(again.stateOfPartition(p2).stateHash(), content.stateHash, `cut ${cut}`);
+    t.is(stateHashOf(again.stateOfPartition(p2)), content.stateHash, `cut ${cut}`);
     t.deepEqual(again.replicaOf(p2)?.configuration, content.snapshot.configuration);
     again.replicaOf(p2)?.verify();
     t.deepEqual(world.fatal, []);
@@ -316,7 +319,7 @@ test('copies of a snapshot can arrive at any time during its installation', asyn
   }
   t.deepEqual(world.fatal, []);
   t.is(host.installedCount(p2), 1);
-  t.is(host.stateOfPartition(p2).stateHash(), content.stateHash);
+  t.is(stateHashOf(host.stateOfPartition(p2)), content.stateHash);
 });
 
 test('a snapshot from a new leader replaces the unfinished one from the old leader', async (t) => {
@@ -330,7 +333,7 @@ test('a snapshot from a new leader replaces the unfinished one from the old lead
   host.receiveRaft(p2, heartbeat);
   receiver.receive(host, content, leaderTerm + 1);
   await receiver.untilInstalled(host, content);
-  t.is(host.stateOfPartition(p2).stateHash(), content.stateHash);
+  t.is(stateHashOf(host.stateOfPartition(p2)), content.stateHash);
   await receiver.close(host);
 });
 
@@ -354,7 +357,7 @@ test('a snapshot is abandoned if there is no room, and accepted when it is resen
   t.deepEqual(world.fatal, [], 'the node continues');
   world.receive(host, content);
   await world.untilInstalled(host, content);
-  t.is(host.stateOfPartition(p2).stateHash(), content.stateHash);
+  t.is(stateHashOf(host.stateOfPartition(p2)), content.stateHash);
   t.is(world.snapshotFiles().length, 1);
 });
 
@@ -392,7 +395,7 @@ test('an installation does not wait for the snapshots that other groups write', 
   t.is(host.stats().snapshots, 0, 'a snapshot is waiting for the disk');
   world.receive(host, content);
   await world.untilInstalled(host, content);
-  t.is(host.stateOfPartition(p2).stateHash(), content.stateHash);
+  t.is(stateHashOf(host.stateOfPartition(p2)), content.stateHash);
 });
 
 test('a snapshot that the replica no longer needs leaves no files', async (t) => {
@@ -432,7 +435,7 @@ test('an unreadable snapshot is reported, and the existing data stays intact', a
   t.regex(world.warnings.join(), /cannot read a snapshot from the leader of group 2: /);
   world.receive(host, content);
   await world.untilInstalled(host, content);
-  t.is(host.stateOfPartition(p2).stateHash(), content.stateHash);
+  t.is(stateHashOf(host.stateOfPartition(p2)), content.stateHash);
 });
 
 /** An append of one empty entry after an index, initially 0. */

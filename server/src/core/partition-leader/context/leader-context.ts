@@ -1,0 +1,190 @@
+import { Fifo } from '@tuplet/proto';
+import { assert } from '../../../base/assert.ts';
+import type { CallId, PartitionId, RouterId, SpaceId, Term, TupleId } from '../../../base/ids.ts';
+import type { StateLimits } from '../../../base/limits.ts';
+import type { Answer, FromLeader, ToLeader } from '../../../schema/gen/coordination.ts';
+import type { Command } from '../../../schema/gen/log.ts';
+import type { RequestRejection } from '../../../schema/rejections.ts';
+import type { PartitionState } from '../../partition/partition-state.ts';
+import { Queues } from '../search/queues/queues.ts';
+import { Searches } from '../search/searches.ts';
+import { TupleMatcher } from '../search/tuple-matcher.ts';
+import { BusyTuples } from './busy-tuples.ts';
+import { LoadSample } from './load-sample.ts';
+import { Locks } from './locks.ts';
+import { messageBytes } from './message-bytes.ts';
+import type { LeaderOptions, LeaderPorts, Settle } from './ports.ts';
+import { Budgets } from './space-budgets.ts';
+
+/** How long a log entry that can wait is held back for another one, in ms (semantics 4.19). */
+const proposalWaitMs = 100;
+/** Maximum number of log entries that a leader holds back. */
+const waitingProposalsMax = 16;
+
+/**
+ * The state that all parts of a leader share, and how they log entries, answer calls and limit what
+ * waits.
+ */
+export class LeaderContext {
+  readonly partition: PartitionId;
+  readonly epoch: Term;
+  readonly state: PartitionState;
+  readonly ports: LeaderPorts;
+  readonly limits: StateLimits;
+  readonly locks: Locks;
+  readonly busy: BusyTuples = new BusyTuples(this);
+  /** Finds ready tuples. */
+  readonly matcher: TupleMatcher;
+  /** Finds tuples in any state. */
+  readonly allMatcher: TupleMatcher;
+  /** The searches of reads, takes and changes that need more than one turn. */
+  readonly searches: Searches;
+  /** Decides which job is next, for tags whose definition needs that. */
+  readonly queues: Queues;
+  readonly budgets: Budgets = new Budgets(this);
+  readonly load: LoadSample;
+  /** Tuples that have become ready or unlocked. Waiting takes may get them. */
+  readonly freed: TupleId[] = [];
+  /** Calls that no longer need to wait. They are decided again when the pipeline has room. */
+  readonly awake: Fifo<() => void> = new Fifo();
+  /** Whether the entry of a definition is in flight. It can hold back tuples that are written after it. */
+  isDefining = false;
+  /** When the entries of `proposeLater` must be proposed. Infinity if there are none. */
+  waitEndMs: number = Number.POSITIVE_INFINITY;
+  readonly #waiting: [Command, Settle][] = [];
+  /** Size of the requests that wait, in bytes. See `keep`. */
+  #keptBytes = 0;
+  #serials = 0;
+
+  constructor({ partition, epoch, state, ports }: LeaderOptions) {
+    this.partition = partition;
+    this.epoch = epoch;
+    this.state = state;
+    this.ports = ports;
+    this.limits = state.limits;
+    this.locks = new Locks(this);
+    this.load = new LoadSample(state);
+    this.matcher = new TupleMatcher(state, this, 'ready');
+    this.allMatcher = new TupleMatcher(state, this, 'all');
+    this.queues = new Queues(this);
+    this.searches = new Searches(state.tuples.observers);
+  }
+
+  /** Monotonic time of the current message, entry or tick, in ms. */
+  get nowMs(): number {
+    return this.ports.nowMs();
+  }
+
+  /** See IndexHost. */
+  indexBytesMax(space: SpaceId): number {
+    return this.ports.full() === 'memory' ? 0 : this.budgets.budgetBytes(space);
+  }
+
+  /** Returns increasing numbers for waiting calls and queues. */
+  nextSerial(): number {
+    this.#serials += 1;
+    return this.#serials;
+  }
+
+  /** Appends an entry to the log. `settle` receives its outcome if this leader still leads. */
+  propose(command: Command, settle: Settle): void {
+    if (this.#waiting.length > 0) this.proposeWaiting();
+    this.ports.propose(command, settle);
+  }
+
+  /**
+   * Proposes an entry together with the next one, or after `proposalWaitMs`. This saves a write to
+   * disk and messages to the followers.
+   */
+  proposeLater(command: Command, settle: Settle): void {
+    if (this.#waiting.length === 0) this.waitEndMs = this.nowMs + proposalWaitMs;
+    this.#waiting.push([command, settle]);
+    if (this.#waiting.length === waitingProposalsMax) this.proposeWaiting();
+  }
+
+  /** Proposes the entries of `proposeLater` that have waited long enough, and ends waits for busy tuples. */
+  tick(): void {
+    this.busy.tick();
+    this.queues.tick();
+    this.matcher.indexes.tick();
+    this.allMatcher.indexes.tick();
+    if (this.nowMs >= this.waitEndMs) this.proposeWaiting();
+  }
+
+  /** Proposes the entries of `proposeLater` now. */
+  proposeWaiting(): void {
+    this.waitEndMs = Number.POSITIVE_INFINITY;
+    for (const [command, settle] of this.#waiting.splice(0)) this.ports.propose(command, settle);
+  }
+
+  /**
+   * Counts a request that waits for its session, a locked tuple or a search. If too many bytes already
+   * wait, returns why it must be rejected. The first request always fits. Call `release` when it
+   * continues.
+   */
+  keep(
+    request: ToLeader,
+    bytesMax: number = this.limits.parkedBytesMax,
+  ): RequestRejection | undefined {
+    const bytes = messageBytes(request);
+    if (this.#keptBytes > 0 && this.#keptBytes + bytes > bytesMax) {
+      const message = `too many requests wait in this partition: they have ${this.#keptBytes} bytes`;
+      return { reason: 'WAITERS_EXHAUSTED', message };
+    }
+    this.#keptBytes += bytes;
+    return undefined;
+  }
+
+  /** A request that `keep` has counted no longer waits. */
+  release(request: ToLeader): void {
+    this.#keptBytes -= messageBytes(request);
+    assert(this.#keptBytes >= 0, 'only a request that waits can continue');
+  }
+
+  /** Checks what remains while no entry is in flight. `parked`: how many requests wait for their session. */
+  verify(parked: number): void {
+    this.locks.verify();
+    this.queues.verify();
+    const waiting =
+      parked +
+      this.locks.blockedCount +
+      this.busy.count +
+      this.busy.woken.size +
+      this.searches.count +
+      this.awake.size;
+    assert(
+      waiting > 0 || this.#keptBytes === 0,
+      'requests that no longer wait must need no memory',
+    );
+  }
+
+  /** Sends an answer to the call's router. */
+  answer(to: RouterId, call: CallId, answer: Answer): void {
+    this.ports.send(to, this.#message(call, answer));
+  }
+
+  /**
+   * Frequent messages list their fields one by one. Spreading objects with twenty different shapes
+   * was the largest cost in this code.
+   */
+  #message(call: CallId, answer: Answer): FromLeader {
+    const { partition, epoch } = this;
+    switch (answer.kind) {
+      case 'result':
+        return { kind: 'result', call, partition, epoch, result: answer.result };
+      case 'found':
+        if (answer.missing !== undefined) break;
+        return { kind: 'found', call, partition, epoch, tuples: answer.tuples };
+      case 'offer': {
+        const { operation, offer } = answer;
+        return { kind: 'offer', call, partition, epoch, operation, offer };
+      }
+      case 'empty':
+        return { kind: 'empty', call, partition, epoch };
+      case 'done':
+        return { kind: 'done', call, partition, epoch };
+      default:
+    }
+    return { ...answer, call, partition, epoch };
+  }
+}

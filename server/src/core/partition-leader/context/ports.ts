@@ -1,0 +1,105 @@
+/** Functions that connect a leader to the rest of the node. */
+
+import type {
+  LogIndex,
+  PartitionId,
+  RouterId,
+  SpaceId,
+  Term,
+  TimestampMs,
+} from '../../../base/ids.ts';
+import type { BetweenLeaders, Change, FromLeader, Full } from '../../../schema/gen/coordination.ts';
+import type { Command } from '../../../schema/gen/log.ts';
+import type { SpaceQuotas, SpaceRecord } from '../../../schema/gen/map.ts';
+import type { RequestRejection } from '../../../schema/rejections.ts';
+import type { Outcome } from '../../partition/outcome.ts';
+import type { PartitionState } from '../../partition/partition-state.ts';
+
+/** Receives the outcome of a proposal and its log index. */
+export type Settle = (outcome: Outcome, index: LogIndex) => void;
+
+/** What a leader reads from this node's cluster map, which can be outdated. */
+export interface MapInfo {
+  /** The level of the cluster (schema/levels.ts). */
+  readonly level: number;
+  readonly partitions: number;
+  /** Number of partitions when the cluster was created. */
+  readonly initialPartitions: number;
+  /** The quotas of all spaces that have any. The same object until they change. */
+  readonly quotas: ReadonlyMap<SpaceId, SpaceQuotas>;
+  /** The clock of the map. */
+  readonly timestampMs: TimestampMs;
+  /** Increases whenever a space is created or dropped. */
+  readonly epoch: number;
+  spaces(): readonly SpaceRecord[];
+  spaceById(space: SpaceId): SpaceRecord | undefined;
+  wasDropped(space: SpaceId): boolean;
+}
+
+/**
+ * Functions that the owner of a `Leader` provides. The leader calls them only while one of its own
+ * methods runs.
+ */
+export interface LeaderPorts {
+  /**
+   * Appends an entry to the log. When the entry is applied, the owner passes
+   * `settle` to `applied`, if this leader still leads.
+   */
+  propose(command: Command, settle: Settle): void;
+  send(to: RouterId, message: FromLeader): void;
+  /**
+   * Sends a message to the leader of a partition, which may be this one. The message can be lost.
+   */
+  sendLeader(to: PartitionId, message: BetweenLeaders): void;
+  /** What is full, if anything. Calls that free space, such as takes, still work. */
+  full(): Full | undefined;
+  /** The usage and the limit of the node's memory, for errors. */
+  readonly memoryText?: (() => string) | undefined;
+  /**
+   * While something is full: how much of `limits.workReserveBytes` is used, in bytes. Infinity if
+   * the rest of the log is needed for takes.
+   */
+  usedReserveBytes(): number;
+  /** The size to which histories must shrink because they keep the disk full, in bytes, or Infinity. */
+  doneBytesMax(): number;
+  /** Whether the partition may have room again soon, so that callers should retry. */
+  mayGetRoom(): boolean;
+  /**
+   * Returns the reason if a change would exceed a quota of its space, otherwise undefined.
+   * `replacedBytes` is the size of the tuples that it replaces.
+   */
+  overQuota(change: Change, replacedBytes: number): RequestRejection | undefined;
+  /** Whether a space has more tuples or bytes than its quota, so that results use its reserve. */
+  exceedsQuota(space: SpaceId): boolean;
+  /** The memory of this node that counts towards the budget of a space, in bytes. */
+  heldFor(space: SpaceId): number;
+  /** The memory of this node for the results of request ids in a space, in bytes. */
+  requestBytesFor(space: SpaceId): number;
+  readonly map: MapInfo;
+  /**
+   * Whether the partition can propose more entries. Calls that continue after a wait check this.
+   */
+  hasRoom(): boolean;
+  /** Monotonic time of the current message, entry or tick, in ms. */
+  nowMs(): number;
+  /** The timestamp of an entry that is proposed now. */
+  timestampMs(): TimestampMs;
+  /**
+   * L2: calls `run` when a quorum has confirmed that this leader still led after the call of
+   * `confirm` (ReadIndex). If that fails, `run` is never called.
+   */
+  confirm(run: () => void): void;
+}
+
+export interface LeaderOptions {
+  readonly partition: PartitionId;
+  readonly epoch: Term;
+  readonly state: PartitionState;
+  readonly ports: LeaderPorts;
+}
+
+/**
+ * Pause before a partition repeats a request to a session's home (S1) or an unconfirmed END (S2),
+ * in ms.
+ */
+export const askAgainMs = 200;

@@ -1,0 +1,119 @@
+/**
+ * Limits the memory that a node holds for a space besides its tuples (semantics 10.13). Only leaders
+ * decide with these numbers, so replicas need not agree on them. See decision 0008.
+ */
+
+import type { SpaceId } from '../../../base/ids.ts';
+import { budgetBytesMin } from '../../../base/limits.ts';
+import type { Change, Mutate } from '../../../schema/gen/coordination.ts';
+import type { SettledClaim } from '../../../schema/gen/log.ts';
+import type { RequestRejection } from '../../../schema/rejections.ts';
+import { claimExists } from '../../partition/jobs/job-life.ts';
+import { writtenTupleBytes } from '../../partition/sessions/sessions.ts';
+import type { LeaderContext } from './leader-context.ts';
+
+/** Steps and reasons can use this multiple of the budget, so that work can be finished. */
+const workShare = 2;
+/** The oldest open operation of a session can always store a result of this size, in bytes. */
+const smallResultBytes = 1_024;
+/** How many characters of a reason remain if a space has no room for it. */
+const shortReasonLength = 16;
+
+/** The budgets of the spaces that have a quota of bytes. Other spaces have no limit. */
+export class Budgets {
+  readonly #context: LeaderContext;
+  /** Size of the results that entries in flight will store, in bytes, by space. */
+  readonly #reserved = new Map<SpaceId, number>();
+  /** The spaces with a `forget-requests` entry in flight. */
+  readonly #forgetting = new Set<SpaceId>();
+
+  constructor(context: LeaderContext) {
+    this.#context = context;
+  }
+
+  /** Each partition's share of the budget, in bytes. Infinity if there is no limit. */
+  shareBytes(space: SpaceId): number {
+    return Math.floor(this.budgetBytes(space) / this.#context.ports.map.partitions);
+  }
+
+  reservedFor(space: SpaceId): number {
+    return this.#reserved.get(space) ?? 0;
+  }
+
+  /** Counts a large result until its entry is applied. Then call it with the negative size. */
+  reserve(space: SpaceId, bytes: number): void {
+    const sum = this.reservedFor(space) + bytes;
+    if (sum === 0) this.#reserved.delete(space);
+    else this.#reserved.set(space, sum);
+  }
+
+  /**
+   * Returns why a change does not fit into the budget of its space, or undefined. `tupleBytes` is the
+   * size of the tuples in its result, if known.
+   */
+  rejection({ operation, change }: Mutate, tupleBytes = 0): RequestRejection | undefined {
+    const { state, ports } = this.#context;
+    const { space } = change;
+    const budget = this.budgetBytes(space);
+    const held = budget === Number.POSITIVE_INFINITY ? 0 : ports.heldFor(space);
+    if (held < budget) return undefined;
+    const full = `the node holds ${held} bytes of results, steps and failures for the space, limit`;
+    const fix = 'or raise the quota with `tuplet space set NAME --max-bytes NUMBER`';
+    if (held >= workShare * budget && change.kind === 'settle' && change.claims.some(isStep)) {
+      const message = `${full} ${workShare * budget}; finish or remove jobs that have steps, ${fix}`;
+      return { reason: 'SPACE_FULL', message };
+    }
+    if (operation?.kind !== 'session') return undefined;
+    // A session frees its results only after its oldest operation is answered. So that operation
+    // must not be rejected because of them, nor because of its results in other partitions, which
+    // learn of the new low watermark later.
+    const isOldest = operation.sequence === operation.lowWatermark;
+    if (isOldest && tupleBytes + this.#resultBytes(change) <= smallResultBytes) return undefined;
+    const own = isOldest ? state.sessions.heldBy(operation.session, space) : 0;
+    // Only results count here, because no session can free the steps and failures of other jobs.
+    const here = state.sessions.heldFor(space) + this.reservedFor(space);
+    if (held - own < budget || here - own < this.shareBytes(space)) return undefined;
+    const message = `${full} ${budget}; send fewer changes at a time, close idle clients, ${fix}`;
+    return { reason: 'SESSION_BUSY', message };
+  }
+
+  /**
+   * Call it for each change. The results of request ids can use as much as the budget. Beyond that, the
+   * oldest ones go, because no client can free them, and rejecting changes would stop workers for minutes.
+   */
+  makeRoom({ operation: request }: Mutate): void {
+    if (request?.kind !== 'request' || this.#forgetting.has(request.space)) return;
+    const { state, ports } = this.#context;
+    const { space } = request;
+    if (state.requests.heldFor(space) < this.shareBytes(space)) return;
+    if (ports.requestBytesFor(space) < this.budgetBytes(space)) return;
+    this.#forgetting.add(space);
+    this.#context.propose({ kind: 'forget-requests', request }, () =>
+      this.#forgetting.delete(space),
+    );
+  }
+
+  /** A job must always be able to fail or stop. If its space has no room, the reason is cut off instead. */
+  fittingReason(space: SpaceId, reason: string): string {
+    if (reason.length <= shortReasonLength) return reason;
+    if (this.#context.ports.heldFor(space) < workShare * this.budgetBytes(space)) return reason;
+    return `${[...reason].slice(0, shortReasonLength).join('')}...`;
+  }
+
+  /** In bytes. Infinity if there is no limit. */
+  budgetBytes(space: SpaceId): number {
+    const bytesMax = this.#context.ports.map.quotas.get(space)?.bytesMax ?? 0;
+    return bytesMax === 0 ? Number.POSITIVE_INFINITY : Math.max(budgetBytesMin, bytesMax);
+  }
+
+  /** Approximate size of the lists in the result of a change, in bytes. */
+  #resultBytes(change: Change): number {
+    if (change.kind === 'write') return change.tuples.length * writtenTupleBytes;
+    if (change.kind !== 'settle') return 0;
+    return 8 * change.claims.filter((claim) => !claimExists(this.#context.state, claim)).length;
+  }
+}
+
+function isStep({ settlement }: SettledClaim): boolean {
+  return 'name' in settlement;
+}

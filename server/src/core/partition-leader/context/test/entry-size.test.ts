@@ -1,0 +1,212 @@
+import test from 'ava';
+import { addressOf } from '../../../../base/file-address.ts';
+import type { PartitionId, SessionId } from '../../../../base/ids.ts';
+import type { ClaimKey, ClaimOptions, Settlement } from '../../../../schema/gen/log.ts';
+import {
+  any,
+  applyDirectly,
+  handed,
+  mutate,
+  newGroup,
+  newOldGroup,
+  newTuple,
+  operation,
+  put,
+  query,
+  read,
+  type TestingPartition,
+  take,
+  template,
+  testSpace,
+  withSession,
+  write,
+} from '../../test/testing-bed.ts';
+
+const jobs = template('job', any);
+const job = newTuple('job', new Uint8Array(10_000));
+const options: ClaimOptions = { timeoutMs: undefined, failuresMax: 3, detached: false };
+/** Room for three jobs. */
+const limits = {
+  joinedBytesMax: 30_000,
+  touchedBytesMax: 35_000,
+  batchBytesMax: 35_000,
+  comparedBytesMax: 35_000,
+};
+
+/** A session has taken or claimed ten jobs. */
+function held(
+  claim?: ClaimOptions,
+  tuple = job,
+): { group: TestingPartition; session: SessionId; keys: ClaimKey[] } {
+  const group = newGroup(1, limits);
+  const session = withSession(group);
+  put(group, ...Array.from({ length: 10 }, () => tuple));
+  const more = { query: query(jobs, { max: 10, claim }) };
+  group.receive(1, take(group, operation(session, 1), jobs, more));
+  group.settle();
+  const tuples = group.take('result').flatMap(handed);
+  return { group, session, keys: tuples.map(({ id, revision }) => ({ tuple: id, revision })) };
+}
+
+function settle(
+  group: TestingPartition,
+  keys: readonly ClaimKey[],
+  settlement: Settlement,
+): string {
+  const claims = keys.map((key) => ({ ...key, settlement }));
+  group.receive(1, mutate(group, undefined, { kind: 'settle', space: testSpace, claims }));
+  group.settle();
+  const result = group.take('result')[0]?.result;
+  return result?.kind === 'unchanged' ? `${result.rejection && describeRejection(result.rejection).reason}` : `${result?.kind}`;
+}
+
+test('one request cannot end claims whose tuples are too large together [5.12]', (t) => {
+  const { group, keys } = held(options);
+  const complete = { kind: 'complete', tuples: [], outboxMessages: [] } as const;
+  t.is(settle(group, keys, complete), 'REQUEST_TOO_LARGE');
+  t.is(settle(group, keys, { kind: 'release', retryMs: 0 }), 'REQUEST_TOO_LARGE');
+  t.is(settle(group, keys, { kind: 'extend', timeoutMs: 1_000 }), 'settled');
+  t.is(settle(group, keys.slice(0, 3), complete), 'settled');
+  t.is(group.state.tuples.count, 7);
+});
+
+test('receipts for large tuples use several entries, and no tuple returns', (t) => {
+  const { group, session, keys } = held();
+  const { sequence, lowWatermark } = operation(session, 1, { lowWatermark: 2 });
+  const receipts = keys.map(({ tuple }) => ({ sequence, tuple }));
+  const asked = { call: 2, session, lowWatermark, receipts, returned: [], canWait: false };
+  group.receive(1, { kind: 'acknowledge', ...asked });
+  t.is(group.proposed.length, 4);
+  group.settle();
+  t.deepEqual(group.kinds(), ['done']);
+  t.is(group.state.tuples.count, 0);
+});
+
+test('joined claims of large tuples end in several entries', (t) => {
+  const anchor = { tuple: 2 ** 44 + 1_000, revision: 2 } as ClaimKey;
+  const { group, keys } = held({ ...options, anchor });
+  const from = 2 as PartitionId;
+  const outboxMessages = keys.map((key, at) => ({
+    number: at + 1,
+    space: testSpace,
+    tuples: [],
+    completed: { claims: [anchor, key] },
+  }));
+  group.receiveLeader({ kind: 'deliver', from, outboxMessages });
+  group.settle();
+  t.is(group.state.tuples.count, 7);
+  t.like(group.between, [{ message: { kind: 'delivered', number: 3 } }]);
+  group.receiveLeader({ kind: 'claims-ended', from, claims: keys });
+  t.is(group.proposed.length, 3);
+  group.settle();
+  t.is(group.state.tuples.counts().ready, 7);
+});
+
+for (const cause of ['their claims time out', 'their session ends'])
+  test(`the steps of small tuples count towards the size of an entry if ${cause}`, (t) => {
+    const { group, session, keys } = held({ ...options, timeoutMs: 50 }, newTuple('job', 1));
+    settle(group, keys, { kind: 'step', name: 'load', result: job.bytes });
+    const ready: number[] = [];
+    group.onApplied = () => ready.push(group.state.tuples.counts().ready);
+    if (cause === 'their session ends') applyDirectly(group, { kind: 'end', session });
+    else group.pass(50);
+    group.settle();
+    t.deepEqual(ready, [3, 6, 9, 10]);
+  });
+
+test('the end of a session does not read all its tuples from files for a waiting read', (t) => {
+  const { group, session, keys } = held(options);
+  const { tuples, files } = group.state;
+  const address = addressOf({ file: 1, offset: 0, length: 10, checksum: 0 });
+  for (const { tuple } of keys) tuples.moveOut(tuples.rowOf(tuple), address);
+  group.receive(1, read(5, jobs, { query: query(jobs, { min: 10, max: 10 }) }));
+  let reads = 0;
+  const counted = (): Uint8Array => {
+    reads += 1;
+    return job.bytes;
+  };
+  Object.assign(files, { read: counted });
+  const totals: number[] = [];
+  group.onApplied = () => totals.push(reads);
+  applyDirectly(group, { kind: 'end', session });
+  t.true((totals[0] ?? 0) < 10, `${totals[0]} reads`);
+  t.is(group.take('found')[0]?.tuples.length, 10);
+});
+
+test('a large tuple answers waiting reads in several turns', (t) => {
+  const group = newGroup(1, limits);
+  for (let call = 1; call <= 10; call += 1) group.receive(1, read(call, jobs));
+  put(group, job);
+  t.is(group.take('found').length, 4);
+  while (group.leader?.hasSlices) group.leader.flush();
+  t.is(group.take('found').length, 6);
+});
+
+for (const when of ['after', 'before'])
+  test(`only a few large tuples can join a claim, if the takes come ${when} them [5.13]`, (t) => {
+    const group = newGroup(1, limits);
+    const session = withSession(group);
+    const anchor = { tuple: 2 * 2 ** 44 + 1, revision: 2 } as ClaimKey;
+    const join = (sequence: number, to = anchor): void => {
+      const more = { query: query(jobs, { claim: { ...options, anchor: to } }) };
+      group.receive(1, take(group, operation(session, sequence), jobs, more));
+    };
+    if (when === 'after') put(group, job, job, job, job, job);
+    for (const sequence of [1, 2, 3, 4, 5]) join(sequence);
+    if (when === 'before') group.receive(2, write(group, undefined, job, job, job, job, job));
+    group.settle();
+    join(6);
+    const reasons = group.take('rejected').map(({ reason }) => reason);
+    t.deepEqual(reasons, new Array(3).fill('REQUEST_TOO_LARGE'));
+    join(7, { ...anchor, revision: 3 } as ClaimKey);
+    group.settle();
+    t.is(group.state.tuples.counts().claimed, 4);
+  });
+
+for (const end of ['they are completed', 'their session ends', 'their space is dropped'])
+  test(`the next tuples of ordered groups count towards the size of an entry if ${end}`, (t) => {
+    const group = newOldGroup(limits);
+    const session = withSession(group);
+    for (const tuple of [newTuple('job', 1), job])
+      put(group, ...Array.from({ length: 10 }, (_, at) => ({ ...tuple, group: at + 1 })));
+    const more = { query: query(jobs, { max: 10, claim: { ...options, failuresMax: 1 } }) };
+    group.receive(1, take(group, operation(session, 1), jobs, more));
+    group.settle();
+    const keys = group
+      .take('result')
+      .flatMap(handed)
+      .map(({ id, revision }) => ({ tuple: id, revision }));
+    const ready: number[] = [];
+    group.onApplied = () => ready.push(group.state.tuples.counts().ready);
+    if (end === 'they are completed')
+      t.is(
+        settle(group, keys, { kind: 'complete', tuples: [], outboxMessages: [] }),
+        'REQUEST_TOO_LARGE',
+      );
+    else {
+      const drop = { kind: 'drop-space', space: testSpace } as const;
+      applyDirectly(group, end === 'their session ends' ? { kind: 'end', session } : drop);
+      t.is(ready[0], 3);
+    }
+  });
+
+test('large tuples get their turns in several entries, if a transaction completes their heads', (t) => {
+  const anchor = { tuple: 2 ** 44 + 1_000, revision: 2 } as ClaimKey;
+  const group = newOldGroup(limits);
+  const groups = Array.from({ length: 10 }, (_, at) => at + 1);
+  put(group, ...groups.map((its) => ({ ...newTuple('job', 1), group: its })));
+  const more = { query: query(jobs, { max: 10, claim: { ...options, anchor } }) };
+  group.receive(1, take(group, operation(withSession(group), 1), jobs, more));
+  group.settle();
+  const heads = group.take('result').flatMap(handed);
+  const claims = [anchor, ...heads.map(({ id, revision }) => ({ tuple: id, revision }))];
+  put(group, ...groups.map((its) => ({ ...job, group: its })));
+  const ready: number[] = [];
+  group.onApplied = () => ready.push(group.state.tuples.counts().ready);
+  const outboxMessages = [{ number: 1, space: testSpace, tuples: [], completed: { claims } }];
+  group.receiveLeader({ kind: 'deliver', from: 2 as PartitionId, outboxMessages });
+  group.settle();
+  group.pass(1);
+  group.settle();
+  t.deepEqual(ready, [4, 7, 10]);
+});

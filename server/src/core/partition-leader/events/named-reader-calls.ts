@@ -1,0 +1,160 @@
+/**
+ * Creates, lists and removes named readers, and turns their events into tuples (protocol R1). Workers then
+ * handle those like other jobs, so nothing here knows about consumers.
+ */
+import { initialPartitionOf } from '@tuplet/proto';
+import type { PartitionId, RouterId, SpaceId } from '../../../base/ids.ts';
+import { readerBytesDefault } from '../../../base/limits.ts';
+import type { ReaderRequest, ReaderState } from '../../../schema/gen/coordination.ts';
+import type { NewTuple, ReaderChange } from '../../../schema/gen/log.ts';
+import type { NamedReader } from '../../partition/events/named-readers.ts';
+import { isDropped, lackOfRoom, spaceDropped, tooManyDeliveries } from '../context/admission.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import type { OutboxMessages } from '../tuples/outbox-delivery.ts';
+import type { Takes } from '../tuples/takes.ts';
+import { EventTuples } from './event-tuples.ts';
+
+/** Events wait while the outbox has this many bytes, because they need less memory than their tuples. */
+const outboxBytesMax = 4_194_304;
+
+export class ReaderCalls {
+  readonly #context: LeaderContext;
+  readonly #takes: Takes;
+  readonly #outboxMessages: OutboxMessages;
+  readonly #tuples = new WeakMap<NamedReader, EventTuples>();
+  /** When each reader was served last. The one that has waited longest is next. */
+  readonly #turns = new WeakMap<NamedReader, number>();
+  /** The readers whose oldest events are in an entry in flight. */
+  readonly #writing = new Set<NamedReader>();
+  /** `NamedReaders.changes` when the leader last looked for events. */
+  #seenChanges = -1;
+
+  constructor(context: LeaderContext, takes: Takes, outboxMessages: OutboxMessages) {
+    this.#context = context;
+    this.#takes = takes;
+    this.#outboxMessages = outboxMessages;
+  }
+
+  ask(from: RouterId, message: ReaderRequest): void {
+    const { call, space, request } = message;
+    const { ports, state } = this.#context;
+    const answer = (): void => this.#answer(from, message);
+    if (isDropped(this.#context, space)) this.#context.answer(from, call, spaceDropped);
+    else if (request.kind === 'list') ports.confirm(answer);
+    else if (request.kind === 'delete') this.#log(space, request, answer);
+    else {
+      const known = state.readers.get(space, request.options.name);
+      const full = lackOfRoom(this.#context);
+      if (known !== undefined && known.options.id >= request.options.id) ports.confirm(answer);
+      else if (full) this.#context.answer(from, call, { ...full, kind: 'rejected' });
+      else this.#log(space, request, answer);
+    }
+  }
+
+  /** Call it at the end of each turn. Logs the tuples of new events, as far as there is room. */
+  flush(): void {
+    const { state, ports, limits } = this.#context;
+    if (state.readers.changes === this.#seenChanges) return;
+    this.#seenChanges = state.readers.changes;
+    if (state.outbox.bytes > outboxBytesMax) return;
+    const due = [...state.readers.spaces].flatMap(([space, { readers }]) =>
+      [...(this.#isFull(space) ? [] : readers.values())]
+        .filter((reader) => reader.count > 0 && !this.#writing.has(reader))
+        .map((reader) => ({ space, reader, turn: this.#turns.get(reader) ?? 0 })),
+    );
+    let bytesLeft = limits.batchBytesMax;
+    for (const { space, reader } of due.sort((one, other) => one.turn - other.turn)) {
+      if (bytesLeft <= 0 || !ports.hasRoom()) return;
+      this.#turns.set(reader, this.#context.nextSerial());
+      bytesLeft -= this.#write(space, reader);
+    }
+  }
+
+  /** Semantics 12.6: lets readers overflow whose events have no room, and logs limits that have changed. */
+  tick(): void {
+    this.#seenChanges = -1;
+    const { state, ports } = this.#context;
+    for (const [space, { bytes, bytesMax, mapTimestampMs }] of state.readers.spaces) {
+      const limit = this.#bytesMax(space);
+      const isNew = limit !== bytesMax && mapTimestampMs <= ports.map.timestampMs;
+      const mustLog = bytes > limit ? this.#isFull(space) : isNew;
+      if (mustLog && ports.hasRoom()) this.#log(space, undefined, () => undefined);
+    }
+  }
+
+  #isFull(space: SpaceId): boolean {
+    const { ports } = this.#context;
+    return ports.full() !== undefined || ports.exceedsQuota(space);
+  }
+
+  /** Logs one batch of a reader's events. Returns their size in bytes. */
+  #write(space: SpaceId, reader: NamedReader): number {
+    const { ports, limits, partition: source } = this.#context;
+    const record = ports.map.spaceById(space);
+    if (record === undefined) return 0;
+    const maker = this.#tuples.get(reader) ?? new EventTuples(record, source, reader.options);
+    this.#tuples.set(reader, maker);
+    const tuples: NewTuple[] = [];
+    let [bytes, through] = [0, 0];
+    for (let at = 0; at < limits.batchTuplesMax; at += 1) {
+      const event = reader.at(at);
+      if (event === undefined || (at > 0 && bytes + event.record.length > limits.batchBytesMax))
+        break;
+      bytes += event.record.length;
+      through = event.number;
+      const tuple = maker.tupleOf(event.record);
+      if (tuple !== undefined) tuples.push(tuple);
+    }
+    // Y8: if the slot has moved, all events are forwarded, so none overtakes another.
+    const partition = initialPartitionOf(maker.slot, ports.map.initialPartitions) as PartitionId;
+    const written = tuples.length > 0 ? { partition, tuples } : undefined;
+    const { name, id } = reader.options;
+    this.#writing.add(reader);
+    const change = { kind: 'advance', name, id, through, written } as const;
+    this.#log(
+      space,
+      change,
+      () => this.#writing.delete(reader),
+      partition === source ? tuples : [],
+    );
+    return bytes;
+  }
+
+  /** `tuples` are those that the entry writes in this partition. */
+  #log(
+    space: SpaceId,
+    change: ReaderChange | undefined,
+    done: () => void,
+    tuples: readonly NewTuple[] = [],
+  ): void {
+    const { timestampMs: mapTimestampMs } = this.#context.ports.map;
+    const bytesMax = this.#bytesMax(space);
+    this.#takes.logResults(
+      { kind: 'reader', space, bytesMax, mapTimestampMs, change },
+      tuples,
+      done,
+    );
+  }
+
+  #bytesMax(space: SpaceId): number {
+    const { budgets, ports } = this.#context;
+    const share = budgets.shareBytes(space);
+    return ports.map.quotas.get(space)?.readerBytesMax ?? Math.min(readerBytesDefault, share);
+  }
+
+  /** Waits for the tuples in the outbox, because the router counts or removes them next. */
+  #answer(from: RouterId, { call, space, request }: ReaderRequest): void {
+    const { readers: known = [], bytesMax = 0 } =
+      this.#context.state.readers.spaces.get(space) ?? {};
+    const readers = [...known.values()]
+      .filter(({ options }) => request.kind !== 'create' || options.name === request.options.name)
+      .map(({ options, overflowed, count: events, bytes }): ReaderState => {
+        return { options, overflowed, events, bytes, oldestMs: 0, bytesMax };
+      });
+    const answer = { kind: 'readers', readers } as const;
+    const send = (): void => this.#context.answer(from, call, answer);
+    if (request.kind === 'create') send();
+    else if (!this.#outboxMessages.whenAllDelivered(send))
+      this.#context.answer(from, call, tooManyDeliveries);
+  }
+}

@@ -1,0 +1,241 @@
+/**
+ * Sets and lists definitions (protocol K1). It handles one call at a time, so each one is decided with the
+ * definitions that all earlier ones have left.
+ */
+
+import { decodeTuple, Fifo, identityOfValue, type Template, valueText } from '@tuplet/proto';
+import type { RouterId, SpaceId } from '../../../base/ids.ts';
+import { definitionsBytesMax } from '../../../base/limits.ts';
+import type { Answer, DefinitionCall } from '../../../schema/gen/coordination.ts';
+import type { Definition } from '../../../schema/gen/log.ts';
+import type { RequestRejection } from '../../../schema/rejections.ts';
+import { type Conflict, existingKeys } from '../../partition/grid/define.ts';
+import {
+  areEqual,
+  definitionBytes,
+  hasKeyOf,
+  isPlain,
+  optionsOf,
+} from '../../partition/grid/definition.ts';
+import type { Defined } from '../../partition/grid/definitions.ts';
+import { keyText } from '../../partition/grid/key-checks.ts';
+import type { PartitionState } from '../../partition/partition-state.ts';
+import { definitionBlocker } from '../../partition/splits/blockers.ts';
+import { isDropped, lackOfRoom, spaceDropped } from '../context/admission.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import { tagKeys } from '../search/conditions.ts';
+
+/** How many calls can wait for the present one. Each can have 100 kB. */
+const callsMax = 256;
+
+interface Asked {
+  readonly from: RouterId;
+  readonly message: DefinitionCall;
+}
+
+export class DefineCalls {
+  readonly #context: LeaderContext;
+  readonly #waiting = new Fifo<Asked>();
+  /** The definitions that must get `isUsedWhole`. */
+  readonly #usedWhole = new Set<Defined>();
+
+  constructor(context: LeaderContext) {
+    this.#context = context;
+  }
+
+  receive(from: RouterId, message: DefinitionCall): void {
+    if (this.#waiting.size < callsMax) this.#waiting.push({ from, message });
+    else {
+      const text = `${callsMax} calls for definitions wait in this partition; try again`;
+      this.#context.answer(from, message.call, {
+        kind: 'rejected',
+        reason: 'OVERLOADED',
+        message: text,
+      });
+    }
+    this.resume();
+  }
+
+  /**
+   * Semantics 6.18: call it for a template whose matches must all be in one partition. If it does not fix the
+   * key, its tags will not split.
+   */
+  keepWhole(space: SpaceId, { alternatives }: Template): void {
+    const { state } = this.#context;
+    if (!state.definitions.hasSpace(space)) return;
+    const hashes = new Set<number | undefined>();
+    for (const pattern of alternatives)
+      for (const tag of tagKeys(pattern) ?? []) {
+        const defined = state.definitions.ofKey(space, tag);
+        if (defined === undefined || definitionBlocker(defined.definition) !== undefined) continue;
+        hashes.add(defined.keyed.hashPattern(pattern));
+        if (hashes.size > 1 || hashes.has(undefined)) this.#usedWhole.add(defined);
+      }
+    this.resume();
+  }
+
+  /** Call it often, before writes. */
+  resume(): void {
+    if (!this.#context.isDefining && this.#usedWhole.size > 0) this.#logUse();
+    while (!this.#context.isDefining && this.#waiting.size > 0) {
+      const asked = this.#waiting.shift() as Asked;
+      const { space, definition } = asked.message;
+      const answer = this.#answerNow(asked.message);
+      if (answer !== undefined) this.#context.ports.confirm(() => this.#answer(asked, answer));
+      else if (definition !== undefined) {
+        const isIndexed =
+          !definition.isUnique || existingKeys(this.#context.state, space, definition);
+        this.#log(asked, definition, !isIndexed);
+      }
+    }
+  }
+
+  #logUse(): void {
+    const [defined] = this.#usedWhole;
+    if (defined === undefined) return;
+    this.#usedWhole.delete(defined);
+    const { space } = defined;
+    if (!this.#context.state.definitions.ofSpace(space).includes(defined)) return;
+    const definition = { ...defined.definition, isUsedWhole: true };
+    this.#context.isDefining = true;
+    this.#context.propose({ kind: 'define', space, definition, isPreparation: false }, () =>
+      this.#next(),
+    );
+  }
+
+  /** Undefined if the definition must be logged. */
+  #answerNow({ space, definition, canChange }: DefinitionCall): Answer | undefined {
+    const { state } = this.#context;
+    if (isDropped(this.#context, space)) return spaceDropped;
+    if (definition === undefined)
+      return {
+        kind: 'definitions',
+        definitions: state.definitions.ofSpace(space).map((each) => each.definition),
+      };
+    const others = state.definitions.overlapping(space, definition).map((each) => each.definition);
+    const [newest] = others.toSorted((one, other) => other.version - one.version);
+    const isSame = newest !== undefined && areEqual(newest, definition);
+    if (isSame && (newest.version >= definition.version || !canChange))
+      return { kind: 'definitions', definitions: [] };
+    if (newest !== undefined && newest.version > definition.version)
+      return { kind: 'definitions', definitions: [newest] };
+    const rejection =
+      (canChange ? undefined : needsRights) ??
+      (newest?.version === definition.version ? differs(newest, definition) : undefined) ??
+      leavesTags(others, definition) ??
+      needsOnePartition(state, space, definition) ??
+      this.#lackOfRoom(space, others, definition);
+    return rejection && { kind: 'rejected', ...rejection };
+  }
+
+  #lackOfRoom(
+    space: SpaceId,
+    replaced: readonly Definition[],
+    definition: Definition,
+  ): RequestRejection | undefined {
+    const { state, ports } = this.#context;
+    const needsIndex = definition.isUnique && existingKeys(state, space, definition) === undefined;
+    if (needsIndex && ports.full() === 'memory' && state.tuples.bytesIn(space) > 0)
+      return lackOfRoom(this.#context);
+    const staying = state.definitions
+      .ofSpace(space)
+      .map((each) => each.definition)
+      .filter((each) => !isPlain(each) && !replaced.includes(each));
+    const bytes = [...staying, definition].reduce((sum, each) => sum + definitionBytes(each), 0);
+    if (bytes <= definitionsBytesMax || (isPlain(definition) && replaced.length > 0))
+      return undefined;
+    const message = `the ${staying.length + 1} definitions of the space would have ${bytes} bytes in one partition, limit ${definitionsBytesMax}; define unused tags without options, or use a key instead of many tags`;
+    return { reason: 'DEFINITION_INVALID', message };
+  }
+
+  #log(asked: Asked, wanted: Definition, isPreparation: boolean): void {
+    const { space } = asked.message;
+    const before = this.#context.state.definitions.overlapping(space, wanted);
+    const isUsedWhole = !wanted.allowsSplit && before.some((each) => each.definition.isUsedWhole);
+    const definition = { ...wanted, allowsSplit: undefined, isUsedWhole: isUsedWhole || undefined };
+    this.#context.isDefining = true;
+    this.#context.propose({ kind: 'define', space, definition, isPreparation }, (outcome) => {
+      if (outcome.kind === 'prepared') {
+        this.#log(asked, wanted, !outcome.isComplete);
+        return;
+      }
+      if (outcome.kind === 'conflict')
+        this.#answer(asked, contradicted(definition, outcome.conflict));
+      else
+        this.#answer(
+          asked,
+          outcome.kind === 'done' ? { kind: 'definitions', definitions: [] } : spaceDropped,
+        );
+      this.#next();
+    });
+  }
+
+  #next(): void {
+    this.#context.isDefining = false;
+    this.resume();
+  }
+
+  #answer({ from, message }: Asked, answer: Answer): void {
+    this.#context.answer(from, message.call, answer);
+  }
+}
+
+const needsRights: RequestRejection = {
+  reason: 'PERMISSION_DENIED',
+  message:
+    'the tag has another definition or none, and a change needs the rights to write and take',
+};
+
+function differs(present: Definition, wanted: Definition): RequestRejection {
+  const [its, other] = [present, wanted].map((each) => JSON.stringify(optionsOf(each)));
+  const message = `${tagsText(present)} has the definition ${its}, but this call has ${other}; to change it, pass version ${present.version + 1}`;
+  return { reason: 'DEFINITION_DIFFERS', message };
+}
+
+/** Rejects a definition for only some tags of a shared one, because the others would lose their partners. */
+function leavesTags(
+  others: readonly Definition[],
+  { tags }: Definition,
+): RequestRejection | undefined {
+  const names = new Set(tags.map(identityOfValue));
+  const shared = others.find(
+    (each) => !isPlain(each) && each.tags.some((tag) => !names.has(identityOfValue(tag))),
+  );
+  if (shared === undefined) return undefined;
+  const message = `${tagsText(shared)} share a definition; name all of them, or first define them without options`;
+  return { reason: 'DEFINITION_INVALID', message };
+}
+
+/** Semantics 6.19: rejects a definition that a tag cannot get after it has split. */
+function needsOnePartition(
+  state: PartitionState,
+  space: SpaceId,
+  definition: Definition,
+): RequestRejection | undefined {
+  const [cut] = definition.tags.flatMap((tag) => state.family.keyCutsOf(space, tag));
+  if (cut === undefined) return undefined;
+  const isNewlyUnique = definition.isUnique && existingKeys(state, space, definition) === undefined;
+  const broken = [
+    !hasKeyOf(definition, cut) && 'change their key',
+    isNewlyUnique && 'become unique',
+    definitionBlocker(definition) !== undefined && 'get a total limit or split: false',
+  ].find((text) => text !== false);
+  if (broken === undefined) return undefined;
+  const key = cut.key.map(({ text }) => text).join(', ');
+  const message = `the tuples of ${tagsText({ ...definition, tags: cut.tags })} have split over several partitions by the key ${key}, so they cannot ${broken}; use a new tag, or copy the space with \`tuplet export\` and \`tuplet import\``;
+  return { reason: 'DEFINITION_INVALID', message };
+}
+
+function contradicted(definition: Definition, { kind, tuple }: Conflict): Answer {
+  const fields = definition.key.map(({ text }) => text).join(', ');
+  const example =
+    kind === 'duplicate'
+      ? `several tuples have the key ${keyText(definition.key, tuple)}`
+      : `the tuple ${valueText(decodeTuple(tuple))} lacks a field of the key (${fields})`;
+  const message = `the key of ${tagsText(definition)} cannot be unique, because ${example}; remove such tuples first`;
+  return { kind: 'rejected', reason: 'DEFINITION_INVALID', message };
+}
+
+function tagsText({ tags }: Definition): string {
+  return `${tags.length === 1 ? 'tag' : 'tags'} ${tags.map(valueText).join(', ')}`;
+}

@@ -1,0 +1,192 @@
+import { Fifo } from '@tuplet/proto';
+import { assert } from '../../../base/assert.ts';
+import { DeadlineHeap } from '../../../base/deadline-heap.ts';
+import type { RouterId, SpaceId, TupleId } from '../../../base/ids.ts';
+import type { WatchClaim } from '../../../schema/gen/coordination.ts';
+import type { Command } from '../../../schema/gen/log.ts';
+import { claimExists, deadlineOf, interruption } from '../../partition/jobs/job-life.ts';
+import type { Outcome } from '../../partition/outcome.ts';
+import type { Row } from '../../partition/store/rows.ts';
+import type { RowObserver } from '../../partition/store/tuple-store.ts';
+import { tooManyWaiters } from '../context/admission.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+
+interface Watch {
+  readonly from: RouterId;
+  readonly message: WatchClaim;
+}
+
+/** How many cancelled tuples a leader remembers with their reasons. */
+const cancelledMax = 10_000;
+
+/**
+ * Tells workers that their claims have ended, or that their jobs are ending (semantics 5.18). A worker
+ * asks, and the answer waits until then. After a fail-over the request is sent again, so no end is
+ * missed.
+ */
+export class ClaimWatches implements RowObserver {
+  readonly #context: LeaderContext;
+  /** The waiting requests, by claimed tuple, and then by router and call. */
+  readonly #watches = new Map<TupleId, Map<string, Watch>>();
+  #count = 0;
+  /** The keys of `#cancelled`, the oldest first. */
+  readonly #order = new Fifo<TupleId>();
+  /** Why tuples were cancelled. A watch can arrive after the cancel. */
+  readonly #cancelled = new Map<TupleId, { readonly space: SpaceId; readonly reason: string }>();
+  /** The deadlines of watched jobs, by the partition's clock. */
+  readonly #deadlines = new DeadlineHeap<TupleId>();
+  /** Watched tuples that have changed in this turn. */
+  readonly #changed = new Set<TupleId>();
+
+  constructor(context: LeaderContext) {
+    this.#context = context;
+  }
+
+  watch(from: RouterId, message: WatchClaim): void {
+    const { call, tuple, cancelled, waits } = message;
+    this.#drop({ from, message });
+    if (cancelled) return;
+    if (!waits || this.#hasNews(message)) {
+      // Confirm the leadership first: a newer leader may have a later state of the claim.
+      this.#context.ports.confirm(() => this.#answer({ from, message }));
+      return;
+    }
+    // A watch counts as a call that frees memory, because its worker will settle the claim.
+    const rejection = tooManyWaiters(this.#context, this.#count, true);
+    if (rejection !== undefined) {
+      this.#context.answer(from, call, rejection);
+      return;
+    }
+    const watches = this.#watches.get(tuple) ?? new Map<string, Watch>();
+    this.#watches.set(tuple, watches.set(`${from} ${call}`, { from, message }));
+    this.#count += 1;
+    const { state } = this.#context;
+    this.#deadlines.set(tuple, deadlineOf(state, state.tuples.rowOf(tuple)));
+    state.tuples.observers.add(this);
+  }
+
+  changed(row: Row): void {
+    const tuple = this.#context.state.tuples.idOf(row);
+    if (this.#watches.has(tuple)) this.#changed.add(tuple);
+  }
+
+  removed(row: Row): void {
+    this.changed(row);
+  }
+
+  /** Call it when an entry was applied. A stop changes no row, and a removed row has no reason. */
+  applied(command: Command, outcome: Outcome): void {
+    if (command.kind === 'cancel' && hasCancelled(outcome))
+      this.#ended(command.tuple, command.space, command.reason);
+    if (command.kind !== 'change-jobs' || outcome.kind !== 'changed') return;
+    const { change, selection } = command;
+    const reason =
+      change.kind === 'cancel' ? change.reason || 'the tuple was cancelled' : undefined;
+    for (const tuple of outcome.tuples) this.#ended(tuple, selection.space, reason);
+  }
+
+  /** Without a reason, the tuple was not removed during a claim. */
+  #ended(tuple: TupleId, space: SpaceId, reason: string | undefined): void {
+    if (this.#watches.has(tuple)) this.#changed.add(tuple);
+    if (reason === undefined) return;
+    this.#cancelled.set(tuple, { space, reason });
+    this.#order.push(tuple);
+    if (this.#order.size > cancelledMax) this.#cancelled.delete(this.#order.shift() as TupleId);
+  }
+
+  /** Finds the watched jobs that have missed their deadline. */
+  tick(): void {
+    if (this.#count === 0) return;
+    const nowMs = this.#context.ports.timestampMs();
+    for (let late = this.#deadlines.takeDue(nowMs); late; late = this.#deadlines.takeDue(nowMs))
+      this.#changed.add(late);
+  }
+
+  /** Whether `settle` has work. */
+  get hasChanged(): boolean {
+    return this.#changed.size > 0;
+  }
+
+  /** Answers the requests about claims that have ended. */
+  settle(): void {
+    for (const tuple of this.#changed)
+      for (const watch of this.#watches.get(tuple)?.values() ?? []) {
+        if (!this.#hasNews(watch.message)) continue;
+        this.#drop(watch);
+        this.#answer(watch);
+      }
+    this.#changed.clear();
+  }
+
+  /** Checks after `settle` that no worker waits for the end of a claim that has ended. For tests. */
+  verify(): void {
+    for (const watches of this.#watches.values())
+      for (const { message } of watches.values())
+        assert(
+          // Only the next tick notices a deadline.
+          !this.#hasNews(message) || this.#deadlines.nextMs <= this.#context.ports.timestampMs(),
+          'a worker must learn that it must stop',
+        );
+  }
+
+  /** Drops the requests of a router that has disconnected. */
+  dropRouter(from: RouterId): void {
+    for (const watches of this.#watches.values())
+      for (const watch of watches.values()) if (watch.from === from) this.#drop(watch);
+  }
+
+  #exists({ space, tuple, revision }: WatchClaim): boolean {
+    const { state } = this.#context;
+    const { rows } = state.tuples;
+    return (
+      claimExists(state, { tuple, revision }) && rows.space(state.tuples.rowOf(tuple)) === space
+    );
+  }
+
+  #hasNews(message: WatchClaim): boolean {
+    return !this.#exists(message) || this.#stopReason(message) !== undefined;
+  }
+
+  #stopReason({ tuple }: WatchClaim): string | undefined {
+    const { state, ports } = this.#context;
+    return interruption(state, state.tuples.rowOf(tuple), ports.timestampMs());
+  }
+
+  #answer({ from, message }: Watch): void {
+    const { call, tuple } = message;
+    const cancelled = this.#cancelled.get(tuple);
+    if (this.#exists(message)) {
+      const text = this.#stopReason(message);
+      if (text === undefined) this.#context.answer(from, call, { kind: 'done' });
+      else
+        this.#context.answer(from, call, {
+          kind: 'rejected',
+          reason: 'TUPLE_STOPPED',
+          message: text,
+        });
+    } else if (cancelled?.space === message.space)
+      this.#context.answer(from, call, {
+        kind: 'rejected',
+        reason: 'TUPLE_CANCELLED',
+        message: cancelled.reason,
+      });
+    else {
+      const why = { reason: 'CLAIM_LOST', message: 'the claim has ended' } as const;
+      this.#context.answer(from, call, { kind: 'rejected', ...why });
+    }
+  }
+
+  #drop({ from, message: { call, tuple } }: Watch): void {
+    const watches = this.#watches.get(tuple);
+    if (watches?.delete(`${from} ${call}`) !== true) return;
+    this.#count -= 1;
+    if (watches.size > 0) return;
+    this.#watches.delete(tuple);
+    this.#deadlines.delete(tuple);
+    if (this.#count === 0) this.#context.state.tuples.observers.delete(this);
+  }
+}
+
+function hasCancelled(outcome: Outcome): boolean {
+  return outcome.kind === 'result' && outcome.result.kind === 'cancelled' && outcome.result.found;
+}

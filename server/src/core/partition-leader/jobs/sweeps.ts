@@ -1,0 +1,252 @@
+/**
+ * Cancels, stops or retries all jobs that match a template (protocol B1).
+ *
+ * A running job can write its next stage before the entry that cancels it is applied. So a sweep also changes
+ * the matches that appear while it lasts. It logs that in the turn in which they appear, and so before any
+ * worker can complete them.
+ */
+
+import { matching } from '@tuplet/proto';
+import type { RouterId, SpaceId, TupleId } from '../../../base/ids.ts';
+import type { Answer, Sweep as SweepMessage } from '../../../schema/gen/coordination.ts';
+import { namesTupleState } from '../../../schema/gen/results.ts';
+import { isSelectable } from '../../partition/jobs/cancel.ts';
+import { noRow, type Row, stateNumbers } from '../../partition/store/rows.ts';
+import type { RowObserver } from '../../partition/store/tuple-store.ts';
+import { isDropped, spaceDropped } from '../context/admission.ts';
+import { busyMsMax } from '../context/busy-tuples.ts';
+import { touchedBytes } from '../context/entry-size.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import { rowBytes, work } from '../search/comparison-budget.ts';
+import { Search } from '../search/search.ts';
+import type { OutboxMessages } from '../tuples/outbox-delivery.ts';
+
+/** How many sweeps of one space a leader has at a time. Each one compares every tuple of the space that changes. */
+const sweepsMax = 256;
+
+interface Sweep {
+  readonly from: RouterId;
+  message: SweepMessage;
+  /** Undefined when it has ended. */
+  search: Search | undefined;
+  /** The matches that the search has found and no entry has named yet, the oldest last. */
+  backlog: TupleId[];
+  /** Tuples that have changed since the sweep began, and were not compared yet. */
+  readonly arrived: Set<TupleId>;
+  /** The tuples that it has changed, and how many of them it has reported. */
+  readonly done: Set<TupleId>;
+  reported: number;
+  /** Matches that cannot be cancelled yet, because their claims have joined others. */
+  readonly busy: Set<TupleId>;
+  busyEndMs: number;
+  /** Numbers of its entries: the last one, the last one that is applied, and the last one of the backlog. */
+  proposed: number;
+  applied: number;
+  lastOfBacklog: number;
+  /** It is answered when this entry is applied. Undefined if that is not known yet, Infinity after the answer. */
+  answerAt: number | undefined;
+}
+
+export class Sweeps implements RowObserver {
+  readonly #context: LeaderContext;
+  readonly #outboxMessages: OutboxMessages;
+  /** By router and call. */
+  readonly #sweeps = new Map<string, Sweep>();
+  /** Whether `flush` has more work for the next turn. */
+  hasSlices = false;
+
+  constructor(context: LeaderContext, outboxMessages: OutboxMessages) {
+    this.#context = context;
+    this.#outboxMessages = outboxMessages;
+  }
+
+  get count(): number {
+    return this.#sweeps.size;
+  }
+
+  receive(from: RouterId, message: SweepMessage): void {
+    const { call, round, selection } = message;
+    const known = this.#sweeps.get(`${from} ${call}`);
+    const answer = (its: Answer): void => this.#context.answer(from, call, its);
+    if (round === 'last' && known !== undefined) {
+      known.message = message;
+      known.answerAt = undefined;
+      return;
+    }
+    if (known !== undefined) this.#drop(known);
+    if (round === 'cancelled') return;
+    if (round === 'last') answer({ kind: 'nothing' });
+    else if (isDropped(this.#context, selection.space)) answer(spaceDropped);
+    else if (this.#countIn(selection.space) < sweepsMax) this.#begin(from, message);
+    else {
+      const text = `${sweepsMax} calls change jobs of the space by template in this partition, which is the limit; retry when one has finished`;
+      answer({ kind: 'rejected', reason: 'WAITERS_EXHAUSTED', message: text });
+    }
+  }
+
+  #countIn(space: SpaceId): number {
+    const all = [...this.#sweeps.values()];
+    return all.filter(({ message }) => message.selection.space === space).length;
+  }
+
+  #begin(from: RouterId, message: SweepMessage): void {
+    const { state, allMatcher, searches, limits } = this.#context;
+    const { space, template, states: bits } = message.selection;
+    const states = namesTupleState.filter((each) => (bits & (1 << stateNumbers[each])) !== 0);
+    const failed = message.change.kind === 'retry';
+    const query = { space, template, states, failed, max: Number.POSITIVE_INFINITY };
+    const search = new Search(state, allMatcher, query);
+    const sweep: Sweep = {
+      from,
+      message,
+      search,
+      backlog: [],
+      arrived: new Set(),
+      done: new Set(),
+      reported: 0,
+      busy: new Set(),
+      busyEndMs: Number.POSITIVE_INFINITY,
+      proposed: 0,
+      applied: 0,
+      lastOfBacklog: 0,
+      answerAt: undefined,
+    };
+    const found = (): void => {
+      sweep.search = undefined;
+      sweep.backlog = search.rows().map((row) => state.tuples.idOf(row));
+      sweep.backlog.reverse();
+      this.hasSlices = true;
+    };
+    this.#sweeps.set(`${from} ${message.call}`, sweep);
+    state.tuples.observers.add(this);
+    if (search.begin(limits.searchSliceRows * rowBytes)) found();
+    else searches.add(undefined, search, found);
+  }
+
+  changed(row: Row): void {
+    const { state } = this.#context;
+    for (const { message, arrived } of this.#sweeps.values()) {
+      // A retried job can fail again at once, and would be retried forever.
+      if (message.change.kind !== 'retry' && isSelectable(state, row, message.selection))
+        arrived.add(state.tuples.idOf(row));
+    }
+  }
+
+  /** Logs the next entries, and answers the sweeps that are complete. */
+  flush(): void {
+    // These tuples count as handed over until further entries have returned them (semantics 4.20).
+    const areReturning = this.#context.state.returns.count > 0;
+    this.hasSlices = false;
+    for (const sweep of this.#sweeps.values()) {
+      this.#changeArrived(sweep);
+      if (sweep.search !== undefined || sweep.applied < sweep.lastOfBacklog) continue;
+      if (sweep.backlog.length > 0) {
+        this.#propose(sweep, sweep.backlog);
+        sweep.lastOfBacklog = sweep.proposed;
+      } else if (sweep.arrived.size === 0 && !this.#isBusy(sweep) && !areReturning) {
+        // Later entries are for tuples that other clients write meanwhile. That may never end.
+        sweep.answerAt ??= sweep.proposed;
+        if (sweep.applied >= sweep.answerAt) this.#answer(sweep);
+      }
+    }
+  }
+
+  /** Drops the sweeps of a router that has disconnected. */
+  dropRouter(from: RouterId): void {
+    for (const sweep of this.#sweeps.values()) if (sweep.from === from) this.#drop(sweep);
+  }
+
+  #changeArrived(sweep: Sweep): void {
+    const { state, ports } = this.#context;
+    const { selection } = sweep.message;
+    const matches: TupleId[] = [];
+    for (const id of sweep.arrived) {
+      if (matching.bytes >= work.comparedEnd || !ports.hasRoom()) break;
+      matching.bytes += rowBytes;
+      sweep.arrived.delete(id);
+      const row = state.tuples.rowOf(id);
+      if (sweep.done.has(id) || !isSelectable(state, row, selection)) continue;
+      if (state.tuples.matches(row, selection.template)) matches.push(id);
+    }
+    this.hasSlices ||= sweep.arrived.size > 0 && ports.hasRoom();
+    matches.reverse();
+    while (matches.length > 0) this.#propose(sweep, matches);
+  }
+
+  /** Logs one entry, for tuples that it removes from the end of the list. */
+  #propose(sweep: Sweep, ids: TupleId[]): void {
+    const { state, limits, budgets } = this.#context;
+    const { selection, change: wanted } = sweep.message;
+    const change =
+      wanted.kind === 'stop'
+        ? { ...wanted, reason: budgets.fittingReason(selection.space, wanted.reason) }
+        : wanted;
+    const tuples: TupleId[] = [];
+    for (let bytes = 0; bytes < limits.batchBytesMax && tuples.length < limits.batchTuplesMax; ) {
+      const id = ids.pop();
+      if (id === undefined) break;
+      tuples.push(id);
+      bytes += touchedBytes(state, [id]);
+    }
+    sweep.proposed += 1;
+    this.#context.propose({ kind: 'change-jobs', selection, tuples, change }, (outcome) => {
+      sweep.applied += 1;
+      for (const id of outcome.kind === 'changed' ? outcome.tuples : []) sweep.done.add(id);
+      // A job that was completed first may have written its next stage. One that is returning, or belongs to
+      // a transaction, needs another entry.
+      const hasEscaped = (id: TupleId): boolean =>
+        !sweep.done.has(id) &&
+        (state.tuples.rowOf(id) === noRow || state.returns.count > 0 || this.#hasJoined(id));
+      if (Number.isFinite(sweep.answerAt) && tuples.some(hasEscaped)) sweep.answerAt = undefined;
+      if (change.kind !== 'cancel') return;
+      for (const id of tuples) if (this.#hasJoined(id)) sweep.busy.add(id);
+    });
+  }
+
+  #hasJoined(id: TupleId): boolean {
+    const { tuples, jobs } = this.#context.state;
+    return jobs.joined.has(tuples.rowOf(id));
+  }
+
+  /** Whether the sweep must still wait for a transaction. Ends it if that takes too long. */
+  #isBusy(sweep: Sweep): boolean {
+    const { nowMs } = this.#context;
+    for (const id of sweep.busy) if (!this.#hasJoined(id)) sweep.busy.delete(id);
+    if (sweep.busy.size === 0 || sweep.answerAt === Number.POSITIVE_INFINITY) return false;
+    sweep.answerAt = undefined;
+    sweep.busyEndMs = Math.min(sweep.busyEndMs, nowMs + busyMsMax);
+    if (nowMs < sweep.busyEndMs) return true;
+    this.#drop(sweep);
+    const message = `a transaction has had tuple ${[...sweep.busy][0]} for ${busyMsMax} ms, so it is not cancelled; repeat the call`;
+    const busy = { kind: 'rejected', reason: 'TUPLE_BUSY', message } as const;
+    this.#context.answer(sweep.from, sweep.message.call, busy);
+    return true;
+  }
+
+  #answer(sweep: Sweep): void {
+    const { ports } = this.#context;
+    const { from, message } = sweep;
+    sweep.answerAt = Number.POSITIVE_INFINITY;
+    // An outdated leader may have found too few jobs (L2).
+    const answer = (): void =>
+      ports.confirm(() => {
+        const count = sweep.done.size - sweep.reported;
+        sweep.reported = sweep.done.size;
+        this.#context.answer(from, message.call, { kind: 'counted', count });
+      });
+    if (message.round !== 'first') {
+      this.#drop(sweep);
+      answer();
+      return;
+    }
+    // The next stages of jobs that were completed here must arrive while their partitions still sweep.
+    if (!this.#outboxMessages.whenAllDelivered(answer)) sweep.answerAt = undefined;
+  }
+
+  #drop({ from, message, search }: Sweep): void {
+    const { state, searches } = this.#context;
+    if (search !== undefined) searches.drop(search);
+    this.#sweeps.delete(`${from} ${message.call}`);
+    if (this.count === 0) state.tuples.observers.delete(this);
+  }
+}

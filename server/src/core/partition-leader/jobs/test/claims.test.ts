@@ -1,0 +1,875 @@
+import { decodeTuple } from '@tuplet/proto';
+import test from 'ava';
+import type {
+  LogIndex,
+  PartitionId,
+  Sequence,
+  SessionId,
+  SpaceId,
+  TupleId,
+} from '../../../../base/ids.ts';
+import { limits } from '../../../../base/limits.ts';
+import type { Change, ToLeader } from '../../../../schema/gen/coordination.ts';
+import type {
+  ClaimKey,
+  ClaimOptions,
+  SettledClaim,
+  Settlement,
+} from '../../../../schema/gen/log.ts';
+import type { StoredTuple } from '../../../../schema/gen/results.ts';
+import {
+  any,
+  applyDirectly,
+  define,
+  deliverBetween,
+  handed,
+  mutate,
+  newGroup,
+  newTuple,
+  noQuotas,
+  operation,
+  put,
+  query,
+  read,
+  type TestingPartition,
+  take,
+  template,
+  testSpace,
+  union,
+  withSession,
+  write,
+} from '../../test/testing-bed.ts';
+
+type ReplaceChange = Extract<Change, { readonly kind: 'replace' }>;
+
+const job = template('job', any);
+const options: ClaimOptions = { timeoutMs: undefined, failuresMax: 3, detached: false };
+
+function claim(
+  group: TestingPartition,
+  session: SessionId,
+  sequence: number,
+  matching = job,
+  more: Partial<ClaimOptions> = {},
+): void {
+  const asked = query(matching, { claim: { ...options, ...more } });
+  group.receive(1, take(group, operation(session, sequence), matching, { query: asked }));
+  group.settle();
+}
+
+function claimed(group: TestingPartition): StoredTuple {
+  const [tuple] = group.take('result').flatMap(handed);
+  if (tuple === undefined) throw new Error('nothing was claimed');
+  return tuple;
+}
+
+function acknowledge(
+  group: TestingPartition,
+  session: SessionId,
+  sequence: number,
+  tuple: TupleId,
+): void {
+  const receipts = [{ sequence: sequence as Sequence, tuple }];
+  const lowWatermark = (sequence + 1) as Sequence;
+  group.receive(1, {
+    kind: 'acknowledge',
+    canWait: false,
+    call: 7_000,
+    session,
+    lowWatermark,
+    receipts,
+    returned: [],
+  });
+  group.settle();
+  group.take('done');
+}
+
+/** Settles a claim. Returns nothing, or the reason of the rejection. */
+function settle(
+  group: TestingPartition,
+  { id, revision }: StoredTuple,
+  settlement: Settlement,
+  joined?: StoredTuple,
+): string | undefined {
+  const others = joined && { claims: [{ tuple: joined.id, revision: joined.revision }] };
+  const claims = [{ tuple: id, revision, settlement, ...(others && { joined: others }) }];
+  const change = { kind: 'settle', space: testSpace, claims } as const;
+  group.receive(2, mutate(group, undefined, change));
+  group.settle();
+  const [said] = group.take('result');
+  if (said === undefined) return 'silent';
+  return said.result.kind === 'settled' && said.result.lost.length > 0 ? 'CLAIM_LOST' : undefined;
+}
+
+function complete(...tuples: ReturnType<typeof newTuple>[]): Settlement {
+  return { kind: 'complete', tuples, outboxMessages: [] };
+}
+
+/** The tuples in a state, as their last field. */
+function found(group: TestingPartition, ...states: StoredTuple['state'][]): number {
+  return states.reduce((sum, state) => sum + group.state.tuples.counts(testSpace)[state], 0);
+}
+
+test('a claimed tuple stays until its worker completes it, and no other worker gets it', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  put(group, newTuple('job', 1));
+  claim(group, session, 1);
+  const tuple = claimed(group);
+  acknowledge(group, session, 1, tuple.id);
+  t.is(found(group, 'claimed'), 1);
+  claim(group, session, 2);
+  t.deepEqual(group.take('result'), []);
+  t.is(settle(group, tuple, complete(newTuple('done', 1))), undefined);
+  t.is(found(group, 'claimed'), 0);
+  t.is(found(group, 'ready'), 1, 'the result is written');
+  t.is(settle(group, tuple, complete(newTuple('done', 1))), 'CLAIM_LOST');
+  t.is(found(group, 'ready'), 1, 'the result exists only once');
+});
+
+test('a claim can be completed before its receipt arrives', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  put(group, newTuple('job', 1));
+  claim(group, session, 1);
+  const tuple = claimed(group);
+  t.is(settle(group, tuple, complete()), undefined);
+  acknowledge(group, session, 1, tuple.id);
+  t.is(found(group, 'ready', 'handed', 'claimed'), 0);
+  group.state.verify();
+});
+
+test('a worker whose session has ended loses its claims, which counts as a failure', (t) => {
+  const group = newGroup();
+  const [dead, alive] = [withSession(group, 1), withSession(group, 2)];
+  put(group, newTuple('job', 1));
+  claim(group, dead, 1);
+  const old = claimed(group);
+  acknowledge(group, dead, 1, old.id);
+  claim(group, alive, 1);
+  group.receiveLeader({ kind: 'deliver-end', session: dead, home: 9 as PartitionId });
+  group.settle();
+  const tuple = claimed(group);
+  t.like(tuple, { id: old.id, failures: 1, deliveries: 1 });
+  t.true(tuple.revision > old.revision, 'the fencing token increases');
+  t.is(settle(group, old, complete(newTuple('done', 1))), 'CLAIM_LOST');
+  t.is(found(group, 'ready'), 0, 'a late result is not written');
+  t.is(settle(group, tuple, complete()), undefined);
+});
+
+test('a tuple whose claim times out goes to the next worker, and an extended claim stays', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  put(group, newTuple('job', 1));
+  claim(group, session, 1, job, { timeoutMs: 100 });
+  const first = claimed(group);
+  claim(group, session, 2);
+  t.is(settle(group, first, { kind: 'extend', timeoutMs: 300 }), undefined);
+  pass(group, 250);
+  t.deepEqual(group.take('result'), []);
+  pass(group, 100);
+  t.like(claimed(group), { id: first.id, failures: 1 });
+  t.is(settle(group, first, { kind: 'extend', timeoutMs: 300 }), 'CLAIM_LOST');
+});
+
+test('a failed tuple returns after a delay that doubles each time, and finally is dead', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  put(group, newTuple('job', 1));
+  const pauses: number[] = [];
+  for (let attempt = 1; attempt <= 3; attempt += 1) {
+    claim(group, session, attempt);
+    const beganMs = group.nowMs;
+    while (group.said.length === 0) pass(group, 50);
+    pauses.push(group.nowMs - beganMs);
+    const tuple = claimed(group);
+    t.is(
+      settle(group, tuple, {
+        kind: 'fail',
+        reason: `no ${attempt}`,
+        retryMs: undefined,
+        isFinal: false,
+      }),
+      undefined,
+    );
+  }
+  t.is(pauses[0], 0);
+  t.true((pauses[1] ?? 0) >= 750 && (pauses[1] ?? 0) <= 1_300, `${pauses[1]}`);
+  t.true((pauses[2] ?? 0) >= 1_500 && (pauses[2] ?? 0) <= 2_550, `${pauses[2]}`);
+  t.is(found(group, 'dead'), 1);
+  group.receive(3, read(9, job, { states: ['dead'], waitEnded: true }));
+  group.settle();
+  const [dead] = group.take('found').flatMap(({ tuples }) => tuples);
+  t.like(dead, { state: 'dead', failures: 3 });
+  t.deepEqual(dead?.job?.reasons, ['no 1', 'no 2', 'no 3']);
+  t.is(settle(group, dead as StoredTuple, { kind: 'release', retryMs: 0 }), undefined);
+  claim(group, session, 9);
+  t.is(claimed(group).failures, undefined, 'a revived tuple starts with no failures');
+});
+
+test('tuples are claimed together only if the reasons of their failures fit into the answer', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  const count = 700;
+  put(group, ...Array.from({ length: count }, (_, n) => newTuple('job', n)));
+  const many = { claim: options, max: count };
+  let got: readonly StoredTuple[] = [];
+  for (let attempt = 1; attempt <= 6; attempt += 1) {
+    const asked = query(job, { ...many, claim: { ...options, failuresMax: 0 } });
+    group.receive(1, take(group, operation(session, attempt), job, { query: asked }));
+    group.settle();
+    got = group.take('result').flatMap(handed);
+    const settlement = {
+      kind: 'fail',
+      reason: '€'.repeat(500),
+      retryMs: 0,
+      isFinal: false,
+    } as const;
+    const claims = got.map(({ id, revision }) => ({ tuple: id, revision, settlement }));
+    group.receive(2, mutate(group, undefined, { kind: 'settle', space: testSpace, claims }));
+    group.settle();
+    group.take('result');
+  }
+  t.true(got.length > 100 && got.length < 500, `${got.length}`);
+  t.is(got[0]?.job?.reasons.length, 5);
+});
+
+test('the last worker of a dead tuple cannot revive it with its old claim', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  put(group, newTuple('job', 1));
+  claim(group, session, 1, job, { timeoutMs: 50, failuresMax: 1 });
+  const tuple = claimed(group);
+  pass(group, 100);
+  t.is(found(group, 'dead'), 1);
+  t.is(settle(group, tuple, { kind: 'release', retryMs: 0 }), 'CLAIM_LOST');
+  t.is(found(group, 'dead'), 1);
+});
+
+test('a delayed tuple wakes a waiting take when its time comes', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  claim(group, session, 1);
+  put(group, { ...newTuple('job', 1), delayMs: 200 });
+  pass(group, 150);
+  t.deepEqual(group.take('result'), []);
+  pass(group, 60);
+  t.is(claimed(group).deliveries, 0);
+});
+
+test('an ordered key hands out one tuple at a time, and other tuples are not held up [7.10]', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  define(group, 'job', { isOrdered: true });
+  const ids = put(group, ...[1, 1, 2].map((key) => newTuple('job', key)));
+  claim(group, session, 1);
+  const first = claimed(group);
+  claim(group, session, 2);
+  t.deepEqual([first.id, claimed(group).id], [ids[0], ids[2]] as TupleId[]);
+  claim(group, session, 3);
+  t.deepEqual(group.take('result'), [], 'the second tuple of the key must wait');
+  settle(group, first, { kind: 'fail', reason: 'no', retryMs: 100, isFinal: false });
+  pass(group, 50);
+  t.deepEqual(group.take('result'), [], 'also during the retry delay of the first');
+  pass(group, 100);
+  const again = claimed(group);
+  t.is(again.id, first.id);
+  claim(group, session, 4);
+  settleTogether(group, again, complete());
+  t.is(claimed(group).id, ids[1] as TupleId);
+});
+
+test('a take that prefers an alternative gets its match, even if an older tuple matches another [2.11, 7.7]', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  const ids = put(group, newTuple('job', 1), newTuple('urgent', 2), newTuple('job', 3));
+  const preferring = union(
+    [
+      ['urgent', any],
+      ['job', any],
+    ],
+    true,
+  );
+  const got = [1, 2, 3].map((sequence) => {
+    claim(group, session, sequence, preferring);
+    return claimed(group).id;
+  });
+  t.deepEqual(got, [ids[1], ids[0], ids[2]] as TupleId[]);
+});
+
+test('results for another partition arrive once, even if every message is lost or repeated', (t) => {
+  const [here, there] = [newGroup(1), newGroup(2)];
+  const session = withSession(here);
+  put(here, newTuple('job', 1), newTuple('job', 2));
+  for (const sequence of [1, 2]) {
+    claim(here, session, sequence);
+    const tuple = claimed(here);
+    const outboxMessages = [{ partition: 2 as PartitionId, tuples: [newTuple('far', sequence)] }];
+    t.is(settle(here, tuple, { kind: 'complete', tuples: [], outboxMessages }), 'silent');
+  }
+  // The first messages are lost. Later ones arrive twice.
+  here.between.splice(0);
+  t.is(there.state.tuples.counts(testSpace).ready, 0);
+  pass(here, 300);
+  here.between.push(...here.between);
+  deliverBetween(here, there);
+  t.is(there.state.tuples.counts(testSpace).ready, 2);
+  t.is(
+    here.take('result').length,
+    2,
+    'both workers get their answers after the results are written',
+  );
+  pass(here, 100);
+  t.is(here.state.outbox.count, 0);
+});
+
+test('a take gets the oldest match of a completion, even if an earlier take could need it', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  put(group, newTuple('job', 1));
+  claim(group, session, 1);
+  const tuple = claimed(group);
+  const several = query(template('near', 1), { min: 2, max: 2 });
+  group.receive(1, take(group, operation(session, 2), template('near', 1), { query: several }));
+  group.receive(1, take(group, operation(session, 3), template('near', any)));
+  settle(group, tuple, complete(newTuple('near', 1), newTuple('near', 2)));
+  t.deepEqual(decodeTuple(group.state.tuples.bytesOf(group.state.tuples.oldestReady(testSpace))), [
+    'near',
+    2,
+  ]);
+});
+
+test('a take gets a result in flight, and not a newer tuple with its write', (t) => {
+  const group = newGroup(2);
+  const session = withSession(group);
+  group.receive(1, write(group, undefined, newTuple('other')));
+  const outboxMessages = [{ number: 1, space: testSpace, tuples: [newTuple('far', 1)] }];
+  group.receiveLeader({ kind: 'deliver', from: 1 as PartitionId, outboxMessages });
+  group.receive(1, take(group, operation(session, 1), template('far', any)));
+  group.receive(1, write(group, undefined, newTuple('far', 2)));
+  group.settle();
+  t.deepEqual(decodeTuple(claimed(group).bytes), ['far', 1]);
+});
+
+test('a new leader delivers the pending results of the old one, and repeats none', (t) => {
+  const [here, there] = [newGroup(1), newGroup(2)];
+  const session = withSession(here);
+  put(here, newTuple('job', 1));
+  claim(here, session, 1);
+  const outboxMessages = [{ partition: 2 as PartitionId, tuples: [newTuple('far', 1)] }];
+  settle(here, claimed(here), { kind: 'complete', tuples: [], outboxMessages });
+  // The receiver has written the outbox message, but its answer is lost with the old leader.
+  for (const { message } of here.between.splice(0)) there.receiveLeader(message);
+  there.settle();
+  there.between.splice(0);
+  here.elect();
+  there.elect();
+  pass(here, 300);
+  deliverBetween(here, there);
+  t.is(there.state.tuples.counts(testSpace).ready, 1);
+  pass(here, 100);
+  t.is(here.state.outbox.count, 0);
+});
+
+test('while a receiver is down, few calls can wait for it, and no result is lost', (t) => {
+  const [here, there] = [newGroup(1, { waitersMax: 2 }), newGroup(2)];
+  const session = withSession(here);
+  put(here, newTuple('job', 1));
+  claim(here, session, 1);
+  const { id, revision } = claimed(here);
+  const outboxMessages = [1, 2].map((n) => ({
+    partition: 2 as PartitionId,
+    tuples: [newTuple('far', n)],
+  }));
+  const settlement: Settlement = { kind: 'complete', tuples: [], outboxMessages };
+  const claims = [{ tuple: id, revision, settlement }];
+  for (let call = 1; call <= 3; call += 1) {
+    const change = { kind: 'settle', space: testSpace, claims } as const;
+    here.receive(2, mutate(here, operation(session, 2), change, { call }));
+    here.settle();
+  }
+  t.like(here.take('rejected'), [{ reason: 'WAITERS_EXHAUSTED', inDoubt: true, call: 3 }]);
+  deliverBetween(here, there);
+  t.deepEqual(
+    here.take('result').map(({ call }) => call),
+    [1, 2],
+  );
+  t.is(there.state.tuples.counts(testSpace).ready, 2);
+});
+
+test('a repeated call whose results have arrived is answered, however many calls wait [9.3]', (t) => {
+  const [here, there] = [newGroup(1, { waitersMax: 1 }), newGroup(2)];
+  const session = withSession(here);
+  put(here, newTuple('job', 1), newTuple('job', 2));
+  const completing = (sequence: number, partition: number): ToLeader => {
+    claim(here, session, sequence);
+    const { id: tuple, revision } = claimed(here);
+    const outboxMessages = [{ partition: partition as PartitionId, tuples: [newTuple('far', 1)] }];
+    const claims = [
+      { tuple, revision, settlement: { ...complete(), outboxMessages } as Settlement },
+    ];
+    const change = { kind: 'settle', space: testSpace, claims } as const;
+    return mutate(here, operation(session, sequence + 2), change);
+  };
+  const arrived = completing(1, 2);
+  here.receive(2, arrived);
+  here.settle();
+  deliverBetween(here, there);
+  // Partition 3 has no leader.
+  here.receive(2, completing(2, 3));
+  here.settle();
+  here.take('result');
+  here.receive(2, arrived);
+  here.settle();
+  t.deepEqual(here.kinds(), ['result']);
+});
+
+test('SESSION_BUSY: a session with too many claims gets no more, but can settle its claims [4.17]', (t) => {
+  const group = newGroup(1, { sessionClaimsMax: 1 });
+  const session = withSession(group);
+  put(group, newTuple('job', 1), newTuple('job', 2));
+  claim(group, session, 1);
+  const tuple = claimed(group);
+  acknowledge(group, session, 1, tuple.id);
+  claim(group, session, 2);
+  t.like(group.take('rejected'), [{ reason: 'SESSION_BUSY' }]);
+  t.is(settle(group, tuple, complete()), undefined);
+  claim(group, session, 3);
+  t.not(claimed(group).id, tuple.id);
+});
+
+test('on a full node, results and steps fit into a reserve, and those that add nothing always fit [10.4]', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  const text = 'x'.repeat(300);
+  put(group, ...[1, 2, 3].map(() => newTuple('job', text)));
+  const next = (sequence: number): StoredTuple => {
+    claim(group, session, sequence);
+    return claimed(group);
+  };
+  const larger = complete(newTuple('mail', text + text));
+  group.full = 'memory';
+  const first = next(1);
+  const step = { kind: 'step', name: 'charge', result: new Uint8Array(1_000) } as const;
+  t.is(settle(group, first, step), undefined);
+  t.is(settle(group, first, larger), undefined);
+  group.usedReserveBytes = limits.workReserveBytes;
+  const second = next(2);
+  t.is(settle(group, second, larger), 'silent');
+  t.is(settle(group, second, complete(...[1, 2, 3, 4].map((n) => newTuple('mail', n)))), 'silent');
+  t.like(group.take('rejected'), [{ reason: 'MEMORY_FULL' }, { reason: 'MEMORY_FULL' }]);
+  t.is(settle(group, second, complete(newTuple('out', text))), undefined);
+  t.is(settle(group, second, larger), 'CLAIM_LOST');
+  // The rest of the log is for takes.
+  group.usedReserveBytes = Number.POSITIVE_INFINITY;
+  const third = next(3);
+  t.is(settle(group, third, complete(newTuple('mail', 1))), 'silent');
+  t.is(settle(group, third, complete()), undefined);
+});
+
+test('when half of the reserve is used, a worker for two stages gets the newest results first [10.4]', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  const both = template('job', any, any);
+  let sequence = 0;
+  const next = (matching = both): StoredTuple => {
+    sequence += 1;
+    claim(group, session, sequence, matching);
+    return claimed(group);
+  };
+  const fields = ({ bytes }: StoredTuple): string => decodeTuple(bytes).join();
+  put(group, ...[1, 2, 3].map((n) => newTuple('job', 'split', n)));
+  group.full = 'memory';
+  settle(group, next(), complete(...[1, 2, 3].map((n) => newTuple('job', 'part', n))));
+  t.is(fields(next()), 'job,split,2');
+  group.usedReserveBytes = limits.workReserveBytes;
+  t.is(fields(next(template('job', 'part', any))), 'job,part,1', 'other workers keep the order');
+  t.deepEqual([next(), next(), next()].map(fields), ['job,part,3', 'job,part,2', 'job,split,3']);
+});
+
+test('on a full node, a save can grow a tuple, and other replacements cannot [10.4]', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  put(group, newTuple('job', 'ab'), newTuple('job', 'cd'));
+  claim(group, session, 1);
+  const { id: tuple, revision } = claimed(group);
+  group.full = 'disk';
+  const replace = (target: ReplaceChange['target'], text: string): unknown => {
+    const { bytes, slot } = newTuple('job', text);
+    const change = { kind: 'replace', space: testSpace, target, bytes, slot, leaseMs: undefined };
+    group.receive(2, mutate(group, undefined, change as ReplaceChange));
+    group.settle();
+    return group.take('rejected')[0]?.reason ?? group.take('result')[0]?.result.kind;
+  };
+  t.is(replace({ kind: 'claim', tuple, revision }, 'longer'), 'replaced');
+  t.is(replace({ kind: 'template', template: job }, 'longer'), 'DISK_FULL');
+  t.is(replace({ kind: 'template', template: job }, 'ef'), 'replaced');
+});
+
+test('without room, the result of a step is rejected, and its claim can still end [5.20]', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  put(group, newTuple('job', 1));
+  claim(group, session, 1);
+  const tuple = claimed(group);
+  const step = { kind: 'step', name: 'charge' } as const;
+  group.full = 'memory';
+  group.usedReserveBytes = limits.workReserveBytes;
+  t.is(settle(group, tuple, { ...step, result: new Uint8Array(1_000) }), 'silent');
+  t.like(group.take('rejected'), [{ reason: 'MEMORY_FULL' }]);
+  t.is(settle(group, tuple, { ...step, result: undefined }), undefined);
+  t.is(settle(group, tuple, complete()), undefined);
+});
+
+test('a tuple can have about 1,000 small steps, because each new one costs time for all [5.20]', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  put(group, newTuple('job', 1));
+  claim(group, session, 1);
+  const { id: tuple, revision } = claimed(group);
+  const store = (from: number, count: number): unknown => {
+    const claims = Array.from({ length: count }, (_, at) => {
+      const settlement = { kind: 'step', name: `${from + at}`, result: undefined } as const;
+      return { tuple, revision, settlement };
+    });
+    group.receive(2, mutate(group, undefined, { kind: 'settle', space: testSpace, claims }));
+    group.settle();
+    return group.take('result')[0]?.result.kind;
+  };
+  t.is(store(0, 1_000), 'settled');
+  t.is(store(1_000, 100), 'unchanged');
+  t.is(store(0, 1_000), 'settled', 'they can be replaced');
+  group.state.verify();
+});
+
+test('a full receiver writes results while less than twice its reserve is used [9.1]', (t) => {
+  const [here, there] = [newGroup(1), newGroup(2)];
+  const session = withSession(here);
+  put(here, newTuple('job', 1));
+  claim(here, session, 1);
+  const outboxMessages = [{ partition: 2 as PartitionId, tuples: [newTuple('far', 1)] }];
+  there.full = 'disk';
+  there.usedReserveBytes = 2 * limits.workReserveBytes;
+  settle(here, claimed(here), { kind: 'complete', tuples: [], outboxMessages });
+  deliverBetween(here, there);
+  t.is(there.state.tuples.counts(testSpace).ready, 0);
+  there.usedReserveBytes = limits.workReserveBytes;
+  pass(here, 300);
+  deliverBetween(here, there);
+  t.is(there.state.tuples.counts(testSpace).ready, 1);
+});
+
+test('results of a dropped space are dropped too, and their sender is notified [9.4]', (t) => {
+  const [here, there] = [newGroup(1), newGroup(2)];
+  const session = withSession(here);
+  put(here, newTuple('job', 1));
+  claim(here, session, 1);
+  const outboxMessages = [{ partition: 2 as PartitionId, tuples: [newTuple('far', 1)] }];
+  there.receive(1, { kind: 'drop-space', call: 5, space: testSpace });
+  there.settle();
+  settle(here, claimed(here), { kind: 'complete', tuples: [], outboxMessages });
+  deliverBetween(here, there);
+  t.is(there.state.tuples.counts(testSpace).ready, 0);
+  pass(here, 100);
+  t.is(here.state.outbox.count, 0);
+});
+
+test('settling a claim of a dropped space fails, and is not logged repeatedly', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  put(group, newTuple('job', 1));
+  claim(group, session, 1);
+  const tuple = claimed(group);
+  group.receive(1, { kind: 'drop-space', call: 5, space: testSpace });
+  group.settle();
+  for (const settlement of [
+    complete(),
+    { kind: 'fail', reason: 'no', retryMs: 0, isFinal: false },
+    { kind: 'release', retryMs: 0 },
+    { kind: 'extend', timeoutMs: 100 },
+  ] satisfies Settlement[]) {
+    t.is(settle(group, tuple, settlement), 'silent');
+    t.like(group.take('rejected'), [{ reason: 'STALE_MAP' }]);
+  }
+});
+
+test('a dead tuple that is released respects its delay', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  put(group, newTuple('job', 1));
+  claim(group, session, 1, job, { failuresMax: 1 });
+  settle(group, claimed(group), { kind: 'fail', reason: 'no', retryMs: 0, isFinal: false });
+  group.receive(3, read(9, job, { states: ['dead'], waitEnded: true }));
+  group.settle();
+  const [dead] = group.take('found').flatMap(({ tuples }) => tuples);
+  t.is(settle(group, dead as StoredTuple, { kind: 'release', retryMs: 200 }), undefined);
+  t.is(found(group, 'delayed'), 1);
+  pass(group, 210);
+  t.is(found(group, 'ready'), 1);
+});
+
+/** Lets time pass and commits what becomes due. */
+function pass(group: TestingPartition, ms: number): void {
+  for (let left = ms; left > 0; left -= 10) {
+    group.pass(Math.min(10, left));
+    group.settle();
+  }
+}
+
+/** Settles a claim whose answer comes together with another result. */
+function settleTogether(
+  group: TestingPartition,
+  { id, revision }: StoredTuple,
+  settlement: Settlement,
+): void {
+  const claims = [{ tuple: id, revision, settlement }];
+  const change = { kind: 'settle', space: testSpace, claims } as const;
+  group.receive(2, mutate(group, undefined, change));
+  group.settle();
+}
+
+/** A claim in one partition that a claim in another one has joined. */
+function withJoined(): {
+  readonly here: TestingPartition;
+  readonly there: TestingPartition;
+  readonly session: SessionId;
+  readonly anchor: StoredTuple;
+  readonly joined: StoredTuple;
+} {
+  const [here, there] = [newGroup(1), newGroup(2)];
+  const session = withSession(here);
+  put(here, newTuple('job', 1));
+  put(there, newTuple('job', 2));
+  claim(here, session, 1);
+  const anchor = claimed(here);
+  withSession(there);
+  const joins = { tuple: anchor.id, revision: anchor.revision };
+  claim(there, session, 2, job, { anchor: joins, timeoutMs: 10 });
+  return { here, there, session, anchor, joined: claimed(there) };
+}
+
+test('J1: a joined claim is completed with its anchor, in one entry of its partition', (t) => {
+  const { here, there, session, anchor, joined } = withJoined();
+  const outboxMessages = [{ partition: 2 as PartitionId, tuples: [newTuple('far', 1)] }];
+  settle(here, anchor, { kind: 'complete', tuples: [], outboxMessages }, joined);
+  // The client's session ends before the outbox message arrives.
+  there.receiveLeader({ kind: 'deliver-end', session, home: 1 as PartitionId });
+  there.settle();
+  t.is(found(there, 'claimed'), 1);
+  const { appliedIndex } = there.state;
+  deliverBetween(here, there);
+  t.is(there.state.appliedIndex - appliedIndex, 1);
+  t.deepEqual([found(there, 'ready'), found(there, 'claimed')], [1, 0]);
+});
+
+test('J2: a joined claim whose anchor has ended returns, but not before an outbox message that may complete it', (t) => {
+  for (const isCompleted of [true, false]) {
+    const { here, there, anchor, joined } = withJoined();
+    if (isCompleted) settle(here, anchor, complete(), joined);
+    else settle(here, anchor, { kind: 'release', retryMs: 0 });
+    // The outbox message is lost.
+    here.between.splice(0);
+    pass(there, 2_000);
+    const asked = there.between.splice(0).filter(({ message }) => message.kind === 'claims-query');
+    t.true(asked.length > 0);
+    for (const { message } of asked) here.receiveLeader(message);
+    here.settle();
+    const answers = here.between.splice(0);
+    for (const { message } of answers) there.receiveLeader(message);
+    there.settle();
+    t.deepEqual([found(there, 'ready'), found(there, 'claimed')], isCompleted ? [0, 1] : [1, 0]);
+    pass(here, 300);
+    deliverBetween(here, there);
+    t.deepEqual([found(there, 'ready'), found(there, 'claimed')], isCompleted ? [0, 0] : [1, 0]);
+  }
+});
+
+test('J1: a result cannot replace a tuple of another space', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  const other = 2 as SpaceId;
+  const stock = template('stock', any);
+  group.receive(
+    9,
+    mutate(group, undefined, { kind: 'write', space: other, tuples: [newTuple('stock', 1)] }),
+  );
+  put(group, newTuple('job', 1));
+  group.kinds();
+  claim(group, session, 1);
+  const anchor = claimed(group);
+  const joins = { tuple: anchor.id, revision: anchor.revision };
+  const asked = { ...query(stock, { claim: { ...options, anchor: joins } }), space: other };
+  group.receive(1, take(group, operation(session, 2), stock, { query: asked }));
+  group.settle();
+  const joined = claimed(group);
+  const result = { ...newTuple('stock', 1_000), replaces: joined.id };
+  t.is(settle(group, anchor, complete(result), joined), 'CLAIM_LOST');
+  t.deepEqual(group.state.tuples.stored(group.state.tuples.rowOf(joined.id)).bytes, joined.bytes);
+});
+
+test('a write-if-absent finds a tuple that a result in flight replaces [3.17]', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  put(group, newTuple('job', 1));
+  claim(group, session, 1);
+  const { id, revision } = claimed(group);
+  const settlement = complete({ ...newTuple('job', 2), replaces: id });
+  const claims = [{ tuple: id, revision, settlement }];
+  group.receive(2, mutate(group, undefined, { kind: 'settle', space: testSpace, claims }));
+  const [tuple, absent] = [newTuple('job', 2), template('job', 2)];
+  const change = { kind: 'write-if-absent', space: testSpace, tuple, absent } as const;
+  group.receive(1, mutate(group, operation(session, 2), change));
+  t.is(group.pending.length, 2);
+  group.settle();
+  t.deepEqual(
+    group.take('result').map(({ result }) => result.kind),
+    ['settled', 'unchanged'],
+  );
+  t.is(found(group, 'ready'), 1);
+});
+
+test('J2: a tuple that has joined an earlier claim of itself returns', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  put(group, newTuple('job', 1));
+  claim(group, session, 1);
+  const lost = claimed(group);
+  settle(group, lost, { kind: 'release', retryMs: 0 });
+  // The worker does not know yet that it has lost its claim.
+  claim(group, session, 2, job, { anchor: { tuple: lost.id, revision: lost.revision } });
+  t.is(found(group, 'claimed'), 1);
+  pass(group, 2_000);
+  t.is(found(group, 'ready'), 1);
+});
+
+test('J2: a tuple that has joined one which is not claimed returns', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  const [tuple] = put(group, newTuple('ready', 1)) as [TupleId];
+  const { revision } = group.state.tuples.stored(group.state.tuples.rowOf(tuple));
+  put(group, newTuple('job', 1));
+  claim(group, session, 1, job, { anchor: { tuple, revision } });
+  t.is(found(group, 'claimed'), 1);
+  pass(group, 2_000);
+  t.is(found(group, 'ready'), 2);
+});
+
+test('J2: claims that have joined each other, or themselves, return', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  const [tuple] = put(group, newTuple('job', 1)) as [TupleId];
+  const next = (each: TestingPartition): LogIndex => (each.state.appliedIndex + 1) as LogIndex;
+  claim(group, session, 1, job, { anchor: { tuple, revision: next(group) } });
+  t.is(claimed(group).revision, group.state.appliedIndex);
+  pass(group, 2_000);
+  t.is(found(group, 'ready'), 1);
+
+  const [here, there] = [newGroup(1), newGroup(2)];
+  withSession(here);
+  withSession(there);
+  put(here, newTuple('job', 1));
+  const [other] = put(there, newTuple('job', 2)) as [TupleId];
+  claim(here, session, 1, job, { anchor: { tuple: other, revision: next(there) } });
+  const { id, revision } = claimed(here);
+  claim(there, session, 2, job, { anchor: { tuple: id, revision } });
+  t.deepEqual([found(here, 'claimed'), found(there, 'claimed')], [1, 1]);
+  for (let round = 0; round < 4; round += 1) {
+    pass(here, 1_000);
+    pass(there, 1_000);
+    deliverBetween(here, there);
+  }
+  t.deepEqual([found(here, 'ready'), found(there, 'ready')], [1, 1]);
+});
+
+test('J2: claims that have joined each other in a ring through several partitions return', (t) => {
+  for (const order of [
+    [1, 2, 3],
+    [3, 2, 1],
+    [2, 1, 1, 3],
+    [1, 1, 2, 2],
+  ]) {
+    const groups = [1, 2, 3].map((partition) => newGroup(partition));
+    const session = withSession(groups[0] as TestingPartition);
+    for (const group of groups.slice(1)) withSession(group);
+    const ring = order.map((partition) => groups[partition - 1] as TestingPartition);
+    const tuples = ring.map((group, at) => put(group, newTuple('job', at))[0] as TupleId);
+    // The first claim joins the last one, which does not exist yet.
+    const last = ring.at(-1) as TestingPartition;
+    const entries = ring.filter((group) => group === last).length;
+    const revision = (last.state.appliedIndex + entries) as LogIndex;
+    const closing: ClaimKey = { tuple: tuples.at(-1) as TupleId, revision };
+    let anchor = closing;
+    for (const [at, group] of ring.entries()) {
+      claim(group, session, at + 1, template('job', at), { anchor });
+      anchor = { tuple: tuples[at] as TupleId, revision: group.state.appliedIndex };
+    }
+    t.deepEqual(anchor, closing);
+    for (let round = 0; round < 6; round += 1) {
+      for (const group of groups) pass(group, 1_000);
+      deliverBetween(...groups);
+    }
+    t.deepEqual(
+      groups.map((group) => found(group, 'claimed')),
+      [0, 0, 0],
+      `${order}`,
+    );
+  }
+});
+
+test('J2: a joined claim whose anchor has ended returns, however many others are older', (t) => {
+  const { here, there, session, anchor } = withJoined();
+  const joins = { tuple: anchor.id, revision: anchor.revision };
+  put(there, ...Array.from({ length: 1_000 }, (_, at) => newTuple('part', at)));
+  const part = template('part', any);
+  const many = query(part, { max: 1_000, claim: { ...options, anchor: joins } });
+  there.receive(1, take(there, operation(session, 3), part, { query: many }));
+  there.settle();
+  put(here, newTuple('job', 3));
+  claim(here, session, 4);
+  const ending = claimed(here);
+  put(there, newTuple('last', 1));
+  claim(there, session, 5, template('last', any), {
+    anchor: { tuple: ending.id, revision: ending.revision },
+  });
+  settle(here, ending, { kind: 'release', retryMs: 0 });
+  t.is(found(there, 'ready'), 0);
+  for (let round = 0; round < 5; round += 1) {
+    pass(there, 1_000);
+    deliverBetween(here, there);
+  }
+  t.is(found(there, 'ready'), 1);
+});
+
+test('for quotas, completed work makes room only for tuples that it removes, each once [10.10]', (t) => {
+  const group = newGroup();
+  group.map.quotas = new Map([[testSpace, { ...noQuotas, bytesMax: 1_000 }]]);
+  const session = withSession(group);
+  put(group, newTuple('job', 1), newTuple('job', 2));
+  claim(group, session, 1);
+  const { id: tuple, revision, bytes } = claimed(group);
+  claim(group, session, 2);
+  const other = claimed(group);
+  const joined = { claims: Array(5).fill({ tuple: other.id, revision: other.revision }) };
+  const returned = { claims: [{ tuple, revision }] };
+  const settlement = complete();
+  const makesRoom = (claims: readonly SettledClaim[]): number => {
+    group.receive(2, mutate(group, undefined, { kind: 'settle', space: testSpace, claims }));
+    return group.replacedBytes / bytes.length;
+  };
+  t.is(makesRoom([{ tuple, revision, settlement, returned }]), 0);
+  t.is(makesRoom([{ tuple, revision, settlement, joined }]), 2);
+  t.is(makesRoom(Array(3).fill({ tuple, revision, settlement })), 1);
+});
+
+test('a take that is repeated after a stop is not told to end the job [5.26]', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  put(group, newTuple('job', 1));
+  claim(group, session, 1, job, { canEnd: true });
+  const first = claimed(group);
+  const stop = { operation: undefined, space: testSpace, tuple: first.id, stop: 'enough' };
+  applyDirectly(group, { kind: 'cancel', ...stop });
+  group.elect();
+  claim(group, session, 1, job, { canEnd: true });
+  t.deepEqual(claimed(group), first);
+});

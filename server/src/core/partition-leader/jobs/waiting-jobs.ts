@@ -1,0 +1,209 @@
+/**
+ * Finds the matches of the jobs that wait for tuples of this partition (protocol A2). A new wait searches the
+ * tuples, and a new tuple looks up the waits. The entry checks the decision, so no tuple is locked, and takes
+ * that already wait come first.
+ */
+import { FieldOffsets, Fifo, matching, type Template } from '@tuplet/proto';
+import type { SpaceId, TupleId } from '../../../base/ids.ts';
+import type { WaitRequest } from '../../../schema/gen/log.ts';
+import { templateOf } from '../../partition/jobs/wait-table.ts';
+import { canBeTaken } from '../../partition/jobs/waits.ts';
+import { noRow, type Row } from '../../partition/store/rows.ts';
+import type { RowObserver } from '../../partition/store/tuple-store.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import { rowBytes } from '../search/comparison-budget.ts';
+import { Search } from '../search/search.ts';
+
+/** How many searches of waits can need more than one turn at a time. */
+const searchesMax = 4;
+/** A new leader first offers this many of the newest tuples of each space to the waits. */
+const newestTuples = 4_096;
+/** Compiling a template costs as much as comparing this many bytes, and its own size. */
+const compileBytes = 16 * rowBytes;
+
+export class WaitingJobs implements RowObserver {
+  readonly #context: LeaderContext;
+  readonly #offsets = new FieldOffsets();
+  /** Ready tuples that the waits have not seen yet, and the comparison of the first one. */
+  readonly #tuples = new Fifo<TupleId>();
+  #offering: Iterator<void> | undefined;
+  /** Waits that must search. */
+  readonly #due = new Fifo<WaitRequest>();
+  /** Waits from before this leadership that have not searched yet, the newest last. */
+  #inherited: WaitRequest[] = [];
+  /** For a wait for several tuples: how many more must arrive before another search can succeed. */
+  readonly #lacking = new WeakMap<WaitRequest, number>();
+  readonly #searching = new Set<WaitRequest>();
+  /** The waits with a match that its queue has held back. */
+  readonly #blocked = new Set<WaitRequest>();
+  /** The waits and tuples that entries in flight name. */
+  readonly #logged = new Set<WaitRequest | TupleId>();
+  readonly #keepWhole: (space: SpaceId, template: Template) => void;
+
+  /** `keepWhole` keeps the matches of a template in this partition. */
+  constructor(context: LeaderContext, keepWhole: (space: SpaceId, template: Template) => void) {
+    this.#context = context;
+    this.#keepWhole = keepWhole;
+  }
+
+  /** The last leader may have missed any match. Those that it had no time for are the newest. */
+  load(): void {
+    const { tuples, waits } = this.#context.state;
+    waits.onAdded = (wait) => {
+      tuples.observers.add(this);
+      this.#due.push(wait);
+    };
+    if (waits.count === 0) return;
+    tuples.observers.add(this);
+    let hasOlderTuples = false;
+    for (const space of tuples.spaces()) {
+      if (waits.heldFor(space) === 0) continue;
+      const newest: Row[] = [];
+      let row = tuples.list(space)?.youngest ?? noRow;
+      for (; row !== noRow && newest.length < newestTuples; row = tuples.rows.previous(row))
+        newest.push(row);
+      const ready = newest.filter((each) => tuples.rows.isReady(each));
+      for (const each of ready.reverse()) this.changed(each);
+      hasOlderTuples ||= ready.length < tuples.counts(space).ready;
+    }
+    // A million searches take seconds. They can find nothing if the waits see every ready tuple anyway.
+    if (hasOlderTuples) this.#inherited = waits.all();
+  }
+
+  changed(row: Row): void {
+    const { tuples, waits } = this.#context.state;
+    if (tuples.rows.isReady(row) && waits.heldFor(tuples.rows.space(row)) > 0)
+      this.#tuples.push(tuples.idOf(row));
+  }
+
+  /** Call it when a queue of the space may admit further jobs. */
+  reopen(space: SpaceId): void {
+    for (const wait of this.#blocked) {
+      if (wait.space !== space) continue;
+      this.#blocked.delete(wait);
+      this.#due.push(wait);
+    }
+  }
+
+  /** Whether `resume` has work for the next turn. */
+  get hasSlices(): boolean {
+    const hasTuples = this.#offering !== undefined || this.#tuples.size > 0;
+    const hasWaits = this.#due.size + this.#inherited.length > 0;
+    const hasWork = hasTuples || (hasWaits && this.#searching.size < searchesMax);
+    return hasWork && this.#context.ports.hasRoom();
+  }
+
+  /** Works for about this much comparing, on the waits and on the tuples each. */
+  resume(bytesMax: number): void {
+    const { ports } = this.#context;
+    for (const end = matching.bytes + bytesMax; matching.bytes < end && ports.hasRoom(); ) {
+      if (this.#searching.size >= searchesMax) break;
+      const wait = this.#due.shift() ?? this.#inherited.pop();
+      if (wait === undefined) break;
+      this.#search(wait);
+    }
+    for (const end = matching.bytes + bytesMax; matching.bytes < end && ports.hasRoom(); ) {
+      const tuple = this.#offering === undefined ? this.#tuples.shift() : undefined;
+      if (tuple !== undefined) this.#offering = this.#offer(tuple);
+      if (this.#offering === undefined) break;
+      if (this.#offering.next().done === true) this.#offering = undefined;
+    }
+  }
+
+  /** Gives a tuple to a wait that matches. Can pause before each comparison, because all waits may need one. */
+  *#offer(tuple: TupleId): Generator<void> {
+    const { tuples, waits } = this.#context.state;
+    const row = tuples.rowOf(tuple);
+    matching.bytes += rowBytes;
+    if (!this.#isFree(row)) return;
+    const bytes = tuples.bytesOf(row);
+    for (const line of waits.linesFor(tuples.rows.space(row), bytes, this.#offsets.scan(bytes)))
+      for (const wait of line) {
+        yield;
+        if (tuples.rowOf(tuple) !== row || !this.#isFree(row)) return;
+        if (!this.#isOpen(wait) || !tuples.matches(row, this.#compiled(wait))) continue;
+        if (!this.#context.queues.admits(row)) {
+          this.#blocked.add(wait);
+          continue;
+        }
+        if (wait.count === 1) {
+          this.#log(wait, [tuple]);
+          return;
+        }
+        const lacking = (this.#lacking.get(wait) ?? 1) - 1;
+        this.#lacking.set(wait, lacking);
+        if (lacking === 0 && !this.#searching.has(wait)) this.#due.push(wait);
+      }
+  }
+
+  #search(wait: WaitRequest): void {
+    const { state, matcher, searches, queues, limits } = this.#context;
+    const { space, count } = wait;
+    if (!this.#isOpen(wait) || this.#searching.has(wait)) return;
+    if (count > 1) {
+      this.#lacking.set(wait, 1);
+      this.#keepWhole(space, this.#compiled(wait));
+    }
+    const found = (rows: readonly Row[]): void => {
+      this.#searching.delete(wait);
+      if (!this.#isOpen(wait)) return;
+      const free = rows.filter(this.#isFree);
+      const ids = queues.admitted(free.slice(0, count)).map((row) => state.tuples.idOf(row));
+      if (ids.length < Math.min(count, free.length)) this.#blocked.add(wait);
+      if (ids.length === count) this.#log(wait, ids);
+      // A long search does not learn when an entry in flight takes or leaves a tuple.
+      else if (free.length < rows.length || (this.#lacking.get(wait) ?? 1) < 1)
+        this.#due.push(wait);
+      else if (count > 1) this.#lacking.set(wait, count - ids.length);
+    };
+    if (state.tuples.counts(space).ready === 0) {
+      found([]);
+      return;
+    }
+    const template = this.#compiled(wait);
+    const filter = (row: Row): boolean => {
+      if (!this.#isFree(row)) return false;
+      if (queues.admits(row)) return true;
+      if (!this.#blocked.has(wait) && state.tuples.matches(row, template)) this.#blocked.add(wait);
+      return false;
+    };
+    const query = { space, template, states: matcher.states, max: count, filter };
+    const search = new Search(state, matcher, query);
+    if (search.begin(limits.searchSliceRows * rowBytes)) found(search.rows());
+    else {
+      this.#searching.add(wait);
+      searches.add(undefined, search, () => found(search.rows()));
+    }
+  }
+
+  #log(wait: WaitRequest, tuples: readonly TupleId[]): void {
+    const { queues, locks } = this.#context;
+    for (const each of [wait, ...tuples]) this.#logged.add(each);
+    for (const tuple of tuples) queues.setMatched(tuple, true);
+    this.#context.propose({ kind: 'match', job: wait.job, tuples }, ({ kind }) => {
+      for (const each of [wait, ...tuples]) this.#logged.delete(each);
+      for (const tuple of tuples) queues.setMatched(tuple, false);
+      if (kind === 'miss') this.#due.push(wait);
+      // Takes pass over the jobs of a queue that such an entry names.
+      for (const tuple of tuples) locks.release(tuple);
+      // Other waits have passed over these tuples.
+      for (const tuple of tuples)
+        if (this.#isFree(this.#context.state.tuples.rowOf(tuple))) this.#tuples.push(tuple);
+    });
+  }
+
+  #isOpen(wait: WaitRequest): boolean {
+    matching.bytes += rowBytes;
+    return this.#context.state.waits.get(wait.job) === wait && !this.#logged.has(wait);
+  }
+
+  readonly #isFree = (row: Row): boolean => {
+    const { state } = this.#context;
+    return canBeTaken(state, row) && !this.#logged.has(state.tuples.idOf(row));
+  };
+
+  #compiled(wait: WaitRequest): Template {
+    matching.bytes += compileBytes + wait.template.length;
+    return templateOf(wait);
+  }
+}

@@ -1,0 +1,22 @@
+/**
+ * Limits how much a leader compares for one message or log entry, so that other groups can work in
+ * between.
+ */
+import { matching } from '@tuplet/proto';
+import type { StateLimits } from '../../../base/limits.ts';
+
+/** The current piece of work, such as a message or a log entry. */
+export const work: {
+  /** When `matching.bytes` reaches this, no more tuples may be compared. */
+  comparedEnd: number;
+} = { comparedEnd: Number.POSITIVE_INFINITY };
+
+/** Begins a piece of work. Other groups work between two pieces, so none may take long. */
+export function beginWork({ comparedBytesMax }: StateLimits): void {
+  work.comparedEnd = matching.bytes + comparedBytesMax;
+}
+
+/**
+ * A row costs as much as comparing this many bytes, in addition to those that its template reads.
+ */
+export const rowBytes = 64;

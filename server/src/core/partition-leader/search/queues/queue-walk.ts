@@ -1,0 +1,100 @@
+/** Returns the next jobs for a take whose template can match in queues. Valid until the next `apply`. */
+
+import { matching, type Template } from '@tuplet/proto';
+import type { Query } from '../../../../schema/gen/coordination.ts';
+import { noRow, type Row } from '../../../partition/store/rows.ts';
+import { rowBytes, work } from '../comparison-budget.ts';
+import { type RowFilter, Walk } from '../walk.ts';
+import type { Queue } from './queue.ts';
+import type { Plan, QueueContext, Queues } from './queues.ts';
+
+/** Passing over a job, and listing it again, costs as much as comparing this many bytes. */
+const skipBytes = 16 * rowBytes;
+
+type WalkContext = Pick<QueueContext, 'state' | 'matcher'> & { readonly queues: Queues };
+
+/** Works like `Walk`, but the caller must reserve each job before it asks for the next one. */
+export class QueueWalk {
+  isOver = false;
+  /** Whether a queue or an index is still being built, so that the walk may have missed jobs. */
+  isPending = false;
+  readonly #context: WalkContext;
+  readonly #query: Query;
+  readonly #rank: number;
+  readonly #plan: Plan;
+  /** Only compares. */
+  readonly #matcher: Walk;
+  /** The matches with other tags, and the next one of them. */
+  readonly #others: Walk | undefined;
+  #other: Row | undefined;
+  #hasGivenUp = false;
+
+  /** `rank` is the position of the only alternative to use, or -1. */
+  constructor(context: WalkContext, query: Query, rank: number, plan: Plan) {
+    const template: Template = query.template.ranked?.[rank] ?? query.template;
+    this.#context = context;
+    this.#query = query;
+    this.#rank = rank;
+    this.#plan = plan;
+    this.#matcher = new Walk(context.state.tuples, template, undefined);
+    this.#others =
+      plan.others && context.matcher.walk({ space: query.space, template: plan.others });
+  }
+
+  get isCut(): boolean {
+    return this.#matcher.isCut;
+  }
+
+  matches(row: Row): boolean {
+    return this.#matcher.matches(row);
+  }
+
+  /** The jobs that other takes are about to get. */
+  reserved(): Row[] {
+    return this.#plan.queues.flatMap(({ reserved }) => [...reserved]);
+  }
+
+  /** Of the next jobs of all queues and the oldest other match, returns the most urgent, and then the oldest. */
+  next(filter: RowFilter): Row {
+    const { queues, state } = this.#context;
+    const { rows } = state.tuples;
+    this.#other ??=
+      this.#others?.next((row) => queues.queueOf(row) === undefined && filter(row)) ?? noRow;
+    this.#hasGivenUp ||= this.#other === noRow && this.#others?.isOver === false;
+    let best = this.#other;
+    for (const queue of this.#plan.queues) {
+      const row = this.#nextIn(queue, filter);
+      if (row === noRow) continue;
+      const lead = best === noRow ? 1 : queues.priority(row) - queues.priority(best);
+      if (lead > 0 || (lead === 0 && rows.counter(row) < rows.counter(best))) best = row;
+    }
+    if (this.#hasGivenUp) return noRow;
+    if (best === this.#other) this.#other = best === noRow ? noRow : undefined;
+    this.isOver = best === noRow;
+    return best;
+  }
+
+  #nextIn(queue: Queue, filter: RowFilter): Row {
+    const { queues } = this.#context;
+    const { template } = this.#query;
+    let own = queues.findIndex(queue, template, this.#rank);
+    while (!this.#hasGivenUp) {
+      const isPartial = !queue.isBuilt || (own !== undefined && own.unread !== noRow);
+      this.isPending ||= isPartial;
+      // The older jobs come first in a partial queue, which is only wrong if they have priorities.
+      if (isPartial && queue.definition.priority !== undefined) return noRow;
+      const row = queue.next(own?.index ?? queue.all);
+      this.#hasGivenUp = matching.bytes >= work.comparedEnd || own?.isBroken === true;
+      if (row === noRow || this.#hasGivenUp) return noRow;
+      if (own === undefined && !this.matches(row)) {
+        own = this.isCut ? undefined : queues.addIndex(queue, template, this.#rank);
+        this.#hasGivenUp = own === undefined;
+      } else if (filter(row)) return row;
+      else {
+        matching.bytes += skipBytes;
+        queues.suppose(row, 'delayed');
+      }
+    }
+    return noRow;
+  }
+}

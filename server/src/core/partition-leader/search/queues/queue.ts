@@ -1,0 +1,255 @@
+/** The jobs of one definition, and which of them can run next (semantics 7.7 to 7.12). */
+import { decodeValue, FieldOffsets, locate, located, NumberMap, numberOf } from '@tuplet/proto';
+import type { TupleId } from '../../../../base/ids.ts';
+import type { Definition, Limit } from '../../../../schema/gen/log.ts';
+import { isLimit } from '../../../partition/grid/definition.ts';
+import type { Defined } from '../../../partition/grid/definitions.ts';
+import { allKeys } from '../../../partition/grid/recent-takes.ts';
+import { noRow, type Row } from '../../../partition/store/rows.ts';
+import type { TupleStore } from '../../../partition/store/tuple-store.ts';
+import { numberIn } from '../search.ts';
+import type { JobColumns, Status } from './job-columns.ts';
+import { QueueIndex } from './queue-index.ts';
+import type { TemplateIndex } from './template-index.ts';
+
+const offsets = new FieldOffsets();
+
+/** The jobs with equal keys. */
+export class Key {
+  readonly queue: Queue;
+  readonly hash: number;
+  /** Its group in the indexes. */
+  readonly number: number;
+  readonly weight: number;
+  /** Number of jobs by status. */
+  waiting = 0;
+  delayed = 0;
+  reserved = 0;
+  running = 0;
+  /** How many more of its jobs can begin now. */
+  room = 0;
+  /**
+   * The virtual time at which its next job would be finished, if each took 1 / `weight`: self-clocked fair
+   * queueing (Golestani 1994).
+   */
+  turn = 0;
+
+  constructor(queue: Queue, hash: number, number: number, weight: number) {
+    this.queue = queue;
+    this.hash = hash;
+    this.number = number;
+    this.weight = weight;
+  }
+
+  /** The jobs that it has begun. A key with weight 3 can have three for each one of the others. */
+  get load(): number {
+    return Math.floor((this.reserved + this.running) / this.weight);
+  }
+}
+
+/** What a queue needs from its leader. */
+export interface QueueHost {
+  readonly tuples: TupleStore;
+  readonly columns: JobColumns;
+  /** The timestamp of an entry that is proposed now. */
+  timestampMs(): number;
+  /** Whether results of a key's last job are still on their way to other partitions. */
+  hasUndelivered(hash: number): boolean;
+  /** Calls `refresh` for this key at a time when its rate limit has room again. */
+  refreshAt(queue: Queue, hash: number, timeMs: number): void;
+}
+
+export class Queue {
+  /** Unique for the leader. */
+  readonly number: number;
+  readonly defined: Defined;
+  readonly definition: Definition;
+  /** Has the waiting jobs. If the keys are ordered, also the delayed ones. */
+  readonly all: QueueIndex;
+  /** For takes that match only some of the jobs. */
+  templates: readonly TemplateIndex[] = [];
+  /** Whether it has read all tuples of its space. */
+  isBuilt = false;
+  /** Whether another definition has replaced this one. */
+  isClosed = false;
+  readonly reserved: Set<Row> = new Set();
+  /** The jobs whose receipts are missing, with the monotonic times of their takes. */
+  readonly handed: Map<TupleId, number> = new Map();
+  /** The last timestamp at which a take has left no job that could run. */
+  emptiedAtMs = 0;
+  readonly #host: QueueHost;
+  readonly #weights: ReadonlyMap<string, number>;
+  /** By hash. Has only keys with jobs. */
+  readonly #keys = new NumberMap<Key>();
+  readonly #freeNumbers: number[] = [];
+  #waiting = 0;
+  #running = 0;
+  /** How many waiting jobs could begin now without the total limits. */
+  #unblocked = 0;
+  /** The turn of the last job that has begun. */
+  #virtualTime = 0;
+
+  constructor(defined: Defined, number: number, host: QueueHost) {
+    this.number = number;
+    this.defined = defined;
+    this.definition = defined.definition;
+    this.#host = host;
+    this.#weights = new Map(this.definition.weights.map(({ key, weight }) => [key, weight]));
+    this.all = new QueueIndex(this.definition, host.columns, host.tuples.rows);
+  }
+
+  /** Number of ready jobs that could not all begin now. */
+  get blocked(): number {
+    return this.#waiting - Math.max(0, Math.min(this.#unblocked, this.#totalRoom()));
+  }
+
+  /** Whether a take that matches all jobs would get one. */
+  get hasNext(): boolean {
+    return this.#unblocked > 0 && this.#totalRoom() > 0;
+  }
+
+  /** The next job of an index, or `noRow`. */
+  next(index: QueueIndex): Row {
+    return this.hasNext ? index.next : noRow;
+  }
+
+  /** Whether the order and the limits let a job begin now. */
+  admits(row: Row): boolean {
+    const key = this.#host.columns.key(row);
+    if (key === undefined || this.#host.columns.status(row) !== 'waiting') return false;
+    if (key.room <= 0 || this.#totalRoom() <= 0) return false;
+    return !this.definition.isOrdered || this.all.firstOf(key) === row;
+  }
+
+  /** The only place that changes the status of a job. Returns the status that it had. */
+  move(row: Row, to: Status): Status {
+    const { columns } = this.#host;
+    const from = columns.status(row);
+    if (from === to) return from;
+    const key = columns.key(row) ?? this.#add(row);
+    this.#withdraw(key);
+    if (this.#isListed(from)) this.all.delete(key, row);
+    if (from === 'waiting') for (const { index } of this.templates) index.delete(key, row);
+    this.#count(key, row, from, -1);
+    this.#count(key, row, to, 1);
+    if (this.definition.isFair) this.#takeTurn(key, from, to);
+    if (this.#isListed(to)) this.all.add(key, row);
+    if (to === 'waiting')
+      for (const each of this.templates) if (each.wants(row)) each.index.add(key, row);
+    columns.setStatus(row, to);
+    this.#offer(key);
+    return from;
+  }
+
+  /** Adds a waiting job to one of the `templates`. */
+  list(index: QueueIndex, row: Row): void {
+    const key = this.#host.columns.key(row);
+    if (key?.queue !== this || this.#host.columns.status(row) !== 'waiting') return;
+    index.withdraw(key);
+    index.add(key, row);
+    index.offer(key, this.#oldestOf(key));
+  }
+
+  /** Call it when a key's rate limit or undelivered results have changed. Returns whether it has jobs. */
+  refresh(hash: number): boolean {
+    const key = this.#keys.get(hash);
+    if (key === undefined) return false;
+    this.#withdraw(key);
+    this.#offer(key);
+    return true;
+  }
+
+  #add(row: Row): Key {
+    const { tuples, columns } = this.#host;
+    const { key: fields, priority, isOrdered, isFair, perKey } = this.definition;
+    const hasKeys = isOrdered || isFair || isLimit(perKey);
+    const bytes = tuples.scanWith(row, hasKeys ? fields : [], offsets);
+    const hash = hasKeys ? this.defined.hashKey(bytes, offsets) : 1;
+    let key = this.#keys.get(hash);
+    if (key === undefined) {
+      key = new Key(this, hash, this.#freeNumbers.pop() ?? this.#keys.size, this.#weightOf(bytes));
+      this.#keys.set(hash, key);
+    }
+    // NaN counts as 0. Infinity would be equal to the position before all jobs.
+    const number = (priority && Number(numberIn(tuples, row, priority))) || 0;
+    columns.add(row, key, Math.min(number, Number.MAX_VALUE));
+    return key;
+  }
+
+  /** `offsets` must have the fields of the tuple. */
+  #weightOf(bytes: Uint8Array): number {
+    const [first] = this.definition.key;
+    if (this.#weights.size === 0 || first === undefined || !locate(first, bytes, offsets)) return 1;
+    const value = decodeValue(bytes.subarray(located.start, located.end));
+    return (
+      this.#weights.get(typeof value === 'string' ? value : String(numberOf(value) ?? '')) ?? 1
+    );
+  }
+
+  #isListed(status: Status): boolean {
+    return status === 'waiting' || (status === 'delayed' && this.definition.isOrdered);
+  }
+
+  #count(key: Key, row: Row, status: Status, by: 1 | -1): void {
+    if (status === 'absent') return;
+    key[status] += by;
+    if (status === 'waiting') this.#waiting += by;
+    else if (status === 'running') this.#running += by;
+    else if (status === 'reserved' && by > 0) this.reserved.add(row);
+    else if (status === 'reserved') this.reserved.delete(row);
+  }
+
+  #takeTurn(key: Key, from: Status, to: Status): void {
+    const step = 1 / key.weight;
+    if (to === 'reserved') key.turn = Math.max(key.turn, this.#virtualTime) + step;
+    // No take has got the job, for example because an offer was declined.
+    else if (from === 'reserved' && to === 'waiting') key.turn -= step;
+    else if (from === 'reserved') this.#virtualTime = Math.max(this.#virtualTime, key.turn - step);
+    // A key must not save up turns while it has no jobs.
+    else if (to === 'waiting' && key.waiting === 1)
+      key.turn = Math.max(key.turn, this.#virtualTime + step);
+  }
+
+  #withdraw(key: Key): void {
+    this.#unblocked -= Math.max(0, Math.min(key.room, key.waiting));
+    this.all.withdraw(key);
+    for (const { index } of this.templates) index.withdraw(key);
+  }
+
+  #offer(key: Key): void {
+    const { perKey, isOrdered } = this.definition;
+    const oldest = this.#oldestOf(key);
+    const isFree =
+      key.reserved + key.running === 0 && this.#host.columns.status(oldest) === 'waiting';
+    const isStuck = key.waiting === 0 || this.#host.hasUndelivered(key.hash);
+    const room = isStuck ? 0 : this.#room(perKey, key.hash, key.reserved, key.running);
+    key.room = isOrdered ? Math.min(room, Number(isFree)) : room;
+    this.#unblocked += Math.max(0, Math.min(key.room, key.waiting));
+    this.all.offer(key, oldest);
+    for (const { index } of this.templates) index.offer(key, oldest);
+    if (key.waiting + key.delayed + key.reserved + key.running > 0) return;
+    this.#keys.delete(key.hash);
+    this.#freeNumbers.push(key.number);
+  }
+
+  /** `noRow` unless the keys are ordered. */
+  #oldestOf(key: Key): Row {
+    return this.definition.isOrdered ? this.all.firstOf(key) : noRow;
+  }
+
+  #totalRoom(): number {
+    return this.#room(this.definition.total, allKeys, this.reserved.size, this.#running);
+  }
+
+  /** How many more jobs a limit allows now. If its rate allows none, asks for a `refresh` when it does. */
+  #room({ atOnce, max }: Limit, hash: number, reserved: number, running: number): number {
+    const room = (atOnce || Number.POSITIVE_INFINITY) - reserved - running;
+    if (max === 0) return room;
+    const { takes } = this.defined;
+    const nowMs = this.#host.timestampMs();
+    // The takes of reserved jobs are counted when their entries are applied.
+    const rateRoom = max - reserved - takes.count(hash, nowMs);
+    if (rateRoom <= 0) this.#host.refreshAt(this, hash, takes.nextEndMs(hash, nowMs));
+    return Math.min(room, rateRoom);
+  }
+}

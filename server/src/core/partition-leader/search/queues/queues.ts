@@ -1,0 +1,422 @@
+/**
+ * Keeps a queue for each definition with an order, a limit, fairness or priorities. A queue is derived from the
+ * tuples and the leader's locks, so it needs no log entry. DESIGN.md describes how takes use it.
+ */
+
+import { type CompiledPattern, FieldOffsets, matching, NumberMap, Template } from '@tuplet/proto';
+import { assert } from '../../../../base/assert.ts';
+import { DeadlineHeap } from '../../../../base/deadline-heap.ts';
+import type { SpaceId, TimestampMs, TupleId } from '../../../../base/ids.ts';
+import type { StateLimits } from '../../../../base/limits.ts';
+import type { OutboxMessage } from '../../../../schema/gen/log.ts';
+import { ByTag } from '../../../partition/grid/by-tag.ts';
+import { holdsBack } from '../../../partition/grid/definition.ts';
+import { noRow, type Row } from '../../../partition/store/rows.ts';
+import type { RowObserver } from '../../../partition/store/tuple-store.ts';
+import { rowBytes } from '../comparison-budget.ts';
+import { tagKeys } from '../conditions.ts';
+import type { TupleMatcher } from '../tuple-matcher.ts';
+import { JobColumns, type Status } from './job-columns.ts';
+import { Queue, type QueueHost } from './queue.ts';
+import { QueueIndex } from './queue-index.ts';
+import type { DefinitionSource } from './queued-definitions.ts';
+import { QueuedDefinitions } from './queued-definitions.ts';
+import { TemplateIndex } from './template-index.ts';
+
+/** Adding a job to a queue costs as much as comparing this many bytes. */
+const addBytes = 2 * rowBytes;
+/** A template with up to this many candidates gets an index only for the present take. */
+const fewRowsMax = 64;
+/** Maximum number of lasting indexes for the templates of a space. Each new job is compared with them. */
+const templatesMax = 64;
+/** A larger template gets no lasting index, in bytes. */
+const templateBytesMax = 4_096;
+/** The template indexes of a queue can together have this many entries per job, and the spare ones. */
+const entriesPerJobMax = 3;
+const spareEntries = 4_096;
+/** The index of a template is dropped after this many ms without a take. */
+const templateUnusedMs = 60_000;
+
+/** Where the matches of a template can be. */
+export interface Plan {
+  readonly queues: readonly Queue[];
+  /** Finds the matches that are in no queue. Undefined if there can be none. */
+  readonly others: Template | undefined;
+}
+
+const offsets = new FieldOffsets();
+
+/** What the queues need of their leader. */
+export interface QueueContext extends DefinitionSource {
+  readonly ports: DefinitionSource['ports'] & { timestampMs(): TimestampMs };
+  readonly limits: StateLimits;
+  readonly matcher: TupleMatcher;
+  readonly locks: { isTaken(tuple: TupleId): boolean; taken(): Iterable<TupleId> };
+  readonly nowMs: number;
+  nextSerial(): number;
+}
+
+export class Queues implements RowObserver {
+  /** The queues in which a job may have become able to run. Their waiting takes must look again. */
+  readonly opened: Set<Queue> = new Set();
+  /** Grows whenever the leader has handled such a queue. */
+  openings = 0;
+  /** The spaces in which a queue was built, replaced or closed. All their takes must look again. */
+  readonly rebuilt: Set<SpaceId> = new Set();
+  readonly #context: QueueContext;
+  readonly #host: QueueHost;
+  readonly #columns = new JobColumns();
+  readonly #definitions: QueuedDefinitions;
+  readonly #byTag = new ByTag<Queue>();
+  readonly #spaces = new Map<SpaceId, readonly Queue[]>();
+  /** For each space with unfinished queues, the oldest row that they have not read. */
+  readonly #unread = new Map<SpaceId, Row>();
+  /** The indexes of templates that have not read all tuples. */
+  readonly #builds = new Map<TemplateIndex, Queue>();
+  #plans = new WeakMap<Template, Plan & { readonly space: SpaceId }>();
+  /** The tuples that entries in flight give to waiting jobs. Unlike those of takes, they are not locked. */
+  readonly #matched = new Set<TupleId>();
+  /** For each hash of a key, the number of its messages in the outbox that their receivers have not confirmed. */
+  readonly #undelivered = new NumberMap<number>();
+  readonly #supposed: Row[] = [];
+  readonly #temporary: [Queue, TemplateIndex][] = [];
+  /** When rate limits have room again, by the hash of the key or the number of the queue. */
+  readonly #times = new DeadlineHeap();
+  readonly #timed = new NumberMap<readonly [Queue, number]>();
+
+  constructor(context: QueueContext) {
+    this.#context = context;
+    this.#definitions = new QueuedDefinitions(context);
+    this.#host = {
+      tuples: context.state.tuples,
+      columns: this.#columns,
+      timestampMs: () => context.ports.timestampMs(),
+      hasUndelivered: (hash) => this.#undelivered.size > 0 && this.#undelivered.has(hash),
+      refreshAt: (queue, hash, timeMs) => {
+        if (timeMs === Number.POSITIVE_INFINITY) return;
+        // The hashes of keys are much higher than the numbers of queues.
+        this.#times.set(hash || queue.number, timeMs);
+        this.#timed.set(hash || queue.number, [queue, hash]);
+      },
+    };
+  }
+
+  /** The queues of a space. */
+  of(space: SpaceId): readonly Queue[] {
+    return this.#spaces.get(space) ?? [];
+  }
+
+  /** Undefined if the tuple's tag has no queue. */
+  queueOf(row: Row): Queue | undefined {
+    const { tuples } = this.#context.state;
+    const space = tuples.rows.space(row);
+    if (!this.#byTag.hasSpace(space)) return undefined;
+    return (
+      this.#columns.key(row)?.queue ??
+      this.#byTag.ofTuple(space, tuples.scanTag(row, offsets), offsets)
+    );
+  }
+
+  /** Whether the definition of a new tuple's tag can keep it from a take. */
+  mayHoldBack(space: SpaceId, tuple: Uint8Array): boolean {
+    const queue =
+      this.#byTag.hasSpace(space) && this.#byTag.ofTuple(space, tuple, offsets.scan(tuple));
+    return !!queue && (holdsBack(queue.definition) || !queue.isBuilt);
+  }
+
+  /** Whether a ready tuple can be taken now, as far as queues are concerned. */
+  admits(row: Row): boolean {
+    return this.queueOf(row)?.admits(row) ?? true;
+  }
+
+  /** Whether a ready tuple waits for its turn. One that another take is about to get does not. */
+  isHeldBack(row: Row): boolean {
+    return !this.admits(row) && this.#columns.status(row) !== 'reserved';
+  }
+
+  priority(row: Row): number {
+    return this.#columns.key(row) === undefined ? 0 : this.#columns.priority(row);
+  }
+
+  /** Undefined if no match can be in a queue. */
+  plan(space: SpaceId, template: Template): Plan | undefined {
+    if (!this.#byTag.hasSpace(space)) return undefined;
+    let plan = this.#plans.get(template);
+    if (plan?.space !== space) {
+      const queues = new Set<Queue>();
+      const others = template.alternatives.flatMap((pattern) =>
+        this.#withoutQueues(space, pattern, queues),
+      );
+      plan = {
+        space,
+        queues: [...queues],
+        others: others.length === 0 ? undefined : new Template(template, others),
+      };
+      this.#plans.set(template, plan);
+    }
+    return plan.queues.length === 0 ? undefined : plan;
+  }
+
+  /** Moves the tags of an alternative that have a queue from the alternative to `queues`. */
+  #withoutQueues(space: SpaceId, pattern: CompiledPattern, queues: Set<Queue>): CompiledPattern[] {
+    const tags = tagKeys(pattern);
+    for (const queue of tags?.map((tag) => this.#byTag.ofKey(space, tag)) ?? this.of(space))
+      if (queue !== undefined) queues.add(queue);
+    const keys = tags?.filter((tag) => this.#byTag.ofKey(space, tag) === undefined);
+    const [first, ...rest] = pattern.matchers;
+    if (keys?.length === 0) return [];
+    if (keys === undefined || first?.kind !== 'any-of') return [pattern];
+    return [{ ...pattern, matchers: [{ ...first, keys }, ...rest] }];
+  }
+
+  // What a take supposes while it chooses its jobs.
+
+  /** Gives a job another status until `endSuppositions`. Does nothing if it is in no queue. */
+  suppose(row: Row, status: 'reserved' | 'delayed'): void {
+    if (this.#columns.key(row)?.queue.move(row, status) !== undefined) this.#supposed.push(row);
+  }
+
+  endSuppositions(): void {
+    if (this.#supposed.length + this.#temporary.length === 0) return;
+    for (const [queue, index] of this.#temporary.splice(0))
+      queue.templates = queue.templates.filter((each) => each !== index);
+    for (const row of this.#supposed.splice(0).reverse())
+      this.#columns.key(row)?.queue.move(row, 'waiting');
+  }
+
+  /** Those of some ready tuples that can be taken together. */
+  admitted(rows: readonly Row[]): Row[] {
+    const admitted = rows.filter((row) => {
+      const isAdmitted = this.admits(row);
+      if (isAdmitted) this.suppose(row, 'reserved');
+      return isAdmitted;
+    });
+    this.endSuppositions();
+    return admitted;
+  }
+
+  // The indexes of templates.
+
+  /** `rank` is the position of the only alternative to use, or -1. */
+  findIndex(queue: Queue, template: Template, rank: number): TemplateIndex | undefined {
+    const found = queue.templates.find((each) => each.isFor(template, rank));
+    if (found?.isBroken === false) found.usedMs = this.#context.nowMs;
+    return found;
+  }
+
+  /** Undefined if the template has many candidates, and there is no room for another index. */
+  addIndex(queue: Queue, whole: Template, rank: number): TemplateIndex | undefined {
+    const { state, matcher, limits, nowMs } = this.#context;
+    const { space } = queue.defined;
+    const index = new QueueIndex(queue.definition, this.#columns, state.tuples.rows);
+    const added = new TemplateIndex(index, state.tuples, whole, rank);
+    const walk = matcher.walk({ space, template: whole.ranked?.[rank] ?? whole });
+    const end = matching.bytes + limits.searchSliceRows * rowBytes;
+    for (let row = walk.next(undefined, end); row !== noRow; row = walk.next(undefined, end))
+      queue.list(index, row);
+    const count = this.of(space).reduce((sum, { templates }) => sum + templates.length, 0);
+    const canLast =
+      count < templatesMax && whole.end - whole.start <= templateBytesMax && !isCrowded(queue);
+    if (!walk.isOver && !canLast) return undefined;
+    if (!walk.isOver) {
+      added.unread = state.tuples.oldest(space);
+      this.#builds.set(added, queue);
+    }
+    if (canLast && (!walk.isOver || walk.looked > fewRowsMax)) added.detach();
+    else this.#temporary.push([queue, added]);
+    added.usedMs = nowMs;
+    queue.templates = [...queue.templates, added];
+    return added;
+  }
+
+  // What happens to the tuples.
+
+  changed(row: Row): void {
+    const queue = this.queueOf(row);
+    if (queue === undefined) return;
+    const { tuples } = this.#context.state;
+    if (tuples.rows.state(row) === 'handed')
+      queue.handed.set(tuples.idOf(row), this.#context.nowMs);
+    else if (queue.handed.size > 0) queue.handed.delete(tuples.idOf(row));
+    this.#move(queue, row, this.#statusOf(queue, row));
+  }
+
+  removed(row: Row): void {
+    const { tuples } = this.#context.state;
+    const space = tuples.rows.space(row);
+    if (this.#unread.get(space) === row) this.#unread.set(space, tuples.rows.next(row));
+    for (const each of this.#builds.keys())
+      if (each.unread === row) each.unread = tuples.rows.next(row);
+    const queue = this.#columns.key(row)?.queue;
+    queue?.handed.delete(tuples.idOf(row));
+    if (queue === undefined) this.#columns.forget(row);
+    else this.#move(queue, row, 'absent');
+  }
+
+  /** Call it when a take has locked or unlocked a tuple. */
+  lockChanged(tuple: TupleId): void {
+    const row = this.#spaces.size === 0 ? noRow : this.#context.state.tuples.rowOf(tuple);
+    const queue = row === noRow ? undefined : this.queueOf(row);
+    if (queue !== undefined) this.#move(queue, row, this.#statusOf(queue, row));
+  }
+
+  /** Call it when an entry gives a tuple to a waiting job, and when that entry was applied. */
+  setMatched(tuple: TupleId, isMatched: boolean): void {
+    if (isMatched) this.#matched.add(tuple);
+    else this.#matched.delete(tuple);
+    this.lockChanged(tuple);
+  }
+
+  /** K3: call it when a message enters the outbox (1), and when its receiver has written it (-1). */
+  countUndelivered({ space, keyHash }: OutboxMessage, by: 1 | -1): void {
+    if (keyHash === undefined) return;
+    const count = (this.#undelivered.get(keyHash) ?? 0) + by;
+    if (count > 0) this.#undelivered.set(keyHash, count);
+    else this.#undelivered.delete(keyHash);
+    for (const queue of this.of(space))
+      if (queue.refresh(keyHash) && count === 0) this.opened.add(queue);
+  }
+
+  #statusOf(queue: Queue, row: Row): Status {
+    const { state, locks } = this.#context;
+    const { rows } = state.tuples;
+    const id = state.tuples.idOf(row);
+    if (rows.isHeld(row)) return 'running';
+    if (rows.isReady(row) && (locks.isTaken(id) || this.#matched.has(id))) return 'reserved';
+    // An older job of its key may not be known yet.
+    const unread = queue.isBuilt ? noRow : (this.#unread.get(queue.defined.space) ?? noRow);
+    if (unread !== noRow && rows.counter(row) >= rows.counter(unread)) return 'absent';
+    if (rows.isReady(row)) return 'waiting';
+    return rows.state(row) !== 'dead' && queue.definition.isOrdered ? 'delayed' : 'absent';
+  }
+
+  #move(queue: Queue, row: Row, to: Status): void {
+    const from = queue.move(row, to);
+    if (!holdsBack(queue.definition) || from === to) return;
+    if (to !== 'reserved' && to !== 'running' && from !== 'absent') this.opened.add(queue);
+    else if (to === 'running' && !queue.hasNext) queue.emptiedAtMs = this.#host.timestampMs();
+  }
+
+  // Time and definitions.
+
+  /** The timestamp at which a rate limit has room again. Infinity if none is reached. */
+  get nextMs(): number {
+    return this.#times.nextMs;
+  }
+
+  /** Follows the definitions and the time. Call it before takes look for jobs. */
+  refresh(): void {
+    for (const space of this.#definitions.changedSpaces()) this.#define(space);
+    if (this.#times.size === 0) return;
+    const nowMs = this.#host.timestampMs();
+    for (
+      let due = this.#times.takeDue(nowMs);
+      due !== undefined;
+      due = this.#times.takeDue(nowMs)
+    ) {
+      const [queue, hash] = this.#timed.get(due) as readonly [Queue, number];
+      this.#timed.delete(due);
+      if (queue.isClosed) continue;
+      queue.refresh(hash);
+      this.opened.add(queue);
+    }
+  }
+
+  /** Call it when the clock was set. Builds all queues again, because their times are wrong. */
+  reset(): void {
+    for (const [space, queues] of this.#spaces) {
+      for (const queue of queues) queue.isBuilt = false;
+      this.#define(space);
+    }
+  }
+
+  /** Keeps the finished queues whose definitions are unchanged, and begins to build the others. */
+  #define(space: SpaceId): void {
+    const { state, locks } = this.#context;
+    const before = this.of(space);
+    const queues = this.#definitions.of(space).map((defined) => {
+      const known = before.find((each) => each.defined === defined && each.isBuilt);
+      return known ?? new Queue(defined, this.#context.nextSerial(), this.#host);
+    });
+    for (const queue of before) queue.isClosed = !queues.includes(queue);
+    if (queues.length === 0) this.#spaces.delete(space);
+    else this.#spaces.set(space, queues);
+    this.#byTag.setSpace(space, queues, ({ definition }) => definition.tags);
+    this.#plans = new WeakMap();
+    this.rebuilt.add(space);
+    this.#unread.set(space, state.tuples.oldest(space));
+    state.tuples.observers.add(this);
+    // The limits must know all jobs that have begun before the queues admit one.
+    for (const row of state.heldRows())
+      if (state.tuples.rows.space(row) === space) this.changed(row);
+    for (const tuple of [...locks.taken(), ...this.#matched]) this.lockChanged(tuple);
+    this.resume(0);
+  }
+
+  /** Whether `resume` has work for the next turn. */
+  get hasSlices(): boolean {
+    return this.#unread.size + this.#builds.size > 0;
+  }
+
+  /** Reads further tuples into the queues and indexes that are being built, for about `bytesMax`. */
+  resume(bytesMax: number): void {
+    const { rows } = this.#context.state.tuples;
+    const end = matching.bytes + bytesMax;
+    for (let [space, row] of this.#unread) {
+      for (; row !== noRow && matching.bytes < end; row = rows.next(row)) {
+        matching.bytes += addBytes;
+        this.#unread.set(space, rows.next(row));
+        // This frees what a closed queue has left.
+        if (this.#columns.key(row) === undefined) this.#columns.forget(row);
+        this.changed(row);
+      }
+      for (const queue of this.of(space)) if (!queue.isBuilt) this.opened.add(queue);
+      if (row !== noRow) continue;
+      this.#unread.delete(space);
+      for (const queue of this.of(space)) queue.isBuilt = true;
+      this.rebuilt.add(space);
+    }
+    for (const [each, queue] of this.#builds) {
+      while (each.unread !== noRow && matching.bytes < end) {
+        const row = each.unread;
+        matching.bytes += addBytes;
+        each.unread = rows.next(row);
+        if (this.#columns.key(row)?.queue === queue && each.wants(row)) queue.list(each.index, row);
+      }
+      this.opened.add(queue);
+      if (each.unread !== noRow && !queue.isClosed && queue.templates.includes(each)) continue;
+      this.#builds.delete(each);
+      this.rebuilt.add(queue.defined.space);
+    }
+  }
+
+  /** Call it at each tick. Drops the indexes of templates that are unused, or need too much memory. */
+  tick(): void {
+    const { nowMs } = this.#context;
+    for (const queues of this.#spaces.values())
+      for (const queue of queues.filter(({ templates }) => templates.length > 0)) {
+        queue.templates = queue.templates.filter(({ usedMs }) => usedMs > nowMs - templateUnusedMs);
+        while (isCrowded(queue)) queue.templates = queue.templates.slice(0, -1);
+      }
+  }
+
+  /** Checks that each job has the status that its tuple implies. Expensive, for tests. */
+  verify(): void {
+    const { tuples } = this.#context.state;
+    assert(
+      this.#supposed.length + this.#matched.size === 0,
+      'no job must stay reserved without an entry',
+    );
+    for (const space of this.#spaces.keys())
+      for (let row = tuples.oldest(space); row !== noRow; row = tuples.rows.next(row)) {
+        const queue = this.queueOf(row);
+        const status = queue === undefined ? 'absent' : this.#statusOf(queue, row);
+        assert(this.#columns.status(row) === status, 'a queue must know the status of each job');
+      }
+  }
+}
+
+function isCrowded({ all, templates }: Queue): boolean {
+  const listed = templates.reduce((sum, { index }) => sum + index.size, 0);
+  return listed > entriesPerJobMax * all.size + spareEntries;
+}

@@ -1,0 +1,53 @@
+/**
+ * The jobs of a queue that match one template. A take needs this if the next job of the queue does not match,
+ * for example because two kinds of workers share a limit.
+ */
+import { compileTemplate, equalBytes, MATCHES, matching, type Template } from '@tuplet/proto';
+import { noRow, type Row } from '../../../partition/store/rows.ts';
+import type { TupleStore } from '../../../partition/store/tuple-store.ts';
+import { work } from '../comparison-budget.ts';
+import type { QueueIndex } from './queue-index.ts';
+
+export class TemplateIndex {
+  readonly index: QueueIndex;
+  /** When a take has last used it, in monotonic ms. */
+  usedMs = 0;
+  /** The oldest row of the space that it has not read yet. `noRow` if it has read all. */
+  unread: Row = noRow;
+  /** Whether it lacks a job, because comparing that would have taken too long. Takes then search by age. */
+  isBroken = false;
+  readonly #tuples: TupleStore;
+  #whole: Template;
+  /** The position of the only alternative that counts, or -1. */
+  readonly #rank: number;
+
+  constructor(index: QueueIndex, tuples: TupleStore, whole: Template, rank: number) {
+    this.index = index;
+    this.#tuples = tuples;
+    this.#whole = whole;
+    this.#rank = rank;
+  }
+
+  /** Copies the template, so that it does not keep the memory of a whole request. */
+  detach(): void {
+    const { bytes, start, end } = this.#whole;
+    this.#whole = compileTemplate(bytes.slice(start, end)) as Template;
+  }
+
+  isFor({ bytes, start, end }: Template, rank: number): boolean {
+    const own = this.#whole;
+    return rank === this.#rank && equalBytes(bytes, start, end, own.bytes, own.start, own.end);
+  }
+
+  /** Whether a job matches, unless the index will read it later. */
+  wants(row: Row): boolean {
+    const { rows } = this.#tuples;
+    if (this.isBroken || (this.unread !== noRow && rows.counter(row) >= rows.counter(this.unread)))
+      return false;
+    const template = this.#whole.ranked?.[this.#rank] ?? this.#whole;
+    const hasTime = matching.bytes < work.comparedEnd;
+    const missed = hasTime ? this.#tuples.missedBy(template, row, 0, work.comparedEnd) : 0;
+    this.isBroken = missed !== MATCHES && missed < template.alternatives.length;
+    return missed === MATCHES;
+  }
+}

@@ -1,0 +1,540 @@
+/**
+ * Sessions at the leader of a partition (protocol S1 to S4). `Admission` finds out whether the
+ * partition can serve a session, and `SessionHome` manages the sessions that have their home here.
+ */
+
+import { assert } from '../../../base/assert.ts';
+import { DeadlineHeap } from '../../../base/deadline-heap.ts';
+import {
+  type PartitionId,
+  partitionOf,
+  type RouterId,
+  type SessionId,
+  type Term,
+} from '../../../base/ids.ts';
+import type {
+  Acknowledge,
+  Answer,
+  CloseSession,
+  EndApplied,
+  EndWait,
+  KeepSession,
+  Mutate,
+  OpenQuery,
+  OpenSession,
+  SessionState,
+  Take,
+  ToLeader,
+  Withdraw,
+} from '../../../schema/gen/coordination.ts';
+import type { RequestRejection } from '../../../schema/rejections.ts';
+import type { HomeSession } from '../../partition/sessions/sessions.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import { askAgainMs } from '../context/ports.ts';
+
+/** How many request numbers each epoch has. They wrap around within the epoch. */
+const requestsMax = 2 ** 20;
+
+/** Requests that can wait until this partition knows their session. */
+type Parkable = Take | EndWait | Withdraw | Mutate | Acknowledge;
+
+interface Parked {
+  readonly from: RouterId;
+  readonly message: Parkable;
+  readonly session: SessionId;
+}
+
+interface Asking {
+  /** In the order of arrival. */
+  readonly parked: Set<Parked>;
+  /** Identifies the request to the session's home. */
+  readonly request: Term;
+  askAtMs: number;
+  /**
+   * `asking`: the home has not answered. `going`: the session is open, known or has ended, and its
+   * requests continue.
+   */
+  stage: 'asking' | 'going';
+}
+
+/**
+ * S1, S3: checks that a session exists before the partition serves it. Requests wait (are _parked_)
+ * until its home has answered that it is open.
+ */
+export class Admission {
+  readonly #context: LeaderContext;
+  readonly #resume: (parked: Parked) => void;
+  readonly #asking = new Map<SessionId, Asking>();
+  /**
+   * Sessions that are open, according to their home. The log may not contain them yet. `takes`: they have
+   * sent nothing but takes, so only a hand-over can have created an entry.
+   */
+  readonly #open = new Map<SessionId, 'takes' | 'changes'>();
+  /** Sessions whose END entry is in flight. */
+  readonly #ending = new Set<SessionId>();
+  #requests = 0;
+
+  /** `resume` receives the parked requests in order, when their session is known or has ended. */
+  constructor(context: LeaderContext, resume: (parked: Parked) => void) {
+    this.#context = context;
+    this.#resume = resume;
+  }
+
+  /** Number of parked requests. */
+  get parkedCount(): number {
+    let count = 0;
+    for (const { parked } of this.#asking.values()) count += parked.size;
+    return count;
+  }
+
+  /** Whether requests of the session are parked. Later ones must wait behind them. */
+  isWaiting(session: SessionId): boolean {
+    return this.#asking.has(session);
+  }
+
+  /** S1: parks a request, and asks the session's home about it. */
+  park(parked: Parked): void {
+    const { from, message, session } = parked;
+    const { state, limits } = this.#context;
+    const known = this.#asking.get(session);
+    // Each session that a home opens here leaves a mark when it ends. So do not ask about more
+    // sessions than marks are allowed.
+    const { ended } = state.sessions.counts;
+    const isFull = known === undefined && ended + this.#asking.size >= limits.endedSessionsMax;
+    const rejection = isFull ? tooManyEnded(ended) : this.#context.keep(message);
+    if (rejection !== undefined) {
+      this.#context.answer(from, message.call, { kind: 'rejected', ...rejection });
+      return;
+    }
+    const asking: Asking = known ?? {
+      parked: new Set(),
+      request: this.#nextRequest(),
+      askAtMs: 0,
+      stage: 'asking',
+    };
+    asking.parked.add(parked);
+    if (known !== undefined) return;
+    this.#asking.set(session, asking);
+    this.#ask(session, asking);
+  }
+
+  /** S1: repeats the requests that a home has not answered. */
+  tick(): void {
+    for (const [session, asking] of this.#asking)
+      if (asking.stage === 'asking' && asking.askAtMs <= this.#context.nowMs)
+        this.#ask(session, asking);
+  }
+
+  /** S1, S3: handles the answer of a home. Ignores it unless the request is from this epoch. */
+  answered({ session, epoch, isOpen }: SessionState): void {
+    const asking = this.#asking.get(session);
+    if (asking?.stage !== 'asking' || epoch !== asking.request) return;
+    const known = Math.max(this.#context.state.sessions.counts.known, this.#open.size);
+    if (isOpen && known < this.#context.limits.sessionsMax) {
+      this.#open.set(session, 'takes');
+      this.resume(session);
+      return;
+    }
+    const answer: Answer = isOpen
+      ? {
+          kind: 'rejected',
+          reason: 'SESSIONS_EXHAUSTED',
+          message: `this partition already serves ${known} sessions, which is the limit`,
+        }
+      : { kind: 'stop', why: 'unknown-session' };
+    this.#asking.delete(session);
+    for (const { from, message } of asking.parked) {
+      this.#context.release(message);
+      // A session that has ended gets no more tuples, so its low watermark does not matter any
+      // more.
+      const isDone = !isOpen && message.kind === 'acknowledge';
+      this.#context.answer(from, message.call, isDone ? { kind: 'done' } : answer);
+    }
+  }
+
+  /** Whether the session's home has told this leader that the session is open. */
+  isOpen(session: SessionId): boolean {
+    return this.#open.has(session);
+  }
+
+  /**
+   * S1: prepares a request of an open session that the log does not contain yet. The first entry of the
+   * session records it.
+   */
+  opening<Message extends ToLeader>(message: Message): Message {
+    const session = sessionOf(message);
+    if (session === undefined || !this.#open.has(session)) return message;
+    if (this.#context.state.sessions.state(session) !== 'unknown') return message;
+    if (message.kind === 'take' || message.kind === 'mutate') {
+      if (message.kind === 'mutate') this.#open.set(session, 'changes');
+      return { ...message, operation: { ...message.operation, opens: true } };
+    }
+    if (message.kind === 'acknowledge') {
+      this.#open.set(session, 'changes');
+      this.#context.propose({ kind: 'know', session }, () => undefined);
+    }
+    return message;
+  }
+
+  /**
+   * S2: logs the end of a session once, and confirms it to the home each time the home asks.
+   *
+   * If the session has no entry here, its end needs none: `dropTakes` removes its waiting takes, unless a
+   * hand-over is in flight. The leadership must be confirmed, because a newer leader may have logged an
+   * entry. Later requests of the session ask its home again.
+   */
+  deliverEnd(session: SessionId, dropTakes: (session: SessionId) => boolean): void {
+    const { state, partition, ports } = this.#context;
+    const home = partitionOf(session);
+    const children = state.family.children.map(({ child }) => child);
+    const confirm = (): void =>
+      ports.sendLeader(home, { kind: 'end-applied', session, from: partition, children });
+    if (state.sessions.state(session) === 'ended') {
+      confirm();
+      return;
+    }
+    if (this.#ending.has(session)) return;
+    const mayHaveEntry =
+      state.sessions.state(session) === 'known' ||
+      this.#asking.has(session) ||
+      this.#open.get(session) === 'changes';
+    if (!mayHaveEntry && dropTakes(session)) {
+      this.#open.delete(session);
+      ports.confirm(confirm);
+      return;
+    }
+    this.#ending.add(session);
+    this.#context.propose({ kind: 'end', session }, () => {
+      this.#ending.delete(session);
+      confirm();
+    });
+  }
+
+  /** Call it when END is applied. */
+  ended(session: SessionId): void {
+    this.#open.delete(session);
+    this.resume(session);
+  }
+
+  /**
+   * Call it when KNOW or END is applied. The session's parked requests continue one by one, like other
+   * calls that no longer wait. If the session has ended, they are then rejected (E4).
+   */
+  resume(session: SessionId): void {
+    const asking = this.#asking.get(session);
+    if (asking === undefined || asking.stage === 'going') return;
+    asking.stage = 'going';
+    const requests = asking.parked.values();
+    const next = (): void => {
+      const parked = requests.next().value;
+      if (parked !== undefined) {
+        asking.parked.delete(parked);
+        this.#context.release(parked.message);
+        this.#resume(parked);
+      }
+      if (asking.parked.size > 0) this.#context.awake.push(next);
+      else this.#asking.delete(session);
+    };
+    this.#context.awake.push(next);
+  }
+
+  /** Checks all sessions while no entry is in flight. For tests. */
+  verify(): void {
+    assert(this.#ending.size === 0, 'the end of a session must be confirmed');
+    const isResuming = this.#context.awake.size > 0;
+    for (const { stage } of this.#asking.values())
+      assert(
+        stage === 'asking' || isResuming,
+        'requests must continue when their session is known',
+      );
+  }
+
+  /** Drops the parked requests of a router that has disconnected. */
+  dropRouter(router: RouterId): void {
+    for (const { parked } of this.#asking.values())
+      for (const each of parked)
+        if (each.from === router) {
+          parked.delete(each);
+          this.#context.release(each.message);
+        }
+  }
+
+  #ask(session: SessionId, asking: Asking): void {
+    const { partition, nowMs } = this.#context;
+    asking.askAtMs = nowMs + askAgainMs;
+    this.#context.ports.sendLeader(partitionOf(session), {
+      kind: 'open-query',
+      session,
+      from: partition,
+      epoch: asking.request,
+    });
+  }
+
+  /**
+   * No earlier request of this partition has the same number, so that late answers are ignored
+   * (S3).
+   */
+  #nextRequest(): Term {
+    this.#requests += 1;
+    return (this.#context.epoch * requestsMax + (this.#requests % requestsMax)) as Term;
+  }
+}
+
+/** The session of a request that can wait for it. */
+export function sessionOf(message: ToLeader): SessionId | undefined {
+  switch (message.kind) {
+    case 'take':
+    case 'end-wait':
+    case 'withdraw':
+      return message.operation.session;
+    case 'mutate':
+      return message.operation?.kind === 'session' ? message.operation.session : undefined;
+    case 'acknowledge':
+      return message.session;
+    default:
+      return undefined;
+  }
+}
+
+function tooManyEnded(ended: number): RequestRejection {
+  const message = `too many sessions have ended in this partition within 10 minutes: ${ended}`;
+  return { reason: 'SESSIONS_EXHAUSTED', message };
+}
+
+/**
+ * How far two clocks can drift apart, as a share of the elapsed time. Each can be off by 500 ppm,
+ * the most that NTP can correct (RFC 5905 §7.2). A session's home adds this to the lease.
+ */
+const clockDriftShare = 0.001;
+/**
+ * If a leader gets no tick for longer than this, in ms, its process was suspended and read no
+ * keep-alives. The time beyond this limit does not count for the leases.
+ */
+const stallMs = 1_000;
+
+interface Ending {
+  /** Partitions that served the session and have not confirmed its end. */
+  readonly left: Set<PartitionId>;
+  readonly confirmed: Set<PartitionId>;
+  tellAtMs: number;
+}
+
+/**
+ * Manages the sessions that have their home in this partition: their leases, the partitions that
+ * serve them, and their end (protocol S1, S2).
+ */
+export class SessionHome {
+  readonly #context: LeaderContext;
+  readonly #leases = new DeadlineHeap<SessionId>();
+  /**
+   * The latest epoch that has asked about a session while its TOUCH entry is in flight. The key
+   * contains the session and the partition that asks.
+   */
+  readonly #touching = new Map<string, Term>();
+  /**
+   * For each session that was opened in this epoch, the partitions that got the answer OPEN. Only they must
+   * learn of its end. So a partition without a leader does not keep the other sessions from being forgotten.
+   */
+  readonly #served = new Map<SessionId, Set<PartitionId>>();
+  readonly #ending = new Map<SessionId, Ending>();
+  #tickedMs: number;
+  /** How long this leader did not run. */
+  #stalledMs = 0;
+
+  constructor(context: LeaderContext) {
+    this.#context = context;
+    this.#tickedMs = context.nowMs;
+  }
+
+  get count(): number {
+    return this.#leases.size;
+  }
+
+  /**
+   * S2: call it when a leader starts to serve. Gives every session its full lease again, and
+   * continues to report ended sessions.
+   */
+  load(): void {
+    for (const { id: session, state, leaseMs } of this.#context.state.sessions.allHome()) {
+      if (state === 'open') this.#leases.set(session, this.#overMs(leaseMs));
+      else this.#deliver(session);
+    }
+  }
+
+  open(from: RouterId, { call, leaseMs, name, owner }: OpenSession): void {
+    const { state, limits } = this.#context;
+    if (state.sessions.counts.home >= limits.sessionsMax) {
+      this.#context.answer(from, call, {
+        kind: 'rejected',
+        reason: 'SESSIONS_EXHAUSTED',
+        message: `this partition already manages ${state.sessions.counts.home} sessions, which is the limit`,
+      });
+      return;
+    }
+    const { partitions } = this.#context.ports.map;
+    this.#context.propose({ kind: 'open-session', leaseMs, name, owner, partitions }, (outcome) => {
+      if (outcome.kind !== 'session-opened') return;
+      const { session } = outcome;
+      this.#leases.set(session, this.#overMs(outcome.leaseMs));
+      this.#served.set(session, new Set());
+      this.#context.answer(from, call, {
+        kind: 'session-opened',
+        session,
+        leaseMs: outcome.leaseMs,
+      });
+    });
+  }
+
+  /**
+   * Renews the lease of a session. The leadership must be confirmed before the answer (L2), because
+   * a newer leader may already have ended the session.
+   */
+  keep(from: RouterId, { call, session, owner }: KeepSession): void {
+    const home = this.#ownedBy(owner, session);
+    if (home === undefined || home.state === 'ended' || !this.#leases.has(session)) {
+      const why = home === undefined ? 'unknown-session' : 'ended';
+      this.#context.ports.confirm(() => this.#context.answer(from, call, { kind: 'stop', why }));
+      return;
+    }
+    const { leaseMs } = home;
+    this.#leases.set(session, this.#overMs(leaseMs));
+    this.#context.ports.confirm(() =>
+      this.#context.answer(from, call, { kind: 'session-opened', session, leaseMs }),
+    );
+  }
+
+  /** Ends a session that its client has closed (S4). */
+  close(from: RouterId, { call, session, owner }: CloseSession): void {
+    const home = this.#ownedBy(owner, session);
+    if (home === undefined || home.state === 'ended') {
+      this.#context.ports.confirm(() => this.#context.answer(from, call, { kind: 'done' }));
+      return;
+    }
+    this.#leases.delete(session);
+    this.#end(session, () => this.#context.answer(from, call, { kind: 'done' }));
+  }
+
+  /** S2: ends sessions whose lease has expired, and repeats reports that were not confirmed. */
+  tick(): void {
+    const { nowMs } = this.#context;
+    this.#stalledMs += Math.max(0, nowMs - this.#tickedMs - stallMs);
+    this.#tickedMs = nowMs;
+    const ranMs = nowMs - this.#stalledMs;
+    for (let due = this.#leases.takeDue(ranMs); due !== undefined; ) {
+      this.#end(due);
+      due = this.#leases.takeDue(ranMs);
+    }
+    for (const [session, ending] of this.#ending) {
+      if (ending.tellAtMs <= this.#context.nowMs) this.#tell(session, ending);
+    }
+  }
+
+  /** Returns undefined if the session does not exist or belongs to another user. */
+  #ownedBy(owner: string | undefined, session: SessionId): HomeSession | undefined {
+    const home = this.#context.state.sessions.home(session);
+    return owner === undefined || home?.owner === owner ? home : undefined;
+  }
+
+  #isOpen(session: SessionId): boolean {
+    const home = this.#context.state.sessions.home(session);
+    return home?.state === 'open' && this.#leases.has(session);
+  }
+
+  /**
+   * S1: answers OPEN only if the partition will learn of the session's end. A partition that is newer than
+   * the session needs a TOUCH entry for that.
+   */
+  askOpen({ session, from: partition, epoch }: OpenQuery): void {
+    const { ports, state } = this.#context;
+    if (!this.#isOpen(session) || state.sessions.home(session)?.touched.has(partition)) {
+      ports.confirm(() => {
+        // The session may have ended while the leadership was being confirmed.
+        const isOpen = this.#isOpen(session);
+        if (isOpen) this.#served.get(session)?.add(partition);
+        ports.sendLeader(partition, { kind: 'session-state', session, epoch, isOpen });
+      });
+      return;
+    }
+    const key = `${session} ${partition}`;
+    const isTouching = this.#touching.has(key);
+    this.#touching.set(key, epoch);
+    if (isTouching) return;
+    this.#context.propose({ kind: 'touch', session, partition }, (outcome) => {
+      const asked = this.#touching.get(key) ?? epoch;
+      this.#touching.delete(key);
+      const isOpen = outcome.kind === 'session' && outcome.open;
+      ports.sendLeader(partition, { kind: 'session-state', session, epoch: asked, isOpen });
+    });
+  }
+
+  /**
+   * Returns when a lease that starts now has also ended for the client, even if the client's clock
+   * is slower (S2).
+   */
+  #overMs(leaseMs: number): number {
+    return this.#context.nowMs - this.#stalledMs + leaseMs * (1 + clockDriftShare);
+  }
+
+  #end(session: SessionId, done?: () => void): void {
+    this.#context.propose({ kind: 'end', session }, () => {
+      this.#deliver(session);
+      done?.();
+    });
+  }
+
+  /**
+   * S2: sends END to each partition that served the session, until it confirms. This partition has
+   * already applied it.
+   */
+  #deliver(session: SessionId): void {
+    const home = this.#context.state.sessions.home(session);
+    if (home === undefined || this.#ending.has(session)) return;
+    const left = new Set(this.#served.get(session) ?? home.touched);
+    this.#served.delete(session);
+    const { partition, state } = this.#context;
+    // Y9: the children of a partition can have inherited the session.
+    if (left.delete(partition)) for (const { child } of state.family.children) left.add(child);
+    const ending: Ending = { left, confirmed: new Set([partition]), tellAtMs: 0 };
+    this.#ending.set(session, ending);
+    this.#tell(session, ending);
+  }
+
+  #tell(session: SessionId, ending: Ending): void {
+    ending.tellAtMs = this.#context.nowMs + askAgainMs;
+    if (ending.left.size === 0) {
+      this.#forget(session);
+      return;
+    }
+    const home = this.#context.partition;
+    for (const partition of ending.left) {
+      this.#context.ports.sendLeader(partition, { kind: 'deliver-end', session, home });
+    }
+  }
+
+  /** S2: a partition has applied the end of a session. */
+  endApplied({ session, from, children = [] }: EndApplied): void {
+    const ending = this.#ending.get(session);
+    if (ending === undefined || !ending.left.delete(from)) return;
+    ending.confirmed.add(from);
+    const home = this.#context.partition;
+    for (const child of children.filter(
+      (each) => !ending.confirmed.has(each) && !ending.left.has(each),
+    )) {
+      ending.left.add(child);
+      this.#context.ports.sendLeader(child, { kind: 'deliver-end', session, home });
+    }
+    if (ending.left.size === 0) this.#forget(session);
+  }
+
+  /** Checks all sessions while no entry is in flight. For tests. */
+  verify(): void {
+    for (const { id, state } of this.#context.state.sessions.allHome())
+      if (state === 'open') assert(this.#leases.has(id), 'an open session must have a lease');
+      else assert(this.#ending.has(id), 'partitions must learn that a session has ended');
+  }
+
+  #forget(session: SessionId): void {
+    this.#ending.delete(session);
+    this.#context.propose({ kind: 'forget-session', session }, () => undefined);
+  }
+}

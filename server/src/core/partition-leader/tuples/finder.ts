@@ -1,0 +1,181 @@
+/** Finds the unlocked tuples that a take can get, and says whether locked ones would match, too. */
+
+import { limits as shared } from '@tuplet/proto';
+import type { TupleId } from '../../../base/ids.ts';
+import type { Query } from '../../../schema/gen/coordination.ts';
+import { answerBytes } from '../../partition/jobs/described.ts';
+import { isReserved } from '../../partition/jobs/job-life.ts';
+import { noRow, type Row } from '../../partition/store/rows.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import { QueueWalk } from '../search/queues/queue-walk.ts';
+import { Walk } from '../search/walk.ts';
+
+/** `newest` looks at so many tuples, because no index helps it. About as many as a worker can claim. */
+const newestRowsMax = 4_096;
+
+/** The result of a search for a take. */
+export interface Found {
+  /** Unlocked matches in their order: at most `max`, and as many as fit into an answer. */
+  readonly tuples: readonly TupleId[];
+  /** Whether there are at least `min` matches. */
+  readonly isEnough: boolean;
+  /**
+   * If there would be enough with matches that are locked or about to expire: the one to wait for. Then the
+   * answer must not be "nothing found" (W2). Otherwise 0.
+   */
+  readonly hidden: TupleId | 0;
+  /** Whether a queue is still being built, and may have further matches. */
+  readonly isPending: boolean;
+}
+
+const nothing: Found = { tuples: [], isEnough: false, hidden: 0, isPending: false };
+
+export class Finder {
+  readonly #context: LeaderContext;
+
+  constructor(context: LeaderContext) {
+    this.#context = context;
+  }
+
+  /** Whether a take can get a ready tuple now. */
+  isFree(row: Row): boolean {
+    return (
+      this.#isUnlocked(row, this.#context.ports.timestampMs()) && this.#context.queues.admits(row)
+    );
+  }
+
+  /** A tuple that would expire before a new entry is applied counts as locked. */
+  #isUnlocked(row: Row, timestampMs: number): boolean {
+    const { state, locks } = this.#context;
+    return (
+      state.tuples.rows.leaseEndMs(row) > timestampMs && !locks.isLocked(state.tuples.idOf(row))
+    );
+  }
+
+  /** Whether a take must leave a tuple to workers that can end its job. */
+  isReserved(row: Row, { claim }: Query): boolean {
+    const job = this.#context.state.jobs.get(row);
+    return job !== undefined && isReserved(job, claim);
+  }
+
+  /**
+   * Finds the next matches. If the template prefers its first alternatives, returns the matches of the first one
+   * that has enough. Undefined if the search needs more than one turn.
+   */
+  free(query: Query): Found | undefined {
+    // Most takes that wait for work find no ready tuple in the space.
+    if (this.#context.state.tuples.counts(query.space).ready === 0) return nothing;
+    for (const rank of query.template.ranked?.keys() ?? []) {
+      const found = this.#next(query, rank);
+      if (found === undefined || found.isEnough || found.isPending) return found;
+    }
+    return this.#next(query, -1);
+  }
+
+  /** `rank` is the position of the only alternative to use, or -1. */
+  #next(query: Query, rank: number): Found | undefined {
+    const { queues } = this.#context;
+    const template = query.template.ranked?.[rank] ?? query.template;
+    const plan = query.order === undefined ? queues.plan(query.space, template) : undefined;
+    const walk = plan && new QueueWalk(this.#context, query, rank, plan);
+    return (walk && this.#collect(query, walk)) ?? this.first({ ...query, template });
+  }
+
+  /** Finds the matches by age or in the query's order, without priorities, fairness and preferred alternatives. */
+  first(query: Query): Found | undefined {
+    const { queues, matcher } = this.#context;
+    const plan = queues.plan(query.space, query.template);
+    const isPending = plan?.queues.some(({ isBuilt }) => !isBuilt) ?? false;
+    // A partial queue admits only its oldest jobs, and the first one in the order can be any.
+    if (isPending && query.order !== undefined) return { ...nothing, isPending };
+    const found = this.#collect(query, matcher.walk(query));
+    return isPending && found?.isEnough === false ? { ...found, isPending } : found;
+  }
+
+  #collect(query: Query, walk: Walk | QueueWalk): Found | undefined {
+    const { min, max } = query;
+    const { state, ports, queues } = this.#context;
+    const timestampMs = ports.timestampMs();
+    const tuples: TupleId[] = [];
+    const locked: Row[] = [];
+    // Skip locked tuples without comparing them. Takes in flight lock the oldest matches, and every
+    // search would compare them again.
+    const passes = (row: Row): boolean => {
+      if (this.#isUnlocked(row, timestampMs))
+        return !this.isReserved(row, query) && queues.admits(row);
+      locked.push(row);
+      return false;
+    };
+    let bytes = 0;
+    let isFull = false;
+    for (let row = walk.next(passes); row !== noRow; row = walk.next(passes)) {
+      bytes += answerBytes(state, row);
+      isFull = bytes > shared.messageBytesMax && tuples.length > 0;
+      if (isFull || tuples.push(state.tuples.idOf(row)) === max) break;
+      queues.suppose(row, 'reserved');
+    }
+    queues.endSuppositions();
+    const isEnough = isFull || tuples.length === max || (walk.isOver && tuples.length >= min);
+    if (isEnough) return { tuples, isEnough, hidden: 0, isPending: false };
+    if (!walk.isOver) return undefined;
+    const usesQueues = walk instanceof QueueWalk;
+    const hidden = this.#hidden(
+      walk,
+      usesQueues ? [...locked, ...walk.reserved()] : locked,
+      min - tuples.length,
+    );
+    return hidden === undefined
+      ? undefined
+      : { tuples, isEnough, hidden, isPending: usesQueues && walk.isPending };
+  }
+
+  /**
+   * The match to wait for, if so many of these rows match. That is the last locked one: older ones are usually
+   * released first, so the take searches again only once. Or the first expiring one, because expired tuples
+   * are removed together. Undefined if comparing them needs more than one turn.
+   */
+  #hidden(walk: Walk | QueueWalk, rows: readonly Row[], lacking: number): TupleId | 0 | undefined {
+    const { state, locks } = this.#context;
+    let hidden: TupleId | 0 = 0;
+    let count = 0;
+    for (const row of rows) {
+      // After an outage, a million expired tuples may not be removed yet.
+      if (!state.tuples.rows.visible(row, state.timestampMs)) continue;
+      if (walk.matches(row)) {
+        const id = state.tuples.idOf(row);
+        if (hidden === 0 || locks.isLocked(id)) hidden = id;
+        count += 1;
+      } else if (walk.isCut) return undefined;
+    }
+    return count >= lacking ? hidden : 0;
+  }
+
+  /** Finds the newest unlocked matches whose ids have a higher counter. Undefined if there are too few. */
+  newest(query: Query, counter: number): readonly TupleId[] | undefined {
+    const { state, matcher } = this.#context;
+    const { rows } = state.tuples;
+    let next = state.tuples.list(query.space)?.youngest ?? noRow;
+    const walk: Walk = new Walk(state.tuples, query.template, {
+      index: '',
+      next: () => {
+        const row = next;
+        if (row === noRow || rows.counter(row) <= counter || walk.looked === newestRowsMax)
+          return noRow;
+        next = rows.previous(row);
+        return row;
+      },
+    });
+    const found: Row[] = [];
+    while (found.length < query.max) {
+      const row = walk.next((each) => rows.isReady(each) && this.isFree(each));
+      if (row === noRow) break;
+      found.push(row);
+    }
+    // The usual search knows how many fit into an answer.
+    let fitting: Found | undefined;
+    matcher.withKnown(query.template, found.reverse(), () => {
+      fitting = this.first(query);
+    });
+    return fitting?.isEnough === true ? fitting.tuples : undefined;
+  }
+}

@@ -1,0 +1,234 @@
+import type { PartitionId, TupleId } from '../../../base/ids.ts';
+import type { Deliver, Delivered } from '../../../schema/gen/coordination.ts';
+import type { OutboxMessage } from '../../../schema/gen/log.ts';
+import type { OutboxMessagePlace } from '../../../schema/gen/results.ts';
+import { claimExists } from '../../partition/jobs/job-life.ts';
+import { bytesOf } from '../../partition/tuples/outbox.ts';
+import { batches } from '../context/entry-size.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import { askAgainMs } from '../context/ports.ts';
+import type { Takes } from './takes.ts';
+
+/** The progress of the outbox messages to one partition. */
+interface Delivery {
+  /** Number of the last outbox message that the receiver has written. 0 if unknown. */
+  written: number;
+  /** The last outbox message that `flush` has seen. */
+  flushed: number;
+  /** When the outbox messages that were sent last are sent again. 0 if none are on their way. */
+  againAtMs: number;
+  /** Functions to call when an outbox message is written. */
+  waiting: { readonly number: number; readonly done: () => void }[];
+}
+
+/**
+ * Sends tuples from this partition's outbox to other partitions, and writes those that arrive from
+ * them (protocol D1). Each receiver gets one message at a time. It is repeated until the
+ * receiver has written the tuples.
+ */
+export class OutboxMessages {
+  /** Whether to ignore the messages of other partitions, which they will resend. */
+  isPaused = false;
+  readonly #context: LeaderContext;
+  readonly #takes: Takes;
+  readonly #deliveries = new Map<PartitionId, Delivery>();
+  /** For each sender, the last outbox message that an entry in flight writes. */
+  readonly #writing = new Map<PartitionId, number>();
+  /** Number of calls that wait until their outbox messages are written. */
+  #calls = 0;
+
+  constructor(context: LeaderContext, takes: Takes) {
+    this.#context = context;
+    this.#takes = takes;
+    for (const partition of context.state.outbox.receivers())
+      this.#delivery(partition).flushed = this.#lastTo(partition);
+  }
+
+  /** Call it when the leader begins to serve. */
+  load(): void {
+    const {
+      state: { outbox },
+      queues,
+    } = this.#context;
+    outbox.onAdded = (added) => queues.countUndelivered(added, 1);
+    for (const partition of outbox.receivers()) outbox.to(partition).forEach(outbox.onAdded);
+  }
+
+  /**
+   * Calls `done` when all these outbox messages are written by their receivers. Returns false if
+   * too many calls are already waiting. The outbox messages are delivered in any case.
+   */
+  whenDelivered(outboxMessages: readonly OutboxMessagePlace[], done: () => void): boolean {
+    // Wait for one after the other. Most calls have only one.
+    const at = outboxMessages.findIndex((each) => !this.#isWritten(each));
+    const next = outboxMessages[at];
+    if (next === undefined) {
+      done();
+      return true;
+    }
+    const canWait = this.#calls < this.#context.limits.waitersMax;
+    if (canWait) {
+      this.#calls += 1;
+      const written = (): void => {
+        this.#calls -= 1;
+        this.whenDelivered(outboxMessages.slice(at + 1), done);
+      };
+      this.#delivery(next.partition).waiting.push({ number: next.number, done: written });
+    }
+    for (const { partition } of outboxMessages) this.#send(partition);
+    return canWait;
+  }
+
+  /** Like `whenDelivered`, for all messages that are in the outbox now. */
+  whenAllDelivered(done: () => void): boolean {
+    const { outbox } = this.#context.state;
+    const last = outbox
+      .receivers()
+      .map((partition) => ({ partition, number: this.#lastTo(partition) }));
+    return this.whenDelivered(last, done);
+  }
+
+  /** Sends new outbox messages. Those of an earlier leader wait for a tick: their receivers may be starting. */
+  flush(): void {
+    const { outbox } = this.#context.state;
+    if (outbox.bytes === 0) return;
+    for (const partition of outbox.receivers()) {
+      const delivery = this.#delivery(partition);
+      if (delivery.flushed === this.#lastTo(partition)) continue;
+      delivery.flushed = this.#lastTo(partition);
+      this.#send(partition);
+    }
+  }
+
+  /** Resends outbox messages without an answer, including those of an earlier leader. */
+  tick(): void {
+    for (const partition of this.#context.state.outbox.receivers()) this.#send(partition);
+  }
+
+  /** D1: writes outbox messages from another partition, then confirms them. */
+  receive({ from, outboxMessages }: Deliver): void {
+    const { state, ports, partition } = this.#context;
+    if (this.isPaused && from !== partition) return;
+    const received = state.outbox.receivedFrom(from);
+    const writing = Math.max(received, this.#writing.get(from) ?? 0);
+    const unwritten = outboxMessages.filter(({ number }) => number > writing);
+    // Write only one batch, because the sender cannot know the size of the tuples whose claims end
+    // here. It resends the rest.
+    const [fresh] = batches(state, unwritten, (each) => this.#touchedBy(each));
+    if (fresh.length === 0) {
+      if (writing === received) this.#confirm(from);
+      return;
+    }
+    // There is no room. The sender keeps the outbox messages and resends them.
+    if (
+      !ports.hasRoom() ||
+      (this.#isFull && fresh.some((outboxMessage) => this.#addsTuples(outboxMessage)))
+    )
+      return;
+    this.#writing.set(from, (fresh.at(-1) as OutboxMessage).number);
+    const decided = fresh.map((each) => ({
+      ...each,
+      tuples: this.#takes.withReplaced(each.space, each.tuples),
+    }));
+    const tuples = decided.flatMap((outboxMessage) => outboxMessage.tuples);
+    this.#takes.logResults({ kind: 'deliver', from, outboxMessages: decided }, tuples, () =>
+      this.#confirm(from),
+    );
+  }
+
+  /** D1: removes outbox messages that their receiver has written, and sends the next ones. */
+  delivered({ from, number }: Delivered): void {
+    const delivery = this.#delivery(from);
+    if (number <= delivery.written) return;
+    const { state, queues } = this.#context;
+    for (const each of state.outbox.to(from))
+      if (each.number > delivery.written && each.number <= number)
+        queues.countUndelivered(each, -1);
+    delivery.written = number;
+    delivery.againAtMs = 0;
+    const { waiting } = delivery;
+    delivery.waiting = waiting.filter((each) => each.number > number);
+    // No call waits for this entry. It saves a write to disk if it shares one with the next entry.
+    this.#context.proposeLater({ kind: 'delivered', to: from, number }, () => undefined);
+    for (const each of waiting) if (each.number <= number) each.done();
+    this.#send(from);
+  }
+
+  /** The tuples of this partition that an outbox message changes. */
+  #touchedBy({ completed, returned, wait }: OutboxMessage): readonly TupleId[] {
+    const { tuples, jobs } = this.#context.state;
+    if (wait?.kind === 'matches') return [wait.job.tuple];
+    if (wait?.kind === 'end') return [...jobs.joinedTo(wait.job)].map((row) => tuples.idOf(row));
+    return [...(completed?.claims ?? []), ...(returned?.claims ?? [])].map(({ tuple }) => tuple);
+  }
+
+  #lastTo(partition: PartitionId): number {
+    return this.#context.state.outbox.to(partition).at(-1)?.number ?? 0;
+  }
+
+  /** Y6: a message only counts as written when the parts that were forwarded are, too. */
+  #confirm(to: PartitionId): void {
+    const { state, partition: from, ports } = this.#context;
+    const number = state.outbox.receivedFrom(to);
+    const forwarded = state.family.children.flatMap(({ child: partition }) => {
+      const last = state.outbox.to(partition).findLast(({ isForwarded }) => isForwarded);
+      return last === undefined ? [] : { partition, number: last.number };
+    });
+    this.whenDelivered(forwarded, () => ports.sendLeader(to, { kind: 'delivered', from, number }));
+  }
+
+  /** Sends the next outbox messages to a partition, unless others are on their way to it. */
+  #send(partition: PartitionId): void {
+    const { state, limits, nowMs, partition: from, ports } = this.#context;
+    const delivery = this.#delivery(partition);
+    if (delivery.againAtMs > nowMs) return;
+    const outboxMessages: OutboxMessage[] = [];
+    let tuples = 0;
+    let bytes = 0;
+    for (const outboxMessage of state.outbox.to(partition)) {
+      if (outboxMessage.number <= delivery.written) continue;
+      tuples += outboxMessage.tuples.length + (outboxMessage.completed?.claims.length ?? 0);
+      if (outboxMessage.wait !== undefined) tuples += 1;
+      bytes += bytesOf(outboxMessage);
+      const isFull = tuples > limits.batchTuplesMax || bytes > limits.batchBytesMax;
+      if (isFull && outboxMessages.length > 0) break;
+      outboxMessages.push(outboxMessage);
+    }
+    if (outboxMessages.length === 0) return;
+    delivery.againAtMs = nowMs + askAgainMs;
+    ports.sendLeader(partition, { kind: 'deliver', from, outboxMessages });
+  }
+
+  /** Whether the receiver has certainly written an outbox message. */
+  #isWritten({ partition, number }: OutboxMessagePlace): boolean {
+    if (number <= this.#delivery(partition).written) return true;
+    const oldest = this.#context.state.outbox.to(partition)[0]?.number;
+    return oldest === undefined || number < oldest;
+  }
+
+  /**
+   * Results that another partition has accepted get twice the reserve. Otherwise workers that fill the
+   * reserve could keep out the results of those that empty it.
+   */
+  get #isFull(): boolean {
+    const { ports, limits } = this.#context;
+    return ports.full() !== undefined && ports.usedReserveBytes() >= 2 * limits.workReserveBytes;
+  }
+
+  /** Whether an outbox message writes more tuples than it removes. */
+  #addsTuples({ tuples, completed }: OutboxMessage): boolean {
+    const removed = completed?.claims.filter((claimed) =>
+      claimExists(this.#context.state, claimed),
+    );
+    return tuples.length > (removed?.length ?? 0);
+  }
+
+  #delivery(partition: PartitionId): Delivery {
+    let delivery = this.#deliveries.get(partition);
+    if (delivery === undefined) {
+      delivery = { written: 0, flushed: 0, againAtMs: 0, waiting: [] };
+      this.#deliveries.set(partition, delivery);
+    }
+    return delivery;
+  }
+}

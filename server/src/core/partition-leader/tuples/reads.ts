@@ -1,0 +1,362 @@
+import { encodeValue, FieldOffsets, matching, type Run, type Template } from '@tuplet/proto';
+import type { CallId, RouterId, TupleId } from '../../../base/ids.ts';
+import { answerTupleBytesMax } from '../../../base/limits.ts';
+import type { Answer, Count, Get, Query, Read } from '../../../schema/gen/coordination.ts';
+import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
+import { describeRejection } from '../../../schema/rejections.ts';
+import { findByKey } from '../../partition/grid/key-checks.ts';
+import { answerBytes, contentBytes, described } from '../../partition/jobs/described.ts';
+import { noRow, type Row } from '../../partition/store/rows.ts';
+import type { RowObserver } from '../../partition/store/tuple-store.ts';
+import { tooManyWaiters } from '../context/admission.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import { rowBytes } from '../search/comparison-budget.ts';
+import { Search, type SearchQuery } from '../search/search.ts';
+import { WaitingCall } from './waiter.ts';
+import { WaitingIndex } from './waiting-index.ts';
+
+const tooLarge = {
+  kind: 'rejected',
+  reason: 'REQUEST_TOO_LARGE',
+  message: 'the matches do not fit in one answer',
+} as const;
+
+/** Reads of the same tuple share a copy if it has at least this many bytes. */
+const sharedBytesMin = 16 * 1_024;
+
+/** A read, which waits if it does not find enough. */
+class WaitingRead extends WaitingCall {
+  readonly states: readonly TupleState[];
+  /** A copy of the tuple that has woken this read. Undefined if it still waits. */
+  woken: StoredTuple | undefined = undefined;
+
+  constructor(from: RouterId, read: Read, context: LeaderContext) {
+    super(from, read, context);
+    this.states = read.states;
+  }
+}
+
+/** The matches. `isTooLarge`: some are missing, because they do not fit into an answer. */
+interface Found {
+  readonly tuples: readonly StoredTuple[];
+  readonly isTooLarge: boolean;
+}
+
+/**
+ * Reads and counts tuples in the applied state, including locked ones, and lets reads wait for a
+ * match. Answers after the leadership is confirmed (L2).
+ */
+export class Reads implements RowObserver {
+  readonly #context: LeaderContext;
+  readonly #waiting: WaitingIndex<WaitingRead>;
+  readonly #calls = new Map<RouterId, Map<CallId, WaitingRead>>();
+  /**
+   * Reads that were woken by a tuple, and those that were not compared with a new tuple and must
+   * search for it.
+   */
+  readonly #awake = new Set<WaitingRead>();
+  /** The states that reads have waited for since none waited. Most wait for ready tuples, and not for each claim. */
+  readonly #states = new Set<TupleState>();
+  readonly #offsets = new FieldOffsets();
+  /** Size of all tuples that reads have got, in bytes. Each answer is copied and encoded. */
+  #answeredBytes = 0;
+  /** The large tuples that reads have got since entry `#copiedAt`. So a burst of reads makes one copy. */
+  readonly #copies = new Map<Row, StoredTuple>();
+  #copiedAt = 0;
+
+  constructor(context: LeaderContext) {
+    this.#context = context;
+    this.#waiting = new WaitingIndex((read) => this.#awake.add(read));
+  }
+
+  get count(): number {
+    return this.#waiting.count;
+  }
+
+  /** Whether reads remain for the next turn. */
+  get hasAwake(): boolean {
+    return this.#awake.size > 0;
+  }
+
+  read(from: RouterId, message: Read): void {
+    const waiting = this.#calls.get(from)?.get(message.call);
+    if (message.cancelled) {
+      if (waiting !== undefined) this.#remove(waiting);
+      return;
+    }
+    if (message.query.tuple !== undefined) this.#readOne(from, message, message.query.tuple);
+    else if (waiting === undefined) this.#poll(new WaitingRead(from, message, this.#context));
+    else {
+      waiting.isWaitEnded ||= message.waitEnded;
+      this.#wake(waiting);
+    }
+  }
+
+  #readOne(from: RouterId, { call, query, states }: Read, id: TupleId): void {
+    const { state } = this.#context;
+    const { rows } = state.tuples;
+    const row = state.tuples.rowOf(id);
+    const isFound =
+      row !== noRow &&
+      rows.space(row) === query.space &&
+      states.includes(rows.state(row)) &&
+      !rows.isExpired(row, state.timestampMs) &&
+      (query.failed !== true || rows.failures(row) > 0) &&
+      state.tuples.matches(row, query.template);
+    const tuples = isFound ? [this.#described(row)] : undefined;
+    this.#confirmed(from, call, tuples ? { kind: 'found', tuples } : { kind: 'nothing' });
+  }
+
+  /** Reads by unique keys. */
+  get(from: RouterId, { call, space, keys }: Get): void {
+    const { state } = this.#context;
+    const rows: Row[] = [];
+    const missing: number[] = [];
+    for (const [position, key] of keys.entries()) {
+      const found = findByKey(state, space, key);
+      if ('cause' in found) {
+        this.#confirmed(from, call, { kind: 'rejected', ...describeRejection(found) });
+        return;
+      }
+      if (found.present === noRow || state.tuples.rows.state(found.present) === 'handed')
+        missing.push(position);
+      else rows.push(found.present);
+    }
+    const { tuples, isTooLarge } = this.#found(keys.length, rows);
+    this.#confirmed(from, call, isTooLarge ? tooLarge : { kind: 'found', tuples, missing });
+  }
+
+  tally(from: RouterId, message: Count): void {
+    const { call, space, template, states, failed, summed, order, explains = false } = message;
+    const { tuples, jobs, definitions, timestampMs } = this.#context.state;
+    if (template === undefined) {
+      const counts = tuples.counts(space);
+      let count = -tuples.expiredIn(space, states, timestampMs);
+      for (const state of states) count += counts[state];
+      this.#confirmed(from, call, { kind: 'counted', count });
+      return;
+    }
+    const tag = failed || explains || summed ? undefined : onlyTagOf(template);
+    const known = tag && tuples.tags.count(space, tag, states, timestampMs);
+    // Semantics 7.5: a unique key counts once. Its new tuple is delayed.
+    const isReplaced = (row: Row): boolean =>
+      jobs.of(row).newer !== undefined && definitions.ofRow(row)?.keys !== undefined;
+    const old = states.includes('delayed') ? jobs.olderVersions().filter(isReplaced) : [];
+    if (known !== undefined) {
+      const isCounted = (row: Row): boolean =>
+        tuples.rows.space(row) === space &&
+        states.includes(tuples.rows.state(row)) &&
+        tuples.matches(row, template);
+      this.#confirmed(from, call, { kind: 'counted', count: known - old.filter(isCounted).length });
+      return;
+    }
+    const search = this.#searchFor({
+      space,
+      template,
+      order,
+      summed,
+      states,
+      failed,
+      ...(old.length > 0 && { filter: (row) => !isReplaced(row) }),
+      max: Number.POSITIVE_INFINITY,
+    });
+    const say = (): void => {
+      const { count, plan } = search;
+      const sum = summed && encodeValue(search.sum());
+      this.#confirmed(from, call, {
+        kind: 'counted',
+        count,
+        ...(explains && { plan }),
+        ...(sum && { sum }),
+      });
+    };
+    if (search.begin(this.#sliceBytes)) {
+      say();
+      return;
+    }
+    const rejection = tooManyWaiters(this.#context, this.#context.searches.count);
+    if (rejection === undefined) this.#context.searches.add(from, search, say);
+    else this.#context.answer(from, call, rejection);
+  }
+
+  /** Wakes all matching reads. */
+  changed(row: Row): void {
+    const { state } = this.#context;
+    const { rows } = state.tuples;
+    if (!this.#states.has(rows.state(row))) return;
+    // Read a spilled tuple only if a read may want it: one entry can change very many tuples.
+    if (rows.stubBytes(row) > 0) {
+      if (!this.#waiting.wantsTuple(rows.space(row))) return;
+      matching.bytes += rows.size(row);
+    }
+    const bytes = state.tuples.bytesOf(row);
+    let stored: StoredTuple | undefined;
+    for (const waiting of this.#waiting.all(rows.space(row), bytes, this.#offsets.scan(bytes))) {
+      if (!waiting.states.includes(rows.state(row))) continue;
+      if (waiting.query.failed === true && rows.failures(row) === 0) continue;
+      // The answer of this read comes from its search.
+      if (waiting.search !== undefined) continue;
+      waiting.lacking -= 1;
+      if (waiting.lacking > 0 || waiting.woken !== undefined) continue;
+      stored ??= described(state, row);
+      waiting.woken = stored;
+      this.#awake.add(waiting);
+    }
+  }
+
+  /** Answers woken reads, as many as fit into a slice. One tuple can wake 100,000 reads. */
+  settle(): void {
+    let left = this.#context.limits.searchSliceRows;
+    const endBytes = this.#answeredBytes + this.#context.limits.touchedBytesMax;
+    for (const waiting of this.#awake) {
+      if (left === 0 || this.#answeredBytes >= endBytes) return;
+      left -= 1;
+      this.#wake(waiting);
+    }
+  }
+
+  /** Answers from the current state, or with the tuple that has woken the read. */
+  #wake(waiting: WaitingRead): void {
+    this.#awake.delete(waiting);
+    if (waiting.place === undefined || waiting.search !== undefined) return;
+    const { query, woken } = waiting;
+    if (woken !== undefined && query.max === 1 && query.order === undefined)
+      this.#decide(waiting, { tuples: [woken], isTooLarge: false });
+    else this.#poll(waiting);
+  }
+
+  /** Searches for the oldest matches. If that needs more than one turn, the read waits. */
+  #poll(waiting: WaitingRead): void {
+    const { states, router, query } = waiting;
+    const search = this.#searchFor({ ...query, states });
+    const decide = (): void => this.#decide(waiting, this.#found(query.max, search.rows()));
+    if (search.begin(this.#sliceBytes)) decide();
+    else if (this.#wait(waiting)) {
+      waiting.search = search;
+      this.#context.searches.add(router, search, () => {
+        waiting.search = undefined;
+        decide();
+      });
+    }
+  }
+
+  /** Answers, or waits for more matches. */
+  #decide(waiting: WaitingRead, found: Found): void {
+    const { router, call, query, woken } = waiting;
+    waiting.woken = undefined;
+    // The tuple may already be gone, because one entry can write it and hand it over (E2). It was
+    // visible in between, so the read gets it.
+    const isGone = found.tuples.length === 0 && woken !== undefined && enoughFor(query) === 1;
+    const { tuples, isTooLarge } = isGone ? { tuples: [woken], isTooLarge: false } : found;
+    const isEnough = isTooLarge || tuples.length >= enoughFor(query);
+    if (!isEnough && !waiting.isWaitEnded) {
+      waiting.lacking = query.min - tuples.length;
+      this.#wait(waiting);
+      return;
+    }
+    this.#remove(waiting);
+    for (const tuple of tuples) this.#answeredBytes += contentBytes(tuple);
+    // Some matches are missing, so the answer would look complete.
+    if (isTooLarge) this.#confirmed(router, call, tooLarge);
+    else this.#confirmed(router, call, isEnough ? { kind: 'found', tuples } : { kind: 'nothing' });
+  }
+
+  /** Removes the reads of a router that has disconnected. */
+  dropRouter(router: RouterId): void {
+    for (const waiting of [...(this.#calls.get(router)?.values() ?? [])]) this.#remove(waiting);
+    this.#context.searches.dropRouter(router);
+  }
+
+  /** Adds a read to those that wait. Returns false if it was rejected because too many are waiting. */
+  #wait(waiting: WaitingRead): boolean {
+    if (waiting.place !== undefined) return true;
+    const { router, call } = waiting;
+    const rejection = tooManyWaiters(this.#context, this.#waiting.count);
+    if (rejection !== undefined) {
+      this.#context.answer(router, call, rejection);
+      return false;
+    }
+    if (this.#waiting.count === 0) this.#states.clear();
+    for (const state of waiting.states) this.#states.add(state);
+    this.#waiting.add(waiting);
+    this.#context.state.tuples.observers.add(this);
+    const calls = this.#calls.get(router);
+    if (calls === undefined) this.#calls.set(router, new Map([[call, waiting]]));
+    else calls.set(call, waiting);
+    return true;
+  }
+
+  #remove(waiting: WaitingRead): void {
+    if (waiting.search !== undefined) this.#context.searches.drop(waiting.search);
+    this.#waiting.remove(waiting);
+    if (this.#waiting.count === 0) this.#context.state.tuples.observers.delete(this);
+    const calls = this.#calls.get(waiting.router);
+    calls?.delete(waiting.call);
+    if (calls?.size === 0) this.#calls.delete(waiting.router);
+  }
+
+  #searchFor(query: SearchQuery): Search {
+    const { state, matcher, allMatcher, limits } = this.#context;
+    const counts = state.tuples.counts(query.space);
+    const others = query.states.filter((each) => each !== 'ready');
+    const hasFewClaims =
+      query.states.includes('ready') && state.jobs.claimed.size < limits.searchSliceRows / 2;
+    // An index of all tuples costs more, for example if millions are delayed. So it is only used if the
+    // space has tuples in other states. The search compares a few claimed ones without an index.
+    const isReadyEnough = others.every(
+      (state) => counts[state] === 0 || (state === 'claimed' && hasFewClaims),
+    );
+    const now = isReadyEnough ? matcher : allMatcher;
+    return new Search(state, others.length === 0 ? matcher : allMatcher, query, now);
+  }
+
+  /** How much a search compares in the turn of its call. */
+  get #sliceBytes(): number {
+    return this.#context.limits.searchSliceRows * rowBytes;
+  }
+
+  #found(max: number, rows: readonly Row[]): Found {
+    const { state } = this.#context;
+    const tuples: StoredTuple[] = [];
+    let bytes = 0;
+    for (const row of rows) {
+      if (tuples.length === max) break;
+      bytes += answerBytes(state, row);
+      if (bytes > answerTupleBytesMax && tuples.length > 0) return { tuples, isTooLarge: true };
+      tuples.push(this.#described(row));
+    }
+    return { tuples, isTooLarge: false };
+  }
+
+  #described(row: Row): StoredTuple {
+    const { state } = this.#context;
+    const { rows } = state.tuples;
+    this.#context.load.count(row);
+    // A copy from a file can be the placeholder for a damaged one.
+    if (rows.size(row) < sharedBytesMin || rows.stubBytes(row) > 0) return described(state, row);
+    if (this.#copiedAt !== state.appliedIndex) this.forgetCopies();
+    this.#copiedAt = state.appliedIndex;
+    const copy = this.#copies.get(row) ?? described(state, row);
+    this.#copies.set(row, copy);
+    return copy;
+  }
+
+  /** Call it at the end of each turn. */
+  forgetCopies(): void {
+    if (this.#copies.size > 0) this.#copies.clear();
+  }
+
+  #confirmed(to: RouterId, call: CallId, answer: Answer): void {
+    this.#context.ports.confirm(() => this.#context.answer(to, call, answer));
+  }
+}
+
+/** The tag of a template that matches all tuples with this tag. */
+function onlyTagOf({ alternatives: [only, ...more] }: Template): Run | undefined {
+  const [tag, ...others] = only?.rest && more.length === 0 ? only.matchers : [];
+  return tag?.kind === 'actual' && others.length === 0 ? tag : undefined;
+}
+
+function enoughFor({ min, max }: Query): number {
+  return Math.max(1, Math.min(min, max));
+}

@@ -1,0 +1,736 @@
+/**
+ * Hands older tuples over to takes, or offers them for a moment (protocol C and W):
+ *
+ *     TAKE ──▶ waiting ──▶ logged ──▶ answered          direct: only this partition can have a match
+ *     TAKE ──▶ waiting ──▶ offered ──▶ logged ──▶ answered        others can have one as well
+ *                 ▲           │          │ the tuple was gone
+ *                 └─ TAKE ─ paused ◀─────┘
+ *
+ * A take that finds no match waits in line. When a tuple becomes ready or is unlocked, the
+ * first waiting take that matches gets it: a direct one with a log entry at once, any other one as
+ * an offer, which locks the tuple until the take's router has accepted or declined it.
+ */
+
+import { FieldOffsets, limits, manyMax, matching, matchTuple, type Template } from '@tuplet/proto';
+import { assert } from '../../../base/assert.ts';
+import type {
+  CallId,
+  RouterId,
+  Sequence,
+  SessionId,
+  Slot,
+  SpaceId,
+  TupleId,
+} from '../../../base/ids.ts';
+import type {
+  Accept,
+  Answer,
+  Decline,
+  EndWait,
+  Take,
+  Withdraw,
+} from '../../../schema/gen/coordination.ts';
+import type { Command, NewTuple } from '../../../schema/gen/log.ts';
+import { earlierOf } from '../../partition/apply.ts';
+import type { OperationOutcome } from '../../partition/outcome.ts';
+import { tooMuchJoined } from '../../partition/settle.ts';
+import { noRow, type Row } from '../../partition/store/rows.ts';
+import { rejectionOfTake, tooManyWaiters } from '../context/admission.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import type { Settle } from '../context/ports.ts';
+import { rowBytes, work } from '../search/comparison-budget.ts';
+import type { Queue } from '../search/queues/queue.ts';
+import { Search } from '../search/search.ts';
+import { Finder, type Found } from './finder.ts';
+import { LaterStages } from './pipeline-stages.ts';
+import { nextStates, noTuples, Waiter, type WaiterState, Waiters } from './waiter.ts';
+import { WaitingIndex } from './waiting-index.ts';
+
+/**
+ * An offer expires after this time if no router accepts it, in ms (protocol W3). Much longer than a
+ * round trip.
+ */
+const offerLapseMs = 200;
+
+/**
+ * If a take should get later stages and this partition has none, others can offer theirs first for at
+ * least this long, in ms. More than a round trip.
+ */
+const laterStagesMs = 10;
+
+/**
+ * A take without a wait waits up to this many ms for the receipt of a job that holds others back. Its client
+ * may have got that job just now, and the job is gone as soon as the receipt arrives.
+ */
+const receiptMs = 1_000;
+
+/** To look up the take for a job costs as much as letting about this many takes search. */
+const takesPerHead = 4;
+
+interface Offer {
+  readonly waiter: Waiter;
+  readonly offer: number;
+  readonly endMs: number;
+}
+
+function isOpen({ waiter, offer }: Offer): boolean {
+  return waiter.state === 'offered' && waiter.offer === offer;
+}
+
+/** Decides which take gets which tuple (W1). */
+export class Takes {
+  readonly stages: LaterStages;
+  readonly #context: LeaderContext;
+  readonly #finder: Finder;
+  readonly #all = new Waiters();
+  /** The takes in state `waiting`. Invariant after `settle`: none of them has an unlocked match. */
+  readonly #line: WaitingIndex<Waiter>;
+  /**
+   * Takes in state `waiting` whose locked match was released. Thousands can wait for one tuple, so they
+   * search again in slices.
+   */
+  readonly #awake = new Set<Waiter>();
+  /**
+   * Takes in state `waiting` whose matches can be in a queue, in the order of their arrival. Under undefined are
+   * those with several queues.
+   */
+  readonly #byQueue = new Map<Queue | undefined, Set<Waiter>>();
+  /** Takes in state `paused` that wait for `laterStagesMs`. */
+  readonly #held = new Set<Waiter>();
+  // Invariant: sorted by time. Contains the offers of this epoch, including some that have ended.
+  #offers: Offer[] = [];
+  #offerCount = 0;
+  /**
+   * For each slot, how many tuples entries in flight write or change, without those that a take gets
+   * with the same entry. Spaces share the numbers.
+   */
+  readonly #writes = new Int32Array(limits.slotCount);
+  readonly #offsets = new FieldOffsets();
+
+  constructor(context: LeaderContext) {
+    this.#context = context;
+    this.#finder = new Finder(context);
+    this.stages = new LaterStages(context, this.#finder);
+    this.#line = new WaitingIndex((waiter) => this.#awake.add(waiter));
+  }
+
+  get count(): number {
+    return this.#all.count;
+  }
+
+  /** Number of open offers. */
+  get offers(): number {
+    return this.#offers.filter(isOpen).length;
+  }
+
+  /** Whether a new tuple can serve a take. */
+  get isWaiting(): boolean {
+    return this.#line.count > 0;
+  }
+
+  // What a take's router says.
+
+  /** C1: a take begins, or registers again after it has declined or missed an offer. */
+  take(from: RouterId, message: Take): void {
+    const { call, operation, waitEnded } = message;
+    const earlier = earlierOf(this.#context.state, operation);
+    if (earlier !== undefined) {
+      this.#context.answer(from, call, earlier);
+      return;
+    }
+    const before = this.#all.get(operation);
+    if (before?.state === 'logged' || before?.state === 'confirming') {
+      // The connection was interrupted. The outcome that is on its way is the answer.
+      before.router = from;
+      before.call = call;
+      before.isWaitEnded = waitEnded;
+      before.isCancelled = false;
+      return;
+    }
+    if (before !== undefined) this.#enter(before, 'gone');
+    const rejection = rejectionOfTake(this.#context, message);
+    if (rejection !== undefined) {
+      this.#context.answer(from, call, rejection);
+      return;
+    }
+    const waiter = new Waiter(from, message, this.#context);
+    this.#all.add(waiter);
+    this.#match(waiter);
+    // A take with a match is always served, because that frees memory. One that searches may have a
+    // match.
+    const isSearching = waiter.search !== undefined;
+    if (waiter.state !== 'waiting' && !isSearching) return;
+    const tooMany = tooManyWaiters(this.#context, this.#all.count - 1, isSearching);
+    if (tooMany !== undefined) this.#end(waiter, tooMany);
+  }
+
+  /** W2: a direct take no longer waits. If a hand-over is in flight, its outcome is the answer. */
+  endWait(from: RouterId, message: EndWait): void {
+    const waiter = this.#waiterOf(from, message);
+    if (waiter?.isDirect !== true || waiter.state === 'confirming') return;
+    waiter.isWaitEnded = true;
+    waiter.isCancelled ||= message.cancelled;
+    if (waiter.state !== 'logged') this.#match(waiter);
+  }
+
+  /** W4: the take accepts its offer. The offer may have expired, or belong to an earlier leader. */
+  accept(from: RouterId, { call, operation, epoch, offer }: Accept): void {
+    const { state } = this.#context;
+    if (epoch > this.#context.epoch) {
+      this.#context.answer(from, call, { kind: 'not-leader', definite: true });
+      return;
+    }
+    const waiter = this.#all.get(operation);
+    const isCurrent = epoch === this.#context.epoch && offer === waiter?.offer;
+    if (isCurrent && waiter.state === 'logged') return;
+    // The partition may not know the session yet. Then the take has no result here.
+    const isKnown = state.sessions.state(operation.session) !== 'unknown';
+    const earlier = isKnown ? earlierOf(state, operation) : undefined;
+    if (earlier !== undefined) {
+      if (waiter !== undefined) this.#drop(waiter);
+      this.#context.answer(from, call, earlier);
+      return;
+    }
+    const tuples = isCurrent ? this.#accepted(waiter) : noTuples;
+    if (isCurrent && tuples.length > 0) this.#hand(waiter, tuples);
+    else {
+      if (isCurrent) this.#pause(waiter);
+      this.#context.answer(from, call, { kind: 'miss', offerEpoch: epoch, offer });
+    }
+  }
+
+  /**
+   * The tuples of an offer, or else other matches. Under overload every offer lapses, and its tuples go to the next
+   * take. With a MISS for each of them, the takes would be repeated in vain, and add to the overload.
+   */
+  #accepted(waiter: Waiter): readonly TupleId[] {
+    if (this.#canHand(waiter)) return waiter.tuples;
+    const hasLapsed = waiter.state === 'paused' && waiter.tuples.length > 0;
+    const found = hasLapsed ? this.#finder.free(waiter.query) : undefined;
+    return found?.isEnough ? (this.stages.choose(waiter.query, false) ?? found.tuples) : noTuples;
+  }
+
+  /** Whether the tuples of an offer are still free for this take, even if the offer has expired. */
+  #canHand({ state, tuples, query }: Waiter): boolean {
+    if (state === 'offered') return tuples.every((tuple) => this.#isVisible(tuple));
+    if (tuples.length === 0 || !tuples.every((tuple) => this.#isFreeMatch(tuple, query.template)))
+      return false;
+    const { queues, state: partition } = this.#context;
+    return (
+      queues.admitted(tuples.map((tuple) => partition.tuples.rowOf(tuple))).length === tuples.length
+    );
+  }
+
+  #isVisible(tuple: TupleId): boolean {
+    const {
+      tuples: { rows },
+      timestampMs,
+    } = this.#context.state;
+    const row = this.#context.state.tuples.rowOf(tuple);
+    return row >= 0 && rows.visible(row, timestampMs);
+  }
+
+  #isFreeMatch(tuple: TupleId, template: Waiter['query']['template']): boolean {
+    if (!this.#isVisible(tuple) || this.#context.locks.isLocked(tuple)) return false;
+    // The tuple may have been replaced since the offer expired.
+    const bytes = this.#context.state.tuples.bytesOf(this.#context.state.tuples.rowOf(tuple));
+    return matchTuple(template, bytes, this.#offsets.scan(bytes));
+  }
+
+  /** W5: the take is accepting the offer of another partition. */
+  decline({ operation, epoch, offer }: Decline): void {
+    const waiter = this.#all.get(operation);
+    if (waiter?.state !== 'offered' || waiter.offer !== offer) return;
+    if (epoch === this.#context.epoch) this.#pause(waiter);
+  }
+
+  /** W5: the take has ended. If an entry is in flight, its tuples return when the client says so. */
+  withdraw(from: RouterId, message: Withdraw): void {
+    const waiter = this.#waiterOf(from, message);
+    if (waiter !== undefined) this.#drop(waiter);
+  }
+
+  /** The take of this call. Undefined if the client has sent the take again with a later call. */
+  #waiterOf(from: RouterId, { operation, call }: EndWait | Withdraw): Waiter | undefined {
+    const waiter = this.#all.get(operation);
+    return waiter?.router === from && waiter.call === call ? waiter : undefined;
+  }
+
+  // What happens to the tuples and sessions.
+
+  /** W1: a tuple is ready and unlocked. The first waiting take that matches gets it. */
+  free(tuple: TupleId): void {
+    // That take may get other tuples instead. Then the next one can get this tuple.
+    while (this.#line.count > 0 && this.#hasGivenOthers(tuple));
+  }
+
+  /** Whether the first matching take got other tuples, so that this one may still be free. */
+  #hasGivenOthers(tuple: TupleId): boolean {
+    const state = this.#context.state;
+    const row = state.tuples.rowOf(tuple);
+    if (row < 0 || !state.tuples.rows.visible(row, state.timestampMs) || !this.#finder.isFree(row))
+      return false;
+    const bytes = state.tuples.bytesOf(row);
+    const waiter = this.#line.first(
+      state.tuples.rows.space(row),
+      bytes,
+      this.#offsets.scan(bytes),
+      (each) =>
+        !this.#finder.isReserved(row, each.query) && (each.query.min <= 1 || this.#hasEnough(each)),
+    );
+    if (waiter === undefined) return false;
+    const hasChoice =
+      waiter.query.order !== undefined || this.#context.queues.queueOf(row) !== undefined;
+    if (waiter.query.max === 1 && !hasChoice) {
+      this.#give(waiter, [tuple]);
+      return false;
+    }
+    this.#match(waiter);
+    return waiter.state !== 'waiting';
+  }
+
+  /** W1: a job of this queue may have become able to run. The waiting takes look for it in turn. */
+  open(queue: Queue): void {
+    // Of ordered keys, only the heads can run. If they are few, it is cheaper to look up their takes.
+    const heads = queue.definition.isOrdered && queue.all.heads(this.#line.count / takesPerHead);
+    if (heads) {
+      for (const row of heads) this.free(this.#context.state.tuples.idOf(row));
+      return;
+    }
+    const unserved = new Set<Template>();
+    for (const waiters of [this.#byQueue.get(queue), this.#byQueue.get(undefined)])
+      for (const waiter of waiters ?? []) {
+        if (!queue.hasNext) return;
+        const { template, min, space, claim } = waiter.query;
+        if (space !== queue.defined.space || (unserved.has(template) && !claim?.canEnd)) continue;
+        if (matching.bytes >= work.comparedEnd) this.#awake.add(waiter);
+        else this.#match(waiter);
+        matching.bytes += rowBytes;
+        if (waiter.state === 'waiting' && min === 1 && !this.#awake.has(waiter))
+          unserved.add(template);
+      }
+  }
+
+  /** The queues of a space have changed, so all its waiting takes look again. */
+  rebuilt(space: SpaceId): void {
+    for (const waiter of this.#all) {
+      if (waiter.state !== 'waiting' || waiter.query.space !== space) continue;
+      this.#leaveQueue(waiter);
+      this.#awake.add(waiter);
+    }
+  }
+
+  /** Whether a take that needs several tuples has enough, now that there is another match. */
+  #hasEnough(waiter: Waiter): boolean {
+    waiter.lacking -= 1;
+    if (waiter.lacking > 0) return false;
+    const found = this.#finder.free(waiter.query);
+    if (found === undefined) {
+      this.#awake.add(waiter);
+      return false;
+    }
+    waiter.lacking = waiter.query.min - found.tuples.length;
+    return found.isEnough;
+  }
+
+  /** Call it at each tick. W3: ends offers that were not accepted in time. */
+  tick(): void {
+    this.stages.tick();
+    for (const waiter of this.#held)
+      if (waiter.heldUntilMs <= this.#context.nowMs) this.#match(waiter);
+    let over = 0;
+    for (const offer of this.#offers) {
+      const { waiter, endMs } = offer;
+      if (endMs > this.#context.nowMs) break;
+      over += 1;
+      if (!isOpen(offer)) continue;
+      // Keep the tuples: a late acceptance can still get them if they are free.
+      this.#enter(waiter, 'paused', waiter.tuples);
+    }
+    if (over > 0) this.#offers = this.#offers.slice(over);
+  }
+
+  /** E4: answers the takes of an ended session. */
+  dropSession(session: SessionId): void {
+    for (const waiter of this.#all.ofSession(session)) {
+      if (waiter.state !== 'logged') this.#end(waiter, { kind: 'stop', why: 'ended' });
+    }
+  }
+
+  /**
+   * Like `dropSession`, for a session without an entry in this partition. Returns false, and does nothing,
+   * if a hand-over is in flight.
+   */
+  end(session: SessionId): boolean {
+    if (this.#all.ofSession(session).some(({ state }) => state === 'logged')) return false;
+    this.dropSession(session);
+    return true;
+  }
+
+  /** E3: removes takes that their client has returned. */
+  dropReturned(session: SessionId, returned: readonly Sequence[]): void {
+    for (const sequence of returned) {
+      const waiter = this.#all.get({ session, sequence });
+      if (waiter !== undefined) this.#drop(waiter);
+    }
+  }
+
+  /** Removes the takes of a router that has disconnected. Logged hand-overs stay valid. */
+  dropRouter(router: RouterId): void {
+    for (const waiter of [...this.#all]) if (waiter.router === router) this.#drop(waiter);
+  }
+
+  // Takes that must search again.
+
+  /** Whether `resume` has work for the next turn. */
+  get hasAwake(): boolean {
+    return this.#awake.size > 0;
+  }
+
+  /** Lets takes search again whose locked match was released, as many as fit into a slice. */
+  resume(): void {
+    const end = matching.bytes + this.#context.limits.searchSliceRows * rowBytes;
+    for (const waiter of this.#awake) {
+      if (matching.bytes >= end) return;
+      // A search costs something even if it finds no tuple to compare.
+      matching.bytes += rowBytes;
+      this.#awake.delete(waiter);
+      this.#match(waiter);
+    }
+  }
+
+  // Takes that get a tuple with its write.
+
+  /**
+   * E2: returns the waiting take that gets a new tuple with its write. Call `settleHandOver` when the
+   * entry is applied. The take must be direct and need only one tuple, and no older match may be in
+   * flight.
+   */
+  receiver(space: SpaceId, { bytes, slot, delayMs, original }: NewTuple): Waiter | undefined {
+    // The tuple may not be ready when it is written.
+    if (delayMs !== undefined || original !== undefined) return undefined;
+    const { queues, isDefining } = this.#context;
+    if (!this.isWaiting || isDefining || queues.mayHoldBack(space, bytes)) return undefined;
+    const waiter = this.#line.first(space, bytes, this.#offsets.scan(bytes));
+    if (waiter?.isDirect !== true || waiter.query.min > 1 || this.#awake.has(waiter))
+      return undefined;
+    // A claim that joins another needs its own entry, which checks the limit for joined claims.
+    if (waiter.query.claim?.anchor !== undefined) return undefined;
+    // It may also match an older tuple in flight, and must get the oldest match.
+    if (this.#writes[slot] !== 0) return undefined;
+    this.#enter(waiter, 'logged');
+    return waiter;
+  }
+
+  /** Call it when a write to this slot was proposed (1), and when it was applied (-1). */
+  countWrite(slot: Slot, by: 1 | -1): void {
+    const count = (this.#writes[slot] as number) + by;
+    assert(count >= 0, 'a write must be counted before it is applied');
+    this.#writes[slot] = count;
+  }
+
+  /**
+   * Logs an entry that writes results of claims, or puts a tuple. Until it is applied, no take gets a newer tuple of
+   * the same slot together with its write, and the tuples that it replaces are locked.
+   */
+  logResults(command: Command, tuples: readonly NewTuple[], settle: Settle): void {
+    const { locks, state } = this.#context;
+    const replaced = tuples.flatMap(({ replaces }) =>
+      replaces === undefined || state.tuples.rowOf(replaces) === noRow ? [] : [replaces],
+    );
+    for (const { slot } of tuples) this.countWrite(slot, 1);
+    for (const tuple of replaced) locks.enterChange(tuple, undefined);
+    this.#context.propose(command, (outcome, index) => {
+      for (const { slot } of tuples) this.countWrite(slot, -1);
+      for (const tuple of replaced) locks.leaveChange(tuple);
+      settle(outcome, index);
+    });
+  }
+
+  /**
+   * K2: lets results name the tuples that have their unique keys, so that these keep their ids. The entry must
+   * then be logged with `logResults`.
+   */
+  withReplaced(space: SpaceId, results: readonly NewTuple[]): readonly NewTuple[] {
+    const { locks, state } = this.#context;
+    const { tuples, definitions } = state;
+    if (!definitions.hasSpace(space) && results.every(({ replaces }) => replaces === undefined))
+      return results;
+    return results.map((result) => {
+      const named = result.replaces === undefined ? noRow : tuples.rowOf(result.replaces);
+      if (named !== noRow && tuples.rows.isClaimed(named)) return result;
+      const [row = noRow] =
+        definitions.ofTuple(space, result.bytes)?.keys?.versionsOf(result.bytes) ?? [];
+      const isFree = row !== noRow && tuples.rows.isReady(row) && !locks.isTaken(tuples.idOf(row));
+      return { ...result, replaces: isFree ? tuples.idOf(row) : undefined };
+    });
+  }
+
+  /** Whether a waiting take would get such a tuple when it is unlocked. */
+  isWanted(space: SpaceId, bytes: Uint8Array, offsets: FieldOffsets): boolean {
+    return this.#line.first(space, bytes, offsets, ({ query }) => query.min <= 1) !== undefined;
+  }
+
+  /** E2: the outcome of that hand-over. Undefined if the write had no effect. */
+  settleHandOver(waiter: Waiter, outcome: OperationOutcome | undefined): void {
+    if (outcome === undefined) this.#searchAgain(waiter);
+    else this.#end(waiter, outcome);
+  }
+
+  /** Checks all takes while no entry is in flight. For tests. */
+  verify(): void {
+    const counts = { waiting: 0, paused: 0, offered: 0, logged: 0, confirming: 0, gone: 0 };
+    for (const { state } of this.#all) counts[state] += 1;
+    assert(counts.logged === 0, 'a take must learn the outcome of its entry');
+    assert(counts.gone === 0, 'a take that has ended must be forgotten');
+    assert(counts.offered === this.offers, 'each offer must lapse');
+    assert(counts.waiting === this.#line.count, 'the line must contain the waiting takes');
+    assert(
+      this.#writes.every((count) => count === 0),
+      'an applied write must not count as in flight',
+    );
+  }
+
+  // The steps of one take.
+
+  /** W1: gives the take its unlocked matches. If there are not enough, it waits in line. */
+  #match(waiter: Waiter): void {
+    if (waiter.isCancelled) this.#sayNothing(waiter);
+    // While it searches, the take gets no tuples.
+    else if (waiter.search === undefined) {
+      const found = this.#finder.free(waiter.query);
+      if (found === undefined) this.#search(waiter);
+      else this.#serve(waiter, found);
+    }
+  }
+
+  #serve(waiter: Waiter, found: Found): void {
+    if (found.isEnough) {
+      const { query } = waiter;
+      const later = this.stages.choose(query, !waiter.isDirect && waiter.heldUntilMs === 0);
+      if (later?.length === 0) {
+        this.#enter(waiter, 'paused');
+        waiter.heldUntilMs = this.#context.nowMs + laterStagesMs;
+        this.#held.add(waiter);
+        return;
+      }
+      this.#give(waiter, later ?? found.tuples);
+      return;
+    }
+    this.#enter(waiter, 'waiting');
+    waiter.lacking = waiter.query.min - found.tuples.length;
+    this.#sayEmpty(waiter, found);
+  }
+
+  /**
+   * Searches in slices, because too much data must be compared for one turn. Meanwhile, later takes
+   * can get tuples that this one matches. `rank` is the alternative to search for if the template
+   * prefers earlier ones.
+   */
+  #search(waiter: Waiter, rank = 0): void {
+    const { query, router } = waiter;
+    const { state, matcher, queues } = this.#context;
+    this.#enter(waiter, 'paused');
+    const template = query.template.ranked?.[rank] ?? query.template;
+    const { states } = matcher;
+    const search = new Search(state, matcher, {
+      space: query.space,
+      template,
+      order: query.order,
+      states,
+      max: manyMax,
+      filter: (row) => !this.#finder.isReserved(row, query) && !queues.isHeldBack(row),
+    });
+    const { openings } = queues;
+    waiter.search = search;
+    this.#context.searches.add(router, search, () => {
+      waiter.search = undefined;
+      const rows = search.rows();
+      matcher.withKnown(template, rows, () => {
+        const found = this.#finder.first({ ...query, template });
+        assert(found !== undefined, 'the search has compared all tuples');
+        if (found.isEnough || template === query.template) this.#serve(waiter, found);
+        else this.#search(waiter, rank + 1);
+        // The search stopped at `manyMax` matches, all locked. There may be more, so search again
+        // later.
+        if (waiter.state === 'waiting' && rows.length >= manyMax && found.hidden !== 0)
+          this.#block(waiter, found.hidden);
+        // The search has not noticed the jobs whose turn has come meanwhile.
+        if (waiter.state === 'waiting' && waiter.hasQueue && queues.openings > openings)
+          this.#awake.add(waiter);
+      });
+    });
+  }
+
+  /** W1: hands the tuples over to a direct take, or offers them to any other. */
+  #give(waiter: Waiter, tuples: readonly TupleId[]): void {
+    if (waiter.isDirect) {
+      this.#hand(waiter, tuples);
+      return;
+    }
+    this.#enter(waiter, 'offered', tuples);
+    this.#offerCount += 1;
+    waiter.offer = this.#offerCount;
+    this.#offers.push({
+      waiter,
+      offer: waiter.offer,
+      endMs: this.#context.nowMs + offerLapseMs,
+    });
+    const { session, sequence, lowWatermark } = waiter.operation;
+    const operation = { kind: 'session', session, sequence, lowWatermark } as const;
+    this.#answer(waiter, { kind: 'offer', operation, offer: waiter.offer });
+  }
+
+  /** E1: logs the hand-over. */
+  #hand(waiter: Waiter, tuples: readonly TupleId[]): void {
+    const { operation, query } = waiter;
+    this.#enter(waiter, 'logged', tuples);
+    const command: Command = { kind: 'hand', operation, tuples, claim: query.claim };
+    this.#context.propose(command, (outcome) => {
+      if (outcome.kind === 'result' || outcome.kind === 'stop') this.#end(waiter, outcome);
+      else if (waiter.isDirect) this.#searchAgain(waiter);
+      else this.#miss(waiter);
+    });
+  }
+
+  /** Ends the take's offer. It gets no tuples until it registers again. */
+  #pause(waiter: Waiter): void {
+    this.#enter(waiter, 'paused');
+    waiter.offer = 0;
+  }
+
+  /** C1: the accepted tuple was gone. */
+  #miss(waiter: Waiter): void {
+    const { offer } = waiter;
+    if (waiter.isCancelled) this.#enter(waiter, 'gone');
+    else this.#pause(waiter);
+    this.#answer(waiter, { kind: 'miss', offerEpoch: this.#context.epoch, offer });
+  }
+
+  /** The tuple of a direct take was gone. Takes before it in line get new tuples first. */
+  #searchAgain(waiter: Waiter): void {
+    this.#enter(waiter, 'paused');
+    this.#context.awake.push(() => {
+      if (waiter.state !== 'paused') return;
+      const tooMuch = tooMuchJoined(this.#context.state, waiter.query.claim);
+      if (tooMuch === undefined) this.#match(waiter);
+      else this.#end(waiter, { kind: 'rejected', ...tooMuch });
+    });
+  }
+
+  /**
+   * W2: says that nothing matches: to a direct take when its wait has ended, to any other once.
+   * If a match is only locked, waits until it is released.
+   */
+  #sayEmpty(waiter: Waiter, found: Found): void {
+    const isDue = waiter.isDirect ? waiter.isWaitEnded : !waiter.isTold;
+    if (!isDue || found.isPending) return;
+    if (found.hidden !== 0) this.#block(waiter, found.hidden);
+    else if (this.#awaitsReceipt(waiter)) return;
+    else if (waiter.isDirect) this.#sayNothing(waiter);
+    else {
+      waiter.isTold = true;
+      this.#context.ports.confirm(() => this.#answer(waiter, { kind: 'empty' }));
+    }
+  }
+
+  /** Lets a take without a wait look again after a receipt. Returns false if there is none to wait for. */
+  #awaitsReceipt(waiter: Waiter): boolean {
+    if (!waiter.hasQueue || !waiter.hadNoWait) return false;
+    const { queues, busy, nowMs, state } = this.#context;
+    const { query, operation, arrivalMs } = waiter;
+    let own: ReadonlySet<Row> | undefined;
+    for (const queue of queues.plan(query.space, query.template)?.queues ?? [])
+      for (const [tuple, takenMs] of queue.blocked > 0 ? queue.handed : []) {
+        if (Math.floor(takenMs) > arrivalMs) continue;
+        own ??= new Set(state.sessions.handedTo(operation.session));
+        // Another client may have died. The take's own one is alive, even if it was busy for long.
+        const endMs = (own.has(state.tuples.rowOf(tuple)) ? arrivalMs : takenMs) + receiptMs;
+        if (endMs <= nowMs) continue;
+        busy.wait(tuple, { endMs, resume: () => this.#wake(waiter) });
+        return true;
+      }
+    return false;
+  }
+
+  #wake(waiter: Waiter): void {
+    if (waiter.state === 'waiting') this.#awake.add(waiter);
+  }
+
+  /** W2: the take's only matches are locked. It searches again when this one is released. */
+  #block(waiter: Waiter, tuple: TupleId): void {
+    this.#context.locks.block(tuple, () => this.#wake(waiter));
+  }
+
+  /**
+   * The take gets no tuple while the leadership is confirmed (L2). If it is sent again meanwhile, this is
+   * its answer, too.
+   */
+  #sayNothing(waiter: Waiter): void {
+    this.#enter(waiter, 'confirming');
+    this.#context.ports.confirm(() => {
+      if (waiter.state === 'confirming') this.#end(waiter, { kind: 'nothing' });
+    });
+  }
+
+  #end(waiter: Waiter, answer: Answer): void {
+    this.#enter(waiter, 'gone');
+    this.#answer(waiter, answer);
+  }
+
+  /** Removes a take that no caller waits for, at once or when its entry in flight is applied. */
+  #drop(waiter: Waiter): void {
+    if (waiter.state === 'logged') waiter.isCancelled = true;
+    else this.#enter(waiter, 'gone');
+  }
+
+  /**
+   * The only place that changes the state of a take. Ends what does not belong to the new state: its
+   * search, its place in line, and its locks. `tuples` are those of its offer or its entry.
+   */
+  #enter(waiter: Waiter, state: WaiterState, tuples: readonly TupleId[] = noTuples): void {
+    const { locks, searches } = this.#context;
+    assert(nextStates[waiter.state].includes(state), 'a take cannot enter this state now');
+    if (waiter.search !== undefined) searches.drop(waiter.search);
+    waiter.search = undefined;
+    this.#held.delete(waiter);
+    if (state !== 'waiting') {
+      this.#line.remove(waiter);
+      this.#awake.delete(waiter);
+      this.#leaveQueue(waiter);
+    } else {
+      if (waiter.place === undefined) this.#line.add(waiter);
+      this.#joinQueue(waiter);
+    }
+    if (state === 'offered' || state === 'logged') locks.take(waiter, tuples);
+    else locks.leave(waiter, waiter.tuples);
+    if (state === 'gone') this.#all.remove(waiter);
+    waiter.tuples = tuples;
+    waiter.state = state;
+  }
+
+  #joinQueue(waiter: Waiter): void {
+    const plan = waiter.hasQueue
+      ? undefined
+      : this.#context.queues.plan(waiter.query.space, waiter.query.template);
+    if (plan === undefined) return;
+    waiter.hasQueue = true;
+    waiter.queue = plan.queues.length === 1 ? plan.queues[0] : undefined;
+    this.#byQueue.set(
+      waiter.queue,
+      (this.#byQueue.get(waiter.queue) ?? new Set<Waiter>()).add(waiter),
+    );
+  }
+
+  #leaveQueue(waiter: Waiter): void {
+    if (!waiter.hasQueue) return;
+    const waiters = this.#byQueue.get(waiter.queue);
+    waiters?.delete(waiter);
+    if (waiters?.size === 0) this.#byQueue.delete(waiter.queue);
+    waiter.hasQueue = false;
+  }
+
+  #answer({ router, call }: { router: RouterId; call: CallId }, answer: Answer): void {
+    this.#context.answer(router, call, answer);
+  }
+}

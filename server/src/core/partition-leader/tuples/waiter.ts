@@ -1,0 +1,144 @@
+import { NumberMap } from '@tuplet/proto';
+import type { CallId, RouterId, TupleId } from '../../../base/ids.ts';
+import type { Query, Read, Take } from '../../../schema/gen/coordination.ts';
+import type { SessionOperation } from '../../../schema/gen/log.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import type { Queue } from '../search/queues/queue.ts';
+import type { Search } from '../search/search.ts';
+import type { Place, Waiting } from './waiting-index.ts';
+
+/**
+ * `waiting`: in line. `paused`: gets no tuples until it registers again, its search ends, or it can try
+ * again after a failed hand-over. `offered`: tuples are locked for it. `logged`: a hand-over to it is in
+ * flight. `confirming`: it gets nothing, and learns this when the leadership is confirmed. `gone`: removed.
+ */
+export type WaiterState = 'waiting' | 'paused' | 'offered' | 'logged' | 'confirming' | 'gone';
+
+/**
+ * The states that can follow each state. Only the outcome of its entry ends `logged`, because the take may
+ * have a tuple. A take that is told "nothing" can get none any more.
+ */
+export const nextStates: Readonly<Record<WaiterState, readonly WaiterState[]>> = {
+  waiting: ['waiting', 'paused', 'offered', 'logged', 'confirming', 'gone'],
+  paused: ['waiting', 'paused', 'offered', 'logged', 'confirming', 'gone'],
+  offered: ['paused', 'logged', 'gone'],
+  logged: ['paused', 'gone'],
+  confirming: ['gone'],
+  gone: [],
+};
+
+export const noTuples: readonly TupleId[] = [];
+
+/** A take or read that waits at a leader. */
+export class WaitingCall implements Waiting {
+  /** The router and its number for the call. They change if a take was sent again. */
+  router: RouterId;
+  call: CallId;
+  readonly query: Query;
+  readonly arrivalMs: number;
+  readonly serial: number;
+  /** W2: whether the wait has ended. */
+  isWaitEnded: boolean;
+  /**
+   * Number of new matches that must arrive before another search makes sense. Used if `min` is
+   * above 1.
+   */
+  lacking = 0;
+  /** The current search, if it needs more than one turn. */
+  search: Search | undefined = undefined;
+  place: Place | undefined = undefined;
+
+  constructor(from: RouterId, { call, query, waitEnded }: Take | Read, context: LeaderContext) {
+    this.router = from;
+    this.call = call;
+    this.query = query;
+    this.isWaitEnded = waitEnded;
+    // V8 stores whole numbers in less memory. If two calls have the same time, the serial decides.
+    this.arrivalMs = Math.floor(context.nowMs - (query.waitedMs ?? 0));
+    this.serial = context.nextSerial();
+  }
+}
+
+/**
+ * A take that waits at a leader (protocol W1), with its state and its offer. An operation has at
+ * most one.
+ */
+export class Waiter extends WaitingCall {
+  readonly operation: SessionOperation;
+  state: WaiterState = 'paused';
+  /** Whether no other partition can have a match, so that tuples are handed over without an offer. */
+  readonly isDirect: boolean;
+  /** Whether its wait had already ended when it arrived. */
+  readonly hadNoWait: boolean;
+  /** Whether it waits for jobs of queues, and their queue if there is only one. */
+  hasQueue = false;
+  queue: Queue | undefined = undefined;
+  /** W2: whether EMPTY was sent. */
+  isTold = false;
+  /** Whether the take must end without a tuple, unless one is already on its way. */
+  isCancelled = false;
+  /** When it can get other tuples than later stages, in ms. 0 if it has not waited for those. */
+  heldUntilMs = 0;
+  /** Number of its latest offer, even if that has expired. 0 if there was none. */
+  offer = 0;
+  /** The tuples of its offer or of its entry in flight. */
+  tuples: readonly TupleId[] = noTuples;
+
+  constructor(from: RouterId, take: Take, context: LeaderContext) {
+    super(from, take, context);
+    this.operation = take.operation;
+    this.isDirect = take.direct;
+    this.hadNoWait = take.waitEnded && !take.query.waitedMs;
+  }
+}
+
+/** The waiters of a partition, by operation and session. */
+export class Waiters {
+  readonly #sessions = new NumberMap<NumberMap<Waiter>>();
+  /**
+   * An empty map for the next session. A take that finds a match at once is added and removed in
+   * the same turn.
+   */
+  #spare: NumberMap<Waiter> | undefined;
+  #count = 0;
+
+  get count(): number {
+    return this.#count;
+  }
+
+  get({ session, sequence }: Pick<SessionOperation, 'session' | 'sequence'>): Waiter | undefined {
+    return this.#sessions.get(session)?.get(sequence);
+  }
+
+  add(waiter: Waiter): void {
+    const { session, sequence } = waiter.operation;
+    let ofSession = this.#sessions.get(session);
+    if (ofSession === undefined) {
+      ofSession = this.#spare ?? new NumberMap();
+      this.#spare = undefined;
+      this.#sessions.set(session, ofSession);
+    }
+    if (!ofSession.has(sequence)) this.#count += 1;
+    ofSession.set(sequence, waiter);
+  }
+
+  /** Removes this waiter. Does nothing if another one has replaced it. */
+  remove(waiter: Waiter): void {
+    const { session, sequence } = waiter.operation;
+    const ofSession = this.#sessions.get(session);
+    if (ofSession?.get(sequence) !== waiter) return;
+    ofSession.delete(sequence);
+    this.#count -= 1;
+    if (ofSession.size > 0) return;
+    this.#sessions.delete(session);
+    this.#spare = ofSession;
+  }
+
+  ofSession(session: number): readonly Waiter[] {
+    return this.#sessions.get(session)?.values() ?? [];
+  }
+
+  *[Symbol.iterator](): IterableIterator<Waiter> {
+    for (const ofSession of this.#sessions.values()) yield* ofSession.values();
+  }
+}

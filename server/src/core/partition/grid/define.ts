@@ -1,0 +1,143 @@
+/**
+ * Applies a new definition (protocol K1). A new unique key needs an index of all tuples with the tag, which is
+ * too much work for one entry. So the leader first logs *preparations*, with which each replica indexes a slice.
+ * They change no replicated state: a replica that has missed them does the rest with the last entry.
+ */
+
+import { FieldOffsets } from '@tuplet/proto';
+import type { SpaceId } from '../../../base/ids.ts';
+import type { DefineCommand, Definition } from '../../../schema/gen/log.ts';
+import { noRow, type Row } from '../store/rows.ts';
+import type { ContentObserver } from '../store/tuple-store.ts';
+import { ByTag } from './by-tag.ts';
+import { areEqual, hasKeyOf } from './definition.ts';
+import type { GridParts } from './definitions.ts';
+import { UniqueKeys } from './unique-keys.ts';
+
+/** A tuple counts as this many bytes more than it has, so that a slice has at most 4,096 of them. */
+const rowOverheadBytes = 256;
+
+const offsets = new FieldOffsets();
+
+/** A tuple that contradicts a unique key. */
+export interface Conflict {
+  readonly kind: 'missing' | 'duplicate';
+  readonly tuple: Uint8Array;
+}
+
+export type DefineOutcome =
+  /** K1: how far this replica has got with the index of a new unique key. */
+  | { readonly kind: 'prepared'; readonly isComplete: boolean }
+  /** K1: a tuple contradicts the key. Replicas can find different ones. */
+  | { readonly kind: 'conflict'; readonly conflict: Conflict }
+  | { readonly kind: 'done' };
+
+/** The parts of a partition's state that a definition changes. */
+export interface DefineParts extends GridParts {
+  preparation: Preparation | undefined;
+}
+
+/** The index of a key that is not unique yet. */
+export class Preparation implements ContentObserver {
+  readonly space: SpaceId;
+  readonly definition: Definition;
+  readonly keys: UniqueKeys;
+  readonly #state: GridParts;
+  readonly #tags = new ByTag<true>();
+  /** The index has the tuples up to this id. */
+  #last = 0;
+  /** Each conflict has one of its rows here. */
+  readonly #suspects = new Set<Row>();
+
+  constructor(state: GridParts, { space, definition }: DefineCommand) {
+    this.#state = state;
+    this.space = space;
+    this.definition = definition;
+    this.keys = new UniqueKeys(state, definition);
+    this.#tags.setSpace(space, [true], () => definition.tags);
+  }
+
+  /** Indexes further tuples. Returns whether it has all. */
+  resume(): boolean {
+    const { tuples, limits } = this.#state;
+    let row = tuples.after(this.space, this.#last);
+    for (
+      let bytes = 0;
+      row !== noRow && bytes < limits.batchBytesMax;
+      row = tuples.rows.next(row)
+    ) {
+      bytes += rowOverheadBytes + tuples.rows.size(row);
+      this.#last = tuples.idOf(row);
+      this.added(row);
+    }
+    return row === noRow;
+  }
+
+  /** Undefined if the indexed tuples have none. */
+  conflict(): Conflict | undefined {
+    for (const row of this.#suspects) {
+      const kind = this.keys.conflict(row);
+      if (kind !== undefined) return { kind, tuple: this.#state.tuples.kept(row).bytes };
+    }
+    return undefined;
+  }
+
+  added(row: Row): void {
+    if (this.#covers(row) && this.keys.mayConflict(row, this.keys.index.add(row)))
+      this.#suspects.add(row);
+  }
+
+  removed(row: Row): void {
+    if (this.#covers(row)) this.keys.index.remove(row);
+    this.#suspects.delete(row);
+  }
+
+  #covers(row: Row): boolean {
+    const { tuples } = this.#state;
+    if (tuples.rows.space(row) !== this.space || tuples.idOf(row) > this.#last) return false;
+    return this.#tags.ofTuple(this.space, tuples.scanTag(row, offsets), offsets) === true;
+  }
+}
+
+/** The index that a new definition can take over, because its tags already have this unique key. */
+export function existingKeys(
+  { definitions }: Pick<GridParts, 'definitions'>,
+  space: SpaceId,
+  definition: Definition,
+): UniqueKeys | undefined {
+  const before = definitions.ofTag(space, definition.tags[0] ?? null);
+  return before && hasKeyOf(before.definition, definition) ? before.keys : undefined;
+}
+
+/** K1 `DEFINE`. The leader has compared the versions, and logs one definition at a time. */
+export function applyDefine(state: DefineParts, command: DefineCommand): DefineOutcome {
+  const { space, definition, isPreparation } = command;
+  let keys = definition.isUnique ? existingKeys(state, space, definition) : undefined;
+  if (definition.isUnique && keys === undefined) {
+    const preparation = preparationFor(state, command);
+    let isComplete: boolean;
+    let conflict: Conflict | undefined;
+    do {
+      isComplete = preparation.resume();
+      conflict = preparation.conflict();
+    } while (!isPreparation && !isComplete && conflict === undefined);
+    if (isPreparation && conflict === undefined) return { kind: 'prepared', isComplete };
+    state.preparation = undefined;
+    if (conflict !== undefined) return { kind: 'conflict', conflict };
+    keys = preparation.keys;
+    for (const [row, hash] of keys.index.largeRows()) state.tuples.rows.setKeyHash(row, hash);
+  }
+  if (isPreparation) return { kind: 'prepared', isComplete: true };
+  // An index that is taken over keeps its salt.
+  state.definitions.set(space, { ...definition, salt: keys?.index.salt || undefined }, keys);
+  return { kind: 'done' };
+}
+
+function preparationFor(state: DefineParts, command: DefineCommand): Preparation {
+  const begun = state.preparation;
+  const isSame =
+    begun?.space === command.space && begun.definition.salt === command.definition.salt;
+  if (isSame && areEqual(begun.definition, command.definition)) return begun;
+  state.preparation = new Preparation(state, command);
+  return state.preparation;
+}

@@ -1,0 +1,246 @@
+/**
+ * The definitions of the tags in a partition (semantics 7), with what each replica must know to apply them:
+ * the unique keys, and the recent takes of rate limits. The leader's queues decide about everything else.
+ */
+
+import {
+  FieldOffsets,
+  identityOfValue,
+  KeyedTags,
+  keyOf,
+  NumberMap,
+  type Value,
+} from '@tuplet/proto';
+import type { SpaceId } from '../../../base/ids.ts';
+import type { StateLimits } from '../../../base/limits.ts';
+import { definitionsBytesMax } from '../../../base/limits.ts';
+import { required } from '../../../base/wire-fields.ts';
+import type { Definition, Limit } from '../../../schema/gen/log.ts';
+import type { DefinitionItem, TakesUntil } from '../../../schema/gen/snapshot.ts';
+import type { JobParts, RateCounter } from '../jobs/job-parts.ts';
+import type { Row } from '../store/rows.ts';
+import type { ContentObserver } from '../store/tuple-store.ts';
+import { ByTag } from './by-tag.ts';
+import { definitionBytes, isPlain, keyHasher } from './definition.ts';
+import { allKeys, RecentTakes, withoutTake, withTake } from './recent-takes.ts';
+import type { KeyParts } from './unique-keys.ts';
+import { UniqueKeys } from './unique-keys.ts';
+
+type DefinitionParts = KeyParts & { readonly limits: StateLimits };
+
+/** The parts of a partition's state that a change by key needs. It can replace a job. */
+export interface GridParts extends JobParts {
+  readonly definitions: Definitions;
+  readonly limits: StateLimits;
+}
+
+/** A definition that is in force. */
+export interface Defined {
+  readonly space: SpaceId;
+  readonly definition: Definition;
+  readonly hashKey: ReturnType<typeof keyHasher>;
+  /** Hashes the keys for splits. */
+  readonly keyed: KeyedTags;
+  /** Undefined unless the key is unique. */
+  readonly keys: UniqueKeys | undefined;
+  readonly takes: RecentTakes;
+}
+
+const offsets = new FieldOffsets();
+const none: readonly Defined[] = [];
+
+export class Definitions implements ContentObserver, RateCounter {
+  /** Grows with each change. Each replica has its own count. */
+  changes = 0;
+  readonly #state: DefinitionParts;
+  /** For each space, the oldest first. */
+  readonly #spaces = new NumberMap<readonly Defined[]>();
+  readonly #byTag = new ByTag<Defined>();
+  /** For each space, the definitions with a rate limit for each key. */
+  readonly #rated = new NumberMap<readonly Defined[]>();
+  /** The last definition of a snapshot that is being loaded. */
+  #loaded: Defined | undefined;
+
+  constructor(state: DefinitionParts) {
+    this.#state = state;
+  }
+
+  hasSpace(space: SpaceId): boolean {
+    return this.#byTag.hasSpace(space);
+  }
+
+  /** Those of all spaces, sorted by space. */
+  all(): readonly Defined[] {
+    return this.#spaces.values().flat();
+  }
+
+  ofSpace(space: SpaceId): readonly Defined[] {
+    return this.#spaces.get(space) ?? none;
+  }
+
+  ofTag(space: SpaceId, tag: Value): Defined | undefined {
+    return this.#byTag.ofKey(space, keyOf(tag));
+  }
+
+  /** The definition of the tag with this key encoding. */
+  ofKey(space: SpaceId, key: Uint8Array): Defined | undefined {
+    return this.#byTag.ofKey(space, key);
+  }
+
+  ofTuple(space: SpaceId, tuple: Uint8Array): Defined | undefined {
+    return this.hasSpace(space)
+      ? this.#byTag.ofTuple(space, tuple, offsets.scan(tuple))
+      : undefined;
+  }
+
+  ofRow(row: Row): Defined | undefined {
+    const { tuples } = this.#state;
+    const space = tuples.rows.space(row);
+    if (!this.hasSpace(space)) return undefined;
+    return this.#byTag.ofTuple(space, tuples.scanTag(row, offsets), offsets);
+  }
+
+  /** The definitions that have one of these tags. */
+  overlapping(space: SpaceId, { tags }: Definition): readonly Defined[] {
+    return [...new Set(tags.flatMap((tag) => this.ofTag(space, tag) ?? []))];
+  }
+
+  /**
+   * Replaces the definitions of these tags. The other tags of a plain definition keep it. If the key is unique, `keys` must
+   * have all tuples.
+   */
+  set(space: SpaceId, definition: Definition, keys?: UniqueKeys): Defined {
+    const names = new Set(definition.tags.map(identityOfValue));
+    const before = this.ofTag(space, definition.tags[0] ?? null);
+    const all = this.ofSpace(space).flatMap((each) => {
+      const tags = each.definition.tags.filter((tag) => !names.has(identityOfValue(tag)));
+      if (tags.length === each.definition.tags.length) return each;
+      return tags.length === 0 ? [] : { ...each, definition: { ...each.definition, tags } };
+    });
+    const hashKey = keyHasher(space, definition);
+    const defined = {
+      space,
+      definition,
+      hashKey,
+      keyed: new KeyedTags(definition),
+      keys,
+      takes: this.#takesAfter(before, definition),
+    };
+    // Forget the oldest plain definitions if the space is over its limit.
+    let bytes = [...all, defined].reduce((sum, each) => sum + definitionBytes(each.definition), 0);
+    const kept = all.filter((each) => {
+      if (bytes <= definitionsBytesMax || !isPlain(each.definition)) return true;
+      bytes -= definitionBytes(each.definition);
+      return false;
+    });
+    this.#setSpace(space, [...kept, defined]);
+    return defined;
+  }
+
+  /** Takes continue to count under a new rate, so that changing it allows no burst. */
+  #takesAfter(before: Defined | undefined, { total, perKey }: Definition): RecentTakes {
+    const takes = perKey.max > 0 && before !== undefined ? before.takes : new RecentTakes();
+    takes.set(allKeys, total.max > 0 && before !== undefined ? before.takes.get(allKeys) : []);
+    return takes;
+  }
+
+  drop(space: SpaceId): void {
+    if (this.hasSpace(space)) this.#setSpace(space, none);
+  }
+
+  #setSpace(space: SpaceId, all: readonly Defined[]): void {
+    if (all.length === 0) this.#spaces.delete(space);
+    else this.#spaces.set(space, all);
+    const rated = all.filter(({ definition }) => definition.perKey.max > 0);
+    if (rated.length === 0) this.#rated.delete(space);
+    else this.#rated.set(space, rated);
+    this.#byTag.setSpace(space, all, ({ definition }) => definition.tags);
+    this.changes += 1;
+  }
+
+  // Unique keys.
+
+  added(row: Row, isLoaded: boolean): void {
+    const { tuples } = this.#state;
+    const index = this.ofRow(row)?.keys?.index;
+    if (index === undefined) return;
+    // While a snapshot is loaded, its files may not be readable yet.
+    if (!tuples.canSpill(row)) index.add(row);
+    else if (isLoaded) index.add(row, tuples.rows.keyHash(row));
+    else tuples.rows.setKeyHash(row, index.add(row));
+  }
+
+  removed(row: Row): void {
+    this.ofRow(row)?.keys?.index.remove(row);
+  }
+
+  /** The hash of a job's key, if the next job of that key must see its results (semantics 7.10). */
+  orderedKeyOf(row: Row): number | undefined {
+    const defined = this.ofRow(row);
+    if (defined === undefined) return undefined;
+    const { isOrdered, perKey, key } = defined.definition;
+    if (!isOrdered && perKey.atOnce !== 1) return undefined;
+    return defined.hashKey(this.#state.tuples.scanWith(row, key, offsets), offsets);
+  }
+
+  // Rate limits.
+
+  /** Counts that a client gets a tuple now. */
+  countTake(row: Row): void {
+    const { timestampMs } = this.#state;
+    this.#changeTakes(row, (takes, rate) => withTake(takes, rate, timestampMs));
+  }
+
+  /** Forgets the take of a tuple at this time, because its worker has not begun the work. */
+  refundTake(row: Row, takenAtMs: number): void {
+    this.#changeTakes(row, (takes, rate) => withoutTake(takes, rate, takenAtMs));
+  }
+
+  #changeTakes(
+    row: Row,
+    change: (takes: readonly TakesUntil[], rate: Limit) => readonly TakesUntil[],
+  ): void {
+    const defined = this.ofRow(row);
+    if (defined === undefined) return;
+    const { takes, definition, hashKey } = defined;
+    const { total, perKey, key } = definition;
+    if (total.max > 0) takes.set(allKeys, change(takes.get(allKeys), total));
+    if (perKey.max === 0) return;
+    const hash = hashKey(this.#state.tuples.scanWith(row, key, offsets), offsets);
+    takes.set(hash, change(takes.get(hash), perKey));
+    // More than one, so that old keys cannot pile up.
+    takes.forget(this.#state.timestampMs, 2);
+  }
+
+  /** Frees the takes that no longer count, also if no further ones happen. */
+  forgetOldTakes(): void {
+    const { timestampMs, limits } = this.#state;
+    for (const { takes } of this.#rated.values().flat())
+      takes.forget(timestampMs, limits.batchTuplesMax);
+  }
+
+  /** Memory of the recent takes in a space, in bytes. It counts towards the quota, because it grows with the keys. */
+  takeBytesIn(space: SpaceId): number {
+    return (this.#rated.get(space) ?? none).reduce((sum, { takes }) => sum + takes.bytes, 0);
+  }
+
+  // Snapshots.
+
+  items(definitions: readonly Defined[] = this.all()): DefinitionItem[] {
+    return definitions.flatMap(({ space, definition, takes }): DefinitionItem[] => [
+      { kind: 'definition', space, definition },
+      ...takes.windows(this.#state.timestampMs),
+    ]);
+  }
+
+  /** Call it for each item, before the tuples are added to their lists. */
+  load(item: DefinitionItem): void {
+    if (item.kind === 'window') {
+      required(this.#loaded).takes.set(item.hash, item.takes);
+      return;
+    }
+    const { space, definition } = item;
+    const keys = definition.isUnique ? new UniqueKeys(this.#state, definition) : undefined;
+    this.#loaded = this.set(space, definition, keys);
+  }
+}

@@ -1,0 +1,114 @@
+/** Finds the tuples that have a unique key. Each replica has this index, and derives it from its tuples. */
+
+import {
+  equalBytes,
+  FieldOffsets,
+  type FieldPath,
+  fieldPaths,
+  Writer,
+  writePathKey,
+} from '@tuplet/proto';
+import type { Definition } from '../../../schema/gen/log.ts';
+import { featureLevels } from '../../../schema/levels.ts';
+import { isLeftToUndo } from '../jobs/job-life.ts';
+import type { JobParts } from '../jobs/job-parts.ts';
+import { noRow, type Row } from '../store/rows.ts';
+import { hashKeys, TupleIndex } from '../store/tuple-index.ts';
+
+const offsets = new FieldOffsets();
+/** The key that is looked up, and that of a row which is compared with it. */
+const wanted = new Writer(1_024);
+const other = new Writer(1_024);
+const noRows: readonly Row[] = [];
+
+/** The parts of a partition's state that decide which tuple has a key. */
+export type KeyParts = Pick<JobParts, 'tuples' | 'jobs' | 'timestampMs'>;
+
+/**
+ * A key has one *present* tuple. It can also have older *versions*, which a client still has or a worker must
+ * undo. They leave without running again, and the present tuple is delayed until then (semantics 7.5). A job
+ * whose `onDead` has failed only waits for an operator, and no longer has its key.
+ */
+export class UniqueKeys {
+  /** Has the tuples in all states, by tag and key. */
+  readonly index: TupleIndex;
+  readonly #state: KeyParts;
+
+  constructor(state: KeyParts, { key, salt }: Definition) {
+    this.#state = state;
+    this.index = new TupleIndex(
+      state.tuples,
+      [fieldPaths[0] as FieldPath, ...key],
+      undefined,
+      salt,
+    );
+  }
+
+  /** All versions that have the tag and key of a tuple, the oldest first. Undefined if it has no key. */
+  versionsOf(tuple: Uint8Array): readonly Row[] | undefined {
+    return this.#write(wanted, tuple, offsets.scan(tuple)) ? this.#lookUp() : undefined;
+  }
+
+  /** Like `versionsOf`, for the key encodings of a tag and the fields of its key. */
+  versionsWith(key: Uint8Array): readonly Row[] {
+    wanted.reset();
+    wanted.raw(key);
+    return this.#lookUp();
+  }
+
+  /** The encoding that `versionsWith` needs. Undefined if the tuple has no key. */
+  keyOf(tuple: Uint8Array): Uint8Array | undefined {
+    return this.#write(wanted, tuple, offsets.scan(tuple)) ? wanted.view().slice() : undefined;
+  }
+
+  /** The present tuple among some versions, or `noRow`. */
+  presentOf(versions: readonly Row[]): Row {
+    return versions.findLast((row) => this.#isPresent(row)) ?? noRow;
+  }
+
+  /** Whether another row has the same hash as this one, or it lacks a field of the key. */
+  mayConflict(row: Row, hash: number): boolean {
+    const cursor = this.index.seek(hash);
+    cursor.advance();
+    return cursor.rowIn(hash) !== noRow || !this.#writeRow(other, row);
+  }
+
+  /** `missing` if a row has no key, `duplicate` if its key has several present tuples. */
+  conflict(row: Row): 'missing' | 'duplicate' | undefined {
+    if (!this.#writeRow(wanted, row)) return 'missing';
+    return this.#lookUp().filter((each) => this.#isPresent(each)).length > 1
+      ? 'duplicate'
+      : undefined;
+  }
+
+  #isPresent(row: Row): boolean {
+    return this.#state.jobs.of(row).newer === undefined;
+  }
+
+  #lookUp(): readonly Row[] {
+    const { tuples, timestampMs } = this.#state;
+    const hash = hashKeys(wanted, this.index.salt);
+    const cursor = this.index.seek(hash);
+    let versions = noRows;
+    for (let row = cursor.rowIn(hash); row !== noRow; cursor.advance(), row = cursor.rowIn(hash)) {
+      if (tuples.rows.isExpired(row, timestampMs) || isLeftToUndo(this.#state, row)) continue;
+      this.#writeRow(other, row);
+      if (equalBytes(wanted.bytes, 0, wanted.position, other.bytes, 0, other.position))
+        versions = [...versions, row];
+    }
+    return versions;
+  }
+
+  #writeRow(writer: Writer, row: Row): boolean {
+    return this.#write(
+      writer,
+      this.#state.tuples.scanWith(row, this.index.fields, offsets),
+      offsets,
+    );
+  }
+
+  #write(writer: Writer, bytes: Uint8Array, fields: FieldOffsets): boolean {
+    writer.reset();
+    return this.index.fields.every((path) => writePathKey(writer, path, bytes, fields));
+  }
+}

@@ -1,0 +1,56 @@
+/** Cancels, stops and retries the jobs that a client names or selects. */
+
+import type { TupleId } from '../../../base/ids.ts';
+import type { CancelCommand, ChangeJobsCommand, JobSelection } from '../../../schema/gen/log.ts';
+import type { Row } from '../store/rows.ts';
+import { noRow, stateNumbers } from '../store/rows.ts';
+import { cancelJob, canRevive, reviveJob, stopJob } from './job-life.ts';
+import type { JobParts } from './job-parts.ts';
+
+/**
+ * Removes a tuple, unless a client has taken it. A claimed tuple needs a reason, and a joined claim
+ * must not end alone (J1). Or stops its job. Returns whether it has done so.
+ */
+export function cancelOrStop(state: JobParts, command: CancelCommand): boolean {
+  const row = state.tuples.rowOf(command.tuple);
+  const { rows } = state.tuples;
+  const exists =
+    row !== noRow && rows.space(row) === command.space && rows.leaseEndMs(row) > state.timestampMs;
+  if (command.stop !== undefined) {
+    if (exists) stopJob(state, row, command.stop);
+    return exists;
+  }
+  const found =
+    exists && canCancel(state, row) && (command.reason !== undefined || !rows.isClaimed(row));
+  if (found) cancelJob(state, row, command.reason ?? '');
+  return found;
+}
+
+function canCancel({ tuples, jobs }: Pick<JobParts, 'tuples' | 'jobs'>, row: Row): boolean {
+  return tuples.rows.state(row) !== 'handed' && !jobs.joined.has(row);
+}
+
+/** Whether a tuple exists, and has the space and one of the states of a selection. */
+export function isSelectable(state: JobParts, row: Row, selection: JobSelection): boolean {
+  const { rows } = state.tuples;
+  if (row === noRow || rows.space(row) !== selection.space) return false;
+  const hasState = (selection.states & (1 << stateNumbers[rows.state(row)])) !== 0;
+  return hasState && (rows.isHeld(row) || rows.leaseEndMs(row) > state.timestampMs);
+}
+
+/** B1: cancels, stops or retries jobs, and returns them. Each is compared again, because it can have changed meanwhile. */
+export function changeJobs(state: JobParts, command: ChangeJobsCommand): TupleId[] {
+  const { selection, change } = command;
+  return command.tuples.filter((id) => {
+    const row = state.tuples.rowOf(id);
+    if (!isSelectable(state, row, selection) || !state.tuples.matches(row, selection.template))
+      return false;
+    if (change.kind === 'stop') stopJob(state, row, change.reason);
+    else if (change.kind === 'retry' && canRevive(state, row))
+      reviveJob(state, row, change.retryMs);
+    else if (change.kind === 'cancel' && canCancel(state, row))
+      cancelJob(state, row, change.reason);
+    else return false;
+    return true;
+  });
+}

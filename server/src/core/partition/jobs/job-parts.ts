@@ -1,0 +1,28 @@
+/** The parts of a partition's state that the life of a job changes. */
+
+import type { Returns } from '../sessions/redelivery.ts';
+import type { Sessions } from '../sessions/sessions.ts';
+import type { Row } from '../store/rows.ts';
+import type { DroppedIds } from '../tuples/dropped-space-ids.ts';
+import type { Outbox } from '../tuples/outbox.ts';
+import type { TupleParts } from '../tuples/write.ts';
+import type { FinishedJobs } from './history/finished-jobs.ts';
+import type { JobTable } from './job-table.ts';
+import type { WaitTable } from './wait-table.ts';
+
+export interface JobParts extends TupleParts {
+  readonly jobs: JobTable;
+  readonly waits: WaitTable;
+  readonly finished: FinishedJobs;
+  readonly sessions: Sessions;
+  readonly returns: Returns;
+  readonly outbox: Outbox;
+  readonly dropped: DroppedIds;
+  readonly definitions: RateCounter;
+}
+
+/** Counts takes towards the rate limits of their tags. */
+export interface RateCounter {
+  countTake(row: Row): void;
+  refundTake(row: Row, takenAtMs: number): void;
+}

@@ -1,0 +1,17 @@
+/**
+ * The reasons that the server itself gives when a job fails or ends. A job stores them as data, like the
+ * reasons of its workers, so replicas must agree on them. Never use the message of an error as one.
+ */
+export const jobReasons = {
+  replaced: 'a newer tuple has replaced it',
+  deleted: 'a client has deleted its key',
+  timedOut: 'the claim has timed out',
+  damaged: 'its file was damaged, and no replica had a copy',
+  tooLarge: 'with the tuples that its waits have taken, the job would have more than 3 MiB',
+  late: (deadlineMs: number | undefined): string =>
+    `the job has missed its deadline of ${deadlineMs} ms`,
+  lacksKey: (field: string): string =>
+    `the tuple has no field ${field}, which belongs to the unique key of its tag`,
+  matchesTooLarge: (step: string): string =>
+    `the tuples that step ${JSON.stringify(step)} waits for are too large: a job can have 3 MiB with all of them; wait for small tuples, and read the large data by their keys`,
+};

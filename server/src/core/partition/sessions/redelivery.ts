@@ -1,0 +1,74 @@
+/**
+ * Tuples that must return to the space, because their session has ended or its low watermark has
+ * passed their take. One entry returns a limited number, so a session with many tuples can end at
+ * once, and later entries return the rest in order. Until then a tuple is still handed over:
+ * receipts do not find it, and no call can take it.
+ */
+
+import { Fifo } from '@tuplet/proto';
+import type { LogIndex } from '../../../base/ids.ts';
+import type { StateLimits } from '../../../base/limits.ts';
+import { noRow, type Row } from '../store/rows.ts';
+
+/**
+ * How much one entry can return: a number of tuples and their size, but always at least one tuple.
+ */
+type ReturnLimits = Pick<StateLimits, 'batchTuplesMax' | 'batchBytesMax'>;
+
+/** The tuples of a partition that wait to return, in order. */
+export class Returns {
+  readonly #limits: ReturnLimits;
+  readonly #rows = new Fifo<Row>();
+  /** The entry that has returned tuples last, and how many. */
+  #entry = 0;
+  #tuples = 0;
+  #bytes = 0;
+
+  constructor(limits: ReturnLimits) {
+    this.#limits = limits;
+  }
+
+  get count(): number {
+    return this.#rows.size;
+  }
+
+  /** The waiting rows, in the order in which they will return. */
+  rows(): readonly Row[] {
+    return this.#rows.items();
+  }
+
+  /** Empties the queue, and returns its rows. */
+  takeAll(): readonly Row[] {
+    const rows = this.#rows.items();
+    this.#rows.clear();
+    return rows;
+  }
+
+  /** Adds rows at the end of the queue. */
+  add(rows: readonly Row[]): void {
+    for (const row of rows) this.#rows.push(row);
+  }
+
+  /**
+   * Removes and returns the next row. `noRow` if there is none or the entry with this index has reached
+   * its limit.
+   */
+  next(entry: LogIndex, sizeOf: (row: Row) => number): Row {
+    if (entry !== this.#entry) {
+      this.#entry = entry;
+      this.#tuples = 0;
+      this.#bytes = 0;
+    }
+    const row = this.#rows.first();
+    if (row === undefined || this.#tuples >= this.#limits.batchTuplesMax) return noRow;
+    this.#bytes += sizeOf(row);
+    if (this.#tuples > 0 && this.#bytes > this.#limits.batchBytesMax) {
+      // Keep the order: a smaller tuple must not return before this one.
+      this.#tuples = this.#limits.batchTuplesMax;
+      return noRow;
+    }
+    this.#tuples += 1;
+    this.#rows.shift();
+    return row;
+  }
+}

@@ -1,0 +1,26 @@
+/** The parts of a partition's state that a split copies or divides. */
+import type { LogIndex, TimestampMs } from '../../../base/ids.ts';
+import type { Split } from '../../../schema/gen/map.ts';
+import type { DefineParts } from '../grid/define.ts';
+import type { RequestResults } from '../sessions/request-results.ts';
+import type { PartitionFiles } from '../store/file-references.ts';
+import type { Family } from './family.ts';
+
+export interface SplitParts extends DefineParts {
+  readonly family: Family;
+  readonly files: PartitionFiles;
+  readonly requests: RequestResults;
+  level: number;
+  appliedIndex: LogIndex;
+  timestampMs: TimestampMs;
+  isTainted: boolean;
+  splitAttempt: number;
+  division: Division | undefined;
+}
+
+/** A split whose entry is applied, but whose tuples have not moved yet. */
+export interface Division {
+  readonly split: Split;
+  /** The first replicas of the child. */
+  readonly voters: readonly number[];
+}

@@ -1,0 +1,156 @@
+/** The mechanisms of a split whose races the simulator seldom reaches (docs/development/split-model.md). */
+import test from 'ava';
+import { present } from '../../../../base/assert.ts';
+import type { LogIndex, PartitionId, Slot, TupleId } from '../../../../base/ids.ts';
+import { toByteString } from '../../../../schema/fields.ts';
+import type { ClaimKey, OutboxMessage } from '../../../../schema/gen/log.ts';
+import { earlierOf } from '../../apply.ts';
+import { readNext } from '../../notify-listing.ts';
+import {
+  away,
+  Driver,
+  home,
+  op,
+  other,
+  resultIn,
+  templateOf,
+  tuple,
+} from '../../test/testing-driver.ts';
+import { divide } from '../division.ts';
+
+const child = 3 as PartitionId;
+const elsewhere = 2 as PartitionId;
+/** Tuples in this slot move to the child. */
+const slot = 100 as Slot;
+const command = {
+  kind: 'split',
+  attempt: 5 as LogIndex,
+  child,
+  cut: { slot },
+  voters: [1],
+} as const;
+
+/** Returns the child. */
+function split(parent: Driver): Driver {
+  parent.do({ kind: 'lead' });
+  const { state } = parent;
+  const entry = { level: parent.level, timestampMs: state.timestampMs, command };
+  state.apply((state.appliedIndex + 1) as LogIndex, entry);
+  const steps = divide(state, present(state.division, 'the partition splits'), new Map());
+  let step = steps.next();
+  while (!step.done) step = steps.next();
+  return Object.assign(new Driver(), { state: step.value });
+}
+
+function deliver(to: Driver, message: Partial<OutboxMessage>): void {
+  const number = to.state.outbox.receivedFrom(elsewhere) + 1;
+  const outboxMessages = [{ number, space: home, tuples: [], ...message }];
+  to.do({ kind: 'deliver', from: elsewhere, outboxMessages });
+}
+
+/** Claims a new tuple in the child's slot, without a session. */
+function claim(driver: Driver, anchor?: ClaimKey): ClaimKey {
+  const id = driver.write('job', { slot });
+  const options = { timeoutMs: undefined, failuresMax: 0, detached: false, anchor };
+  driver.know(away);
+  driver.do({
+    kind: 'hand',
+    operation: op(away, driver.state.appliedIndex),
+    tuples: [id],
+    claim: options,
+  });
+  return { tuple: id, revision: driver.state.appliedIndex };
+}
+
+const foreignClaim = { tuple: (elsewhere * 2 ** 44 + 1) as TupleId, revision: 1 as LogIndex };
+
+test('a rejected split stays rejected when it is resent [6.17]', (t) => {
+  const parent = new Driver();
+  parent.do({ ...command, cut: undefined });
+  t.is(parent.do(command).kind, 'miss');
+  t.is(parent.do({ ...command, attempt: 6 as LogIndex }).kind, 'done');
+});
+
+test('a partition does not split while its outbox has a message [6.17]', (t) => {
+  const parent = new Driver();
+  parent.state.outbox.add(elsewhere, { space: home, tuples: [tuple('result')] });
+  t.is(parent.do(command).kind, 'miss');
+});
+
+test('a partition does not split while events wait for a named reader [6.17]', (t) => {
+  const parent = new Driver();
+  const options = { name: 'it', id: 1, owner: undefined, template: undefined, kinds: 2 };
+  const change = { kind: 'create', options, slots: undefined } as const;
+  const mapTimestampMs = parent.state.timestampMs;
+  parent.do({ kind: 'reader', space: home, bytesMax: 2 ** 20, mapTimestampMs, change });
+  parent.write('event');
+  t.is(parent.do(command).kind, 'miss');
+});
+
+test('a child knows the results of request ids [6.17]', (t) => {
+  const parent = new Driver();
+  const operation = { kind: 'request', requestId: 'abcd', space: home } as const;
+  const tuples = [tuple('once', undefined, slot)];
+  parent.do({ kind: 'write', operation, space: home, tuples, absence: undefined, handOvers: [] });
+  t.is(resultIn(split(parent).state, operation)?.kind, 'written');
+});
+
+test('neither partition repeats a take whose tuples a split has divided [6.17]', (t) => {
+  const parent = new Driver();
+  parent.know(away);
+  parent.hand(op(away, 1), parent.write('stays'), parent.write('moves', { slot }));
+  for (const { state } of [split(parent), parent])
+    t.deepEqual(earlierOf(state, op(away, 1)), { kind: 'stop', why: 'divided' });
+});
+
+test('a child rejects the operations and sessions that have ended in its parent [6.17]', (t) => {
+  const parent = new Driver();
+  for (const session of [away, other]) parent.know(session);
+  parent.giveBack(away, 1, 2);
+  parent.end(other);
+  const { sessions } = split(parent).state;
+  t.deepEqual([sessions.admit(op(away, 1)), sessions.admit(op(other, 1))], ['closed', 'ended']);
+});
+
+test('a parent forwards the completion of a joined claim that has moved [6.17]', (t) => {
+  const parent = new Driver();
+  const completed = { claims: [foreignClaim, claim(parent, foreignClaim)] };
+  split(parent);
+  deliver(parent, { completed });
+  t.like(parent.state.outbox.to(child), [{ completed }]);
+});
+
+test('a completion goes to each partition that the router has named for its joined claims [6.17]', (t) => {
+  const driver = new Driver();
+  const outboxMessages = [elsewhere, child].map((partition) => ({ partition, tuples: [] }));
+  const settlement = { kind: 'complete', tuples: [], outboxMessages, layout: child } as const;
+  const claims = [{ ...claim(driver), settlement, joined: { claims: [foreignClaim] } }];
+  driver.do({ kind: 'settle', operation: undefined, space: home, claims });
+  t.deepEqual(driver.state.outbox.receivers(), [elsewhere, child]);
+});
+
+test('a forwarded request does not replace a later wait of its job [6.17]', (t) => {
+  const driver = new Driver();
+  const template = toByteString(templateOf('signal').bytes);
+  const request = { kind: 'request', space: home, template, count: 1, bytesMax: 100 } as const;
+  for (const revision of [9, 4] as LogIndex[])
+    deliver(driver, { wait: { ...request, job: { ...foreignClaim, revision } } });
+  t.like([...driver.state.waits.all()], [{ job: { revision: 9 } }]);
+});
+
+test('a stream learns of a split after the older events, and before it lists tuples [6.17]', (t) => {
+  const parent = new Driver();
+  parent.write('old', { slot });
+  split(parent);
+  const start = { revision: 0 as LogIndex, position: 0, knownChild: 0 };
+  const listing = {
+    space: home,
+    template: undefined,
+    states: ['ready'],
+    failed: false,
+    after: 0,
+    follows: false,
+  } as const;
+  t.is(readNext(parent.state, start, undefined, [9, 999]).kind, 'events');
+  t.is(readNext(parent.state, start, listing, [9, 999]).kind, 'split');
+});

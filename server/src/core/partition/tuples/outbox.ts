@@ -1,0 +1,146 @@
+import { NumberMap } from '@tuplet/proto';
+import { assert } from '../../../base/assert.ts';
+import type { PartitionId, TupleId } from '../../../base/ids.ts';
+import { groupMax } from '../../../base/limits.ts';
+import type { OutboxMessage } from '../../../schema/gen/log.ts';
+import type { OutboxMessagePlace } from '../../../schema/gen/results.ts';
+
+/** Approximate memory of a tuple in an outbox message without its bytes, and of a claim. */
+const tupleBytes = 200;
+
+/**
+ * Tuples for other partitions, and joined claims that end there, that are not delivered yet
+ * (protocol D1). The outbox messages to each receiver are numbered from 1 without gaps, and written
+ * in this order. So the receiver must only store the last number.
+ */
+export class Outbox {
+  /** For the leader. */
+  onAdded: ((outboxMessage: OutboxMessage) => void) | undefined;
+  readonly #outboxMessages = new NumberMap<OutboxMessage[]>();
+  readonly #sent = new NumberMap<number>();
+  readonly #received = new NumberMap<number>();
+  #bytes = 0;
+
+  /** Number of outbox messages that are not delivered yet. */
+  get count(): number {
+    return this.#outboxMessages.values().reduce((count, { length }) => count + length, 0);
+  }
+
+  /** Approximate memory of the outbox messages, in bytes. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** Partitions with outbox messages that are not delivered yet. */
+  receivers(): readonly PartitionId[] {
+    return this.#outboxMessages.keys() as PartitionId[];
+  }
+
+  /** The outbox messages for a partition, the oldest first. */
+  to(partition: PartitionId): readonly OutboxMessage[] {
+    return this.#outboxMessages.get(partition) ?? [];
+  }
+
+  /** The tuples whose claims or waits the outbox messages end. */
+  namedTuples(): ReadonlySet<TupleId> {
+    const named = new Set<TupleId>();
+    for (const { completed, wait } of this.#outboxMessages.values().flat()) {
+      for (const { tuple } of completed?.claims ?? []) named.add(tuple);
+      if (wait?.kind === 'end') named.add(wait.job.tuple);
+    }
+    return named;
+  }
+
+  /** Adds an outbox message and returns its number. The tuples are copied. */
+  add(partition: PartitionId, contents: Omit<OutboxMessage, 'number'>): OutboxMessagePlace {
+    const number = (this.#sent.get(partition) ?? 0) + 1;
+    this.#sent.set(partition, number);
+    const tuples = contents.tuples.map((tuple) => ({ ...tuple, bytes: tuple.bytes.slice() }));
+    const added = { ...contents, number, tuples };
+    this.load(partition, added);
+    this.onAdded?.(added);
+    return { partition, number };
+  }
+
+  /** Loading: adds an outbox message with its number. */
+  load(partition: PartitionId, outboxMessage: OutboxMessage): void {
+    const outboxMessages = this.#outboxMessages.get(partition);
+    if (outboxMessages === undefined) this.#outboxMessages.set(partition, [outboxMessage]);
+    else outboxMessages.push(outboxMessage);
+    this.#bytes += bytesOf(outboxMessage);
+  }
+
+  /** Removes the outbox messages up to this number, because the partition has written them. */
+  delivered(partition: PartitionId, number: number): void {
+    const outboxMessages = this.#outboxMessages.get(partition) ?? [];
+    const left = outboxMessages.filter((outboxMessage) => outboxMessage.number > number);
+    for (const outboxMessage of outboxMessages)
+      if (outboxMessage.number <= number) this.#bytes -= bytesOf(outboxMessage);
+    if (left.length > 0) this.#outboxMessages.set(partition, left);
+    else this.#outboxMessages.delete(partition);
+  }
+
+  /**
+   * Number of the last outbox message from another partition that was written here. 0 if there is
+   * none.
+   */
+  receivedFrom(partition: PartitionId): number {
+    return this.#received.get(partition) ?? 0;
+  }
+
+  /** Stores that an outbox message from another partition was written. */
+  receive(partition: PartitionId, number: number): void {
+    assert(number > this.receivedFrom(partition), 'an outbox message must be written only once');
+    this.#received.set(partition, number);
+  }
+
+  /** The last number sent to and received from each partition, for snapshots. */
+  numbers(): { readonly sent: OutboxMessagePlace[]; readonly received: OutboxMessagePlace[] } {
+    return { sent: placesOf(this.#sent), received: placesOf(this.#received) };
+  }
+
+  loadNumbers(sent: readonly OutboxMessagePlace[], received: readonly OutboxMessagePlace[]): void {
+    for (const { partition, number } of sent) this.#sent.set(partition, number);
+    for (const { partition, number } of received) this.#received.set(partition, number);
+  }
+
+  /** After a restore: makes new numbers higher than any number that a receiver can know. */
+  skipNumbers(skipped: number): void {
+    for (let partition = 1; partition <= groupMax; partition += 1)
+      this.#sent.set(partition, (this.#sent.get(partition) ?? 0) + skipped);
+  }
+
+  /** Checks numbers. Expensive, for tests. */
+  verify(): void {
+    for (const partition of this.receivers()) {
+      const outboxMessages = this.to(partition);
+      let last = 0;
+      for (const { number } of outboxMessages) {
+        assert(number > last, 'outbox messages must be in order');
+        last = number;
+      }
+      assert(
+        last <= (this.#sent.get(partition) ?? 0),
+        'an outbox message must have an assigned number',
+      );
+      assert(outboxMessages.length > 0, 'a receiver must have outbox messages');
+    }
+  }
+}
+
+function placesOf(numbers: NumberMap<number>): OutboxMessagePlace[] {
+  return numbers.keys().map((partition) => ({
+    partition: partition as PartitionId,
+    number: numbers.get(partition) as number,
+  }));
+}
+
+/** Approximate size of an outbox message, in bytes. */
+export function bytesOf({ tuples, completed, returned, wait }: OutboxMessage): number {
+  const claims = (completed?.claims.length ?? 0) + (returned?.claims.length ?? 0);
+  let bytes = (claims + (wait === undefined ? 0 : 1)) * tupleBytes;
+  if (wait?.kind === 'request') bytes += wait.template.length;
+  for (const match of wait?.kind === 'matches' ? wait.tuples : []) bytes += match.length;
+  for (const tuple of tuples) bytes += tupleBytes + tuple.bytes.length + (tuple.trace?.length ?? 0);
+  return bytes;
+}

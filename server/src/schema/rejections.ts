@@ -1,0 +1,124 @@
+/**
+ * Turns the rejections that partitions store into errors. Logs and snapshots contain only a cause and its
+ * values, so a message can be reworded without a new format.
+ */
+import type { ErrorReason } from '@tuplet/proto';
+import type { RejectionCause, StoredRejection } from './gen/log.ts';
+
+/** Why a request was rejected, for its caller. */
+export interface RequestRejection {
+  readonly reason: ErrorReason;
+  readonly message: string;
+}
+
+/** `values` are the parameters of the cause's message in this file. */
+export function rejected(cause: RejectionCause, ...values: (string | number)[]): StoredRejection {
+  return { cause, values: values.map(String) };
+}
+
+/** Returns the error that the caller gets. */
+export function describeRejection({ cause, values }: StoredRejection): RequestRejection {
+  const [reason, message] = errors[cause];
+  return { reason, message: message(...values) };
+}
+
+const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]) => string]> = {
+  'not-a-number': ['FIELD_NOT_NUMERIC', (field) => `field ${field} must be an int or a float`],
+  'no-such-field': [
+    'FIELD_NOT_NUMERIC',
+    (field, arity) => `the tuple has ${arity} fields, but none at position ${field}`,
+  ],
+  'delta-not-a-number': ['FIELD_NOT_NUMERIC', () => 'delta must be an int or a float'],
+  'float-delta': [
+    'FIELD_NOT_NUMERIC',
+    (field) => `field ${field} is an int, but the delta is a float`,
+  ],
+  'sum-overflows': [
+    'INCREMENT_OVERFLOW',
+    (field) => `the result in field ${field} would exceed a 64-bit int`,
+  ],
+  'sum-too-large': [
+    'TUPLE_TOO_LARGE',
+    (field, bytes, max) => `field ${field}: tuple has ${bytes} bytes, limit ${max}`,
+  ],
+  'tuple-changed': ['REVISION_CHANGED', () => 'the tuple has changed since this revision'],
+  'not-ready': [
+    'REVISION_CHANGED',
+    (state) => `the tuple is ${state}, and only ready tuples can be replaced`,
+  ],
+  'claim-ended': ['CLAIM_LOST', () => 'the claim has ended'],
+  'other-slot': [
+    'ROUTE_CHANGES',
+    (slot, oldSlot) => `the new tuple belongs to slot ${slot}, but the old one to slot ${oldSlot}`,
+  ],
+  'other-key': [
+    'ROUTE_CHANGES',
+    () =>
+      'the new tuple has another key than the old one; take the old tuple and write the new one',
+  ],
+  'job-too-large': [
+    'TUPLE_TOO_LARGE',
+    () => 'with the tuples that its waits have taken, the job would have more than 3 MiB',
+  ],
+  'no-definition': [
+    'NO_UNIQUE_KEY',
+    (tag) => `tag ${tag} has no unique key; first call define(${tag}, { key: 1, unique: true })`,
+  ],
+  'key-not-unique': [
+    'NO_UNIQUE_KEY',
+    (tag, version) =>
+      `tag ${tag} has no unique key; its definition has version ${version}, so define all its options with unique, and version ${Number(version) + 1}`,
+  ],
+  'key-length': [
+    'REQUEST_INVALID',
+    (tag, length, key) =>
+      `the key of tag ${tag} has ${length} fields, so pass a list of ${length} values, got ${key}`,
+  ],
+  'key-missing': [
+    'REQUEST_INVALID',
+    (tag, field) =>
+      `the tuple has no field ${field}, which belongs to the unique key of tag ${tag}`,
+  ],
+  'key-exists': ['KEY_EXISTS', keyExists],
+  'batch-key-exists': [
+    'BATCH_HAS_DUPLICATE',
+    (tag, key, state) => `no tuple of the batch was written, because ${keyExists(tag, key, state)}`,
+  ],
+  'batch-repeats-key': [
+    'BATCH_HAS_DUPLICATE',
+    (tag, key) =>
+      `no tuple of the batch was written, because the unique key ${key} of tag ${tag} occurs twice in the call`,
+  ],
+  'replaces-other-key': [
+    'REQUEST_INVALID',
+    () =>
+      'replaces matches a tuple with another unique key; put the tag and the key into its template',
+  ],
+  'other-revision': ['REVISION_CHANGED', otherRevision],
+  'steps-too-large': [
+    'REQUEST_TOO_LARGE',
+    (name, bytes, max) =>
+      `with the result of step ${JSON.stringify(name)}, the steps of the tuple have ${bytes} bytes, limit ${max}; return less from steps, or store the data elsewhere and return where it is`,
+  ],
+  'result-too-large': [
+    'REQUEST_TOO_LARGE',
+    () => 'with the tuples that its waits have taken, the job would have more than 3 MiB',
+  ],
+  'claims-too-large': [
+    'REQUEST_TOO_LARGE',
+    (count, bytes, max) =>
+      `the tuples of the ${count} claims have ${bytes} bytes, limit ${max}; settle fewer claims in one request`,
+  ],
+  unencodable: ['INTERNAL', (detail) => `the server cannot store the request: ${detail}`],
+};
+
+function keyExists(tag: string, key: string, state: string): string {
+  const where = state === 'dead' ? ' in a dead job' : '';
+  return `the unique key ${key} of tag ${tag} exists${where}; to replace its tuple, use put`;
+}
+
+/** Revision 0 stands for a key without a tuple. */
+function otherRevision(found: string, expected: string): string {
+  const now = found === '0' ? 'the key has no tuple' : `the tuple has revision ${found}`;
+  return `${now}, but the call expects ${expected === '0' ? 'no tuple' : expected}; get it again`;
+}
