@@ -92,3 +92,8 @@ def test_a_child_that_closes_its_files_does_not_abort(server):
         for _ in range(30):
             client.space("default").count()
             subprocess.run(["true"], preexec_fn=close_files, check=True)
+
+
+def test_the_error_for_a_wrong_url_does_not_show_its_password():
+    with pytest.raises(ValueError, match=r"no user or password, got 'tuplet://\*\*@localhost'"):
+        tuplet.sync.connect("tuplet://:secret@localhost")
