@@ -29,8 +29,8 @@ export const suites = {
     folders: ['server/dist/test/documents'],
   },
   tools: {
-    about: 'the code behind commands, console, mirrors and benchmarks',
-    folders: ['tools/dist/src', 'server/dist/test/tools', 'bench/dist/src'],
+    about: 'the code behind commands, console and benchmarks',
+    folders: ['client/tools/dist/src', 'server/dist/test/tools', 'bench/dist/src'],
   },
   simulator: {
     about: 'the simulator and the checkers themselves',

@@ -27,7 +27,6 @@ export const loggedEventKinds = {
   failed: 9,
   dead: 10,
   ready: 11,
-  changed: 12,
 } as const;
 
 const kindOf = new Map<number, LoggedEventKind>(
@@ -147,17 +146,8 @@ function isFailure(kind: LoggedEventKind): boolean {
 /** Reused for every event. */
 const content = new RowContent();
 
-/**
- * Size of an event about the current state of a row, in bytes. `changed` has no fields, because a large
- * tuple can have a thousand steps.
- */
-export function eventBytes(
-  kind: LoggedEventKind,
-  tuples: TupleStore,
-  row: Row,
-  more: EventMore | undefined,
-): number {
-  if (kind === 'changed') return eventHeadBytes;
+/** Size of an event about the current state of a row, in bytes. */
+export function eventBytes(tuples: TupleStore, row: Row, more: EventMore | undefined): number {
   const { rows } = tuples;
   const size = rows.stubBytes(row) > 0 ? tuples.bytesOf(row).length : rows.size(row);
   return eventHeadBytes + size + (more === undefined ? 0 : more.bytes.length);
@@ -176,7 +166,7 @@ export function putEvent(
   rows.read(row, content);
   const { leaseEndMs } = content;
   const isSpilled = content.stubBytes > 0;
-  const fields = kind === 'changed' ? nothing : isSpilled ? tuples.bytesOf(row) : undefined;
+  const fields = isSpilled ? tuples.bytesOf(row) : undefined;
   const size = fields?.length ?? content.size;
   const happened = loggedEventKinds[kind] | (stateNumbers[content.state] << stateShift);
   view.setUint32(at, 1 | (happened << 8) | (content.slot << 16), true);
@@ -242,7 +232,7 @@ export function encodeEvent(
   row: Row,
   more: EventMore | undefined,
 ): Uint8Array {
-  const bytes = new Uint8Array(eventBytes(kind, tuples, row, more));
+  const bytes = new Uint8Array(eventBytes(tuples, row, more));
   putEvent({ bytes, view: viewOf(bytes), writeAt: 0 }, kind, head, tuples, row, more);
   return bytes;
 }

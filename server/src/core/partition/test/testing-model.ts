@@ -296,8 +296,7 @@ export class StateModel {
         return this.#forgetSession(command);
       case 'drop-space':
         return this.#dropSpace(command);
-      // At the level of this model, named readers and permits change no tuples.
-      case 'permits':
+      // At the level of this model, named readers change no tuples.
       case 'reader':
       // Nor do histories: see finished-jobs.test.ts.
       case 'keep-done':
@@ -412,7 +411,6 @@ export class StateModel {
     for (const version of older) {
       this.#releaseNewer(version);
       version.newer = id;
-      this.#event('changed', version.id);
     }
     return id;
   }
@@ -442,7 +440,6 @@ export class StateModel {
   #stop(tuple: ModelTuple, reason: string, cause: EndingCause = 'stopped'): void {
     if (tuple.stop !== undefined) return;
     tuple.stop = { cause, reason, isEnding: false };
-    this.#event('changed', tuple.id);
     if (tuple.state === 'delayed') this.#becomeReady(tuple);
   }
 
@@ -491,7 +488,6 @@ export class StateModel {
     else if (settlement.kind === 'extend') tuple.dueMs = this.timestampMs + settlement.timeoutMs;
     else if (settlement.kind === 'step') {
       tuple.steps = [...tuple.steps.filter(({ name }) => name !== settlement.name), settlement];
-      this.#event('changed', tuple.id);
     } else {
       this.#forgetTake(tuple);
       if (settlement.kind === 'fail') this.#fail(tuple, settlement);
@@ -717,7 +713,6 @@ export class StateModel {
     const tuple = this.tuples.get(command.tuple);
     const found = tuple?.space === command.space && !this.#over(tuple);
     if (found) tuple.leaseEndMs = this.#leaseEnd(command.leaseMs);
-    if (found) this.#event('changed', tuple.id);
     const leaseEndMs = found ? tuple.leaseEndMs : undefined;
     const result: Result = { kind: 'renewed', found, leaseEndMs };
     this.#remember(command.operation, result);
@@ -970,7 +965,6 @@ export class StateModel {
   #event(kind: SpaceEvent['kind'], id: TupleId, details: Partial<SpaceEvent> = {}): void {
     const tuple = this.tuples.get(id);
     if (tuple === undefined) throw new Error('an event is about a tuple');
-    const fields = kind === 'changed' && { bytes: new Uint8Array() };
     const hasDue = kind === 'written' && tuple.dueMs < Infinity;
     const dueMs = tuple.dueMs as TimestampMs;
     const due = { session: undefined, claimedAtMs: undefined, dueMs, reasons: [], steps: [] };
@@ -983,7 +977,7 @@ export class StateModel {
       timestampMs: this.timestampMs,
       space: tuple.space,
       slot: tuple.slot,
-      tuple: { ...this.stored(id), ...fields, job: hasDue ? due : undefined },
+      tuple: { ...this.stored(id), job: hasDue ? due : undefined },
       old: undefined,
       reason: undefined,
       ...details,

@@ -60,7 +60,7 @@ test('a restored space keeps the log index and the timestamp, but no sessions, r
 test('a copy keeps the id of its original in snapshots and backups [3.38]', (t) => {
   const d = new Driver();
   const times = { writtenAtMs: undefined, leaseEndMs: undefined, dueMs: undefined };
-  const counts = { deliveries: 0, failures: 0, crashes: 0, isDead: false, isQueued: false };
+  const counts = { deliveries: 0, failures: 0, crashes: 0, isDead: false };
   const job = { reasons: [], steps: [], failedAtMs: undefined, stop: undefined };
   const tuples = [{ ...tuple('a'), original: { id: 77, ...times, ...counts, ...job } }];
   const write = { kind: 'write', operation: undefined, absence: undefined, handOvers: [] } as const;
