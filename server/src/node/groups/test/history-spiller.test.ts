@@ -70,7 +70,7 @@ test('a follower gets only the blocks that it lacks, wherever it has the others 
     reads += 1;
     return record(address);
   };
-  t.is((await sent(leader, follower, follower.state.appliedIndex)).stateHash(), hash);
+  t.is(stateHashOf((await sent(leader, follower, follower.state.appliedIndex))), hash);
   t.is(reads, 2, 'the fourth block and its filter');
   await t.throwsAsync(sent(leader, await replicaOf(1, 1), follower.state.appliedIndex), {
     message: /leaves out finished jobs/,

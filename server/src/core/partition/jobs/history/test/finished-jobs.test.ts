@@ -40,7 +40,7 @@ function historyOf({ state }: Driver): SpaceHistory {
   return state.finished.spaces.get(home) as SpaceHistory;
 }
 
-function chunksOf(cut: ReturnType<PartitionState['beginSnapshot']>): Uint8Array[] {
+function chunksOf(cut: SnapshotCut): Uint8Array[] {
   const chunks: Uint8Array[] = [];
   for (let chunk = cut.next(100); chunk !== undefined; chunk = cut.next(100)) chunks.push(chunk);
   return chunks;
@@ -139,7 +139,7 @@ test('neither an older map nor a lower level removes a history, only its own com
   keep(driver, 0, 0, 4);
   t.is(historyOf(driver).count, 10);
   keep(driver, 0, 0, 6);
-  t.is(loadState(chunksOf(new SnapshotCut(driver.state))).stateHash(), stateHashOf(driver.state));
+  t.is(stateHashOf(loadState(chunksOf(new SnapshotCut(driver.state)))), stateHashOf(driver.state));
   t.is(driver.state.finished.spaces.size, 0);
 });
 
