@@ -200,7 +200,7 @@ function takenMatches(
   return [...jobs.values()].filter(isTaken).map(({ tuple }) => tuple);
 }
 
-/** `found`: the definitions in a partition. If a space has none there, its old rules may not be converted yet. */
+/** `found`: the definitions in a partition. */
 function definitionLines(
   { partitions, splits = [] }: ClusterMapState,
   spaces: readonly SpaceRecord[],

@@ -12,6 +12,7 @@ import { mapGroup } from '../../core/cluster/placements.ts';
 import { removeTuple } from '../../core/partition/jobs/job-life.ts';
 import { PartitionState } from '../../core/partition/partition-state.ts';
 import { SnapshotCut } from '../../core/partition/snapshot/snapshot.ts';
+import { checkFolderFormat } from '../../lifecycle/folder-format.ts';
 import {
   completeSplit,
   loadLastCopy,
@@ -218,6 +219,7 @@ async function inDataFolder<Result>(
       place === undefined ? 'the folder does not exist' : 'it is not a folder',
     );
   const disk = await HostDisk.open(folder);
+  await checkFolderFormat(disk);
   const release = await disk.lock();
   try {
     return await run(disk);

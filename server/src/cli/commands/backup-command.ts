@@ -50,7 +50,7 @@ const backUpCluster = withClient(
   async ({ client, signal, progress, format, show }, folder: string, given: BackupOptions) => {
     // Loaded here, so that the other commands start faster.
     const { writeBackup } = await import('../backup/write-backup.ts');
-    const { readCluster } = await import('../backup/read-cluster.ts');
+    const { checkClusterFormat, readCluster } = await import('../backup/read-cluster.ts');
     const options = {
       folder: resolve(folder),
       signal,
@@ -58,6 +58,7 @@ const backUpCluster = withClient(
       onGroup: groupNotifier(format),
     };
     const onLoss = lossHandler(given, 'the cluster', 'keep your earlier backups');
+    await checkClusterFormat(client, signal);
     const manifest = await writeBackup(
       (reader) => readCluster(client, { ...reader, onLoss }),
       options,
@@ -80,7 +81,7 @@ async function backUpFolder(data: string, folder: string, options: BackupOptions
       onGroup: groupNotifier(output),
     });
     print(output === 'json' ? JSON.stringify(manifest) : showContents(manifest));
-    const newestMs = Math.max(...manifest.groups.map(({ stampMs }) => stampMs));
+    const newestMs = Math.max(...manifest.groups.map(({ timestampMs }) => timestampMs));
     say(`
 The newest change on this node is from ${new Date(newestMs).toISOString()}.
 The backup can have changes that were never acknowledged. It lacks those after any damage in the log,

@@ -119,17 +119,13 @@ export function requestOf(call: RouterCall): Request {
       return {
         kind: 'write-if-absent',
         ...head(call.value),
-        tuple: {
-          ...tupleOf(
-            call.value.tuple,
-            call.value.lease,
-            call.value.delay,
-            '',
-            traceOf(call.value.trace, ''),
-          ),
-          // SDKs up to 0.10.0 create schedules with this call.
-          isSchedule: true,
-        },
+        tuple: tupleOf(
+          call.value.tuple,
+          call.value.lease,
+          call.value.delay,
+          '',
+          traceOf(call.value.trace, ''),
+        ),
         absent: required(call.value.absent, 'absent'),
       };
     case 'put': {
@@ -798,7 +794,7 @@ function traceOf(trace: contract.TraceContext | null, path: string): string | un
 /** The states that a call names, or `usual` if it names none (semantics 3.16). */
 export function statesOf(states: readonly contract.TupleState[], usual: States = visible): States {
   if (states.length === 0) return usual;
-  return [...new Set(states.flatMap((state) => stateOf.get(state) ?? ready))];
+  return [...new Set(states.map((state) => stateOf.get(state) ?? 'ready'))];
 }
 
 /** Whether a search leaves out tuples that have never failed. */
@@ -811,7 +807,6 @@ function hasFailedOnly(
   return failed;
 }
 
-const ready: States = ['ready'];
 const stateOf: ReadonlyMap<contract.TupleState, States[number]> = new Map([
   [TupleState.HANDED, 'handed'],
   [TupleState.CLAIMED, 'claimed'],
@@ -819,7 +814,7 @@ const stateOf: ReadonlyMap<contract.TupleState, States[number]> = new Map([
   [TupleState.DEAD, 'dead'],
 ]);
 
-const visible: States = [...ready, 'claimed'];
+const visible: States = ['ready', 'claimed'];
 const unfinished: States = [...visible, 'delayed', 'dead'];
 
 /** Returns an id, sequence number or revision. Throws RejectedError if it is missing. */

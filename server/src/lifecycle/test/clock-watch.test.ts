@@ -2,14 +2,13 @@ import test from 'ava';
 import { HandClock } from '../../../test/router/bench.ts';
 import type { NodeId, PartitionId, TimestampMs } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
-import { levels } from '../../schema/levels.ts';
 import { ClockWatch } from '../clock-watch.ts';
 
 const hourMs = 3_600_000;
 const followAfterMs = 5 * 60_000;
 
 /** Node 1 leads a partition. The clocks of the nodes are so many hours ahead of it. Undefined: down. */
-function leader(hours: readonly (number | undefined)[], level = levels.levelMax) {
+function leader(hours: readonly (number | undefined)[]) {
   const clock = new HandClock();
   clock.suspendedMs = (hours[0] ?? 0) * hourMs;
   let setMs = 0;
@@ -17,7 +16,7 @@ function leader(hours: readonly (number | undefined)[], level = levels.levelMax)
   const watch = new ClockWatch({
     clock,
     log: { tell: () => undefined },
-    cluster: { level, nodes: () => nodes } as unknown as ClusterMap,
+    cluster: { nodes: () => nodes } as unknown as ClusterMap,
     host: {
       clocks: (nowMs) => [{ partition: 1 as PartitionId, clockMs: (nowMs + setMs) as TimestampMs }],
       setClock: (_, byMs) => {
@@ -60,10 +59,4 @@ test('the wrong clock of a minority raises an alarm, and sets no partition [4.33
     t.is(after(3 * followAfterMs), 0);
     t.not(watch.mismatch, undefined);
   }
-});
-
-test('before the cluster is upgraded, the alarm names that as the fix', (t) => {
-  const { watch, after } = leader([2], 16);
-  t.is(after(2 * followAfterMs), 0);
-  t.regex(watch.mismatch ?? '', /tuplet cluster upgrade/);
 });

@@ -97,29 +97,21 @@ export class Fetcher {
     this.#host.release(this.#batch.clear());
   }
 
-  /** Call it from time to time, because the rules of the space can change. */
-  forgetRules(): void {
-    this.#target = undefined;
-  }
-
   #take(free: number): void {
     const { options, ports, nowMs } = this.#context;
     const { space, template, claim } = options;
-    if (this.#layout !== ports.spaces.partitions) this.forgetRules();
+    if (this.#layout !== ports.spaces.partitions) this.#target = undefined;
     this.#layout = ports.spaces.partitions;
     this.#target ??= this.#context.target();
     const count = this.#target?.partitions.length ?? ports.spaces.partitions;
-    const takesTurns = this.#target?.isFair || this.#target?.template.ranked !== undefined;
+    const takesTurns = this.#target?.template.ranked !== undefined;
     // The jobs that make room can be in any partition.
     const lackedRoom = this.#host.lacksRoom();
     const partition =
       count === 1 || lackedRoom ? undefined : this.#backlogs.next(count, takesTurns, nowMs);
     // Several takes would share the jobs of a batch, or multiply the offers.
     const isExclusive = claim.batch !== undefined || (count > 1 && partition === undefined);
-    const openShare = isExclusive ? free : this.#shareOf(free);
-    // Otherwise the tenants of a few partitions would fill all slots.
-    const fairShare = this.#target?.isFair ? Math.ceil(options.concurrency / count) : Infinity;
-    const share = Math.min(openShare, fairShare);
+    const share = isExclusive ? free : this.#shareOf(free);
     const max =
       claim.batch === undefined ? Math.min(share, manyMax) : this.#batchSize - this.#batch.size;
     const waitMs = partition === undefined ? this.#batch.leftMs : 0;

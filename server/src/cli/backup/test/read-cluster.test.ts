@@ -21,18 +21,17 @@ import { PartitionState } from '../../../core/partition/partition-state.ts';
 import { SnapshotCut } from '../../../core/partition/snapshot/snapshot.ts';
 import { away, Driver, home, op } from '../../../core/partition/test/testing-driver.ts';
 import type { ClaimKey, NewTuple } from '../../../schema/gen/log.ts';
-import { type SpaceRecord, writeClusterMapState } from '../../../schema/gen/map.ts';
+import { writeClusterMapState } from '../../../schema/gen/map.ts';
 import { levels } from '../../../schema/levels.ts';
 import { exportCluster } from '../export-file.ts';
 import { openBackup } from '../open-backup.ts';
-import { readCluster, undelivered } from '../read-cluster.ts';
+import { checkClusterFormat, readCluster, undelivered } from '../read-cluster.ts';
 import { writeBackup } from '../write-backup.ts';
 
 const partition = 1;
 const tuples = 40;
 
-/** `rules`: those that an older version has given its space. */
-function mapState(partitions: number, rules: SpaceRecord['rules']): Uint8Array {
+function mapState(partitions: number): Uint8Array {
   const map = new ClusterMap();
   const initialMember = {
     id: 1 as NodeId,
@@ -50,8 +49,7 @@ function mapState(partitions: number, rules: SpaceRecord['rules']): Uint8Array {
     initialMembers: [initialMember],
   } as const;
   map.apply(1 as LogIndex, { level: levels.levelMax, timestampMs: 5 as TimestampMs, command });
-  const spaces = map.state().spaces.map((space) => ({ ...space, rules }));
-  return encodeMessage(writeClusterMapState, { ...map.state(), spaces });
+  return encodeMessage(writeClusterMapState, map.state());
 }
 
 function partitionState(): Uint8Array {
@@ -96,9 +94,8 @@ function clientOf(
   failures: number,
   retryable = true,
   partitions = [partitionState()],
-  rules: SpaceRecord['rules'] = [],
 ): { client: Client; readings: () => number } {
-  const states = [mapState(partitions.length, rules), ...partitions];
+  const states = [mapState(partitions.length), ...partitions];
   let readings = 0;
   async function* readGroup(group: number): AsyncGenerator<Uint8Array> {
     const state = states[group] ?? new Uint8Array(0);
@@ -151,17 +148,9 @@ test('a partition whose leader is lost is read again and counted once', async (t
   t.deepEqual(ends, [1, 0]);
 });
 
-test('an export has the definitions of rules that are not converted yet, before their tuples', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'tuplet-read-'));
-  t.teardown(() => rmSync(folder, { recursive: true, force: true }));
-  const file = join(folder, 'all.ndjson');
-  const rules = [{ tag: 'tuple', spread: 8, fields: [1], ordered: true }];
-  const { client } = clientOf(0, true, undefined, rules);
-  await exportCluster(client, { file, space: undefined, signal, onGroup });
-  t.is(
-    readFileSync(file, 'utf8').split('\n')[1],
-    '{"space":"default","definition":{"tags":["tuple"],"key":1,"ordered":true}}',
-  );
+test('a cluster of another format is rejected', async (t) => {
+  const client = { admin: { describeCluster: async () => ({ dataFormat: 99 }) } };
+  await t.throwsAsync(checkClusterFormat(client as never, signal), { message: /has format 99/ });
 });
 
 test('an export and a backup contain each tuple once, even if a leader was lost meanwhile', async (t) => {

@@ -3,6 +3,7 @@ import test from 'ava';
 import type { LogIndex, TupleId } from '../../../base/ids.ts';
 import type { Change } from '../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
+import { describeRejection } from '../../../schema/rejections.ts';
 import { incremented } from '../../partition/grid/increment.ts';
 import {
   any,

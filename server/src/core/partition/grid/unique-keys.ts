@@ -9,7 +9,6 @@ import {
   writePathKey,
 } from '@tuplet/proto';
 import type { Definition } from '../../../schema/gen/log.ts';
-import { featureLevels } from '../../../schema/levels.ts';
 import { isLeftToUndo } from '../jobs/job-life.ts';
 import type { JobParts } from '../jobs/job-parts.ts';
 import { noRow, type Row } from '../store/rows.ts';

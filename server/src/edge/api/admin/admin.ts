@@ -7,25 +7,16 @@ import {
   encodeValue,
   limits,
   noFailureLimit,
-  tagsOfRule,
   timestampOfMs,
 } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import { mergeQuotas } from '../../../core/cluster/merge-quotas.ts';
 import { failuresMaxOf, withHistoryOf } from '../../../core/cluster/space-checks.ts';
 import type { MapPort } from '../../../node/groups/map-port.ts';
 import { type Failure, invalid, isFailure, noSpace } from '../../../node/router/failure.ts';
 import type { Answer } from '../../../node/router/request.ts';
 import type { Router } from '../../../node/router/router.ts';
 import type { SpaceDirectory } from '../../../node/router/routing.ts';
-import type {
-  SetQuotasCommand,
-  SpaceQuotas,
-  SpaceRecord,
-  SpaceSettings,
-  Split,
-} from '../../../schema/gen/map.ts';
-import { featureLevels } from '../../../schema/levels.ts';
+import type { SpaceQuotas, SpaceRecord, SpaceSettings, Split } from '../../../schema/gen/map.ts';
 import type { AccessMap } from '../../access/access-control.ts';
 import type { Caller } from '../../access/caller.ts';
 import { callerOf, clientText } from '../authenticate.ts';
@@ -36,7 +27,7 @@ import { failureOf, grpcErrorOf, isRejection } from '../status.ts';
 import { accessMethods } from './access-admin.ts';
 import { type StreamName, type StreamPorts, streamMethods } from './admin-streams.ts';
 import { type ClusterPorts, clusterMethods } from './cluster-admin.ts';
-import { catchUp, changeMap, problemFailure } from './map-failure.ts';
+import { changeMap } from './map-failure.ts';
 
 interface PartitionState {
   readonly partition: number;
@@ -177,13 +168,11 @@ const spaceMethods: AdminMethods<
     return { space: descriptionOf(space), mapEpoch: epoch };
   },
   setSpaceQuotas: async ({ name, quotas, kept }, ports, { changed }) => {
-    // The old take limits and fair rules stay, because partitions may still have to convert them.
-    const none = { tuplesMax: false, bytesMax: false, writeRateMax: false, readerBytesMax: false };
     const change = {
       quotas: quotasOf(quotas, 'quotas'),
-      kept: { ...(kept ?? none), takeLimits: true, fair: true },
+      kept: kept ?? undefined,
     };
-    await changeMap(ports, await atLevel({ kind: 'set-quotas', name, ...change }, ports), 'done');
+    await changeMap(ports, { kind: 'set-quotas', name, ...change }, 'done');
     changed(`set the quotas of space ${name}`);
     // The caller may read the quotas through this node right away.
     await new Promise(ports.spaces.checkMap);
@@ -249,29 +238,10 @@ const nodeMethods: AdminMethods<'describeNode' | 'explainTake'> = {
     );
     if (isFailure(answer)) throw new RejectedError(answer);
     const found = answer.kind === 'counted' ? (answer.searches ?? []) : [];
-    const searches = found
-      .map(({ index, indexName, ...search }) => ({
-        ...search,
-        index: indexName ?? index.join(', '),
-      }))
-      .sort((one, other) => one.partition - other.partition);
+    const searches = found.toSorted((one, other) => one.partition - other.partition);
     return { searches };
   },
 };
-
-/**
- * At level 16, the map cannot merge a change of quotas, so this node does it. As in older
- * versions, one of two simultaneous changes can then be lost.
- */
-async function atLevel(command: SetQuotasCommand, ports: AdminPorts): Promise<SetQuotasCommand> {
-  const { map, spaces, cluster } = ports;
-  if (cluster.map.level >= featureLevels.keptQuotas) return command;
-  await catchUp(spaces);
-  if (cluster.map.level >= featureLevels.keptQuotas) return command;
-  const quotas = mergeQuotas(map.space(command.name)?.settings.quotas, command);
-  if (quotas !== undefined && 'reason' in quotas) throw new RejectedError(problemFailure(quotas));
-  return { ...command, quotas, kept: undefined };
-}
 
 /** The map recognizes a repeated request by its id. */
 function identityOf(requestId: Uint8Array): { readonly requestId?: string } {
@@ -294,7 +264,6 @@ function settingsOf(settings: contract.SpaceSettings | null): SpaceSettings {
       'cannot be combined with `like`, or with `together` for all tags',
     );
   return {
-    rules: [],
     ...(groups.length > 0 && { tagGroups: groups }),
     like: like === '' ? undefined : like,
     tupleBytesMax: tupleBytesMax === 0 ? limits.tupleBytesDefault : tupleBytesMax,
@@ -318,14 +287,14 @@ function quotasOf(quotas: contract.SpaceQuotas | null, field: string): SpaceQuot
 }
 
 function descriptionOf(record: SpaceRecord): contract.SpaceDescriptionInit {
-  const { name, id, settings, routingName, rules, createdAtMs } = record;
+  const { name, id, settings, routingName, createdAtMs } = record;
   return {
     name,
     id,
     settings: {
-      tagGroups: rules
-        .filter(({ moreTags = [] }) => moreTags.length > 0 && !settings.together)
-        .map((rule) => ({ tags: tagsOfRule(rule).map((tag) => encodeValue(tag)) })),
+      tagGroups: settings.tagGroups?.map(({ tags }) => ({
+        tags: tags.map((tag) => encodeValue(tag)),
+      })),
       like: settings.like ?? '',
       tupleBytesMax: settings.tupleBytesMax,
       errorsMax: failuresMaxOf(settings) || noFailureLimit,
@@ -333,7 +302,6 @@ function descriptionOf(record: SpaceRecord): contract.SpaceDescriptionInit {
       together: settings.together,
     },
     routingName,
-    rules: rules.map(ruleOf),
     createdAt: timestampOfMs(createdAtMs),
   };
 }
@@ -347,12 +315,4 @@ function quotasMessage({
     ...sizes,
     ...(keepDoneMs !== undefined && { keepDone: durationOfMs(keepDoneMs), doneBytesMax }),
   };
-}
-
-function ruleOf({
-  tag,
-  moreTags = [],
-  ...rule
-}: SpaceRecord['rules'][number]): contract.RoutingRuleInit {
-  return { ...rule, tag: encodeValue(tag), moreTags: moreTags.map((each) => encodeValue(each)) };
 }

@@ -2,6 +2,7 @@ import test from 'ava';
 import { addressOf } from '../../../../base/file-address.ts';
 import type { PartitionId, SessionId } from '../../../../base/ids.ts';
 import type { ClaimKey, ClaimOptions, Settlement } from '../../../../schema/gen/log.ts';
+import { describeRejection } from '../../../../schema/rejections.ts';
 import {
   any,
   applyDirectly,
@@ -57,7 +58,9 @@ function settle(
   group.receive(1, mutate(group, undefined, { kind: 'settle', space: testSpace, claims }));
   group.settle();
   const result = group.take('result')[0]?.result;
-  return result?.kind === 'unchanged' ? `${result.rejection && describeRejection(result.rejection).reason}` : `${result?.kind}`;
+  return result?.kind === 'unchanged'
+    ? `${result.rejection && describeRejection(result.rejection).reason}`
+    : `${result?.kind}`;
 }
 
 test('one request cannot end claims whose tuples are too large together [5.12]', (t) => {

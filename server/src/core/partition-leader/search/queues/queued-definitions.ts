@@ -6,11 +6,11 @@ import {
   initialPartitionOf,
   KeyedTags,
   parseFieldPath,
-  Routing,
 } from '@tuplet/proto';
 import type { Slot, SpaceId } from '../../../../base/ids.ts';
 import type { Definition } from '../../../../schema/gen/log.ts';
 import type { SpaceRecord } from '../../../../schema/gen/map.ts';
+import { routingOf } from '../../../cluster/space-checks.ts';
 import { keyHasher, needsQueue, plainDefinition } from '../../../partition/grid/definition.ts';
 import type { Defined } from '../../../partition/grid/definitions.ts';
 import { RecentTakes } from '../../../partition/grid/recent-takes.ts';
@@ -23,9 +23,9 @@ const eventDefinition: Definition = {
   isOrdered: true,
 };
 
-/** The slot of all these tuples in a space. */
-export function eventSlot({ routingName, rules, settings }: SpaceRecord): Slot {
-  return new Routing(routingName, rules, settings.together).slotsOfTag(eventTag)[0] as Slot;
+/** The slot of the tuples that the events of named readers become. */
+export function eventSlot(space: SpaceRecord): Slot {
+  return routingOf(space).slotOfTag(eventTag) as Slot;
 }
 
 /** What the definitions of queues are derived from. */
