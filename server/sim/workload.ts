@@ -4,7 +4,7 @@
  */
 
 import { fieldPaths } from '@tuplet/proto';
-import { plainDefinition } from '../src/core/partition/definitions/definition.ts';
+import { plainDefinition } from '../src/core/partition/grid/definition.ts';
 import type { Definition } from '../src/schema/gen/log.ts';
 import type { SpaceSettings } from '../src/schema/gen/map.ts';
 import type { Prng } from '../test/prng.ts';
