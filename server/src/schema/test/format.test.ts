@@ -10,6 +10,7 @@ import { DiskWorld, entryOf, markOf } from '../../../sim/disk-world.ts';
 import { repositoryRoot } from '../../../test/repository.ts';
 import { dataFormat } from '../../base/format-error.ts';
 import type { TimestampMs } from '../../base/ids.ts';
+import { SnapshotCut } from '../../core/partition/snapshot/snapshot.ts';
 import { away, Driver, home, op } from '../../core/partition/test/testing-driver.ts';
 import { StepKind, Transition } from '../../core/raft/change.ts';
 import { encodeChange } from '../../core/raft/change-codec.ts';
@@ -73,7 +74,7 @@ function* partitionSamples(): Generator<Uint8Array> {
   driver.know(away);
   driver.hand(op(away, 1), driver.write('handed', { leaseMs: 1_000 }));
   driver.cancel(driver.write('cancelled'));
-  const cut = driver.state.beginSnapshot(driver.level);
+  const cut = new SnapshotCut(driver.statedriver.level);
   for (let chunk = cut.next(); chunk !== undefined; chunk = cut.next()) yield chunk.slice();
 }
 

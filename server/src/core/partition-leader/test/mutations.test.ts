@@ -667,7 +667,7 @@ test('§3: increment adds ints and floats by their rules, and rejects other kind
   t.is(sum(1, new Float(1)), 'FIELD_NOT_NUMERIC');
   t.is(sum('a', 1), 'FIELD_NOT_NUMERIC');
   t.is(sum(null, 1), 'FIELD_NOT_NUMERIC');
-  t.true('reason' in incremented(encodeTuple(['c']), 1, encodeValue(1)));
+  t.true('cause' in incremented(encodeTuple(['c']), 1, encodeValue(1)));
 });
 
 test('an overflowing increment is rejected', (t) => {

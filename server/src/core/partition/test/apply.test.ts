@@ -452,7 +452,7 @@ test('a tuple whose deadline equals the timestamp is invisible forever [4.25]', 
   t.false(d.state.tuples.rows.visible(d.state.tuples.rowOf(id), d.state.timestampMs));
   t.is(taken(d.hand(op(away, 1), id)), 'miss');
   t.like(d.do(replacing(id, revision, 'A', { leaseMs: 99 })), {
-    result: { kind: 'unchanged', rejection: { reason: 'REVISION_CHANGED' } },
+    result: { kind: 'unchanged', rejection: { cause: 'tuple-changed' } },
   });
   t.like(d.cancel(id), { result: { kind: 'cancelled', found: false } });
   const renewed = d.do({
@@ -561,17 +561,17 @@ test('a dropped space accepts no writes, even after a snapshot, but resent ones 
   }
 });
 
-test('a dropped space loses an ordered group in one batch, including its claims', (t) => {
+test('a dropped space loses its tuples in one batch, including its claims', (t) => {
   const d = new Driver();
   d.know(away);
-  const tuples = Array.from({ length: 500 }, () => ({ ...tuple('a'), group: 1 }));
+  const tuples = Array.from({ length: 500 }, () => tuple('a'));
   const write = { kind: 'write', operation: undefined, space: home, tuples } as const;
   d.do({ ...write, absence: undefined, handOvers: [] });
   const claim = { timeoutMs: undefined, failuresMax: 0, detached: false };
   const [id] = [d.state.tuples.idOf(d.state.tuples.oldestReady(home))];
   d.do({ kind: 'hand', operation: op(away, 1), tuples: [id], claim });
   d.do({ kind: 'drop-space', space: home });
-  t.like(d.state.tuples.counts(home), { ready: 0, queued: 0, claimed: 0 });
+  t.like(d.state.tuples.counts(home), { ready: 0, claimed: 0 });
   t.is(d.state.sessions.bytesOf(away), 0);
   d.end(away);
   t.deepEqual([...d.state.tuples.spaces()], []);

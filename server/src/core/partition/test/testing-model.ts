@@ -296,7 +296,7 @@ export class StateModel {
         return this.#forgetSession(command);
       case 'drop-space':
         return this.#dropSpace(command);
-      // At the level of this model, named readers change no tuples.
+      // In this model, named readers change no tuples.
       case 'reader':
       // Nor do histories: see finished-jobs.test.ts.
       case 'keep-done':

@@ -9,7 +9,6 @@ import {
   handed,
   mutate,
   newGroup,
-  newOldGroup,
   newTuple,
   operation,
   put,
@@ -165,51 +164,3 @@ for (const when of ['after', 'before'])
     group.settle();
     t.is(group.state.tuples.counts().claimed, 4);
   });
-
-for (const end of ['they are completed', 'their session ends', 'their space is dropped'])
-  test(`the next tuples of ordered groups count towards the size of an entry if ${end}`, (t) => {
-    const group = newOldGroup(limits);
-    const session = withSession(group);
-    for (const tuple of [newTuple('job', 1), job])
-      put(group, ...Array.from({ length: 10 }, (_, at) => ({ ...tuple, group: at + 1 })));
-    const more = { query: query(jobs, { max: 10, claim: { ...options, failuresMax: 1 } }) };
-    group.receive(1, take(group, operation(session, 1), jobs, more));
-    group.settle();
-    const keys = group
-      .take('result')
-      .flatMap(handed)
-      .map(({ id, revision }) => ({ tuple: id, revision }));
-    const ready: number[] = [];
-    group.onApplied = () => ready.push(group.state.tuples.counts().ready);
-    if (end === 'they are completed')
-      t.is(
-        settle(group, keys, { kind: 'complete', tuples: [], outboxMessages: [] }),
-        'REQUEST_TOO_LARGE',
-      );
-    else {
-      const drop = { kind: 'drop-space', space: testSpace } as const;
-      applyDirectly(group, end === 'their session ends' ? { kind: 'end', session } : drop);
-      t.is(ready[0], 3);
-    }
-  });
-
-test('large tuples get their turns in several entries, if a transaction completes their heads', (t) => {
-  const anchor = { tuple: 2 ** 44 + 1_000, revision: 2 } as ClaimKey;
-  const group = newOldGroup(limits);
-  const groups = Array.from({ length: 10 }, (_, at) => at + 1);
-  put(group, ...groups.map((its) => ({ ...newTuple('job', 1), group: its })));
-  const more = { query: query(jobs, { max: 10, claim: { ...options, anchor } }) };
-  group.receive(1, take(group, operation(withSession(group), 1), jobs, more));
-  group.settle();
-  const heads = group.take('result').flatMap(handed);
-  const claims = [anchor, ...heads.map(({ id, revision }) => ({ tuple: id, revision }))];
-  put(group, ...groups.map((its) => ({ ...job, group: its })));
-  const ready: number[] = [];
-  group.onApplied = () => ready.push(group.state.tuples.counts().ready);
-  const outboxMessages = [{ number: 1, space: testSpace, tuples: [], completed: { claims } }];
-  group.receiveLeader({ kind: 'deliver', from: 2 as PartitionId, outboxMessages });
-  group.settle();
-  group.pass(1);
-  group.settle();
-  t.deepEqual(ready, [4, 7, 10]);
-});

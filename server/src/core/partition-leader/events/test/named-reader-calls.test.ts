@@ -53,9 +53,8 @@ test('a limit that is changed back while its entry is in flight is not lost [12.
   t.is(group.state.readers.spaces.get(testSpace)?.bytesMax, 2 ** 30);
 });
 
-test('from level 17 on, the readers of a space with a quota get a share of its budget [12.6]', (t) => {
+test('the readers of a space with a quota get a share of its budget [12.6]', (t) => {
   const group = newGroup(1);
-  group.map.level = 16;
   group.map.partitions = 16;
   group.map.quotas = new Map([[testSpace, { ...noQuotas, bytesMax: 2e6 }]]);
   create(group, 'it');
@@ -65,8 +64,6 @@ test('from level 17 on, the readers of a space with a quota get a share of its b
     group.commit();
     return group.state.readers.spaces.get(testSpace)?.bytesMax;
   };
-  t.is(limit(), 32 * 2 ** 20);
-  group.map.level = 17;
   t.is(limit(), 2 ** 20);
 });
 

@@ -180,7 +180,7 @@ test('S1: for a session that an old version has opened, the home applies TOUCH b
   // Versions before 0.5.0 did not log the number of partitions.
   const command = { kind: 'open-session', leaseMs: 10_000, name: '', partitions: 0 } as const;
   const index = (home.state.appliedIndex + 1) as LogIndex;
-  home.state.apply(index, { level: 16, timestampMs: home.timestampMs, command });
+  home.state.apply(index, { level: 1, timestampMs: home.timestampMs, command });
   home.elect(2);
   const session = idIn(home.partition, home.state.sessionCounter) as SessionId;
   other.receive(1, write(other, operation(session, 1), newTuple('job', 1)));

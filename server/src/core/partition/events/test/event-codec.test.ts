@@ -53,7 +53,6 @@ test('events are encoded in memory and in snapshots as specified in snapshot.pro
     failures: 0x0b,
     leaseEndMs: 0x6162_6364_6566,
     dueMs: Number.POSITIVE_INFINITY,
-    group: 0,
   };
   const head = { revision: 0x7172_7374_7576, position: 0x2_4344, timestampMs: 0x5152_5354_5556 };
   const bytes = new Uint8Array([0xa1, 0xa2, 0xa3]);
@@ -88,7 +87,6 @@ const columnsOf = fc.record({
   deliveries: fc.nat({ max: 2 ** 21 - 1 }),
   failures: fc.nat({ max: 255 }),
   dueMs: fc.constant(Number.POSITIVE_INFINITY),
-  group: fc.constant(0),
   leaseEndMs: fc.oneof(wide, fc.constant(Number.POSITIVE_INFINITY)),
 });
 

@@ -95,17 +95,6 @@ test('the reader with the most bytes overflows, and an older map changes no limi
   t.is(d.state.readers.bytes, eventBytes);
 });
 
-test('a reader whose events have become tuples keeps snapshots at level 18 [12.4]', (t) => {
-  const d = new Driver();
-  create(d, 'it', 1);
-  d.write('a');
-  new SnapshotCut(d.state, 17).abort();
-  const tuples = [{ slot: 0 as Slot, bytes: Uint8Array.of(1), leaseMs: undefined }];
-  const written = { partition: d.state.partition, tuples };
-  change(d, { kind: 'advance', name: 'it', id: 1, through: 1, written });
-  t.throws(() => new SnapshotCut(d.state, 17), { name: 'LevelTooLow' });
-});
-
 test('snapshots and backups have the readers as they were at their start [12.4]', (t) => {
   const d = new Driver();
   create(d, 'slow', 1);
@@ -133,9 +122,7 @@ test('snapshots and backups have the readers as they were at their start [12.4]'
   again.state = restore(home);
   again.timestampMs = d.timestampMs;
   again.write('x');
-  // A client of the old cluster has handled "d".
-  change(again, { kind: 'advance', name: 'fast', id: 2, through: 4 });
-  t.deepEqual(eventsOf(again.state, 'fast'), [`${2 ** 32 + 4} x`]);
+  t.deepEqual(eventsOf(again.state, 'fast'), ['3 c', '4 x']);
   t.is(eventsOf(again.state, 'slow').length, 4);
 });
 

@@ -9,6 +9,6 @@ test('an increment copies the other fields without decoding them [3.11]', (t) =>
     Uint8Array.of(...list, ...encodeTuple([value]), ...list);
   t.deepEqual(incremented(around(1), 1, encodeValue(300)), { bytes: around(301) });
   t.like(incremented(encodeTuple([1, 'x'.repeat(100)]), 1, encodeValue(1)), {
-    reason: 'FIELD_NOT_NUMERIC',
+    cause: 'not-a-number',
   });
 });

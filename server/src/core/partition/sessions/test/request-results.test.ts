@@ -237,7 +237,7 @@ test('after a pause, each entry forgets some of the old results, not all at once
   const limits = { requestResultMs: 1_000, requestResultBytesMax: 1e6, requestResultYoungMs: 0 };
   const results = new RequestResults(limits);
   const result = { kind: 'cancelled', found: false } as const;
-  const entry = { level: 16, timestampMs: 5 as TimestampMs };
+  const entry = { level: 1, timestampMs: 5 as TimestampMs };
   for (let n = 0; n < 2_000; n += 1) results.add(request(n), entry, result);
   const later = 1_005 as TimestampMs;
   results.endEntry(later);
@@ -255,7 +255,7 @@ test('after a pause, the same applies to results that are no longer young [4.16]
   };
   const results = new RequestResults(limits);
   const result = { kind: 'cancelled', found: false } as const;
-  const entry = { level: 16, timestampMs: 5 as TimestampMs };
+  const entry = { level: 1, timestampMs: 5 as TimestampMs };
   for (let n = 0; n < 2_000; n += 1) results.add(request(n), entry, result);
   const { bytes } = results;
   t.true(bytes > 30_000 && bytes <= 80_000, `${bytes}`);

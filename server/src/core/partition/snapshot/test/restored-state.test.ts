@@ -73,12 +73,8 @@ test('a copy keeps the id of its original in snapshots and backups [3.38]', (t) 
   t.is(originalIn(loadState(chunksOf(d.state))), 77);
   t.is(originalIn(restored(chunksOf(d.state)).state), 77);
   d.cancel(d.state.tuples.idOf(d.state.tuples.oldest(home)));
-  const own = d.write('b');
+  d.write('b');
   t.is(originalIn(d.state), undefined, 'the row is reused');
-  d.do({ ...write, space: home, tuples });
-  d.level = 16;
-  d.cancel(own);
-  t.is(originalIn(loadState(chunksOf(d.state))), undefined);
 });
 
 test('a restored space skips the ids that the original cluster may have used since', (t) => {

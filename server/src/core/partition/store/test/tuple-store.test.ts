@@ -18,7 +18,6 @@ const fresh = {
   failures: 0,
   leaseEndMs: Number.POSITIVE_INFINITY,
   dueMs: Number.POSITIVE_INFINITY,
-  group: 0,
 } as const;
 
 /** A store of `count` tuples of different sizes. Each tuple contains its counter. */

@@ -11,7 +11,6 @@ import { assert } from '../../../../base/assert.ts';
 import { addressOf } from '../../../../base/file-address.ts';
 import type { Slot } from '../../../../base/ids.ts';
 import type { NewTuple } from '../../../../schema/gen/log.ts';
-import { levels } from '../../../../schema/levels.ts';
 import { Driver, home } from '../../test/testing-driver.ts';
 
 const any: MatcherSpec = { kind: 'any' };
@@ -32,13 +31,11 @@ function writeIfAbsent(
   alternatives: readonly (readonly MatcherSpec[])[],
   count: number,
   fields: readonly Value[],
-  level: number = levels.levelMax,
   onRead?: () => void,
 ): string {
   const template = compileTemplate(encodeTemplate(alternatives.map((matchers) => ({ matchers }))));
   assert(!isProblem(template), 'the template is valid');
   const d = new Driver();
-  d.level = level;
   const write = { kind: 'write', operation: undefined, space: home, handOvers: [] } as const;
   const tuple: NewTuple = { slot: 0 as Slot, bytes: encodeTuple(fields), leaseMs: undefined };
   d.do({ ...write, tuples: new Array<NewTuple>(count).fill(tuple), absence: undefined });
@@ -85,7 +82,7 @@ test('a write-if-absent reads tuples from files only if it must compare their la
   const prefix: MatcherSpec = { kind: 'prefix', prefix: 'y' };
   let reads = 0;
   const inFiles = (...matchers: MatcherSpec[]): string =>
-    writeIfAbsent([matchers], 14, file, levels.levelMax, () => {
+    writeIfAbsent([matchers], 14, file, () => {
       reads += 1;
     });
   t.is(inFiles(actual('b'), prefix), 'written');

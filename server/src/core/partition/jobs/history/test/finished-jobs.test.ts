@@ -2,7 +2,6 @@ import { encodeTuple } from '@tuplet/proto';
 import test from 'ava';
 import type { Slot, TimestampMs, TupleId } from '../../../../../base/ids.ts';
 import type { Settlement } from '../../../../../schema/gen/log.ts';
-import type { PartitionState } from '../../../partition-state.ts';
 import { SnapshotCut } from '../../../snapshot/snapshot.ts';
 import { stateHashOf } from '../../../snapshot/state-hash.ts';
 import { away, Driver, home, loadState, op } from '../../../test/testing-driver.ts';
@@ -79,13 +78,12 @@ test('jobs keep their age when the clock is set, also in a snapshot [13.3, 4.33]
   }
 });
 
-test('after the clock was set, a history can go back to level 16, and keeps its age [13.3]', (t) => {
+test('after the clock was set, a history keeps its age [13.3]', (t) => {
   const driver = new Driver();
   keep(driver, 8 * hourMs);
   finish(driver, 3);
   driver.do({ kind: 'set-clock', toMs: (driver.timestampMs + 100 * hourMs) as TimestampMs });
   driver.timestampMs += 100 * hourMs;
-  driver.level = 16;
   driver.do({ kind: 'expire', tuples: [] }, 8 * hourMs - 1);
   t.is(historyOf(driver).count, 3);
   t.notThrows(() => chunksOf(new SnapshotCut(driver.state)));
@@ -128,13 +126,12 @@ test('a snapshot has the history and the attempts of its beginning [13.6]', (t) 
   t.is(continued(other), later);
 });
 
-test('neither an older map nor a lower level removes a history, only its own command [13.1]', (t) => {
+test('an older map does not remove a history [13.1]', (t) => {
   const driver = new Driver(limits);
   keep(driver, hourMs);
   driver.know(away);
   const claim = { timeoutMs: undefined, failuresMax: 0, detached: false, worker: 'ann' };
   driver.do({ kind: 'hand', operation: op(away, 1), tuples: [write(driver)], claim });
-  driver.level = 16;
   finish(driver, 10);
   keep(driver, 0, 0, 4);
   t.is(historyOf(driver).count, 10);
@@ -143,7 +140,7 @@ test('neither an older map nor a lower level removes a history, only its own com
   t.is(driver.state.finished.spaces.size, 0);
 });
 
-test('the entry that removes a history leaves the attempts of jobs, until the level is lowered', (t) => {
+test('the entry that removes a history leaves the attempts of jobs', (t) => {
   const driver = new Driver();
   keep(driver, hourMs);
   driver.know(away);
@@ -153,9 +150,6 @@ test('the entry that removes a history leaves the attempts of jobs, until the le
   const attempts = () => driver.state.jobs.get(driver.state.tuples.rowOf(tuple))?.attempts.length;
   keep(driver, 0, 0, 6);
   t.is(attempts(), 1);
-  driver.level = 16;
-  driver.do({ kind: 'lead' });
-  t.is(attempts(), 0);
 });
 
 test('a job ends although its last step has a result that is not a value', (t) => {
