@@ -1,4 +1,4 @@
-/** Order, limits, fairness and priorities over a real node (semantics 7.7 to 7.15). */
+/** Order, limits, fairness and priorities over a real node (semantics 7.7 to 7.14). */
 import { t as m, type Space, TupletError, templateBytes } from '@tuplet/client';
 import { Outcome, TupleSpaceService } from '@tuplet/proto/contract';
 import test from 'ava';

@@ -37,9 +37,11 @@ import {
   sessionLeaseMsMax,
 } from '../../base/limits.ts';
 import { loggedEventKinds } from '../../core/partition/events/event-codec.ts';
-import { reasonsMax, replacedReason, timeMsMax } from '../../core/partition/jobs/job-life.ts';
+import { reasonsMax } from '../../core/partition/jobs/job-life.ts';
+import { jobReasons } from '../../core/partition/jobs/reasons.ts';
 import { roomBytes, stepsProblem } from '../../core/partition/jobs/steps.ts';
-import { failuresCounted } from '../../core/partition/tuples/rows.ts';
+import { failuresCounted } from '../../core/partition/store/rows.ts';
+import { timeMsMax } from '../../core/partition/tuples/write.ts';
 import { electionTicks } from '../../core/raft/options.ts';
 import type {
   ClaimRequest,
@@ -56,6 +58,7 @@ import { shortened } from '../../node/router/request.ts';
 import { textLengthMax } from '../../node/schedules/schedule.ts';
 import type { ClaimKey, JobChange, Original, Step } from '../../schema/gen/log.ts';
 import { namesTupleState } from '../../schema/gen/results.ts';
+import { describeRejection } from '../../schema/rejections.ts';
 import { definitionOf, fieldPathOf, orderOf, positionOf } from './definition-codec.ts';
 import {
   checkCount,
@@ -116,17 +119,13 @@ export function requestOf(call: RouterCall): Request {
       return {
         kind: 'write-if-absent',
         ...head(call.value),
-        tuple: {
-          ...tupleOf(
-            call.value.tuple,
-            call.value.lease,
-            call.value.delay,
-            '',
-            traceOf(call.value.trace, ''),
-          ),
-          // SDKs up to 0.10.0 create schedules with this call.
-          isSchedule: true,
-        },
+        tuple: tupleOf(
+          call.value.tuple,
+          call.value.lease,
+          call.value.delay,
+          '',
+          traceOf(call.value.trace, ''),
+        ),
         absent: required(call.value.absent, 'absent'),
       };
     case 'put': {
@@ -476,7 +475,7 @@ function copyOf(
   const due = job?.wait?.template ? null : (job?.due ?? null);
   const isHeld = state === TupleState.CLAIMED || state === TupleState.HANDED;
   // A copy is not claimed, so it would run beside the newer version.
-  const replaced = job?.replaced ? replacedReason : undefined;
+  const replaced = job?.replaced ? jobReasons.replaced : undefined;
   const original: Original = {
     id: stored.originalId || stored.tupleId,
     writtenAtMs: instantMs(writtenAt, `${field}.written_at`),
@@ -518,7 +517,8 @@ function copiedSteps(job: contract.Job, tupleBytes: number, field: string): read
     return { kind: 'step', name: stepNameOf(name, path), result: undefined, isOpen: true };
   });
   const steps = [...finished, ...begun];
-  const problem = stepsProblem(steps);
+  const rejection = stepsProblem(steps);
+  const problem = rejection && describeRejection(rejection);
   if (problem !== undefined) reject(problem.reason, `${field}.steps`, problem.message);
   if (steps.some(({ tuples }) => tuples) && roomBytes(tupleBytes, steps) < 0) {
     const message = `with the tuples of its steps, a job can have ${limits.tupleBytesMax} bytes`;
@@ -794,7 +794,7 @@ function traceOf(trace: contract.TraceContext | null, path: string): string | un
 /** The states that a call names, or `usual` if it names none (semantics 3.16). */
 export function statesOf(states: readonly contract.TupleState[], usual: States = visible): States {
   if (states.length === 0) return usual;
-  return [...new Set(states.flatMap((state) => stateOf.get(state) ?? ready))];
+  return [...new Set(states.map((state) => stateOf.get(state) ?? 'ready'))];
 }
 
 /** Whether a search leaves out tuples that have never failed. */
@@ -807,7 +807,6 @@ function hasFailedOnly(
   return failed;
 }
 
-const ready: States = ['ready'];
 const stateOf: ReadonlyMap<contract.TupleState, States[number]> = new Map([
   [TupleState.HANDED, 'handed'],
   [TupleState.CLAIMED, 'claimed'],
@@ -815,7 +814,7 @@ const stateOf: ReadonlyMap<contract.TupleState, States[number]> = new Map([
   [TupleState.DEAD, 'dead'],
 ]);
 
-const visible: States = [...ready, 'claimed'];
+const visible: States = ['ready', 'claimed'];
 const unfinished: States = [...visible, 'delayed', 'dead'];
 
 /** Returns an id, sequence number or revision. Throws RejectedError if it is missing. */

@@ -130,11 +130,6 @@ test('a space keeps its failure limit', (t) => {
   }
 });
 
-test('an export of 0.11.0 sets maxErrors with maxFailures', (t) => {
-  const line = parseLine('{"space":"locks","maxFailures":0}');
-  t.deepEqual(line, { kind: 'space', space: 'locks', settings: { maxErrors: 0 }, definitions: [] });
-});
-
 test('a space keeps what is together', (t) => {
   const settings = { like: undefined, tupleBytesMax: 9, together: true };
   const [line = ''] = spaceLines([{ id: 1, name: 'one', settings } as never]);
@@ -151,7 +146,6 @@ test('a space created like another one is restored that way, or with its groups 
   const created = {
     kind: 'space',
     settings: { together: [['job', new Float(1)]], tupleBytesMax: 9 },
-    definitions: [],
   };
   t.deepEqual(lines(one, two), [
     { ...created, space: 'one' },

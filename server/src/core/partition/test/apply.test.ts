@@ -10,6 +10,8 @@ import type {
 } from '../../../base/ids.ts';
 import type { Command } from '../../../schema/gen/log.ts';
 import { levels } from '../../../schema/levels.ts';
+import { described } from '../jobs/described.ts';
+import { SnapshotCut } from '../snapshot/snapshot.ts';
 import {
   away,
   Driver,
@@ -450,7 +452,7 @@ test('a tuple whose deadline equals the timestamp is invisible forever [4.25]', 
   t.false(d.state.tuples.rows.visible(d.state.tuples.rowOf(id), d.state.timestampMs));
   t.is(taken(d.hand(op(away, 1), id)), 'miss');
   t.like(d.do(replacing(id, revision, 'A', { leaseMs: 99 })), {
-    result: { kind: 'unchanged', rejection: { reason: 'REVISION_CHANGED' } },
+    result: { kind: 'unchanged', rejection: { cause: 'tuple-changed' } },
   });
   t.like(d.cancel(id), { result: { kind: 'cancelled', found: false } });
   const renewed = d.do({
@@ -540,7 +542,7 @@ test('a dropped space accepts no writes, even after a snapshot, but resent ones 
   t.is(d.do(write(1)).kind, 'result');
   // The space is empty and stays empty.
   for (let i = 0; i < 2; i += 1) d.do({ kind: 'drop-space', space: home });
-  const cut = d.state.beginSnapshot();
+  const cut = new SnapshotCut(d.state);
   const chunks = [cut.next(1e9) as Uint8Array];
   cut.abort();
   const loaded = loadState(chunks);
@@ -559,17 +561,17 @@ test('a dropped space accepts no writes, even after a snapshot, but resent ones 
   }
 });
 
-test('a dropped space loses an ordered group in one batch, including its claims', (t) => {
+test('a dropped space loses its tuples in one batch, including its claims', (t) => {
   const d = new Driver();
   d.know(away);
-  const tuples = Array.from({ length: 500 }, () => ({ ...tuple('a'), group: 1 }));
+  const tuples = Array.from({ length: 500 }, () => tuple('a'));
   const write = { kind: 'write', operation: undefined, space: home, tuples } as const;
   d.do({ ...write, absence: undefined, handOvers: [] });
   const claim = { timeoutMs: undefined, failuresMax: 0, detached: false };
   const [id] = [d.state.tuples.idOf(d.state.tuples.oldestReady(home))];
   d.do({ kind: 'hand', operation: op(away, 1), tuples: [id], claim });
   d.do({ kind: 'drop-space', space: home });
-  t.like(d.state.tuples.counts(home), { ready: 0, queued: 0, claimed: 0 });
+  t.like(d.state.tuples.counts(home), { ready: 0, claimed: 0 });
   t.is(d.state.sessions.bytesOf(away), 0);
   d.end(away);
   t.deepEqual([...d.state.tuples.spaces()], []);
@@ -627,11 +629,11 @@ test('a job has the time of its last failure, also after a snapshot [5.11]', (t)
     d.do({ kind: 'hand', operation: op(away, sequence), tuples: [id], claim });
     d.do({ kind: 'expire', tuples: [id] }, 10);
   };
-  const failedAtMs = (state = d.state) => state.described(state.tuples.rowOf(id)).job?.failedAtMs;
+  const failedAtMs = (state = d.state) => described(state, state.tuples.rowOf(id)).job?.failedAtMs;
   for (const sequence of [1, 2]) crash(sequence);
   t.is(failedAtMs(), d.state.timestampMs);
   t.is(
-    failedAtMs(loadState([d.state.beginSnapshot().next(1e9) as Uint8Array])),
+    failedAtMs(loadState([new SnapshotCut(d.state).next(1e9) as Uint8Array])),
     d.state.timestampMs,
   );
 });

@@ -3,8 +3,9 @@ import fc from 'fast-check';
 import type { LogIndex, PartitionId, Slot, SpaceId, TimestampMs } from '../../../../base/ids.ts';
 import type { TupleState } from '../../../../schema/gen/results.ts';
 import { Family } from '../../splits/family.ts';
-import type { TupleColumns } from '../../tuples/rows.ts';
-import { TupleStore } from '../../tuples/tuple-store.ts';
+import type { TupleColumns } from '../../store/rows.ts';
+import { TupleStore } from '../../store/tuple-store.ts';
+import type { LoggedEventKind } from '../event-codec.ts';
 import {
   decodeEvent,
   dueAt,
@@ -16,7 +17,6 @@ import {
   putEvent,
   reasonFor,
 } from '../event-codec.ts';
-import type { LoggedEventKind } from '../event-log.ts';
 
 const partition = 3 as PartitionId;
 const before = 5;
@@ -53,7 +53,6 @@ test('events are encoded in memory and in snapshots as specified in snapshot.pro
     failures: 0x0b,
     leaseEndMs: 0x6162_6364_6566,
     dueMs: Number.POSITIVE_INFINITY,
-    group: 0,
   };
   const head = { revision: 0x7172_7374_7576, position: 0x2_4344, timestampMs: 0x5152_5354_5556 };
   const bytes = new Uint8Array([0xa1, 0xa2, 0xa3]);
@@ -88,7 +87,6 @@ const columnsOf = fc.record({
   deliveries: fc.nat({ max: 2 ** 21 - 1 }),
   failures: fc.nat({ max: 255 }),
   dueMs: fc.constant(Number.POSITIVE_INFINITY),
-  group: fc.constant(0),
   leaseEndMs: fc.oneof(wide, fc.constant(Number.POSITIVE_INFINITY)),
 });
 
