@@ -29,8 +29,8 @@ export const shopMutants: readonly Mutant[] = [
   one(
     'a job that a worker has only ended has the event of a completion',
     life,
-    'if (state.level < featureLevels.jobLife)',
-    'if (true)',
+    "state.eventLog.add('cancelled', state, row, endedAs(outcome));",
+    "state.eventLog.add('completed', state, row);",
   ),
   one('a write removes a job during its claim', life, 'if (rows.isHeld(row))', 'if (false)'),
   one(

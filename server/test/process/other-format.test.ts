@@ -40,6 +40,7 @@ for (const [file, command] of [
   ['log/identity', `${serve} --data old --check`],
   ['log/identity', 'backup new --from-folder old'],
   ['node.json', `${serve} --data old --processes 2`],
+  ['node-1/node.json', 'cluster up --data old'],
   ['manifest.json', `${serve} --data new --restore old`],
 ] as const)
   test.serial(`tuplet ${command} rejects a ${file} of another format`, async (t) => {
@@ -53,6 +54,6 @@ for (const [file, command] of [
     const { code, said } = await runCommand(command.split(' '), { cwd });
     t.not(code, 0);
     const formats = `format ${format}, this version reads format ${dataFormat}`;
-    t.regex(said.join(), new RegExp(`/old: .*${formats}.*tuplet export .*tuplet import `));
+    t.regex(said.join(), new RegExp(`/old[:/].*${formats}.*tuplet export .*tuplet import `));
     t.deepEqual(describeFiles(folder), before);
   });

@@ -1,4 +1,5 @@
 /** `tuplet cluster up`: starts a whole cluster on this machine with one command. */
+
 import { mkdirSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { connect, TupletError } from '@tuplet/client';
@@ -10,6 +11,7 @@ import { pause } from '@tuplet/tools/pause';
 import { Subprocess } from '@tuplet/tools/supervision';
 import { print, say } from '@tuplet/tools/terminal';
 import type { Command } from 'commander';
+import { checkFormat } from '../../base/format-error.ts';
 import { checkAddresses } from '../../node/system/check-addresses.ts';
 import { memoryBytesDefault } from '../../node/system/memory-limit.ts';
 import { parseReplicas } from '../cluster-options.ts';
@@ -92,6 +94,9 @@ async function up(options: UpOptions): Promise<void> {
   const identities = Array.from({ length: nodesMax }, (_, at) =>
     identityIn(join(folder, `node-${at + 1}`)),
   );
+  // Otherwise nodes without a folder would create one before the others fail.
+  for (const [at, { format }] of identities.entries())
+    if (format !== undefined) checkFormat('data', format, join(folder, `node-${at + 1}`));
   // A node that lost its data and joined again stores no list of initial members.
   const initialMembers = identities.flatMap((each) => each.initialMembers?.length ?? [])[0];
   const nodes = options.nodes ?? initialMembers ?? nodesDefault;

@@ -31,7 +31,7 @@ export function hasNode(folder: string): boolean {
 }
 
 /** The contents of `node.json`. Empty if it is missing or damaged: its own node reports that. */
-export function identityIn(folder: string): Partial<NodeIdentity> {
+export function identityIn(folder: string): Partial<NodeIdentity & { readonly format: number }> {
   try {
     return JSON.parse(readFileSync(join(folder, 'node.json'), 'utf8')) ?? {};
   } catch {

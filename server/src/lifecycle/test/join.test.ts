@@ -1,6 +1,6 @@
-import { dataFormat } from '../../base/format-error.ts';
 import test, { type ExecutionContext } from 'ava';
 import { Prng } from '../../../test/prng.ts';
+import { dataFormat } from '../../base/format-error.ts';
 import type { NodeId } from '../../base/ids.ts';
 import { standingClock } from '../../node/groups/test/testing-groups.ts';
 import type { JoinOutcome } from '../../node/peer-connections/join-request.ts';

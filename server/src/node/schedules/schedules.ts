@@ -157,7 +157,7 @@ export class Schedules {
     });
     if (found.kind !== 'found') return false;
     found.delivery?.delivered();
-    // Older servers have stored larger schedules. They fail, whatever the time is.
+    // A client can make a stored schedule too large. It then fails, whatever the time is.
     const large = found.tuples.filter(({ bytes }) => bytes.length > scheduleBytesMax);
     await Promise.all(large.map((schedule) => this.#run(space, schedule, 0)));
     const due = found.tuples.filter((schedule) => !large.includes(schedule));

@@ -269,8 +269,8 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
     operation,
     rejection: fc.option(
       fc.record({
-cause: fc.constantFrom('other-slot', 'not-a-number'),
-values: fc.array(fc.string()),
+        cause: fc.constantFrom('other-slot', 'not-a-number'),
+        values: fc.array(fc.string()),
       }),
       { nil: undefined },
     ),
