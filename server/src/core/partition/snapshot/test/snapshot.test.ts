@@ -4,6 +4,7 @@ import { runInNewContext } from 'node:vm';
 import { loadSync, type MessageTypeDefinition } from '@grpc/proto-loader';
 import { DecodeError, Reader } from '@tuplet/proto';
 import test from 'ava';
+import { nextLevel, supportLevelsUpTo } from '../../../../../test/supported-levels.ts';
 import type { PartitionId, SessionId, TupleId } from '../../../../base/ids.ts';
 import { levels } from '../../../../schema/levels.ts';
 import { decodeEvent } from '../../events/event-codec.ts';
@@ -21,6 +22,9 @@ import {
 } from '../../test/testing-driver.ts';
 import { SnapshotCut } from '../snapshot.ts';
 import { stateHashOf } from '../state-hash.ts';
+
+// Some tests need two levels.
+supportLevelsUpTo(nextLevel);
 
 const includeDirs = [fileURLToPath(new URL('../../../../../../proto/', import.meta.url))];
 const loaded = loadSync('tuplet/internal/v1/snapshot.proto', {
