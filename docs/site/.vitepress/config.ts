@@ -80,7 +80,6 @@ const groups: Record<string, (string | [title: string, path: string])[]> = {
     'docs/development/numbers.md',
     'docs/development/conformance.md',
     'docs/development/mutants.md',
-    'docs/development/split-model.md',
     ['Design of the SDK', 'client/DESIGN.md'],
     ['Decisions', 'docs/decisions/README.md'],
     'docs/glossary.md',

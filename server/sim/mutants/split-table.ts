@@ -1,4 +1,4 @@
-/** Deliberate bugs in splits, in the order of docs/development/split-model.md. See table.ts. */
+/** Deliberate bugs in splits, in the order of their rules in the protocol. See table.ts. */
 import { leader, life, partition } from './shop-table.ts';
 import type { Mutant } from './table.ts';
 

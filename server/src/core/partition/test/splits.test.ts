@@ -1,4 +1,4 @@
-/** The mechanisms of a split whose races the simulator seldom reaches (docs/development/split-model.md). */
+/** The mechanisms of a split whose races the simulator seldom reaches. */
 import test from 'ava';
 import { present } from '../../../base/assert.ts';
 import type { LogIndex, PartitionId, Slot, TupleId } from '../../../base/ids.ts';
