@@ -3,7 +3,7 @@
  *
  *     ```ts run            compiled strictly, and run by node
  *     ```sh run            run by bash in the repository's root, with its binaries on the PATH
- *     ```sh run openssl    the same, if OpenSSL is installed
+ *     ```sh run openssl    the same, in a temporary folder
  *     ```text output       the whole output of the previous block
  *
  * Blocks use `tuplet://localhost:7447`, like a reader. The test replaces it with the address of its

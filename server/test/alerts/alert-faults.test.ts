@@ -174,7 +174,6 @@ test.serial('alerts fire for workers, tuples and clients that cause trouble', as
 
 test.serial('alerts fire for a wrong clock, too little CPU and repeated restarts', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const day = (days: number): string => {
     const date = new Date(Date.now() + days * 86_400_000);
     return `${date.toISOString().replaceAll(/\D/g, '').slice(0, 14)}Z`;

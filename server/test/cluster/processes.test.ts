@@ -223,7 +223,6 @@ test('a server runs without a new process that the cluster rejects, and leaves n
 
 test('a server with two processes grows to three such machines with TLS and a token, and can lose one', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const folder = folderFor(t);
   const token = join(folder, 'token');
   writeFileSync(token, 'a'.repeat(64), { mode: 0o600 });

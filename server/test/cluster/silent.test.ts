@@ -7,7 +7,6 @@ import { SilentConnections } from './silent.ts';
 
 test('a restarted node rejoins while 600 silent connections occupy its peer port', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const { certificate, key } = by.sign('node');
   let heard = new Heard();
   let said = '';

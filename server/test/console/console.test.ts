@@ -568,7 +568,6 @@ test.serial('`tuplet console` prints the address, and runs until it is interrupt
 
 test.serial('users log in, and have the rights of their token', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const { certificate, key } = by.sign('page', { names: 'DNS:localhost' });
   const env = { ...process.env, TUPLET_SERVER: scene.server, TUPLET_TOKEN: adminToken };
   const args = ['--listen', '0.0.0.0:0', '--tls-cert', certificate, '--tls-key', key];

@@ -2,7 +2,6 @@ import { connect } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { blocksToRun, codeBlocks, pagesWithCode, runBlock } from '../code-blocks.ts';
 import { startRealTimeNode } from '../example.ts';
-import { hasOpenssl } from '../transport/authority.ts';
 
 async function startServer(t: ExecutionContext): Promise<string> {
   const node = await startRealTimeNode();
@@ -15,11 +14,7 @@ for (const page of pagesWithCode()) {
   if (blocks.length === 0) continue;
   test(`the code of ${page} runs as printed`, async (t) => {
     const server = await startServer(t);
-    for (const block of blocks) {
-      if (block.tags.includes('openssl') && !hasOpenssl)
-        t.log(`${page}:${block.line} was not run: there is no openssl here`);
-      else await runBlock(block, server);
-    }
+    for (const block of blocks) await runBlock(block, server);
     t.pass();
   });
 }

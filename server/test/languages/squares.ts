@@ -92,7 +92,6 @@ export async function checkRestarts(
   commandFor: (url: string, jobs: string) => readonly string[],
 ): Promise<void> {
   const authority = Authority.for(t);
-  if (authority === undefined) return;
   const { certificate, key } = authority.sign('server');
   const tokenFile = join(authority.folder, 'token');
   writeFileSync(tokenFile, 'the-token-of-the-administrator\n');

@@ -52,7 +52,6 @@ async function observe(
 
 test('roles, users and tokens can be created and deleted, on every node and without a trace in the log', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const adminToken = 'the-token-of-the-administrator';
   const file = join(by.folder, 'admin-token');
   writeFileSync(file, adminToken);

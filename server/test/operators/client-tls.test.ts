@@ -53,7 +53,6 @@ async function server(
 
 test('each node of a cluster accepts calls over TLS, directly from its clients', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const servers = await ServerCluster.start(3, { arguments: serverFlags(by) });
   t.teardown(() => servers.dispose());
   const [node] = servers.nodes;
@@ -74,7 +73,6 @@ test('each node of a cluster accepts calls over TLS, directly from its clients',
 test('a server that requires client certificates explains what is wrong with an invalid one', async (t) => {
   const by = Authority.for(t);
   const other = Authority.for(t);
-  if (by === undefined || other === undefined) return;
   const { address } = await server(t, serverFlags(by, '--client-tls-ca', by.file));
   const url = `tuplets://${address}`;
   const ca = { file: by.file };
@@ -107,7 +105,6 @@ test('a server that requires client certificates explains what is wrong with an 
 test('a server with optional client certificates accepts clients without one, but no invalid ones', async (t) => {
   const by = Authority.for(t);
   const other = Authority.for(t);
-  if (by === undefined || other === undefined) return;
   const flags = serverFlags(by, '--client-tls-ca', by.file, '--client-auth', 'optional');
   const { address } = await server(t, flags);
   const url = `tuplets://${address}`;
@@ -117,7 +114,6 @@ test('a server with optional client certificates accepts clients without one, bu
 
 test('no call fails while the certificates of server and clients are replaced', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const log = new Heard();
   const started = await ServerProcess.start({
     arguments: ['--partitions', '4', ...serverFlags(by, '--client-tls-ca', by.file)],
@@ -153,7 +149,6 @@ test('no call fails while the certificates of server and clients are replaced', 
 
 test('a server is not ready while its certificate has expired, because clients reject it', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const log = new Heard();
   const started = await ServerProcess.start({
     script: fileURLToPath(new URL('../../torture/server.js', import.meta.url)),
@@ -181,7 +176,6 @@ test('a server is not ready while its certificate has expired, because clients r
 
 test('a certificate identifies its user until it is revoked or the user is deleted', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const adminToken = 'the-token-of-the-administrator';
   const adminTokenFile = join(by.folder, 'admin-token');
   writeFileSync(adminTokenFile, adminToken);
@@ -224,7 +218,6 @@ test('a certificate identifies its user until it is revoked or the user is delet
 
 test('calls wait while the server cannot check valid certificates', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const cas = join(by.folder, 'cas.pem');
   by.sign('revoked');
   copyFileSync(by.file, cas);
@@ -249,7 +242,6 @@ test('calls wait while the server cannot check valid certificates', async (t) =>
 
 test('a worker that blocks its event loop keeps its claim over TLS', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const { address } = await server(t, serverFlags(by, '--client-tls-ca', by.file));
   const { ca, cert, key } = tlsOf(by);
   const url = `tuplets://${address}`;
@@ -279,7 +271,6 @@ test('a worker that blocks its event loop keeps its claim over TLS', async (t) =
 
 test('the command line connects with files from options or variables', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const { address } = await server(t, serverFlags(by, '--client-tls-ca', by.file));
   const { ca, cert, key } = tlsOf(by);
   const files = ['--ca', ca.file, '--cert', cert.file, '--key', key.file];

@@ -35,10 +35,11 @@ function nameWith(name: string, labels: readonly string[]): string {
   return `${name}{${[...labels].sort().join(',')}}`;
 }
 
-/** What promtool says about the names and the format, if it is installed (Debian: prometheus). */
+/** What promtool says about the names and the format. */
 function complaintsOf(metrics: string): string {
   const { error, stdout, stderr } = spawnSync('promtool', ['check', 'metrics'], { input: metrics });
-  return error === undefined ? `${stdout}${stderr}` : '';
+  if (error !== undefined) throw error;
+  return `${stdout}${stderr}`;
 }
 
 test('a cluster exports the metrics of the guide, and all its nodes become ready', async (t) => {

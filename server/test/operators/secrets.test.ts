@@ -132,7 +132,6 @@ function reasonIn(error: ServiceError): string {
 test('10,000 lines of the debug log contain no token and no key, valid or not', async (t) => {
   const by = Authority.for(t);
   const other = Authority.for(t);
-  if (by === undefined || other === undefined) return;
   const fileOf = (name: string): string => join(by.folder, name);
   const [adminToken, wrong] = [randomBytes(20).toString('hex'), randomBytes(20).toString('hex')];
   writeFileSync(fileOf('admin-token'), adminToken);
@@ -196,7 +195,6 @@ test('10,000 lines of the debug log contain no token and no key, valid or not', 
 
 test('a start that fails because of the wrong file does not show its content', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const secret = randomBytes(20).toString('hex');
   const file = join(by.folder, 'admin-token');
   writeFileSync(file, secret);

@@ -18,7 +18,6 @@ function flagsOf(by: Authority, name: string): string[] {
 test('a cluster with TLS accepts only nodes with a certificate of its CA', async (t) => {
   const by = Authority.for(t);
   const other = Authority.for(t);
-  if (by === undefined || other === undefined) return;
   const members = new Heard();
   let said = '';
   const servers = await ServerCluster.start(3, {
@@ -71,7 +70,6 @@ test('a cluster with TLS accepts only nodes with a certificate of its CA', async
 
 test('a single node with certificates opens its peer port with TLS', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const [own = '', other = ''] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
   const first = await ServerProcess.start({ arguments: flagsOf(by, 'first') });
   t.teardown(() => first.dispose());

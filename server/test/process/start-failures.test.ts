@@ -228,7 +228,6 @@ test('an invalid data folder, or one with another owner, is rejected', async (t)
 
 test('an expired certificate or an unknown format ends the server for good', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const data = temporary(t);
   const { certificate, key } = by.sign('old', { valid: ['20200101000000Z', '20200201000000Z'] });
   const clientTls = ['--client-tls-cert', certificate, '--client-tls-key', key];
@@ -250,7 +249,6 @@ test('an expired certificate or an unknown format ends the server for good', asy
 
 test('--check fails like the start, and creates nothing', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const { folder } = by;
   const data = join(folder, 'data');
   const short = join(folder, 'short');

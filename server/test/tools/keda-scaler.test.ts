@@ -147,7 +147,6 @@ test('a mistake or a failure is an error, and never a count of 0', async (t) => 
 
 test('with TLS, only a caller with a certificate of the CA gets an answer', async (t) => {
   const [ours, other] = [Authority.for(t), Authority.for(t)];
-  if (ours === undefined || other === undefined) return;
   const own = ours.certificates('scaler', { names: 'DNS:scaler' });
   const tls = {
     ca: Buffer.from(own.authority),

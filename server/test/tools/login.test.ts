@@ -58,7 +58,6 @@ const all = { search, order: 'oldest', from: 0, max: 100 };
 
 test('each user has the rights of its own token', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const { url, user, admin } = await startSecured(t);
   await admin.space('default').write(['a']);
   const [reader, observer] = [await user('ann', ['read']), await user('bob', ['observe'])];
@@ -119,7 +118,6 @@ test('after ten wrong tokens in a minute, the answers to an address take longer 
 
 test('a cluster without access control gets no console for others', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const { node } = await startHouse(t);
   await t.throwsAsync(open(t, node.url, by), {
     message: /start its nodes with --admin-token-file/,

@@ -1,13 +1,10 @@
-/** Certificates for tests. */
-import { execFileSync, spawnSync } from 'node:child_process';
+/** Certificates for tests, made by OpenSSL. */
+import { execFileSync } from 'node:child_process';
 import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import type { Certificates } from '../../src/node/peer-connections/peer-credentials.ts';
-
-/** Whether OpenSSL is available. */
-export const hasOpenssl: boolean = spawnSync('openssl', ['version']).status === 0;
 
 /** Differences from a valid certificate. */
 export interface CertificateOptions {
@@ -35,16 +32,8 @@ export class Authority {
     copyFileSync(key, join(this.folder, 'ca.key'));
   }
 
-  /**
-   * Creates an authority for a test, or one below another. Undefined, with a log line, if OpenSSL
-   * is not installed.
-   */
-  static for(t: ExecutionContext, above?: Authority): Authority | undefined {
-    if (!hasOpenssl) {
-      t.log('skipped: there is no openssl here to make certificates with');
-      t.pass();
-      return undefined;
-    }
+  /** Creates an authority for a test, or one below another. */
+  static for(t: ExecutionContext, above?: Authority): Authority {
     const made = new Authority(above);
     t.teardown(() => rmSync(made.folder, { recursive: true }));
     return made;

@@ -22,7 +22,6 @@ async function closeAll(...nodes: readonly TestNode[]): Promise<void> {
 
 test('nodes with certificates of the same CA are linked', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const [a, b] = await pair(
     { credentials: withTls(by.certificates('node-1')) },
     { credentials: withTls(by.certificates('node-2')) },
@@ -46,7 +45,6 @@ interface Told {
 test('a peer with an invalid certificate is rejected, and both sides learn why', async (t) => {
   const by = Authority.for(t);
   const other = Authority.for(t);
-  if (by === undefined || other === undefined) return;
   const good = by.certificates('node-1');
   const stranger = other.certificates('node-2');
   const unsigned = "not signed by a CA in this node's --tls-ca";
@@ -97,7 +95,6 @@ test('a peer with an invalid certificate is rejected, and both sides learn why',
 
 test('a peer without a certificate or without TLS is rejected', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const current = by.certificates('node-1');
   const a = await TestNode.open({ node: 1, credentials: withTls(current) });
   const b = await TestNode.open({ node: 2 });
@@ -142,7 +139,6 @@ test('a peer without a certificate or without TLS is rejected', async (t) => {
 test('replaced certificates are used and required from the next connection on', async (t) => {
   const old = Authority.for(t);
   const next = Authority.for(t);
-  if (old === undefined || next === undefined) return;
   const changing = (name: string): { kind: 'mutual-tls'; current: Certificates } => ({
     kind: 'mutual-tls',
     current: old.certificates(name),

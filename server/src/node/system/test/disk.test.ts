@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { testDisk } from '../../../../sim/disk-suite.ts';
 import { entryOf, isDiskError, writesOf } from '../../../../sim/disk-world.ts';
+import { testOnDisk } from '../../../../test/full-disk/disk-test.ts';
 import type { Clock, Disk, DiskFile } from '../../../base/environment.ts';
 import { type OpenedStorage, Storage } from '../../storage/storage.ts';
 import { hostClock } from '../clock.ts';
@@ -192,57 +193,43 @@ test('log and snapshots can be read back from a real folder', async (t) => {
   await storage.close();
 });
 
-test.serial(
-  'a full file system behaves like the simulated one (serial: it mounts one)',
-  async (t) => {
-    const root = folder(t);
-    const mount = spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=8m', 'tuplet-test', root]);
-    if (mount.status !== 0) {
-      t.log('skipped: no right to mount a file system here');
-      t.pass();
-      return;
-    }
-    try {
-      const fatal: Error[] = [];
-      const watch = new Watch();
-      const { storage } = await openStorage(root, (error) => fatal.push(error), watch);
-      await append(storage, 1);
-      await watch.quiet();
-      t.is(storage.reserveState(), 'ok');
-      // Another program fills the disk.
-      const filler = join(root, 'filler');
-      const descriptor = fs.openSync(filler, 'w');
-      const block = new Uint8Array(64 * 1024);
-      t.throws(
-        () => {
-          for (;;) fs.writeSync(descriptor, block);
-        },
-        { code: 'ENOSPC' },
-      );
-      fs.closeSync(descriptor);
-      let index = 1;
-      // Write more than a segment, so that the next spare one finds no room.
-      while (index < 300) await append(storage, ++index, 4000);
-      await watch.quiet();
-      t.is(storage.reserveState(), 'reserve');
-      for (let count = 0; count < 100; count++) await append(storage, ++index, 4000);
-      t.true(watch.tryAgain() > 0);
-      await watch.quiet();
-      t.is(storage.reserveState(), 'reserve', 'there is still no room');
-      fs.rmSync(filler);
-      t.true(watch.tryAgain() > 0);
-      await watch.quiet();
-      t.is(storage.reserveState(), 'ok');
-      await storage.close();
-      const again = await openStorage(root, (error) => fatal.push(error));
-      t.is(again.recovered[0]?.entries.length, index);
-      t.deepEqual(fatal, []);
-      await again.storage.close();
-    } finally {
-      spawnSync('umount', [root]);
-    }
-  },
-);
+testOnDisk('a full file system behaves like the simulated one', 8, async (t, { folder: root }) => {
+  const fatal: Error[] = [];
+  const watch = new Watch();
+  const { storage } = await openStorage(root, (error) => fatal.push(error), watch);
+  await append(storage, 1);
+  await watch.quiet();
+  t.is(storage.reserveState(), 'ok');
+  // Another program fills the disk.
+  const filler = join(root, 'filler');
+  const descriptor = fs.openSync(filler, 'w');
+  const block = new Uint8Array(64 * 1024);
+  t.throws(
+    () => {
+      for (;;) fs.writeSync(descriptor, block);
+    },
+    { code: 'ENOSPC' },
+  );
+  fs.closeSync(descriptor);
+  let index = 1;
+  // Write more than a segment, so that the next spare one finds no room.
+  while (index < 300) await append(storage, ++index, 4000);
+  await watch.quiet();
+  t.is(storage.reserveState(), 'reserve');
+  for (let count = 0; count < 100; count++) await append(storage, ++index, 4000);
+  t.true(watch.tryAgain() > 0);
+  await watch.quiet();
+  t.is(storage.reserveState(), 'reserve', 'there is still no room');
+  fs.rmSync(filler);
+  t.true(watch.tryAgain() > 0);
+  await watch.quiet();
+  t.is(storage.reserveState(), 'ok');
+  await storage.close();
+  const again = await openStorage(root, (error) => fatal.push(error));
+  t.is(again.recovered[0]?.entries.length, index);
+  t.deepEqual(fatal, []);
+  await again.storage.close();
+});
 
 test('a file can be read at once although the process has too many open files', (t) => {
   const root = folder(t);

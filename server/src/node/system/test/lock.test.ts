@@ -4,8 +4,8 @@ import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
+import { testWith } from '../../../../test/test-with.ts';
 import { lockFolder } from '../lock.ts';
-import { testWith } from './test-with.ts';
 
 function folder(t: ExecutionContext): string {
   const root = fs.mkdtempSync(join(tmpdir(), 'tuplet-lock-'));

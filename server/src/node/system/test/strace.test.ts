@@ -3,9 +3,11 @@ import { spawnSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
+import { testWith } from '../../../../test/test-with.ts';
 
 const appends = 1000;
+const strace = ['strace', '-o', '/dev/null', 'true'];
 
 const module = (name: string): string => JSON.stringify(new URL(name, import.meta.url).href);
 
@@ -72,17 +74,12 @@ function judge(trace: string): { early: number[]; answers: number } {
   return { early, answers };
 }
 
-/** The `strace` output of a script. Undefined if strace is not installed or not permitted. */
+/** The `strace` output of a script. */
 function traced(
   t: ExecutionContext,
   root: string,
   { script, what }: { readonly script: string; readonly what: readonly string[] },
-): string | undefined {
-  if (spawnSync('strace', ['-o', '/dev/null', 'true']).status !== 0) {
-    t.log('skipped: strace is not there, or must not trace here');
-    t.pass();
-    return undefined;
-  }
+): string {
   const out = join(root, 'trace');
   const node = [process.execPath, '--input-type=module', '-e', script];
   const run = spawnSync('strace', ['-f', ...what, '-o', out, ...node], { encoding: 'utf8' });
@@ -96,26 +93,28 @@ function temporary(t: ExecutionContext): string {
   return root;
 }
 
-test('each of 1,000 answers is sent after its frame has reached the disk [4.1]', (t) => {
-  const root = temporary(t);
-  const what = ['-e', 'trace=openat,pwrite64,write', '-s', '65536'];
-  const trace = traced(t, root, { script: appending(join(root, 'data')), what });
-  if (trace === undefined) return;
-  const { early, answers } = judge(trace);
-  t.true(answers >= appends);
-  t.deepEqual(early, []);
-  // Check the checker: if the writes are not synchronous, every answer is early.
-  const blind = trace.replaceAll('O_DSYNC', '');
-  t.is(judge(blind).early.length, answers);
-});
+testWith(
+  strace,
+  'each of 1,000 answers is sent after its frame has reached the disk [4.1]',
+  (t) => {
+    const root = temporary(t);
+    const what = ['-e', 'trace=openat,pwrite64,write', '-s', '65536'];
+    const trace = traced(t, root, { script: appending(join(root, 'data')), what });
+    const { early, answers } = judge(trace);
+    t.true(answers >= appends);
+    t.deepEqual(early, []);
+    // Check the checker: if the writes are not synchronous, every answer is early.
+    const blind = trace.replaceAll('O_DSYNC', '');
+    t.is(judge(blind).early.length, answers);
+  },
+);
 
-test('each new folder is synced in its parent folder', (t) => {
+testWith(strace, 'each new folder is synced in its parent folder', (t) => {
   const root = temporary(t);
   const script = `
     const { makeFolders } = await import(${module('../make-folders.js')});
     await makeFolders(${JSON.stringify(join(root, 'a', 'b', 'c'))});`;
   const trace = traced(t, root, { script, what: ['-y', '-e', 'trace=fsync'] });
-  if (trace === undefined) return;
   const synced = [...trace.matchAll(/fsync\(\d+<([^>]*)>/g)].map(([, path]) => path);
   t.deepEqual(synced, [root, join(root, 'a'), join(root, 'a', 'b')]);
 });

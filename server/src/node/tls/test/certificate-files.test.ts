@@ -25,7 +25,6 @@ function signed(by: Authority, options: CertificateOptions = {}): CertificatePat
 test('a certificate that other nodes would reject is reported at the start, with its file', async (t) => {
   const by = Authority.for(t);
   const other = Authority.for(t);
-  if (by === undefined || other === undefined) return;
   const says = async (message: RegExp, paths: CertificatePaths, host?: string): Promise<void> =>
     void t.regex(await checked(paths, host), message);
   await says(/^good$/, signed(by));
@@ -57,7 +56,6 @@ test('a certificate that other nodes would reject is reported at the start, with
 
 test('one of several names can match, and a wildcard replaces one label before at least two others', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const paths = signed(by, { names: 'DNS:node.example,DNS:*.tuplet.default.svc,DNS:*.tuplet' });
   t.is(await checked(paths, 'node.example'), 'good');
   t.is(await checked(paths, 'tuplet-2.tuplet.default.svc'), 'good');
@@ -67,8 +65,7 @@ test('one of several names can match, and a wildcard replaces one label before a
 
 test('an intermediate CA is accepted if it is in the certificate file', async (t) => {
   const root = Authority.for(t);
-  const between = root && Authority.for(t, root);
-  if (root === undefined || between === undefined) return;
+  const between = Authority.for(t, root);
   const paths = { ...signed(between), authority: root.file };
   t.regex(await checked(paths), /not signed/);
   appendFileSync(paths.certificate, readFileSync(between.file));
@@ -78,7 +75,6 @@ test('an intermediate CA is accepted if it is in the certificate file', async (t
 test('changed certificate files are reloaded, and the old ones stay in use if the new ones are invalid', async (t) => {
   const by = Authority.for(t);
   const other = Authority.for(t);
-  if (by === undefined || other === undefined) return;
   const paths = signed(by);
   const log = new EventEmitter();
   const told = (message: string): void => void log.emit('told', message);
@@ -107,7 +103,6 @@ test('changed certificate files are reloaded, and the old ones stay in use if th
 test('reloading on request reads the files at once, and logs errors again', async (t) => {
   const by = Authority.for(t);
   const other = Authority.for(t);
-  if (by === undefined || other === undefined) return;
   const paths = signed(by);
   const log = new EventEmitter();
   let reload = ignored;
@@ -173,7 +168,6 @@ async function warnings(
 
 test('a certificate that expires within 30 days is logged once a day, with file and date', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const [counts, first] = await warnings(by, '20200101000000Z', [31, 29.9, 29.5, 28.8]);
   t.deepEqual(counts, [0, 1, 1, 2]);
   t.regex(first ?? '', /^the certificate in .*node\.pem expires on 2040-03-01: replace it$/);
@@ -181,13 +175,11 @@ test('a certificate that expires within 30 days is logged once a day, with file 
 
 test('a certificate for six days is logged in its last two days', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   t.deepEqual((await warnings(by, '20400224120000Z', [5, 2.1, 1.9]))[0], [0, 0, 1]);
 });
 
 test('a revocation list is logged before it expires, because then all clients are rejected', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const paths = signed(by, { valid: ['20200101000000Z', '20400301120000Z'] });
   // This list is valid for two days.
   appendFileSync(paths.authority, by.revoke('node'));
@@ -203,7 +195,6 @@ test('a revocation list is logged before it expires, because then all clients ar
 
 test('a renewed certificate leaves the list of those that expire soon, and the others stay', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const paths = signed(by, { valid: ['20200101000000Z', '20400301120000Z'] });
   const lists = new EventEmitter();
   const options = { host: '127.0.0.1', onChanged: ignored, onRejected: ignored, pollMs: 5 };

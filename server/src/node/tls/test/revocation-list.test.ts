@@ -4,14 +4,11 @@ import { revocationTimes } from '../revocation-list.ts';
 
 test('the validity of the newest revocation list of each CA is read', (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   by.sign('client');
   const list = Buffer.from(by.revoke('client'));
   const other = Authority.for(t);
-  other?.sign('client');
-  const lists = revocationTimes(
-    Buffer.concat([list, list, Buffer.from(other?.revoke('client') ?? '')]),
-  );
+  other.sign('client');
+  const lists = revocationTimes(Buffer.concat([list, list, Buffer.from(other.revoke('client'))]));
   // Both CAs have the same name.
   t.is(lists.length, 1);
   const { beginMs = 0, endMs = 0 } = lists[0] ?? {};

@@ -7,7 +7,6 @@ import { tlsServer } from '../tls-server.ts';
 
 test('TLS sessions are not resumed, so each connection shows a certificate', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const current = by.certificates('node-1');
   const events = { accept: () => undefined, onStranger: t.fail };
   const server = tlsServer({ kind: 'mutual-tls', current }, events);
@@ -29,7 +28,6 @@ test('TLS sessions are not resumed, so each connection shows a certificate', asy
 
 test('a TLS handshake that never finishes is ended and reported', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const current = by.certificates('node-1');
   const reported = new Promise<string>((resolve) => {
     const onStranger = (_host: string, message: string): void => resolve(message);

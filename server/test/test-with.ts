@@ -5,7 +5,7 @@ import test, { type ExecutionContext } from 'ava';
 export function testWith(
   [command = '', ...args]: readonly string[],
   title: string,
-  run: (t: ExecutionContext) => Promise<void>,
+  run: (t: ExecutionContext) => Promise<void> | void,
 ): void {
   if (spawnSync(command, args).status === 0) test(title, run);
   else test.skip(`${title} (not run: ${command} does not work here)`, run);
