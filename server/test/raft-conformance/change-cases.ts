@@ -33,7 +33,12 @@ export class ChangeCases {
     const outcome = this.#change(command, args[0]?.values[0] === 'true', parseSteps(input));
     const lastIndex = this.#lastIndex;
     this.#lastIndex += 1;
-    if (outcome.kind === 'rejected') return rejections[outcome.reason];
+    if (outcome.kind === 'rejected') {
+      // The reference has two messages for this reason.
+      if (command === 'simple' && outcome.reason === 'already joint')
+        return "can't apply simple config change in joint config";
+      return rejections[outcome.reason];
+    }
     this.#tracker.use(outcome.configuration, lastIndex);
     const members = this.#tracker.members.map((progress) => `\n${progressText(progress)}`);
     return configurationText(outcome.configuration) + members.join('');
