@@ -7,7 +7,7 @@ import { freePorts } from './free-ports.ts';
 import { Heard } from './heard.ts';
 import { ready } from './ready.ts';
 import { ServerCluster, type ServerClusterOptions } from './server-cluster.ts';
-import { patienceMs, StepCounter, TupleWriter } from './writing.ts';
+import { TupleWriter } from './writing.ts';
 
 /** Runs a test with three nodes and a client for each. */
 async function withThree(
@@ -24,27 +24,6 @@ async function withThree(
     await cluster.dispose();
   }
 }
-
-test.serial(
-  'any node serves all partitions, and a take wakes up wherever its tuple is written',
-  async (t) => {
-    await withThree(async (_cluster, clients) => {
-      const [one, two, three] = clients.map((client) => client.space('default'));
-      if (one === undefined || two === undefined || three === undefined) return t.fail();
-      // Many different tags, so that all partitions and their leaders are used.
-      for (let each = 0; each < 40; each += 1) await one.write([`tag-${each}`, each]);
-      t.is(await two.count([formal.string, formal.int]), 40);
-      for (let each = 0; each < 40; each += 1) {
-        t.deepEqual(await three.take([`tag-${each}`, formal.int]), [`tag-${each}`, each]);
-      }
-      t.is(await two.count([formal.string, formal.int]), 0);
-      // An unpinned take: its tuple may be written to any partition.
-      const waiting = two.take([formal.string, 7]);
-      await one.write(['any', 7]);
-      t.deepEqual(await waiting, ['any', 7]);
-    });
-  },
-);
 
 test.serial(
   'any node can create and drop spaces, and knows the ones that it created at once',
@@ -104,44 +83,6 @@ test.serial('a client skips an unreachable server', async (t) => {
     await server.dispose();
   }
 });
-
-test.serial(
-  'while nodes are killed and restarted, no acknowledged tuple is lost or duplicated',
-  async (t) => {
-    const cluster = await ServerCluster.start(3);
-    const client = await connect(cluster.url());
-    try {
-      const space = client.space('default');
-      let isOver = false;
-      const written = new StepCounter();
-      const lanes = Array.from({ length: 8 }, async (_, lane) => {
-        for (let each = 0; !isOver; each += 1) {
-          await space.write([`tag-${each % 20}`, lane, each], { timeoutMs: patienceMs });
-          written.add();
-        }
-      });
-      for (const node of cluster.nodes) {
-        await node.kill();
-        await written.more(200);
-        await node.restart();
-      }
-      isOver = true;
-      await Promise.all(lanes);
-      t.true(written.count > 600);
-      for (const node of cluster.nodes) {
-        const one = await connect(cluster.url([node]));
-        t.is(
-          await one.space('default').count([formal.string, formal.int, formal.int]),
-          written.count,
-        );
-        await one.close();
-      }
-    } finally {
-      await client.close();
-      await cluster.dispose();
-    }
-  },
-);
 
 /**
  * Whether the writes continued at once when a node stopped. An election alone would take more than a

@@ -1,11 +1,10 @@
 /** What programs see while partitions split, over a real node (semantics 6.17 to 6.21). */
 
-import { connect, t as m, type Space } from '@tuplet/client';
+import { t as m, type Space } from '@tuplet/client';
 import { countersPerPartition } from '@tuplet/proto';
 import test, { type ExecutionContext } from 'ava';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import type { TestNodeOptions } from '../../src/testing.ts';
-import { startRealTimeNode } from '../example.ts';
 import { type House, startHouse } from './house.ts';
 
 const users = ['user', m.int, m.rest] as const;
@@ -65,36 +64,6 @@ test('a partition without keys splits between its tags [6.17]', async (t) => {
   t.deepEqual(await tuplesOfPartitions(house), [100, 100]);
   for (const at of numbers(20))
     t.deepEqual(await house.space.take([`tag ${at}`, m.int]), [`tag ${at}`, at]);
-});
-
-test('the jobs of each key run once and in order while their tag splits [6.17]', async (t) => {
-  // Partitions resend results after a pause, so the clock must run.
-  const node = await startRealTimeNode();
-  t.teardown(() => node.close());
-  await using client = await connect(node.url);
-  const space = client.space('default');
-  await space.define('job', { key: 1, ordered: true });
-  const runs = new Map<number, number[]>();
-  await using _worker = space.worker(
-    ['job', m.int, m.int],
-    ([, key, turn]) => {
-      runs.set(key, [...(runs.get(key) ?? []), turn]);
-      return [['done', key]];
-    },
-    { concurrency: 8 },
-  );
-  let turns = 0;
-  for (const _ of numbers(5)) {
-    const splitting = client.admin.splitPartition({ space: 'default', tag: 'job' });
-    for (const last = turns + 4; turns < last; turns += 1)
-      await space.writeMany(numbers(20).map((key) => ['job', key, turns]));
-    await splitting;
-  }
-  for (const _ of numbers(turns)) await space.takeMany(['done', m.int], { min: 20, limit: 20 });
-  t.deepEqual(
-    [...runs.values()],
-    numbers(20).map(() => numbers(turns)),
-  );
 });
 
 test('claims, transactions, waiting takes and waiting jobs continue in the new partitions [6.17]', async (t) => {

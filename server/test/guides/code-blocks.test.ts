@@ -9,7 +9,8 @@ async function startServer(t: ExecutionContext): Promise<string> {
   return node.url;
 }
 
-for (const page of pagesWithCode()) {
+// The end-to-end tests run the programs of the README.
+for (const page of pagesWithCode().filter((each) => each !== 'README.md')) {
   const blocks = blocksToRun(page);
   if (blocks.length === 0) continue;
   test(`the code of ${page} runs as printed`, async (t) => {
