@@ -37,18 +37,6 @@ export function limitedKeyOf(
   return limit && `limit ${groupOf(job.space, limit, job.tuple)}`;
 }
 
-/**
- * Whether an older version may have queued a tuple that its last event left in this state. It then becomes ready
- * without an event when the rules turn into definitions (semantics 7.15).
- */
-export function mayBeQueued(
-  history: History,
-  job: Pick<EventJson, 'space' | 'tuple' | 'state'>,
-): boolean {
-  if (job.state === 'queued') return true;
-  return job.state === 'delayed' && history.hasOldVersions && limitOf(history, job) !== undefined;
-}
-
 class LimitGroup {
   /** The tuples that clients may have, after their last event. */
   readonly held = new Map<number, EventJson>();
@@ -69,10 +57,6 @@ class Limits {
   run(): readonly Violation[] {
     for (const events of this.#history.committed?.values() ?? []) {
       for (const committed of events) this.#enter(committed);
-    }
-    for (const operation of this.#history.operations) {
-      if (operation.operation === 'survey' && this.#history.quietAt !== undefined)
-        this.#judgeRest(operation.arguments.space ?? '', operation);
     }
     return this.violations;
   }
@@ -101,27 +85,6 @@ class Limits {
       this.#say(
         `${recent} tuples of ${name} were taken within ${limit.perMs} ms, limit ${limit.max}`,
       );
-  }
-
-  /** At rest, an older version has no tuple queued while there is room. */
-  #judgeRest(space: string, { invoked, result }: History['operations'][number]): void {
-    const busy = new Map<string, number>();
-    const queued = new Map<string, TakeLimitJson>();
-    for (const { tuple, state } of result.found ?? []) {
-      const limit = limitOf(this.#history, { space, tuple });
-      if (limit === undefined) continue;
-      const name = groupOf(space, limit, tuple);
-      if (state === 'queued') queued.set(name, limit);
-      if (state === 'ready' || state === 'handed' || state === 'claimed')
-        busy.set(name, (busy.get(name) ?? 0) + 1);
-    }
-    for (const [name, { atOnce, max, perMs }] of queued) {
-      const count = busy.get(name) ?? 0;
-      const last = this.#groups.get(name)?.takes.at(-1)?.time ?? 0;
-      const isSettled = invoked > last + (perMs + readyWithinMs) * nsPerMs;
-      if (isSettled && count < Math.min(atOnce, max))
-        this.#say(`tuples of ${name} are queued, although only ${count} are ready or taken`);
-    }
   }
 
   #say(message: string): void {

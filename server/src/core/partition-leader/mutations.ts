@@ -8,17 +8,14 @@ import type {
   NewTuple,
   RequestRejection,
   SettledClaim,
-  VersionTarget,
   WriteCommand,
 } from '../../schema/gen/log.ts';
 import type { SettledResult } from '../../schema/gen/results.ts';
 import { earlierOf } from '../partition/apply.ts';
-import { isUnstarted } from '../partition/jobs/debounce.ts';
 import { isLeftToUndo } from '../partition/jobs/job-life.ts';
 import type { Outcome } from '../partition/outcome.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
 import { rejectionOfChange, rejectionOfGrowth, tooManyDeliveries } from './admission.ts';
-import { AtomicCalls } from './atomic-calls.ts';
 import { busyMsMax } from './busy-tuples.ts';
 import { tooMuchToSettle } from './entry-size.ts';
 import type { LeaderContext } from './leader-context.ts';
@@ -52,7 +49,6 @@ type WriteIfAbsent = Extract<Change, { readonly kind: 'write-if-absent' }>;
  * repeated message gets the stored result, and a late copy has no effect.
  */
 export class Mutations {
-  readonly atomics: AtomicCalls;
   readonly #context: LeaderContext;
   readonly #takes: Takes;
   readonly #replaces: Replaces;
@@ -63,7 +59,6 @@ export class Mutations {
     this.#takes = takes;
     this.#outboxMessages = outboxMessages;
     this.#replaces = new Replaces(context, takes, this);
-    this.atomics = new AtomicCalls(context, takes, this);
   }
 
   /**
@@ -96,9 +91,6 @@ export class Mutations {
       case 'put':
       case 'delete':
         this.#replaces.changeByKey(sent, change);
-        return;
-      case 'atomic':
-        this.atomics.begin(sent, change);
         return;
       case 'settle': {
         const tooMuch = tooMuchToSettle(this.#context.state, change.claims);
@@ -325,7 +317,6 @@ export class Mutations {
     const changing = tuples.flatMap(({ slot }) => this.#changing(slot));
     const matches: TupleId[] = [];
     const surplus: TupleId[] = [];
-    let found: VersionTarget | undefined;
     for (let [count, bytes] = [0, 0]; count < manyMax; count += 1) {
       const row = walk.next();
       if (row === noRow && walk.isOver) break;
@@ -334,8 +325,6 @@ export class Mutations {
         return;
       }
       const tuple = state.tuples.idOf(row);
-      if (isUnstarted(state, row))
-        found ??= { kind: 'version', tuple, revision: state.tuples.rows.revision(row) };
       // The entry compares those again that are changing.
       if (changing.includes(tuple) || isLeftToUndo(state, row)) continue;
       const hasRoom = matches.length < versionsMax && bytes < limits.touchedBytesMax;
@@ -343,7 +332,7 @@ export class Mutations {
       bytes += state.answerBytes(row);
     }
     const others = { template, since: state.tupleCounter, changing };
-    const debounce = { found, others, matches, surplus, delayMsMax };
+    const debounce = { others, matches, surplus, delayMsMax };
     this.#write(sent, space, tuples, { absence: undefined, debounce });
   }
 

@@ -96,7 +96,7 @@ test('joined claims of large tuples end in several entries', (t) => {
   group.settle();
   t.is(group.state.tuples.count, 7);
   t.like(group.between, [{ message: { kind: 'delivered', number: 3 } }]);
-  group.receiveLeader({ kind: 'claims-ended', from, number: 0, claims: keys });
+  group.receiveLeader({ kind: 'claims-ended', from, claims: keys });
   t.is(group.proposed.length, 3);
   group.settle();
   t.is(group.state.tuples.counts().ready, 7);

@@ -211,14 +211,13 @@ export class Inbox {
 /** Whether a message starts new work, so that it can be rejected when the inbox is full. */
 function beginsWork(message: ToLeader): boolean {
   switch (message.kind) {
-    case 'reader-call':
-      return !message.cancelled;
     case 'permit':
       return message.action === 'acquire' || message.action === 'try';
     case 'take':
     case 'mutate':
     case 'read':
     case 'count':
+    case 'reader-call':
     case 'open-session':
       return true;
     default:
