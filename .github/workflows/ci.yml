@@ -20,8 +20,6 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          # The upgrade tests build released versions from their commits.
-          fetch-depth: 0
           persist-credentials: false
       # The checkout belongs to the runner's user, so git rejects it for root.
       - run: git config --system --add safe.directory '*'
@@ -29,4 +27,4 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: .ci/run --all
+      - run: .ci/run

@@ -57,7 +57,7 @@ hardly ever reach are killed by a test instead. A *profile* is the kind of fault
 seeds concentrate on. See [how consistency is tested](../guides/consistency.md#mutants). To write this page, run
 
 \`\`\`sh
-npm run suite mutants -- --table docs/development/mutants.md
+npm run mutants -- --table docs/development/mutants.md
 \`\`\`
 `;
   for (const world of found) {

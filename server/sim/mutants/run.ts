@@ -1,5 +1,5 @@
 /**
- * `npm run suite mutants`: puts one deliberate bug after another into a copy of the build and runs
+ * `npm run mutants`: puts one deliberate bug after another into a copy of the build and runs
  * seeds until a checker complains. The unchanged build must pass the same seed.
  */
 import { spawn } from 'node:child_process';
@@ -189,10 +189,10 @@ A mutant is killed when a checker reports it. It has survived after ${seedsMax} 
 Raft world) or ${secondsMax} s. The exit code is 0 if all were killed, otherwise 1.
 
 Examples:
-  $ npm run suite mutants                             # all mutants; takes hours if the simulation has changed
-  $ npm run suite mutants -- --only 'returned|torn tail'
-  $ npm run suite mutants -- --world raft --table docs/development/mutants.md # keeps the other rows
-  $ npm run suite mutants -- --world node --in cluster # node mutants in a cluster
+  $ npm run mutants                             # all mutants; takes hours if the simulation has changed
+  $ npm run mutants -- --only 'returned|torn tail'
+  $ npm run mutants -- --world raft --table docs/development/mutants.md # keeps the other rows
+  $ npm run mutants -- --world node --in cluster # node mutants in a cluster
 `;
 
 /** The same bug in another world, without its profile. */
@@ -218,7 +218,7 @@ function countOf(text: string): number {
 }
 
 async function main(): Promise<number> {
-  const values = new Command('npm run suite mutants --')
+  const values = new Command('npm run mutants --')
     .description(
       'Put known bugs into a copy of the build, and check that the simulator notices each.',
     )

@@ -1,5 +1,5 @@
 /**
- * `npm run suite console`: Debian's Chromium uses the console of a real server. With
+ * `npm run suite browser`: Debian's Chromium uses the console of a real server. With
  * TUPLET_SCREENSHOTS=on, it also writes the pictures of the guide, and those of all pages to
  * build/screenshots.
  */

@@ -10,8 +10,6 @@ import type { SmallDisk } from './small-disk.ts';
 const lanes = 4;
 /** Bytes of one write: below the limit of a request. */
 const writeBytes = 2_000_000;
-/** Milliseconds after a drain until the server's footprint is measured. */
-const settleMs = 15_000;
 
 /** The server's use of disk and memory. */
 export interface Footprint {
@@ -23,8 +21,6 @@ export interface Footprint {
 /** The result of one cycle. */
 export interface Refill {
   readonly tuples: number;
-  readonly full: Footprint;
-  readonly drained: Footprint;
   /** Milliseconds from the last take to the first accepted write. */
   readonly rejectedMs: number;
 }
@@ -40,12 +36,8 @@ export function memoryOf(server: ServerProcess): number {
 }
 
 /** Runs one cycle with tuples of one size. */
-export async function refill(
-  { client, server, disk }: { client: Client; server: ServerProcess; disk: SmallDisk },
-  tupleBytes: number,
-): Promise<Refill> {
+export async function refill(client: Client, tupleBytes: number): Promise<Refill> {
   await inLanes(() => write(client, tupleBytes));
-  const full = footprintOf(server, disk);
   let tuples = 0;
   await inLanes(async () => {
     const taken = await client
@@ -56,9 +48,7 @@ export async function refill(
   });
   const startMs = performance.now();
   while (!(await write(client, 1))) await pause(20);
-  const rejectedMs = performance.now() - startMs;
-  await pause(settleMs);
-  return { tuples, full, drained: footprintOf(server, disk), rejectedMs };
+  return { tuples, rejectedMs: performance.now() - startMs };
 }
 
 /** Repeats a step until it resolves to false. */

@@ -102,23 +102,23 @@ test('the files of the SDK import each other without a circle, except inside its
 });
 
 test('each test file belongs to one suite, and CI runs the suites', async (t) => {
-  const config = await import(pathToFileURL(join(repositoryRoot, 'ava.config.js')).href);
-  const suites: [string, { folders: string[] }][] = Object.entries(config.suites);
-  const has = (folders: readonly string[], path: string): boolean =>
-    folders.some((folder) => {
-      const source = folder.replace('dist/', '').replaceAll(',', '|');
-      return new RegExp(`^${source.replace('{', '(').replace('}', ')')}/`).test(path);
-    });
-  const tests = all.filter((path) => isTest(path) && !path.startsWith('docs/site/'));
+  const table = pathToFileURL(join(repositoryRoot, 'server/test/suites.mjs')).href;
+  const suites: Record<string, { steps: string[] }> = (await import(table)).suites;
+  const folders = Object.values(suites)
+    .flatMap(({ steps }) => steps.join().match(/[^']+(?=\*\*\/\*\.test\.js)/g) ?? [])
+    .map((glob) => glob.replace('dist/', '').replaceAll(',', '|'))
+    .map((source) => new RegExp(`^${source.replace('{', '(').replace('}', ')')}`));
+  // The site has its own configuration, and the lint runs this folder.
+  folders.push(/^docs\/site\//, /^server\/test\/project\//);
   t.deepEqual(
-    tests.filter((path) => suites.filter(([, { folders }]) => has(folders, path)).length !== 1),
+    all.filter((path) => isTest(path) && folders.filter((each) => each.test(path)).length !== 1),
     [],
   );
   const ci = text('.ci/run');
   t.deepEqual(
-    suites.map(([name]) => name).filter((name) => !ci.includes(`[@]}" ${name}\n`)),
-    // The first one is `npm test`, and the second one takes minutes and a registry.
-    ['core', 'image'],
+    Object.keys(suites).filter((name) => !new RegExp(`^ *suite ${name}\\b`, 'm').test(ci)),
+    // The first one is `npm test`, and the second one has its own workflow.
+    ['core', 'long'],
   );
 });
 

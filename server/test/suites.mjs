@@ -1,0 +1,146 @@
+/** The suites of tests. `npm run suite` lists them. The folder of a test decides its suite. */
+
+/** What a suite can need besides Node.js, and a shell command that succeeds if this machine has it. */
+export const probes = {
+  buildah: 'command -v buildah && command -v busybox',
+  Chromium: 'test -x "$CHROMIUM" || test -x /usr/bin/chromium',
+  Go: 'go version',
+  Maven: 'command -v mvn',
+  OpenSSL: 'openssl version',
+  PostgreSQL: 'ls /usr/lib/postgresql/*/bin/initdb',
+  Prometheus: 'command -v prometheus && command -v promtool',
+  protoc: 'command -v protoc && command -v protoc-gen-go-grpc',
+  Python: 'python3 -m pip --version',
+  root: 'unshare --mount --net ip link set lo up',
+  Rust: 'cargo --version',
+  systemd: 'command -v systemd-analyze',
+};
+
+/** The command that runs all test files below some folders. */
+const ava = (...folders) => `ava ${folders.map((each) => `'${each}/**/*.test.js'`).join(' ')}`;
+const node = 'node --enable-source-maps';
+const sim = `${node} server/dist/sim/main.js`;
+const fuzz = `${node} server/dist/test/fuzz/main.js`;
+/** It needs a real disk, and .ci/run sets TMPDIR to a folder in memory. */
+const torture = `env -u TMPDIR ${node} server/dist/torture/main.js`;
+/** New seeds find more than repeated ones. */
+const newSeed = `--seed ${Math.floor(Date.now() / 1_000)}`;
+
+/** The steps of a suite are shell commands. They run in order, also after one has failed. */
+export const suites = {
+  core: {
+    about: '`npm test`: values, Raft, partitions, and the SDK against real servers',
+    needs: [],
+    steps: [
+      ava('server/dist/test/end-to-end'),
+      ava('proto/dist/src', 'server/dist/src/{base,schema,core}'),
+    ],
+  },
+  node: {
+    about: 'storage, groups, routing, connections and the API, in one process',
+    needs: ['OpenSSL'],
+    steps: [ava('server/dist/src/{node,edge,lifecycle,cli}', 'server/dist/test/transport')],
+  },
+  contract: {
+    about: 'the SDK for TypeScript, each rule of the semantics, and pairs of features',
+    needs: [],
+    steps: [ava('client/dist/src', 'server/dist/test/{sdk,contract,pairs}')],
+  },
+  commands: {
+    about: 'the command `tuplet`, its tools, and the benchmarks',
+    needs: ['OpenSSL'],
+    steps: [ava('tools/dist/src', 'bench/dist/src', 'server/dist/test/{tools,process}')],
+  },
+  guides: {
+    about: 'the programs in the documentation, and the examples',
+    needs: ['OpenSSL'],
+    steps: [ava('server/dist/test/{guides,recipes,documents}')],
+  },
+  simulator: {
+    about: 'simulated faults, the checkers themselves, and the cases of etcd-io/raft',
+    needs: [],
+    steps: [
+      ava('server/dist/{sim,torture}', 'server/dist/test/{coordination,raft-conformance}'),
+      `${sim} --world raft --seeds 200 ${newSeed}`,
+      `${sim} --world node --seeds 2 ${newSeed}`,
+      `${sim} --world partition --seeds 2`,
+      `${sim} --world cluster --seeds 4`,
+    ],
+  },
+  cluster: {
+    about: 'real nodes that fail, join and drain: linearizability, torture, random requests',
+    needs: ['OpenSSL', 'Go'],
+    steps: [
+      ava('server/dist/test/{cluster,linearizable}'),
+      `${torture} --nodes 3 --clients 6`,
+      `${fuzz} --minutes 0.5`,
+    ],
+  },
+  operators: {
+    about: 'backups, TLS, moves, rolling upgrades and a full disk, with real nodes',
+    needs: ['OpenSSL', 'Prometheus'],
+    steps: [ava('server/dist/test/{operators,upgrade,full-disk}')],
+  },
+  languages: {
+    about: 'Python, Java and Go, and the same conformance cases for each SDK',
+    needs: ['OpenSSL', 'Python', 'Maven', 'Go', 'protoc'],
+    steps: [
+      [
+        'python3 -m venv --clear build/venv',
+        "build/venv/bin/pip install -q --no-compile -e 'client/python[test]'",
+        'build/venv/bin/pytest -q -rA --show-capture=no client/python',
+      ].join(' && '),
+      // Three steps, because each one builds client/java.
+      'mvn -B -ntp -f client/java test',
+      ava('server/dist/test/languages'),
+      ava('server/dist/test/conformance'),
+    ],
+  },
+  packages: {
+    about: 'the published packages in new projects, and @tuplet/postgres with a database',
+    needs: ['Python', 'PostgreSQL'],
+    steps: [
+      'npm ci --prefix client/packages && node client/packages/build.mjs',
+      'node client/packages/check.mjs',
+      'tsc -p client/examples/database',
+      ava('client/postgres/dist/test'),
+    ],
+  },
+  browser: {
+    about: 'the console, and the site with its links and its playground',
+    needs: ['OpenSSL', 'Chromium'],
+    steps: [
+      'npm ci --prefix docs/site && npm run build --prefix docs/site',
+      'npm test --prefix docs/site',
+      ava('server/dist/test/console'),
+    ],
+  },
+  deploy: {
+    about: 'the image, the chart, the unit for systemd, the dashboard and each alert',
+    needs: ['root', 'OpenSSL', 'Python', 'Prometheus', 'systemd', 'buildah'],
+    steps: [
+      'npm ci --prefix server/deploy/tools',
+      // One test expects that no alert fires, and a lack of CPU time fires one.
+      `${ava('server/dist/test/{deploy,alerts,image}')} --concurrency 1`,
+    ],
+  },
+  long: {
+    about: 'mutants, long simulations, long torture, damage and a hostile user. Takes hours',
+    needs: ['Python', 'Maven', 'Go', 'protoc', 'Rust'],
+    steps: [
+      ...['raft', 'storage', 'node', 'partition', 'cluster'].map(
+        (world) => `${sim} --world ${world} --minutes 10 ${newSeed}`,
+      ),
+      `${torture} --rounds 20 ${newSeed}`,
+      `${torture} --rounds 20 --nodes 3 ${newSeed}`,
+      `${torture} --outages --seconds 120`,
+      `${torture} --upgrade --nodes 3 --clients 3`,
+      `${torture} --splits 20`,
+      `${torture} --damage 200`,
+      `${fuzz} --minutes 10`,
+      `${fuzz} --hostile`,
+      "FULL_LENGTH=on ava --concurrency 1 --timeout 30m $(grep -rl --include '*.test.js' FULL_LENGTH server/dist)",
+      `${node} server/dist/sim/mutants/run.js`,
+    ],
+  },
+};
