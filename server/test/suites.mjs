@@ -49,7 +49,7 @@ export const suites = {
   commands: {
     about: 'the command `tuplet`, its tools, and the benchmarks',
     needs: ['OpenSSL'],
-    steps: [ava('tools/dist/src', 'bench/dist/src', 'server/dist/test/{tools,process}')],
+    steps: [ava('client/tools/dist/src', 'bench/dist/src', 'server/dist/test/{tools,process}')],
   },
   guides: {
     about: 'the programs in the documentation, and the examples',

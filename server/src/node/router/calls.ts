@@ -1,28 +1,18 @@
 /** Validates a request and builds the state machine that serves it. */
 
-import { encodeTemplate } from '@tuplet/proto';
 import { type CallId, type PartitionId, partitionOf, type SessionId } from '../../base/ids.ts';
 import { descendants, holdersOfTuple, rootOf } from '../../core/cluster/lineage.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import { failuresMaxOf } from '../../core/cluster/space-checks.ts';
-import { definitionsOfRules } from '../../core/partition/legacy/convert-rules.ts';
 import { stateNumbers } from '../../core/partition/tuples/rows.ts';
-import { featureLevels } from '../../schema/levels.ts';
 import type { Call, CallPorts } from './call.ts';
 import { type Failure, invalid, isFailure, stopped } from './failure.ts';
 import { changeCall, notPinned } from './kinds/change-plans.ts';
-import {
-  byName,
-  canonicalKeys,
-  DefinitionsCall,
-  defineCall,
-  GetCall,
-} from './kinds/definition-calls.ts';
+import { canonicalKeys, DefinitionsCall, defineCall, GetCall } from './kinds/definition-calls.ts';
 import { DirectTake, type Taking } from './kinds/direct-take.ts';
 import type { NodeSessions } from './kinds/node-sessions.ts';
 import { OfferedTake } from './kinds/offered-take.ts';
-import { AskPermit } from './kinds/permit.ts';
-import { answered, ProcedureCall } from './kinds/procedure.ts';
+import { ProcedureCall } from './kinds/procedure.ts';
 import { ReaderCall } from './kinds/reader-call.ts';
 import { CountCall, ReadCall } from './kinds/reading.ts';
 import { AcknowledgeCall, type Acknowledged, HomeCall } from './kinds/session-calls.ts';
@@ -35,7 +25,6 @@ import type {
   AcknowledgeRequest,
   ChangeJobsRequest,
   CountRequest,
-  PermitRequest,
   ReadRequest,
   Request,
   TakeRequest,
@@ -89,8 +78,6 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
       const claim = { space: space.id, tuple, revision, waits: waitMs > 0 };
       return new WatchClaimCall(ports, number, holders, claim);
     }
-    case 'permit':
-      return permit(making, request);
     case 'set-schedule':
       return new ProcedureCall(ports, number, setSchedule(space, request));
     case 'delete-schedule':
@@ -246,8 +233,7 @@ function count({ maker, number, space }: Making, request: CountRequest): Call | 
 
 function listDefinitions({ maker, number, space }: Making): Call {
   const asked = { space: space.id, definition: undefined, canChange: false };
-    return new DefinitionsCall(maker.ports, number, space.everywhere(), asked);
-  
+  return new DefinitionsCall(maker.ports, number, space.everywhere(), asked);
 }
 
 function changeJobs({ maker, number, space }: Making, request: ChangeJobsRequest): Call | Failure {
@@ -259,18 +245,6 @@ function changeJobs({ maker, number, space }: Making, request: ChangeJobsRequest
     selection,
     change: request.change,
   });
-}
-
-/** The partition of a limit is that of the tuple `[tag]`. */
-function permit({ maker, number, space }: Making, request: PermitRequest): Call | Failure {
-  const { claim, action, tag } = request;
-  const holders = space.holdersOfClaim(claim, 'claim.tuple_id');
-  if (isFailure(holders)) return holders;
-  const template = encodeTemplate([{ matchers: [{ kind: 'actual', value: tag }] }]);
-  const target = space.target(template, 'tag', true);
-  if (isFailure(target)) return target;
-  const asked = { space: space.id, tag, claim, number: request.number, action };
-  return new AskPermit(maker.ports, number, target, asked);
 }
 
 /** Finds the target of a read or take, which can wait and can ask for several tuples. */

@@ -350,11 +350,6 @@ export const toLeaders: Makers<ToLeader> = {
     space: space(prng),
     keys: several(prng, 1, key),
   }),
-  permit: (prng) => ({
-    ...{ kind: 'permit', call: call(prng), space: space(prng), tag: shortWord(prng) },
-    ...{ claim: { tuple: wide(prng), revision: wide(prng) }, number: prng.below(9) },
-    action: prng.pick(['acquire', 'try', 'cancel', 'keep', 'release']),
-  }),
   sweep: (prng) => ({
     kind: 'sweep',
     call: call(prng),
@@ -450,13 +445,12 @@ export const toLeaders: Makers<ToLeader> = {
   'drop-space': (prng) => ({ kind: 'drop-space', call: call(prng), space: space(prng) }),
   'reader-call': (prng) => {
     const reader = { name: 'billing', id: wide<number>(prng) };
-    const consumer = shortWord(prng);
     const request = prng.pick<ReaderOperation>([
       { kind: 'list' },
       { kind: 'create', options: readerOptions(prng), slots: { slots: [0, 4_095] as Slot[] } },
       { kind: 'delete', ...reader },
     ]);
-    const asked = { call: call(prng), space: space(prng), cancelled: flag(prng) };
+    const asked = { call: call(prng), space: space(prng) };
     return { kind: 'reader-call', ...asked, request };
   },
   'watch-claim': (prng) => ({
@@ -526,7 +520,6 @@ export const answers: Makers<Answer> = {
     leaseMs: duration(prng),
   }),
   done: () => ({ kind: 'done' }),
-  permitted: (prng) => ({ kind: 'permitted', isHeld: flag(prng) }),
   readers: (prng) => ({
     kind: 'readers',
     readers: several(prng, 0, () => ({
