@@ -9,7 +9,7 @@ import {
   type FieldPath,
   fieldPaths,
 } from '@tuplet/proto';
-import { noLimit, plainDefinition } from '../../src/core/partition/definitions/definition.ts';
+import { noLimit, plainDefinition } from '../../src/core/partition/grid/definition.ts';
 import type { SettleItem } from '../../src/node/router/request.ts';
 import type { Definition } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
@@ -54,7 +54,7 @@ export class Keyed {
     if (map === undefined) return false;
     if (map.cluster.space(space.name) === undefined) {
       const sizes = { tupleBytesMax: 65_536, failuresMax: 3, quotas: undefined };
-      const settings = { rules: [], tagGroups: [{ tags: jobTags }], like: undefined, ...sizes };
+      const settings = { tagGroups: [{ tags: jobTags }], like: undefined, ...sizes };
       map.change({ kind: 'create-space', name: space.name, settings }, () => undefined);
       return false;
     }

@@ -2,9 +2,11 @@
  * Clients that mix stops, debouncing, shared limits, fair sharing, traces, copies and named
  * readers in one space, remove finished jobs and set clocks. They call the routers of random gateways, beside the other clients of a run.
  */
+
 import { encodeTemplate, encodeTuple, eventTag, type Value } from '@tuplet/proto';
 import { partitionOf, type TupleId } from '../../src/base/ids.ts';
-import { withoutMatches } from '../../src/core/partition/job-history/block-search.ts';
+import { described } from '../../src/core/partition/jobs/described.ts';
+import { withoutMatches } from '../../src/core/partition/jobs/history/block-search.ts';
 import type { PartitionHost } from '../../src/node/groups/partition-host.ts';
 import type { Answer, Request, SettleItem } from '../../src/node/router/request.ts';
 import type { Original } from '../../src/schema/gen/log.ts';
@@ -14,7 +16,6 @@ import type { SimGateway } from '../gateway.ts';
 import type { RunRecord, Seen } from '../run-record.ts';
 import type { Scheduler } from '../scheduler.ts';
 import { endText, type Tap } from '../tap.ts';
-import { settingsIn } from '../workload.ts';
 import { Books, fieldsOf } from './books.ts';
 import { checkShop } from './checkers.ts';
 import { Keyed } from './keyed.ts';
@@ -51,7 +52,7 @@ export interface ShopPlace {
   readonly leaderOf: (group: number) => PartitionHost | undefined;
   /** Undefined while a partition has no leader. */
   readonly seen: () => Seen | undefined;
-  /** Whether tags can split by key. Default: some are spread by the rules of an older version. */
+  /** Whether tags can split by key. */
   readonly hasKeys?: boolean;
 }
 
@@ -160,7 +161,7 @@ export class Shop {
       this.#place.tap.learn(map.cluster);
       return true;
     }
-    const settings = settingsIn(this.#place, shopSettingsOf(this.#options));
+    const settings = shopSettingsOf(this.#options);
     map.change({ kind: 'create-space', name: shopName, settings }, (outcome) => {
       if (outcome.kind === 'rejected' && outcome.problem.reason === 'REQUEST_INVALID')
         this.#place.record.say('invariant', `the shop is invalid: ${outcome.problem.message}`);
@@ -275,7 +276,7 @@ export class Shop {
       this.#recent
         .map((id) => tuples.rowOf(id))
         .filter((row) => row >= 0 && tuples.rows.state(row) === 'delayed')
-        .map((row) => led.state.described(row));
+        .map((row) => described(led.state, row));
     const before = delayed();
     record.fault('clock set');
     led.host.setClock(led.partition, byMs);

@@ -11,6 +11,8 @@ import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import { mapGroup } from '../../core/cluster/placements.ts';
 import { removeTuple } from '../../core/partition/jobs/job-life.ts';
 import { PartitionState } from '../../core/partition/partition-state.ts';
+import { SnapshotCut } from '../../core/partition/snapshot/snapshot.ts';
+import { checkFolderFormat } from '../../lifecycle/folder-format.ts';
 import {
   completeSplit,
   loadLastCopy,
@@ -217,6 +219,7 @@ async function inDataFolder<Result>(
       place === undefined ? 'the folder does not exist' : 'it is not a folder',
     );
   const disk = await HostDisk.open(folder);
+  await checkFolderFormat(disk);
   const release = await disk.lock();
   try {
     return await run(disk);
@@ -230,7 +233,7 @@ function* chunksOf(
   level: number,
   signal: AbortSignal,
 ): Generator<Uint8Array> {
-  const cut = state.beginSnapshot(level);
+  const cut = new SnapshotCut(state, level);
   for (let chunk = cut.next(); chunk !== undefined; chunk = cut.next()) {
     signal.throwIfAborted();
     yield chunk;

@@ -5,8 +5,8 @@
 import { malformed, type Reader } from '@tuplet/proto';
 import type { FileAddress } from '../../base/file-address.ts';
 import type { SpaceId } from '../../base/ids.ts';
-import { filterOf } from '../../core/partition/job-history/block-filter.ts';
-import type { Block, SpaceHistory } from '../../core/partition/job-history/space-history.ts';
+import { filterOf } from '../../core/partition/jobs/history/block-filter.ts';
+import type { Block, SpaceHistory } from '../../core/partition/jobs/history/space-history.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import { readHistoryItem, type SavedBlock } from '../../schema/gen/snapshot.ts';
 import { type FileWriter, packRecord } from '../storage/file-store.ts';
@@ -16,9 +16,6 @@ import type { PartitionGroup } from './partition-group.ts';
 const batchBlocks = 32;
 /** Each turn gets one block, and one more for each of these bytes that wait, so that they cannot pile up. */
 const behindBytes = 2 * 1_024 * 1_024;
-
-/** Version 0.8.0 sends this in place of a record of a history that it cannot read. */
-export const lostRecord: Uint8Array = Uint8Array.of(0);
 
 /** The history with the most bytes that belong in files. Undefined if none has any. */
 export function fullestHistory(
@@ -72,19 +69,18 @@ export class SavedBlocks {
   }
 
   /**
-   * What this replica has in place of a record that was left out or lost: an address, or a new record.
-   * Throws DecodeError if it was left out, but the replica does not know its block.
+   * What this replica has in place of a record that was left out: an address, or a new record.
+   * Throws DecodeError if the replica does not know its block.
    */
-  own(
-    state: PartitionState | undefined,
-    isLost: boolean,
-  ): { readonly address?: FileAddress | undefined; readonly record?: Uint8Array } {
+  own(state: PartitionState | undefined): {
+    readonly address?: FileAddress | undefined;
+    readonly record?: Uint8Array;
+  } {
     const { first = 0, closedAt } = this.#block ?? {};
     const block: Block | undefined = state?.finished.spaces
       .get(this.#space)
       ?.blockBefore(first + 1);
     if (block?.first !== first || block.closedAt !== closedAt) {
-      if (isLost) return {};
       throw malformed('it leaves out finished jobs that this replica does not have');
     }
     const { place } = block;

@@ -58,12 +58,11 @@ export class WorkerContext {
   }
 
   /** Where the jobs can be. Undefined if this node does not know the space, or the template is invalid. */
-  target(): (Target & { readonly isFair: boolean }) | undefined {
+  target(): Target | undefined {
     const space = this.ports.spaces.resolve(this.options.space);
     if (isFailure(space)) return undefined;
     const target = space.target(this.options.template, 'template', true);
-    const isFair = (space.record.settings.quotas?.fair?.length ?? 0) > 0;
-    return isFailure(target) ? undefined : { ...target, isFair };
+    return isFailure(target) ? undefined : target;
   }
 
   /** Returns an error if the space was dropped since an earlier call, even if a new one has its name. */

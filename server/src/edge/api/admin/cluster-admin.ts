@@ -8,6 +8,7 @@ import type * as contract from '@tuplet/proto/contract';
 import { ReplicaRole as WireRole, NodeState as WireState } from '@tuplet/proto/contract';
 import { addressOf, isNodeAddress } from '../../../base/address.ts';
 import type { Clock } from '../../../base/environment.ts';
+import { dataFormat } from '../../../base/format-error.ts';
 import type { GroupId, NodeId, SessionId } from '../../../base/ids.ts';
 import { replicasDefault, replicasMax } from '../../../base/limits.ts';
 import type { ClusterMap } from '../../../core/cluster/cluster-map.ts';
@@ -322,6 +323,7 @@ function describedOf(
     clusterId: map.clusterId,
     // After a downgrade, versions that do not support the data cannot run yet.
     level: Math.max(map.level, ...said.map(({ dataLevel }) => dataLevel)),
+    dataFormat,
     replicaCount: map.replicaCount,
     answeringNode: peerTransport.directory.self,
     nodes: map.nodes().map((node) =>

@@ -9,11 +9,11 @@ import type { PartitionState } from '../../../core/partition/partition-state.ts'
 import { ItemStream } from '../../../core/partition/snapshot/item-stream.ts';
 import { ItemField, writeRawItem } from '../../../core/partition/snapshot/snapshot-items.ts';
 import { LoadedTuple, readTupleFields } from '../../../core/partition/snapshot/tuple-load.ts';
-import { noRow } from '../../../core/partition/tuples/rows.ts';
+import { noRow } from '../../../core/partition/store/rows.ts';
 import { type FileStore, type FileWriter, isIntact, packRecord } from '../../storage/file-store.ts';
 import type { OpenSnapshot } from '../../storage/open-snapshot.ts';
 import type { SnapshotStore } from '../../storage/snapshots.ts';
-import { lostRecord, SavedBlocks } from '../history-spiller.ts';
+import { SavedBlocks } from '../history-spiller.ts';
 
 /** Size of the chunks with records, in bytes. Reading them takes about a millisecond. */
 const chunkBytes = 256 * 1_024;
@@ -107,7 +107,7 @@ export async function* withAddresses(
   const records: Uint8Array[] = [];
   const positions: number[] = [];
   let recordBytes = 0;
-  let missing: 'left-out' | 'lost' | undefined;
+  let isLeftOut = false;
   const blocks = new SavedBlocks();
   const add = (record: Uint8Array): void => {
     writeRawItem(out, ItemField.address, new Uint8Array(addressBytes));
@@ -129,7 +129,7 @@ export async function* withAddresses(
     }
   };
   const addOwnBlock = (): void => {
-    const { address, record } = blocks.own(own?.(), missing === 'lost');
+    const { address, record } = blocks.own(own?.());
     if (record !== undefined) add(record);
     if (address === undefined) return;
     writer.files.add(placeAt(address).file);
@@ -139,12 +139,12 @@ export async function* withAddresses(
     const content = contentOf(reader);
     if (field === ItemField.address) throw malformed('it has an address of another node');
     if (field === ItemField.history) blocks.see(reader);
-    if (missing !== undefined && field === ItemField.history) addOwnBlock();
-    else if (missing !== undefined) addOwn(reader);
-    missing = field === ItemField.record ? missingOf(content) : undefined;
+    if (isLeftOut && field === ItemField.history) addOwnBlock();
+    else if (isLeftOut) addOwn(reader);
+    isLeftOut = field === ItemField.record && content.length === 0;
     if (field !== ItemField.record) writeRawItem(out, field, content);
     else if (isIntact(content)) add(copyOf(content));
-    else if (missing === undefined) throw malformed('the checksum of a record is wrong');
+    else if (!isLeftOut) throw malformed('the checksum of a record is wrong');
   });
   const flush = async (): Promise<Uint8Array> => {
     const addresses = await snapshots.withReserve(() => writer.append(records));
@@ -160,11 +160,6 @@ export async function* withAddresses(
   }
   if (!items.isBetweenItems) throw malformed('a snapshot ends early');
   if (out.position > 0) yield await flush();
-}
-
-function missingOf({ length }: Uint8Array): 'left-out' | 'lost' | undefined {
-  if (length === 0) return 'left-out';
-  return length === lostRecord.length ? 'lost' : undefined;
 }
 
 function contentOf({ bytes, position, end }: Reader): Uint8Array {

@@ -1,0 +1,58 @@
+/** Commands reject data of another format, say how to keep it, and change nothing. */
+import {
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import test from 'ava';
+import { dataFormat } from '../../src/base/format-error.ts';
+import { checksum } from '../../src/node/system/checksum.ts';
+import { runCommand } from './command.ts';
+
+const format = dataFormat - 1;
+
+/** The part of `log/identity` that is the same in every format. */
+function logIdentity(): Buffer {
+  const bytes = Buffer.alloc(32);
+  bytes.write('TLOG');
+  bytes.writeUInt32LE(format, 4);
+  bytes.writeUInt32LE(checksum(bytes.subarray(0, 28), 0), 28);
+  return bytes;
+}
+
+/** The times of folders also show a file that was created and removed. */
+function describeFiles(folder: string): unknown {
+  return ['', ...readdirSync(folder, { recursive: true, encoding: 'utf8' })].map((name) => {
+    const stats = statSync(join(folder, name));
+    return [name, stats.mtimeMs, stats.isFile() && readFileSync(join(folder, name))];
+  });
+}
+
+const serve = 'serve --listen 127.0.0.1:0';
+for (const [file, command] of [
+  ['log/identity', `${serve} --data old`],
+  ['log/identity', `${serve} --data old --check`],
+  ['log/identity', 'backup new --data old'],
+  ['node.json', `${serve} --data old --processes 2`],
+  ['manifest.json', `${serve} --data new --restore old`],
+] as const)
+  test.serial(`tuplet ${command} rejects a ${file} of another format`, async (t) => {
+    const cwd = mkdtempSync(join(tmpdir(), 'tuplet-'));
+    t.teardown(() => rmSync(cwd, { recursive: true, force: true }));
+    const folder = join(cwd, 'old');
+    const path = join(folder, file);
+    mkdirSync(dirname(path), { recursive: true });
+    writeFileSync(path, file.endsWith('.json') ? JSON.stringify({ format }) : logIdentity());
+    const before = describeFiles(folder);
+    const { code, said } = await runCommand(command.split(' '), { cwd });
+    t.not(code, 0);
+    const formats = `format ${format}, this version reads format ${dataFormat}`;
+    t.regex(said.join(), new RegExp(`/old: .*${formats}.*tuplet export .*tuplet import `));
+    t.deepEqual(describeFiles(folder), before);
+  });
