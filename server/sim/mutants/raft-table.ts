@@ -55,7 +55,7 @@ const elections: readonly Mutant[] = [
   one(
     'replicas campaign without a pre-vote',
     election,
-    'if (raft.options.preVote && !forced)',
+    'if (raft.options.preVote && !isTransfer)',
     'if (false)',
   ),
   one(

@@ -23,15 +23,15 @@ export function becomeFollower(raft: RaftState, term: number, lead: number): voi
   raft.role = Role.follower;
 }
 
-/** Starts an election if this replica is allowed to. `forced`: the leader has requested it. */
-export function campaign(raft: RaftState, forced: boolean): CampaignOutcome {
+/** Starts an election if this replica is allowed to. `isTransfer`: the leader has requested it. */
+export function campaign(raft: RaftState, isTransfer: boolean): CampaignOutcome {
   if (raft.role === Role.leader) return 'leading';
   if (!raft.isPromotable()) return 'not-promotable';
   // Start no election with an unapplied change. The replica might count votes with an outdated
   // configuration.
   if (raft.log.unappliedChange(raft.log.committed) !== undefined) return 'change-unapplied';
-  if (raft.options.preVote && !forced) startPreVote(raft);
-  else startVote(raft, forced);
+  if (raft.options.preVote && !isTransfer) startPreVote(raft);
+  else startVote(raft, isTransfer);
   return 'begun';
 }
 
@@ -44,19 +44,19 @@ function startPreVote(raft: RaftState): void {
   askForVotes(raft, MessageKind.preVote, raft.term + 1, false);
 }
 
-function startVote(raft: RaftState, forced: boolean): void {
+function startVote(raft: RaftState, isTransfer: boolean): void {
   assert(raft.role !== Role.leader, 'a leader must not start an election');
   raft.reset(raft.term + 1);
   raft.vote = raft.id;
   raft.role = Role.candidate;
-  askForVotes(raft, MessageKind.vote, raft.term, forced);
+  askForVotes(raft, MessageKind.vote, raft.term, isTransfer);
 }
 
 function askForVotes(
   raft: RaftState,
   kind: typeof MessageKind.vote | typeof MessageKind.preVote,
   term: number,
-  forced: boolean,
+  isTransfer: boolean,
 ): void {
   for (const voter of votersOf(raft.tracker.configuration)) {
     if (voter === raft.id) {
@@ -69,7 +69,7 @@ function askForVotes(
     const message = new Message(kind, raft.id, voter, term);
     message.index = raft.log.lastIndex;
     message.logTerm = raft.log.lastTerm;
-    message.forced = forced;
+    message.isTransfer = isTransfer;
     message.context = raft.life;
     tellCommitted(raft, message);
     raft.send(message);
@@ -95,7 +95,7 @@ export function hearCommitted(raft: RaftState, { commit, commitTerm }: Message):
  * ignored.
  */
 export function isKept(raft: RaftState, message: Message): boolean {
-  if (message.forced) return false;
+  if (message.isTransfer) return false;
   return (
     message.term > raft.term &&
     raft.options.checkQuorum &&

@@ -108,7 +108,7 @@ export class Message {
   logTerm = 0;
   /**
    * In an append: index of the entry before the first one. In answers: the acknowledged index, or
-   * the rejected `index`. In the answer to a heartbeat, the host can tell its applied index.
+   * the rejected `index`.
    */
   index = 0;
   /**
@@ -122,28 +122,41 @@ export class Message {
    */
   commitTerm = 0;
   entries: readonly Entry[] = noEntries;
-  /** Whether an answer is a rejection. In the answer to a heartbeat, the host can tell of damage. */
+  /** Whether an answer is a rejection. */
   reject = false;
   /**
    * In a rejected append: the highest index at which the follower's log can still equal the
-   * leader's. In the answer to a heartbeat, the host can name an entry that it could not apply.
+   * leader's.
    */
   hint = 0;
   /** A number that the answer repeats: the round of a heartbeat, or `RaftState.life`. */
   context = 0;
   /**
-   * In a vote request: the leader itself has requested this election, so voters do not ignore it.
    * In the answer to an append: the follower wants to know soon when the entries are committed. The
-   * host of the follower sets it. In a heartbeat: the group has no work, so the follower can rest. In
-   * the answer to a heartbeat: it does.
+   * host of the follower sets it.
    */
-  forced = false;
+  wantsCommits = false;
   snapshot: Snapshot | null = null;
   /**
    * In the answer to a vote request: the voter's wall clock. The host of the voter sets it, and the
    * host of the candidate reads it.
    */
   wallMs = 0;
+  /** In a vote request: the leader is transferring its leadership, so voters do not ignore it. */
+  isTransfer = false;
+  /** In a heartbeat: the group has no work, so the follower can rest. */
+  mayRest = false;
+  /** In the answer to a heartbeat: the follower rests. */
+  isResting = false;
+
+  // The host of a follower adds these to the answer to a heartbeat. Raft ignores them.
+
+  /** The last entry that the follower has applied correctly. */
+  soundIndex = 0;
+  /** Whether the follower's files or state are damaged. */
+  isDamaged = false;
+  /** The entry that the follower could not apply. */
+  taintedIndex = 0;
 
   constructor(kind: MessageKind, from: number, to: number, term: number) {
     this.kind = kind;

@@ -118,7 +118,7 @@ export function broadcastHeartbeat(raft: RaftState, mayRest = false): void {
     // Never above `match`, because the follower may have other entries after that.
     message.commit = Math.min(member.match, log.committed);
     message.context = round;
-    message.forced = rests;
+    message.mayRest = rests;
     raft.send(message);
     member.sentCommit(message.commit);
   }
@@ -198,10 +198,10 @@ export function tellCommitted({ log }: RaftState, message: Message): void {
 /** Follower: uses the commit index in a heartbeat, and answers it. */
 export function handleHeartbeat(raft: RaftState, message: Message): void {
   raft.log.commitTo(message.commit);
-  raft.isResting = message.forced;
+  raft.isResting = message.mayRest;
   const answer = new Message(MessageKind.heartbeatAnswer, raft.id, message.from, raft.term);
   answer.context = message.context;
-  answer.forced = raft.isResting;
+  answer.isResting = raft.isResting;
   // A new leader may still count a removed replica, and then cannot commit without this.
   if (raft.log.committed > message.commit) tellCommitted(raft, answer);
   raft.send(answer);
@@ -210,7 +210,7 @@ export function handleHeartbeat(raft: RaftState, message: Message): void {
 /** Leader: handles a follower's answer to an append. */
 export function handleAppendAnswer(raft: RaftState, from: Progress, message: Message): void {
   from.active = true;
-  from.wantsCommits = message.forced;
+  from.wantsCommits = message.wantsCommits;
   if (message.reject) {
     handleRejection(raft, from, message);
     return;
@@ -260,7 +260,7 @@ function handleRejection(raft: RaftState, from: Progress, message: Message): voi
 export function handleHeartbeatAnswer(raft: RaftState, from: Progress, message: Message): void {
   from.active = true;
   from.paused = false;
-  from.restRound = message.forced ? message.context : 0;
+  from.restRound = message.isResting ? message.context : 0;
   // An empty append detects whether all previous appends were lost.
   if (from.state === ProgressState.snapshot) askForSnapshot(raft, from);
   else if (from.match < raft.log.lastIndex || from.state === ProgressState.probe) {

@@ -146,12 +146,12 @@ export class GroupMaker {
     const { peers, clock } = this.#options;
     if (message.kind === MessageKind.voteAnswer) message.wallMs = Math.floor(clock.wallMs());
     // Clients that read events from this replica wait for the commit index.
-    if (message.kind === MessageKind.appendAnswer) message.forced = group.observers.size > 0;
+    if (message.kind === MessageKind.appendAnswer) message.wantsCommits = group.observers.size > 0;
     // A snapshot for this replica can leave out the large tuples that it has already applied.
     if (message.kind === MessageKind.heartbeatAnswer) {
-      message.index = group.soundIndex;
-      message.reject = group.isDamaged;
-      message.hint = group.isTainted ? group.appliedIndex : 0;
+      message.soundIndex = group.soundIndex;
+      message.isDamaged = group.isDamaged;
+      message.taintedIndex = group.isTainted ? group.appliedIndex : 0;
     }
     if (message.snapshot === null) peers?.send(group.id, message);
     else void this.snapshotSender.send(group, message);

@@ -407,11 +407,11 @@ export abstract class Group<Command, Outcome = unknown> {
   }
 
   /** Stores what a follower has told with its answer to a heartbeat. */
-  onHeartbeatAnswer({ from, index, reject, hint }: Message): void {
-    this.appliedThere.set(from, index);
-    if (this.appliedIndex - index > unappliedEntriesMax) this.lagging.add(from);
+  onHeartbeatAnswer({ from, soundIndex, isDamaged, taintedIndex }: Message): void {
+    this.appliedThere.set(from, soundIndex);
+    if (this.appliedIndex - soundIndex > unappliedEntriesMax) this.lagging.add(from);
     else this.lagging.delete(from);
-    if (reject) this.#damagedThere.set(from, hint > 0 ? 'state' : 'files');
+    if (isDamaged) this.#damagedThere.set(from, taintedIndex > 0 ? 'state' : 'files');
     else this.#damagedThere.delete(from);
   }
 

@@ -65,7 +65,7 @@ function writeMessage(writer: Writer, { group, message }: GroupMessage): void {
   writeFlag(writer, 10, message.reject);
   writeNumber(writer, 11, message.hint);
   writeNumber(writer, 12, message.context);
-  writeFlag(writer, 13, message.forced);
+  writeFlag(writer, 13, message.wantsCommits);
   for (const { term, index, kind, payload } of message.entries) {
     const mark = openField(writer, 14);
     writeNumber(writer, 1, term);
@@ -76,6 +76,12 @@ function writeMessage(writer: Writer, { group, message }: GroupMessage): void {
   }
   if (message.snapshot !== null) writeSnapshot(writer, message.snapshot);
   writeNumber(writer, 16, message.wallMs);
+  writeFlag(writer, 17, message.isTransfer);
+  writeFlag(writer, 18, message.mayRest);
+  writeFlag(writer, 19, message.isResting);
+  writeNumber(writer, 20, message.soundIndex);
+  writeFlag(writer, 21, message.isDamaged);
+  writeNumber(writer, 22, message.taintedIndex);
 }
 
 function writeSnapshot(writer: Writer, { index, term, configuration, payload }: Snapshot): void {
@@ -133,18 +139,25 @@ function readMessage(reader: Reader, memory: PayloadMemory): GroupMessage {
   message.reject = flagIn(reader, 10);
   message.hint = numberIn(reader, 11);
   message.context = numberIn(reader, 12);
-  message.forced = flagIn(reader, 13);
+  message.wantsCommits = flagIn(reader, 13);
   if (reader.position === reader.end) {
     checkContent(message);
     return { group: group as GroupId, message };
   }
-  // The rest has payloads, which the log keeps for longer than the batch.
-  const rest = memory.takeRest(reader, group);
+  // The log keeps payloads for longer than the batch.
+  const hasPayloads = kind === MessageKind.append || kind === MessageKind.snapshot;
+  const rest = hasPayloads ? memory.takeRest(reader, group) : reader;
   const entries: Entry[] = [];
   while (isNext(rest, lengthTag(14))) entries.push(readNested(rest, readEntry));
   if (entries.length > 0) message.entries = entries;
   if (isNext(rest, lengthTag(15))) message.snapshot = readNested(rest, readSnapshot);
   message.wallMs = numberIn(rest, 16);
+  message.isTransfer = flagIn(rest, 17);
+  message.mayRest = flagIn(rest, 18);
+  message.isResting = flagIn(rest, 19);
+  message.soundIndex = numberIn(rest, 20);
+  message.isDamaged = flagIn(rest, 21);
+  message.taintedIndex = numberIn(rest, 22);
   if (rest.position !== rest.end) throw malformed('a Raft message has an unexpected field');
   checkContent(message);
   return { group: group as GroupId, message };

@@ -518,7 +518,7 @@ test('thesis 3.10 the target of a transfer campaigns at once, without waiting an
   two.node.step(new Message(MessageKind.timeoutNow, 1, 2, two.node.term));
   two.run();
   t.is(two.node.role, Role.candidate);
-  t.true(two.sent.every(({ kind, forced }) => kind === MessageKind.vote && forced));
+  t.true(two.sent.every(({ kind, isTransfer }) => kind === MessageKind.vote && isTransfer));
 });
 
 test('thesis 4.2.3 a removed server that does not know of its removal does not disturb the others', (t) => {

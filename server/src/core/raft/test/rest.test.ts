@@ -48,7 +48,7 @@ test('a leader does not rest while a follower does not answer, lags or does not 
     group.replica(1).tick();
     for (const { id } of group.replicas) while (group.replica(id).takeReady());
     group.collect();
-    for (const message of group.bag) if (message.to === 3) message.forced = false;
+    for (const message of group.bag) if (message.to === 3) message.mayRest = false;
     group.settle();
     t.false(group.replica(1).node.rests);
   }

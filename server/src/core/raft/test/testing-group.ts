@@ -246,7 +246,8 @@ export class TestGroup {
   /** Delivers a message, unless its receiver is disconnected. */
   hand(message: Message): void {
     if (this.cut.has(message.to)) return;
-    if (message.kind === MessageKind.appendAnswer) message.forced = this.watched.has(message.from);
+    if (message.kind === MessageKind.appendAnswer)
+      message.wantsCommits = this.watched.has(message.from);
     this.replicas.find(({ id }) => id === message.to)?.node.step(message);
   }
 

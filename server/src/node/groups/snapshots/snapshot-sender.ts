@@ -79,17 +79,18 @@ export class SnapshotSender {
    * that includes the entry which it could not apply. Raft does not know of this, because the log of the
    * follower is complete.
    */
-  onHeartbeatAnswer(group: AnyGroup, { from, term, hint: taintedAt }: Message): void {
+  onHeartbeatAnswer(group: AnyGroup, { from, term, taintedIndex }: Message): void {
     const { replica } = group;
     const key = `${group.id}/${from}`;
-    const isWanted = taintedAt > 0 && replica.leads && term === replica.term;
-    if (!isWanted || group.soundIndex < taintedAt || this.#repairing.get(key) === taintedAt) return;
-    const snapshot = replica.log.snapshot(taintedAt);
+    const isWanted = taintedIndex > 0 && replica.leads && term === replica.term;
+    if (!isWanted || group.soundIndex < taintedIndex || this.#repairing.get(key) === taintedIndex)
+      return;
+    const snapshot = replica.log.snapshot(taintedIndex);
     if (snapshot === null) return;
     const message = new Message(MessageKind.snapshot, replica.id, from, term);
     message.snapshot = snapshot;
     void this.send(group, message);
-    this.#repairing.set(key, taintedAt);
+    this.#repairing.set(key, taintedIndex);
   }
 
   /** Sends the group's newest snapshot with the message that belongs to it. */

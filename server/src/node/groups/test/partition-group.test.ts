@@ -367,9 +367,9 @@ test('a parent writes no snapshot until its node has stored the child [6.17]', (
 test('a follower lags until it has applied most of what its leader has', (t) => {
   const { group } = new Fixture();
   while (group.appliedIndex < 5_000) group.state.pass((group.appliedIndex + 1) as LogIndex);
-  const laggingAfter = (index: number): number[] => {
+  const laggingAfter = (soundIndex: number): number[] => {
     group.onHeartbeatAnswer(
-      Object.assign(new Message(MessageKind.heartbeatAnswer, 2, 1, 1), { index }),
+      Object.assign(new Message(MessageKind.heartbeatAnswer, 2, 1, 1), { soundIndex }),
     );
     return [...group.lagging];
   };

@@ -71,7 +71,13 @@ function messageOf(kind: MessageKind): fc.Arbitrary<Message> {
       reject: fc.boolean(),
       hint: orZero,
       context: orZero,
-      forced: fc.boolean(),
+      wantsCommits: fc.boolean(),
+      isTransfer: fc.boolean(),
+      mayRest: fc.boolean(),
+      isResting: fc.boolean(),
+      soundIndex: orZero,
+      isDamaged: fc.boolean(),
+      taintedIndex: orZero,
       wallMs: orZero,
       content,
       snapshot,
@@ -152,7 +158,8 @@ test('each field has the name given in raft.proto', (t) => {
     reject: true,
     hint: 18,
     context: 19,
-    forced: true,
+    soundIndex: 22,
+    taintedIndex: 23,
     wallMs: 21,
     entries: [new Entry(20, 16, EntryKind.change, new Uint8Array([1, 2]))],
   });
@@ -173,7 +180,8 @@ test('each field has the name given in raft.proto', (t) => {
         reject: true,
         hint: 18,
         context: 19,
-        forced: true,
+        soundIndex: 22,
+        taintedIndex: 23,
         entries: [
           { term: 20, index: 16, kind: 'RAFT_ENTRY_KIND_CHANGE', payload: Buffer.from([1, 2]) },
         ],
@@ -181,6 +189,10 @@ test('each field has the name given in raft.proto', (t) => {
       },
     ],
   });
+  for (const flag of ['wantsCommits', 'isTransfer', 'mayRest', 'isResting', 'isDamaged']) {
+    const encoded = encode(one(MessageKind.heartbeat, { [flag]: true }));
+    t.like(runtime.deserialize(Buffer.from(encoded)), { messages: [{ [flag]: true }] });
+  }
   const state: Snapshot = {
     index: 21,
     term: 22,
@@ -288,7 +300,7 @@ test('an unknown field, a repeated field and one out of order are rejected', (t)
   inside(...least, 0x10, 8);
   inside(...least, 0x28, 1, 0x28, 1);
   inside(...least, 0x38, 1, 0x30, 1);
-  inside(...least, 0x88, 0x01, 1);
+  inside(...least, 0xf8, 0x01, 1);
   inside(...least, 0x50, 2);
   inside(0x10, 0, 0x18, 11, 0x20, 12);
   inside(0x10, 15, 0x18, 11, 0x20, 12);
