@@ -1,7 +1,6 @@
 /** Everything that server and SDK import from `@tuplet/proto`. */
 export type { Brand } from './brand.ts';
 export { compareBytes, copyBytes, equalBytes, type Run } from './bytes.ts';
-export { deferCallEnds } from './call-ends.ts';
 export { canonicalTuple, canonicalValue, isCanonicalTuple } from './check.ts';
 export type { Codec, Method } from './codec.ts';
 export { compileTemplate } from './compile.ts';

@@ -1,6 +1,6 @@
 /** One gRPC call to one server, and an iterator over its answers. */
 import { Buffer } from 'node:buffer';
-import { clearTimeout, setTimeout } from 'node:timers';
+import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import { type ChannelInterface, type Metadata, status } from '@grpc/grpc-js';
 import { Fifo } from '@tuplet/proto';
 import type { ServerStream } from '../calls/grpc-calls.ts';
@@ -49,12 +49,14 @@ export class GrpcCall {
         events.message(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength));
         if (!this.#isPaused) call.startRead();
       },
-      onReceiveStatus: (end) => {
-        ended();
-        if (this.#isOver) return;
-        this.#isOver = true;
-        events.closed(end.code === status.OK ? undefined : errorOfStatus(end));
-      },
+      // Not at once: Node.js can hang if another call is cancelled from here (client/DESIGN.md).
+      onReceiveStatus: (end) =>
+        setImmediate(() => {
+          ended();
+          if (this.#isOver) return;
+          this.#isOver = true;
+          events.closed(end.code === status.OK ? undefined : errorOfStatus(end));
+        }),
     });
     call.startRead();
   }

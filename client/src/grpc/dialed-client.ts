@@ -1,6 +1,5 @@
 /** The connection to one address, and what grpc-js needs to be able to end it at once. */
 import type { Socket } from 'node:net';
-import { setImmediate } from 'node:timers';
 import {
   type ChannelCredentials,
   type ChannelOptions,
@@ -9,7 +8,8 @@ import {
   Client as GrpcClient,
   type Metadata,
 } from '@grpc/grpc-js';
-import { deferCallEnds, timerMsMax } from '@tuplet/proto';
+import { timerMsMax } from '@tuplet/proto';
+import { abortableAddress, watchSockets } from '@tuplet/proto/grpc-internals';
 import { onAbort } from '../calls/on-abort.ts';
 import { TupletError } from '../error.ts';
 import { type CallEvents, GrpcCall } from './call.ts';
@@ -54,9 +54,8 @@ const socketsOption = 'tuplet.sockets';
 type Sockets = Map<string, AbortController>;
 
 /**
- * Resolves names as grpc-js does, and adds an AbortSignal to each address. grpc-js passes the address
- * to `net.connect`, so that the signal also ends sockets that are still connecting. grpc-js itself
- * never ends them: a server that is cut off or frozen would keep the process running.
+ * Resolves names as grpc-js does, and adds an AbortSignal to each address. grpc-js itself never ends
+ * sockets that are still connecting: a server that is cut off or frozen would keep the process running.
  *
  * Each socket has its own signal, because Node.js never removes the listener of a closed one.
  */
@@ -71,14 +70,13 @@ class EndableResolver implements experimental.Resolver {
       if (!this.#isUsed) return true;
       if (!endpoints.ok) return listener(endpoints, ...rest);
       const value = endpoints.value.map(({ addresses }) => ({
-        addresses: addresses.map((address) => ({
-          ...address,
-          get signal() {
+        addresses: addresses.map((address) =>
+          abortableAddress(address, () => {
             const socket = new AbortController();
             sockets.set(JSON.stringify(Object.values(address)), socket);
             return socket.signal;
-          },
-        })),
+          }),
+        ),
       }));
       return listener({ ok: true, value }, ...rest);
     };
@@ -133,18 +131,9 @@ export class DialedClient extends GrpcClient {
     this.address = address;
     this.#metadata = metadata;
     this.#sockets = sockets;
-    deferCallEnds(this.getChannel(), setImmediate);
-    // Called when the client connects. By then, this object exists.
-    const create = credentials._createSecureConnector;
-    credentials._createSecureConnector = (...options) => {
-      const connector = create.apply(credentials, options);
-      const secure = connector.connect;
-      connector.connect = (socket) => {
-        this.#connection = socket;
-        return secure.call(connector, socket);
-      };
-      return connector;
-    };
+    watchSockets(credentials, (socket) => {
+      this.#connection = socket;
+    });
   }
 
   get state(): connectivityState {

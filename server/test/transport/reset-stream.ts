@@ -5,7 +5,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { pathToFileURL } from 'node:url';
-import { type Client, type ClientDuplexStream, credentials } from '@grpc/grpc-js';
+import { credentials, Metadata } from '@grpc/grpc-js';
 import type { NodeId } from '../../src/base/ids.ts';
 import { Lane, laneRules } from '../../src/node/peer-connections/lane.ts';
 import { Dialled } from '../../src/node/peer-connections/peer-client.ts';
@@ -41,7 +41,7 @@ const callers: Readonly<Record<string, (address: string) => Promise<() => void>>
   },
   cancel: (address) =>
     callWithSdk(address, (_client, calls) => {
-      for (const call of calls) call.cancel();
+      for (const call of calls) call.close();
     }),
   hangUp: (address) => callWithSdk(address, (client) => client.hangUp()),
 };
@@ -58,8 +58,15 @@ const hello = {
   ...levels,
 };
 
-type SdkClient = Client & { hangUp(): void };
-type Call = ClientDuplexStream<Buffer, Buffer>;
+interface SdkClient {
+  call(path: string, events: { closed(): void }): Call;
+  hangUp(): void;
+}
+
+interface Call {
+  send(bytes: Uint8Array): void;
+  close(): void;
+}
 
 async function callWithSdk(
   address: string,
@@ -68,17 +75,18 @@ async function callWithSdk(
   // The SDK does not export this class.
   const module = pathToFileURL(`${repositoryRoot}/client/dist/src/grpc/dialed-client.js`);
   const { DialedClient } = await import(module.href);
-  const client: SdkClient = new DialedClient(address, credentials.createInsecure());
-  const same = (bytes: Buffer): Buffer => bytes;
-  const calls = [1, 2, 3].map(() => client.makeBidiStreamRequest('/a/b', same, same));
-  for (const call of calls) {
-    call.write(Buffer.alloc(1));
-    call.on('error', () => {
-      onEnd(client, calls);
-      survive();
-    });
-  }
-  return () => calls[1]?.write(Buffer.alloc(1));
+  const client: SdkClient = new DialedClient(
+    address,
+    credentials.createInsecure(),
+    () => new Metadata(),
+  );
+  const closed = (): void => {
+    onEnd(client, calls);
+    survive();
+  };
+  const calls = [1, 2, 3].map(() => client.call('/a/b', { closed }));
+  for (const call of calls) call.send(new Uint8Array(1));
+  return () => calls[1]?.send(new Uint8Array(1));
 }
 
 function survive(): void {

@@ -22,6 +22,8 @@ interface CallListener {
 }
 
 class ServerCall {
+  /** An HTTP/2 stream without a session, so a node sets no receive windows. */
+  readonly stream: object = {};
   readonly metadata: CallMetadata;
   readonly #wire: Wire;
   readonly #id: number;
@@ -137,7 +139,6 @@ type Interceptor = (method: { readonly path: string }, call: ServerCall) => { st
 /** Stands for `Server`. */
 export class WireServer {
   readonly commonServerOptions: object = {};
-  readonly http2Servers: ReadonlyMap<never, never> = new Map<never, never>();
   readonly #interceptors: readonly Interceptor[];
   readonly #handlers = new Map<string, Handler | undefined>();
 

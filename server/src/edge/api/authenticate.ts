@@ -6,6 +6,7 @@ import {
   type ServerInterceptor,
 } from '@grpc/grpc-js';
 import { TupleSpaceService, WorkerService } from '@tuplet/proto/contract';
+import { http2Stream } from '@tuplet/proto/grpc-internals';
 import type { Cancel } from '../../base/environment.ts';
 import { nameBytesMax } from '../../base/limits.ts';
 import type { GrpcCall } from '../../node/peer-connections/raw-grpc-calls.ts';
@@ -15,7 +16,7 @@ import type { Admission } from '../access/access-control.ts';
 import type { Caller } from '../access/caller.ts';
 import { type RouterCall, requestOf } from './decode.ts';
 import { drain } from './limits/cancelled-calls.ts';
-import { innerCall, StreamMeter } from './limits/stream-meter.ts';
+import { StreamMeter } from './limits/stream-meter.ts';
 import { RejectedError } from './rejected.ts';
 import { failureOf, grpcStatusOf } from './status.ts';
 
@@ -137,8 +138,8 @@ class GuardedCall extends ServerInterceptingCall {
 
   /** After the status, a client could keep its half of the stream open forever (RFC 9113, 8.1). */
   #closeStream(): void {
-    const { stream } = innerCall(this.#call);
-    // Not at once, because Node.js may be closing another stream (`deferCallEnds`).
+    const stream = http2Stream(this.#call);
+    // Not at once: Node.js can hang if it is closing another stream just now.
     if (!this.#isHalfClosed && !stream.closed) setImmediate(() => stream.close());
   }
 
@@ -153,7 +154,7 @@ class GuardedCall extends ServerInterceptingCall {
     }
     this.#call.sendStatus(grpcStatusOf(rejection));
     // Rejecting costs memory and time too. The client's next attempt must begin with a new connection.
-    const { session } = innerCall(this.#call).stream;
+    const { session } = http2Stream(this.#call);
     const isFull =
       rejection.reason === 'CONNECTIONS_EXHAUSTED' || rejection.reason === 'OVERLOADED';
     if (isFull && session !== undefined) drain(session);
@@ -169,7 +170,7 @@ class GuardedCall extends ServerInterceptingCall {
     const use = this.#isDuplex ? 'connections' : 'waits';
     // Any other stream may be a completion. The router rejects waiting calls at the normal limit.
     const rejection = account.rejection(use, this.#isDuplex ? 'normal' : 'high');
-    if (rejection !== undefined || innerCall(this.#call).stream.destroyed) return rejection;
+    if (rejection !== undefined || http2Stream(this.#call).destroyed) return rejection;
     this.#meter = new StreamMeter(account, use, this.#call, metadata);
     this.#meter.onFull = ({ message }) => this.#end(listener, message);
     return undefined;

@@ -1,4 +1,5 @@
 import { Metadata, type ServerInterceptor, type StatusObject, status } from '@grpc/grpc-js';
+import { http2Stream } from '@tuplet/proto/grpc-internals';
 import type { Rejection } from './handshake.ts';
 import { joinPath, linkPath, rejectionTrailer, sendSnapshotPath } from './peer-service.ts';
 import { type GrpcCall, takeCalls } from './raw-grpc-calls.ts';
@@ -65,6 +66,17 @@ export class IncomingCall {
   /** Replaces the receiver of events. */
   handTo(events: IncomingEvents): void {
     this.#events = events;
+  }
+
+  /**
+   * Sets the receive windows of this call's connection and of all its streams. grpc-js has no option for
+   * the windows of a server (github.com/grpc/grpc-node/pull/3058).
+   */
+  setWindows(connectionBytes: number, streamBytes: number): void {
+    const { session } = http2Stream(this.#call);
+    if (session === undefined || session.destroyed) return;
+    session.setLocalWindowSize(connectionBytes);
+    session.settings({ initialWindowSize: streamBytes });
   }
 
   /** Requests the next message. */

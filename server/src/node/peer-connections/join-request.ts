@@ -1,6 +1,6 @@
 /** The request with which a new node joins a cluster. */
 
-import { Metadata, type StatusObject, status } from '@grpc/grpc-js';
+import { type StatusObject, status } from '@grpc/grpc-js';
 import type { Clock } from '../../base/environment.ts';
 import { decodeMessage } from '../../base/wire-fields.ts';
 import {
@@ -11,6 +11,7 @@ import {
 } from '../../schema/gen/peer.ts';
 import { dialFailure } from './dial-failure.ts';
 import { rejectionReasons } from './handshake.ts';
+import { OutgoingCall } from './outgoing-call.ts';
 import { openChannel } from './peer-client.ts';
 import { encodeBuffer } from './peer-codec.ts';
 import type { PeerCredentials } from './peer-credentials.ts';
@@ -40,25 +41,27 @@ export function askToJoin(
 ): Promise<JoinOutcome> {
   const channel = openChannel(address, credentials);
   return new Promise<JoinOutcome>((resolve) => {
-    const call = channel.createCall(joinPath, Number.POSITIVE_INFINITY, null, null, null);
-    const cancelLate = clock.after(linkJoinMs, () =>
-      call.cancelWithStatus(status.UNAVAILABLE, `it has not answered for ${linkJoinMs} ms`),
-    );
+    const end = (outcome: JoinOutcome): void => {
+      channel.close();
+      resolve(outcome);
+    };
+    const cancelLate = clock.after(linkJoinMs, () => {
+      call.cancel();
+      end({ kind: 'unavailable', message: `it has not answered for ${linkJoinMs} ms` });
+    });
     let answer: Buffer | undefined;
-    call.start(new Metadata(), {
-      onReceiveMetadata: () => {},
-      onReceiveMessage: (bytes: Buffer) => {
+    const call = new OutgoingCall(channel, joinPath, {
+      message: (bytes) => {
         answer = bytes;
       },
-      onReceiveStatus: (ended) => {
+      taken: () => {},
+      ended: (ended) => {
         cancelLate();
-        channel.close();
-        resolve(outcomeOf(ended, answer, credentials));
+        end(outcomeOf(ended, answer, credentials));
       },
     });
-    call.sendMessageWithContext({}, encodeBuffer(writeJoinRequest, request));
+    call.send(encodeBuffer(writeJoinRequest, request));
     call.halfClose();
-    call.startRead();
   });
 }
 

@@ -35,11 +35,14 @@ export class OutgoingCall {
         events.message(bytes);
         this.#call.startRead();
       },
-      onReceiveStatus: (ended) => {
-        if (this.#isOver) return;
-        this.#isOver = true;
-        events.ended(ended);
-      },
+      // Not at once: Node.js can hang if another call is cancelled from here (LINKS.md).
+      onReceiveStatus: (ended) =>
+        // biome-ignore lint/style/noRestrictedGlobals: a real socket needs the real event loop, whatever the clock is
+        setImmediate(() => {
+          if (this.#isOver) return;
+          this.#isOver = true;
+          events.ended(ended);
+        }),
     });
     this.#call.startRead();
   }

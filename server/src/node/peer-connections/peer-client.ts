@@ -1,7 +1,7 @@
 /** The connecting side of a connection between two nodes. */
 
 import { Channel, type ChannelOptions, type StatusObject, status } from '@grpc/grpc-js';
-import { deferCallEnds } from '@tuplet/proto';
+import { watchSockets } from '@tuplet/proto/grpc-internals';
 import { addressOf } from '../../base/address.ts';
 import { keepalive } from '../../base/limits.ts';
 import type { Hello, Welcome } from '../../schema/gen/peer.ts';
@@ -210,22 +210,10 @@ export function openChannel(
   accepted?: () => void,
 ): Channel {
   const its = channelCredentials(credentials);
-  const create = its._createSecureConnector;
-  its._createSecureConnector = (...options) => {
-    const connector = create.apply(its, options);
-    const secure = connector.connect;
-    connector.connect = (socket) => {
-      accepted?.();
-      return secure.call(connector, socket);
-    };
-    return connector;
-  };
+  if (accepted !== undefined) watchSockets(its, accepted);
   const folder = socketFolderOf(credentials);
   const target = folder === undefined ? address : `unix:${folder}/${addressOf(address).port}`;
-  const channel = new Channel(target, its, channelOptions);
-  // biome-ignore lint/style/noRestrictedGlobals: a real socket needs the real event loop, whatever the clock is
-  deferCallEnds(channel, setImmediate);
-  return channel;
+  return new Channel(target, its, channelOptions);
 }
 
 /**

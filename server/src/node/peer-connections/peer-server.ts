@@ -1,6 +1,5 @@
 /** Accepts the connections of other nodes, and their requests to join the cluster. */
 
-import type { Http2Server, ServerHttp2Session } from 'node:http2';
 import type { Socket } from 'node:net';
 import {
   Server,
@@ -84,7 +83,6 @@ interface PeerServerOptions {
 /** A socket and the connection that uses it. */
 interface Seat {
   readonly socket: Socket;
-  session: ServerHttp2Session | undefined;
   connection: IncomingConnection | undefined;
 }
 
@@ -144,13 +142,6 @@ export class PeerServer {
     const { listen, credentials, onStranger } = this.#options;
     // The listener handles TLS instead of grpc-js, because it can report rejected connections.
     const injector = this.#server.createConnectionInjector(ServerCredentials.createInsecure());
-    // grpc-js has no option for the window of a server (github.com/grpc/grpc-node/pull/3058).
-    const { http2Servers } = this.#server as unknown as { http2Servers: Map<Http2Server, unknown> };
-    for (const server of http2Servers.keys())
-      server.on('session', (session) => {
-        const seat = this.#seats.get(nameOf(session.socket));
-        if (seat !== undefined) seat.session = session;
-      });
     const options = {
       ...listen,
       onConnection: (socket: Socket) => this.#limit.add(socket),
@@ -173,7 +164,7 @@ export class PeerServer {
 
   #seat(socket: Socket): void {
     const peer = nameOf(socket);
-    const seat: Seat = { socket, session: undefined, connection: undefined };
+    const seat: Seat = { socket, connection: undefined };
     this.#seats.set(peer, seat);
     socket.on('close', () => {
       if (this.#seats.get(peer) === seat) this.#seats.delete(peer);
@@ -248,11 +239,7 @@ export class PeerServer {
     call.send(encodeWelcome(this.#options.welcome()));
     if (seat.connection.isWhole) {
       this.#limit.keep(call.peer);
-      const { session } = seat;
-      if (session?.destroyed === false) {
-        session.setLocalWindowSize(connectionBytes);
-        session.settings({ initialWindowSize: streamBytes });
-      }
+      call.setWindows(connectionBytes, streamBytes);
       this.#options.onConnection(seat.connection);
     }
     call.read();

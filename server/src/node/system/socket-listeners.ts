@@ -1,6 +1,7 @@
 /** Listens for connections of other nodes. */
 import { rmSync } from 'node:fs';
 import { createServer, type Socket } from 'node:net';
+import { setRemoteAddress } from '@tuplet/proto/grpc-internals';
 import type { MutualTls } from '../peer-connections/peer-credentials.ts';
 import { tlsServer } from '../tls/tls-server.ts';
 
@@ -33,10 +34,7 @@ let callers = 0;
 /** Gives the caller of a Unix socket an address. gRPC and the limits tell connections apart by it. */
 function nameCaller(socket: Socket): void {
   callers += 1;
-  Object.defineProperties(socket, {
-    remoteAddress: { value: 'local' },
-    remotePort: { value: callers },
-  });
+  setRemoteAddress(socket, 'local', callers);
 }
 
 /**

@@ -1,5 +1,11 @@
-import { constants, type Http2Session, type ServerHttp2Stream } from 'node:http2';
+import { constants, type Http2Session } from 'node:http2';
 import type { Server, ServerInterceptingCall, ServerInterceptor } from '@grpc/grpc-js';
+import {
+  http2Stream,
+  ignoreNewStreams,
+  setResetLimit,
+  skipPings,
+} from '@tuplet/proto/grpc-internals';
 
 /**
  * How many calls a client can cancel at once, and then in each further second. After that, Node.js breaks the
@@ -11,9 +17,7 @@ export const hasResetLimit: boolean = Number.parseInt(process.versions.node, 10)
 
 /** Lets clients cancel many calls. Call it before the server accepts connections. */
 export function limitResets(server: Server): void {
-  // grpc-js has no public way to set options of Node.js.
-  const { commonServerOptions } = server as unknown as { readonly commonServerOptions: object };
-  Object.assign(commonServerOptions, resetLimit);
+  setResetLimit(server, resetLimit);
 }
 
 /**
@@ -41,8 +45,7 @@ interface Cancelled {
 export function cancelledCalls(nowMs: () => number): ServerInterceptor {
   const connections = new WeakMap<Http2Session, Cancelled>();
   return (_method, call) => {
-    // grpc-js has no public way to reach the connection.
-    const { stream } = call as unknown as { readonly stream: ServerHttp2Stream };
+    const stream = http2Stream(call);
     const { session } = stream;
     stream.once('close', () => {
       if (session === undefined || stream.rstCode === constants.NGHTTP2_NO_ERROR) return;
@@ -67,18 +70,11 @@ const closeAfterMs = 100;
 export function drain(session: Http2Session): void {
   if (session.destroyed || draining.has(session)) return;
   draining.add(session);
-  // Node.js sends no pings on a connection that has begun to close, and grpc-js would take that for a
-  // broken connection. The operating system tests it instead (`client-port.ts`).
-  session.ping = (...args: unknown[]): boolean => {
-    const answered = args.at(-1) as (error: null) => void;
-    setImmediate(answered, null);
-    return true;
-  };
+  // The operating system tests the connection instead (`client-port.ts`).
+  skipPings(session);
   session.goaway();
   // GOAWAY will reject the streams that are already on their way, and the client then resends them.
-  session
-    .removeAllListeners('stream')
-    .on('stream', (stream) => stream.on('error', () => undefined));
+  ignoreNewStreams(session);
   // Not at once: Node.js would reset each of these streams from within its parser.
   setTimeout(() => session.close(), closeAfterMs).unref();
 }

@@ -4,6 +4,7 @@
  */
 import type { ServerHttp2Stream } from 'node:http2';
 import type { Metadata } from '@grpc/grpc-js';
+import { http2Stream, takeOverReading } from '@tuplet/proto/grpc-internals';
 import { grpcMessageBytesMax } from '../../../base/limits.ts';
 import type { GrpcCall } from '../../../node/peer-connections/raw-grpc-calls.ts';
 import type { Failure } from '../../../node/router/failure.ts';
@@ -29,22 +30,11 @@ const prefixBytes = 5;
 /** Deflate cannot compress more than by this factor. */
 const compressionMax = 1_032;
 
-/** The parts of a call that grpc-js does not make public. */
-interface InnerCall {
-  readonly stream: ServerHttp2Stream;
-  /** Takes the bytes of the stream, and delivers each message that they complete. */
-  handleDataFrame(bytes: Buffer): void;
-}
-
-/** Finds the call of grpc-js below those of interceptors, such as the one for metrics. */
-export function innerCall(call: GrpcCall): InnerCall {
-  const { nextCall } = call as { readonly nextCall?: GrpcCall };
-  return nextCall === undefined ? (call as unknown as InnerCall) : innerCall(nextCall);
-}
-
 export class StreamMeter {
   readonly account: Account;
-  readonly #call: InnerCall;
+  readonly #stream: ServerHttp2Stream;
+  /** Passes a message with its prefix to grpc-js. */
+  readonly #deliver: (bytes: Buffer) => void;
   /** What the stream itself counts as. gRPC keeps the requests of all other streams until they end. */
   readonly #use: Use;
   readonly #counted: Partial<Record<Use, number>> = {};
@@ -64,11 +54,11 @@ export class StreamMeter {
   constructor(account: Account, use: Use, call: GrpcCall, metadata: Metadata) {
     this.account = account;
     this.#use = use;
-    this.#call = innerCall(call);
+    this.#stream = http2Stream(call);
+    this.#deliver = takeOverReading(call);
     this.add(use, streamBytes + JSON.stringify(metadata).length);
-    const { stream } = this.#call;
-    stream.removeAllListeners('data').on('readable', this.#read);
-    stream.once('close', () => {
+    this.#stream.on('readable', this.#read);
+    this.#stream.once('close', () => {
       for (const [its, bytes] of Object.entries(this.#counted)) this.add(its as Use, -bytes);
       this.#isClosed = true;
     });
@@ -103,7 +93,7 @@ export class StreamMeter {
   stop(): void {
     this.#state = 'stopped';
     clearTimeout(this.#timer);
-    this.#call.stream.off('readable', this.#read).on('data', () => undefined);
+    this.#stream.off('readable', this.#read).on('data', () => undefined);
   }
 
   readonly #read = (): void => {
@@ -113,13 +103,13 @@ export class StreamMeter {
       this.#buffer = Buffer.allocUnsafe(prefixBytes);
       this.#filled = 0;
       this.#state = 'idle';
-      this.#call.handleDataFrame(message);
+      this.#deliver(message);
     }
     this.#countBacklog();
   };
 
   #countBacklog(): void {
-    const hasBacklog = this.#call.stream.readableLength > 0;
+    const hasBacklog = this.#stream.readableLength > 0;
     if (hasBacklog === this.#hasBacklog) return;
     this.#hasBacklog = hasBacklog;
     const full = hasBacklog ? this.account.rejection('waits', 'high') : undefined;
@@ -129,7 +119,7 @@ export class StreamMeter {
 
   /** Returns whether the buffer is full. It copies, because each chunk would keep 64 KiB in memory. */
   #fill(): boolean {
-    const { stream } = this.#call;
+    const stream = this.#stream;
     while (this.#filled < this.#buffer.length) {
       const wanted = Math.min(this.#buffer.length - this.#filled, stream.readableLength);
       const chunk: Buffer | null = stream.read(wanted);

@@ -1,4 +1,4 @@
-import type { Http2Session, ServerHttp2Stream } from 'node:http2';
+import type { Http2Session } from 'node:http2';
 import {
   Client,
   credentials,
@@ -8,6 +8,7 @@ import {
   type ServerUnaryCall,
   type sendUnaryData,
 } from '@grpc/grpc-js';
+import { http2Stream } from '@tuplet/proto/grpc-internals';
 import test, { type ExecutionContext } from 'ava';
 import { cancelledCalls, hasResetLimit, limitResets } from '../cancelled-calls.ts';
 
@@ -30,7 +31,7 @@ const turn = (): Promise<void> => new Promise(setImmediate);
 async function start(t: ExecutionContext, nowMs?: () => number) {
   const sessions = new Set<Http2Session>();
   const seen: ServerInterceptor = (_method, call) => {
-    const { stream } = call as unknown as { readonly stream: ServerHttp2Stream };
+    const stream = http2Stream(call);
     if (stream.session !== undefined) sessions.add(stream.session);
     return call as never;
   };
