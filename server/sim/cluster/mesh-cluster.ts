@@ -13,9 +13,9 @@ import { PeerTransport } from '../../src/node/peer-transport/peer-transport.ts';
 import { Allocator } from '../../src/node/placement/allocator.ts';
 import { LoadWatch } from '../../src/node/placement/load-watch.ts';
 import { Reconciler } from '../../src/node/placement/reconciler.ts';
-import { Places } from '../../src/node/placement/replica-locations.ts';
+import { ReplicaLocations } from '../../src/node/placement/replica-locations.ts';
 import { SplitDriver } from '../../src/node/placement/split-driver.ts';
-import { handOverAll } from '../../src/node/placement/transfer-leaderships.ts';
+import { transferLeaderships } from '../../src/node/placement/transfer-leaderships.ts';
 import { DroppedSpaces } from '../../src/node/router/dropped-spaces.ts';
 import type { Partitions } from '../../src/node/router/router.ts';
 import type { GroupPlacement, MapCommand } from '../../src/schema/gen/map.ts';
@@ -34,7 +34,7 @@ const linkAwayMs = 1_000;
 /** What belongs to one run of a node's process. */
 interface Life {
   readonly mesh: PeerTransport;
-  readonly places: Places;
+  readonly locations: ReplicaLocations;
   /** Functions that stop placing replicas. */
   readonly ends: (() => void)[];
   watch?: LoadWatch;
@@ -108,18 +108,18 @@ export class MeshCluster extends Cluster {
     if (life === undefined || host === undefined) return;
     this.left(node);
     life.mesh.tellLeaving();
-    const { done, end } = handOverAll({
+    const { done, end } = transferLeaderships({
       clock: node.process.clock,
       host,
       standingOf: (group, replica) => {
-        const to = life.places.nodeOf(group, replica);
+        const to = life.locations.nodeOf(group, replica);
         if (to === undefined || !life.mesh.linked().has(to) || life.mesh.directory.isLeaving(to))
           return 'away';
         return host.isCaughtUp(group, replica) ? 'ready' : 'behind';
       },
       hasRoom: (group, replica) => life.mesh.roomAt(group, replica) === 'room',
       isNear: (group, replica) =>
-        this.machineOf(life.places.nodeOf(group, replica) ?? 0) === this.machineOf(node.id),
+        this.machineOf(life.locations.nodeOf(group, replica) ?? 0) === this.machineOf(node.id),
     });
     life.ends.push(end);
     await done;
@@ -145,8 +145,8 @@ export class MeshCluster extends Cluster {
   }
 
   override nodeOf(group: GroupId, replica: number): ClusterNode | undefined {
-    for (const { places } of this.#lives.values()) {
-      const id = places.nodeOf(group, replica);
+    for (const { locations } of this.#lives.values()) {
+      const id = locations.nodeOf(group, replica);
       const node = this.nodes.find((each) => each.id === id);
       if (node !== undefined) return node;
     }
@@ -205,19 +205,19 @@ export class MeshCluster extends Cluster {
     if (host === undefined) return;
     const { clock } = node.process;
     const self = node.id as NodeId;
-    const places = new Places(host.map.cluster);
+    const locations = new ReplicaLocations(host.map.cluster);
     const mesh = new PeerTransport({
       self,
       clock,
-      nodeOf: (group, replica) => places.nodeOf(group, replica),
+      nodeOf: (group, replica) => locations.nodeOf(group, replica),
       onWarning: (message) => this.#parts.record.say('invariant', message),
     });
-    const life: Life = { mesh, places, ends: [] };
+    const life: Life = { mesh, locations, ends: [] };
     this.#lives.set(node, life);
     const links = this.#links.open(node, {
       connected: (peer) => mesh.connected(peer),
       broken: (peer) => {
-        this.#countLoss(node, places, peer);
+        this.#countLoss(node, locations, peer);
         mesh.broken(peer);
       },
       frame: (peer, lane, bytes) => mesh.frame(peer, lane, bytes),
@@ -372,8 +372,8 @@ export class MeshCluster extends Cluster {
       onMade: (partition, replica) => {
         record.note(`made ${partition}/${replica} at ${node.id}`);
         record.count('a replica was added');
-        const places = host.map.cluster.placement(partition)?.replicas;
-        if (places?.find((place) => place.replica === replica)?.role === 'voter')
+        const placed = host.map.cluster.placement(partition)?.replicas;
+        if (placed?.find((place) => place.replica === replica)?.role === 'voter')
           record.count('a replica has missed a split');
       },
       onBuried: (partition, replica) => {
@@ -430,10 +430,10 @@ export class MeshCluster extends Cluster {
     if (kind === 'placed') record.count('a move was reported');
   }
 
-  #countLoss(node: ClusterNode, places: Places, peer: NodeId): void {
+  #countLoss(node: ClusterNode, locations: ReplicaLocations, peer: NodeId): void {
     for (const partition of node.partitionsHere()) {
       const lead = node.host?.replicaOf(partition)?.lead ?? 0;
-      if (places.nodeOf(partition as PartitionId, lead) === peer)
+      if (locations.nodeOf(partition as PartitionId, lead) === peer)
         this.#parts.record.count('a broken link cost a node its leader');
     }
   }

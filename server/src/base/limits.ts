@@ -263,7 +263,7 @@ assert(
 /**
  * Maximum size of the tuples and templates in open calls, in bytes. If all calls are for one
  * partition, its next leader must receive all of this. A call to every partition counts once here,
- * so resending such calls can need more. They then wait until there is room (`LeaderNews`).
+ * so resending such calls can need more. They then wait until there is room (`LeaderChanges`).
  */
 export const openBytesMax: number = 128 * mebibyte;
 /** Approximate memory of a tuple without its content, in bytes. */

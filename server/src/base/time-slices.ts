@@ -6,7 +6,7 @@ import { turnSliceMs } from './limits.ts';
  * Spreads the work of many streams over several turns of the event loop. One event can wake
  * thousands of notify streams, and serving them all at once would block the process for seconds.
  */
-export class Slices {
+export class TimeSlices {
   readonly #clock: Pick<Clock, 'monotonicMs' | 'soon'>;
   readonly #waiting = new Fifo<() => void>();
   /** Time that `now` has used since the last of these turns, in ms. */

@@ -1,7 +1,7 @@
 import type { NodeId } from '../base/ids.ts';
 import type { ClusterMap } from '../core/cluster/cluster-map.ts';
-import type { Places } from '../node/peer-connections/peer-link.ts';
-import type { PeerPlaces } from '../node/peer-connections/peer-links.ts';
+import type { CandidateAddresses } from '../node/peer-connections/peer-link.ts';
+import type { PeerCandidates } from '../node/peer-connections/peer-links.ts';
 import type { NodeRecord } from '../schema/gen/map.ts';
 import type { NodeStart } from './node-start.ts';
 
@@ -51,31 +51,31 @@ export class AddressBook {
    * then from the map. If no other server is `linked`, all may have moved, and each
    * address in `--join` can belong to any of them.
    */
-  places(linked: ReadonlySet<NodeId>): PeerPlaces {
-    const places = this.#named();
+  candidates(linked: ReadonlySet<NodeId>): PeerCandidates {
+    const candidates = this.#named();
     for (const [node, address] of this.#met)
-      if (this.#map.node(node) === undefined) places.set(node, [address]);
+      if (this.#map.node(node) === undefined) candidates.set(node, [address]);
       else this.#met.delete(node);
     const isSibling = (id: NodeId): boolean =>
       siblingOf(this.#siblings, this.#map.node(id) ?? { id, key: '' }) !== undefined;
     if ([...linked].every(isSibling))
-      for (const [node, named] of places)
-        if (!isSibling(node)) places.set(node, [...named, ...this.#start.seeds]);
-    return places;
+      for (const [node, named] of candidates)
+        if (!isSibling(node)) candidates.set(node, [...named, ...this.#start.seeds]);
+    return candidates;
   }
 
-  #named(): Map<NodeId, Places> {
+  #named(): Map<NodeId, CandidateAddresses> {
     const { addresses, isCommanded } = this.#start;
     if (!this.#map.bootstrapped)
       return new Map([...addresses].map(([id, address]) => [id, [address]]));
-    const places = new Map<NodeId, Places>();
+    const candidates = new Map<NodeId, CandidateAddresses>();
     for (const { id, key, state, peerAddress } of this.#map.nodes()) {
       if (state === 'removed') continue;
       const commanded =
         siblingOf(this.#siblings, { id, key })?.address ??
         (isCommanded ? addresses.get(id) : undefined);
-      places.set(id, commanded === undefined ? [peerAddress] : [commanded, peerAddress]);
+      candidates.set(id, commanded === undefined ? [peerAddress] : [commanded, peerAddress]);
     }
-    return places;
+    return candidates;
   }
 }

@@ -16,7 +16,7 @@ const levelWaitMs = 24 * 3_600_000;
  * nodes have supported a higher one for a day. Does nothing after the operator has lowered it. Runs
  * until cancelled.
  */
-export function raiseLevel(
+export function finishUpgrade(
   clock: Clock,
   map: Pick<MapPort, 'cluster' | 'epoch'>,
   change: MapPort['change'],

@@ -9,9 +9,9 @@ import { type JoinVerdict, PeerServer } from '../node/peer-connections/peer-serv
 import type { JoinRequest } from '../schema/gen/peer.ts';
 import { levels } from '../schema/levels.ts';
 import type { NodeIdentity } from './identity.ts';
-import { LogLimit } from './log-rate-limit.ts';
+import { LogRateLimit } from './log-rate-limit.ts';
 
-interface GatheringOptions {
+interface BootstrapperOptions {
   readonly self: NodeId;
   readonly machine?: string | undefined;
   readonly initialMembers: PeerAddresses;
@@ -27,19 +27,19 @@ interface GatheringOptions {
  * must have an empty folder and its own key. DESIGN.md explains why this creates the cluster only
  * once.
  */
-export class Gathering {
-  readonly #options: GatheringOptions;
+export class Bootstrapper {
+  readonly #options: BootstrapperOptions;
   readonly #requests = new Map<NodeId, JoinRequest>();
   #server: PeerServer | undefined;
 
-  constructor(options: GatheringOptions) {
+  constructor(options: BootstrapperOptions) {
     this.#options = options;
   }
 
   /** Starts to accept the other initial members. Rejects if the address is not available. */
   async open(): Promise<void> {
     const { self, listen, credentials, clock, onWaiting } = this.#options;
-    const limited = new LogLimit(clock, onWaiting);
+    const limited = new LogRateLimit(clock, onWaiting);
     this.#server = await PeerServer.open({
       listen,
       credentials,

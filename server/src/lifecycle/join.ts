@@ -13,7 +13,7 @@ import { removeStorage } from '../node/storage/storage.ts';
 import type { JoinRequest, JoinResponse } from '../schema/gen/peer.ts';
 import { levels } from '../schema/levels.ts';
 import { type NodeIdentity, readNodeIdentity, writeNodeIdentity } from './identity.ts';
-import type { Gathering } from './initial-members.ts';
+import type { Bootstrapper } from './initial-members.ts';
 
 /** Pause between rounds of join requests, in ms. */
 const joinAgainMs = 500;
@@ -38,7 +38,7 @@ export interface JoinOptions {
   /** Milliseconds between two rounds of requests. Default: `joinAgainMs`. */
   readonly againMs?: number;
   /** Waits for the other initial members. Set only on the initial member with the lowest number. */
-  readonly gathering?: Pick<Gathering, 'open' | 'bootstrapped' | 'close'>;
+  readonly bootstrapper?: Pick<Bootstrapper, 'open' | 'bootstrapped' | 'close'>;
   /** Receives progress messages for the operator. */
   readonly onWaiting: (message: string) => void;
 }
@@ -69,7 +69,7 @@ export async function join(options: JoinOptions): Promise<JoinedIdentity> {
     const identity = known ?? { key: randomId(random), isBegun: false };
     // Save the key before the first request. The cluster then recognizes a repeated request.
     if (known === undefined) await writeNodeIdentity(disk, identity);
-    await options.gathering?.open();
+    await options.bootstrapper?.open();
     const joined: JoinedIdentity = {
       ...identity,
       ...(await askAll(options, { key: identity.key })),
@@ -77,7 +77,7 @@ export async function join(options: JoinOptions): Promise<JoinedIdentity> {
     await writeNodeIdentity(disk, joined);
     return joined;
   } finally {
-    await options.gathering?.close();
+    await options.bootstrapper?.close();
     unlock();
   }
 }
@@ -87,11 +87,11 @@ export async function join(options: JoinOptions): Promise<JoinedIdentity> {
  * the log was checked.
  */
 function grown(
-  { random, gathering }: JoinOptions,
+  { random, bootstrapper }: JoinOptions,
   known: NodeIdentity | undefined,
 ): JoinedIdentity {
   const identity = { key: known?.key ?? randomId(random), isBegun: false };
-  const bootstrapped = gathering?.bootstrapped(identity.key);
+  const bootstrapped = bootstrapper?.bootstrapped(identity.key);
   if (bootstrapped !== undefined) return { ...identity, ...bootstrapped };
   const message =
     'the data belongs to a single node; to turn it into the first node of a cluster, use `--node 1 --initial-members 1=HOST:PORT`';
@@ -144,7 +144,7 @@ export async function askAll(
       onWaiting(`waiting for ${seed} to accept this node: ${outcome.message}`);
     }
     // Create a new cluster only if every node was asked and none of them has one.
-    const bootstrapped = options.gathering?.bootstrapped(key);
+    const bootstrapped = options.bootstrapper?.bootstrapped(key);
     if (bootstrapped !== undefined) return bootstrapped;
     await new Promise<void>((resolve) => clock.after(againMs, resolve));
   }

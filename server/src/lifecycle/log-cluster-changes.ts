@@ -35,7 +35,7 @@ const stateTexts: Readonly<Record<NodeState, string>> = {
   removed: 'was removed from the cluster',
 };
 
-/** The parts of a node that `NodeWatch` reads. */
+/** The parts of a node that `ClusterChangeLog` reads. */
 interface WatchOptions {
   readonly clock: Clock;
   readonly log: NodeLog;
@@ -63,7 +63,7 @@ interface Leaderless {
  * node's state with the state that was last logged. All partitions with the same change share a
  * line.
  */
-export class NodeWatch {
+export class ClusterChangeLog {
   readonly #options: WatchOptions;
   /** The groups that this node leads with their terms, as last logged. */
   readonly #led = new Map<GroupId, number>();

@@ -10,7 +10,7 @@ import type { Alarm, AlarmKind } from '../edge/monitoring/alarms.ts';
 import type { HostEvent } from '../node/groups/host-event.ts';
 import type { Rejection } from '../node/peer-connections/handshake.ts';
 import type { RestoredMap } from '../schema/gen/map.ts';
-import { LogLimit } from './log-rate-limit.ts';
+import { LogRateLimit } from './log-rate-limit.ts';
 
 /** Extra fields of a log line about a connection. */
 interface LinkDetails {
@@ -35,26 +35,26 @@ export class NodeLog {
   nodeOf: (group: GroupId, replica: number) => NodeId | undefined = () => undefined;
   readonly #logger: Logger;
   readonly #clock: Pick<Clock, 'monotonicMs'>;
-  readonly #warnings: LogLimit;
-  readonly #errors: LogLimit;
+  readonly #warnings: LogRateLimit;
+  readonly #errors: LogRateLimit;
   // A limit of their own: other machines can cause many of these lines, and they must not suppress
   // this node's warnings.
-  readonly #rejections: LogLimit;
-  readonly #changes: LogLimit;
+  readonly #rejections: LogRateLimit;
+  readonly #changes: LogRateLimit;
   /**
    * One limit per peer, so that an unstable connection does not suppress lines about other nodes.
    */
-  readonly #links = new Map<NodeId, LogLimit<LinkDetails>>();
+  readonly #links = new Map<NodeId, LogRateLimit<LinkDetails>>();
   /** Nodes that have announced their shutdown and have not reconnected since. */
   readonly #stopped = new Set<NodeId>();
 
   constructor(logger: Logger, clock: Pick<Clock, 'monotonicMs'>) {
     this.#logger = logger;
     this.#clock = clock;
-    this.#warnings = new LogLimit(clock, (line, details) => logger.warn(details, line));
-    this.#errors = new LogLimit(clock, (line, details) => logger.error(details, line));
-    this.#rejections = new LogLimit(clock, (line, details) => logger.warn(details, line));
-    this.#changes = new LogLimit(clock, (line, details) => logger.info(details, line));
+    this.#warnings = new LogRateLimit(clock, (line, details) => logger.warn(details, line));
+    this.#errors = new LogRateLimit(clock, (line, details) => logger.error(details, line));
+    this.#rejections = new LogRateLimit(clock, (line, details) => logger.warn(details, line));
+    this.#changes = new LogRateLimit(clock, (line, details) => logger.info(details, line));
   }
 
   /** Writes suppressed lines that are due. Call it regularly. */
@@ -94,7 +94,7 @@ export class NodeLog {
   #link(peer: NodeId, level: LinkDetails['level'], text: string): void {
     let limit = this.#links.get(peer);
     if (limit === undefined) {
-      limit = new LogLimit(this.#clock, (line, details) =>
+      limit = new LogRateLimit(this.#clock, (line, details) =>
         this.#logger[details.level]({ peer: this.name(peer) }, line),
       );
       this.#links.set(peer, limit);

@@ -24,7 +24,7 @@ const others = '';
  * Limits log lines that could flood the log. Writes the first line of each kind at once.
  * Repetitions are written about once per `logRepeatMs`, with the number of suppressed lines.
  */
-export class LogLimit<Details extends object = object> {
+export class LogRateLimit<Details extends object = object> {
   readonly #clock: Pick<Clock, 'monotonicMs'>;
   readonly #write: (line: string, details: Details) => void;
   /** Sorted by the time of the newest line. */

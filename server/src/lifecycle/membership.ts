@@ -28,24 +28,24 @@ import { Allocator } from '../node/placement/allocator.ts';
 import { AutoSplit } from '../node/placement/auto-split.ts';
 import { LoadWatch } from '../node/placement/load-watch.ts';
 import { Reconciler } from '../node/placement/reconciler.ts';
-import { Places } from '../node/placement/replica-locations.ts';
+import { ReplicaLocations } from '../node/placement/replica-locations.ts';
 import { SplitDriver } from '../node/placement/split-driver.ts';
 import {
   type HandOverOptions,
-  handOverAll,
   handOverWhile,
+  transferLeaderships,
 } from '../node/placement/transfer-leaderships.ts';
 import { isNodeKey } from '../schema/checks.ts';
 import type { Hello, JoinRequest } from '../schema/gen/peer.ts';
 import { levels } from '../schema/levels.ts';
 import { AddressBook, type Sibling, siblingOf } from './address-book.ts';
-import { raiseLevel } from './finish-upgrade.ts';
+import { finishUpgrade } from './finish-upgrade.ts';
 import type { NodeLog } from './log-node-events.ts';
 import { grownStart, type NodeStart } from './node-start.ts';
-import { describeSelf, type SelfDescriptionOptions } from './publish-node-info.ts';
+import { type NodeInfoOptions, publishNodeInfo } from './publish-node-info.ts';
 import { rejoinProblem } from './rejoin.ts';
 import { retire } from './retire.ts';
-import { PeerLogs } from './stale-data-check.ts';
+import { StaleDataCheck } from './stale-data-check.ts';
 
 /** How often a new node checks whether the cluster has partitions, in ms. */
 const bootstrappedPollMs = 20;
@@ -109,13 +109,13 @@ export class Membership {
   readonly #environment: Environment;
   #host: PartitionHost | undefined;
   #links: PeerLinks | undefined;
-  #places: Places | undefined;
+  #locations: ReplicaLocations | undefined;
   #ends: readonly Cancel[] = [];
   #addressesVersion = -1;
   #isExpelled = false;
   /** Whether this process was ever connected to a majority. */
   #hadQuorum = false;
-  #peerLogs: PeerLogs | undefined;
+  #staleDataCheck: StaleDataCheck | undefined;
   #addresses: AddressBook | undefined;
 
   constructor(options: MembershipOptions, environment: Environment) {
@@ -127,10 +127,13 @@ export class Membership {
         return selfOf();
       },
       clock: environment.clock,
-      nodeOf: (group, replica) => this.#places?.nodeOf(group, replica),
+      nodeOf: (group, replica) => this.#locations?.nodeOf(group, replica),
       onWarning: (message) => environment.log.rejection(message),
       onLeaving: (peer) => environment.log.shuttingDown(peer),
-      health: () => ({ ...environment.monitor.health(), logFrame: this.#peerLogs?.report() ?? 0 }),
+      health: () => ({
+        ...environment.monitor.health(),
+        logFrame: this.#staleDataCheck?.report() ?? 0,
+      }),
       load: (details) => environment.monitor.load(details),
     });
   }
@@ -166,12 +169,12 @@ export class Membership {
     const { clock, log } = this.#environment;
     this.#host = host;
     const { cluster } = host.map;
-    const places = new Places(cluster);
-    this.#places = places;
-    log.nodeOf = (group, replica) => places.nodeOf(group, replica);
+    const locations = new ReplicaLocations(cluster);
+    this.#locations = locations;
+    log.nodeOf = (group, replica) => locations.nodeOf(group, replica);
     if (peers === undefined) {
       this.peerTransport.open(host, undefined);
-      this.#ends = [this.#describe(host, {}), this.#raiseLevel(host)];
+      this.#ends = [this.#describe(host, {}), this.#finishUpgrade(host)];
       this.#beginSplits(host);
       return;
     }
@@ -230,7 +233,7 @@ export class Membership {
       map: present(this.#host, 'the node must be open').map.cluster,
       peerTransport: this.peerTransport,
       hearsOthers: () => this.peerAddress !== undefined,
-      nodeOf: (group, replica) => this.#places?.nodeOf(group, replica),
+      nodeOf: (group, replica) => this.#locations?.nodeOf(group, replica),
       statusOf: (...request) => this.#statusOf(...request),
       levelMaxOf: (node) => (node === this.self ? levels.levelMax : this.#links?.levelMaxOf(node)),
     };
@@ -244,7 +247,7 @@ export class Membership {
       hasLostQuorum: () => peerTransport.hasLostQuorum(),
       linked: () => peerTransport.linked(),
       heartbeatMs: () => this.heartbeatMs,
-      nodeOf: (group, replica) => this.#places?.nodeOf(group, replica),
+      nodeOf: (group, replica) => this.#locations?.nodeOf(group, replica),
       oldCopies: () => this.#oldCopies(),
       statusOf: (node, answer) => this.#statusOf(node, answer),
     };
@@ -253,7 +256,7 @@ export class Membership {
   /** Asks a node for its status, and remembers how far it has written its log. */
   #statusOf(...[node, answer, ...rest]: Parameters<PeerTransport['statusOf']>): void {
     const heard: typeof answer = (status) => {
-      if (status !== undefined) this.#peerLogs?.reported(node, status.health.logFrame);
+      if (status !== undefined) this.#staleDataCheck?.reported(node, status.health.logFrame);
       answer(status);
     };
     this.peerTransport.statusOf(node, heard, ...rest);
@@ -264,7 +267,9 @@ export class Membership {
     const nodes = this.#host?.map.cluster.nodes() ?? [];
     return nodes
       .filter(({ id, state }) =>
-        state === 'member' || state === 'draining' ? this.#peerLogs?.oldCopies.has(id) : false,
+        state === 'member' || state === 'draining'
+          ? this.#staleDataCheck?.oldCopies.has(id)
+          : false,
       )
       .map(({ name }) => name);
   }
@@ -281,10 +286,10 @@ export class Membership {
   async leave(): Promise<void> {
     this.left();
     this.peerTransport.tellLeaving();
-    const saved = this.#peerLogs?.save();
+    const saved = this.#staleDataCheck?.save();
     const host = this.#host;
     if (host !== undefined) {
-      const { done, end } = handOverAll(this.#successors(host, () => true));
+      const { done, end } = transferLeaderships(this.#successors(host, () => true));
       this.#ends = [end];
       await done;
     }
@@ -298,7 +303,7 @@ export class Membership {
       clock: this.#environment.clock,
       host,
       standingOf: (group, replica) => {
-        const node = this.#places?.nodeOf(group, replica);
+        const node = this.#locations?.nodeOf(group, replica);
         if (node === undefined || this.peerTransport.directory.isLeaving(node) || !isWanted(node))
           return 'away';
         if (this.#links?.isConnected(node) !== true) return 'away';
@@ -307,7 +312,7 @@ export class Membership {
       hasRoom: (group, replica) => this.peerTransport.roomAt(group, replica) === 'room',
       isNear: (group, replica) => {
         const { cluster } = host.map;
-        const node = this.#places?.nodeOf(group, replica);
+        const node = this.#locations?.nodeOf(group, replica);
         return node !== undefined && shareMachine(cluster.node(node), cluster.node(this.self));
       },
     };
@@ -376,7 +381,7 @@ export class Membership {
       () => allocator.close(),
       endDescription,
       ...(start.replaces === undefined ? [] : [retire(clock, start.replaces, { cluster, change })]),
-      this.#raiseLevel(host),
+      this.#finishUpgrade(host),
       // All leaders must reach each other, and every node must reach all leaders.
       handOverWhile(
         () => cutOff().has(start.node),
@@ -409,14 +414,14 @@ export class Membership {
     return watch;
   }
 
-  #raiseLevel({ map }: PartitionHost): Cancel {
-    return raiseLevel(this.#environment.clock, map, this.peerTransport.change);
+  #finishUpgrade({ map }: PartitionHost): Cancel {
+    return finishUpgrade(this.#environment.clock, map, this.peerTransport.change);
   }
 
-  /** Publishes this node's options in the cluster map. See `describeSelf`. */
-  #describe(host: PartitionHost, wanted: SelfDescriptionOptions['wanted']): Cancel {
+  /** Publishes this node's options in the cluster map. See `publishNodeInfo`. */
+  #describe(host: PartitionHost, wanted: NodeInfoOptions['wanted']): Cancel {
     const { clock, logger } = this.#environment;
-    return describeSelf({
+    return publishNodeInfo({
       self: this.self,
       clock,
       change: this.peerTransport.change,
@@ -435,16 +440,16 @@ export class Membership {
     if (cluster === '' || cluster !== links.clusterId || !isNodeAddress(address)) return;
     if (numberProblem(from) !== undefined) return;
     this.#addresses?.met(from, address);
-    this.#setPlaces();
+    this.#setAddresses();
   }
 
-  #setPlaces(): void {
-    const places = this.#addresses?.places(this.peerTransport.linked());
-    if (places === undefined) return;
-    this.#links?.setPlaces(places);
+  #setAddresses(): void {
+    const candidates = this.#addresses?.candidates(this.peerTransport.linked());
+    if (candidates === undefined) return;
+    this.#links?.setAddresses(candidates);
     // A link to a node that is no longer in the list closes silently, so report it here.
     for (const peer of this.peerTransport.linked())
-      if (!places.has(peer)) this.peerTransport.broken(peer);
+      if (!candidates.has(peer)) this.peerTransport.broken(peer);
   }
 
   #mapChanged(cluster: ClusterMap): void {
@@ -452,7 +457,7 @@ export class Membership {
     if (this.#addressesVersion === cluster.placementVersion) return;
     this.#addressesVersion = cluster.placementVersion;
     if (cluster.bootstrapped) this.#links?.setLevel(cluster.level);
-    this.#setPlaces();
+    this.#setAddresses();
     if (cluster.wasRemoved(start.node))
       this.#expelled(`node ${start.node} was removed from the cluster`);
   }
@@ -476,13 +481,13 @@ export class Membership {
     { listen, advertise, credentials, heartbeatMs }: PeerPort,
   ): Promise<PeerLinks> {
     const { clock, random, disk, log, monitor } = this.#environment;
-    const peerLogs = await PeerLogs.open({
+    const staleDataCheck = await StaleDataCheck.open({
       disk,
       clock,
       ownFrame: () => host.logFrame,
       onWarning: (message) => log.warning(message),
     });
-    this.#peerLogs = peerLogs;
+    this.#staleDataCheck = staleDataCheck;
     const { peerTransport } = this;
     const { cluster } = host.map;
     const isAlone = socketFolderOf(credentials) !== undefined;
@@ -517,15 +522,15 @@ export class Membership {
         log.connected(peer);
         peerTransport.connected(peer);
         this.#hadQuorum ||= !peerTransport.hasLostQuorum();
-        this.#setPlaces();
+        this.#setAddresses();
       },
       onBroken: (peer, message) => {
         log.disconnected(peer, message);
         peerTransport.broken(peer);
-        this.#setPlaces();
+        this.#setAddresses();
       },
       onJoin: (request) => this.#admit(cluster, advertise, request),
-      peerLogs,
+      staleDataCheck,
       wasRemoved: (node) => cluster.wasRemoved(node),
       onRejected: (peer, rejection) => {
         log.rejectedBy(peer, rejection);
@@ -544,7 +549,7 @@ export class Membership {
         else if (!this.#hadQuorum && this.peerTransport.hasLostQuorum()) {
           // If nodes reject each other, perhaps a power failure has deleted the last writes of
           // several disks. The operator must decide, so all data must stay usable.
-          if (peerLogs.oldCopies.size === 0) this.#expelled(message);
+          if (staleDataCheck.oldCopies.size === 0) this.#expelled(message);
           else log.warning(`${message}; this node also rejects others: ${howToContinue}`);
         } else
           log.warning(

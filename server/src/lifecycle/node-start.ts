@@ -6,7 +6,7 @@ import { askToJoin } from '../node/peer-connections/join-request.ts';
 import type { PeerCredentials } from '../node/peer-connections/peer-credentials.ts';
 import type { PeerAddresses } from '../node/peer-connections/peer-links.ts';
 import { type InitialMemberKey, readNodeIdentity } from './identity.ts';
-import { Gathering } from './initial-members.ts';
+import { Bootstrapper } from './initial-members.ts';
 import { begun, expelled, type JoinedIdentity, type JoinOptions, join } from './join.ts';
 import { rejoin } from './rejoin.ts';
 
@@ -121,10 +121,10 @@ export async function initialMemberStart(
     initialMember: node,
     againMs: foundAgainMs,
     ...(node === ids[0]
-      ? { gathering: new Gathering({ ...environment, ...self, self: node, initialMembers }) }
+      ? { bootstrapper: new Bootstrapper({ ...environment, ...self, self: node, initialMembers }) }
       : {}),
   });
-  const { joined, initialMembers: gathered = [], isBegun } = identity;
+  const { joined, isBegun } = identity;
   if (joined.cluster !== '') return startOf(identity, others, environment);
   if (joined.node !== node) {
     const message = `the data belongs to node ${joined.node}, but the server was started as node ${node}`;
@@ -152,7 +152,7 @@ export async function initialMemberStart(
     },
     // Not needed: the command line already contains the initial members' addresses.
     seeds: [],
-    initialMembers: gathered,
+    initialMembers: identity.initialMembers ?? [],
     ifEmpty: isBegun ? 'reject' : 'bootstrap',
     begun: () => begun(environment.disk, identity),
     expelled: (why) => expelled(environment.disk, identity, why),

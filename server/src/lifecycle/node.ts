@@ -44,7 +44,7 @@ import { checkFolder } from '../node/system/check-folder.ts';
 import { hostClock } from '../node/system/clock.ts';
 import { HostDisk } from '../node/system/disk.ts';
 import { diskBytesOf, smallDiskWarning } from '../node/system/disk-size.ts';
-import { MemoryRoom, memoryBytesDefault, memoryTaken } from '../node/system/memory-limit.ts';
+import { MemoryLimit, memoryBytesDefault, memoryTaken } from '../node/system/memory-limit.ts';
 import { connectionsAllowed } from '../node/system/open-files.ts';
 import { hostRandom } from '../node/system/random.ts';
 import { type CertificatePaths, certificatesFrom } from '../node/tls/certificate-files.ts';
@@ -61,7 +61,7 @@ import {
   tokenChecksOf,
 } from './client-security.ts';
 import { ClockWatch } from './clock-watch.ts';
-import { NodeWatch } from './log-cluster-changes.ts';
+import { ClusterChangeLog } from './log-cluster-changes.ts';
 import { NodeLog } from './log-node-events.ts';
 import { Membership, type PeerPort } from './membership.ts';
 import {
@@ -291,7 +291,7 @@ export async function startNode(options: NodeOptions): Promise<RunningNode> {
   // Check the addresses first. Otherwise a start could create a cluster on disk and fail
   // afterwards.
   await checkAddresses(listensAt(options));
-  const memory = new MemoryRoom(
+  const memory = new MemoryLimit(
     clock,
     options.memoryBytesMax ?? memoryBytesDefault(),
     memoryTaken,
@@ -385,7 +385,7 @@ async function startMonitored(
   if (options.cluster !== undefined) shareGateway(options, parts, gateway);
   tellStart(options, parts, gateway);
   warnOfIgnored(options, host, logger);
-  const watch = new NodeWatch({
+  const watch = new ClusterChangeLog({
     clock,
     log,
     cluster: host.map.cluster,
@@ -453,7 +453,7 @@ interface BaseParts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly log: NodeLog;
-  readonly memory: MemoryRoom;
+  readonly memory: MemoryLimit;
   readonly monitor: Monitor;
 }
 
@@ -577,7 +577,7 @@ function runningNode(
     readonly droppedSpaces: DroppedSpaces;
     readonly schedules: Schedules;
     readonly gateway: Gateway;
-    readonly watch: NodeWatch;
+    readonly watch: ClusterChangeLog;
     readonly clocks: ClockWatch;
   },
 ): RunningNode {

@@ -11,7 +11,7 @@ import { levels } from '../schema/levels.ts';
 /** Pause before a node tries again to store its description in the cluster map, in ms. */
 const describeAgainMs = 1_000;
 
-export interface SelfDescriptionOptions {
+export interface NodeInfoOptions {
   readonly self: NodeId;
   readonly clock: Clock;
   readonly cluster: Pick<ClusterMap, 'node'>;
@@ -28,7 +28,7 @@ export interface SelfDescriptionOptions {
  * Writes the options of this node into the cluster map, and repeats that until the map has them.
  * Runs until cancelled.
  */
-export function describeSelf(options: SelfDescriptionOptions): Cancel {
+export function publishNodeInfo(options: NodeInfoOptions): Cancel {
   const { clock, change, onRejected } = options;
   let isRejected = false;
   const poll = (): void => {
@@ -53,7 +53,7 @@ function nextCommand({
   cluster,
   wanted,
   needsMachine,
-}: SelfDescriptionOptions): MapCommand | 'unknown' | undefined {
+}: NodeInfoOptions): MapCommand | 'unknown' | undefined {
   const record = cluster.node(self);
   if (record === undefined) return 'unknown';
   const { machine: named = record.machine, ...others } = wanted;

@@ -23,7 +23,7 @@ interface Reported {
   readonly life: number;
 }
 
-interface PeerLogsOptions {
+interface StaleDataCheckOptions {
   readonly disk: Disk;
   readonly clock: Pick<Clock, 'monotonicMs'>;
   /** Number of the newest frame of this node's log. */
@@ -31,8 +31,8 @@ interface PeerLogsOptions {
   readonly onWarning: (message: string) => void;
 }
 
-export class PeerLogs {
-  readonly #options: PeerLogsOptions;
+export class StaleDataCheck {
+  readonly #options: StaleDataCheckOptions;
   readonly #peers: Map<NodeId, Reported>;
   readonly #oldCopies = new Set<NodeId>();
   #ownReported: number;
@@ -40,14 +40,14 @@ export class PeerLogs {
   #savedMs = Number.NEGATIVE_INFINITY;
   #saving: Promise<void> = Promise.resolve();
 
-  private constructor(options: PeerLogsOptions, peers: readonly Reported[]) {
+  private constructor(options: StaleDataCheckOptions, peers: readonly Reported[]) {
     this.#options = options;
     this.#peers = new Map(peers.map((peer) => [peer.node, peer]));
     this.#ownReported = options.ownFrame();
   }
 
   /** Reads what earlier runs of this node have saved. Rejects with FormatError or DiskError. */
-  static async open(options: PeerLogsOptions): Promise<PeerLogs> {
+  static async open(options: StaleDataCheckOptions): Promise<StaleDataCheck> {
     const saved = await readJson(options.disk, file).catch((error: unknown) => {
       if (!(error instanceof StartError)) throw error;
       options.onWarning(
@@ -55,7 +55,7 @@ export class PeerLogs {
       );
       return undefined;
     });
-    return new PeerLogs(options, (saved as { peers?: readonly Reported[] })?.peers ?? []);
+    return new StaleDataCheck(options, (saved as { peers?: readonly Reported[] })?.peers ?? []);
   }
 
   /**

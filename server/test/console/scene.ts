@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Client, connect, createToken, type Space, t } from '@tuplet/client';
-import { ownerEntrance } from '@tuplet/tools/console/authentication';
+import { ownerAuthenticator } from '@tuplet/tools/console/authentication';
 import { readPage, startConsole } from '@tuplet/tools/console/console-server';
 import type { NodeId } from '../../src/base/ids.ts';
 import { type RunningNode, startNode } from '../../src/lifecycle/node.ts';
@@ -72,7 +72,7 @@ export async function startScene(): Promise<Scene> {
   const files = await readPage();
   const running = await Promise.all(
     [false, true].map((isReadOnly) =>
-      startConsole(ownerEntrance(client, isReadOnly), files, {
+      startConsole(ownerAuthenticator(client, isReadOnly), files, {
         ...{ host: '127.0.0.1', port: 0, isReadOnly },
       }),
     ),

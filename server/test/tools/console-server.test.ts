@@ -1,7 +1,7 @@
 import { request } from 'node:http';
 import { text } from 'node:stream/consumers';
 import type { ConsoleCalls } from '@tuplet/tools/console/api';
-import { ownerEntrance } from '@tuplet/tools/console/authentication';
+import { ownerAuthenticator } from '@tuplet/tools/console/authentication';
 import { startConsole } from '@tuplet/tools/console/console-server';
 import test, { type ExecutionContext } from 'ava';
 import { type House, startHouse } from '../contract/house.ts';
@@ -25,7 +25,7 @@ interface Page {
 async function open(t: ExecutionContext, { client }: House, isReadOnly = false): Promise<Page> {
   const files = new Map([['/index.html', { type: 'text/html', body: 'the page' }]]);
   const options = { host: '127.0.0.1', port: 0, isReadOnly };
-  const console = await startConsole(ownerEntrance(client, isReadOnly), files, options);
+  const console = await startConsole(ownerAuthenticator(client, isReadOnly), files, options);
   t.teardown(() => console.close());
   const { port, hash } = new URL(console.url);
   const token = hash.slice('#token='.length);

@@ -1,7 +1,7 @@
 import { request } from 'node:https';
 import { text } from 'node:stream/consumers';
 import { connect } from '@tuplet/client';
-import { loginEntrance } from '@tuplet/tools/console/authentication';
+import { loginAuthenticator } from '@tuplet/tools/console/authentication';
 import { startConsole } from '@tuplet/tools/console/console-server';
 import { Logins } from '@tuplet/tools/console/logins';
 import test, { type ExecutionContext } from 'ava';
@@ -28,10 +28,10 @@ type Ask = (
 async function open(t: ExecutionContext, url: string, by: Authority): Promise<Ask> {
   const { certificate, key } = by.sign('page', { names: 'DNS:page.example' });
   const options = secured({ certificate, key }, (token) => connect(url, { token }));
-  const entrance = await loginEntrance(options, false);
+  const authenticator = await loginAuthenticator(options, false);
   const files = new Map([['/index.html', { type: 'text/html', body: 'the page' }]]);
   const where = { host: '127.0.0.1', port: 0, isReadOnly: false };
-  const console = await startConsole(entrance, files, where);
+  const console = await startConsole(authenticator, files, where);
   t.teardown(() => console.close());
   const { port, host } = new URL(console.url);
   t.is(console.url, `https://page.example:${port}/`);

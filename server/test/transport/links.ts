@@ -122,11 +122,11 @@ export class TestNode {
 
   /** Tells the links about other nodes, optionally with other addresses. */
   know(...others: readonly (TestNode | readonly [TestNode, string, ...string[]])[]): void {
-    const places = others.map((other) => {
+    const candidates = others.map((other) => {
       const [{ node }, ...named] = other instanceof TestNode ? [other, other.address] : other;
       return [node, named] as const;
     });
-    this.links.setPlaces(new Map(places));
+    this.links.setAddresses(new Map(candidates));
   }
 
   /** Resolves when the condition holds; checks it after each event and timer. */

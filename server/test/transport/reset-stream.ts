@@ -8,7 +8,7 @@ import { pathToFileURL } from 'node:url';
 import { credentials, Metadata } from '@grpc/grpc-js';
 import type { NodeId } from '../../src/base/ids.ts';
 import { Lane, laneRules } from '../../src/node/peer-connections/lane.ts';
-import { Dialled } from '../../src/node/peer-connections/peer-client.ts';
+import { PeerClient } from '../../src/node/peer-connections/peer-client.ts';
 import { levels } from '../../src/schema/levels.ts';
 import { repositoryRoot } from '../repository.ts';
 
@@ -33,10 +33,10 @@ const callers: Readonly<Record<string, (address: string) => Promise<() => void>>
       hello,
       rules: laneRules,
     } as const;
-    const dialled = new Dialled(options, { up: () => undefined, down: survive });
+    const client = new PeerClient(options, { up: () => undefined, down: survive });
     return () => {
-      dialled.push(Lane.heartbeat, new Uint8Array(1));
-      dialled.flush();
+      client.push(Lane.heartbeat, new Uint8Array(1));
+      client.flush();
     };
   },
   cancel: (address) =>

@@ -6,9 +6,9 @@ import { isIP } from 'node:net';
 import type { SecureContextOptions } from 'node:tls';
 import type { Client } from '@tuplet/client';
 import { type Connect, type DelayMs, Logins } from './logins.ts';
-import { type Visitor, visitorOf } from './user-session.ts';
+import { openUserSession, type UserSession } from './user-session.ts';
 
-export interface Entrance {
+export interface Authenticator {
   /** What to open in a browser, with the port. */
   url(host: string, port: number): string;
   /** Says the same to those who have opened something else. */
@@ -20,16 +20,16 @@ export interface Entrance {
    */
   isOwn(request: IncomingMessage): boolean;
   /** Undefined: the request has no valid credentials. `token`: what it has instead of a cookie. */
-  visitorOf(request: IncomingMessage, token: string): Visitor | undefined;
+  findSession(request: IncomingMessage, token: string): UserSession | undefined;
   /** Undefined if users cannot log in. */
   readonly logins?: Logins;
   close(): Promise<void>;
 }
 
 /** For the person who gets the printed address, on this machine. */
-export function ownerEntrance(client: Client, isReadOnly: boolean): Entrance {
+export function ownerAuthenticator(client: Client, isReadOnly: boolean): Authenticator {
   const secret = randomBytes(18).toString('base64url');
-  const visitor = visitorOf(client, isReadOnly);
+  const session = openUserSession(client, isReadOnly);
   return {
     url: (host, port) => `http://${hostText(host)}:${port}/#token=${secret}`,
     advice: 'open the address that `tuplet console` has printed',
@@ -39,7 +39,7 @@ export function ownerEntrance(client: Client, isReadOnly: boolean): Entrance {
       const isHere = /^(localhost|127(\.\d+){3}|\[::1\])(:\d+)?$/.test(host);
       return isHere && (origin === undefined || origin === `http://${host}`);
     },
-    visitorOf: (_, token) => (isSame(token, secret) ? visitor : undefined),
+    findSession: (_, token) => (isSame(token, secret) ? session : undefined),
     close: async () => undefined,
   };
 }
@@ -62,10 +62,10 @@ export interface ConsoleCertificates {
  * For everyone who has a token of the cluster. Rejects if the certificate is invalid, or if the cluster
  * accepts any token.
  */
-export async function loginEntrance(
+export async function loginAuthenticator(
   { certificates, connect, delayMs }: LoginOptions,
   isReadOnly: boolean,
-): Promise<Entrance> {
+): Promise<Authenticator> {
   const logins = new Logins(connect, delayMs, isReadOnly);
   await logins.checkCluster();
   let server: ReturnType<typeof createTlsServer> | undefined;
@@ -81,7 +81,7 @@ export async function loginEntrance(
     },
     isOwn: ({ headers: { host = '', origin } }) =>
       isNamed(own(), host) && (origin === undefined || origin === `https://${host}`),
-    visitorOf: (request) => logins.visitorOf(request),
+    findSession: (request) => logins.findSession(request),
     logins,
     close: () => logins.close(),
   };

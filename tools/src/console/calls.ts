@@ -10,11 +10,11 @@ import { compared, type Mismatch, mismatchOf } from '../jobs/mismatch.ts';
 import { formatTuple } from '../language/format.ts';
 import { shortened, type Tuple } from '../output.ts';
 import type { ConsoleCalls } from './api.ts';
-import { codeOf } from './code-snippets.ts';
+import { codeSnippet } from './code-snippets.ts';
 import type { Feed } from './feed.ts';
 import { finished } from './history.ts';
 import { matchesOf, type Resolved, SearchResolver } from './search.ts';
-import { everywhereCalls } from './search-all-spaces.ts';
+import { allSpacesCalls } from './search-all-spaces.ts';
 import { shownTuples, versionOf } from './shown-tuples.ts';
 import { listedLength, templateIn, templateOf } from './tuple-texts.ts';
 
@@ -32,7 +32,7 @@ type Known = Pick<Feed, 'charted' | 'spaces' | 'kinds' | 'workers'>;
 export function consoleCalls(client: Client, feed: Known): ConsoleCalls {
   const searches = new SearchResolver(client, feed);
   return {
-    ...everywhereCalls(client, feed, searches),
+    ...allSpacesCalls(client, feed, searches),
     ...scheduleCalls(client),
     async tuples({ search, order, from: wantedFrom, max, isFirst = false }) {
       const resolved = await searches.resolve(search);
@@ -73,7 +73,7 @@ export function consoleCalls(client: Client, feed: Known): ConsoleCalls {
     },
     finished: (wanted) => finished(client.space(wanted.space), wanted),
     series: async ({ space }) => feed.charted.of(space),
-    code: async ({ search, ids }) => codeOf(search, await searches.resolve(search), ids),
+    code: async ({ search, ids }) => codeSnippet(search, await searches.resolve(search), ids),
     async change({ space, action, selection, reason }) {
       const options = defined({ reason });
       if ('search' in selection) {

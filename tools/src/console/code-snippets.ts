@@ -11,7 +11,7 @@ import { matchesOf, type Resolved } from './search.ts';
 import { templateOf } from './tuple-texts.ts';
 
 /** `ids`: only these matches. */
-export async function codeOf(
+export async function codeSnippet(
   { space: name, state }: Search,
   resolved: Resolved,
   ids: readonly number[] | undefined,

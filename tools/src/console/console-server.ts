@@ -7,10 +7,10 @@ import { gzipSync } from 'node:zlib';
 import { explain } from '../exit.ts';
 import { printable } from '../terminal.ts';
 import type { WantedEvents } from './api.ts';
-import type { Entrance } from './authentication.ts';
+import type { Authenticator } from './authentication.ts';
 import { changingCalls } from './calls.ts';
 import { sendEvents } from './events.ts';
-import type { Visitor } from './user-session.ts';
+import type { UserSession } from './user-session.ts';
 
 export interface ConsoleOptions {
   readonly host: string;
@@ -62,46 +62,49 @@ const loginBytesMax = 20_000;
  */
 const streamsMax = 4;
 
-/** `close` also closes the entrance. Rejects if the port is in use. */
+/** `close` also closes the authenticator. Rejects if the port is in use. */
 export async function startConsole(
-  entrance: Entrance,
+  authenticator: Authenticator,
   files: PageFiles,
   { host, port, isReadOnly }: ConsoleOptions,
 ): Promise<RunningConsole> {
-  const server = entrance.createServer((request, response) => {
+  const server = authenticator.createServer((request, response) => {
     response.setHeaders(headers);
     const { pathname, searchParams } = addressIn(request);
     const name = /^\/api\/(\w+)$/.exec(pathname)?.[1];
-    if (!entrance.isOwn(request)) reject(response, 403, entrance.advice);
+    if (!authenticator.isOwn(request)) reject(response, 403, authenticator.advice);
     // Each state of the page has its own address, so the page answers to all of them.
     else if (name === undefined) send(response, files.get(pathname) ?? files.get('/index.html'));
     else if (name === 'login' || name === 'logout')
       void answer(
         request,
         response,
-        (args) => enter(entrance, { name, args, request, response }),
+        (args) => enter(authenticator, { name, args, request, response }),
         loginBytesMax,
       );
     else {
       const given = request.headers.authorization?.slice('Bearer '.length);
-      const visitor = entrance.visitorOf(request, given ?? searchParams.get('token') ?? '');
-      if (visitor === undefined)
-        reject(response, 401, entrance.logins === undefined ? entrance.advice : 'log in');
+      const session = authenticator.findSession(request, given ?? searchParams.get('token') ?? '');
+      if (session === undefined)
+        reject(response, 401, authenticator.logins === undefined ? authenticator.advice : 'log in');
       else if (isReadOnly && changingCalls.has(name))
         reject(response, 403, 'the console was started with --read-only');
-      else serve(visitor, name, { query: searchParams, request, response });
+      else serve(session, name, { query: searchParams, request, response });
     }
   });
   server.listen(port, host);
   await once(server, 'listening');
   const address = server.address();
   return {
-    url: entrance.url(host, typeof address === 'object' && address !== null ? address.port : port),
+    url: authenticator.url(
+      host,
+      typeof address === 'object' && address !== null ? address.port : port,
+    ),
     close: async () => {
       server.close();
       server.closeAllConnections();
       await once(server, 'close');
-      await entrance.close();
+      await authenticator.close();
     },
   };
 }
@@ -112,7 +115,7 @@ interface Exchange {
 }
 
 function serve(
-  { client, feed, calls, streams, ended }: Visitor,
+  { client, feed, calls, streams, ended }: UserSession,
   name: string,
   { query, request, response }: Exchange & { readonly query: URLSearchParams },
 ): void {
@@ -148,7 +151,7 @@ function takeTurn(streams: Set<ServerResponse>, response: ServerResponse): void 
 
 /** Logs a user in or out. */
 async function enter(
-  { logins }: Entrance,
+  { logins }: Authenticator,
   {
     name,
     args,

@@ -5,7 +5,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { type Client, TupletError } from '@tuplet/client';
 import { explain } from '../exit.ts';
 import { say } from '../terminal.ts';
-import { type Visitor, visitorOf } from './user-session.ts';
+import { openUserSession, type UserSession } from './user-session.ts';
 
 /** Connects a client with a token. */
 export type Connect = (token: string) => Promise<Client>;
@@ -13,7 +13,7 @@ export type Connect = (token: string) => Promise<Client>;
 /** Counts a wrong token from an address. Returns how long the answer must wait, in ms. */
 export type DelayMs = (address: string) => number;
 
-interface Login extends Visitor {
+interface Login extends UserSession {
   /** Ends the login after a time without requests. */
   readonly idle: NodeJS.Timeout;
   readonly end: AbortController;
@@ -67,8 +67,8 @@ export class Logins {
       const secret = randomBytes(32).toString('base64url');
       const idle = setTimeout(() => void this.#end(secret), idleMs).unref();
       const end = new AbortController();
-      const visitor = { ...visitorOf(client, this.#isReadOnly), ended: end.signal };
-      this.#logins.set(secret, { ...visitor, idle, end });
+      const session = { ...openUserSession(client, this.#isReadOnly), ended: end.signal };
+      this.#logins.set(secret, { ...session, idle, end });
       return { cookie: `${cookieName}=${secret}; ${cookieRules}` };
     } catch (error) {
       if (error instanceof TupletError && error.code === 'INVALID_ARGUMENT') return unknownToken;
@@ -97,7 +97,7 @@ export class Logins {
     return undefined;
   }
 
-  visitorOf(request: IncomingMessage): Visitor | undefined {
+  findSession(request: IncomingMessage): UserSession | undefined {
     const login = this.#logins.get(secretIn(request));
     login?.idle.refresh();
     return login;

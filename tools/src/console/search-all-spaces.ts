@@ -32,7 +32,7 @@ interface Ended {
 }
 const noJobs: Ended = { jobs: [], isAll: true };
 
-export function everywhereCalls(
+export function allSpacesCalls(
   client: Client,
   feed: Pick<Feed, 'spaces' | 'kinds'>,
   searches: SearchResolver,

@@ -6,7 +6,7 @@ import { consoleCalls } from './calls.ts';
 import { Feed } from './feed.ts';
 
 /** What one user of the console sees and does. All its pages share a poll. */
-export interface Visitor {
+export interface UserSession {
   readonly client: Client;
   readonly feed: Feed;
   readonly calls: ConsoleCalls;
@@ -16,7 +16,7 @@ export interface Visitor {
   readonly ended?: AbortSignal;
 }
 
-export function visitorOf(client: Client, isReadOnly: boolean): Visitor {
+export function openUserSession(client: Client, isReadOnly: boolean): UserSession {
   const feed = new Feed(client, isReadOnly);
   return { client, feed, calls: consoleCalls(client, feed), streams: new Set() };
 }

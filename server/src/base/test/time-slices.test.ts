@@ -3,12 +3,12 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import test from 'ava';
 import { turnSliceMs } from '../limits.ts';
-import { Slices } from '../time-slices.ts';
+import { TimeSlices } from '../time-slices.ts';
 
 test('work runs at once until it has used a slice, and then in order', (t) => {
   let nowMs = 0;
   const turns: (() => void)[] = [];
-  const slices = new Slices({ monotonicMs: () => nowMs, soon: (run) => void turns.push(run) });
+  const slices = new TimeSlices({ monotonicMs: () => nowMs, soon: (run) => void turns.push(run) });
   const done: number[] = [];
   const work = (each: number) => (): void => {
     done.push(each);
@@ -24,7 +24,7 @@ test('work runs at once until it has used a slice, and then in order', (t) => {
 test('the work of many streams is spread over several turns, in order', (t) => {
   let nowMs = 0;
   const turns: (() => void)[] = [];
-  const slices = new Slices({ monotonicMs: () => nowMs, soon: (run) => void turns.push(run) });
+  const slices = new TimeSlices({ monotonicMs: () => nowMs, soon: (run) => void turns.push(run) });
   const done: number[] = [];
   const work = (each: number) => (): void => {
     done.push(each);
@@ -44,7 +44,7 @@ test('the work of many streams is spread over several turns, in order', (t) => {
 test('finished work is freed, even if other work is always waiting', async (t) => {
   let nowMs = 0;
   const turns: (() => void)[] = [];
-  const slices = new Slices({ monotonicMs: () => nowMs, soon: (run) => void turns.push(run) });
+  const slices = new TimeSlices({ monotonicMs: () => nowMs, soon: (run) => void turns.push(run) });
   const begin = (): WeakRef<() => void> => {
     const work = (): void => {
       nowMs += turnSliceMs;

@@ -7,7 +7,7 @@ import {
   run,
   type Session,
 } from '@tuplet/tools/client-command';
-import type { Entrance, LoginOptions } from '@tuplet/tools/console/authentication';
+import type { Authenticator, LoginOptions } from '@tuplet/tools/console/authentication';
 import { UsageError } from '@tuplet/tools/exit';
 import { say } from '@tuplet/tools/terminal';
 import type { Command } from 'commander';
@@ -60,9 +60,9 @@ ${examples(
       run({ ...options, output: 'table' }, async (session) => {
         const { readPage, startConsole } = await import('@tuplet/tools/console/console-server');
         const { listen, readOnly: isReadOnly } = options;
-        const entrance = await entranceOf(options, session);
+        const authenticator = await chooseAuthenticator(options, session);
         const where = { ...addressOf(listen), isReadOnly };
-        const page = await startConsole(entrance, await readPage(), where);
+        const page = await startConsole(authenticator, await readPage(), where);
         session.print(`open ${page.url} (Ctrl-C ends the console)`);
         if (options.tlsCert === undefined)
           say('for a phone or another machine, see `tuplet console --help`');
@@ -106,7 +106,7 @@ export function secured(
 }
 
 /** Who can use the page. Throws UsageError. */
-export async function entranceOf(
+export async function chooseAuthenticator(
   {
     listen,
     tlsCert: certificate,
@@ -116,16 +116,18 @@ export async function entranceOf(
     readOnly,
   }: ConsoleCommandOptions,
   { client }: Session,
-): Promise<Entrance> {
-  const { loginEntrance, ownerEntrance } = await import('@tuplet/tools/console/authentication');
+): Promise<Authenticator> {
+  const { loginAuthenticator, ownerAuthenticator } = await import(
+    '@tuplet/tools/console/authentication'
+  );
   if (certificate !== undefined && key !== undefined) {
     const options = { exactValues: true, exposeToken };
     const connectWith = (token: string) => connect(server, { ...options, token });
-    return loginEntrance(secured({ certificate, key }, connectWith), readOnly);
+    return loginAuthenticator(secured({ certificate, key }, connectWith), readOnly);
   }
   if (certificate !== undefined || key !== undefined)
     throw new UsageError('--tls-cert and --tls-key belong together: set both');
-  if (isLoopback(listen)) return ownerEntrance(client, readOnly);
+  if (isLoopback(listen)) return ownerAuthenticator(client, readOnly);
   const { port } = addressOf(listen);
   throw new UsageError(
     `--listen ${listen} needs --tls-cert and --tls-key, so that users can log in. For yourself, leave --listen out, and forward the port from the machine with your browser: ssh -L ${port}:127.0.0.1:${port} HOST`,

@@ -11,7 +11,7 @@ import { Accounts, type QuotaMap } from './accounts.ts';
 import { type AdminTokens, hashOf } from './admin-tokens.ts';
 import { Caller } from './caller.ts';
 import type { JsonWebTokens } from './json-web-tokens.ts';
-import { AccessBook, type KnownToken, type Permissions } from './users-and-roles.ts';
+import { type KnownToken, type Permissions, UsersAndRoles } from './users-and-roles.ts';
 
 /** How many verified JSON Web Tokens a node caches, so that it checks each signature only once. */
 const webTokensMax = 10_000;
@@ -73,7 +73,7 @@ export interface Admission {
 
 export class AccessControl {
   readonly #options: AccessControlOptions;
-  #book: AccessBook;
+  #users: UsersAndRoles;
   #revision: number;
   readonly #members = new Map<string, Member>();
   /** Verified JSON Web Tokens by hash, the most recently verified last. */
@@ -83,7 +83,7 @@ export class AccessControl {
 
   constructor(options: AccessControlOptions) {
     this.#options = options;
-    this.#book = new AccessBook(options.map.access);
+    this.#users = new UsersAndRoles(options.map.access);
     this.#revision = options.map.accessRevision;
     this.#accounts = new Accounts(options.map, options.clock, options.memoryBytes);
     this.#cancelPoll = every(options.clock, accessPollMs, () => this.#poll());
@@ -150,18 +150,18 @@ export class AccessControl {
     const { map, adminTokens, clock } = this.#options;
     if (map.accessRevision !== this.#revision) {
       this.#revision = map.accessRevision;
-      this.#book = new AccessBook(map.access);
+      this.#users = new UsersAndRoles(map.access);
     }
     if (identity.kind === 'certificate')
-      return this.#book.user(identity.user) ?? noUser(identity.user, 'in the certificate');
+      return this.#users.user(identity.user) ?? noUser(identity.user, 'in the certificate');
     const { hash } = identity;
     if (adminTokens.has(hash)) return administrator;
-    const known = this.#book.token(hash) ?? this.#verified.get(hash);
+    const known = this.#users.token(hash) ?? this.#verified.get(hash);
     if (known === undefined)
       return unauthenticated('the token is unknown: it may have been deleted, or replaced');
     if (known.endMs <= clock.wallMs())
       return unauthenticated(`the token expired at ${new Date(known.endMs).toISOString()}`);
-    return this.#book.user(known.user) ?? noUser(known.user, 'in the token');
+    return this.#users.user(known.user) ?? noUser(known.user, 'in the token');
   }
 
   /** Ends calls whose credentials have expired or whose rights have changed. */

@@ -2,7 +2,7 @@
 import type { Clock } from '../../base/environment.ts';
 import type { SpaceId } from '../../base/ids.ts';
 import { budgetBytesMin } from '../../base/limits.ts';
-import { Slices } from '../../base/time-slices.ts';
+import { TimeSlices } from '../../base/time-slices.ts';
 import { Account } from '../../node/router/user-account.ts';
 import { covers, type Permissions } from './users-and-roles.ts';
 
@@ -48,7 +48,7 @@ export class Accounts {
       return known.bytes;
     };
     const account =
-      this.#accounts.get(user) ?? new Account(user, new Slices(this.#clock), limitBytes);
+      this.#accounts.get(user) ?? new Account(user, new TimeSlices(this.#clock), limitBytes);
     account.limitBytes = limitBytes;
     this.#accounts.set(user, account);
     return account;

@@ -36,7 +36,7 @@ export interface KnownToken {
   readonly endMs: number;
 }
 
-export class AccessBook {
+export class UsersAndRoles {
   readonly #users = new Map<string, Permissions>();
   /** Tokens by their SHA-256 hash in hex. */
   readonly #tokens = new Map<string, KnownToken>();

@@ -5,7 +5,7 @@ import { EventKind, JobOutcome } from '@tuplet/proto/contract';
 import { present } from '../../base/assert.ts';
 import type { Cancel, Clock } from '../../base/environment.ts';
 import type { LogIndex } from '../../base/ids.ts';
-import { Slices } from '../../base/time-slices.ts';
+import { TimeSlices } from '../../base/time-slices.ts';
 import type { EventSources } from '../../node/notify/event-sources.ts';
 import type {
   NotifyEvent,
@@ -50,7 +50,7 @@ type Stream = ServerWritableStream<Buffer, Buffer>;
  * event log only after the connection has accepted the previous message.
  */
 export function notifyHandler(ports: NotifyPorts): (stream: Stream) => void {
-  const slices = new Slices(ports.clock);
+  const slices = new TimeSlices(ports.clock);
   return (stream) => new Subscription(ports, slices, stream).start();
 }
 
@@ -66,7 +66,7 @@ const apart: Failure = {
 /** A notify stream to one client. */
 class Subscription implements SendAway {
   readonly #ports: NotifyPorts;
-  readonly #slices: Slices;
+  readonly #slices: TimeSlices;
   readonly #stream: Stream;
   readonly #receiver: Receiver;
   #source: NotifyStream | undefined;
@@ -82,7 +82,7 @@ class Subscription implements SendAway {
   #unwatch: Cancel | undefined;
   #gone = false;
 
-  constructor(ports: NotifyPorts, slices: Slices, stream: Stream) {
+  constructor(ports: NotifyPorts, slices: TimeSlices, stream: Stream) {
     this.#ports = ports;
     this.#stream = stream;
     this.#receiver = receiverOf(callerOf(stream.metadata), stream.getPeer());

@@ -6,7 +6,7 @@ import { Fifo, manyMax } from '@tuplet/proto';
 import { WorkRequest } from '@tuplet/proto/contract';
 import type { Cancel } from '../../base/environment.ts';
 import type { SessionId } from '../../base/ids.ts';
-import type { Slices } from '../../base/time-slices.ts';
+import type { TimeSlices } from '../../base/time-slices.ts';
 import { contentBytes } from '../../core/partition/jobs/described.ts';
 import type { Failure } from '../../node/router/failure.ts';
 import type { Answer, Request } from '../../node/router/request.ts';
@@ -118,7 +118,7 @@ export class WorkStream {
   }
 
   /** The streams of a user share a slice of each turn. */
-  get #slices(): Slices | undefined {
+  get #slices(): TimeSlices | undefined {
     return this.#stream.caller?.owner?.account.slices;
   }
 

@@ -26,7 +26,7 @@ const names: Partial<Readonly<Record<Request['kind'], string>>> = {
  * Measures how long calls take, by kind, for `tuplet top`. Every node does this, with or without
  * metrics.
  */
-export class TimesForTop {
+export class CallLatencies {
   readonly #byName = new Map(
     Object.values(names).map((name) => [name, new Durations(bounds)] as const),
   );

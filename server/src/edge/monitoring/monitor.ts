@@ -15,13 +15,13 @@ import type { StatusDetails } from '../../node/peer-rpc/handlers.ts';
 import { type NodeLoad, noLoad } from '../../node/peer-rpc/node-status.ts';
 import type { Request } from '../../node/router/request.ts';
 import type { Router } from '../../node/router/router.ts';
-import type { MemoryRoom } from '../../node/system/memory-limit.ts';
+import type { MemoryLimit } from '../../node/system/memory-limit.ts';
 import type { NodeHealth, NodeStatus } from '../../schema/gen/coordination.ts';
 import type { DiagnosticFile, Diagnostics } from '../api/admin/admin-streams.ts';
 import type { CallMeters } from '../api/call-meters.ts';
 import type { Gateway } from '../api/gateway.ts';
 import type { AlarmKind, Alarms, CertificateNotice, NodeCondition } from './alarms.ts';
-import { TimesForTop } from './call-latencies.ts';
+import { CallLatencies } from './call-latencies.ts';
 import { CutLinks } from './cut-links.ts';
 import { Delays } from './delays.ts';
 import { DiskSpace } from './disk-space.ts';
@@ -59,7 +59,7 @@ interface MonitorOptions {
   readonly listen: string | ((pages: Pages) => void) | undefined;
   /** Data folder. Undefined if the data is in memory. */
   readonly folder: string | undefined;
-  readonly memory: MemoryRoom;
+  readonly memory: MemoryLimit;
   readonly alarms: Alarms;
   /** Called once, when all replicas have caught up after the start. */
   readonly onCaughtUp: (tookMs: number) => void;
@@ -95,7 +95,7 @@ export class Monitor {
   readonly #disk: DiskSpace;
   readonly #beganMs: number;
   readonly #slow: SlowCalls;
-  readonly #calls = new TimesForTop();
+  readonly #calls = new CallLatencies();
   #port: OperatorPort | undefined;
   #node: ServingNode | undefined;
   #totals: SpaceTotals | undefined;

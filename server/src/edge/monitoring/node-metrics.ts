@@ -3,7 +3,7 @@ import type { GroupId, NodeId, PartitionId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import { mapGroup } from '../../core/cluster/placements.ts';
 import type { PartitionHost } from '../../node/groups/partition-host.ts';
-import type { MemoryRoom } from '../../node/system/memory-limit.ts';
+import type { MemoryLimit } from '../../node/system/memory-limit.ts';
 import { version } from '../../version.ts';
 import { type CallMeter, codeNames } from '../api/call-meters.ts';
 import type { Gateway } from '../api/gateway.ts';
@@ -22,7 +22,7 @@ interface NodeSources {
   readonly linked: () => ReadonlySet<NodeId>;
   readonly nodeOf: (group: GroupId, replica: number) => NodeId | undefined;
   readonly alarms: Alarms;
-  readonly memory: MemoryRoom;
+  readonly memory: MemoryLimit;
   readonly disk: DiskSpace;
 }
 

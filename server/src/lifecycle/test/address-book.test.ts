@@ -20,18 +20,18 @@ test('addresses come from the command line, the map and new nodes; a node withou
     [three, [inMap(3)]],
     [four, ['new:4']],
   ];
-  t.deepEqual(book.places(new Set([two])), new Map(named) as never);
+  t.deepEqual(book.candidates(new Set([two])), new Map(named) as never);
   const all = named.map(([node, its]) => [node, [...its, 'seed:1']] as const);
-  t.deepEqual(book.places(new Set()), new Map(all) as never);
+  t.deepEqual(book.candidates(new Set()), new Map(all) as never);
   cluster.join();
-  t.deepEqual(book.places(new Set([two])).get(four), [inMap(4)]);
+  t.deepEqual(book.candidates(new Set([two])).get(four), [inMap(4)]);
 });
 
 test('a process that only reaches the others of its server still tries the addresses in --join for other servers', (t) => {
   const cluster = new PlannedCluster(['', '', ''], 4, 3);
   const start = { addresses: new Map(), isCommanded: false, seeds: ['seed:1'] };
   const book = new AddressBook(cluster.map, start, [{ key: '', node: two, address: 'moved:2' }]);
-  const places = book.places(new Set([two]));
-  t.deepEqual(places.get(two), ['moved:2', inMap(2)]);
-  t.deepEqual(places.get(three), [inMap(3), 'seed:1']);
+  const candidates = book.candidates(new Set([two]));
+  t.deepEqual(candidates.get(two), ['moved:2', inMap(2)]);
+  t.deepEqual(candidates.get(three), [inMap(3), 'seed:1']);
 });

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { HandClock } from '../../../test/router/bench.ts';
 import type { MapPort } from '../../node/groups/map-port.ts';
-import { raiseLevel } from '../finish-upgrade.ts';
+import { finishUpgrade } from '../finish-upgrade.ts';
 
 const dayMs = 24 * 3_600_000;
 
@@ -19,7 +19,7 @@ function leader() {
     ],
   };
   const map = { cluster, epoch: () => 1 } as unknown as MapPort;
-  raiseLevel(clock, map, (command) => {
+  finishUpgrade(clock, map, (command) => {
     if (command.kind === 'set-level') raised.push(command.level);
   });
   return { clock, cluster, raised };

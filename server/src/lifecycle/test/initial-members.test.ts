@@ -2,7 +2,7 @@ import test from 'ava';
 import type { NodeId } from '../../base/ids.ts';
 import { standingClock } from '../../node/groups/test/testing-groups.ts';
 import { levels } from '../../schema/levels.ts';
-import { Gathering } from '../initial-members.ts';
+import { Bootstrapper } from '../initial-members.ts';
 
 const [one, two, three] = [1, 2, 3] as NodeId[] as [NodeId, NodeId, NodeId];
 const initialMembers = new Map([
@@ -11,8 +11,8 @@ const initialMembers = new Map([
   [three, 'c:3'],
 ]);
 
-function gathering(): Gathering {
-  return new Gathering({
+function newBootstrapper(): Bootstrapper {
+  return new Bootstrapper({
     self: one,
     initialMembers,
     listen: { host: '127.0.0.1', port: 0 },
@@ -25,18 +25,18 @@ function gathering(): Gathering {
 const request = { name: 'n', zone: '', peerAddress: 'x:1', ...levels };
 
 test('bootstrap begins when all initial members are present, each with its latest key', (t) => {
-  const at = gathering();
-  t.is(at.bootstrapped('k1'), undefined);
-  t.deepEqual(at.heard({ ...request, initialMember: 2, key: 'old' }), {
+  const bootstrapper = newBootstrapper();
+  t.is(bootstrapper.bootstrapped('k1'), undefined);
+  t.deepEqual(bootstrapper.heard({ ...request, initialMember: 2, key: 'old' }), {
     unavailable: 'there is no cluster yet; missing initial members: 3 (c:3)',
   });
-  at.heard({ ...request, initialMember: 0, key: 'joins' });
-  t.is(at.bootstrapped('k1'), undefined);
-  at.heard({ ...request, initialMember: 3, key: 'k3' });
+  bootstrapper.heard({ ...request, initialMember: 0, key: 'joins' });
+  t.is(bootstrapper.bootstrapped('k1'), undefined);
+  bootstrapper.heard({ ...request, initialMember: 3, key: 'k3' });
   // The initial member has lost its disk, and has a new key.
-  at.heard({ ...request, initialMember: 2, key: 'k2' });
+  bootstrapper.heard({ ...request, initialMember: 2, key: 'k2' });
   const nodes = [...initialMembers].map(([node, address]) => ({ node, address }));
-  t.deepEqual(at.bootstrapped('k1'), {
+  t.deepEqual(bootstrapper.bootstrapped('k1'), {
     joined: { cluster: '', node: one, nodes },
     initialMembers: [
       { node: one, key: 'k1' },
@@ -47,20 +47,20 @@ test('bootstrap begins when all initial members are present, each with its lates
 });
 
 test('the initial members learn their machines', (t) => {
-  const at = gathering();
-  at.heard({ ...request, initialMember: 2, key: 'k2', machine: 'b' });
-  at.heard({ ...request, initialMember: 3, key: 'k3' });
-  t.deepEqual(at.bootstrapped('k1')?.joined.machines, [{ node: two, machine: 'b' }]);
-  t.like(at.heard({ ...request, initialMember: 3, key: 'k3', machine: 'a b' }), {
+  const bootstrapper = newBootstrapper();
+  bootstrapper.heard({ ...request, initialMember: 2, key: 'k2', machine: 'b' });
+  bootstrapper.heard({ ...request, initialMember: 3, key: 'k3' });
+  t.deepEqual(bootstrapper.bootstrapped('k1')?.joined.machines, [{ node: two, machine: 'b' }]);
+  t.like(bootstrapper.heard({ ...request, initialMember: 3, key: 'k3', machine: 'a b' }), {
     reason: 'NOT_ADMITTED',
   });
 });
 
 test('an initial member with a different list of initial members is rejected and does not count', (t) => {
-  const at = gathering();
+  const bootstrapper = newBootstrapper();
   for (const initialMember of [1, 4]) {
-    const verdict = at.heard({ ...request, initialMember, key: 'k' });
+    const verdict = bootstrapper.heard({ ...request, initialMember, key: 'k' });
     t.like(verdict, { reason: 'NOT_ADMITTED' });
   }
-  t.is(at.bootstrapped('k1'), undefined);
+  t.is(bootstrapper.bootstrapped('k1'), undefined);
 });

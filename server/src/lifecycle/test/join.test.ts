@@ -16,7 +16,7 @@ const answer = {
 const taken: JoinOutcome = { kind: 'joined', answer };
 
 /** Options for the only initial member. */
-const gathering: NonNullable<JoinOptions['gathering']> = {
+const bootstrapper: NonNullable<JoinOptions['bootstrapper']> = {
   open: async () => undefined,
   bootstrapped: (key) => ({
     joined: { cluster: '', node: 1 as NodeId, nodes: [{ node: 1 as NodeId, address: 'me:3' }] },
@@ -113,8 +113,8 @@ test('a single node with data can neither join a cluster nor wait to bootstrap o
   const disk = await withLog(t, 'none');
   await disk.create('log/identity');
   const { options, asked } = joining(disk, []);
-  const waitsForOthers = { ...gathering, bootstrapped: () => undefined };
-  for (const each of [options, { ...options, gathering: waitsForOthers }])
+  const waitsForOthers = { ...bootstrapper, bootstrapped: () => undefined };
+  for (const each of [options, { ...options, bootstrapper: waitsForOthers }])
     await t.throwsAsync(join(each), { message: /belongs to a single node/ });
   t.deepEqual(asked, []);
 });
@@ -123,7 +123,7 @@ test('a single node becomes the only initial member, and does not change until i
   const disk = await withLog(t, 'none');
   await disk.create('log/identity');
   const { options, asked } = joining(disk, []);
-  const first = await join({ ...options, gathering });
+  const first = await join({ ...options, bootstrapper });
   t.is(first.joined.node, 1 as NodeId);
   t.is(await readNodeIdentity(disk), undefined);
   await disk.create('log/000000000001');

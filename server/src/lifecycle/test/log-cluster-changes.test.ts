@@ -1,7 +1,7 @@
 import test from 'ava';
 import { pino } from 'pino';
 import type { GroupId, NodeId, SpaceId } from '../../base/ids.ts';
-import { NodeWatch } from '../log-cluster-changes.ts';
+import { ClusterChangeLog } from '../log-cluster-changes.ts';
 import { NodeLog } from '../log-node-events.ts';
 
 /** Node 1 of three nodes with replicas of all groups. The test moves its clock. */
@@ -17,7 +17,7 @@ class Bench {
   wallMs = 1_000_000;
   /** The process is paused for this long before it next reads the wall clock. */
   pauseMs = 0;
-  readonly watch: NodeWatch;
+  readonly watch: ClusterChangeLog;
   #run: () => void = () => undefined;
 
   constructor(partitions: number) {
@@ -38,7 +38,7 @@ class Bench {
         return bench.version;
       },
     };
-    this.watch = new NodeWatch({
+    this.watch = new ClusterChangeLog({
       clock: {
         monotonicMs: () => this.monotonicMs,
         wallMs: () => {
@@ -54,7 +54,7 @@ class Bench {
         soon: () => undefined,
       },
       log,
-      cluster: cluster as unknown as ConstructorParameters<typeof NodeWatch>[0]['cluster'],
+      cluster: cluster as unknown as ConstructorParameters<typeof ClusterChangeLog>[0]['cluster'],
       replicaOf: (group: GroupId) => {
         const replica = this.replicas.get(group);
         const configuration = { voters: [1, 2, 3] };

@@ -1,11 +1,11 @@
 import test from 'ava';
-import { LogLimit } from '../log-rate-limit.ts';
+import { LogRateLimit } from '../log-rate-limit.ts';
 
 /** A limited log with its lines and its clock. */
 function bench() {
   const lines: string[] = [];
   const time = { nowMs: 5 };
-  const log = new LogLimit({ monotonicMs: () => time.nowMs }, (line) => lines.push(line));
+  const log = new LogRateLimit({ monotonicMs: () => time.nowMs }, (line) => lines.push(line));
   return { log, time, take: () => lines.splice(0) };
 }
 

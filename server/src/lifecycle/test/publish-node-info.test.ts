@@ -6,7 +6,7 @@ import { PlannedCluster } from '../../core/cluster/test/testing-placement.ts';
 import type { MapOutcome } from '../../schema/gen/coordination.ts';
 import type { MapCommand } from '../../schema/gen/map.ts';
 import { levels } from '../../schema/levels.ts';
-import { describeSelf } from '../publish-node-info.ts';
+import { publishNodeInfo } from '../publish-node-info.ts';
 
 test('a node publishes its levels again if its copy of the map was outdated at the start', (t) => {
   const cluster = new PlannedCluster([''], 4, 1);
@@ -14,7 +14,7 @@ test('a node publishes its levels again if its copy of the map was outdated at t
   const self = 1 as NodeId;
   const change = (command: MapCommand): void => void cluster.apply(command);
   const common = { clock, cluster: cluster.map, change, onRejected: () => undefined };
-  t.teardown(describeSelf({ ...common, self, wanted: {} }));
+  t.teardown(publishNodeInfo({ ...common, self, wanted: {} }));
   clock.advance(1_000);
   const { id, key: _, state: _state, ...described } = present(cluster.map.node(self), 'node 1');
   cluster.apply({ kind: 'describe-node', node: id, ...described, levelMax: levels.levelMax + 1 });
@@ -34,7 +34,7 @@ test('a node publishes its machine until the map has it', (t) => {
     if (asked > 1) answer(cluster.apply(command));
   };
   const common = { clock, cluster: cluster.map, change, onRejected: () => undefined };
-  t.teardown(describeSelf({ ...common, self, wanted: { machine: 'a' } }));
+  t.teardown(publishNodeInfo({ ...common, self, wanted: { machine: 'a' } }));
   for (let each = 0; each < 3; each += 1) clock.advance(1_000);
   t.is(cluster.map.node(self)?.machine, 'a');
   t.is(asked, 2);

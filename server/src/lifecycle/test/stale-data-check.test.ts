@@ -3,12 +3,12 @@ import type { NodeId } from '../../base/ids.ts';
 import { MemoryDisk } from '../../node/system/memory-disk.ts';
 import type { Hello } from '../../schema/gen/peer.ts';
 import { levels } from '../../schema/levels.ts';
-import { PeerLogs } from '../stale-data-check.ts';
+import { StaleDataCheck } from '../stale-data-check.ts';
 
 const three = 3 as NodeId;
 
-function open(disk = new MemoryDisk(), nowMs = (): number => 0): Promise<PeerLogs> {
-  return PeerLogs.open({
+function open(disk = new MemoryDisk(), nowMs = (): number => 0): Promise<StaleDataCheck> {
+  return StaleDataCheck.open({
     disk,
     clock: { monotonicMs: nowMs },
     ownFrame: () => 1,

@@ -50,7 +50,7 @@ export interface NotifyRequest {
 /** What the client has received from a partition. See `NotifyRequest.cursor`. */
 type After = Place | 'oldest' | 'all' | undefined;
 
-type Places = ReadonlyMap<PartitionId, After>;
+type StartPositions = ReadonlyMap<PartitionId, After>;
 
 interface Start {
   readonly partition: PartitionId;
@@ -159,7 +159,7 @@ function placesOf(
     readonly partitionCount: number;
     readonly splits: readonly Split[];
   },
-): Places | Failure {
+): StartPositions | Failure {
   const { clusterId, space, partitions, splits } = addressed;
   const { cursor: given } = request;
   const lineOf = (partition: PartitionId): PartitionId[] => [
@@ -227,7 +227,11 @@ function openEventSources(
     places,
     follows,
     splits,
-  }: { readonly places: Places; readonly follows: boolean; readonly splits: readonly Split[] },
+  }: {
+    readonly places: StartPositions;
+    readonly follows: boolean;
+    readonly splits: readonly Split[];
+  },
   opened: (starts: readonly Start[] | Failure) => void,
 ): void {
   const readers = [...places].map(([partition, after]) => ({

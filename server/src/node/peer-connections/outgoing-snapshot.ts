@@ -4,7 +4,7 @@ import { assert } from '../../base/assert.ts';
 import { groupMax } from '../../base/limits.ts';
 import { type SendSnapshotRequest, writeSendSnapshotRequest } from '../../schema/gen/peer.ts';
 import type { OutgoingCall } from './outgoing-call.ts';
-import type { Dialled } from './peer-client.ts';
+import type { PeerClient } from './peer-client.ts';
 import { encodeBuffer } from './peer-codec.ts';
 import { linkSnapshotsAtOnce } from './peer-server.ts';
 
@@ -41,8 +41,8 @@ class OutgoingSnapshot {
     this.#onEnd = onEnd;
   }
 
-  async begin(dialled: Dialled): Promise<void> {
-    this.#call = dialled.openSnapshot({
+  async begin(client: PeerClient): Promise<void> {
+    this.#call = client.openSnapshot({
       message: () => {
         this.#isAnswered = true;
       },
@@ -52,7 +52,7 @@ class OutgoingSnapshot {
     const { header, chunks } = this.#source;
     let totalBytes = 0;
     try {
-      await this.#send({ hello: dialled.snapshotHello, header });
+      await this.#send({ hello: client.snapshotHello, header });
       for await (const chunk of chunks) {
         totalBytes += chunk.length;
         await this.#sendChunk(chunk);
@@ -104,13 +104,13 @@ class OutgoingSnapshot {
 
 /** All snapshots of one connection. A limited number is sent at once; the others wait. */
 export class OutgoingSnapshots {
-  readonly #dialled: Dialled;
+  readonly #client: PeerClient;
   readonly #running: Set<OutgoingSnapshot> = new Set();
   readonly #waiting: Set<OutgoingSnapshot> = new Set();
   #isOver = false;
 
-  constructor(dialled: Dialled) {
-    this.#dialled = dialled;
+  constructor(client: PeerClient) {
+    this.#client = client;
   }
 
   send(source: SnapshotSource): Promise<SnapshotEnd> {
@@ -140,7 +140,7 @@ export class OutgoingSnapshots {
       if (this.#running.size === linkSnapshotsAtOnce) return;
       this.#waiting.delete(snapshot);
       this.#running.add(snapshot);
-      void snapshot.begin(this.#dialled);
+      void snapshot.begin(this.#client);
     }
   }
 }

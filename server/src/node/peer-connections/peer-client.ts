@@ -89,7 +89,7 @@ class LaneSender {
 }
 
 /** A connection opened by this node. It carries this node's messages to the peer. */
-export class Dialled {
+export class PeerClient {
   readonly #channel: Channel;
   readonly #hello: DialOptions['hello'];
   readonly #events: DialEvents;

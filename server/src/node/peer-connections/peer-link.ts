@@ -8,7 +8,7 @@ import { type Rejection, rejectionOfWelcome, type Self } from './handshake.ts';
 import type { IncomingConnection } from './incoming-connection.ts';
 import type { Lane, LaneRules } from './lane.ts';
 import { OutgoingSnapshots, type SnapshotEnd, type SnapshotSource } from './outgoing-snapshot.ts';
-import { type DialEnd, Dialled } from './peer-client.ts';
+import { type DialEnd, PeerClient } from './peer-client.ts';
 import type { PeerCredentials } from './peer-credentials.ts';
 
 /** Maximum pause between two attempts, in ms. A peer that returns is connected within this time. */
@@ -101,7 +101,7 @@ export interface LinkOptions {
    */
   readonly onExpelled?: (rejection: Rejection) => void;
   /** Detects peers with an older copy of their data. Undefined: they are not detected. */
-  readonly peerLogs?: {
+  readonly staleDataCheck?: {
     /** What this node reports about its own log. */
     readonly ownReported: number;
     admits(hello: Hello): boolean;
@@ -122,7 +122,7 @@ export interface LinkPorts extends LinkOptions {
 }
 
 /** One or more addresses (`host:port`) at which a peer may be reached, the most likely first. */
-export type Places = readonly [string, ...string[]];
+export type CandidateAddresses = readonly [string, ...string[]];
 
 /**
  * The two connections to one peer, one for each direction: when to connect, at which address, and
@@ -132,14 +132,14 @@ export class PeerLink {
   readonly node: NodeId;
   readonly #ports: LinkPorts;
   /** The addresses from the command line and the map. */
-  #named: Places;
+  #named: CandidateAddresses;
   /** The address that the peer last announced. */
   #said: string | undefined;
   /** The address to connect to: one of those above. */
   #address: string;
   /** Whether a link to this address has been up. */
   #isProven = false;
-  #out: Dialled | undefined;
+  #out: PeerClient | undefined;
   /** The peer's answer to the hello on `#out`; undefined until it arrives. */
   #welcome: Welcome | undefined;
   #in: IncomingConnection | undefined;
@@ -161,7 +161,7 @@ export class PeerLink {
   readonly #told = new Set<string>();
   #isOver = false;
 
-  constructor(node: NodeId, named: Places, ports: LinkPorts) {
+  constructor(node: NodeId, named: CandidateAddresses, ports: LinkPorts) {
     this.node = node;
     this.#named = named;
     this.#address = named[0];
@@ -192,10 +192,10 @@ export class PeerLink {
    * Updates the addresses from the command line and the map. The link reconnects only if the first
    * address has changed.
    */
-  name(places: Places): void {
-    const isNews = places[0] !== this.#named[0];
-    this.#named = places;
-    if (isNews) this.#moveTo(places[0]);
+  name(candidates: CandidateAddresses): void {
+    const isNews = candidates[0] !== this.#named[0];
+    this.#named = candidates;
+    if (isNews) this.#moveTo(candidates[0]);
   }
 
   /**
@@ -321,9 +321,9 @@ export class PeerLink {
   #tryElsewhere(): void {
     if (this.#isProven && this.#in === undefined) return;
     this.#isProven = false;
-    const places = new Set(this.#named);
-    if (this.#said !== undefined) places.add(this.#said);
-    const all = [...places];
+    const candidates = new Set(this.#named);
+    if (this.#said !== undefined) candidates.add(this.#said);
+    const all = [...candidates];
     this.#address = all[(all.indexOf(this.#address) + 1) % all.length] ?? this.#address;
   }
 
@@ -337,18 +337,18 @@ export class PeerLink {
       ...self,
       from,
       to: this.node,
-      logFrame: this.#ports.peerLogs?.ownReported ?? 0,
+      logFrame: this.#ports.staleDataCheck?.ownReported ?? 0,
     };
     const options = { address: this.#address, credentials, hello, rules };
-    const dialled = new Dialled(options, {
+    const client = new PeerClient(options, {
       up: (welcome) => {
-        if (this.#out === dialled) this.#welcomed(welcome);
+        if (this.#out === client) this.#welcomed(welcome);
       },
       down: (end) => {
-        if (this.#out === dialled) this.#outEnded(end);
+        if (this.#out === client) this.#outEnded(end);
       },
     });
-    this.#out = dialled;
+    this.#out = client;
   }
 
   #welcomed(welcome: Welcome): void {

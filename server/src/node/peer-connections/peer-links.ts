@@ -8,11 +8,11 @@ import type { IncomingConnection } from './incoming-connection.ts';
 import { type Lane, type LaneRules, laneRules } from './lane.ts';
 import type { SnapshotEnd } from './outgoing-snapshot.ts';
 import {
+  type CandidateAddresses,
   type LinkOptions,
   type LinkPorts,
   linkTickMs,
   PeerLink,
-  type Places,
 } from './peer-link.ts';
 import { type JoinVerdict, PeerServer } from './peer-server.ts';
 
@@ -23,7 +23,7 @@ import { type JoinVerdict, PeerServer } from './peer-server.ts';
 export type PeerAddresses = ReadonlyMap<NodeId, string>;
 
 /** The possible addresses of each node, the most likely first. */
-export type PeerPlaces = ReadonlyMap<NodeId, Places>;
+export type PeerCandidates = ReadonlyMap<NodeId, CandidateAddresses>;
 
 /** Options of `PeerLinks`. No callback runs during a call of `PeerLinks`, or after `close`. */
 export interface LinksOptions extends LinkOptions {
@@ -83,7 +83,7 @@ export class PeerLinks {
 
   /**
    * Starts to listen. Rejects if the address is not available. Peers are only contacted after
-   * `setPlaces`.
+   * `setAddresses`.
    */
   static async open(options: LinksOptions): Promise<PeerLinks> {
     const links = new PeerLinks(options);
@@ -102,13 +102,13 @@ export class PeerLinks {
    * Sets the complete list of other nodes and their addresses. Links to nodes that are not listed
    * are closed without a call of `onBroken`.
    */
-  setPlaces(places: PeerPlaces): void {
+  setAddresses(candidates: PeerCandidates): void {
     for (const [node, link] of this.#links) {
-      if (places.has(node)) continue;
+      if (candidates.has(node)) continue;
       link.close();
       this.#links.delete(node);
     }
-    for (const [node, named] of places) {
+    for (const [node, named] of candidates) {
       if (node === this.#self.node || this.#isClosed) continue;
       const link = this.#links.get(node);
       if (link === undefined) this.#links.set(node, new PeerLink(node, named, this.#ports));
@@ -213,7 +213,7 @@ export class PeerLinks {
         rejectionOfHello(hello, this.#self, {
           standing: (node) => this.#standingOf(node),
           lifeOf: (node) => this.#links.get(node)?.life,
-          isCurrent: (caller) => this.#options.peerLogs?.admits(caller) !== false,
+          isCurrent: (caller) => this.#options.staleDataCheck?.admits(caller) !== false,
         }),
       join: (request) => this.#options.onJoin?.(request) ?? nobodyJoins(),
       welcome: () => this.#self,

@@ -46,7 +46,7 @@ export type StatusDetails = Omit<ReadStatus, 'kind'>;
 
 export const noDetails: StatusDetails = { withSpaces: false, withWaiting: false, sessions: [] };
 
-export interface AnswersOptions {
+export interface PeerHandlersOptions {
   readonly clock: Clock;
   readonly host: AnsweringHost;
   readonly ages: Pick<ReplicaAges, 'keepsUp'>;
@@ -62,7 +62,7 @@ export interface AnswersOptions {
 }
 
 /** How this node answers the requests of all nodes. */
-export function answersOf(options: AnswersOptions): AnswerTable {
+export function peerHandlers(options: PeerHandlersOptions): AnswerTable {
   const { clock, host, ages, reads, reachable, canLead, health, load } = options;
   const scans = new HistoryScans(host, clock);
   return {

@@ -17,7 +17,7 @@ const leadAgainMs = 5_000;
 /** The part of the map that clients can see. */
 type ViewMap = Pick<ClusterView, 'clusterId' | 'partitions'> & Pick<ClusterMap, 'wasRemoved'>;
 
-interface DirectoryOptions {
+interface PeerDirectoryOptions {
   readonly self: NodeId;
   readonly clock: Pick<Clock, 'monotonicMs'>;
 }
@@ -26,10 +26,10 @@ interface DirectoryOptions {
  * What the reachable nodes have announced, including this one: which groups they lead, whether they
  * are full or shutting down, and where clients connect.
  */
-export class Directory implements ClusterView {
+export class PeerDirectory implements ClusterView {
   /** The cluster map. Set it before clients connect. */
   map: ViewMap = { clusterId: '', partitions: 0, wasRemoved: () => false };
-  readonly #options: DirectoryOptions;
+  readonly #options: PeerDirectoryOptions;
   readonly #announced = new Map<NodeId, Announcement>();
   /** The newest leader of each group, while it leads and is reachable. */
   readonly #leaders = new Map<GroupId, PartitionLeader>();
@@ -39,7 +39,7 @@ export class Directory implements ClusterView {
   readonly #roomSinceMs = new Map<NodeId, number>();
   readonly #observers = new Set<() => void>();
 
-  constructor(options: DirectoryOptions) {
+  constructor(options: PeerDirectoryOptions) {
     this.#options = options;
   }
 

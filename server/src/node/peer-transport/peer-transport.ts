@@ -38,9 +38,9 @@ import { raftBatch } from '../peer-connections/raft-codec.ts';
 import { GroupReads, stateAt } from '../peer-rpc/group-reads.ts';
 import {
   type AnsweringHost,
-  type AnswersOptions,
-  answersOf,
   noDetails,
+  type PeerHandlersOptions,
+  peerHandlers,
   type StatusDetails,
 } from '../peer-rpc/handlers.ts';
 import { MapClient } from '../peer-rpc/map-client.ts';
@@ -49,7 +49,7 @@ import { snapshotCluster } from '../peer-rpc/snapshot-cluster.ts';
 import { type Failure, invalid } from '../router/failure.ts';
 import type { Partitions } from '../router/router.ts';
 import { FrameBatcher, type OutboxLinks } from './frame-batcher.ts';
-import { Directory } from './peer-directory.ts';
+import { PeerDirectory } from './peer-directory.ts';
 import { framedChunks, readChunks } from './snapshot-stream.ts';
 
 /**
@@ -80,7 +80,7 @@ interface PeerTransportOptions {
   /** The resources and alarms of this node, for operators. Undefined: unknown. */
   readonly health?: () => NodeHealth;
   /** The load of the spaces and the waiting calls, as far as this node knows them. */
-  readonly load?: AnswersOptions['load'];
+  readonly load?: PeerHandlersOptions['load'];
 }
 
 type RouterPort = Parameters<Partitions['attach']>[0];
@@ -123,14 +123,14 @@ export class PeerTransport implements Peers {
     clientAddress: '',
   };
   /** What the nodes have announced. */
-  readonly directory: Directory;
+  readonly directory: PeerDirectory;
   /** Number of messages from local routers to leaders: here, and on other nodes. */
   readonly sent = { here: 0, elsewhere: 0 };
   #parts: Parts | undefined;
 
   constructor(options: PeerTransportOptions) {
     this.#options = options;
-    this.directory = new Directory(options);
+    this.directory = new PeerDirectory(options);
   }
 
   /**
@@ -151,7 +151,7 @@ export class PeerTransport implements Peers {
       return !directory.isLeaving(node) && directory.fullOf(node) === undefined;
     };
     const reads = new GroupReads(clock, host);
-    const answers = answersOf({
+    const answers = peerHandlers({
       clock,
       host,
       ages: reader.ages,

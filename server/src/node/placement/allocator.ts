@@ -8,7 +8,7 @@ import { type LeaderMove, nextLeaderMove } from '../../core/cluster/plan-leaders
 import { nextMove } from '../../core/cluster/plan-replica-moves.ts';
 import type { MapCommand, NodeRecord } from '../../schema/gen/map.ts';
 import type { MapPort } from '../groups/map-port.ts';
-import { Blockers } from './blocked-moves.ts';
+import { BlockedMoves } from './blocked-moves.ts';
 import type { LoadWatch } from './load-watch.ts';
 
 /** How often the map leader re-plans replica placement, in ms. */
@@ -73,7 +73,7 @@ export class Allocator {
   #epoch: Term | undefined;
   /** Since when each unreachable node has been unreachable. */
   readonly #awaySinceMs = new Map<NodeId, number>();
-  readonly #blockers = new Blockers();
+  readonly #blockers = new BlockedMoves();
   #linked: ReadonlySet<NodeId> = new Set();
   #isPlacing = false;
   /** The state of map and nodes for which the last plan was empty. */

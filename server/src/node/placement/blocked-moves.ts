@@ -26,7 +26,7 @@ const unledMsMax = 5_000;
  * Finds moves of replicas that do not make progress. Runs on the leader of the map, which only
  * knows how long they take.
  */
-export class Blockers {
+export class BlockedMoves {
   /**
    * For each group that moves: its new replica, and since when a leader could have sent it data.
    */

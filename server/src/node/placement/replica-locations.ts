@@ -6,7 +6,7 @@ import { mapGroup } from '../../core/cluster/placements.ts';
  * Remembers the node of every replica that this process has seen in the map, even after its
  * removal.
  */
-export class Places {
+export class ReplicaLocations {
   readonly #map: Pick<ClusterMap, 'placements' | 'placementVersion' | 'pendingSplit'>;
   readonly #nodes = new Map<GroupId, Map<number, NodeId>>();
   #version = -1;

@@ -45,7 +45,13 @@ export interface HandOverOptions {
  * its other replicas, this can take up to `catchUpMsMax` longer. New leaderships are also handed over,
  * until `end` is called: other nodes may send some, because this node now leads the fewest groups.
  */
-export function handOverAll({ clock, host, standingOf, hasRoom, isNear }: HandOverOptions): {
+export function transferLeaderships({
+  clock,
+  host,
+  standingOf,
+  hasRoom,
+  isNear,
+}: HandOverOptions): {
   readonly done: Promise<void>;
   readonly end: Cancel;
 } {
@@ -117,7 +123,7 @@ export function handOverWhile(
     if (!isDue()) {
       end?.();
       end = undefined;
-    } else end ??= handOverAll(options).end;
+    } else end ??= transferLeaderships(options).end;
   };
   poll();
   const cancel = every(options.clock, pollMs, poll);

@@ -1,8 +1,8 @@
 import type { CallId, PartitionId, Term } from '../../base/ids.ts';
 import type { Call } from './call.ts';
 
-/** Functions of the router that `LeaderNews` uses. */
-interface LeaderNewsPorts {
+/** Functions of the router that `LeaderChanges` uses. */
+interface LeaderChangesPorts {
   /** Calls `run` at the end of the turn. */
   soon(run: () => void): void;
   /** The epoch of the partition's leader. Undefined if no leader is known. */
@@ -20,19 +20,19 @@ interface LeaderNewsPorts {
  * their leader at about the same time, while 100,000 calls may be open. So all changes that are
  * known when a round starts are reported together in that round.
  */
-export class LeaderNews {
-  readonly #ports: LeaderNewsPorts;
-  /** Partitions with news. Only calls with a lower number were open when the link broke. */
-  #news: Map<PartitionId, CallId> = new Map();
+export class LeaderChanges {
+  readonly #ports: LeaderChangesPorts;
+  /** Partitions with changes. Only calls with a lower number were open when the link broke. */
+  #changes: Map<PartitionId, CallId> = new Map();
   #isTelling = false;
 
-  constructor(ports: LeaderNewsPorts) {
+  constructor(ports: LeaderChangesPorts) {
     this.#ports = ports;
   }
 
   /** The partition has a new leader. */
   leads(partition: PartitionId): void {
-    this.#add(partition, this.#news.get(partition) ?? 0);
+    this.#add(partition, this.#changes.get(partition) ?? 0);
   }
 
   /**
@@ -44,26 +44,26 @@ export class LeaderNews {
   }
 
   #add(partition: PartitionId, brokenBefore: CallId): void {
-    this.#news.set(partition, brokenBefore);
+    this.#changes.set(partition, brokenBefore);
     if (this.#isTelling) return;
     this.#isTelling = true;
     this.#ports.soon(() => this.#tell());
   }
 
   #tell(): void {
-    const news = this.#news;
-    this.#news = new Map();
+    const changes = this.#changes;
+    this.#changes = new Map();
     this.#ports.visitAll(
-      (number, call) => this.#tellOne(news, number, call),
+      (number, call) => this.#tellOne(changes, number, call),
       () => {
-        this.#isTelling = this.#news.size > 0;
+        this.#isTelling = this.#changes.size > 0;
         if (this.#isTelling) this.#ports.soon(() => this.#tell());
       },
     );
   }
 
-  #tellOne(news: ReadonlyMap<PartitionId, CallId>, number: CallId, call: Call): void {
-    for (const [partition, brokenBefore] of news) {
+  #tellOne(changes: ReadonlyMap<PartitionId, CallId>, number: CallId, call: Call): void {
+    for (const [partition, brokenBefore] of changes) {
       // Report the broken link first. The call then resends even if the same leader is back.
       if (number < brokenBefore) call.linkBroken?.(partition);
       if (!this.#ports.isOpen(number)) return;

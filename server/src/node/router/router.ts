@@ -26,7 +26,7 @@ import { type Failure, isFailure, noLeader, noMapLeader } from './failure.ts';
 import { MapLookupCall } from './kinds/map-lookup-call.ts';
 import { NodeSessions } from './kinds/node-sessions.ts';
 import type { SessionOwner } from './kinds/session-owner.ts';
-import { LeaderNews } from './leader-changes.ts';
+import { LeaderChanges } from './leader-changes.ts';
 import { noWait, type OpenCall, OpenCalls, type WaitingGroup } from './open-calls.ts';
 import {
   type Answer,
@@ -140,7 +140,7 @@ export class Router {
   readonly #deadlines: DeadlineHeap = new DeadlineHeap();
   readonly #isOpen = (number: CallId): boolean => this.#calls.has(number);
   readonly #sessions: NodeSessions;
-  readonly #leaderNews: LeaderNews;
+  readonly #leaderChanges: LeaderChanges;
   readonly #maker: CallMaker;
   readonly #detach: Cancel;
   readonly #unwatch: Cancel;
@@ -189,7 +189,7 @@ export class Router {
       this.#limits.ownSessionLeaseMs,
     );
     this.#maker = this.#makeMaker();
-    this.#leaderNews = new LeaderNews({
+    this.#leaderChanges = new LeaderChanges({
       soon: (run) => this.#clock.soon(run),
       epochOf: (partition) => this.#partitions.epochOf(partition),
       isOpen: this.#isOpen,
@@ -199,8 +199,8 @@ export class Router {
     this.#detach = this.#partitions.attach({
       id: this.id,
       deliver: this.#deliver.bind(this),
-      leadership: (partition) => this.#leaderNews.leads(partition),
-      linkBroken: (partition) => this.#leaderNews.linkBroken(partition, this.#nextCall),
+      leadership: (partition) => this.#leaderChanges.leads(partition),
+      linkBroken: (partition) => this.#leaderChanges.linkBroken(partition, this.#nextCall),
     });
     this.#mapEpoch = this.#partitions.map.epoch;
     this.#unwatch = this.#partitions.onMapChange(() => this.#mapChanged());

@@ -2,7 +2,7 @@
  * Counts the memory that a node holds for the calls of one user, and shares the event loop among users
  * (semantics 10.14). What the user stores counts towards the budget of its space (`space-budgets.ts`).
  */
-import type { Slices } from '../../base/time-slices.ts';
+import type { TimeSlices } from '../../base/time-slices.ts';
 import type { Failure } from './failure.ts';
 
 /**
@@ -44,7 +44,7 @@ const rejections = {
 export class Account {
   readonly user: string;
   /** Runs the work for the user's requests, so that many of them cannot stall other users. */
-  readonly slices: Slices;
+  readonly slices: TimeSlices;
   /** Returns the size of the account in bytes. It changes with the user's rights and quotas. */
   limitBytes: () => number;
   readonly #bytes: Record<Use, number> = {
@@ -56,7 +56,7 @@ export class Account {
   };
   #allBytes = 0;
 
-  constructor(user: string, slices: Slices, limitBytes: () => number) {
+  constructor(user: string, slices: TimeSlices, limitBytes: () => number) {
     this.user = user;
     this.slices = slices;
     this.limitBytes = limitBytes;

@@ -36,7 +36,7 @@ export interface Taken {
 }
 
 /** Measures the used memory from time to time. */
-export class MemoryRoom {
+export class MemoryLimit {
   readonly #clock: Clock;
   readonly #bytesMax: number;
   readonly #runtimeBytes: number;

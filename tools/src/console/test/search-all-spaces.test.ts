@@ -3,7 +3,7 @@ import type { Client, Space } from '@tuplet/client';
 import test from 'ava';
 import { storyOf } from '../../commands/job-command.ts';
 import type { SearchResolver } from '../search.ts';
-import { everywhereCalls } from '../search-all-spaces.ts';
+import { allSpacesCalls } from '../search-all-spaces.ts';
 
 interface Speeds {
   /** Whether the server answers reads. It sends no events in either case. */
@@ -41,7 +41,7 @@ function clientWith({ isAwake, historyEnds }: Speeds): Client {
 
 async function unfinishedWith(speeds: Speeds): Promise<readonly string[]> {
   const searches = { templateOf: async () => 'order,...' } as unknown as SearchResolver;
-  const calls = everywhereCalls(clientWith(speeds), { spaces: [], kinds: [] }, searches);
+  const calls = allSpacesCalls(clientWith(speeds), { spaces: [], kinds: [] }, searches);
   return (await calls.ended({ space: 'shop', q: 'order,...' })).unfinished;
 }
 

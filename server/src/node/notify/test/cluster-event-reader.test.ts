@@ -7,7 +7,7 @@ import { Driver, home } from '../../../core/partition/test/testing-driver.ts';
 import { beforeAllEvents } from '../../../core/partition/test/testing-events.ts';
 import type { CoordinationItem } from '../../../schema/gen/coordination.ts';
 import type { EventPlace } from '../../../schema/gen/results.ts';
-import { answersOf, type EventHost } from '../../peer-rpc/handlers.ts';
+import { type EventHost, peerHandlers } from '../../peer-rpc/handlers.ts';
 import { PeerRpc } from '../../peer-rpc/peer-rpc.ts';
 import { ClusterEventReader, type EventsSources } from '../cluster-event-reader.ts';
 import { positionMax } from '../event-sources.ts';
@@ -69,7 +69,7 @@ class Bench {
     for (const [node, holder] of [[one, this.own] as const, ...this.others]) {
       const say = (to: NodeId, item: CoordinationItem): void => this.#deliver(node, to, item);
       const ages = { keepsUp: () => holder.keepsUp, ageMs: () => 0 };
-      const answers = answersOf({ clock, host: holder.host, ages } as never);
+      const answers = peerHandlers({ clock, host: holder.host, ages } as never);
       const isLinked = (to: NodeId): boolean => this.#linked.has(to);
       this.#rpc.set(node, new PeerRpc({ self: node, clock, answers, isLinked, say }));
     }

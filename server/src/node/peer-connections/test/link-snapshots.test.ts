@@ -6,7 +6,7 @@ import { nodeId, pair, TestNode, TestWire } from '../../../../test/transport/lin
 import { writeSendSnapshotRequest } from '../../../schema/gen/peer.ts';
 import { levels } from '../../../schema/levels.ts';
 import { Lane, laneRules } from '../lane.ts';
-import { Dialled } from '../peer-client.ts';
+import { PeerClient } from '../peer-client.ts';
 import { encodeBuffer } from '../peer-codec.ts';
 import type { LinksOptions } from '../peer-links.ts';
 
@@ -280,7 +280,7 @@ test('a snapshot that differs from its announced size is incomplete', async (t) 
   const nowhere = await TestWire.before(undefined);
   a.know([b, nowhere.address]);
   // The peer's address is unreachable, and the test connects instead.
-  const dialled = new Dialled(
+  const dialled = new PeerClient(
     {
       address: b.address,
       credentials: { kind: 'insecure' },

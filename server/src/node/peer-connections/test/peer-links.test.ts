@@ -3,7 +3,7 @@ import { freePorts } from '../../../../test/cluster/free-ports.ts';
 import { nodeId, pair, TestNode, TestWire } from '../../../../test/transport/links.ts';
 import { levels } from '../../../schema/levels.ts';
 import { Lane, type LaneRule, laneRules } from '../lane.ts';
-import { Dialled } from '../peer-client.ts';
+import { PeerClient } from '../peer-client.ts';
 
 const one = nodeId(1);
 const two = nodeId(2);
@@ -165,7 +165,7 @@ test('a link breaks if one of its two connections ends', async (t) => {
   // The peer's address is unreachable, and the test connects instead.
   a.know([b, nowhere.address]);
   b.know(a);
-  const dialled = new Dialled(
+  const dialled = new PeerClient(
     {
       address: b.address,
       credentials: { kind: 'insecure' },

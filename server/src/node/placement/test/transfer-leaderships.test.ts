@@ -2,7 +2,11 @@ import test from 'ava';
 import { HandClock } from '../../../../test/router/bench.ts';
 import type { GroupId } from '../../../base/ids.ts';
 import { PlannedCluster } from '../../../core/cluster/test/testing-placement.ts';
-import { type HandOverOptions, handOverAll, handOverWhile } from '../transfer-leaderships.ts';
+import {
+  type HandOverOptions,
+  handOverWhile,
+  transferLeaderships,
+} from '../transfer-leaderships.ts';
 
 /** A node with replica 1 of each group in a cluster of three. It leads some of them. */
 class Bench {
@@ -44,7 +48,7 @@ class Bench {
   }
 
   begin(): void {
-    const { done, end } = handOverAll(this.#options);
+    const { done, end } = transferLeaderships(this.#options);
     this.end = end;
     void done.then(() => {
       this.isOver = true;

@@ -3,7 +3,7 @@ import { any, RouterBench, template, tuple } from '../../../../test/router/bench
 import type { PartitionId, Sequence, SessionId, Term } from '../../../base/ids.ts';
 import { holdMsMax, holdPollMs } from '../../../base/limits.ts';
 import type { Call } from '../call.ts';
-import { LeaderNews } from '../leader-changes.ts';
+import { LeaderChanges } from '../leader-changes.ts';
 import type { Request } from '../request.ts';
 
 const jobs = { name: 'jobs' };
@@ -142,7 +142,7 @@ test('a call that ends during such a turn gets no further notifications', (t) =>
       },
       newEpoch: (partition: number) => heard.push(`${number}: leader of ${partition}`),
     }) as unknown as Call;
-  const news = new LeaderNews({
+  const news = new LeaderChanges({
     soon: (run) => rounds.push(run),
     epochOf: () => 5 as Term,
     isOpen: (number) => open.has(number),

@@ -11,7 +11,7 @@ import {
   type Term,
   type TupleId,
 } from '../../../base/ids.ts';
-import { Slices } from '../../../base/time-slices.ts';
+import { TimeSlices } from '../../../base/time-slices.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
 import { leadershipAfter } from '../call.ts';
 import { SessionOwner } from '../kinds/session-owner.ts';
@@ -768,7 +768,7 @@ test('a router rejects calls while its open ones use too much memory', (t) => {
 
 /** A user with an account of 100 kB. */
 function user(bench: RouterBench, name: string): SessionOwner {
-  return new SessionOwner(new Account(name, new Slices(bench.clock), () => 100_000), name);
+  return new SessionOwner(new Account(name, new TimeSlices(bench.clock), () => 100_000), name);
 }
 
 test('the waiting calls of a user keep out neither other users nor its own writes [10.14]', (t) => {
