@@ -22,7 +22,12 @@ const target = join(root, 'build/packages');
 const packages = [
   {
     folder: 'proto',
-    entries: { '.': 'index', './contract': 'gen/contract', './wire': 'wire' },
+    entries: {
+      '.': 'index',
+      './contract': 'gen/contract',
+      './grpc-internals': 'grpc-internals',
+      './wire': 'wire',
+    },
     separate: true,
     files: ['tuplet/v1', 'google', 'errors.json'],
   },
