@@ -109,10 +109,11 @@ test('the next message is requested when the last one has been processed', (t) =
   t.deepEqual(heard.messages, [Uint8Array.of(7, 8)]);
 });
 
-test('the end of the call closes the channel once, with the reason from its status', (t) => {
+test('the end of the call closes the channel once, with the reason from its status', async (t) => {
   const broken = open();
   broken.call.listener?.onReceiveStatus(ended(status.UNAVAILABLE, 'connection dropped'));
   broken.call.listener?.onReceiveStatus(ended(status.UNAVAILABLE, 'again'));
+  await new Promise(setImmediate);
   t.is(broken.heard.closed.length, 1);
   t.like(broken.heard.closed[0], {
     reason: 'CONNECTION_LOST',
@@ -123,10 +124,11 @@ test('the end of the call closes the channel once, with the reason from its stat
   t.false(broken.channel.send(Uint8Array.of(1)));
   const finished = open();
   finished.call.listener?.onReceiveStatus(ended(status.OK, ''));
+  await new Promise(setImmediate);
   t.deepEqual(finished.heard.closed, [undefined]);
 });
 
-test('events of a closed channel are ignored', (t) => {
+test('events of a closed channel are ignored', async (t) => {
   const { call, channel, heard } = open();
   channel.send(Uint8Array.of(1));
   channel.send(Uint8Array.of(2));
@@ -135,6 +137,7 @@ test('events of a closed channel are ignored', (t) => {
   call.take();
   call.listener?.onReceiveMessage(Buffer.from([1]));
   call.listener?.onReceiveStatus(ended(status.CANCELLED, 'closed by the client'));
+  await new Promise(setImmediate);
   t.deepEqual(call.sent, [1]);
   t.deepEqual(heard, { messages: [], drained: 0, closed: [] });
 });
