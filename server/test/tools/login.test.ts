@@ -1,7 +1,7 @@
 import { request } from 'node:https';
 import { text } from 'node:stream/consumers';
 import { connect } from '@tuplet/client';
-import { loginEntrance } from '@tuplet/tools/console/authentication';
+import { loginAuthenticator } from '@tuplet/tools/console/authentication';
 import { startConsole } from '@tuplet/tools/console/console-server';
 import { Logins } from '@tuplet/tools/console/logins';
 import test, { type ExecutionContext } from 'ava';
@@ -28,10 +28,10 @@ type Ask = (
 async function open(t: ExecutionContext, url: string, by: Authority): Promise<Ask> {
   const { certificate, key } = by.sign('page', { names: 'DNS:page.example' });
   const options = secured({ certificate, key }, (token) => connect(url, { token }));
-  const entrance = await loginEntrance(options, false);
+  const authenticator = await loginAuthenticator(options, false);
   const files = new Map([['/index.html', { type: 'text/html', body: 'the page' }]]);
   const where = { host: '127.0.0.1', port: 0, isReadOnly: false };
-  const console = await startConsole(entrance, files, where);
+  const console = await startConsole(authenticator, files, where);
   t.teardown(() => console.close());
   const { port, host } = new URL(console.url);
   t.is(console.url, `https://page.example:${port}/`);
@@ -58,7 +58,6 @@ const all = { search, order: 'oldest', from: 0, max: 100 };
 
 test('each user has the rights of its own token', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const { url, user, admin } = await startSecured(t);
   await admin.space('default').write(['a']);
   const [reader, observer] = [await user('ann', ['read']), await user('bob', ['observe'])];
@@ -119,7 +118,6 @@ test('after ten wrong tokens in a minute, the answers to an address take longer 
 
 test('a cluster without access control gets no console for others', async (t) => {
   const by = Authority.for(t);
-  if (by === undefined) return;
   const { node } = await startHouse(t);
   await t.throwsAsync(open(t, node.url, by), {
     message: /start its nodes with --admin-token-file/,
