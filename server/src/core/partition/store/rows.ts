@@ -116,7 +116,8 @@ const failuresShift = 3;
 /** A tuple counts up to this many failures. */
 export const failuresCounted = 255;
 const deliveriesShift = 11;
-const deliveriesMax = 2 ** 21 - 1;
+/** A tuple counts up to this many deliveries. */
+export const deliveriesMax = 2 ** 21 - 1;
 
 /** The part of a page that a snapshot needs. */
 export interface PageColumns {

@@ -14,6 +14,7 @@ import type { StoredTuple, TupleState, WrittenTuple } from '../../../schema/gen/
 import { dueAt } from '../events/event-codec.ts';
 import type { EventLog, EventParts } from '../events/event-log.ts';
 import type { Row } from '../store/rows.ts';
+import { deliveriesMax, failuresCounted } from '../store/rows.ts';
 
 /** The parts of a partition's state that a write changes. */
 export interface TupleParts extends EventParts {
@@ -62,8 +63,9 @@ export function writeTuple(
   newColumns.leaseEndMs = leaseEndMs;
   newColumns.dueMs = dueMs;
   newColumns.state = dueMs < never || mustWait ? 'delayed' : 'ready';
+  newColumns.deliveries = Math.min(original?.deliveries ?? 0, deliveriesMax);
+  newColumns.failures = Math.min(original?.failures ?? 0, failuresCounted);
   const row = state.tuples.add(newColumns, tuple.bytes);
-  if (original) state.tuples.rows.setReturns(row, original.deliveries, original.failures);
   state.eventLog.add('written', state, row, dueMs < never ? dueAt(dueMs) : undefined);
   const id = idIn(state.partition, state.tupleCounter) as TupleId;
   return { id, revision, leaseEndMs: finite(leaseEndMs) };
