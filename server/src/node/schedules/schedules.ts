@@ -36,7 +36,7 @@ import type {
   SpaceRef,
 } from '../router/request.ts';
 import type { Router } from '../router/router.ts';
-import { nextRunMs, problemIn, scheduleBytesMax, scheduleOf } from './schedule.ts';
+import { nextRunMs, problemIn, scheduleOf } from './schedule.ts';
 
 /** If a node fails during a run, another one repeats it after this time, in ms. */
 const claimMs = 10_000;
@@ -157,10 +157,7 @@ export class Schedules {
     });
     if (found.kind !== 'found') return false;
     found.delivery?.delivered();
-    // A client can make a stored schedule too large. It then fails, whatever the time is.
-    const large = found.tuples.filter(({ bytes }) => bytes.length > scheduleBytesMax);
-    await Promise.all(large.map((schedule) => this.#run(space, schedule, 0)));
-    const due = found.tuples.filter((schedule) => !large.includes(schedule));
+    const due = found.tuples;
     if (due[0] === undefined) return true;
     const nowMs = await this.#claimedAtMs(space, due[0]);
     if (nowMs === undefined) return false;
