@@ -21,7 +21,7 @@ const everyMsMin = 1_000;
  * Maximum size of a schedule, in bytes. A server decodes it in each run, many of them can be due at once,
  * and other calls must not wait for that.
  */
-const scheduleBytesMax = 16_384;
+export const scheduleBytesMax = 16_384;
 /** Maximum length of a name, a cron expression and a time zone, in characters. */
 export const textLengthMax = 200;
 /** Far below the numbers to which 1 can no longer be added. */

@@ -117,7 +117,7 @@ const failuresShift = 3;
 export const failuresCounted = 255;
 const deliveriesShift = 11;
 /** A tuple counts up to this many deliveries. */
-export const deliveriesMax = 2 ** 21 - 1;
+export const deliveriesMax: number = 2 ** 21 - 1;
 
 /** The part of a page that a snapshot needs. */
 export interface PageColumns {
