@@ -14,7 +14,7 @@ import test from 'ava';
 import { tupletProgram } from '../../src/cli/program.ts';
 import { repositoryRoot } from '../repository.ts';
 import { BareWorker } from './bare-worker.ts';
-import { advanceUntil, splitTag, startHouse } from './house.ts';
+import { advanceUntil, startHouse } from './house.ts';
 
 const { methods } = TupleSpaceService;
 const orders = ['order', f.int] as const;
@@ -97,12 +97,11 @@ test('another template or other kinds do not change a reader [12.1, 12.8]', asyn
   t.deepEqual(await readUntil(space, 1), [1]);
 });
 
-test('processes share a name: each event comes once, in the order of its key [12.3]', async (t) => {
+test('processes share a name: each event comes once, in the order of its slot [12.3]', async (t) => {
   const { client, sdkClient } = await startHouse(t, { partitions: 4 });
   await client.admin.createSpace('shop');
-  await splitTag(client, 'shop', 'order');
   const space = client.space('shop');
-  const numbered = ['order', f.int, f.int] as const;
+  const numbered = [f.string, f.int, f.int] as const;
   await space.readers.create('billing', numbered, { kinds: ['written'] });
   const orderOf = new Map<number, number[]>();
   const seen: number[] = [];
@@ -129,7 +128,7 @@ test('processes share a name: each event comes once, in the order of its key [12
   };
   const loops = Promise.all([run(), run()]);
   const all = Array.from({ length: 300 }, (_, at) => at);
-  await space.writeMany(all.map((number) => ['order', number % 7, number]));
+  await space.writeMany(all.map((number) => [`order-${number % 7}`, number % 7, number]));
   await loops;
   const sorted = (numbers: number[]): number[] => numbers.toSorted((a, b) => a - b);
   t.deepEqual(sorted(seen), all);
