@@ -41,35 +41,45 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/node/router/procedures':
     'Calls that consist of several others: schedules and named readers.',
   'server/src/node/notify': 'Sends events to clients, and reads them from the best replica.',
-  'server/src/node/peer-transport':
+  'server/src/node/peers':
     'Brings the messages of replicas, calls and leaders to the right node.',
-  'server/src/node/peer-rpc':
+  'server/src/node/peers/requests':
     'What nodes ask each other: changes of the cluster map, snapshots of all partitions, their status.',
-  'server/src/node/peer-connections': 'Carries bytes between nodes.',
-  'server/src/node/groups': 'Runs all groups of a node.',
-  'server/src/node/groups/loop': 'The loop in which these groups take turns.',
+  'server/src/node/links': 'Carries bytes between nodes.',
+  'server/src/node/groups': 'Connects a Raft replica with its state: a partition or the cluster map.',
+  'server/src/node/host': 'Runs all groups of a node, in turns.',
   'server/src/core/partition-leader':
     'What only the leader of a partition decides: which waiting call gets a tuple, and what is logged.',
+  'server/src/core/partition-leader/context': 'What all parts of a leader share: locks, limits and ports.',
+  'server/src/core/partition-leader/sessions': 'Opens, renews and ends sessions.',
+  'server/src/core/partition-leader/tuples': 'Decides writes, reads and takes.',
+  'server/src/core/partition-leader/grid': 'Decides definitions, puts and replaces.',
+  'server/src/core/partition-leader/jobs': 'Settles claims, and wakes waiting jobs.',
+  'server/src/core/partition-leader/events': 'Turns the events of named readers into tuples.',
   'server/src/core/partition-leader/search': 'Finds the tuples that match a template.',
   'server/src/core/partition-leader/splits':
     'Measures the work of a partition, and decides where it splits.',
-  'server/src/core/partition-leader/queues':
+  'server/src/core/partition-leader/search/queues':
     'Chooses the next job by order, limits, priority and fairness.',
   'server/src/core/raft': 'Consensus of one group: elections, replication and changes of members.',
   'server/src/node/storage': 'The write-ahead log and the snapshots on disk.',
   'server/src/core/partition':
     'What each replica of a partition stores, and how log entries change it.',
-  'server/src/core/partition/tuples': 'Tuples in memory.',
-  'server/src/core/partition/definitions': 'Definitions of tags, unique keys and recent takes.',
+  'server/src/core/partition/sessions': 'Sessions, and the results that retries get.',
+  'server/src/core/partition/tuples': 'Writes tuples, and keeps those for other partitions.',
+  'server/src/core/partition/store': 'Tuples in memory.',
+  'server/src/core/partition/grid': 'Definitions of tags, and changes by key or by template.',
   'server/src/core/partition/jobs': 'The life of a job: claims, steps, waits and ends.',
-  'server/src/core/partition/job-history': 'The history of finished jobs.',
+  'server/src/core/partition/jobs/history': 'The history of finished jobs.',
   'server/src/core/partition/events': 'Events for `notify` and named readers.',
   'server/src/core/partition/splits':
     'Divides the state of a partition, and forwards to its children.',
   'server/src/core/partition/snapshot': "Encodes and loads a partition's state.",
-  'server/src/node/groups/snapshots': 'When snapshots are written, sent and installed.',
-  'server/src/node/groups/repair': 'Finds damaged files, and repairs them from other replicas.',
-  'server/src/node/groups/recovery': 'How the groups of a node start.',
+  'server/src/node/snapshots': 'When snapshots are written, sent and installed.',
+  'server/src/node/capacity': 'Quotas, and what happens when the disk or the memory is full.',
+  'server/src/node/files': 'Moves large tuples and finished jobs to files, and erases deleted data.',
+  'server/src/node/files/repair': 'Finds damaged files, and repairs them from other replicas.',
+  'server/src/node/recovery': 'How the groups of a node start.',
   'server/src/core/cluster':
     'The cluster map (spaces, nodes, places of replicas), and the plans made from it.',
   'server/src/node/placement': 'Adds, moves and removes replicas as the cluster map demands.',

@@ -6,7 +6,7 @@
 
 import type { Cancel } from '../src/base/environment.ts';
 import type { PartitionId, RouterId } from '../src/base/ids.ts';
-import type { PartitionHost } from '../src/node/groups/partition-host.ts';
+import type { PartitionHost } from '../src/node/host/partition-host.ts';
 import type { Partitions } from '../src/node/router/router.ts';
 import type { FromLeader, ToLeader } from '../src/schema/gen/coordination.ts';
 import type { Prng } from '../test/prng.ts';

@@ -16,9 +16,9 @@ import type {
   SpaceId,
   Term,
 } from '../src/base/ids.ts';
-import type { HostOptions } from '../src/node/groups/host-options.ts';
-import { PartitionHost } from '../src/node/groups/partition-host.ts';
-import type { RouterPort } from '../src/node/groups/routers.ts';
+import type { HostOptions } from '../src/node/host/host-options.ts';
+import { PartitionHost } from '../src/node/host/partition-host.ts';
+import type { RouterPort } from '../src/node/host/routers.ts';
 import { DroppedSpaces } from '../src/node/router/dropped-spaces.ts';
 import type { Change, FromLeader, MapOutcome, ToLeader } from '../src/schema/gen/coordination.ts';
 import type { NewTuple, SessionOperation } from '../src/schema/gen/log.ts';

@@ -1,7 +1,7 @@
 import type { Clock } from '../src/base/environment.ts';
 import { ClusterEventReader, type EventsSources } from '../src/node/notify/cluster-event-reader.ts';
 import type { EventSources } from '../src/node/notify/event-sources.ts';
-import type { EventHost } from '../src/node/peer-rpc/handlers.ts';
+import type { EventHost } from '../src/node/peers/requests/handlers.ts';
 
 /**
  * The event logs of a host that has or gets a replica of each partition. `readIndex` asks the leaders.

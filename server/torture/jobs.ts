@@ -9,7 +9,7 @@ import {
 import { type SimSpace, jobSpace as simulated } from '../sim/workload.ts';
 
 /**
- * Tasks have ordered groups, one per key. The number of failures is unlimited, since workers are
+ * Tasks are ordered by key. The number of failures is unlimited, since workers are
  * killed often.
  */
 export const jobSpace: SimSpace = { ...simulated, failuresMax: 0 };

@@ -6,7 +6,7 @@ import type { TupleJson } from './values.ts';
 
 const spaces = [{ name: 's', ordered: { tag: 'a', fields: [] }, failuresMax: 2 }];
 
-/** Workers of a space in which all tuples tagged `a` are one ordered group. */
+/** Workers of a space in which all tuples tagged `a` have one ordered key. */
 class Shift extends Story {
   constructor() {
     super();

@@ -108,7 +108,7 @@ class Groups {
   }
 }
 
-/** No tuple of an ordered group is handed out while an older one exists, unless that is dead. */
+/** No tuple of an ordered key is handed out while an older one exists, unless that is dead. */
 export const groups: Checker = {
   name: 'groups',
   check: (history) => new Groups(history).run(),

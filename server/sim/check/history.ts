@@ -129,7 +129,7 @@ export interface EventJson {
   readonly reason?: string;
 }
 
-/** A take limit. Tuples with different values in the fields have separate ones. */
+/** A limit for each key. Tuples with different values in the fields have separate ones. */
 export interface TakeLimitJson {
   readonly tag: string;
   readonly fields: readonly number[];

@@ -9,7 +9,7 @@ import { stayingOf } from '../../src/core/cluster/placements.ts';
 import { isJoint } from '../../src/core/raft/configuration.ts';
 import type { Peers } from '../../src/node/groups/peers.ts';
 import type { EventSources } from '../../src/node/notify/event-sources.ts';
-import { PeerTransport } from '../../src/node/peer-transport/peer-transport.ts';
+import { PeerTransport } from '../../src/node/peers/peer-transport.ts';
 import { Allocator } from '../../src/node/placement/allocator.ts';
 import { LoadWatch } from '../../src/node/placement/load-watch.ts';
 import { Reconciler } from '../../src/node/placement/reconciler.ts';

@@ -3,7 +3,7 @@
 import { fieldPaths } from '@tuplet/proto';
 import type { GroupId, PartitionId } from '../../src/base/ids.ts';
 import { plainDefinition } from '../../src/core/partition/grid/definition.ts';
-import type { PartitionHost } from '../../src/node/groups/partition-host.ts';
+import type { PartitionHost } from '../../src/node/host/partition-host.ts';
 import { RoutedSpace } from '../../src/node/router/routing.ts';
 import type { PlanSplit } from '../../src/schema/gen/coordination.ts';
 import type { Cut } from '../../src/schema/gen/map.ts';

@@ -25,7 +25,7 @@ export const splitMutants: readonly Mutant[] = [
   // Y1
   one(
     'a child votes before its state is on disk',
-    `${node}/groups/recovery/restoring.js`,
+    `${node}/recovery/restoring.js`,
     'await writeSnapshot(state, mark, { origin, around })',
     '0',
   ),
@@ -287,10 +287,10 @@ export const splitMutants: readonly Mutant[] = [
       'false &&',
     ),
   ]),
-  ...killedBy(`${node}/peer-rpc/test/snapshot-cluster.test.js`, [
+  ...killedBy(`${node}/peers/requests/test/snapshot-cluster.test.js`, [
     one(
       'a backup has partitions from before and after a split',
-      `${node}/peer-rpc/snapshot-cluster.js`,
+      `${node}/peers/requests/snapshot-cluster.js`,
       'newestChild !== (map.splits.at(-1)?.child ?? 0)',
       'false',
     ),

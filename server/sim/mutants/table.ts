@@ -50,7 +50,7 @@ const reads = 'server/dist/src/core/partition-leader/tuples/reads.js';
 const search = 'server/dist/src/core/partition-leader/search/search.js';
 const housekeeping = 'server/dist/src/core/partition-leader/housekeeping.js';
 const log = 'server/dist/src/node/storage/log.js';
-const snapshotter = 'server/dist/src/node/groups/snapshots/snapshotter.js';
+const snapshotter = 'server/dist/src/node/snapshots/snapshotter.js';
 const notifyStart = 'server/dist/src/node/notify/notify-start.js';
 const ownSessions = 'server/dist/src/node/router/kinds/node-sessions.js';
 const ownTake = 'server/dist/src/node/router/kinds/sessionless-take.js';
@@ -507,7 +507,7 @@ const storageMutants: readonly Mutant[] = [
 ];
 
 const fileStore = 'server/dist/src/node/storage/file-store.js';
-const spiller = 'server/dist/src/node/groups/spiller.js';
+const spiller = 'server/dist/src/node/files/spiller.js';
 
 const fileMutants: readonly Mutant[] = [
   one('a file with tuples is not synced', fileStore, 'await file.sync();', '', 'snapshots'),

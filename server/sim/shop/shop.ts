@@ -7,7 +7,7 @@ import { encodeTemplate, encodeTuple, eventTag, type Value } from '@tuplet/proto
 import { partitionOf, type TupleId } from '../../src/base/ids.ts';
 import { described } from '../../src/core/partition/jobs/described.ts';
 import { withoutMatches } from '../../src/core/partition/jobs/history/block-search.ts';
-import type { PartitionHost } from '../../src/node/groups/partition-host.ts';
+import type { PartitionHost } from '../../src/node/host/partition-host.ts';
 import type { Answer, Request, SettleItem } from '../../src/node/router/request.ts';
 import type { Original } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';

@@ -4,7 +4,7 @@ import { exitCodes } from '@tuplet/tools/exit';
 import { addressOf } from '../base/address.ts';
 import { DiskError } from '../base/environment.ts';
 import { FormatError } from '../base/format-error.ts';
-import { StartError } from '../node/groups/recovery/start-error.ts';
+import { StartError } from '../node/recovery/start-error.ts';
 import { LogDamaged, lossAdvice, SnapshotDamaged } from '../node/storage/damage.ts';
 import { BackupError } from './backup/backup-error.ts';
 

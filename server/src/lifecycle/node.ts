@@ -22,20 +22,20 @@ import { Gateway, type GatewayLimits, type GatewayOptions } from '../edge/api/ga
 import { Alarms } from '../edge/monitoring/alarms.ts';
 import { Monitor } from '../edge/monitoring/monitor.ts';
 import type { Pages } from '../edge/monitoring/operator-port.ts';
-import type { HostOptions } from '../node/groups/host-options.ts';
-import { PartitionHost } from '../node/groups/partition-host.ts';
-import type { Restore } from '../node/groups/recovery/restoring.ts';
+import type { HostOptions } from '../node/host/host-options.ts';
+import { PartitionHost } from '../node/host/partition-host.ts';
+import type { Restore } from '../node/recovery/restoring.ts';
 import {
   permanentExitCode,
   restoredBefore,
   StartError,
-} from '../node/groups/recovery/start-error.ts';
-import { snapshotTailsMemoryBytes } from '../node/groups/snapshots/snapshotter.ts';
+} from '../node/recovery/start-error.ts';
+import { snapshotTailsMemoryBytes } from '../node/snapshots/snapshotter.ts';
 import {
   type PeerCredentials,
   socketFolderOf,
   type WithoutTls,
-} from '../node/peer-connections/peer-credentials.ts';
+} from '../node/links/peer-credentials.ts';
 import { DroppedSpaces } from '../node/router/dropped-spaces.ts';
 import { Router } from '../node/router/router.ts';
 import { Schedules } from '../node/schedules/schedules.ts';

@@ -16,7 +16,7 @@ import { t as m, type Space } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { dataFormat } from '../../src/base/format-error.ts';
 import type { NodeId } from '../../src/base/ids.ts';
-import { encodeHello } from '../../src/node/peer-connections/peer-codec.ts';
+import { encodeHello } from '../../src/node/links/peer-codec.ts';
 import type { Hello } from '../../src/schema/gen/peer.ts';
 import { version as currentVersion } from '../../src/version.ts';
 import { freePorts } from '../cluster/free-ports.ts';

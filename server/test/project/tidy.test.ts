@@ -32,6 +32,12 @@ function hits(paths: readonly string[], pattern: RegExp): string[] {
   );
 }
 
+/** The files of this repository that a file imports by their paths. */
+function relativeImports(path: string): string[] {
+  const imports = [...text(path).matchAll(/(?:from|import\() ?'(\.[^']+)'/g)];
+  return imports.map(([, target = '']) => join(dirname(path), target));
+}
+
 const core = all.filter((path) =>
   /^(server\/src\/(base|core)|proto\/src|client\/src\/engine)\/.*\.ts$/.test(path),
 );
@@ -61,13 +67,31 @@ test('no import of the server runs upwards', (t) => {
     [],
   );
   const upwards = sources.flatMap((path) =>
-    [...text(path).matchAll(/(?:from|import\() ?'(\.[^']+)'/g)]
-      .map(([, target = '']) => join(dirname(path), target))
+    relativeImports(path)
       .filter((target) => layerOf(target) > layerOf(path))
       .map((target) => `${path} imports ${target}`),
   );
   t.deepEqual(upwards, []);
 });
+
+/** The folders of a partition and of its leader, the lowest first. A dot stands for the files beside them. */
+const folderOrders = {
+  'server/src/core/partition': 'store events tuples sessions jobs grid splits . snapshot',
+  'server/src/core/partition-leader': 'search context sessions tuples events jobs grid splits .',
+};
+
+for (const [root, order] of Object.entries(folderOrders))
+  test(`the folders of ${root} import in one direction`, (t) => {
+    const isInside = (path: string): boolean => path.startsWith(`${root}/`);
+    const rankOf = (path: string): number =>
+      order.split(' ').indexOf(dirname(relative(root, path)).split('/')[0] ?? '');
+    const sources = all.filter((path) => isInside(path) && path.endsWith('.ts') && !path.includes('/test/'));
+    for (const path of sources) {
+      t.not(rankOf(path), -1, `${path} is in an unknown folder`);
+      const upwards = relativeImports(path).filter((to) => isInside(to) && rankOf(to) > rankOf(path));
+      t.deepEqual(upwards, [], path);
+    }
+  });
 
 test('the tools import nothing of the server, only the SDK', (t) => {
   const tools = all.filter((path) => /^client\/tools\/src\/.*\.tsx?$/.test(path));
@@ -87,8 +111,7 @@ test('the tools import nothing of the server, only the SDK', (t) => {
 
 test('the files of the SDK import each other without a circle, except inside its engine', (t) => {
   const importsOf = (path: string): string[] =>
-    [...text(path).matchAll(/(?:from|import\() ?'(\.[^']+)'/g)]
-      .map(([, target = '']) => join(dirname(path), target))
+    relativeImports(path)
       .filter((target) => ![path, target].every((each) => each.includes('/engine/')));
   const sources = all.filter((path) => /^client\/src\/.*\.ts$/.test(path) && !isTest(path));
   t.true(sources.length > 50);

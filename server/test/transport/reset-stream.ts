@@ -9,8 +9,8 @@ import { pathToFileURL } from 'node:url';
 import { dataFormat } from '../../src/base/format-error.ts';
 import { credentials, Metadata } from '@grpc/grpc-js';
 import type { NodeId } from '../../src/base/ids.ts';
-import { Lane, laneRules } from '../../src/node/peer-connections/lane.ts';
-import { PeerClient } from '../../src/node/peer-connections/peer-client.ts';
+import { Lane, laneRules } from '../../src/node/links/lane.ts';
+import { PeerClient } from '../../src/node/links/peer-client.ts';
 import { levels } from '../../src/schema/levels.ts';
 import { repositoryRoot } from '../repository.ts';
 

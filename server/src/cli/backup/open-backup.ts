@@ -10,7 +10,7 @@ import { FormatError } from '../../base/format-error.ts';
 import type { PartitionId } from '../../base/ids.ts';
 import { decodeMessage } from '../../base/wire-fields.ts';
 import { TupleReader } from '../../core/partition/snapshot/tuple-reader.ts';
-import type { Restore } from '../../node/groups/recovery/restoring.ts';
+import type { Restore } from '../../node/recovery/restoring.ts';
 import { type ClusterMapState, readClusterMapState } from '../../schema/gen/map.ts';
 import { BackupError } from './backup-error.ts';
 import { decodeManifest, type GroupFile, type Manifest, manifestName } from './manifest.ts';

@@ -17,9 +17,9 @@ import {
   completeSplit,
   loadLastCopy,
   RecoveredState,
-} from '../../node/groups/recovery/recovery.ts';
-import { spilledIn } from '../../node/groups/repair/records.ts';
-import { withRecords } from '../../node/groups/snapshots/snapshot-records.ts';
+} from '../../node/recovery/recovery.ts';
+import { spilledIn } from '../../node/files/repair/records.ts';
+import { withRecords } from '../../node/snapshots/snapshot-records.ts';
 import { FileDamaged, SnapshotDamaged } from '../../node/storage/damage.ts';
 import { FileStore, unpackRecord } from '../../node/storage/file-store.ts';
 import { type KeptGroup, NothingToSurvey, survey } from '../../node/storage/survey.ts';

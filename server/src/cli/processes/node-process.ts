@@ -4,7 +4,7 @@ import { exitCodes } from '@tuplet/tools/exit';
 import { whenOrphaned } from '@tuplet/tools/supervision';
 import type { Pages } from '../../edge/monitoring/operator-port.ts';
 import type { RunningNode } from '../../lifecycle/node.ts';
-import { StartError } from '../../node/groups/recovery/start-error.ts';
+import { StartError } from '../../node/recovery/start-error.ts';
 import { memoryTaken } from '../../node/system/memory-limit.ts';
 import { clientPortFrom } from '../client-port-options.ts';
 import { messageOf, startWith, stop } from '../run-node.ts';

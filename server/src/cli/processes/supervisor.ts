@@ -11,7 +11,7 @@ import type { Logger } from 'pino';
 import { addressOf } from '../../base/address.ts';
 import { OperatorPort } from '../../edge/monitoring/operator-port.ts';
 import { checkFolderFormat } from '../../lifecycle/folder-format.ts';
-import { StartError } from '../../node/groups/recovery/start-error.ts';
+import { StartError } from '../../node/recovery/start-error.ts';
 import { checkAddresses } from '../../node/system/check-addresses.ts';
 import { checkFolder } from '../../node/system/check-folder.ts';
 import { hostClock } from '../../node/system/clock.ts';

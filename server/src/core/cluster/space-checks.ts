@@ -37,7 +37,7 @@ export function spaceSettingsProblem(settings: SpaceSettings): MapProblem | unde
     if (problem !== undefined) return problem;
     if (settings.together) {
       const message = `set either like or together, not both; if ${settings.like} is together, the new space is, too`;
-      return { reason: 'ROUTING_RULE', field: 'settings.together', message };
+      return { reason: 'TOGETHER_INVALID', field: 'settings.together', message };
     }
   }
   const bytesMax = settings.tupleBytesMax;

@@ -12,7 +12,7 @@ import {
   jwksCache,
   jwtVerify,
 } from 'jose';
-import { StartError } from '../../node/groups/recovery/start-error.ts';
+import { StartError } from '../../node/recovery/start-error.ts';
 import type { Failure } from '../../node/router/failure.ts';
 import { hostClock } from '../../node/system/clock.ts';
 import type { KnownToken } from './users-and-roles.ts';

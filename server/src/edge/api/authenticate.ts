@@ -9,7 +9,7 @@ import { TupleSpaceService, WorkerService } from '@tuplet/proto/contract';
 import { http2Stream } from '@tuplet/proto/grpc-internals';
 import type { Cancel } from '../../base/environment.ts';
 import { nameBytesMax } from '../../base/limits.ts';
-import type { GrpcCall } from '../../node/peer-connections/raw-grpc-calls.ts';
+import type { GrpcCall } from '../../node/links/raw-grpc-calls.ts';
 import { type Failure, isFailure } from '../../node/router/failure.ts';
 import type { Request } from '../../node/router/request.ts';
 import type { Admission } from '../access/access-control.ts';

@@ -7,7 +7,7 @@ import type { TLSSocket } from 'node:tls';
 import type { Cancel, Clock } from '../../base/environment.ts';
 import { every } from '../../base/every.ts';
 import { accessPollMs } from '../../base/limits.ts';
-import type { MutualTls } from '../../node/peer-connections/peer-credentials.ts';
+import type { MutualTls } from '../../node/links/peer-credentials.ts';
 import type { Failure } from '../../node/router/failure.ts';
 import {
   type CertificateProblem,

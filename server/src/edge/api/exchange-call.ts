@@ -1,7 +1,7 @@
 /** Reads and writes the messages of an Exchange on the internal call object of grpc-js. */
 import { EventEmitter } from 'node:events';
 import { Metadata, type ServerInterceptor, type StatusObject, status } from '@grpc/grpc-js';
-import { type GrpcCall, takeCalls } from '../../node/peer-connections/raw-grpc-calls.ts';
+import { type GrpcCall, takeCalls } from '../../node/links/raw-grpc-calls.ts';
 import type { Caller } from '../access/caller.ts';
 import { callerOf, clientNameIn } from './authenticate.ts';
 import type { ExchangeStream } from './exchange.ts';

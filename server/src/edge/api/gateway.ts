@@ -13,7 +13,7 @@ import type { Cancel, Clock } from '../../base/environment.ts';
 import { connectionsMax, grpcMessageBytesMax, keepalive } from '../../base/limits.ts';
 import type { ClusterView } from '../../core/cluster/cluster-view.ts';
 import type { EventSources } from '../../node/notify/event-sources.ts';
-import { ConnectionLimit } from '../../node/peer-connections/connection-limit.ts';
+import { ConnectionLimit } from '../../node/links/connection-limit.ts';
 import { type Failure, isFailure } from '../../node/router/failure.ts';
 import type { Router } from '../../node/router/router.ts';
 import { hostClock } from '../../node/system/clock.ts';

@@ -1,8 +1,8 @@
 /** ReadGroup streams the state of a group, as fast as the client reads. */
 import type { GroupId, PartitionId } from '../../base/ids.ts';
 import type { ClusterView } from '../../core/cluster/cluster-view.ts';
-import type { PartitionHost } from '../../node/groups/partition-host.ts';
-import { ReadBroken } from '../../node/peer-rpc/group-reads.ts';
+import type { PartitionHost } from '../../node/host/partition-host.ts';
+import { ReadBroken } from '../../node/peers/requests/group-reads.ts';
 import { type Failure, invalid } from '../../node/router/failure.ts';
 import { FileDamaged, SnapshotDamaged } from '../../node/storage/damage.ts';
 import type { AdminMethods } from './admin/admin.ts';

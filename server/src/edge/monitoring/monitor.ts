@@ -9,10 +9,10 @@ import { type GroupId, type NodeId, partitionOf, type SpaceId } from '../../base
 import { peerPollMs } from '../../base/limits.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import { countMachines } from '../../core/cluster/machines.ts';
-import type { HostEvent } from '../../node/groups/host-event.ts';
-import type { PartitionHost } from '../../node/groups/partition-host.ts';
-import type { StatusDetails } from '../../node/peer-rpc/handlers.ts';
-import { type NodeLoad, noLoad } from '../../node/peer-rpc/node-status.ts';
+import type { HostEvent } from '../../node/host/host-event.ts';
+import type { PartitionHost } from '../../node/host/partition-host.ts';
+import type { StatusDetails } from '../../node/peers/requests/handlers.ts';
+import { type NodeLoad, noLoad } from '../../node/peers/requests/node-status.ts';
 import type { Request } from '../../node/router/request.ts';
 import type { Router } from '../../node/router/router.ts';
 import type { MemoryLimit } from '../../node/system/memory-limit.ts';

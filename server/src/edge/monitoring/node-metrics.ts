@@ -2,7 +2,7 @@
 import type { GroupId, NodeId, PartitionId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import { mapGroup } from '../../core/cluster/placements.ts';
-import type { PartitionHost } from '../../node/groups/partition-host.ts';
+import type { PartitionHost } from '../../node/host/partition-host.ts';
 import type { MemoryLimit } from '../../node/system/memory-limit.ts';
 import { version } from '../../version.ts';
 import { type CallMeter, codeNames } from '../api/call-meters.ts';

@@ -4,7 +4,7 @@ import { dataFormat } from '../../base/format-error.ts';
 import type { NodeId } from '../../base/ids.ts';
 import { descriptionOf, PlannedCluster } from '../../core/cluster/test/testing-placement.ts';
 import { standingClock } from '../../node/groups/test/testing-groups.ts';
-import type { JoinOutcome } from '../../node/peer-connections/join-request.ts';
+import type { JoinOutcome } from '../../node/links/join-request.ts';
 import { MemoryDisk } from '../../node/system/memory-disk.ts';
 import type { JoinRequest } from '../../schema/gen/peer.ts';
 import { levels } from '../../schema/levels.ts';

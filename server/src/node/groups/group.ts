@@ -14,8 +14,8 @@ import {
   noBytes,
 } from '../../core/raft/message.ts';
 import { LevelTooLow, levelOfEntry, levels } from '../../schema/levels.ts';
-import type { Payloads } from './loop/payloads.ts';
-import type { Slice } from './loop/slice.ts';
+import type { Payloads } from './payloads.ts';
+import type { Slice } from './slice.ts';
 import type { Replica } from './replica.ts';
 import { TimestampClock } from './timestamp-clock.ts';
 

@@ -29,7 +29,7 @@ import type {
 import type { Command, LeadCommand, SplitCommand } from '../../schema/gen/log.ts';
 import { readEntry, writeEntry } from '../../schema/gen/log.ts';
 import { rejected } from '../../schema/rejections.ts';
-import type { FullNode } from './full-disk-or-memory.ts';
+import type { FullNode } from '../capacity/full-disk-or-memory.ts';
 import {
   Group,
   type GroupCut,
@@ -38,10 +38,10 @@ import {
   type GroupSurroundings,
   type SettleOf,
 } from './group.ts';
-import { Inbox, type InboxTotal } from './loop/dispatcher.ts';
-import type { Slice } from './loop/slice.ts';
+import { Inbox, type InboxTotal } from '../host/dispatcher.ts';
+import type { Slice } from './slice.ts';
 import type { Replica } from './replica.ts';
-import { Proposed, type Quotas } from './space-quotas.ts';
+import { Proposed, type Quotas } from '../capacity/space-quotas.ts';
 
 /**
  * How long a leader waits for its outbox before it rejects a split, in ms. Calls wait meanwhile, so another

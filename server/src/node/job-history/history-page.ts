@@ -12,7 +12,7 @@ import type {
   NumberedJob,
 } from '../../schema/gen/coordination.ts';
 import type { FinishedJob } from '../../schema/gen/results.ts';
-import type { PeerRpc } from '../peer-rpc/peer-rpc.ts';
+import type { PeerRpc } from '../peers/requests/peer-rpc.ts';
 import { type Failure, isFailure, noLeader } from '../router/failure.ts';
 
 /** Maximum size of the jobs of a page, in bytes. A larger job is alone on its page. */

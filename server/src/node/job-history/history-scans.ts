@@ -12,7 +12,7 @@ import {
 } from '../../core/partition/jobs/history/block-search.ts';
 import type { Block, SpaceHistory } from '../../core/partition/jobs/history/space-history.ts';
 import type { FindFinished, FinishedFound, NumberedJob } from '../../schema/gen/coordination.ts';
-import type { PartitionHost } from '../groups/partition-host.ts';
+import type { PartitionHost } from '../host/partition-host.ts';
 
 /** How many scans run at the same time. One can compare while the other waits for the disk. */
 const runningMax = 2;

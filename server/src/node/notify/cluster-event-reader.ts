@@ -9,8 +9,8 @@ import { comparePlaces } from '../../core/partition/events/event-log.ts';
 import { type NextRead, type ReadPlace, readNext } from '../../core/partition/notify-listing.ts';
 import type { EventsOutcome, Listing } from '../../schema/gen/coordination.ts';
 import type { EventPlace } from '../../schema/gen/results.ts';
-import type { EventHost } from '../peer-rpc/handlers.ts';
-import type { PeerRpc } from '../peer-rpc/peer-rpc.ts';
+import type { EventHost } from '../peers/requests/handlers.ts';
+import type { PeerRpc } from '../peers/requests/peer-rpc.ts';
 import { type EventReader, type EventsBounds, positionMax } from './event-sources.ts';
 import type { IndexAnswer } from './replica-ages.ts';
 

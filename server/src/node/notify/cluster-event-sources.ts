@@ -1,9 +1,9 @@
 import type { Clock } from '../../base/environment.ts';
 import type { GroupId, NodeId, PartitionId } from '../../base/ids.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
-import type { PartitionHost } from '../groups/partition-host.ts';
-import type { EventHost } from '../peer-rpc/handlers.ts';
-import type { PeerRpc } from '../peer-rpc/peer-rpc.ts';
+import type { PartitionHost } from '../host/partition-host.ts';
+import type { EventHost } from '../peers/requests/handlers.ts';
+import type { PeerRpc } from '../peers/requests/peer-rpc.ts';
 import { ClusterEventReader, type EventsSources } from './cluster-event-reader.ts';
 import type { EventSources } from './event-sources.ts';
 import { type IndexAnswer, ReplicaAges } from './replica-ages.ts';

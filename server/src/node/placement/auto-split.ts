@@ -3,7 +3,7 @@ import type { Clock } from '../../base/environment.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import { type SplitCandidate, splitCandidates } from '../../core/cluster/plan-splits.ts';
 import type { MapPort } from '../groups/map-port.ts';
-import type { PeerTransport } from '../peer-transport/peer-transport.ts';
+import type { PeerTransport } from '../peers/peer-transport.ts';
 import type { LoadWatch } from './load-watch.ts';
 
 /** Pause before the same partition is asked again for the same reason, in ms. Each attempt can delay its calls. */

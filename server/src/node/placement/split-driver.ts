@@ -4,7 +4,7 @@ import type { Cancel, Clock } from '../../base/environment.ts';
 import type { ClusterView } from '../../core/cluster/cluster-view.ts';
 import type { PendingSplit, Split } from '../../schema/gen/map.ts';
 import type { MapPort } from '../groups/map-port.ts';
-import type { PartitionHost } from '../groups/partition-host.ts';
+import type { PartitionHost } from '../host/partition-host.ts';
 
 /** How often a step is repeated, in ms. */
 const retryMs = 100;

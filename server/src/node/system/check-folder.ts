@@ -1,5 +1,5 @@
 import { readdir } from 'node:fs/promises';
-import { StartError } from '../groups/recovery/start-error.ts';
+import { StartError } from '../recovery/start-error.ts';
 import { diskErrorOf } from './disk.ts';
 
 /**

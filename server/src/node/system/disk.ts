@@ -9,7 +9,7 @@ import {
   type DiskErrorKind,
   type DiskFile,
 } from '../../base/environment.ts';
-import { StartError } from '../groups/recovery/start-error.ts';
+import { StartError } from '../recovery/start-error.ts';
 import { keepSpareFile, openNow, whenFileIsFree } from './file-limit.ts';
 import { lockFolder } from './lock.ts';
 import { fileMode, makeFolders, syncFolder } from './make-folders.ts';

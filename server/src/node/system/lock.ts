@@ -10,7 +10,7 @@ import { constants } from 'node:os';
 import { join } from 'node:path';
 import { getSystemErrorName } from 'node:util';
 import { type Cancel, DiskError } from '../../base/environment.ts';
-import { StartError } from '../groups/recovery/start-error.ts';
+import { StartError } from '../recovery/start-error.ts';
 import { libcFunction } from './libc.ts';
 import { fileMode } from './make-folders.ts';
 

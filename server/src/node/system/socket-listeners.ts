@@ -2,7 +2,7 @@
 import { rmSync } from 'node:fs';
 import { createServer, type Socket } from 'node:net';
 import { setRemoteAddress } from '@tuplet/proto/grpc-internals';
-import type { MutualTls } from '../peer-connections/peer-credentials.ts';
+import type { MutualTls } from '../links/peer-credentials.ts';
 import { tlsServer } from '../tls/tls-server.ts';
 
 /** Where to listen, and which connections to accept. */

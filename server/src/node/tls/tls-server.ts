@@ -2,7 +2,7 @@
 import { constants } from 'node:crypto';
 import type { Server } from 'node:net';
 import { createServer, type SecureContextOptions, type TLSSocket } from 'node:tls';
-import type { Certificates, MutualTls } from '../peer-connections/peer-credentials.ts';
+import type { Certificates, MutualTls } from '../links/peer-credentials.ts';
 
 /**
  * Default timeout of a TLS handshake, in ms. Like a silent client without TLS, which must answer a

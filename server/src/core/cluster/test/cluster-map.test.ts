@@ -191,7 +191,7 @@ test('names and settings outside their limits are rejected with reason and field
     ['taken', {}, 'SPACE_EXISTS name'],
     ['a', { like: 'nobody' }, 'SPACE_LIKE_NOT_FOUND settings.like'],
     ['a', { like: 'a' }, 'SPACE_LIKE_NOT_FOUND settings.like'],
-    ['a', { like: 'taken', together: true }, 'ROUTING_RULE settings.together'],
+    ['a', { like: 'taken', together: true }, 'TOGETHER_INVALID settings.together'],
     ['a', { tupleBytesMax: 0 }, 'VALUE_OUT_OF_RANGE settings.tuple_bytes_max'],
     ['a', { tupleBytesMax: 3_145_729 }, 'VALUE_OUT_OF_RANGE settings.tuple_bytes_max'],
   ];
@@ -386,7 +386,7 @@ test('each slot has one partition, and partitions differ by at most one slot', (
 
 test('every reason that the map returns is in the error table (§10)', (t) => {
   const reasons = [
-    'ROUTING_RULE',
+    'TOGETHER_INVALID',
     'SPACES_EXHAUSTED',
     'SPACE_DROPPING',
     'SPACE_EXISTS',

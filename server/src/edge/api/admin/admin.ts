@@ -259,7 +259,7 @@ function settingsOf(settings: contract.SpaceSettings | null): SpaceSettings {
   if (allTags.length > 0) tagsOf(allTags, 'settings.tag_groups');
   if (groups.length > 0 && (like !== '' || settings?.together))
     reject(
-      'ROUTING_RULE',
+      'TOGETHER_INVALID',
       'settings.tag_groups',
       'cannot be combined with `like`, or with `together` for all tags',
     );

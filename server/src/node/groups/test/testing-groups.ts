@@ -12,9 +12,9 @@ import { type Message, MessageKind, noBytes } from '../../../core/raft/message.t
 import { electionTicks } from '../../../core/raft/options.ts';
 import { levels } from '../../../schema/levels.ts';
 import type { Group, GroupPast, GroupSurroundings } from '../group.ts';
-import { Payloads } from '../loop/payloads.ts';
-import { Slice } from '../loop/slice.ts';
-import { bootstrapStart, joiningStart } from '../recovery/bootstrap.ts';
+import { Payloads } from '../payloads.ts';
+import { Slice } from '../slice.ts';
+import { bootstrapStart, joiningStart } from '../../recovery/bootstrap.ts';
 import { Replica, type ReplicaPorts, type ReplicaStart, type TurnBatch } from '../replica.ts';
 
 /** This clock stands still, so that slices never end. */

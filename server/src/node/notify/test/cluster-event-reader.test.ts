@@ -7,8 +7,8 @@ import { Driver, home } from '../../../core/partition/test/testing-driver.ts';
 import { beforeAllEvents } from '../../../core/partition/test/testing-events.ts';
 import type { CoordinationItem } from '../../../schema/gen/coordination.ts';
 import type { EventPlace } from '../../../schema/gen/results.ts';
-import { type EventHost, peerHandlers } from '../../peer-rpc/handlers.ts';
-import { PeerRpc } from '../../peer-rpc/peer-rpc.ts';
+import { type EventHost, peerHandlers } from '../../peers/requests/handlers.ts';
+import { PeerRpc } from '../../peers/requests/peer-rpc.ts';
 import { ClusterEventReader, type EventsSources } from '../cluster-event-reader.ts';
 import { positionMax } from '../event-sources.ts';
 

@@ -1,0 +1,354 @@
+/** Enforces the quotas of spaces, whose use is spread over partitions and nodes. */
+
+import { type PartitionId, partitionOf, type SpaceId } from '../../base/ids.ts';
+import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
+import type { TupleUse } from '../../core/partition/store/tuple-store.ts';
+import type { Change, SpaceUse } from '../../schema/gen/coordination.ts';
+import type { Command, NewTuple, SettledClaim } from '../../schema/gen/log.ts';
+import type { SpaceQuotas, SpaceRecord } from '../../schema/gen/map.ts';
+import type { RequestRejection } from '../../schema/rejections.ts';
+import type { Peers } from '../groups/peers.ts';
+
+/**
+ * How often nodes tell each other how much of the quotas of spaces is used, in ms. Writes on several
+ * nodes can exceed a quota by what they write in this time.
+ */
+const quotaTellMs = 1_000;
+
+/**
+ * Workers need room for their results even if producers keep a space full. Otherwise no work would
+ * ever be finished. So changes of existing tuples can fill a space up to this multiple of its quota.
+ */
+const workShare = 2;
+
+/** The growth of a space through a change or an entry. */
+interface Growth extends TupleUse {
+  /** Number of tuples that it writes. */
+  readonly writes: number;
+}
+
+/** A partition that has a replica here. */
+interface QuotaGroup {
+  readonly partition: PartitionId;
+  /** The epoch of the leadership. Undefined if this node does not lead the partition. */
+  readonly epoch: number | undefined;
+  readonly state: {
+    keptIn(space: SpaceId): TupleUse;
+    heldFor(space: SpaceId): number;
+    readonly requests: { heldFor(space: SpaceId): number };
+    readonly tuples: { handedIn(space: SpaceId): TupleUse };
+  };
+  readonly proposed: Proposed | undefined;
+  readonly leader: { reservedFor(space: SpaceId): number } | undefined;
+}
+
+export interface QuotasOptions {
+  readonly cluster: Pick<ClusterMap, 'spaceById' | 'quotas'>;
+  readonly groups: () => readonly QuotaGroup[];
+  /** The time in ms, as of this turn. */
+  readonly nowMs: () => number;
+  readonly peers: Pick<Peers, 'tellQuotaUse'> | undefined;
+}
+
+/**
+ * Decides whether changes exceed the quotas of their spaces (semantics 10.10). The tuples of a
+ * space can be in partitions with leaders on several nodes. Each node reports its numbers to the
+ * others every second, so writes on several nodes can exceed a quota by the writes of about one
+ * second.
+ */
+export class Quotas {
+  readonly #options: QuotasOptions;
+  /** The last reports of leaders on other nodes. */
+  readonly #elsewhere = new Map<PartitionId, readonly SpaceUse[]>();
+  /** Number of writes that each space still accepts. Negative after a burst. */
+  readonly #writesLeft = new Map<SpaceId, { count: number; atMs: number }>();
+  #toldMs = 0;
+
+  constructor(options: QuotasOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Returns the reason if a change would exceed a quota, otherwise undefined. `replacedBytes` is the
+   * size of the tuples that it replaces.
+   */
+  rejectionOf(change: Change, replacedBytes: number): RequestRejection | undefined {
+    const { cluster } = this.#options;
+    const quotas = cluster.quotas.get(change.space);
+    const growth = quotas === undefined ? undefined : growthOf(change, replacedBytes);
+    const record = cluster.spaceById(change.space);
+    if (record === undefined || quotas === undefined || growth === undefined) return undefined;
+    const { name, id } = record;
+    const { writeRateMax } = quotas;
+    const isWrite =
+      change.kind === 'write' || change.kind === 'write-if-absent' || change.kind === 'put';
+    const full = this.#fullness(record, quotas, growth, isWrite ? 1 : workShare);
+    if (full !== undefined) return full;
+    // The results of workers count, but are always accepted: otherwise finished work would be lost.
+    const isSave = change.kind === 'replace' && change.target.kind === 'claim';
+    if (change.kind === 'settle' || isSave || writeRateMax === 0) return undefined;
+    if (this.#leftOf(id, writeRateMax).count >= 1) return undefined;
+    const message = `space ${name} has reached its quota of ${writeRateMax} writes per second; write more slowly, or raise the quota with \`tuplet space set ${name} --max-write-rate NUMBER\``;
+    return { reason: 'WRITE_RATE', message };
+  }
+
+  /** Whether a space has more tuples or bytes than its quota. */
+  isExceeded(id: SpaceId): boolean {
+    const { tuplesMax = 0, bytesMax = 0 } = this.#options.cluster.quotas.get(id) ?? {};
+    if (tuplesMax + bytesMax === 0) return false;
+    const { tuples, bytes } = this.#useOf(id);
+    return (tuplesMax > 0 && tuples > tuplesMax) || (bytesMax > 0 && bytes > bytesMax);
+  }
+
+  /** The memory of all replicas on this node that counts towards the budget of a space, in bytes. */
+  heldFor(id: SpaceId): number {
+    let bytes = 0;
+    for (const { state, leader } of this.#options.groups())
+      bytes += state.heldFor(id) + (leader?.reservedFor(id) ?? 0);
+    return bytes;
+  }
+
+  /** The same for the results of request ids, which have their own amount. */
+  requestBytesFor(id: SpaceId): number {
+    let bytes = 0;
+    for (const { state } of this.#options.groups()) bytes += state.requests.heldFor(id);
+    return bytes;
+  }
+
+  /** Call it when a local leader proposes an entry, if any space has quotas. */
+  proposes(to: Proposed, command: Command): void {
+    const space = spaceOf(command);
+    const quotas = space === undefined ? undefined : this.#options.cluster.quotas.get(space);
+    const growth = quotas === undefined ? undefined : growthOf(command);
+    if (space === undefined || quotas === undefined || growth === undefined) return;
+    to.add(space, growth);
+    this.#wrote(space, quotas, growth.writes);
+  }
+
+  /** Handles the report of a partition's leader on another node. */
+  heard(partition: PartitionId, spaces: readonly SpaceUse[]): void {
+    this.#elsewhere.set(partition, spaces);
+    for (const { space, writes } of spaces) {
+      const quotas = this.#options.cluster.quotas.get(space);
+      if (quotas !== undefined) this.#wrote(space, quotas, writes);
+    }
+  }
+
+  /** Reports the numbers of the partitions that this node leads to the other nodes. */
+  tick(nowMs: number): void {
+    const { cluster, groups, peers } = this.#options;
+    if (nowMs - this.#toldMs < quotaTellMs) return;
+    this.#toldMs = nowMs;
+    const isLimited = (space: SpaceId): boolean => cluster.quotas.has(space);
+    for (const space of this.#writesLeft.keys())
+      if (!isLimited(space)) this.#writesLeft.delete(space);
+    for (const { proposed } of groups()) proposed?.keepOnly(isLimited);
+    if (peers === undefined) return;
+    if (cluster.quotas.size === 0) return;
+    for (const group of groups()) {
+      if (group.epoch === undefined) continue;
+      this.#elsewhere.delete(group.partition);
+      const spaces = [...cluster.quotas.keys()].map((id) => ({
+        space: id,
+        ...useIn(group, id),
+        writes: group.proposed?.takeWrites(id) ?? 0,
+      }));
+      const told = spaces.filter(({ tuples, writes }) => tuples + writes > 0);
+      peers.tellQuotaUse(group.partition, told);
+    }
+  }
+
+  /** Returns why new tuples do not fit into a space, otherwise undefined. */
+  #fullness(
+    { id, name }: Pick<SpaceRecord, 'id' | 'name'>,
+    { tuplesMax, bytesMax }: SpaceQuotas,
+    growth: TupleUse,
+    share: number,
+  ): RequestRejection | undefined {
+    if (growth.tuples + growth.bytes === 0) return undefined;
+    const use = this.#useOf(id);
+    const groups = this.#options.groups().filter(({ epoch }) => epoch !== undefined);
+    const handed = sumOf(groups.map(({ state }) => state.tuples.handedIn(id)));
+    const parts = [
+      { unit: 'tuples', option: '--max-tuples', max: tuplesMax } as const,
+      { unit: 'bytes', option: '--max-bytes', max: bytesMax } as const,
+    ];
+    for (const { unit, option, max } of parts) {
+      const adds = growth[unit];
+      // There is room as soon as a take has succeeded, before its client acknowledges the tuples.
+      // But clients that never do so must not fill the server.
+      const excess = Math.max(0, handed[unit] - max);
+      if (max === 0 || adds === 0) continue;
+      const fix = `raise the quota with \`tuplet space set ${name} ${option} NUMBER\``;
+      if (adds > max) {
+        const message = `${adds} ${unit} can never fit into space ${name}, whose quota is ${max}; write fewer at once, or ${fix}`;
+        return { reason: 'REQUEST_TOO_LARGE', message };
+      }
+      if (use[unit] + excess + adds <= max * share) continue;
+      const more = `${adds} more would exceed ${share === 1 ? '' : 'twice '}its quota of ${max}`;
+      const message =
+        excess === 0
+          ? `space ${name} is full: it has ${use[unit]} ${unit}, and ${more}; take tuples, or ${fix}`
+          : `space ${name} is full: it has ${use[unit]} ${unit} and ${handed[unit]} that were taken but not acknowledged, and ${more}; stop the clients that do not acknowledge them, or ${fix}`;
+      return { reason: 'SPACE_FULL', message };
+    }
+    return undefined;
+  }
+
+  /** The tuples on all nodes that count towards the size quotas of a space. */
+  #useOf(space: SpaceId): TupleUse {
+    const led = this.#options.groups().filter(({ epoch }) => epoch !== undefined);
+    const here = new Set(led.map(({ partition }) => partition));
+    const uses = led.map((group) => useIn(group, space));
+    for (const [partition, spaces] of this.#elsewhere) {
+      const use = here.has(partition) ? undefined : spaces.find((each) => each.space === space);
+      if (use !== undefined) uses.push(use);
+    }
+    return sumOf(uses);
+  }
+
+  /** The number of writes that a space still accepts, at most those of one second. */
+  #leftOf(space: SpaceId, rateMax: number): { count: number } {
+    const nowMs = this.#options.nowMs();
+    const left = this.#writesLeft.get(space) ?? { count: rateMax, atMs: nowMs };
+    this.#writesLeft.set(space, left);
+    left.count = Math.min(rateMax, left.count + (rateMax * (nowMs - left.atMs)) / 1_000);
+    left.atMs = nowMs;
+    return left;
+  }
+
+  #wrote(space: SpaceId, { writeRateMax }: SpaceQuotas, writes: number): void {
+    if (writeRateMax > 0) this.#leftOf(space, writeRateMax).count -= writes;
+  }
+}
+
+/** The entries that one leadership has proposed in spaces with quotas. */
+export class Proposed {
+  /** `tuples` and `bytes`: of entries in flight. `writes`: since the last report. */
+  readonly #spaces = new Map<SpaceId, { -readonly [Each in keyof Growth]: number }>();
+
+  of(space: SpaceId): TupleUse {
+    return this.#spaces.get(space) ?? nothing;
+  }
+
+  add(space: SpaceId, { tuples, bytes, writes }: Growth): void {
+    const sum = this.#spaces.get(space) ?? { ...nothing };
+    this.#spaces.set(space, sum);
+    sum.tuples += tuples;
+    sum.bytes += bytes;
+    sum.writes += writes;
+  }
+
+  /** Call it when an entry of this leadership was applied. */
+  applied(command: Command): void {
+    const space = spaceOf(command);
+    const sum = space === undefined ? undefined : this.#spaces.get(space);
+    const growth = sum === undefined ? undefined : growthOf(command);
+    if (sum === undefined || growth === undefined) return;
+    // The space may have had no quota when the entry was proposed.
+    sum.tuples = Math.max(0, sum.tuples - growth.tuples);
+    sum.bytes = Math.max(0, sum.bytes - growth.bytes);
+  }
+
+  /** Forgets all other spaces. */
+  keepOnly(isLimited: (space: SpaceId) => boolean): void {
+    for (const space of this.#spaces.keys()) if (!isLimited(space)) this.#spaces.delete(space);
+  }
+
+  takeWrites(space: SpaceId): number {
+    const sum = this.#spaces.get(space);
+    const writes = sum?.writes ?? 0;
+    if (sum !== undefined) sum.writes = 0;
+    return writes;
+  }
+}
+
+const nothing: Growth = { tuples: 0, bytes: 0, writes: 0 };
+
+function sumOf(uses: readonly TupleUse[]): TupleUse {
+  return {
+    tuples: uses.reduce((sum, { tuples }) => sum + tuples, 0),
+    bytes: uses.reduce((sum, { bytes }) => sum + bytes, 0),
+  };
+}
+
+/**
+ * The tuples of a space in a partition that this node leads, including those of entries in flight.
+ */
+function useIn({ state, proposed }: QuotaGroup, id: SpaceId): TupleUse {
+  const kept = state.keptIn(id);
+  const { tuples, bytes } = proposed?.of(id) ?? nothing;
+  return { tuples: kept.tuples + tuples, bytes: kept.bytes + bytes };
+}
+
+/**
+ * The growth of a space through a change or an entry. Undefined if there is none. `replacedBytes` is
+ * the size of the tuples that it replaces. For entries in flight it is unknown: they count as if
+ * the new tuples were not larger.
+ */
+function growthOf(
+  change: Change | Command,
+  replacedBytes: number = Number.POSITIVE_INFINITY,
+): Growth | undefined {
+  switch (change.kind) {
+    case 'write':
+      // The original of a copy can exceed the quotas: through results, or because they were lowered.
+      if (change.tuples[0]?.original !== undefined) return undefined;
+      return {
+        tuples: change.tuples.length,
+        bytes: sizeOf(change.tuples),
+        writes: change.tuples.length,
+      };
+    case 'write-if-absent':
+      return { tuples: 1, bytes: change.tuple.bytes.length, writes: 1 };
+    case 'keyed':
+      return growthOf(change.change, replacedBytes);
+    case 'put': {
+      const { bytes, replaces } = change.tuple;
+      if (replaces === undefined) return { tuples: 1, bytes: bytes.length, writes: 1 };
+      return { tuples: 0, bytes: Math.max(0, bytes.length - replacedBytes), writes: 1 };
+    }
+    case 'replace':
+      if ('change' in change) return growthOf(change.change, replacedBytes);
+      return { tuples: 0, bytes: Math.max(0, change.bytes.length - replacedBytes), writes: 1 };
+    case 'increment':
+      return { tuples: 0, bytes: 0, writes: 1 };
+    case 'settle': {
+      const sum = { ...nothing };
+      for (const claim of change.claims) {
+        const { settlement } = claim;
+        if (settlement.kind !== 'complete') continue;
+        const results = [settlement, ...settlement.outboxMessages].flatMap(({ tuples }) => tuples);
+        // Each claim counts for itself: another one in the same request may have ended already.
+        sum.tuples += Math.max(0, results.length - countRemoved(claim));
+        sum.bytes += sizeOf(results);
+        sum.writes += results.length;
+      }
+      sum.bytes = Math.max(0, sum.bytes - replacedBytes);
+      return sum.writes === 0 ? undefined : sum;
+    }
+    default:
+      return undefined;
+  }
+}
+
+/**
+ * Number of tuples that a completed claim removes. Those of other partitions do not count, because a
+ * client could invent their claims.
+ */
+function countRemoved({ tuple, joined, returned }: SettledClaim): number {
+  const ended = [tuple, ...(joined?.claims.map((each) => each.tuple) ?? [])];
+  const here = new Set(ended.filter((each) => partitionOf(each) === partitionOf(tuple)));
+  for (const each of returned?.claims ?? []) here.delete(each.tuple);
+  return here.size;
+}
+
+/** The space in which a command writes tuples. */
+function spaceOf(command: Command): SpaceId | undefined {
+  if (command.kind === 'write' || command.kind === 'settle') return command.space;
+  return command.kind === 'replace' || command.kind === 'keyed' ? command.change.space : undefined;
+}
+
+function sizeOf(tuples: readonly NewTuple[]): number {
+  return tuples.reduce((sum, { bytes }) => sum + bytes.length, 0);
+}

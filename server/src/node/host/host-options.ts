@@ -1,0 +1,89 @@
+import type { Durations } from '../../base/durations.ts';
+import type { Clock, Disk, Random } from '../../base/environment.ts';
+import type { StateLimits } from '../../base/limits.ts';
+import type { RaftOptions } from '../../core/raft/options.ts';
+import type { HostEvent } from './host-event.ts';
+import type { Peers } from '../groups/peers.ts';
+import type { Bootstrap } from '../recovery/bootstrap.ts';
+import type { Restore } from '../recovery/restoring.ts';
+
+/**
+ * What a server or test can set for the groups of a node. Most defaults are in `base/limits.ts`,
+ * such as the size of log segments.
+ */
+export interface HostOptions {
+  readonly disk: Disk;
+  readonly clock: Clock;
+  readonly random: Random;
+  /** Initial number of partitions. For existing data it must not change. */
+  readonly partitions?: number;
+  /** Number of partitions of a new cluster if `partitions` is undefined. Default: one for each initial member. */
+  readonly partitionsDefault?: number | undefined;
+  /**
+   * Connection to the other nodes. Undefined for a single node, where every group has one replica.
+   * `PartitionHost.connect` can add it later.
+   */
+  readonly peers?: Peers;
+  /** Length of a Raft tick, in ms. Read for each tick. Default: `raftTickMs`. */
+  readonly heartbeatMs?: () => number;
+  /** The initial members of the cluster and the ids of their first replicas. */
+  readonly bootstrap?: Bootstrap;
+  /**
+   * What to do with an empty data folder: create the groups, wait for an existing cluster, or fail.
+   * Default: `bootstrap`.
+   */
+  readonly ifEmpty?: 'bootstrap' | 'join' | 'reject';
+  /** Backup to restore into a new cluster. Every initial member must use the same one. */
+  readonly restore?: Restore;
+  /** Raft options that replace those in `raftDefaults`. */
+  readonly raft?: Partial<RaftOptions>;
+  /** Size of a log segment in bytes. In production: 64 MiB. */
+  readonly segmentBytes?: number;
+  /**
+   * Disk space to reserve for snapshots until the first snapshot shows their real size, in bytes.
+   * In production: 8 MiB.
+   */
+  readonly reserveBytesMin?: number;
+  /** A group needs a snapshot after this many bytes of new entries. In production: 4 MiB. */
+  readonly snapshotTailBytes?: number;
+  /**
+   * Memory for the entries since the last snapshots, for all groups together, in bytes. In
+   * production: 1 GiB.
+   */
+  readonly snapshotTailsMemoryBytes?: number;
+  /** Memory for large tuples, in bytes. Above this, they move to files. Default: 64 MiB. */
+  readonly largeMemoryBytes?: number;
+  /** Size of such a file in bytes. In production: 32 MiB. */
+  readonly fileBytes?: number;
+  /** Pause between two checks of all files, in ms. In production: at least a minute. */
+  readonly scrubPauseMs?: number | undefined;
+  /** How often the node erases deleted data from its folder, in ms. Default: every hour. */
+  readonly eraseMs?: number | undefined;
+  /**
+   * Whether snapshots contain a hash of the state, which the next start verifies. Only for tests
+   * and the simulator, because hashing reads the whole state.
+   */
+  readonly hashesCuts?: boolean;
+  /**
+   * Limits of each partition's state that replace those in `base/limits.ts`. They must not change
+   * between restarts.
+   */
+  readonly stateLimits?: Partial<StateLimits>;
+  /** Limit for the events of all partitions of the cluster together, in bytes. Default: none. */
+  readonly allEventsBytesMax?: number;
+  /** Whether the memory is too full for more tuples. Default: never. */
+  readonly isMemoryFull?: () => boolean;
+  /** The usage and the limit of the memory, for errors. */
+  readonly memoryText?: () => string;
+  /**
+   * Called once when the host can no longer write to its disk. It sends no more answers, and the
+   * process must exit.
+   */
+  readonly onFatal: (error: Error) => void;
+  /** Receives warnings for the operator. */
+  readonly onWarning?: (message: string) => void;
+  /** Counts how long each sync of the log takes. */
+  readonly syncs?: Durations | undefined;
+  /** Receives events for the debug log. Called during turns. */
+  readonly onEvent?: (event: HostEvent) => void;
+}

@@ -1,0 +1,196 @@
+/** Creates and connects the parts of a host, without starting them. */
+import { limits, logSegmentBytes } from '../../base/limits.ts';
+import type { PartitionState } from '../../core/partition/partition-state.ts';
+import type { Storage } from '../storage/storage.ts';
+import { Eraser } from '../files/erase-deleted-data.ts';
+import { FullNode } from '../capacity/full-disk-or-memory.ts';
+import { GroupMaker } from './group-maker.ts';
+import { type AnyGroup, Groups } from '../groups/groups.ts';
+import { HostLife } from './host-life.ts';
+import type { HostOptions } from './host-options.ts';
+import { Dispatcher } from './dispatcher.ts';
+import { MemoryCompactor } from './memory-compactor.ts';
+import { Payloads } from '../groups/payloads.ts';
+import { TurnLoop } from './turn-loop.ts';
+import type { MapHooks } from '../groups/map-group.ts';
+import { HostMapPort } from '../groups/map-port.ts';
+import type { PartitionHooks } from '../groups/partition-group.ts';
+import type { Peers } from '../groups/peers.ts';
+import { GroupStarter, mapStart } from '../recovery/group-starter.ts';
+import type { OpenedData } from '../recovery/recovery.ts';
+import { Repairer } from '../files/repair/repairer.ts';
+import { Scrubber } from '../files/repair/scrubber.ts';
+import { Replicas } from './replicas.ts';
+import { Routers } from './routers.ts';
+import { SnapshotInstaller } from '../snapshots/snapshot-installer.ts';
+import { ClusterSnapshotParts } from '../snapshots/snapshot-parts.ts';
+import type { SnapshotSender } from '../snapshots/snapshot-sender.ts';
+import { Snapshotter } from '../snapshots/snapshotter.ts';
+import { Quotas } from '../capacity/space-quotas.ts';
+import { Spiller } from '../files/spiller.ts';
+import { Splitter } from './splitter.ts';
+
+export interface HostParts {
+  readonly storage: Storage;
+  readonly life: HostLife;
+  readonly loop: TurnLoop;
+  readonly groups: Groups;
+  readonly map: HostMapPort;
+  readonly installer: SnapshotInstaller;
+  readonly snapshotter: Snapshotter;
+  readonly snapshotSender: SnapshotSender;
+  readonly spiller: Spiller;
+  readonly repairer: Repairer;
+  readonly scrubber: Scrubber;
+  readonly eraser: Eraser;
+  readonly dispatcher: Dispatcher;
+  readonly replicas: Replicas;
+  readonly splitter: Splitter;
+  readonly room: FullNode;
+  readonly quotas: Quotas;
+  readonly starter: GroupStarter;
+  readonly payloads: Payloads;
+  readonly routers: Routers;
+  readonly compactor: MemoryCompactor;
+  readonly clusterSnapshots: ClusterSnapshotParts;
+  /** How many bytes of events each partition keeps for `notify`. */
+  eventBytesMax(): number;
+  /** See `PartitionHost.connect`. */
+  connect(peers: Peers): void;
+}
+
+/**
+ * Each part gets only parts that were created before it. To reach a later one, usually to wake the
+ * loop, it gets a callback, which no constructor calls.
+ */
+// biome-ignore lint/complexity/noExcessiveLinesPerFunction: the order of all parts belongs in one place.
+export function createHostParts(given: HostOptions, data: OpenedData): HostParts {
+  // `connect` can set `peers` later, so no part may keep its value.
+  const options = { ...given };
+  const { clock, onEvent, stateLimits = {}, segmentBytes = logSegmentBytes } = options;
+  const { storage, recovered } = data;
+  const { map: cluster } = recovered;
+  const nowMs = (): number => loop.nowMs;
+  const wake = (group?: AnyGroup): void => loop.wake(group);
+  const isServing = (): boolean => life.isServing;
+  // All replicas must get the same limit, so it depends on the splits that the state knows.
+  const eventBytesMax = (state?: PartitionState): number => {
+    const { allEventsBytesMax = Number.POSITIVE_INFINITY } = options;
+    const known = state
+      ? (state.family.splits.at(-1)?.child ?? cluster.initialPartitions)
+      : cluster.partitions;
+    const fittingBytes = Math.floor(allEventsBytesMax / known);
+    return Math.min(stateLimits.eventBytesMax ?? limits.eventBytesMax, fittingBytes);
+  };
+
+  const life = new HostLife({
+    onFatal: (error) => options.onFatal(error),
+    onEnd: () => {
+      loop.stop();
+      scrubber.cancel();
+      maker.close();
+    },
+  });
+  const routers = new Routers();
+  const payloads = new Payloads({ isKept: options.peers !== undefined });
+  const room: FullNode = new FullNode({
+    fullNow: () => {
+      if (storage.reserveState() !== 'ok') return 'disk';
+      return options.isMemoryFull?.() ? 'memory' : undefined;
+    },
+    logRoomBytes: () => storage.log.roomBytes(),
+    segmentBytes,
+    groups: () => groups.all,
+    states: () => groups.partitions.map(({ state }) => state),
+    get peers() {
+      return options.peers;
+    },
+    onWarning: (message) => options.onWarning?.(message),
+  });
+  const quotas: Quotas = new Quotas({
+    cluster,
+    groups: () => groups.partitions,
+    nowMs,
+    get peers() {
+      return options.peers;
+    },
+  });
+
+  // The groups.
+  const hooks: PartitionHooks = {
+    send: (to, message) => routers.send(to, message),
+    sendLeader: (to, message) => dispatcher.sendLeader(to, message),
+    room,
+    memoryText: options.memoryText,
+    eventBytesMax,
+    damaged: storage.files.damaged,
+    quotas,
+    map: cluster,
+    serving: (partition, epoch) => {
+      routers.announce(partition, epoch);
+      starter.partitionServes();
+    },
+    divide: (group) => splitter.divide(group),
+    lost: (tuple, space) => {
+      const message = `tuple ${tuple} of space ${cluster.spaceById(space)?.name ?? space} is lost`;
+      onEvent?.({ kind: 'loss', of: 'tuple', message });
+    },
+    sessionEnded: (partition, session, client) =>
+      onEvent?.({ kind: 'session-ended', partition, session, client }),
+    steppedDown: (partition, epoch) => options.peers?.steppedDown(partition, epoch),
+  };
+  const mapHooks: MapHooks = {
+    admitsData: () => room.fullFor(groups.map) !== 'disk',
+    wake: () => wake(groups.map),
+    serving: () => {
+      starter.mapServes();
+      map.serves();
+    },
+    bootstrapped: () => starter.clusterBootstrapped(),
+  };
+  const maker = new GroupMaker(options, { recovered, payloads, storage, hooks, isServing });
+  const groups = new Groups(maker.map(mapStart(options, recovered), mapHooks));
+  const map = new HostMapPort(groups.map, { isServing, nowMs });
+
+  // The work that the loop does between turns.
+  const eraser = new Eraser(options, { storage, groups, life });
+  const spiller = new Spiller(options, { storage, groups, life, eraser });
+  const repairer = new Repairer(options, { storage, groups, life, wake });
+  const compactor = new MemoryCompactor(clock, groups.partitions);
+  const snapshotter = new Snapshotter(options, { storage, groups, life, eraser });
+  const installer = new SnapshotInstaller(options, { storage, life, snapshotter, wake });
+  const work = { eraser, spiller, repairer, compactor, snapshotter, installer };
+  const loop = new TurnLoop(options, { storage, payloads, routers, groups, room, quotas, ...work });
+
+  // The parts that use the loop.
+  const running = { storage, life, groups, loop, ...work };
+  const dispatcher = new Dispatcher({ life, groups, routers, loop }, options);
+  const scrubber = new Scrubber(options, running);
+  const clusterSnapshots = new ClusterSnapshotParts(clock, { ...running, dispatcher });
+  const replicas = new Replicas(running, maker);
+  const splitter = new Splitter(options, { ...running, replicas }, recovered);
+  const starter = new GroupStarter(options, { ...running, replicas }, recovered);
+
+  return {
+    ...running,
+    map,
+    routers,
+    payloads,
+    room,
+    quotas,
+    dispatcher,
+    scrubber,
+    clusterSnapshots,
+    replicas,
+    splitter,
+    starter,
+    snapshotSender: maker.snapshotSender,
+    eventBytesMax,
+    connect: (peers) => {
+      options.peers = peers;
+      payloads.keep();
+      for (const group of groups.all) group.payloads = payloads.ofGroup();
+      peers.roomChanged(room.full);
+    },
+  };
+}

@@ -1,0 +1,160 @@
+/** Answers the requests of other nodes, for example for events or for the status of this node. */
+import type { Clock } from '../../../base/environment.ts';
+import type { GroupId, NodeId } from '../../../base/ids.ts';
+import { notifyEventsMax, notifyMessageBytes } from '../../../base/limits.ts';
+import { reachableProblem } from '../../../core/cluster/nodes.ts';
+import { readNext } from '../../../core/partition/notify-listing.ts';
+import type { NodeHealth, ReadEvents, ReadStatus } from '../../../schema/gen/coordination.ts';
+import type { PartitionHost } from '../../host/partition-host.ts';
+import { HistoryScans, type ScanHost } from '../../job-history/history-scans.ts';
+import type { ReplicaAges } from '../../notify/replica-ages.ts';
+import type { GroupReads } from './group-reads.ts';
+import { type NodeLoad, nodeStatus } from './node-status.ts';
+import type { AnswerTable, AnswerTo } from './peer-rpc.ts';
+
+/** How long a node waits for new events before it tells another node that there are none, in ms. */
+const eventWaitMs = 5_000;
+
+/** Functions of the node's host that are needed to read recent events. */
+export type EventHost = Pick<
+  PartitionHost,
+  'hasReplica' | 'stateOfPartition' | 'onApplied' | 'eventBytesMax'
+>;
+
+/** Functions of the node's host that answer requests. */
+export type AnsweringHost = EventHost &
+  ScanHost &
+  Pick<
+    PartitionHost,
+    | 'map'
+    | 'readIndex'
+    | 'replicaOf'
+    | 'handOver'
+    | 'isCaughtUp'
+    | 'isObserved'
+    | 'dataLevel'
+    | 'clusterSnapshots'
+    | 'stateOf'
+    | 'copiesOf'
+    | 'planSplit'
+    | 'loadOf'
+    | 'copyProgress'
+  >;
+
+/** What a status contains apart from the groups and the node's health. */
+export type StatusDetails = Omit<ReadStatus, 'kind'>;
+
+export const noDetails: StatusDetails = { withSpaces: false, withWaiting: false, sessions: [] };
+
+export interface PeerHandlersOptions {
+  readonly clock: Clock;
+  readonly host: AnsweringHost;
+  readonly ages: Pick<ReplicaAges, 'keepsUp'>;
+  readonly reads: GroupReads;
+  /** This node and the linked ones. */
+  readonly reachable: () => ReadonlySet<NodeId>;
+  /** Whether the node of a replica can get a leadership now. */
+  readonly canLead: (group: GroupId, replica: number) => boolean;
+  /** The resources and alarms of this node. */
+  readonly health: (() => NodeHealth) | undefined;
+  /** See NodeLoad. */
+  readonly load: ((details: StatusDetails) => NodeLoad) | undefined;
+}
+
+/** How this node answers the requests of all nodes. */
+export function peerHandlers(options: PeerHandlersOptions): AnswerTable {
+  const { clock, host, ages, reads, reachable, canLead, health, load } = options;
+  const scans = new HistoryScans(host, clock);
+  return {
+    'change-map': ({ command }, answer) => {
+      // The node that asks may be unable to reach another one although this node can.
+      const problem = reachableProblem(command, reachable());
+      if (problem === undefined)
+        host.map.change(command, (outcome) => answer({ kind: 'change-map', outcome }));
+      else answer({ kind: 'change-map', outcome: { kind: 'rejected', problem } });
+    },
+    'read-group-part': (request, answer) => reads.answer(request, answer),
+    'read-copies': ({ partition, keys }, answer) => {
+      const copies = host.copiesOf(partition, keys);
+      answer(copies && { kind: 'read-copies', copies });
+    },
+    'accept-loss': ({ partition }, answer) =>
+      host.logCommand(partition, { kind: 'accept-loss' }, (isDone) =>
+        answer(isDone ? { kind: 'accept-loss' } : undefined),
+      ),
+    'plan-split': (request, answer) => {
+      const plan = host.planSplit(request);
+      answer(plan && { kind: 'plan-split', ...plan });
+    },
+    'read-index': ({ group }, answer) =>
+      // If this node cannot confirm that it leads, the answer waits until it can, or until it is
+      // deposed.
+      host.readIndex(group, (index) =>
+        answer(index === undefined ? undefined : { kind: 'read-index', index }),
+      ),
+    'transfer-leadership': ({ group, to }, answer) => {
+      if (canLead(group, to) && host.isCaughtUp(group, to)) host.handOver(group, to);
+      answer(undefined);
+    },
+    'read-status': (details, answer) => {
+      const status = nodeStatus(host, clock, health?.(), load?.(details));
+      answer({ kind: 'read-status', status });
+    },
+    'read-events': (request, answer) => {
+      // A replica that lags would silently return no new events.
+      if (!host.hasReplica(request.partition) || !ages.keepsUp(request.partition))
+        answer(undefined);
+      else answerEvents(host, clock, request, answer);
+    },
+    'find-finished': (request, answer) => scans.answer(request, answer),
+    'begin-snapshot': ({ snapshot }, answer) => {
+      const begun = host.clusterSnapshots.begin(snapshot);
+      answer(begun && { kind: 'begin-snapshot', ...begun });
+    },
+    'keep-snapshot': ({ snapshot, isOver }, answer) => {
+      const { clusterSnapshots } = host;
+      if (isOver) clusterSnapshots.end(snapshot);
+      clusterSnapshots.keep(snapshot, (isKept) =>
+        answer(isKept ? { kind: 'keep-snapshot' } : undefined),
+      );
+    },
+  };
+}
+
+/** Answers at once if there are events, otherwise when there are some or after `eventWaitMs`. */
+function answerEvents(
+  host: EventHost,
+  clock: Clock,
+  { partition, after, bytesMax, listing, knownChild = 0 }: ReadEvents,
+  answer: AnswerTo<'read-events'>,
+): void {
+  if (after === undefined) {
+    const place = host.stateOfPartition(partition).eventLog.cutPlace;
+    answer({ kind: 'read-events', outcome: { kind: 'cut', place } });
+    return;
+  }
+  const bytes = Math.min(bytesMax, notifyMessageBytes);
+  const poll = (isLast: boolean): boolean => {
+    if (!host.hasReplica(partition)) {
+      answer(undefined);
+      return true;
+    }
+    const found = readNext(host.stateOfPartition(partition), { ...after, knownChild }, listing, [
+      notifyEventsMax,
+      bytes,
+    ]);
+    if (found.kind === 'events' && found.records.length === 0 && !isLast) return false;
+    answer({ kind: 'read-events', outcome: found });
+    return true;
+  };
+  if (poll(false)) return;
+  const cancelPoll = host.onApplied(partition, () => {
+    if (!poll(false)) return;
+    cancelPoll();
+    cancelLate();
+  });
+  const cancelLate = clock.after(eventWaitMs, () => {
+    cancelPoll();
+    poll(true);
+  });
+}
