@@ -278,7 +278,7 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
   }
 
   /**
-   * A server limits the waiting calls on a connection, so further ones get a new connection. They must
+   * A server limits the waiting calls on a connection, so additional ones get a new connection. They must
    * not be queued: the waiting calls may need a tuple that is only written after a queued call.
    */
   engineFor(call: Operation): Engine {

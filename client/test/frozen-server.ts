@@ -15,7 +15,7 @@ server.listen({ port: 0, host: '127.0.0.1', backlog: 1 }, () => {
 export interface FrozenServer {
   /** `host:port`. */
   readonly address: string;
-  /** Fills the queue of the kernel, so that further connections get no answer at all. */
+  /** Fills the queue of the kernel, so that additional connections get no answer at all. */
   cutOff(): Promise<void>;
   stop(): Promise<void>;
 }

@@ -28,7 +28,7 @@ export interface GrpcFake {
   readonly space: FakeServer;
   /** The decoded requests of Notify, in order. */
   readonly notifies: NotifyRequest[];
-  /** The behaviour of Notify for each call in turn; the last one is used for all further calls. */
+  /** The behaviour of Notify for each call in turn; the last one is used for all subsequent calls. */
   onNotify: ((call: NotifyCall) => void)[];
   /** The answer of DescribeSpace. */
   readonly spaces: Map<string, { id: number; mapEpoch: number }>;

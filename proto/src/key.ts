@@ -20,7 +20,7 @@ import { varintSize, Writer } from './wire.ts';
 
 /**
  * The first byte of a key, by the kind of value. All are above 0, so that the 0 at the end of a
- * list or record sorts before any further element. The gaps are reserved for new kinds.
+ * list or record sorts before any additional element. The gaps are reserved for new kinds.
  */
 const KeyTag = {
   NULL: 0x10,

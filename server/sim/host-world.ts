@@ -138,7 +138,7 @@ export function operationOf(
   };
 }
 
-/** Matches tuples with this tag and any further fields. */
+/** Matches tuples with this tag and any additional fields. */
 export function taggedWith(tag: Value): Template {
   const spec = [{ matchers: [{ kind: 'actual', value: tag } as const], rest: true }];
   const template = compileTemplate(encodeTemplate(spec));

@@ -130,7 +130,7 @@ async function advance(
       await clock.quiet();
     }
     const dueInMs = node.dueInMs();
-    // Steps are short after a deadline, because its effects can need further ticks and timers.
+    // Steps are short after a deadline, because its effects can need more ticks and timers.
     const grownMs = 3 * (nowMs - deadlineMs);
     const longestMs = nowMs < sessionsEndMs ? sessionStepMs : stepMsMax;
     const stepMs = Math.max(stepMsMin, Math.min(dueInMs, grownMs, longestMs));

@@ -60,7 +60,7 @@ interface Brokers extends Pick<Processes, 'cpuUs' | 'pids' | 'kill' | 'close'> {
   start(): Promise<void>;
 }
 
-/** As `startRabbitmq`, without queues. `more`: further lines of the configuration. */
+/** As `startRabbitmq`, without queues. `more`: additional lines of the configuration. */
 export async function startBrokers(
   folder: string,
   count: number,

@@ -16,7 +16,7 @@ class Failure(Exception):
     """Raise it in a handler to say how its tuple is retried.
 
     Other exceptions have the same effect as `Failure(text)`: the tuple is delayed by 1 s after the
-    first failure, and twice as long after each further one, up to 5 minutes. After 10 errors it is
+    first failure, and twice as long after each subsequent one, up to 5 minutes. After 10 errors it is
     dead: workers no longer get it.
 
     Args:

@@ -43,7 +43,7 @@ class Space(Grid):
 
     A template has the same number of fields. A value matches an equal value, and a type matches
     every value of the type. `float` also matches ints. `typing.Any` matches everything, None only
-    None. `...` at the end allows further fields.
+    None. `...` at the end allows additional fields.
 
     All times are in seconds, or timedeltas. If a call fails, it raises TupletError.
     """
@@ -195,7 +195,7 @@ class Space(Grid):
         """Changes several tuples, all or nothing. Returns what `change` has returned.
 
         `change` gets a match of each template as its arguments. It returns what each becomes: a
-        tuple, or None to remove it. Further tuples are written. Raises TUPLE_BUSY or TUPLE_MISSING
+        tuple, or None to remove it. Additional tuples are written. Raises TUPLE_BUSY or TUPLE_MISSING
         if a template has no free match within `wait`.
         """
         return await transact(self, templates, change, seconds_of(wait))
@@ -292,7 +292,7 @@ class Space(Grid):
             on_failure: gets the exception and the claim of each failure. Default: logs a warning.
             batch: the handler gets a Batch of up to this many jobs. It returns None, or for each job
                 its results or an exception. If it raises one, they are retried in smaller batches.
-            batch_wait: how long the first job of a batch waits for further ones.
+            batch_wait: how long the first job of a batch waits for additional ones.
             offline_timeout: handlers are interrupted if no node was reachable for this long.
         """
         self._client._check_open()

@@ -98,7 +98,7 @@ class WorkStream:
                 self._outbox.put(b"")
 
     def drain(self) -> None:
-        """Asks for no further jobs. Can be called in any thread."""
+        """Asks for no more jobs. Can be called in any thread."""
         with self._lock:
             self.is_draining = True
             self._outbox.put(Request(drain=True).SerializeToString())

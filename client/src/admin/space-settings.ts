@@ -36,7 +36,7 @@ import { fromStored, toStored, type Value, type Writable } from '../tuples/value
 
 /** Limits of a space that can change. The defaults apply to a new space. */
 export interface SpaceQuotas {
-  /** Maximum number of tuples. Further writes reject with SPACE_FULL. Default 0: no limit. */
+  /** Maximum number of tuples. Additional writes reject with SPACE_FULL. Default 0: no limit. */
   readonly maxTuples?: number;
   /** Size of all encoded tuples in bytes. Writes beyond it reject with SPACE_FULL. Default 0: no limit. */
   readonly maxBytes?: number;

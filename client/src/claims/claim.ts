@@ -88,7 +88,7 @@ export interface Claim<Tuple = unknown[], Result = WritableTuple> {
   readonly isLost: boolean;
 
   /**
-   * True if the claim needs no further call: `complete`, `fail` or `release` is running, has
+   * True if the claim needs no other call: `complete`, `fail` or `release` is running, has
    * succeeded, or has found that the claim is lost. In a worker, also if the server has rejected it.
    */
   readonly isSettled: boolean;
@@ -241,7 +241,7 @@ export interface Claim<Tuple = unknown[], Result = WritableTuple> {
    * Operators can see the reason.
    *
    * By default the tuple is delayed by 1 s after the first failure, and twice as long after each
-   * further one, up to 5 minutes. After too many failures it is dead: see `Space.jobs.redrive`. If a
+   * additional one, up to 5 minutes. After too many failures it is dead: see `Space.jobs.redrive`. If a
    * retry would not help, pass `{ retry: false }`: the tuple is then dead at once. If the worker has
    * `onDead`, that function runs instead.
    */

@@ -47,7 +47,7 @@ export interface WorkChannel {
 
 /**
  * The connection to one of several servers. Unary calls and the Exchange stream use the `home`
- * client. Other streams have further clients, which close with their last call. So does the home
+ * client. Other streams have more clients, which close with their last call. So does the home
  * client when the next server has replaced it.
  */
 export class Connection {
@@ -180,7 +180,7 @@ export class Connection {
 
   /**
    * Starts a long call beside the home client, where it could block other calls: HTTP/2 servers limit
-   * the streams of a connection, and grpc-js queues further ones without an error.
+   * the streams of a connection, and grpc-js queues additional ones without an error.
    */
   #stream(path: string, events: CallEvents, address?: string): GrpcCall {
     if (this.#state === 'closed') throw clientClosed(true);

@@ -19,7 +19,7 @@ export class Matcher<Type> {
   }
 }
 
-/** Allows further fields at the end. Use `t.rest`. */
+/** Allows additional fields at the end. Use `t.rest`. */
 export class Rest {
   readonly kind = 'rest';
 }

@@ -273,7 +273,7 @@ export interface Matchers {
   readonly bytes: Matcher<Uint8Array>;
   /** A timestamp. */
   readonly timestamp: Matcher<Timestamp>;
-  /** Allows further fields. Use it at the end of a template or list. */
+  /** Allows additional fields. Use it at the end of a template or list. */
   readonly rest: Rest;
   /** A list whose elements match. `t.list(t.rest)` matches any list. */
   list<const Fields extends Pattern>(...fields: Fields): Matcher<MatchedTuple<Fields>>;

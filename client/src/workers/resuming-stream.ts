@@ -32,7 +32,7 @@ const jobsBeforeMove = 1_000;
 const catchUpMs = 250;
 /** Reports share a message of up to this many bytes. A larger one could have more fields than a node decodes. */
 const sharedBytesMax = 262_144;
-/** A message needs up to three further bytes for `busy`. */
+/** A message needs up to three more bytes for `busy`. */
 const reportBytesMax = limits.messageBytesMax - 3;
 const endUnknown = 'the claim has ended, probably by this call, whose first answer was lost';
 
@@ -161,7 +161,7 @@ export class ResumingStream {
     this.#send({ pong: this.#ping });
   }
 
-  /** Asks for no further jobs. The stream ends with the last one. */
+  /** Asks for no more jobs. The stream ends with the last one. */
   drain(): void {
     if (this.#state !== 'working') return;
     this.#state = 'draining';

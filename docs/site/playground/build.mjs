@@ -71,7 +71,7 @@ export function exampleId(heading) {
   return heading.toLowerCase().replace(/\W+/g, '-');
 }
 
-/** Returns the page. `head`: further elements for its head, as HTML. */
+/** Returns the page. `head`: additional elements for its head, as HTML. */
 export async function playgroundPage(head = '') {
   const [style, page, process] = await Promise.all([
     bundle('page/style.css'),

@@ -500,7 +500,7 @@ export function homeOf(
   return homes[id] ?? partition;
 }
 
-/** A partition, followed by its parent and further ancestors. */
+/** A partition, followed by its parent and additional ancestors. */
 export function lineOf(history: History, partition: number): readonly number[] {
   const split = history.splits.find(({ child }) => child === partition);
   return [partition, ...(split === undefined ? [] : lineOf(history, split.parent))];

@@ -12,7 +12,6 @@ const keyed = 'server/dist/src/core/partition/grid/key-checks.js';
 const snapshot = 'server/dist/src/core/partition/snapshot/snapshot.js';
 const items = 'server/dist/src/core/partition/snapshot/snapshot-items.js';
 const outboxMessages = 'server/dist/src/core/partition-leader/tuples/outbox-delivery.js';
-const mutations = 'server/dist/src/core/partition-leader/mutations.js';
 
 function several(name: string, ...edits: readonly Edit[]): Mutant {
   return { name, edits };
@@ -42,7 +41,7 @@ const ends: readonly Mutant[] = [
     'results of a lost claim are written',
     settle,
     'if (row === noRow) {',
-    "if (row === noRow) {\n        if (state.tuples.rowOf(claimed.tuple) !== noRow && settlement.kind === 'complete')\n            for (const result of settlement.tuples)\n                writeTuple(state, space, result);",
+    "if (row === noRow) {\n        if (state.tuples.rowOf(claimed.tuple) !== noRow && settlement.kind === 'complete')\n            for (const result of settlement.tuples)\n                writeResult(state, space, result);",
   ),
   one(
     'a completed tuple returns',
@@ -113,7 +112,7 @@ const steps: readonly Mutant[] = [
   one(
     'saving progress ends the claim',
     apply,
-    'const revision = isClaimed ? old.revision : state.appliedIndex;',
+    'const revision = isClaimed ? tuples.rows.revision(row) : state.appliedIndex;',
     'const revision = state.appliedIndex;',
   ),
 ];
@@ -197,7 +196,7 @@ const definitions: readonly Mutant[] = [
   ),
   one(
     'a result does not replace the tuple with its unique key',
-    keyed,
+    'server/dist/src/core/partition/grid/put.js',
     'versions ?? noRows',
     'noRows',
   ),
@@ -242,7 +241,7 @@ const elsewhere: readonly Mutant[] = [
   ),
   one(
     'a completion is answered before its results have arrived',
-    mutations,
+    'server/dist/src/core/partition-leader/tuples/changes.js',
     "if (result?.kind === 'settled' && result.outboxMessages.length > 0)",
     'if (false)',
   ),

@@ -59,12 +59,6 @@ const joined: readonly Mutant[] = [
     'endOf(claimedAtMs, anchor ? 1_000 : timeoutMs)',
   ),
   one(
-    'a joined claim ends before the outbox message that completes it has arrived',
-    'server/dist/src/core/partition-leader/jobs/joined-claims.js',
-    'if (this.#context.state.outbox.receivedFrom(from) >= number)',
-    'if (number >= 0)',
-  ),
-  one(
     'joined claims are completed although the first claim has ended',
     settle,
     "if (settlement.kind === 'release' && !claimExists(state, claimed))",

@@ -13,7 +13,12 @@ export function one(name: string, file: string, find: string, replace: string): 
 
 export const shopMutants: readonly Mutant[] = [
   one('any take gets a stopped job', life, 'options?.canEnd === true', 'true'),
-  one('a stop does not end a delay', life, "if (from === 'delayed')", 'if (false)'),
+  one(
+    'a stop does not end a delay',
+    life,
+    "if (state.tuples.rows.state(row) === 'delayed')",
+    'if (false)',
+  ),
   one(
     'a stop of a claimed job is lost',
     life,
@@ -22,7 +27,7 @@ export const shopMutants: readonly Mutant[] = [
   ),
   one(
     'a job that was stopped during its claim writes its results',
-    `${partition}/jobs/settle.js`,
+    `${partition}/settle.js`,
     'isRejected ? released(claimed) : claimed',
     'claimed',
   ),
@@ -81,7 +86,12 @@ export const shopMutants: readonly Mutant[] = [
     'attempts: withFailure(job, state.timestampMs, reason),',
     'attempts: withFailure(job, state.timestampMs, reason), origin: {},',
   ),
-  one('a copy loses its steps', `${partition}/copies.js`, 'steps: steps.map(', 'steps: [].map('),
+  one(
+    'a copy loses its steps',
+    `${partition}/grid/copies.js`,
+    'steps: steps.map(',
+    'steps: [].map(',
+  ),
   one(
     'a delay stays when the clock is set',
     `${partition}/set-clock.js`,
@@ -90,7 +100,7 @@ export const shopMutants: readonly Mutant[] = [
   ),
   one(
     'removed jobs stay in a history',
-    `${partition}/job-history/finished-jobs.js`,
+    `${partition}/jobs/history/finished-jobs.js`,
     'this.#spaces.get(command.space)?.remove(command) === true',
     'true',
   ),

@@ -5,7 +5,7 @@ import type { Mutant } from './table.ts';
 const node = 'server/dist/src/node';
 const lineage = 'server/dist/src/core/cluster/lineage.js';
 const group = `${node}/groups/partition-group.js`;
-const splitter = `${node}/groups/splitter.js`;
+const splitter = `${node}/host/splitter.js`;
 const division = `${partition}/splits/division.js`;
 const forward = `${partition}/splits/forward.js`;
 const clusterMap = 'server/dist/src/core/cluster/cluster-map.js';
@@ -120,13 +120,13 @@ export const splitMutants: readonly Mutant[] = [
   // Y7
   one(
     'an anchor counts as ended while its completion is in the outbox',
-    `${leader}/joined-claims.js`,
+    `${leader}/jobs/joined-claims.js`,
     '!ending.has(each.anchor.tuple)',
     'true',
   ),
   one(
     'a wait counts as ended while its end is in the outbox',
-    `${partition}/outbox.js`,
+    `${partition}/tuples/outbox.js`,
     "wait?.kind === 'end'",
     'false',
   ),
@@ -146,13 +146,13 @@ export const splitMutants: readonly Mutant[] = [
   // Y9
   one(
     'the end of a session does not reach the children of other partitions',
-    `${leader}/sessions.js`,
+    `${leader}/sessions/sessions.js`,
     'from: partition, children }',
     'from: partition }',
   ),
   one(
     'the end of a session does not reach the children of its home',
-    `${leader}/sessions.js`,
+    `${leader}/sessions/sessions.js`,
     'left.add(child);\n        const ending',
     'void 0;\n        const ending',
   ),
@@ -171,12 +171,12 @@ export const splitMutants: readonly Mutant[] = [
     'listed: 0,',
   ),
   // These need a narrow race or a second failure, or the simulator lacks their calls.
-  ...killedBy(`${partition}/test/splits.test.js`, [
+  ...killedBy(`${partition}/splits/test/splits.test.js`, [
     one(
       'a partition forgets a split that it has rejected',
       `${partition}/splits/split.js`,
-      "    state.splitAttempt = attempt;\n    if (cut === undefined || !canCut(state, cut))\n        return { kind: 'miss' };",
-      "    if (cut === undefined || !canCut(state, cut))\n        return { kind: 'miss' };\n    state.splitAttempt = attempt;",
+      '    state.splitAttempt = attempt;\n    if (cut === undefined || !canCut(state, cut))\n        return false;',
+      '    if (cut === undefined || !canCut(state, cut))\n        return false;\n    state.splitAttempt = attempt;',
     ),
     one('a partition splits while its outbox has messages', blockers, 'outbox.count === 0 &&', ''),
     one(
@@ -188,7 +188,7 @@ export const splitMutants: readonly Mutant[] = [
     one('a child lacks the results of request ids', division, 'child.requests.load(record);', ''),
     one(
       'a divided take is answered with some of its tuples',
-      `${partition}/sessions.js`,
+      `${partition}/sessions/sessions.js`,
       'sequence <= known.dividedTake && record',
       'false && record',
     ),
@@ -212,7 +212,7 @@ export const splitMutants: readonly Mutant[] = [
     ),
     one(
       'a completion names its claims only where they have begun',
-      `${partition}/jobs/settle.js`,
+      `${partition}/settle.js`,
       'layout === undefined || elsewhere.size === 0',
       'true',
     ),
@@ -295,22 +295,22 @@ export const splitMutants: readonly Mutant[] = [
       'false',
     ),
   ]),
-  ...killedBy(`${leader}/test/splits.test.js`, [
+  ...killedBy(`${leader}/splits/test/splits.test.js`, [
     one(
       'a release returns joined claims although its anchor has moved',
-      `${leader}/mutations.js`,
+      `${leader}/jobs/claim-settlements.js`,
       'row === noRow && !state.family.isOnlyHolder(claim)',
       'false',
     ),
     one(
       'a parent confirms a message that it still forwards',
-      `${leader}/outbox-delivery.js`,
+      `${leader}/tuples/outbox-delivery.js`,
       'this.whenDelivered(forwarded,',
       'this.whenDelivered([],',
     ),
     one(
       'an anchor that has moved counts as ended',
-      `${leader}/joined-claims.js`,
+      `${leader}/jobs/joined-claims.js`,
       'isGone ? [',
       'false ? [',
     ),

@@ -45,7 +45,6 @@ const offered = 'server/dist/src/node/router/kinds/offered-take.js';
 const takes = 'server/dist/src/core/partition-leader/tuples/takes.js';
 const leader = 'server/dist/src/core/partition-leader/leader.js';
 const home = 'server/dist/src/core/partition-leader/sessions/sessions.js';
-const mutations = 'server/dist/src/core/partition-leader/mutations.js';
 const reads = 'server/dist/src/core/partition-leader/tuples/reads.js';
 const search = 'server/dist/src/core/partition-leader/search/search.js';
 const housekeeping = 'server/dist/src/core/partition-leader/housekeeping.js';
@@ -278,7 +277,7 @@ const emptiness: readonly Mutant[] = [
   one('two write-if-absent calls both succeed', apply, 'if (found.length > 0)', 'if (false)'),
   one(
     'a handed-over tuple counts as absent',
-    mutations,
+    'server/dist/src/core/partition-leader/tuples/writes.js',
     'if (rows.isExpired(row, state.timestampMs))',
     'if (!rows.visible(row, state.timestampMs))',
     'sessions',
@@ -334,7 +333,7 @@ const time: readonly Mutant[] = [
         find: 'else if (rows.leaseEndMs(row) <= state.timestampMs)',
         replace: "else if (rows.state(row) !== 'delayed')",
       },
-      { file: apply, find: 'rows.deadlineMs(row) > state.timestampMs', replace: 'false' },
+      { file: apply, find: 'rows.deadlineMs(row) <= state.timestampMs', replace: 'false' },
     ],
   },
   one(
@@ -344,7 +343,7 @@ const time: readonly Mutant[] = [
     'noticeDeadline(state, row);\n    if (false)',
     'sessions',
   ),
-  one('nothing expires', housekeeping, 'nextMs > timestampMs && postponed.length === 0', 'true'),
+  one('nothing expires', housekeeping, 'nextMs > timestampMs', 'true'),
   {
     name: 'timestamps follow the wall clock',
     edits: [

@@ -3,7 +3,7 @@ import { leader, life, one, partition } from './shop-table.ts';
 import type { Mutant } from './table.ts';
 
 const waits = `${partition}/jobs/waits.js`;
-const sweeps = `${leader}/sweeps.js`;
+const sweeps = `${leader}/jobs/sweeps.js`;
 
 export const workflowMutants: readonly Mutant[] = [
   one(
@@ -20,13 +20,13 @@ export const workflowMutants: readonly Mutant[] = [
   ),
   one(
     'a new wait does not search the tuples',
-    `${leader}/waiting-jobs.js`,
+    `${leader}/jobs/waiting-jobs.js`,
     'tuples.observers.add(this);\n            this.#due.push(wait);',
     'tuples.observers.add(this);',
   ),
   one(
     'a new leader ignores the waits that it inherits',
-    `${leader}/waiting-jobs.js`,
+    `${leader}/jobs/waiting-jobs.js`,
     'if (waits.count === 0)',
     'if (true)',
   ),

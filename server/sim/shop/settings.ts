@@ -19,7 +19,7 @@ export const jobTags = ['order', 'digest', 'mail', 'text', 'task'] as const;
 export const resultTag = 'result';
 /** The reason of each stop that a client asks for. */
 export const stopReason = 'enough';
-/** The reason of each failure that allows no further attempt. */
+/** The reason of each failure that allows no other attempt. */
 export const finalReason = 'never';
 export const failuresMax = 3;
 export const keysCount = 3;
@@ -63,7 +63,7 @@ export function definitionsOf(
     key: fieldPaths.slice(1, 2),
   });
   const atOnce = () => ({ ...noLimit, atOnce: random.between(1, atOnceMax) });
-  const further = () => (limitsAll ? atOnce() : noLimit);
+  const additional = () => (limitsAll ? atOnce() : noLimit);
   return [
     {
       ...keyed('mail', 'text'),
@@ -71,8 +71,8 @@ export function definitionsOf(
       isFair: random.chance(1, 2),
     },
     { ...keyed('task'), isOrdered: true },
-    { ...keyed('order'), isFair: true, perKey: further() },
-    { ...keyed('digest'), perKey: further() },
+    { ...keyed('order'), isFair: true, perKey: additional() },
+    { ...keyed('digest'), perKey: additional() },
   ];
 }
 

@@ -102,7 +102,7 @@ export class Shop {
     void this.#run();
   }
 
-  /** Starts no further calls. */
+  /** Starts no more calls. */
   close(): void {
     this.#isOpen = false;
   }

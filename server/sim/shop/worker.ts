@@ -113,7 +113,7 @@ export class SimWorker {
     for (const job of jobs)
       if (this.#batch.push(job) === job.batchSize) this.#run(this.#batch.splice(0));
     for (const reply of replies) this.#replied(reply);
-    // Meanwhile, the node sends further jobs that this pong must not confirm.
+    // Meanwhile, the node sends more jobs that this pong must not confirm.
     const link = this.#link;
     if (ping > 0) this.#after(200, () => link?.send(contract.WorkRequest.encode({ pong: ping })));
   }

@@ -3,7 +3,7 @@
  * implementations, `sim/` the simulated ones.
  */
 
-/** Cancels the request that returned this function. Further calls have no effect. */
+/** Cancels the request that returned this function. Additional calls have no effect. */
 export type Cancel = () => void;
 
 /** Time. The shell reads it and passes it to the core as numbers. */

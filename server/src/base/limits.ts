@@ -78,7 +78,7 @@ export const snapshotTailShare = 2;
 
 /** Maximum group number. 0 is the cluster map, 1 to 256 are partitions. */
 export const groupMax = 256;
-/** Splits end at this number of partitions, because the revisions of a further child would need 53 bits. */
+/** Splits end at this number of partitions, because the revisions of another child would need 53 bits. */
 export const splitPartitionsMax = 255;
 
 /**
@@ -182,7 +182,7 @@ export const limits = {
   /** A block of a history is closed at this size, in bytes. A search reads it in about 1 ms. */
   doneBlockBytes: 131_072,
   /**
-   * No further claim can join another one once its joined tuples in the partition have this size, in bytes
+   * No other claim can join another one once its joined tuples in the partition have this size, in bytes
    * (semantics 5.13). One entry ends all of them, and may have to read them from files.
    */
   joinedBytesMax: 8_388_608,

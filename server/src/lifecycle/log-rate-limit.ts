@@ -3,7 +3,7 @@ import type { Clock } from '../base/environment.ts';
 /** Log lines that could flood the log are repeated about once in this time, in ms. */
 const logRepeatMs = 60_000;
 /**
- * How many different lines of this kind are written in that time. Further ones are only counted.
+ * How many different lines of this kind are written in that time. Additional ones are only counted.
  */
 const logLinesMax = 20;
 
@@ -17,7 +17,7 @@ interface Written<Details> {
   details: Details;
 }
 
-/** The key for all further kinds of lines after `logLinesMax` kinds. */
+/** The key for all subsequent kinds of lines after `logLinesMax` kinds. */
 const others = '';
 
 /**

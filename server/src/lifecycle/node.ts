@@ -24,21 +24,17 @@ import { Monitor } from '../edge/monitoring/monitor.ts';
 import type { Pages } from '../edge/monitoring/operator-port.ts';
 import type { HostOptions } from '../node/host/host-options.ts';
 import { PartitionHost } from '../node/host/partition-host.ts';
-import type { Restore } from '../node/recovery/restoring.ts';
-import {
-  permanentExitCode,
-  restoredBefore,
-  StartError,
-} from '../node/recovery/start-error.ts';
-import { snapshotTailsMemoryBytes } from '../node/snapshots/snapshotter.ts';
 import {
   type PeerCredentials,
   socketFolderOf,
   type WithoutTls,
 } from '../node/links/peer-credentials.ts';
+import type { Restore } from '../node/recovery/restoring.ts';
+import { permanentExitCode, restoredBefore, StartError } from '../node/recovery/start-error.ts';
 import { DroppedSpaces } from '../node/router/dropped-spaces.ts';
 import { Router } from '../node/router/router.ts';
 import { Schedules } from '../node/schedules/schedules.ts';
+import { snapshotTailsMemoryBytes } from '../node/snapshots/snapshotter.ts';
 import { checkAddresses } from '../node/system/check-addresses.ts';
 import { checkFolder } from '../node/system/check-folder.ts';
 import { hostClock } from '../node/system/clock.ts';
@@ -215,7 +211,7 @@ export interface NodeOptions {
    * not count. Default: none.
    */
   readonly slowMs?: () => number;
-  /** Further files for `tuplet support`, such as the configuration. Default: none. */
+  /** Additional files for `tuplet support`, such as the configuration. Default: none. */
   readonly diagnostics?: Diagnostics;
   /** The limits of each client, and lower limits for tests. */
   readonly gatewayLimits?: Partial<GatewayLimits>;

@@ -8,11 +8,11 @@ import { freePorts } from './free-ports.ts';
 export interface ServerClusterOptions {
   /** The parent of the nodes' folders; default: a temporary one. */
   readonly folder?: string;
-  /** Further arguments of `tuplet serve`. */
+  /** Additional arguments of `tuplet serve`. */
   readonly arguments?: readonly string[];
-  /** Further arguments of each initial member, by its number. */
+  /** Additional arguments of each initial member, by its number. */
   readonly argumentsOf?: (node: number) => readonly string[];
-  /** Further arguments for initial members only. */
+  /** Additional arguments for initial members only. */
   readonly bootstrapArguments?: readonly string[];
   /** Arguments for security between nodes; default: `--insecure`. */
   readonly security?: readonly string[];

@@ -611,7 +611,7 @@ test.serial('all pages are accessible on phones and large screens, light and dar
       new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve)))`);
     await page.locator('tbody tr, .empty').first().waitFor();
     await page.locator('.loading').waitFor({ state: 'detached' });
-    // The others have no further colours or layouts.
+    // The others have no more colours or layouts.
     const isVaried = ['overview', 'job', 'failures', 'search', 'dead'].includes(name);
     for (const width of isVaried ? [390, 1024, 1600] : [390]) {
       await page.setViewportSize({ width, height: 900 });

@@ -45,7 +45,7 @@ test('a batch begins when it is full or has waited, and each job has its own out
   t.is(await space.count(done), 3);
 });
 
-test('a batch waits for further jobs, and a worker that stops returns them [5.25]', async (t) => {
+test('a batch waits for more jobs, and a worker that stops returns them [5.25]', async (t) => {
   const { space } = await startHouse(t);
   const handler: BatchHandler<Job> = (jobs) => jobs.map(() => [['done', jobs.length]]);
   const worker = space.worker(job, handler, { batch: 3, batchWaitMs: 3_600_000, concurrency: 2 });

@@ -369,7 +369,7 @@ test('results in other partitions are written once, even after a restart [9.1, 9
   await first.node.close();
   const second = await startHouse(t, { disk: first.node.disk });
   await second.bare.call(methods.settle, request);
-  t.is(await second.space.count(), 30, 'a repeated completion has no further effect');
+  t.is(await second.space.count(), 30, 'a repeated completion has no additional effect');
 });
 
 test('results in the partition of the claim appear at the moment of its end, others later [9.5]', async (t) => {

@@ -390,7 +390,7 @@ test('the definitions of a space have a limit, and plain ones make room [7.14]',
   const tags = Array.from({ length: 250 }, (_, at) => `tag ${at}`);
   const outcomes = await Promise.allSettled(tags.map((tag) => space.define(tag, { key: 1 })));
   t.true(outcomes.filter(({ status }) => status === 'fulfilled').length > 200);
-  await t.throwsAsync(space.define('further', { key: 1 }), {
+  await t.throwsAsync(space.define('additional', { key: 1 }), {
     message: /define unused tags without options/,
   });
   await space.define('tag 0', { version: 2 });

@@ -100,7 +100,7 @@ test('neither results nor replacements can exceed twice the quota of bytes [10.1
   await claim.complete([['done', large]]);
 });
 
-test('a worker keeps results that have no room, begins only one further job, and runs none twice [10.4]', async (t) => {
+test('a worker keeps results that have no room, begins only one more job, and runs none twice [10.4]', async (t) => {
   const { space } = await limited(t, { maxBytes: 2_000 });
   const large = 'x'.repeat(1_900);
   for (let job = 1; job <= 5; job += 1) await space.write(['job', job]);

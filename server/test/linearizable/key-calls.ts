@@ -58,7 +58,7 @@ export class KeyCalls {
     this.#isStopped = true;
   }
 
-  /** Resolves when each tag has had this many further puts. */
+  /** Resolves when each tag has had this many more puts. */
   async progress(count: number): Promise<void> {
     const ofTag = async (tag: string): Promise<void> => {
       for (let left = count; left > 0; left -= 1) await once(this.#written, tag);

@@ -49,7 +49,7 @@ test.serial('a node that joins during writes gets its share of the tuples', asyn
     await writer.written.more(200);
     t.log(`slowest write ${await writer.end()} ms`);
     for (const one of each) t.is(await one.space('default').count(some), writer.written.count);
-    // Its log contains its identity, so it returns without further options.
+    // Its log contains its identity, so it returns without additional options.
     const fourth = present(cluster.nodes[3], 'the fourth node has joined');
     await fourth.kill();
     await fourth.restart();

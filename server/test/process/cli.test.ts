@@ -479,7 +479,7 @@ test('the first Ctrl-C lets the commands of `work` finish, and the second ends t
   child.stderr?.on('data', (chunk: Buffer) => heard.add(chunk.toString()));
   child.kill('SIGINT');
   await heard.until(/interrupt again/);
-  // For a second, further signals count as the same one.
+  // For a second, additional signals count as the same one.
   await new Promise((resolve) => setTimeout(resolve, 1_500));
   t.is(child.exitCode, null);
   child.kill('SIGINT');

@@ -9,9 +9,9 @@ import { tupletCommand } from './command.ts';
 export interface ServerProcessOptions {
   /** The data folder; default: a temporary one, which `dispose` removes. */
   readonly folder?: string;
-  /** Further arguments of `tuplet serve`. */
+  /** Additional arguments of `tuplet serve`. */
   readonly arguments?: readonly string[];
-  /** Further arguments for the first start only. */
+  /** Additional arguments for the first start only. */
   readonly firstArguments?: readonly string[];
   /** Environment variables, in addition to those of this process. */
   readonly environment?: Readonly<Record<string, string>>;

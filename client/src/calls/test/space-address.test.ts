@@ -26,7 +26,7 @@ test('a deleted space is addressed by name again, in case it is recreated', asyn
   t.false(address.isKnown);
 });
 
-test('calls share a lookup, and a busy server gets more time for each further one', async (t) => {
+test('calls share a lookup, and a busy server gets more time for each subsequent one', async (t) => {
   const timeouts: unknown[] = [];
   const describeSpace = (_name: string, { timeoutMs }: { timeoutMs: number }) => {
     timeouts.push(timeoutMs);

@@ -301,7 +301,7 @@ function have(groups: readonly ClusterGroup[]): string {
   return `${textOf(groups)} ${groups.length === 1 ? 'has' : 'have'}`;
 }
 
-/** What a further replica needs: another node on a known machine would not help. */
+/** What another replica needs: another node on a known machine would not help. */
 function placeWord({ nodes }: Pick<ClusterDescription, 'nodes'>): string {
   return nodes.some(({ machine }) => machine) ? 'machine' : 'node';
 }

@@ -6,7 +6,7 @@ import { readAll, writtenMsOf } from './find.ts';
 
 /** Length of a cause, in characters. */
 const causeLengthMax = 160;
-/** Number of causes. Further ones would be ids that `causeOf` does not recognize. */
+/** Number of causes. Additional ones would be ids that `causeOf` does not recognize. */
 const causesMax = 200;
 
 /** The first line of a reason, with `#` for each word that has a digit or an `@`. */

@@ -13,19 +13,15 @@ import { removeTuple } from '../../core/partition/jobs/job-life.ts';
 import { PartitionState } from '../../core/partition/partition-state.ts';
 import { SnapshotCut } from '../../core/partition/snapshot/snapshot.ts';
 import { checkFolderFormat } from '../../lifecycle/folder-format.ts';
-import {
-  completeSplit,
-  loadLastCopy,
-  RecoveredState,
-} from '../../node/recovery/recovery.ts';
 import { spilledIn } from '../../node/files/repair/records.ts';
+import { completeSplit, loadLastCopy, RecoveredState } from '../../node/recovery/recovery.ts';
 import { withRecords } from '../../node/snapshots/snapshot-records.ts';
 import { FileDamaged, SnapshotDamaged } from '../../node/storage/damage.ts';
 import { FileStore, unpackRecord } from '../../node/storage/file-store.ts';
 import { type KeptGroup, NothingToSurvey, survey } from '../../node/storage/survey.ts';
 import { HostDisk } from '../../node/system/disk.ts';
 import { type Split, writeClusterMapState } from '../../schema/gen/map.ts';
-import { folderOf, furtherProcessesIn } from '../processes/folders.ts';
+import { folderOf, otherProcessesIn } from '../processes/folders.ts';
 import { BackupError } from './backup-error.ts';
 import {
   type ClusterRead,
@@ -48,7 +44,7 @@ export async function readFolder(
   onLoss: (what: string) => void,
   reader: ClusterReader,
 ): Promise<ClusterRead> {
-  const folders = [1, ...furtherProcessesIn(folder)].map((process) => folderOf(folder, process));
+  const folders = [1, ...otherProcessesIn(folder)].map((process) => folderOf(folder, process));
   try {
     return await inDataFolders(folders, (disks) => readGroups(disks, folder, onLoss, reader));
   } catch (error) {

@@ -10,13 +10,13 @@ import { memoryBytesDefault } from '../../node/system/memory-limit.ts';
 import { memoryBytesMin, type ServeOptions } from '../serve-options.ts';
 import type { StartPlace } from '../start-failure.ts';
 import { autoProcesses } from './cores.ts';
-import { folderOf, furtherProcessesIn, identityIn, isNew } from './folders.ts';
+import { folderOf, identityIn, isNew, otherProcessesIn } from './folders.ts';
 
 /** Maximum of `--processes`. */
 export const processesMax = 32;
 /** Process 2 accepts clients at this port plus 2, unless the operator chooses another one. */
 export const processPortsDefault = 7_500;
-/** A further process accepts other nodes at its client port plus this number. */
+/** Another process accepts other nodes at its client port plus this number. */
 export const processPeerPortsAbove = 50;
 
 export interface ProcessPlan {
@@ -38,7 +38,7 @@ export function planProcesses(
   cluster: ClusterOptions | undefined,
 ): ProcessPlan | undefined {
   const dataDir = resolve(options.data);
-  const found = furtherProcessesIn(dataDir);
+  const found = otherProcessesIn(dataDir);
   const before = found.at(-1) ?? 1;
   const { processes: wanted = before, memoryBytes = memoryBytesDefault() } = options;
   // Only a number removes processes, because their data must move.
@@ -58,7 +58,7 @@ export function listensOf(
   plan: ProcessPlan,
   processes: readonly number[] = plan.processes,
 ): StartPlace['listens'] {
-  const further = processes
+  const additional = processes
     .filter((process) => process > 1)
     .flatMap((process) => [
       clientAddressOf(plan, plan.options.listen, process),
@@ -68,7 +68,7 @@ export function listensOf(
     '--listen': plan.options.listen,
     '--listen-http': plan.options.listenHttp,
     '--listen-peer': plan.cluster?.listen,
-    '--process-ports': further,
+    '--process-ports': additional,
   };
 }
 

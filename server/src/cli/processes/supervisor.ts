@@ -22,10 +22,10 @@ import {
   deleteTrash,
   deleteUnusedFolder,
   folderOf,
-  furtherProcessesIn,
   hasNode,
   identityIn,
   isNew,
+  otherProcessesIn,
   wasRemoved,
 } from './folders.ts';
 import { joinedPage } from './joined-pages.ts';
@@ -236,7 +236,7 @@ export class ServerSupervisor {
     return this.#until(() => {
       const { machine = '', blocker } = this.#first() ?? {};
       if (process === this.#options.plan.count && blocker !== undefined && blocker !== told)
-        this.#options.logger.warn(`cannot start further processes, because ${blocker}`);
+        this.#options.logger.warn(`cannot start more processes, because ${blocker}`);
       told = blocker ?? told;
       const isNext = [...this.#slots].every(
         (slot) => slot.process >= process || slot.running?.serving !== undefined,
@@ -315,12 +315,12 @@ export class ServerSupervisor {
 /** Creates the data folder, and checks it. Rejects with StartError, FormatError or DiskError. */
 async function checkData(dataDir: string): Promise<void> {
   await checkFolderFormat(await HostDisk.open(dataDir));
-  const [further] = furtherProcessesIn(dataDir);
+  const [additional] = otherProcessesIn(dataDir);
   // Without its data, process 1 could bootstrap a new cluster.
-  if (further !== undefined && !hasNode(dataDir))
+  if (additional !== undefined && !hasNode(dataDir))
     throw new StartError(
       'PROCESS_MISSING',
-      `it has the data of process ${further}, but not that of process 1`,
+      `it has the data of process ${additional}, but not that of process 1`,
     );
   await checkFolder(dataDir);
 }

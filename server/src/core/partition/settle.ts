@@ -49,7 +49,7 @@ import { endOf, rewriteTuple } from './tuples/write.ts';
 type SettleParts = GridParts & Pick<SplitParts, 'family'>;
 
 /**
- * Semantics 5.13: returns why no further claim can join the anchor in these options, or undefined.
+ * Semantics 5.13: returns why no other claim can join the anchor in these options, or undefined.
  * One entry must end all of them, and cannot be rejected if the anchor is in another partition.
  */
 export function tooMuchJoined(

@@ -7,7 +7,7 @@
 
 /**
  * Maximum number of rounds of heartbeats that confirm reads at the same time, so that round trips can
- * overlap. Further reads share the next round.
+ * overlap. Additional reads share the next round.
  */
 const readRoundsMax = 8;
 

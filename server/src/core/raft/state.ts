@@ -67,7 +67,7 @@ export class RaftState {
    * Leader: the target of a leadership transfer. Until the transfer ends, proposals are rejected.
    */
   transferTarget: number = noReplica;
-  /** Leader: rejects further changes until this index is applied, so that only one is running. */
+  /** Leader: rejects additional changes until this index is applied, so that only one is running. */
   pendingChangeIndex = 0;
   /**
    * Leader: index of the change that removes it, if any. It accepts no proposals until that change

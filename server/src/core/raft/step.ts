@@ -52,7 +52,7 @@ export function step(raft: RaftState, message: Message): void {
 }
 
 /**
- * Compares the term with this replica's. Returns false if the message needs no further handling.
+ * Compares the term with this replica's. Returns false if the message needs no additional handling.
  */
 function settleTerm(raft: RaftState, message: Message): boolean {
   const { kind, term } = message;

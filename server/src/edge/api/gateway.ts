@@ -12,8 +12,8 @@ import { assert } from '../../base/assert.ts';
 import type { Cancel, Clock } from '../../base/environment.ts';
 import { connectionsMax, grpcMessageBytesMax, keepalive } from '../../base/limits.ts';
 import type { ClusterView } from '../../core/cluster/cluster-view.ts';
-import type { EventSources } from '../../node/notify/event-sources.ts';
 import { ConnectionLimit } from '../../node/links/connection-limit.ts';
+import type { EventSources } from '../../node/notify/event-sources.ts';
 import { type Failure, isFailure } from '../../node/router/failure.ts';
 import type { Router } from '../../node/router/router.ts';
 import { hostClock } from '../../node/system/clock.ts';
@@ -59,7 +59,7 @@ const replyBytesPause = 4 * 1_024 * 1_024;
 const replyBytesMax = 320 * 1_024 * 1_024;
 /**
  * Maximum size of unary replies with tuples that wait for a client on one connection, in bytes.
- * Above this, further ones are rejected.
+ * Above this, additional ones are rejected.
  */
 const unaryReplyBytesMax = 64 * 1_024 * 1_024;
 /**

@@ -178,7 +178,7 @@ export class WorkStream {
     if (drain) worker.enter('draining');
     if (quit) worker.enter('quitting');
     worker.setBusyHandlers(busy);
-    // At once, because further streams can receive before this one advances.
+    // At once, because additional streams can receive before this one advances.
     this.#countWorker();
   }
 

@@ -90,7 +90,7 @@ export interface NodeCondition {
   readonly clockMismatch: string | undefined;
   /** Names of the running nodes that this node cannot reach. */
   readonly cutLinks: readonly string[];
-  /** How many further nodes would take data and work from this one. 0: none can, because a tag cannot split. */
+  /** How many more nodes would take data and work from this one. 0: none can, because a tag cannot split. */
   readonly helpfulNodes: number;
   readonly certificates: readonly CertificateNotice[];
 }

@@ -248,7 +248,7 @@ export class Monitor {
     };
   }
 
-  /** Metrics, also without an HTTP port, information about the process, and further files. */
+  /** Metrics, also without an HTTP port, information about the process, and additional files. */
   async diagnostics(others: Diagnostics | undefined): Promise<readonly DiagnosticFile[]> {
     return [
       { name: 'metrics.txt', text: await metricsText(this.#collect()) },

@@ -123,7 +123,7 @@ test.serial('a node closes in time if its disk answers, and its waiting calls en
 });
 
 test.serial(
-  'starting a node loads no further modules, because other nodes may already rely on it',
+  'starting a node loads no more modules, because other nodes may already rely on it',
   async (t) => {
     // Serial: files are read through an object that all tests of this process share.
     const { readFileSync } = fs;

@@ -15,8 +15,8 @@ import {
 } from '../../core/raft/message.ts';
 import { LevelTooLow, levelOfEntry, levels } from '../../schema/levels.ts';
 import type { Payloads } from './payloads.ts';
-import type { Slice } from './slice.ts';
 import type { Replica } from './replica.ts';
+import type { Slice } from './slice.ts';
 import { TimestampClock } from './timestamp-clock.ts';
 
 /**
@@ -136,7 +136,7 @@ interface Leadership {
    * (L1).
    */
   leadIndex: LogIndex;
-  /** Index of the last entry that must be applied before the leader takes further work, or 0. */
+  /** Index of the last entry that must be applied before the leader takes more work, or 0. */
   barrierIndex: number;
 }
 

@@ -30,6 +30,8 @@ import type { Command, LeadCommand, SplitCommand } from '../../schema/gen/log.ts
 import { readEntry, writeEntry } from '../../schema/gen/log.ts';
 import { rejected } from '../../schema/rejections.ts';
 import type { FullNode } from '../capacity/full-disk-or-memory.ts';
+import { Proposed, type Quotas } from '../capacity/space-quotas.ts';
+import { Inbox, type InboxTotal } from '../host/dispatcher.ts';
 import {
   Group,
   type GroupCut,
@@ -38,10 +40,8 @@ import {
   type GroupSurroundings,
   type SettleOf,
 } from './group.ts';
-import { Inbox, type InboxTotal } from '../host/dispatcher.ts';
-import type { Slice } from './slice.ts';
 import type { Replica } from './replica.ts';
-import { Proposed, type Quotas } from '../capacity/space-quotas.ts';
+import type { Slice } from './slice.ts';
 
 /**
  * How long a leader waits for its outbox before it rejects a split, in ms. Calls wait meanwhile, so another
@@ -321,7 +321,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
   /** Called at each tick. The leader's proposals and answers leave with the next turn. */
   override tick(nowMs: number): void {
     const leader = this.#leaderAt(nowMs);
-    // One entry can remove only some of the lost tuples, so the rest needs further leaderships.
+    // One entry can remove only some of the lost tuples, so the rest needs more leaderships.
     if (leader !== undefined && this.lost.length > 0) {
       this.repaired();
       return;

@@ -24,7 +24,7 @@ interface NewConnection {
 /**
  * Limits the connections to a port, and decides which one to close when the port is full. A
  * connection is new until its owner calls `keep`, after a valid greeting or call. When the port is
- * full, each further connection replaces a new one: the oldest from the address with the most new
+ * full, each subsequent connection replaces a new one: the oldest from the address with the most new
  * connections. So a flood of silent connections cannot lock out real peers and clients.
  */
 export class ConnectionLimit {

@@ -4,7 +4,7 @@ import { openBytesMax } from '../../base/limits.ts';
 
 /**
  * Maximum size of the Raft frames that wait for a peer, in bytes. This takes a quarter of a second
- * on a gigabit network. Further frames are dropped, and Raft resends them.
+ * on a gigabit network. Additional frames are dropped, and Raft resends them.
  */
 const raftLaneBytesMax = 32 * 1_024 * 1_024;
 /**

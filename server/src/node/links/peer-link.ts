@@ -38,14 +38,14 @@ const keepaliveHeartbeats = 2;
  */
 const linkFailuresTold = 6;
 /**
- * After this many failed attempts in a row, each further one is made at another address of the peer.
+ * After this many failed attempts in a row, each subsequent one is made at another address of the peer.
  * They take about 6 s, which is longer than a restart.
  */
 const linkFailuresElsewhere = 12;
 /** How many different reasons for an unreachable peer are logged. Each is logged once. */
 const linkReasonsTold = 16;
 /**
- * Pause before the next attempt after a failed one, in ms. It doubles with each further failure.
+ * Pause before the next attempt after a failed one, in ms. It doubles with each subsequent failure.
  */
 const linkBackOffMs = 50;
 /**
@@ -96,7 +96,7 @@ export interface LinkOptions {
   readonly onRejected?: (peer: NodeId, rejection: Rejection) => void;
   /**
    * Called when a peer has rejected this process for `linkTwiceMs`, and called again after each
-   * further attempt. `TWICE`: another running process seems to use this node's number, and no peer
+   * additional attempt. `TWICE`: another running process seems to use this node's number, and no peer
    * has ever accepted this one. `OLD_COPY`: this node's data is an older copy.
    */
   readonly onExpelled?: (rejection: Rejection) => void;

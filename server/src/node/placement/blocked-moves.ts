@@ -11,7 +11,7 @@ import type { GroupPlacement } from '../../schema/gen/map.ts';
 const moveMsMax = 1_800_000;
 /**
  * After a new replica has failed to catch up on a node, the node is the last choice for new
- * replicas for this long, in ms. It also gets none for balance. Otherwise every further replica
+ * replicas for this long, in ms. It also gets none for balance. Otherwise every subsequent replica
  * there would block a move and fail as well. This ends earlier if the node was disconnected and
  * returns.
  */

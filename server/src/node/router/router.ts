@@ -50,7 +50,7 @@ const callsMax = 262_144;
 const accountCallBytes = 4_608;
 /** What a call adds for each partition that it asks, in bytes. */
 const accountPartitionBytes = 512;
-/** Small requests that cause much work: they make further calls, or keep the ids of all their matches. */
+/** Small requests that cause much work: they make more calls, or keep the ids of all their matches. */
 const heavyKinds: ReadonlySet<Request['kind']> = new Set([
   'change-jobs',
   'set-schedule',

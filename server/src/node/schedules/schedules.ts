@@ -71,7 +71,7 @@ export class Schedules {
     this.#poll();
   }
 
-  /** Starts no further runs. The router ends the waiting calls. */
+  /** Starts no more runs. The router ends the waiting calls. */
   close(): void {
     this.#isClosed = true;
     this.#unwatch();

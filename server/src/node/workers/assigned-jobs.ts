@@ -59,7 +59,7 @@ export class AssignedJobs {
   readonly #context: WorkerContext;
   /** Most jobs, by the id of their tuple. A Map would keep ended ones until the next full collection. */
   readonly #byTuple = new NumberMap<AssignedJob>();
-  /** Further claims of the same tuples, and those that the worker has named, whose ids it can choose. */
+  /** Additional claims of the same tuples, and those that the worker has named, whose ids it can choose. */
   readonly #byClaim = new Map<string, AssignedJob>();
   /** How many slots have a job in each state. */
   readonly #slots: Record<JobState, number> = { running: 0, reported: 0, blocked: 0 };
@@ -80,7 +80,7 @@ export class AssignedJobs {
     const { concurrency, claim } = this.#context.options;
     const fitting = Math.floor((workerJobsMax - this.count) / (claim.batch ?? 1));
     const free = concurrency - this.#used;
-    // Semantics 10.4: one further job can run, because it may make room.
+    // Semantics 10.4: one more job can run, because it may make room.
     const isSpareFree = free === 0 || !this.#spare?.jobs.some(({ state }) => state !== 'removed');
     const handlers = this.#slots.running + this.busyHandlers;
     const hasSpare = this.lacksRoom && isSpareFree && handlers < concurrency;

@@ -30,7 +30,7 @@ export class Backlogs {
   #refreshedMs = 0;
   /** The most backlogs that a take has shown. */
   #peak = 0;
-  /** Whether the last take from all partitions has raised the peak. Further offers may have come too late. */
+  /** Whether the last take from all partitions has raised the peak. Additional offers may have come too late. */
   #isDiscovering = false;
 
   /**

@@ -159,7 +159,7 @@ export class WorkerSessions {
     if (this.#due.size > 0) ports.wake();
   }
 
-  /** No further take will begin, so each session closes when it is unused. */
+  /** No other take will begin, so each session closes when it is unused. */
   retire(): void {
     const session = this.#current;
     this.#current = 'retired';

@@ -20,7 +20,7 @@ const pingMsMax = 2_500;
  */
 const unconfirmedBytesMax = 4_194_304;
 const jobBytes = 4_096;
-/** The node reads no further reports while the open ones have this many bytes. */
+/** The node reads no more reports while the open ones have this many bytes. */
 const reportBytesMax = 8_388_608;
 /** Approximate memory of a job or a session, in bytes. */
 export const entryBytes = 1_024;
@@ -88,7 +88,7 @@ export class Worker {
     return this.#context.options.template.length + entries * entryBytes + contents;
   }
 
-  /** Whether further messages of the worker must wait. */
+  /** Whether additional messages of the worker must wait. */
   get hasReportBacklog(): boolean {
     return this.#settlements.bytes > reportBytesMax;
   }
@@ -137,7 +137,7 @@ export class Worker {
     this.#sessions.confirm(confirmed);
   }
 
-  /** The worker gets no further jobs. */
+  /** The worker gets no more jobs. */
   enter(state: Exclude<State, 'working'>): void {
     if (states.indexOf(state) <= states.indexOf(this.#state)) return;
     this.#state = state;

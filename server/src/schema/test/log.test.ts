@@ -303,7 +303,7 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
       { kind: 'delete', name: 'billing', id: 7 },
       {
         kind: 'create',
-        options: { name: 'billing', id: 0, owner: 'ann', template: Uint8Array.of(1), kinds: 6 },
+        options: { name: 'billing', id: 0, template: Uint8Array.of(1), kinds: 6 },
         slots: { slots: [] },
       },
     ),

@@ -24,7 +24,7 @@ export function TuplePage({
   const { answer: tuple, error, reload } = useCall('tuple', { space, id }, sample);
   const followed = useEvents({ space, template, id }, { isPast: true, isPaused: false });
   const event = followed.events[0]?.place;
-  // While the tuple is read again, further events wait. Otherwise frequent ones would hide every answer.
+  // While the tuple is read again, additional events wait. Otherwise frequent ones would hide every answer.
   const before = useRef({ tuple, event });
   useEffect(() => {
     if (tuple === before.current.tuple || event === before.current.event) return;

@@ -352,7 +352,7 @@ test('a job that kills its process again and again does not stop the others', as
   t.true(world.jobs.length <= 1, world.lines.join('\n'));
 });
 
-test('processes whose start slows the others down cause no further starts', async (t) => {
+test('processes whose start slows the others down cause no more starts', async (t) => {
   const world = new World();
   await world.pass(5_000);
   Object.assign(world, { perSecond: 100, slowdown: 7 });

@@ -1,7 +1,7 @@
 /** Decides how long a failed job waits for its next attempt. */
 import type { TupleId } from '../../../base/ids.ts';
 
-/** Pause before a failed tuple can be taken again, in ms. It doubles with each further error. */
+/** Pause before a failed tuple can be taken again, in ms. It doubles with each subsequent error. */
 const retryMsMin = 1_000;
 /** Maximum pause before a failed tuple can be taken again, in ms, unless the worker sets one. */
 const retryMsMax = 300_000;

@@ -134,7 +134,7 @@ export class Sweeps implements RowObserver {
 
   /** Logs the next entries, and answers the sweeps that are complete. */
   flush(): void {
-    // These tuples count as handed over until further entries have returned them (semantics 4.20).
+    // These tuples count as handed over until additional entries have returned them (semantics 4.20).
     const areReturning = this.#context.state.returns.count > 0;
     this.hasSlices = false;
     for (const sweep of this.#sweeps.values()) {

@@ -76,7 +76,7 @@ export class WaitingJobs implements RowObserver {
       this.#tuples.push(tuples.idOf(row));
   }
 
-  /** Call it when a queue of the space may admit further jobs. */
+  /** Call it when a queue of the space may admit more jobs. */
   reopen(space: SpaceId): void {
     for (const wait of this.#blocked) {
       if (wait.space !== space) continue;

@@ -16,7 +16,7 @@ import { sortKeyBytesMax } from '../../../base/limits.ts';
 import type { Order, Position } from '../../../schema/gen/coordination.ts';
 import { hashKeys, type TupleIndex } from '../../partition/store/tuple-index.ts';
 
-/** An index has at most this many fields. Further ones rarely exclude more tuples. */
+/** An index has at most this many fields. Additional ones rarely exclude more tuples. */
 const fieldsMax = 9;
 /** An alternative looks up at most this many combinations of values. */
 const combinationsMax = 256;

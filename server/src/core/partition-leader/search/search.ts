@@ -34,7 +34,7 @@ export interface SearchQuery extends Wanted {
   readonly states: readonly TupleState[];
   /** Whether to leave out tuples that have never failed. */
   readonly failed?: boolean | undefined;
-  /** Leaves out further tuples. The search does not notice if its answer for a tuple changes. */
+  /** Leaves out additional tuples. The search does not notice if its answer for a tuple changes. */
   readonly filter?: RowFilter;
   /** Ends the search when this many matches were found. */
   readonly max: number;

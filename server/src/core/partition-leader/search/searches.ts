@@ -5,7 +5,7 @@ import type { Search } from './search.ts';
 
 /**
  * How many searches of a partition run in turn. Every change of a tuple is reported to each of
- * them. Further searches wait.
+ * them. Additional searches wait.
  */
 const searchesAtOnceMax = 8;
 

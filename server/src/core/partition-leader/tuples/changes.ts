@@ -53,7 +53,7 @@ export class Changes {
    * Whether another change of the tuple can be logged now: no take has it, and the last change in
    * flight will not make it miss the template.
    *
-   * While a call waits for the tuple, no further change is logged. Otherwise clients that keep
+   * While a call waits for the tuple, no other change is logged. Otherwise clients that keep
    * changing it would keep it locked, and the call would wait forever.
    */
   isFree(row: Row, template?: Template): boolean {

@@ -24,7 +24,7 @@ export interface Found {
    * answer must not be "nothing found" (W2). Otherwise 0.
    */
   readonly hidden: TupleId | 0;
-  /** Whether a queue is still being built, and may have further matches. */
+  /** Whether a queue is still being built, and may have more matches. */
   readonly isPending: boolean;
 }
 

@@ -277,19 +277,10 @@ function advance(kept: SpaceReaders, reader: NamedReader, through: number): void
   }
 }
 
-/**
- * Semantics 12.6: the largest reader of the user with the most bytes loses its events, until the others
- * fit. Otherwise a user could push out the reader of another one with many smaller ones.
- */
+/** Semantics 12.6: the largest reader loses its events, until the others fit. */
 function enforceLimit(kept: SpaceReaders): void {
   while (kept.bytes > kept.bytesMax) {
-    const readers = [...kept.readers.values()];
-    const sums = new Map<string | undefined, number>();
-    const sumOf = ({ options }: NamedReader): number => sums.get(options.owner) ?? 0;
-    for (const each of readers) sums.set(each.options.owner, sumOf(each) + each.bytes);
-    const reader = readers.reduce((a, b) =>
-      (sumOf(b) - sumOf(a) || b.bytes - a.bytes) > 0 ? b : a,
-    );
+    const reader = [...kept.readers.values()].reduce((a, b) => (b.bytes > a.bytes ? b : a));
     assert(reader.count > 0, 'kept events must have a reader');
     advance(kept, reader, kept.counter);
     reader.overflowed = true;

@@ -57,7 +57,7 @@ export class Preparation implements ContentObserver {
     this.#tags.setSpace(space, [true], () => definition.tags);
   }
 
-  /** Indexes further tuples. Returns whether it has all. */
+  /** Indexes more tuples. Returns whether it has all. */
   resume(): boolean {
     const { tuples, limits } = this.#state;
     let row = tuples.after(this.space, this.#last);

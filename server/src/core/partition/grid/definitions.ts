@@ -212,7 +212,7 @@ export class Definitions implements ContentObserver, RateCounter {
     takes.forget(this.#state.timestampMs, 2);
   }
 
-  /** Frees the takes that no longer count, also if no further ones happen. */
+  /** Frees the takes that no longer count, also if no others happen. */
   forgetOldTakes(): void {
     const { timestampMs, limits } = this.#state;
     for (const { takes } of this.#rated.values().flat())

@@ -73,7 +73,7 @@ export function detailBytes(
   trace: string | undefined,
 ): number {
   let bytes = bytesOfSteps(steps);
-  // Its fields need 8 further bytes.
+  // Its fields need 8 more bytes.
   if (trace !== undefined) bytes += trace.length + 8;
   for (const reason of reasons) bytes += 3 * reason.length + 3;
   // The time of the last failure.

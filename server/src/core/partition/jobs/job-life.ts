@@ -50,7 +50,7 @@ export const reasonsMax = 5;
 const attemptsMax = 10;
 /** After this many crashes a job is exhausted by default. Ending it can crash as often again. */
 const crashesMaxDefault = 30;
-/** A further crash, or the failure of a whole batch, divides the size of a job's batches by this. */
+/** Another crash, or the failure of a whole batch, divides the size of a job's batches by this. */
 export const batchShrinking = 4;
 /** That takes a batch of 1,000 down to one job in this many crashes. */
 const shrinkingCrashes = 6;

@@ -64,7 +64,7 @@ export class JobTable {
     return bytesOfSteps(this.of(row).steps);
   }
 
-  /** Whether a further tuple can have a trace. */
+  /** Whether another tuple can have a trace. */
   get hasRoomForTrace(): boolean {
     return this.#traceCount < tracesMax;
   }

@@ -43,7 +43,7 @@ import { TagCounts } from './tag-counts.ts';
  * access of 1 to 2 µs.
  */
 const loadedSliceRows = 1_024;
-/** Reading a tuple from a file costs as much as comparing this many further bytes (see `matching`). */
+/** Reading a tuple from a file costs as much as comparing this many more bytes (see `matching`). */
 const fileReadBytes = 16_384;
 /**
  * Maximum size of the tuples from files that stay in memory while clients have them, in bytes. The end

@@ -22,7 +22,7 @@ import type { TupleParts } from './write.ts';
  * for it. Replicas must agree on this number and the next three, so they can only change with a new level.
  */
 const comparedBytesMax = 4_194_304;
-/** Each comparison with an alternative of the template counts as this many further bytes. */
+/** Each comparison with an alternative of the template counts as this many more bytes. */
 const comparisonBytes = 8;
 /** Lists and records count this many times, because they can contain many small values. */
 const nestedFactor = 8;

@@ -23,7 +23,7 @@ test('without voters, every index is reached and every vote is won', (t) => {
   t.is(majorityVote(0, 0, 0), 'won');
 });
 
-test('a vote is decided exactly when no further answer can change it', (t) => {
+test('a vote is decided exactly when no other answer can change it', (t) => {
   fc.assert(
     fc.property(fc.nat(9), fc.nat(9), fc.nat(9), (granted, rejected, open) => {
       const voters = granted + rejected + open;

@@ -197,7 +197,7 @@ test('a follower rejects reads', (t) => {
   t.false(group.replica(1).read(1));
 });
 
-test('the number of open rounds is limited, and further reads share the next one', (t) => {
+test('the number of open rounds is limited, and additional reads share the next one', (t) => {
   const group = new TestGroup(3);
   const one = group.elect(1);
   group.cut.add(2).add(3);

@@ -8,7 +8,7 @@ interface PressureGauge {
 }
 
 /**
- * Slows a client down when it sends calls to an overloaded partition: the stream starts no further
+ * Slows a client down when it sends calls to an overloaded partition: the stream starts no more
  * call until the partition has caught up. This avoids rejected calls. The pause lasts at most
  * `holdMsMax`, because keep-alives of sessions may be waiting in the stream. If the partition is
  * still overloaded then, it rejects calls.

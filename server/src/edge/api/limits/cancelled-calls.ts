@@ -8,7 +8,7 @@ import {
 } from '@tuplet/proto/grpc-internals';
 
 /**
- * How many calls a client can cancel at once, and then in each further second. After that, Node.js breaks the
+ * How many calls a client can cancel at once, and then in each subsequent second. After that, Node.js breaks the
  * connection, as a protection against floods (CVE-2023-44487).
  */
 const resetLimit = { streamResetBurst: 10_000, streamResetRate: 1_000 };

@@ -1,6 +1,6 @@
 /** How many wrong credentials an address can send in a minute before rejections are delayed. */
 const loginsFreeMax = 10;
-/** How much longer each further rejection is delayed, in ms. */
+/** How much longer each subsequent rejection is delayed, in ms. */
 const loginDelayStepMs = 100;
 /**
  * Maximum delay of a rejection, in ms. If a server is silent for longer, the SDK switches to another

@@ -89,7 +89,7 @@ export class StreamMeter {
     this.#read();
   }
 
-  /** Call it when the call is over. Discards further data, because Node.js closes no unread stream. */
+  /** Call it when the call is over. Discards additional data, because Node.js closes no unread stream. */
   stop(): void {
     this.#state = 'stopped';
     clearTimeout(this.#timer);

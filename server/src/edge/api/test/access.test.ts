@@ -521,7 +521,7 @@ test('a worker keeps trying while the identity provider is unreachable', async (
   t.deepEqual(await done, ['job', 1]);
 });
 
-test('the server delays each further rejection of wrong credentials', async (t) => {
+test('the server delays each subsequent rejection of wrong credentials', async (t) => {
   const { address } = await start(t);
   const client = new BareClient(address, 'wrong');
   t.teardown(() => client.close());

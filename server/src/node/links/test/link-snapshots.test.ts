@@ -346,7 +346,7 @@ test('two snapshots can be sent to different peers at once', async (t) => {
   await closeAll(a, b, c);
 });
 
-test('further snapshots to the same peer wait their turn', async (t) => {
+test('additional snapshots to the same peer wait their turn', async (t) => {
   const { onSnapshot, taken } = sink();
   const [a, b] = await pair({}, { onSnapshot });
   const abort = new AbortController();

@@ -302,7 +302,7 @@ test('a peer that was never reached is searched at all its known addresses', asy
   await a.heard('connected 2');
   // More than one round if the machine was too busy for the first attempt at the right address.
   const rounds = alsoNowhere.accepted;
-  t.true(nowhere.accepted >= 12 * rounds, 'further addresses are tried once in each round');
+  t.true(nowhere.accepted >= 12 * rounds, 'additional addresses are tried once in each round');
   for (const wire of [nowhere, alsoNowhere]) wire.close();
   await closeAll(a, b);
 });

@@ -986,6 +986,5 @@ export function anyItem(prng: Prng): CoordinationItem {
 
 function readerOptions(prng: Prng): ReaderOptions {
   const template = flag(prng) ? Uint8Array.of(1, 2) : undefined;
-  const owner = flag(prng) ? 'ann' : undefined;
-  return { name: 'billing', id: orZero(prng), owner, template, kinds: prng.below(4_096) };
+  return { name: 'billing', id: orZero(prng), template, kinds: prng.below(4_096) };
 }

@@ -27,7 +27,7 @@ export function* createReader(space: RoutedSpace, request: CreateReaderRequest):
   const slots = space.slotsOf(target?.template);
   const create = (partitions: Partitions, options: ReaderOptions): ReturnType<typeof askEach> =>
     askEach(space, partitions, { kind: 'create', options, slots: slots && { slots } });
-  const wanted = { name, id: 0, owner: undefined, template, kinds };
+  const wanted = { name, id: 0, template, kinds };
   const [first] = (yield* create('first', wanted)).flat();
   if (first === undefined) return tooManyReaders(space);
   const difference = differenceOf(first.options, wanted);

@@ -130,7 +130,7 @@ test('each call learns in one turn of all partitions that a lost node led', (t) 
   );
 });
 
-test('a call that ends during such a turn gets no further notifications', (t) => {
+test('a call that ends during such a turn gets no more notifications', (t) => {
   const heard: string[] = [];
   const open = new Set([1, 2]);
   const rounds: (() => void)[] = [];

@@ -103,7 +103,7 @@ class Watch {
     };
   }
 
-  /** Resolves when the disk is idle and no further call follows. */
+  /** Resolves when the disk is idle and no other call follows. */
   quiet(): Promise<void> {
     return new Promise((resolve) => {
       this.#waiting.push(resolve);

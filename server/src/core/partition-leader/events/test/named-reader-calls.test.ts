@@ -16,7 +16,7 @@ function ask(group: TestingPartition, request: ReaderOperation): void {
 }
 
 function create(group: TestingPartition, name: string): void {
-  const options = { name, id: 1, owner: undefined, template: undefined, kinds: 2 };
+  const options = { name, id: 1, template: undefined, kinds: 2 };
   ask(group, { kind: 'create', options, slots: undefined });
 }
 

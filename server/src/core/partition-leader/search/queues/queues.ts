@@ -358,7 +358,7 @@ export class Queues implements RowObserver {
     return this.#unread.size + this.#builds.size > 0;
   }
 
-  /** Reads further tuples into the queues and indexes that are being built, for about `bytesMax`. */
+  /** Reads more tuples into the queues and indexes that are being built, for about `bytesMax`. */
   resume(bytesMax: number): void {
     const { rows } = this.#context.state.tuples;
     const end = matching.bytes + bytesMax;

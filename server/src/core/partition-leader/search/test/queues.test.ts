@@ -127,15 +127,15 @@ class Model {
     return jobs;
   }
 
-  /** Whether the limits allow so many further jobs of a key. */
-  #hasRoom(jobs: readonly Job[], key: number, further: number): boolean {
+  /** Whether the limits allow so many more jobs of a key. */
+  #hasRoom(jobs: readonly Job[], key: number, additional: number): boolean {
     const { total, perKey, isOrdered } = this.#definition;
     const allows = ({ atOnce, max, perMs }: Limit, counts: (its: number) => boolean): boolean => {
       const running = jobs.filter((job) => job.state === 'claimed' && counts(job.key));
       const recent = this.#takes.filter(
         (each) => counts(each.key) && each.atMs + perMs > this.#group.timestampMs,
       );
-      const fits = (count: number, limit: number) => limit === 0 || count + further <= limit;
+      const fits = (count: number, limit: number) => limit === 0 || count + additional <= limit;
       return fits(running.length, atOnce) && fits(recent.length, max);
     };
     const own = isOrdered ? { ...perKey, atOnce: 1 } : perKey;

@@ -263,7 +263,7 @@ function turnsUntil(group: TestingPartition, kind: 'counted' | 'found' | 'nothin
   return Number.POSITIVE_INFINITY;
 }
 
-test('no turn scans more rows than a slice, and further turns follow until all calls are done', (t) => {
+test('no turn scans more rows than a slice, and additional turns follow until all calls are done', (t) => {
   const group = newGroup(1, { searchSliceRows: 10, tupleIndexRowsMin: 1_000 });
   put(group, ...Array.from({ length: 100 }, (_, value) => newTuple('job', value)));
   let { bytes } = matching;

@@ -23,7 +23,7 @@ function change(d: Driver, made?: ReaderChange, bytesMax = 2 ** 20, mapTimestamp
 }
 
 function create(d: Driver, name: string, id: number, slots?: number[], kinds = written): void {
-  const options = { name, id, owner: undefined, template: undefined, kinds };
+  const options = { name, id, template: undefined, kinds };
   change(d, { kind: 'create', options, slots: slots && { slots: slots as Slot[] } });
 }
 
@@ -126,22 +126,7 @@ test('snapshots and backups have the readers as they were at their start [12.4]'
   t.is(eventsOf(again.state, 'slow').length, 4);
 });
 
-test('among readers of 0.10.0, which have owners, those of the user with the most bytes overflow [12.6]', (t) => {
-  const d = new Driver();
-  const owned = (owner: string, slot: number): void => {
-    const options = { name: `${owner}${slot}`, id: 1, owner, template: undefined, kinds: written };
-    change(d, { kind: 'create', options, slots: { slots: [slot as Slot] } }, 8 * eventBytes);
-  };
-  owned('ann', 0);
-  for (let slot = 1; slot < 9; slot += 1) owned('bob', slot);
-  for (const text of 'ab') d.write(text, { slot: 0 });
-  for (let slot = 1; slot < 9; slot += 1) d.write('x', { slot });
-  change(d, undefined, 8 * eventBytes);
-  t.deepEqual(eventsOf(d.state, 'ann0'), ['1 a', '2 b']);
-  t.is(eventsOf(d.state, 'bob1'), 'overflowed');
-});
-
-test('the limit counts the memory that each further reader of an event needs [12.6]', (t) => {
+test('the limit counts the memory that each subsequent reader of an event needs [12.6]', (t) => {
   const d = new Driver();
   for (const name of 'abc') create(d, name, 1);
   d.write('x');
@@ -162,7 +147,7 @@ test('the reserve on the disk has room for the events that takes will give to re
 test('a restored reader does not share memory with the Buffer that its backup was read into', (t) => {
   const d = new Driver();
   const template = Uint8Array.of(1, 2, 3);
-  const options = { name: 'it', id: 1, owner: undefined, template, kinds: written };
+  const options = { name: 'it', id: 1, template, kinds: written };
   change(d, { kind: 'create', options, slots: undefined });
   d.write('a');
   const chunk = Buffer.concat([...chunksOf(new SnapshotCut(d.state))]);

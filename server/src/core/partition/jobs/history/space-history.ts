@@ -196,7 +196,7 @@ export class SpaceHistory {
   remove({ first, closedAt, size, jobs: kept }: RemoveDoneCommand): boolean {
     const read = this.blockBefore(first + 1);
     if (read?.first !== first || read.closedAt !== closedAt) return false;
-    // An open block can have got further jobs.
+    // An open block can have got more jobs.
     const later = closedAt === 0 ? this.#writer.view().subarray(size) : [];
     const jobs = new Uint8Array(kept.length + later.length);
     jobs.set(kept);

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { FailedLogins } from '../failed-logins.ts';
 
-test('after ten wrong credentials in a minute, each further answer to that address takes longer', (t) => {
+test('after ten wrong credentials in a minute, each subsequent answer to that address takes longer', (t) => {
   let nowMs = 0;
   const logins = new FailedLogins(() => nowMs);
   const delays = (host: string): number[] => Array.from({ length: 25 }, () => logins.failed(host));

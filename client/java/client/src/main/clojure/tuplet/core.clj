@@ -54,7 +54,7 @@
   (when tuple
     (update (plain (.fields tuple)) 0 #(if (string? %) (keyword %) %))))
 
-(def more "At the end of a template, matches any number of further fields." (Match/rest))
+(def more "At the end of a template, matches any number of additional fields." (Match/rest))
 
 (defn between "Matches values from low to high, both included." [low high] (Match/between (stored low) (stored high)))
 (defn at-least "Matches this value and greater ones." [low] (Match/atLeast (stored low)))
@@ -193,7 +193,7 @@
 
 (defn transact!
   "Calls f with one tuple for each template. It returns what each becomes, in the same order: a tuple,
-  or nil to remove it. Further tuples are new. All this is stored in one step, and returned."
+  or nil to remove it. Additional tuples are new. All this is stored in one step, and returned."
   [^Space space templates f]
   (let [templates (mapv ->template templates)
         size (core/count templates)]

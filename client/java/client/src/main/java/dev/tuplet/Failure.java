@@ -10,7 +10,7 @@ import java.util.concurrent.ExecutionException;
  * An exception with which a handler says how its tuple is retried.
  *
  * <p>Other exceptions have the same effect as {@code new Failure(text)}: the tuple is delayed by 1
- * s after the first failure, and twice as long after each further one, up to 5 minutes. After 10
+ * s after the first failure, and twice as long after each subsequent one, up to 5 minutes. After 10
  * errors it is dead: workers no longer get it.
  */
 public final class Failure extends RuntimeException {

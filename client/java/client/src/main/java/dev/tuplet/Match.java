@@ -57,7 +57,7 @@ public final class Match {
     return ANY;
   }
 
-  /** At the end of a template or list, matches any number of further fields. */
+  /** At the end of a template or list, matches any number of additional fields. */
   public static Match rest() {
     return REST;
   }

@@ -47,7 +47,7 @@ final class Session {
     return System.nanoTime() - endNanos < 0;
   }
 
-  /** If a long wait holds the window back, further takes use another session. */
+  /** If a long wait holds the window back, additional takes use another session. */
   synchronized boolean isRetired() {
     isRetired |= !isValid() || next - lowWatermark() >= WINDOW;
     return isRetired;

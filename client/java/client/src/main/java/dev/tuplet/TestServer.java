@@ -19,7 +19,7 @@ public final class TestServer implements AutoCloseable {
   private final Path folder;
   private final Process process;
 
-  /** Starts {@code tuplet serve} with these further options, and waits until it serves. */
+  /** Starts {@code tuplet serve} with these additional options, and waits until it serves. */
   public TestServer(String... options) {
     try {
       folder = Files.createTempDirectory("tuplet-java-");

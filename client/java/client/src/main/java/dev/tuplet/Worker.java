@@ -90,7 +90,7 @@ public final class Worker implements AutoCloseable {
   }
 
   /**
-   * Gets no further jobs. Waits for the running handlers, however long they take, and then up to
+   * Gets no more jobs. Waits for the running handlers, however long they take, and then up to
    * one session lease for their results. Does not wait in a handler, or after an interrupt.
    */
   @Override
