@@ -41,16 +41,17 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/node/router/procedures':
     'Calls that consist of several others: schedules and named readers.',
   'server/src/node/notify': 'Sends events to clients, and reads them from the best replica.',
-  'server/src/node/peers':
-    'Brings the messages of replicas, calls and leaders to the right node.',
+  'server/src/node/peers': 'Brings the messages of replicas, calls and leaders to the right node.',
   'server/src/node/peers/requests':
     'What nodes ask each other: changes of the cluster map, snapshots of all partitions, their status.',
   'server/src/node/links': 'Carries bytes between nodes.',
-  'server/src/node/groups': 'Connects a Raft replica with its state: a partition or the cluster map.',
+  'server/src/node/groups':
+    'Connects a Raft replica with its state: a partition or the cluster map.',
   'server/src/node/host': 'Runs all groups of a node, in turns.',
   'server/src/core/partition-leader':
     'What only the leader of a partition decides: which waiting call gets a tuple, and what is logged.',
-  'server/src/core/partition-leader/context': 'What all parts of a leader share: locks, limits and ports.',
+  'server/src/core/partition-leader/context':
+    'What all parts of a leader share: locks, limits and ports.',
   'server/src/core/partition-leader/sessions': 'Opens, renews and ends sessions.',
   'server/src/core/partition-leader/tuples': 'Decides writes, reads and takes.',
   'server/src/core/partition-leader/grid': 'Decides definitions, puts and replaces.',
@@ -77,7 +78,8 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/core/partition/snapshot': "Encodes and loads a partition's state.",
   'server/src/node/snapshots': 'When snapshots are written, sent and installed.',
   'server/src/node/capacity': 'Quotas, and what happens when the disk or the memory is full.',
-  'server/src/node/files': 'Moves large tuples and finished jobs to files, and erases deleted data.',
+  'server/src/node/files':
+    'Moves large tuples and finished jobs to files, and erases deleted data.',
   'server/src/node/files/repair': 'Finds damaged files, and repairs them from other replicas.',
   'server/src/node/recovery': 'How the groups of a node start.',
   'server/src/core/cluster':

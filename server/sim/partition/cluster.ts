@@ -6,8 +6,8 @@
 import type { GroupId, NodeId, PartitionId, RouterId } from '../../src/base/ids.ts';
 import type { ClusterView } from '../../src/core/cluster/cluster-view.ts';
 import { type Message, MessageKind } from '../../src/core/raft/message.ts';
-import type { PartitionHost } from '../../src/node/host/partition-host.ts';
 import type { Peers } from '../../src/node/groups/peers.ts';
+import type { PartitionHost } from '../../src/node/host/partition-host.ts';
 import type { EventSources } from '../../src/node/notify/event-sources.ts';
 import { MapClient } from '../../src/node/peers/requests/map-client.ts';
 import type { AnswerTo } from '../../src/node/peers/requests/peer-rpc.ts';

@@ -6,8 +6,8 @@
 import type { Clock, Disk, Random } from '../base/environment.ts';
 import { dataFormat } from '../base/format-error.ts';
 import { type NodeId, randomId } from '../base/ids.ts';
-import { StartError } from '../node/recovery/start-error.ts';
 import type { JoinOutcome } from '../node/links/join-request.ts';
+import { StartError } from '../node/recovery/start-error.ts';
 import { hasIdentity } from '../node/storage/identity.ts';
 import { hasSegments } from '../node/storage/segments.ts';
 import { removeStorage } from '../node/storage/storage.ts';

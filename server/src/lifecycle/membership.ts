@@ -19,7 +19,6 @@ import type { ClusterPorts } from '../edge/api/admin/cluster-admin.ts';
 import type { Monitor, ServingNode } from '../edge/monitoring/monitor.ts';
 import type { HostOptions } from '../node/host/host-options.ts';
 import type { PartitionHost } from '../node/host/partition-host.ts';
-import { StartError } from '../node/recovery/start-error.ts';
 import { levelRejection } from '../node/links/handshake.ts';
 import { type PeerCredentials, socketFolderOf } from '../node/links/peer-credentials.ts';
 import { PeerLinks } from '../node/links/peer-links.ts';
@@ -36,6 +35,7 @@ import {
   handOverWhile,
   transferLeaderships,
 } from '../node/placement/transfer-leaderships.ts';
+import { StartError } from '../node/recovery/start-error.ts';
 import { isNodeKey } from '../schema/checks.ts';
 import type { Hello, JoinRequest } from '../schema/gen/peer.ts';
 import { levels } from '../schema/levels.ts';

@@ -85,10 +85,14 @@ for (const [root, order] of Object.entries(folderOrders))
     const isInside = (path: string): boolean => path.startsWith(`${root}/`);
     const rankOf = (path: string): number =>
       order.split(' ').indexOf(dirname(relative(root, path)).split('/')[0] ?? '');
-    const sources = all.filter((path) => isInside(path) && path.endsWith('.ts') && !path.includes('/test/'));
+    const sources = all.filter(
+      (path) => isInside(path) && path.endsWith('.ts') && !path.includes('/test/'),
+    );
     for (const path of sources) {
       t.not(rankOf(path), -1, `${path} is in an unknown folder`);
-      const upwards = relativeImports(path).filter((to) => isInside(to) && rankOf(to) > rankOf(path));
+      const upwards = relativeImports(path).filter(
+        (to) => isInside(to) && rankOf(to) > rankOf(path),
+      );
       t.deepEqual(upwards, [], path);
     }
   });
@@ -111,8 +115,9 @@ test('the tools import nothing of the server, only the SDK', (t) => {
 
 test('the files of the SDK import each other without a circle, except inside its engine', (t) => {
   const importsOf = (path: string): string[] =>
-    relativeImports(path)
-      .filter((target) => ![path, target].every((each) => each.includes('/engine/')));
+    relativeImports(path).filter(
+      (target) => ![path, target].every((each) => each.includes('/engine/')),
+    );
   const sources = all.filter((path) => /^client\/src\/.*\.ts$/.test(path) && !isTest(path));
   t.true(sources.length > 50);
   const isInCircle = (path: string): boolean => {

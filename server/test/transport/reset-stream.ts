@@ -6,8 +6,8 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { pathToFileURL } from 'node:url';
-import { dataFormat } from '../../src/base/format-error.ts';
 import { credentials, Metadata } from '@grpc/grpc-js';
+import { dataFormat } from '../../src/base/format-error.ts';
 import type { NodeId } from '../../src/base/ids.ts';
 import { Lane, laneRules } from '../../src/node/links/lane.ts';
 import { PeerClient } from '../../src/node/links/peer-client.ts';

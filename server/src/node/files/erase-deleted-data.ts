@@ -8,11 +8,11 @@
 import { type FileAddress, placeAt } from '../../base/file-address.ts';
 import type { PartitionId } from '../../base/ids.ts';
 import type { Block, BlockPlace } from '../../core/partition/jobs/history/space-history.ts';
-import type { FileWriter, StoredFile } from '../storage/file-store.ts';
 import type { AnyGroup } from '../groups/groups.ts';
+import type { PartitionGroup } from '../groups/partition-group.ts';
 import type { HostOptions } from '../host/host-options.ts';
 import type { HostParts } from '../host/host-parts.ts';
-import type { PartitionGroup } from '../groups/partition-group.ts';
+import type { FileWriter, StoredFile } from '../storage/file-store.ts';
 
 /** Time between two rounds, in ms. A round can rewrite all data of the node. */
 const eraseMsDefault = 3_600_000;

@@ -9,8 +9,8 @@ import { filterOf } from '../../core/partition/jobs/history/block-filter.ts';
 import type { Block, SpaceHistory } from '../../core/partition/jobs/history/space-history.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import { readHistoryItem, type SavedBlock } from '../../schema/gen/snapshot.ts';
-import { type FileWriter, packRecord } from '../storage/file-store.ts';
 import type { PartitionGroup } from '../groups/partition-group.ts';
+import { type FileWriter, packRecord } from '../storage/file-store.ts';
 
 /** Maximum number of blocks in one write, about 4 MiB. Each write costs a sync. */
 const batchBlocks = 32;

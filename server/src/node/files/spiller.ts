@@ -9,13 +9,13 @@ import { largeMemoryBytesMax } from '../../base/limits.ts';
 import type { SpaceHistory } from '../../core/partition/jobs/history/space-history.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import type { Row } from '../../core/partition/store/rows.ts';
+import type { PartitionGroup } from '../groups/partition-group.ts';
+import type { HostOptions } from '../host/host-options.ts';
+import type { HostParts } from '../host/host-parts.ts';
 import { FileDamaged } from '../storage/damage.ts';
 import { FileWriter, packRecord, type StoredFile } from '../storage/file-store.ts';
 import { diskFullRetryMs } from '../storage/segments.ts';
 import { fullestHistory, spillBlocks } from './history-spiller.ts';
-import type { HostOptions } from '../host/host-options.ts';
-import type { HostParts } from '../host/host-parts.ts';
-import type { PartitionGroup } from '../groups/partition-group.ts';
 
 /**
  * How often the node looks for work, in ms. Under load, it also looks after `scanBytes` of entries.

@@ -6,9 +6,9 @@ import type { Cancel } from '../../base/environment.ts';
 import type { PartitionId, RouterId, Term } from '../../base/ids.ts';
 import { messageBytes } from '../../core/partition-leader/context/message-bytes.ts';
 import type { BetweenLeaders, KeepSession, ToLeader } from '../../schema/gen/coordination.ts';
+import type { PartitionGroup } from '../groups/partition-group.ts';
 import type { HostOptions } from './host-options.ts';
 import type { HostParts } from './host-parts.ts';
-import type { PartitionGroup } from '../groups/partition-group.ts';
 import type { RouterPort } from './routers.ts';
 
 /**

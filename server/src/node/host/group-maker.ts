@@ -4,18 +4,18 @@ import { frameBytesMax, logSegmentBytes } from '../../base/limits.ts';
 import { mapGroup } from '../../core/cluster/placements.ts';
 import { type Message, MessageKind } from '../../core/raft/message.ts';
 import type { Role } from '../../core/raft/state.ts';
-import type { Storage } from '../storage/storage.ts';
 import type { GroupPast, GroupSurroundings } from '../groups/group.ts';
 import type { AnyGroup } from '../groups/groups.ts';
-import type { HostOptions } from './host-options.ts';
-import type { InboxTotal } from './dispatcher.ts';
-import type { Payloads } from '../groups/payloads.ts';
 import { MapGroup, type MapHooks } from '../groups/map-group.ts';
 import { PartitionGroup, type PartitionHooks } from '../groups/partition-group.ts';
+import type { Payloads } from '../groups/payloads.ts';
 import type { Peers } from '../groups/peers.ts';
-import type { RecoveredState } from '../recovery/recovery.ts';
 import { Replica, type ReplicaStart } from '../groups/replica.ts';
+import type { RecoveredState } from '../recovery/recovery.ts';
 import { SnapshotSender } from '../snapshots/snapshot-sender.ts';
+import type { Storage } from '../storage/storage.ts';
+import type { InboxTotal } from './dispatcher.ts';
+import type { HostOptions } from './host-options.ts';
 
 /**
  * Maximum number of pending proposals of a partition. Above this, messages wait in the partition's

@@ -2,10 +2,10 @@ import type { Durations } from '../../base/durations.ts';
 import type { Clock, Disk, Random } from '../../base/environment.ts';
 import type { StateLimits } from '../../base/limits.ts';
 import type { RaftOptions } from '../../core/raft/options.ts';
-import type { HostEvent } from './host-event.ts';
 import type { Peers } from '../groups/peers.ts';
 import type { Bootstrap } from '../recovery/bootstrap.ts';
 import type { Restore } from '../recovery/restoring.ts';
+import type { HostEvent } from './host-event.ts';
 
 /**
  * What a server or test can set for the groups of a node. Most defaults are in `base/limits.ts`,

@@ -18,22 +18,22 @@ import type {
 } from '../../schema/gen/coordination.ts';
 import type { Command, SplitCommand } from '../../schema/gen/log.ts';
 import type { Split } from '../../schema/gen/map.ts';
+import { copyOf } from '../files/repair/records.ts';
 import type { GroupsLoad } from '../groups/groups.ts';
-import type { HostOptions } from './host-options.ts';
-import { createHostParts, type HostParts } from './host-parts.ts';
-import type { Dispatcher } from './dispatcher.ts';
-import type { TurnStats } from './turn-loop.ts';
 import type { MapPort } from '../groups/map-port.ts';
 import type { Peers } from '../groups/peers.ts';
+import type { Replica } from '../groups/replica.ts';
 import type { GroupStarter } from '../recovery/group-starter.ts';
 import { type OpenedData, openData } from '../recovery/recovery.ts';
 import { checkData, checkOptions } from '../recovery/start-checks.ts';
-import { copyOf } from '../files/repair/records.ts';
-import type { Replica } from '../groups/replica.ts';
-import type { Replicas } from './replicas.ts';
 import type { ClusterSnapshotParts } from '../snapshots/snapshot-parts.ts';
 import { wholeChunks } from '../snapshots/snapshot-records.ts';
 import type { SnapshotSender } from '../snapshots/snapshot-sender.ts';
+import type { Dispatcher } from './dispatcher.ts';
+import type { HostOptions } from './host-options.ts';
+import { createHostParts, type HostParts } from './host-parts.ts';
+import type { Replicas } from './replicas.ts';
+import type { TurnStats } from './turn-loop.ts';
 
 /**
  * Disk space that is reserved for the first snapshot of a partition, in bytes. Twice as much as the

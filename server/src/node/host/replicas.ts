@@ -1,10 +1,10 @@
 import { assert } from '../../base/assert.ts';
 import type { PartitionId } from '../../base/ids.ts';
 import { noPast } from '../groups/group.ts';
-import type { GroupMaker, GroupStart } from './group-maker.ts';
-import type { HostParts } from './host-parts.ts';
 import type { PartitionGroup } from '../groups/partition-group.ts';
 import { joiningStart, joiningWrite } from '../recovery/bootstrap.ts';
+import type { GroupMaker, GroupStart } from './group-maker.ts';
+import type { HostParts } from './host-parts.ts';
 
 type ReplicasParts = Pick<
   HostParts,

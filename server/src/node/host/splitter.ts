@@ -6,12 +6,12 @@ import { turnSliceMs } from '../../base/limits.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import { divide } from '../../core/partition/splits/division.ts';
 import type { Division } from '../../core/partition/splits/split-parts.ts';
-import { diskFullRetryMs } from '../storage/segments.ts';
-import type { HostOptions } from './host-options.ts';
-import type { HostParts } from './host-parts.ts';
 import type { PartitionGroup } from '../groups/partition-group.ts';
 import type { RecoveredState } from '../recovery/recovery.ts';
 import { storeFirstState } from '../recovery/restoring.ts';
+import { diskFullRetryMs } from '../storage/segments.ts';
+import type { HostOptions } from './host-options.ts';
+import type { HostParts } from './host-parts.ts';
 
 /**
  * How long a division runs between two turns, in ms. Calls for its partition wait meanwhile, so it gets more

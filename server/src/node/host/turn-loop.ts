@@ -4,14 +4,14 @@ import type { Cancel, Clock } from '../../base/environment.ts';
 import { raftTickMs, tickMs, turnSliceMs } from '../../base/limits.ts';
 import { noReplica } from '../../core/raft/message.ts';
 import { Role } from '../../core/raft/state.ts';
-import { CommitNotifier } from './commit-notifier.ts';
-import { FastFailovers } from './fast-failover.ts';
 import type { AnyGroup } from '../groups/groups.ts';
-import type { HostOptions } from './host-options.ts';
-import type { HostParts } from './host-parts.ts';
 import type { PartitionGroup } from '../groups/partition-group.ts';
 import type { TurnBatch } from '../groups/replica.ts';
 import { inTurn, Slice, type Worker } from '../groups/slice.ts';
+import { CommitNotifier } from './commit-notifier.ts';
+import { FastFailovers } from './fast-failover.ts';
+import type { HostOptions } from './host-options.ts';
+import type { HostParts } from './host-parts.ts';
 
 /**
  * Maximum size of the pending proposals of all partitions, in bytes. Above this, partitions that

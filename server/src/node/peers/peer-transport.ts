@@ -24,17 +24,21 @@ import {
 } from '../../schema/gen/coordination.ts';
 import { writeMapCommand } from '../../schema/gen/map.ts';
 import { levelProblem } from '../../schema/levels.ts';
-import type { PartitionHost } from '../host/partition-host.ts';
 import type { Peers } from '../groups/peers.ts';
+import type { PartitionHost } from '../host/partition-host.ts';
 import { historyPage, type PageRequest } from '../job-history/history-page.ts';
-import { ClusterEventSources } from '../notify/cluster-event-sources.ts';
-import type { EventSources } from '../notify/event-sources.ts';
 import { BatchWriter, readBatch } from '../links/batch.ts';
 import { coordinationBatch } from '../links/coordination-batch.ts';
 import { Lane } from '../links/lane.ts';
 import { PayloadMemory } from '../links/payload-memory.ts';
 import type { PeerLinks } from '../links/peer-links.ts';
 import { raftBatch } from '../links/raft-codec.ts';
+import { ClusterEventSources } from '../notify/cluster-event-sources.ts';
+import type { EventSources } from '../notify/event-sources.ts';
+import { type Failure, invalid } from '../router/failure.ts';
+import type { Partitions } from '../router/router.ts';
+import { FrameBatcher, type OutboxLinks } from './frame-batcher.ts';
+import { PeerDirectory } from './peer-directory.ts';
 import { GroupReads, stateAt } from './requests/group-reads.ts';
 import {
   type AnsweringHost,
@@ -46,10 +50,6 @@ import {
 import { MapClient } from './requests/map-client.ts';
 import { type AnswerTo, PeerRpc } from './requests/peer-rpc.ts';
 import { snapshotCluster } from './requests/snapshot-cluster.ts';
-import { type Failure, invalid } from '../router/failure.ts';
-import type { Partitions } from '../router/router.ts';
-import { FrameBatcher, type OutboxLinks } from './frame-batcher.ts';
-import { PeerDirectory } from './peer-directory.ts';
 import { framedChunks, readChunks } from './snapshot-stream.ts';
 
 /**

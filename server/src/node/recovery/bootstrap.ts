@@ -11,9 +11,9 @@ import { configurationOf, emptyConfiguration } from '../../core/raft/configurati
 import { Entry, EntryKind, noBytes } from '../../core/raft/message.ts';
 import type { InitialMember } from '../../schema/gen/map.ts';
 import { levels } from '../../schema/levels.ts';
-import type { LogWrite } from '../storage/entry.ts';
 import { type GroupPast, noPast } from '../groups/group.ts';
 import type { ReplicaStart } from '../groups/replica.ts';
+import type { LogWrite } from '../storage/entry.ts';
 
 /** The initial members of a cluster, and this node's place among them. */
 export interface Bootstrap {

@@ -2,14 +2,14 @@ import { type GroupId, type LogIndex, type PartitionId, randomId } from '../../b
 import { bootstrapLearners } from '../../core/cluster/machines.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import { mapGroup } from '../../core/cluster/placements.ts';
-import type { LogWrite } from '../storage/entry.ts';
 import { noPast } from '../groups/group.ts';
-import type { GroupStart } from '../host/group-maker.ts';
-import type { HostOptions } from '../host/host-options.ts';
-import type { HostParts } from '../host/host-parts.ts';
 import { MapGroup } from '../groups/map-group.ts';
 import type { PartitionGroup } from '../groups/partition-group.ts';
 import type { ReplicaStart } from '../groups/replica.ts';
+import type { GroupStart } from '../host/group-maker.ts';
+import type { HostOptions } from '../host/host-options.ts';
+import type { HostParts } from '../host/host-parts.ts';
+import type { LogWrite } from '../storage/entry.ts';
 import {
   type Bootstrap,
   bootstrapPast,

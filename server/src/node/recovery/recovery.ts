@@ -20,15 +20,14 @@ import { isSplitEntry } from '../../core/partition/splits/split.ts';
 import { noFiles, type ReadRecord } from '../../core/partition/store/file-references.ts';
 import { applyChange } from '../../core/raft/change.ts';
 import { decodeChange } from '../../core/raft/change-codec.ts';
-import {
-  type Configuration,
-  emptyConfiguration,
-  isAlone,
-} from '../../core/raft/configuration.ts';
+import { type Configuration, emptyConfiguration, isAlone } from '../../core/raft/configuration.ts';
 import { decodeConfiguration } from '../../core/raft/configuration-codec.ts';
 import { type Entry, noBytes, type Snapshot } from '../../core/raft/message.ts';
 import { type Entry as CommandEntry, readEntry } from '../../schema/gen/log.ts';
 import { type MapEntry, readClusterMapState, readMapEntry } from '../../schema/gen/map.ts';
+import { type GroupPast, noPast } from '../groups/group.ts';
+import type { ReplicaStart } from '../groups/replica.ts';
+import { Slice } from '../groups/slice.ts';
 import type { RecoveredGroup } from '../storage/entry.ts';
 import { type FileStore, fileName } from '../storage/file-store.ts';
 import { withSnapshot } from '../storage/find-snapshots.ts';
@@ -36,9 +35,6 @@ import type { SnapshotSummary } from '../storage/snapshot-file.ts';
 import { snapshotName } from '../storage/snapshots.ts';
 import { Storage, type StorageOptions } from '../storage/storage.ts';
 import type { KeptGroup } from '../storage/survey.ts';
-import { type GroupPast, noPast } from '../groups/group.ts';
-import { Slice } from '../groups/slice.ts';
-import type { ReplicaStart } from '../groups/replica.ts';
 import { StartError } from './start-error.ts';
 
 /** An open data folder. */

@@ -14,13 +14,13 @@ import { configurationOf, membersOf } from '../../core/raft/configuration.ts';
 import { encodeConfiguration } from '../../core/raft/configuration-codec.ts';
 import { noBytes } from '../../core/raft/message.ts';
 import type { RestoredMap } from '../../schema/gen/map.ts';
+import { type GroupPast, noPast } from '../groups/group.ts';
+import type { ReplicaStart } from '../groups/replica.ts';
+import { withAddresses } from '../snapshots/snapshot-records.ts';
 import type { SnapshotMark } from '../storage/entry.ts';
 import { FileWriter } from '../storage/file-store.ts';
 import type { SnapshotOrigin } from '../storage/snapshot-file.ts';
 import type { Storage } from '../storage/storage.ts';
-import { type GroupPast, noPast } from '../groups/group.ts';
-import type { ReplicaStart } from '../groups/replica.ts';
-import { withAddresses } from '../snapshots/snapshot-records.ts';
 import { bootstrapTerm, joiningWrite } from './bootstrap.ts';
 import { StartError } from './start-error.ts';
 

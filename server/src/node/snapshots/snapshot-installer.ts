@@ -9,15 +9,15 @@ import { assertConfiguration } from '../../core/raft/configuration.ts';
 import { encodeConfiguration } from '../../core/raft/configuration-codec.ts';
 import type { Message, Snapshot } from '../../core/raft/message.ts';
 import { type ClusterMapState, readClusterMapState } from '../../schema/gen/map.ts';
+import { noPast } from '../groups/group.ts';
+import type { AnyGroup } from '../groups/groups.ts';
+import { MapGroup } from '../groups/map-group.ts';
+import type { Installation } from '../groups/replica.ts';
+import type { HostOptions } from '../host/host-options.ts';
+import type { HostParts } from '../host/host-parts.ts';
 import type { SnapshotMark } from '../storage/entry.ts';
 import { FileWriter } from '../storage/file-store.ts';
 import type { SnapshotWriter } from '../storage/snapshot-writer.ts';
-import { noPast } from '../groups/group.ts';
-import type { AnyGroup } from '../groups/groups.ts';
-import type { HostOptions } from '../host/host-options.ts';
-import type { HostParts } from '../host/host-parts.ts';
-import { MapGroup } from '../groups/map-group.ts';
-import type { Installation } from '../groups/replica.ts';
 import { type Chunks, withAddresses } from './snapshot-records.ts';
 
 /** A snapshot from the leader whose records are in files. */

@@ -1,12 +1,12 @@
 import type { Cancel, Clock } from '../../base/environment.ts';
 import type { PartitionId, Term } from '../../base/ids.ts';
 import type { SnapshotBegun } from '../../schema/gen/coordination.ts';
+import type { Groups } from '../groups/groups.ts';
+import type { Dispatcher } from '../host/dispatcher.ts';
+import type { HostLife } from '../host/host-life.ts';
+import type { TurnLoop } from '../host/turn-loop.ts';
 import type { OpenSnapshot } from '../storage/open-snapshot.ts';
 import type { Storage } from '../storage/storage.ts';
-import type { Groups } from '../groups/groups.ts';
-import type { HostLife } from '../host/host-life.ts';
-import type { Dispatcher } from '../host/dispatcher.ts';
-import type { TurnLoop } from '../host/turn-loop.ts';
 import { wholeChunks } from './snapshot-records.ts';
 import type { Snapshotter } from './snapshotter.ts';
 

@@ -10,10 +10,10 @@ import { ItemStream } from '../../core/partition/snapshot/item-stream.ts';
 import { ItemField, writeRawItem } from '../../core/partition/snapshot/snapshot-items.ts';
 import { LoadedTuple, readTupleFields } from '../../core/partition/snapshot/tuple-load.ts';
 import { noRow } from '../../core/partition/store/rows.ts';
+import { SavedBlocks } from '../files/history-spiller.ts';
 import { type FileStore, type FileWriter, isIntact, packRecord } from '../storage/file-store.ts';
 import type { OpenSnapshot } from '../storage/open-snapshot.ts';
 import type { SnapshotStore } from '../storage/snapshots.ts';
-import { SavedBlocks } from '../files/history-spiller.ts';
 
 /** Size of the chunks with records, in bytes. Reading them takes about a millisecond. */
 const chunkBytes = 256 * 1_024;

@@ -2,11 +2,11 @@ import type { Cancel, Clock } from '../../base/environment.ts';
 import type { GroupId } from '../../base/ids.ts';
 import { Message, MessageKind } from '../../core/raft/message.ts';
 import type { ReplicaStatus } from '../../schema/gen/coordination.ts';
+import type { AnyGroup } from '../groups/groups.ts';
+import type { Peers } from '../groups/peers.ts';
+import type { HostOptions } from '../host/host-options.ts';
 import type { FileStore } from '../storage/file-store.ts';
 import type { SnapshotStore } from '../storage/snapshots.ts';
-import type { AnyGroup } from '../groups/groups.ts';
-import type { HostOptions } from '../host/host-options.ts';
-import type { Peers } from '../groups/peers.ts';
 import { withRecords } from './snapshot-records.ts';
 
 /** Minimum speed at which a follower writes and loads a snapshot, in bytes per ms. */

@@ -6,16 +6,16 @@ import { logSegmentBytes, snapshotTailShare, tickMs } from '../../base/limits.ts
 import { encodeConfiguration } from '../../core/raft/configuration-codec.ts';
 import { type Entry, entriesBytes, noBytes } from '../../core/raft/message.ts';
 import { LevelTooLow } from '../../schema/levels.ts';
+import type { GroupCut } from '../groups/group.ts';
+import type { AnyGroup } from '../groups/groups.ts';
+import { tailEntryBytes } from '../groups/replica.ts';
+import type { HostOptions } from '../host/host-options.ts';
+import type { HostParts } from '../host/host-parts.ts';
 import { SnapshotDamaged } from '../storage/damage.ts';
 import type { NamedFiles } from '../storage/file-store.ts';
 import type { OpenSnapshot } from '../storage/open-snapshot.ts';
 import type { SnapshotWriter } from '../storage/snapshot-writer.ts';
 import type { Storage } from '../storage/storage.ts';
-import type { GroupCut } from '../groups/group.ts';
-import type { AnyGroup } from '../groups/groups.ts';
-import type { HostOptions } from '../host/host-options.ts';
-import type { HostParts } from '../host/host-parts.ts';
-import { tailEntryBytes } from '../groups/replica.ts';
 
 /**
  * Memory for the entries of all groups since their last snapshots, in bytes, including overhead.

@@ -6,8 +6,8 @@ import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { watchFile } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { checkServerIdentity, createSecureContext } from 'node:tls';
-import { StartError } from '../recovery/start-error.ts';
 import type { Certificates, MutualTls } from '../links/peer-credentials.ts';
+import { StartError } from '../recovery/start-error.ts';
 import { type RevocationTimes, revocationTimes } from './revocation-list.ts';
 import { contextOf } from './tls-server.ts';
 

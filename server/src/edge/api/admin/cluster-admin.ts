@@ -20,8 +20,8 @@ import {
   reachableProblem,
 } from '../../../core/cluster/nodes.ts';
 import { partitionIds } from '../../../core/cluster/partition-ids.ts';
-import { noDetails, type StatusDetails } from '../../../node/peers/requests/handlers.ts';
 import type { PeerTransport } from '../../../node/peers/peer-transport.ts';
+import { noDetails, type StatusDetails } from '../../../node/peers/requests/handlers.ts';
 import { type Failure, invalid } from '../../../node/router/failure.ts';
 import type { Full, NodeStatus, SpaceLoad } from '../../../schema/gen/coordination.ts';
 import type {

@@ -15,9 +15,9 @@ import {
   noBytes,
 } from '../../../core/raft/message.ts';
 import type { Full } from '../../../schema/gen/coordination.ts';
-import { FullNode } from '../full-disk-or-memory.ts';
 import type { AnyGroup } from '../../groups/groups.ts';
 import type { Peers } from '../../groups/peers.ts';
+import { FullNode } from '../full-disk-or-memory.ts';
 
 const p1 = 1 as PartitionId;
 const p2 = 2 as PartitionId;

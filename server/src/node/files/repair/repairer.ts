@@ -10,10 +10,10 @@ import { largeMemoryBytesMax, tickMs } from '../../../base/limits.ts';
 import type { PartitionState } from '../../../core/partition/partition-state.ts';
 import { votersOf } from '../../../core/raft/configuration.ts';
 import type { Copy } from '../../../schema/gen/coordination.ts';
-import { FileDamaged } from '../../storage/damage.ts';
+import type { PartitionGroup } from '../../groups/partition-group.ts';
 import type { HostOptions } from '../../host/host-options.ts';
 import type { HostParts } from '../../host/host-parts.ts';
-import type { PartitionGroup } from '../../groups/partition-group.ts';
+import { FileDamaged } from '../../storage/damage.ts';
 import { copyOf, isCopyOf, type Spilled, spilledIn } from './records.ts';
 
 /** Size of the copies in one answer, in bytes. Calls between the two nodes wait behind it. */

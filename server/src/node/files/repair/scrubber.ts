@@ -3,11 +3,11 @@
  * have the data. TigerBeetle and ZFS call this scrubbing.
  */
 import type { Cancel, Clock } from '../../../base/environment.ts';
-import { FileDamaged, SnapshotDamaged } from '../../storage/damage.ts';
 import type { AnyGroup } from '../../groups/groups.ts';
+import type { PartitionGroup } from '../../groups/partition-group.ts';
 import type { HostOptions } from '../../host/host-options.ts';
 import type { HostParts } from '../../host/host-parts.ts';
-import type { PartitionGroup } from '../../groups/partition-group.ts';
+import { FileDamaged, SnapshotDamaged } from '../../storage/damage.ts';
 import { spilledIn } from './records.ts';
 
 /** The scrubber pauses after it has read this many bytes. */

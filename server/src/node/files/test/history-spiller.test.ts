@@ -7,10 +7,10 @@ import { SnapshotCut } from '../../../core/partition/snapshot/snapshot.ts';
 import { SnapshotLoader } from '../../../core/partition/snapshot/snapshot-load.ts';
 import { stateHashOf } from '../../../core/partition/snapshot/state-hash.ts';
 import { Driver, home } from '../../../core/partition/test/testing-driver.ts';
+import { withAddresses, withRecords } from '../../snapshots/snapshot-records.ts';
 import { FileStore, FileWriter } from '../../storage/file-store.ts';
 import { MemoryDisk } from '../../system/memory-disk.ts';
 import { spillBlocks } from '../history-spiller.ts';
-import { withAddresses, withRecords } from '../../snapshots/snapshot-records.ts';
 
 const limits = { doneBlockBytes: 1 };
 const group = 1 as GroupId;

@@ -14,11 +14,11 @@ import { PartitionState } from '../../../core/partition/partition-state.ts';
 import { Message, MessageKind } from '../../../core/raft/message.ts';
 import type { FromLeader, Full } from '../../../schema/gen/coordination.ts';
 import { levels } from '../../../schema/levels.ts';
-import { Payloads } from '../payloads.ts';
-import { Slice } from '../slice.ts';
-import { PartitionGroup } from '../partition-group.ts';
 import { bootstrapStart } from '../../recovery/bootstrap.ts';
+import { PartitionGroup } from '../partition-group.ts';
+import { Payloads } from '../payloads.ts';
 import { Replica, type TurnBatch } from '../replica.ts';
+import { Slice } from '../slice.ts';
 import { type MakeGroup, Members } from './testing-groups.ts';
 
 const partition = 1 as PartitionId;

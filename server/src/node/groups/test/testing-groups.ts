@@ -11,11 +11,11 @@ import { type ChangeStep, Transition } from '../../../core/raft/change.ts';
 import { type Message, MessageKind, noBytes } from '../../../core/raft/message.ts';
 import { electionTicks } from '../../../core/raft/options.ts';
 import { levels } from '../../../schema/levels.ts';
+import { bootstrapStart, joiningStart } from '../../recovery/bootstrap.ts';
 import type { Group, GroupPast, GroupSurroundings } from '../group.ts';
 import { Payloads } from '../payloads.ts';
-import { Slice } from '../slice.ts';
-import { bootstrapStart, joiningStart } from '../../recovery/bootstrap.ts';
 import { Replica, type ReplicaPorts, type ReplicaStart, type TurnBatch } from '../replica.ts';
+import { Slice } from '../slice.ts';
 
 /** This clock stands still, so that slices never end. */
 export const standingClock: Clock = {

@@ -2,8 +2,8 @@ import test from 'ava';
 import { Prng } from '../../../../test/prng.ts';
 import type { GroupId } from '../../../base/ids.ts';
 import { configurationOf } from '../../../core/raft/configuration.ts';
-import { FastFailovers } from '../fast-failover.ts';
 import type { AnyGroup } from '../../groups/groups.ts';
+import { FastFailovers } from '../fast-failover.ts';
 
 /** A group that records when its replica campaigns. */
 class FakeGroup {

@@ -13,8 +13,8 @@ import { encodeMessage } from '../../../base/wire-fields.ts';
 import { Entry, EntryKind, Message, MessageKind } from '../../../core/raft/message.ts';
 import { writeMapEntry } from '../../../schema/gen/map.ts';
 import { levels } from '../../../schema/levels.ts';
-import { PartitionHost } from '../partition-host.ts';
 import { bootstrapAll } from '../../recovery/bootstrap.ts';
+import { PartitionHost } from '../partition-host.ts';
 
 const mapGroup = 0 as GroupId;
 const p1 = 1 as PartitionId;

@@ -18,8 +18,8 @@ import type { MapCommand, SpaceRecord, SpaceSettings } from '../../../schema/gen
 import type { MapAnswer } from '../../groups/map-group.ts';
 import type { MapPort } from '../../groups/map-port.ts';
 import type { RouterPort } from '../../host/routers.ts';
-import type { IndexAnswer } from '../../notify/replica-ages.ts';
 import type { Lane } from '../../links/lane.ts';
+import type { IndexAnswer } from '../../notify/replica-ages.ts';
 import {
   PeerTransport,
   type PeerTransportHost,

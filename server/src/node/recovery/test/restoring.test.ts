@@ -12,8 +12,8 @@ import {
 import type { GroupId, PartitionId, SessionId } from '../../../base/ids.ts';
 import { decodeMessage } from '../../../base/wire-fields.ts';
 import { readClusterMapState } from '../../../schema/gen/map.ts';
-import { SnapshotDamaged } from '../../storage/damage.ts';
 import type { PartitionHost } from '../../host/partition-host.ts';
+import { SnapshotDamaged } from '../../storage/damage.ts';
 import type { Restore } from '../restoring.ts';
 import { StartError } from '../start-error.ts';
 

@@ -10,10 +10,10 @@ import { configurationOf } from '../../../core/raft/configuration.ts';
 import { Entry, EntryKind, Message, MessageKind, noBytes } from '../../../core/raft/message.ts';
 import { LevelTooLow } from '../../../schema/levels.ts';
 import type { AnyGroup } from '../../groups/groups.ts';
+import { tailEntryBytes } from '../../groups/replica.ts';
 import type { HostOptions } from '../../host/host-options.ts';
 import type { HostParts } from '../../host/host-parts.ts';
 import type { PartitionHost } from '../../host/partition-host.ts';
-import { tailEntryBytes } from '../../groups/replica.ts';
 import { Snapshotter } from '../snapshotter.ts';
 
 /** This partition has a remote leader. */

@@ -264,10 +264,10 @@ test('reads of a large tuple in one turn share a copy of it', (t) => {
   const group = newGroup();
   put(group, newTuple('job', new Uint8Array(20_000)));
   const copies = new Set<Uint8Array>();
-const { tuples } = group.state;
-const stored = tuples.stored.bind(tuples);
-tuples.stored = (row) => {
-const tuple = stored(row);
+  const { tuples } = group.state;
+  const stored = tuples.stored.bind(tuples);
+  tuples.stored = (row) => {
+    const tuple = stored(row);
     copies.add(tuple.bytes);
     return tuple;
   };
