@@ -1,3 +1,4 @@
+/** Merges a change into the quotas of a space, so that it does not undo the changes of other clients. */
 import type { SetQuotasCommand, SpaceQuotas } from '../../schema/gen/map.ts';
 
 const none: SpaceQuotas = { tuplesMax: 0, bytesMax: 0, writeRateMax: 0 };

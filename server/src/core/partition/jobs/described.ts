@@ -1,3 +1,4 @@
+/** Describes tuples and their jobs for clients, and says how large that makes an answer. */
 import type { Step, Wait } from '../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import type { Row } from '../store/rows.ts';

@@ -1,3 +1,7 @@
+/**
+ * Removes the tuples from old results of sessions (semantics 4.32). A session keeps the result of a replace
+ * until its next call in the partition, which can be long after the tuple was deleted.
+ */
 import type { TimestampMs } from '../../../base/ids.ts';
 import type { StateLimits } from '../../../base/limits.ts';
 import type { RequestResults } from './request-results.ts';
