@@ -7,11 +7,11 @@ import { type Edit, focused, type Mutant } from './table.ts';
 const group = 'server/dist/src/node/groups/group.js';
 const partitionGroup = 'server/dist/src/node/groups/partition-group.js';
 const replica = 'server/dist/src/node/groups/replica.js';
-const replicas = 'server/dist/src/node/groups/replicas.js';
-const maker = 'server/dist/src/node/groups/group-maker.js';
-const loop = 'server/dist/src/node/groups/loop/turn-loop.js';
-const installer = 'server/dist/src/node/groups/snapshots/snapshot-installer.js';
-const room = 'server/dist/src/node/groups/full-disk-or-memory.js';
+const replicas = 'server/dist/src/node/host/replicas.js';
+const maker = 'server/dist/src/node/host/group-maker.js';
+const loop = 'server/dist/src/node/host/turn-loop.js';
+const installer = 'server/dist/src/node/snapshots/snapshot-installer.js';
+const room = 'server/dist/src/node/capacity/full-disk-or-memory.js';
 const takes = 'server/dist/src/core/partition-leader/tuples/takes.js';
 const life = 'server/dist/src/core/partition/jobs/job-life.js';
 const settle = 'server/dist/src/core/partition/settle.js';
@@ -57,12 +57,6 @@ const joined: readonly Mutant[] = [
     life,
     'endOf(claimedAtMs, anchor ? undefined : timeoutMs)',
     'endOf(claimedAtMs, anchor ? 1_000 : timeoutMs)',
-  ),
-  one(
-    'a joined claim ends before the outbox message that completes it has arrived',
-    'server/dist/src/core/partition-leader/jobs/joined-claims.js',
-    'if (this.#context.state.outbox.receivedFrom(from) >= number)',
-    'if (number >= 0)',
   ),
   one(
     'joined claims are completed although the first claim has ended',

@@ -17,14 +17,13 @@ import { numberProblem } from '../core/cluster/nodes.ts';
 import { mapGroup } from '../core/cluster/placements.ts';
 import type { ClusterPorts } from '../edge/api/admin/cluster-admin.ts';
 import type { Monitor, ServingNode } from '../edge/monitoring/monitor.ts';
-import type { HostOptions } from '../node/groups/host-options.ts';
-import type { PartitionHost } from '../node/groups/partition-host.ts';
-import { StartError } from '../node/groups/recovery/start-error.ts';
-import { levelRejection } from '../node/peer-connections/handshake.ts';
-import { type PeerCredentials, socketFolderOf } from '../node/peer-connections/peer-credentials.ts';
-import { PeerLinks } from '../node/peer-connections/peer-links.ts';
-import type { JoinVerdict } from '../node/peer-connections/peer-server.ts';
-import { PeerTransport } from '../node/peer-transport/peer-transport.ts';
+import type { HostOptions } from '../node/host/host-options.ts';
+import type { PartitionHost } from '../node/host/partition-host.ts';
+import { levelRejection } from '../node/links/handshake.ts';
+import { type PeerCredentials, socketFolderOf } from '../node/links/peer-credentials.ts';
+import { PeerLinks } from '../node/links/peer-links.ts';
+import type { JoinVerdict } from '../node/links/peer-server.ts';
+import { PeerTransport } from '../node/peers/peer-transport.ts';
 import { Allocator } from '../node/placement/allocator.ts';
 import { AutoSplit } from '../node/placement/auto-split.ts';
 import { LoadWatch } from '../node/placement/load-watch.ts';
@@ -36,6 +35,7 @@ import {
   handOverWhile,
   transferLeaderships,
 } from '../node/placement/transfer-leaderships.ts';
+import { StartError } from '../node/recovery/start-error.ts';
 import { isNodeKey } from '../schema/checks.ts';
 import type { Hello, JoinRequest } from '../schema/gen/peer.ts';
 import { levels } from '../schema/levels.ts';

@@ -1,3 +1,4 @@
+/** Describes tuples and their jobs for clients, and says how large that makes an answer. */
 import type { Step, Wait } from '../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import type { Row } from '../store/rows.ts';
@@ -73,7 +74,7 @@ export function detailBytes(
   trace: string | undefined,
 ): number {
   let bytes = bytesOfSteps(steps);
-  // Its fields need 8 further bytes.
+  // Its fields need 8 more bytes.
   if (trace !== undefined) bytes += trace.length + 8;
   for (const reason of reasons) bytes += 3 * reason.length + 3;
   // The time of the last failure.

@@ -6,7 +6,7 @@ import type { ServerHttp2Stream } from 'node:http2';
 import type { Metadata } from '@grpc/grpc-js';
 import { http2Stream, takeOverReading } from '@tuplet/proto/grpc-internals';
 import { grpcMessageBytesMax } from '../../../base/limits.ts';
-import type { GrpcCall } from '../../../node/peer-connections/raw-grpc-calls.ts';
+import type { GrpcCall } from '../../../node/links/raw-grpc-calls.ts';
 import type { Failure } from '../../../node/router/failure.ts';
 import type { Account, Use } from '../../../node/router/user-account.ts';
 
@@ -89,7 +89,7 @@ export class StreamMeter {
     this.#read();
   }
 
-  /** Call it when the call is over. Discards further data, because Node.js closes no unread stream. */
+  /** Call it when the call is over. Discards additional data, because Node.js closes no unread stream. */
   stop(): void {
     this.#state = 'stopped';
     clearTimeout(this.#timer);

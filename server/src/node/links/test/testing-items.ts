@@ -1,0 +1,990 @@
+/**
+ * Random items of every kind, for tests. The compiler reports an error if a new kind is missing
+ * here.
+ */
+
+import {
+  compileTemplate,
+  durationMsMax,
+  encodeTemplate,
+  encodeTuple,
+  encodeValue,
+  type FieldPath,
+  fieldPaths,
+  floatOf,
+  isProblem,
+  type MatcherSpec,
+  parseFieldPath,
+  type Template,
+  type TemplateSpec,
+  type Value,
+} from '@tuplet/proto';
+import type { Prng } from '../../../../test/prng.ts';
+import type {
+  GroupId,
+  LogIndex,
+  NodeId,
+  PartitionId,
+  RouterId,
+  Sequence,
+  SessionId,
+  Slot,
+  SpaceId,
+  Term,
+  TimestampMs,
+  TupleId,
+} from '../../../base/ids.ts';
+import type {
+  Answer,
+  BetweenLeaders,
+  Change,
+  CoordinationItem,
+  EventsOutcome,
+  FromLeader,
+  Full,
+  MapOutcome,
+  Query,
+  ReaderOperation,
+  RpcRequest,
+  RpcResponse,
+  ToLeader,
+} from '../../../schema/gen/coordination.ts';
+import type {
+  ClaimKey,
+  Definition,
+  NewTuple,
+  Operation,
+  ReaderOptions,
+  SessionOperation,
+  Settlement,
+} from '../../../schema/gen/log.ts';
+import type {
+  BootstrapCommand,
+  CreateSpaceCommand,
+  Cut,
+  DropMapSpaceCommand,
+  ForgetSpaceCommand,
+  LeadMapCommand,
+  MapCommand,
+  NodeDescription,
+  SpaceQuotas,
+  SpaceRecord,
+  SpaceSettings,
+  Split,
+} from '../../../schema/gen/map.ts';
+import type {
+  EventPlace,
+  Rejection,
+  Result,
+  StoredTuple,
+  TupleState,
+} from '../../../schema/gen/results.ts';
+
+/** For each kind of a union, a function that creates a random example. */
+type Makers<U extends { readonly kind: string }> = {
+  readonly [K in U['kind']]: (prng: Prng) => Extract<U, { readonly kind: K }>;
+};
+
+/** A number of at least 1, with a random encoded length. */
+export function wide<T extends number>(prng: Prng): T {
+  if (prng.chance(1, 2)) return prng.between(1, 300) as T;
+  if (prng.chance(1, 20)) return Number.MAX_SAFE_INTEGER as T;
+  const upper = Math.floor(prng.uint32() / 2 ** prng.between(12, 32));
+  return (upper * 2 ** 32 + prng.uint32() + 1) as T;
+}
+
+const orZero = (prng: Prng): number => (prng.chance(1, 4) ? 0 : wide(prng));
+const place = (prng: Prng): EventPlace => ({
+  revision: orZero(prng) as LogIndex,
+  position: prng.chance(1, 3) ? 0 : prng.between(0, 70_000),
+});
+const flag = (prng: Prng): boolean => prng.chance(1, 2);
+const duration = (prng: Prng): number => prng.pick([1, 1_000, durationMsMax, prng.between(1, 1e6)]);
+const partition = (prng: Prng): PartitionId => prng.between(1, 256) as PartitionId;
+const space = (prng: Prng): SpaceId => prng.pick([1, prng.between(1, 2 ** 32 - 1)]) as SpaceId;
+const some = <T>(prng: Prng, make: (prng: Prng) => T): T[] =>
+  Array.from({ length: prng.between(0, 3) }, () => make(prng));
+const maybe = <T>(prng: Prng, make: (prng: Prng) => T): T | undefined =>
+  prng.chance(1, 2) ? make(prng) : undefined;
+const several = <T>(prng: Prng, least: number, make: (prng: Prng) => T): T[] =>
+  Array.from({ length: prng.between(least, least + 3) }, () => make(prng));
+
+function word(prng: Prng): string {
+  const length = prng.chance(1, 20) ? 4_000 : prng.below(12);
+  return Array.from({ length }, () => prng.pick(['a', 'é', '√', '𝄞', '0'])).join('');
+}
+
+const shortWord = (prng: Prng): string => [...word(prng)].slice(0, 20).join('');
+
+function value(prng: Prng): Value {
+  return prng.pick<() => Value>([
+    () => word(prng),
+    () => prng.below(2 ** 31) - 2 ** 30,
+    () => floatOf(prng.below(100) / 8),
+    () => flag(prng),
+    () => Uint8Array.from({ length: prng.below(40) }, () => prng.below(256)),
+    () => [1, word(prng)],
+  ])();
+}
+
+export function tupleBytes(prng: Prng): Uint8Array {
+  return encodeTuple(several(prng, 1, value));
+}
+
+function matcher(prng: Prng): MatcherSpec {
+  return prng.pick<() => MatcherSpec>([
+    () => ({ kind: 'any' }),
+    () => ({ kind: 'actual', value: value(prng) }),
+    () => ({ kind: 'any-of', values: several(prng, 1, value) }),
+    () => ({ kind: 'negation', matcher: { kind: 'actual', value: value(prng) } }),
+  ])();
+}
+
+/** A template of up to four alternatives. */
+export function template(prng: Prng): Template {
+  const spec: TemplateSpec = several(prng, 1, (inner) => ({
+    matchers: several(inner, 1, matcher),
+    rest: flag(inner),
+  }));
+  return compiled(encodeTemplate(spec));
+}
+
+/** Compiles an encoded template, which must be valid. */
+export function compiled(bytes: Uint8Array): Template {
+  const made = compileTemplate(bytes);
+  if (isProblem(made)) throw new Error(made.message);
+  return made;
+}
+
+function query(prng: Prng): Query {
+  const max = prng.pick([1, prng.between(1, 1_000), 1_000]);
+  const made = { space: space(prng), template: template(prng), max, min: prng.between(1, max) };
+  return prng.chance(1, 2) ? made : { ...made, waitedMs: duration(prng) };
+}
+
+function states(prng: Prng): readonly TupleState[] {
+  return prng.pick<readonly TupleState[]>([
+    ['ready'],
+    ['handed'],
+    ['ready', 'handed'],
+    ['handed', 'ready'],
+  ]);
+}
+
+function session(prng: Prng): SessionOperation {
+  return {
+    kind: 'session',
+    session: wide<SessionId>(prng),
+    sequence: wide<Sequence>(prng),
+    lowWatermark: wide<Sequence>(prng),
+  };
+}
+
+function operation(prng: Prng): Operation | undefined {
+  const requestId = several(prng, 1, () => prng.between(16, 255).toString(16)).join('');
+  const user = maybe(prng, () => '00000000000000aa');
+  const request: Operation = { kind: 'request', requestId, space: space(prng), user };
+  return maybe(prng, () => prng.pick<Operation>([session(prng), request]));
+}
+
+function newTuple(prng: Prng): NewTuple {
+  return {
+    slot: prng.below(4_096) as Slot,
+    bytes: tupleBytes(prng),
+    leaseMs: maybe(prng, duration),
+  };
+}
+
+function storedTuple(prng: Prng): StoredTuple {
+  return {
+    id: wide<TupleId>(prng),
+    revision: wide<LogIndex>(prng),
+    bytes: tupleBytes(prng),
+    deliveries: prng.pick([0, prng.uint32()]),
+    writtenAtMs: orZero(prng) as TimestampMs,
+    leaseEndMs: maybe(prng, orZero) as TimestampMs | undefined,
+    state: prng.pick(['ready', 'handed']),
+  };
+}
+
+/** Outcomes by kind. */
+export const results: Makers<Result> = {
+  handed: (prng) => ({ kind: 'handed', tuples: several(prng, 1, storedTuple) }),
+  written: (prng) => ({
+    kind: 'written',
+    tuples: several(prng, 1, (inner) => ({
+      id: wide<TupleId>(inner),
+      revision: wide<LogIndex>(inner),
+      leaseEndMs: maybe(inner, orZero) as TimestampMs | undefined,
+    })),
+  }),
+  replaced: (prng) => {
+    const old: StoredTuple = { ...storedTuple(prng), state: 'ready' };
+    const now: StoredTuple = { ...storedTuple(prng), state: 'ready' };
+    return { kind: 'replaced', old, new: now };
+  },
+  cancelled: (prng) => ({ kind: 'cancelled', found: flag(prng) }),
+  renewed: (prng) => ({
+    kind: 'renewed',
+    found: flag(prng),
+    leaseEndMs: maybe(prng, orZero) as TimestampMs | undefined,
+  }),
+  unchanged: (prng) => ({
+    kind: 'unchanged',
+    rejection: maybe(prng, () => ({ cause: 'other-slot', values: ['1', '2'] })),
+  }),
+  settled: (prng) => ({
+    kind: 'settled',
+    lost: several(prng, 0, (inner) => inner.below(1_000)),
+    stopped: several(prng, 1, (inner) => inner.below(1_000)),
+    outboxMessages: several(prng, 0, (inner) => ({
+      partition: partition(inner),
+      number: 1 + inner.uint32(),
+    })),
+  }),
+};
+
+function settlement(prng: Prng): Settlement {
+  return prng.pick<Settlement>([
+    {
+      kind: 'complete',
+      tuples: several(prng, 0, newTuple),
+      outboxMessages: several(prng, 0, (inner) => ({
+        partition: partition(inner),
+        tuples: several(inner, 1, newTuple),
+      })),
+    },
+    { kind: 'fail', reason: 'no', retryMs: maybe(prng, duration), isFinal: flag(prng) },
+    { kind: 'release', retryMs: prng.pick([0, 5]) },
+    { kind: 'extend', timeoutMs: duration(prng) },
+  ]);
+}
+
+const path = (prng: Prng): FieldPath =>
+  parseFieldPath(prng.pick(['1', '63', '4.address.city'])) as FieldPath;
+const key = (prng: Prng): Uint8Array => encodeTuple([shortWord(prng), prng.below(9)]);
+
+function definition(prng: Prng): Definition {
+  const limit = () => ({ atOnce: prng.below(9), max: prng.below(9), perMs: duration(prng) });
+  return {
+    ...{ tags: several(prng, 1, shortWord), key: [path(prng)], priority: maybe(prng, path) },
+    ...{ isUnique: flag(prng), isOrdered: flag(prng), isFair: flag(prng) },
+    weights: several(prng, 0, () => ({ key: shortWord(prng), weight: prng.between(1, 1_000) })),
+    ...{ total: limit(), perKey: limit(), version: prng.uint32() },
+  };
+}
+
+/** Changes by kind. */
+export const changes: Makers<Change> = {
+  put: (prng) => ({
+    kind: 'put',
+    space: space(prng),
+    tuple: newTuple(prng),
+    revision: maybe(prng, orZero),
+  }),
+  delete: (prng) => ({
+    kind: 'delete',
+    space: space(prng),
+    key: key(prng),
+    revision: maybe(prng, orZero),
+  }),
+  write: (prng) => ({ kind: 'write', space: space(prng), tuples: several(prng, 1, newTuple) }),
+  'write-if-absent': (prng) => ({
+    kind: 'write-if-absent',
+    space: space(prng),
+    tuple: newTuple(prng),
+    absent: template(prng),
+  }),
+  replace: (prng) => ({
+    kind: 'replace',
+    space: space(prng),
+    target: prng.chance(1, 2)
+      ? { kind: 'template', template: template(prng) }
+      : { kind: 'version', tuple: wide<TupleId>(prng), revision: wide<LogIndex>(prng) },
+    slot: prng.below(4_096) as Slot,
+    bytes: tupleBytes(prng),
+    leaseMs: prng.chance(1, 2) ? undefined : duration(prng),
+  }),
+  increment: (prng) => ({
+    kind: 'increment',
+    space: space(prng),
+    template: template(prng),
+    field: prng.below(64),
+    delta: encodeValue(prng.chance(1, 2) ? prng.below(1e6) : floatOf(0.5)),
+  }),
+  cancel: (prng) => ({
+    kind: 'cancel',
+    space: space(prng),
+    tuple: wide<TupleId>(prng),
+    reason: maybe(prng, (inner) => `x${shortWord(inner)}`),
+  }),
+  settle: (prng) => ({
+    kind: 'settle',
+    space: space(prng),
+    claims: several(prng, 1, (inner) => ({
+      tuple: wide<TupleId>(inner),
+      revision: wide<LogIndex>(inner),
+      settlement: settlement(inner),
+    })),
+  }),
+  renew: (prng) => ({
+    kind: 'renew',
+    space: space(prng),
+    tuple: wide<TupleId>(prng),
+    leaseMs: maybe(prng, duration),
+  }),
+};
+
+const call = (prng: Prng): number => wide(prng);
+const epoch = (prng: Prng): Term => wide<Term>(prng);
+
+/** Messages to leaders by kind. */
+export const toLeaders: Makers<ToLeader> = {
+  definitions: (prng) => ({
+    ...{ kind: 'definitions', call: call(prng), space: space(prng) },
+    ...{ definition: maybe(prng, definition), canChange: flag(prng) },
+  }),
+  get: (prng) => ({
+    kind: 'get',
+    call: call(prng),
+    space: space(prng),
+    keys: several(prng, 1, key),
+  }),
+  sweep: (prng) => ({
+    kind: 'sweep',
+    call: call(prng),
+    selection: { space: space(prng), template: template(prng), states: prng.between(0, 127) },
+    change: { kind: 'retry', retryMs: prng.between(0, 1_000) },
+    round: 'first',
+  }),
+  accept: (prng) => ({
+    kind: 'accept',
+    call: call(prng),
+    operation: session(prng),
+    epoch: epoch(prng),
+    offer: wide(prng),
+  }),
+  decline: (prng) => ({
+    kind: 'decline',
+    call: call(prng),
+    operation: session(prng),
+    epoch: epoch(prng),
+    offer: wide(prng),
+  }),
+  withdraw: (prng) => ({ kind: 'withdraw', call: call(prng), operation: session(prng) }),
+  'end-wait': (prng) => ({
+    kind: 'end-wait',
+    call: call(prng),
+    operation: session(prng),
+    cancelled: flag(prng),
+  }),
+  take: (prng) => ({
+    kind: 'take',
+    call: call(prng),
+    operation: session(prng),
+    epoch: epoch(prng),
+    query: query(prng),
+    direct: flag(prng),
+    waitEnded: flag(prng),
+  }),
+  mutate: (prng) => ({
+    kind: 'mutate',
+    call: call(prng),
+    operation: operation(prng),
+    epoch: epoch(prng),
+    change: prng.pick(Object.values<(prng: Prng) => Change>(changes))(prng),
+  }),
+  read: (prng) => ({
+    kind: 'read',
+    call: call(prng),
+    query: {
+      ...query(prng),
+      ...(flag(prng) && { order: { field: path(prng), isDescending: flag(prng) } }),
+      ...(flag(prng) && { after: { key: key(prng).slice(0, 9), id: orZero(prng) } }),
+    },
+    states: states(prng),
+    waitEnded: flag(prng),
+    cancelled: flag(prng),
+  }),
+  count: (prng) => ({
+    kind: 'count',
+    call: call(prng),
+    space: space(prng),
+    template: maybe(prng, template),
+    states: states(prng),
+    ...(flag(prng) && { summed: path(prng) }),
+  }),
+  acknowledge: (prng) => ({
+    kind: 'acknowledge',
+    canWait: true,
+    call: call(prng),
+    session: wide<SessionId>(prng),
+    lowWatermark: wide<Sequence>(prng),
+    receipts: several(prng, 0, (inner) => ({
+      sequence: wide<Sequence>(inner),
+      tuple: wide<TupleId>(inner),
+    })),
+    returned: several(prng, 0, (inner) => wide<Sequence>(inner)),
+  }),
+  'open-session': (prng) => ({
+    kind: 'open-session',
+    call: call(prng),
+    leaseMs: prng.between(1, 3_600_000),
+    name: shortWord(prng),
+  }),
+  'keep-session': (prng) => ({
+    kind: 'keep-session',
+    call: call(prng),
+    session: wide<SessionId>(prng),
+  }),
+  'close-session': (prng) => ({
+    kind: 'close-session',
+    call: call(prng),
+    session: wide<SessionId>(prng),
+  }),
+  'drop-space': (prng) => ({ kind: 'drop-space', call: call(prng), space: space(prng) }),
+  'reader-call': (prng) => {
+    const reader = { name: 'billing', id: wide<number>(prng) };
+    const request = prng.pick<ReaderOperation>([
+      { kind: 'list' },
+      { kind: 'create', options: readerOptions(prng), slots: { slots: [0, 4_095] as Slot[] } },
+      { kind: 'delete', ...reader },
+    ]);
+    const asked = { call: call(prng), space: space(prng) };
+    return { kind: 'reader-call', ...asked, request };
+  },
+  'watch-claim': (prng) => ({
+    kind: 'watch-claim',
+    call: call(prng),
+    space: space(prng),
+    tuple: wide<TupleId>(prng),
+    revision: wide<LogIndex>(prng),
+    waits: flag(prng),
+    cancelled: flag(prng),
+  }),
+};
+
+/** Answers by kind. */
+const cut = (prng: Prng): Cut => ({
+  slot: prng.below(4_096) as Slot,
+  keys: maybe(prng, () => {
+    const { tags, key } = definition(prng);
+    return {
+      space: 1 as SpaceId,
+      tags,
+      key: [...key, ...fieldPaths.slice(1, 2)],
+      hash: 1 + prng.below(2 ** 31),
+    };
+  }),
+});
+const anyPartition = (prng: Prng): PartitionId => prng.between(1, 255) as PartitionId;
+const split = (prng: Prng): Split => ({
+  ...{ parent: anyPartition(prng), child: anyPartition(prng), cut: cut(prng) },
+  ...{ index: wide<LogIndex>(prng), counter: wide<number>(prng) },
+});
+
+export const answers: Makers<Answer> = {
+  moved: (prng) => ({ kind: 'moved', child: anyPartition(prng) }),
+  definitions: (prng) => ({ kind: 'definitions', definitions: several(prng, 0, definition) }),
+  offer: (prng) => ({ kind: 'offer', operation: session(prng), offer: wide(prng) }),
+  result: (prng) => ({
+    kind: 'result',
+    result: prng.pick(Object.values<(prng: Prng) => Result>(results))(prng),
+  }),
+  stop: (prng) => ({
+    kind: 'stop',
+    why: prng.pick<Rejection>(['ended', 'closed', 'busy', 'unknown-session']),
+  }),
+  miss: (prng) => ({ kind: 'miss', offerEpoch: epoch(prng), offer: wide(prng) }),
+  empty: () => ({ kind: 'empty' }),
+  nothing: () => ({ kind: 'nothing' }),
+  rejected: (prng) => ({
+    kind: 'rejected',
+    reason: prng.pick(['DISK_FULL', 'SESSION_BUSY', 'INCREMENT_OVERFLOW']),
+    message: shortWord(prng),
+    inDoubt: flag(prng),
+  }),
+  found: (prng) => ({
+    kind: 'found',
+    tuples: several(prng, 0, storedTuple),
+    missing: several(prng, 0, () => prng.below(1_000)),
+  }),
+  counted: (prng) => ({
+    kind: 'counted',
+    count: orZero(prng),
+    ...(flag(prng) && { sum: encodeValue(prng.below(99)) }),
+  }),
+  'session-opened': (prng) => ({
+    kind: 'session-opened',
+    session: wide<SessionId>(prng),
+    leaseMs: duration(prng),
+  }),
+  done: () => ({ kind: 'done' }),
+  readers: (prng) => ({
+    kind: 'readers',
+    readers: several(prng, 0, () => ({
+      ...{ options: readerOptions(prng), overflowed: flag(prng), events: orZero(prng) },
+      ...{ bytes: orZero(prng), oldestMs: orZero(prng), bytesMax: orZero(prng) },
+    })),
+  }),
+  'not-leader': (prng) => ({ kind: 'not-leader', definite: flag(prng) }),
+};
+
+const claimKey = (prng: Prng): ClaimKey => ({
+  tuple: wide<TupleId>(prng),
+  revision: wide<LogIndex>(prng),
+});
+
+/** Messages between leaders by kind. */
+export const betweenLeaders: Makers<BetweenLeaders> = {
+  'open-query': (prng) => ({
+    kind: 'open-query',
+    session: wide<SessionId>(prng),
+    from: partition(prng),
+    epoch: epoch(prng),
+  }),
+  'session-state': (prng) => ({
+    ...{ kind: 'session-state', session: wide<SessionId>(prng) },
+    ...{ epoch: epoch(prng), isOpen: flag(prng) },
+  }),
+  'deliver-end': (prng) => ({
+    kind: 'deliver-end',
+    session: wide<SessionId>(prng),
+    home: partition(prng),
+  }),
+  'end-applied': (prng) => ({
+    kind: 'end-applied',
+    children: several(prng, 0, anyPartition),
+    session: wide<SessionId>(prng),
+    from: partition(prng),
+  }),
+  deliver: (prng) => ({
+    kind: 'deliver',
+    from: partition(prng),
+    outboxMessages: several(prng, 1, (inner) => ({
+      number: 1 + inner.uint32(),
+      space: space(inner),
+      tuples: several(inner, 0, newTuple),
+      ...(flag(inner) && { completed: { claims: several(inner, 1, claimKey) } }),
+      ...(flag(inner) && { returned: { claims: several(inner, 1, claimKey) } }),
+    })),
+  }),
+  delivered: (prng) => ({ kind: 'delivered', from: partition(prng), number: 1 + prng.uint32() }),
+  'claims-query': (prng) => ({
+    kind: 'claims-query',
+    from: partition(prng),
+    claims: several(prng, 1, (inner) => ({
+      claim: claimKey(inner),
+      anchor: claimKey(inner),
+      others: several(inner, 0, anyPartition),
+    })),
+  }),
+  'claims-ended': (prng) => ({
+    kind: 'claims-ended',
+    from: partition(prng),
+    number: orZero(prng),
+    claims: several(prng, 1, claimKey),
+  }),
+};
+
+const requestId = (prng: Prng): { readonly requestId?: string } =>
+  prng.chance(1, 2) ? {} : { requestId: prng.pick(['0a', 'f'.repeat(128)]) };
+const spaceName = (prng: Prng): string =>
+  prng.pick(['a', 'jobs', 'a/b-c_d.e', `${prng.uint32()}`, 'x'.repeat(128)]);
+
+function quotas(prng: Prng): SpaceQuotas {
+  return {
+    tuplesMax: orZero(prng),
+    bytesMax: orZero(prng),
+    writeRateMax: orZero(prng),
+  };
+}
+
+function settings(prng: Prng): SpaceSettings {
+  const tupleBytesMax = prng.pick([1, 1_048_576, 3_145_728]);
+  const plain = { tagGroups: [], like: undefined, tupleBytesMax };
+  if (prng.chance(1, 3)) return { ...plain, quotas: quotas(prng) };
+  if (prng.chance(1, 3)) return { ...plain, like: spaceName(prng) };
+  if (prng.chance(1, 3)) return { ...plain, tagGroups: [{ tags: [shortWord(prng), 7] }] };
+  return { ...plain, together: flag(prng) };
+}
+
+function spaceRecord(prng: Prng): SpaceRecord {
+  const name = spaceName(prng);
+  const its = settings(prng);
+  return {
+    id: space(prng),
+    name,
+    settings: its,
+    routingName: its.like ?? name,
+    createdAtMs: orZero(prng) as TimestampMs,
+  };
+}
+
+type SpaceCommand = CreateSpaceCommand | DropMapSpaceCommand | ForgetSpaceCommand;
+/** Only the leader of the map creates these. */
+type StartCommand = LeadMapCommand | BootstrapCommand;
+
+/** Changes of spaces by kind. */
+export const spaceCommands: Makers<SpaceCommand> = {
+  'create-space': (prng) => ({
+    kind: 'create-space',
+    name: spaceName(prng),
+    settings: settings(prng),
+    ...requestId(prng),
+  }),
+  'drop-space': (prng) => ({ kind: 'drop-space', name: spaceName(prng), ...requestId(prng) }),
+  'forget-space': (prng) => ({ kind: 'forget-space', space: space(prng) }),
+};
+
+function description(prng: Prng): NodeDescription {
+  return {
+    name: `node-${prng.below(9)}`,
+    zone: prng.pick(['', 'east', 'west']),
+    peerAddress: 'one:7448',
+    clientAddress: prng.pick(['', 'one:7447']),
+    levelMin: 1 + prng.below(9),
+    levelMax: 9 + prng.below(99),
+  };
+}
+
+function nodeKey(prng: Prng): string {
+  return prng.uint32().toString(16).padStart(32, '0');
+}
+
+const nodeStates = ['member', 'draining', 'gone', 'removed'] as const;
+
+/** Changes of nodes and placements by kind. */
+export const placementCommands: Makers<Exclude<MapCommand, SpaceCommand | StartCommand>> = {
+  'begin-split': (prng) => ({ kind: 'begin-split', parent: anyPartition(prng), cut: cut(prng) }),
+  'end-split': (prng) => ({ kind: 'end-split', attempt: wide(prng), split: maybe(prng, split) }),
+  'begin-move': (prng) => ({
+    kind: 'begin-move',
+    group: prng.below(257) as GroupId,
+    add: flag(prng) ? ((1 + prng.below(255)) as NodeId) : undefined,
+    remove: flag(prng) ? 1 + prng.below(999) : undefined,
+  }),
+  'begin-pair': (prng) => ({
+    kind: 'begin-pair',
+    group: prng.below(257) as GroupId,
+    add: [(1 + prng.below(255)) as NodeId, (1 + prng.below(255)) as NodeId],
+  }),
+  placed: (prng) => ({
+    kind: 'placed',
+    group: prng.below(257) as GroupId,
+    index: orZero(prng) as LogIndex,
+    voters: several(prng, 0, () => 1 + prng.below(999)),
+    learners: several(prng, 0, () => 1 + prng.below(999)),
+  }),
+  'add-node': (prng) => ({ kind: 'add-node', key: nodeKey(prng), ...description(prng) }),
+  'describe-node': (prng) => ({
+    kind: 'describe-node',
+    node: (1 + prng.below(255)) as NodeId,
+    ...description(prng),
+  }),
+  'set-node': (prng) => ({
+    kind: 'set-node',
+    node: (1 + prng.below(255)) as NodeId,
+    state: prng.pick(nodeStates),
+    ...(flag(prng) ? { from: prng.pick(nodeStates) } : {}),
+  }),
+  'set-access': (prng) => ({
+    kind: 'set-access',
+    revision: orZero(prng),
+    ...(flag(prng) ? { access: Uint8Array.of(1 + prng.below(255)) } : {}),
+  }),
+  'set-quotas': (prng) => ({
+    kind: 'set-quotas',
+    name: spaceName(prng),
+    ...(flag(prng) ? { quotas: quotas(prng) } : {}),
+  }),
+  'set-replicas': (prng) => ({ kind: 'set-replicas', count: 1 + prng.below(7) }),
+  'set-level': (prng) => ({ kind: 'set-level', level: 1 + prng.below(99), held: flag(prng) }),
+};
+
+/** Outcomes of map changes by kind. */
+export const mapOutcomes: Makers<MapOutcome> = {
+  created: (prng) => ({ kind: 'created', space: spaceRecord(prng), epoch: wide(prng) }),
+  dropped: (prng) => ({ kind: 'dropped', space: spaceRecord(prng), epoch: wide(prng) }),
+  node: (prng) => ({
+    kind: 'node',
+    node: {
+      id: (1 + prng.below(255)) as NodeId,
+      key: nodeKey(prng),
+      state: prng.pick(nodeStates),
+      ...description(prng),
+    },
+  }),
+  done: () => ({ kind: 'done' }),
+  rejected: (prng) => ({
+    kind: 'rejected',
+    problem: {
+      reason: prng.pick(['SPACE_EXISTS', 'NO_LEADER', 'OUTCOME_UNKNOWN']),
+      field: shortWord(prng),
+      message: shortWord(prng),
+      ...(flag(prng) ? { limit: wide<number>(prng) } : {}),
+    },
+  }),
+};
+
+export function toLeaderItem(prng: Prng, message: ToLeader): CoordinationItem {
+  return { kind: 'to-leader', partition: partition(prng), router: wide(prng), message };
+}
+
+export function fromLeaderItem(prng: Prng, answer: Answer): CoordinationItem {
+  const head = { call: call(prng), partition: partition(prng), epoch: orZero(prng) as Term };
+  const message: FromLeader = { ...head, ...answer };
+  return { kind: 'from-leader', router: wide(prng), message };
+}
+
+/** Answers to requests for events by kind. */
+export const eventsOutcomes: Makers<EventsOutcome> = {
+  split: (prng) => ({ kind: 'split', split: split(prng) }),
+  cut: (prng) => ({ kind: 'cut', place: place(prng) }),
+  events: (prng) => ({
+    kind: 'events',
+    records: some(prng, (its) => Uint8Array.of(its.between(0, 255), 7)),
+  }),
+  compacted: () => ({ kind: 'compacted' }),
+  tuples: (prng) => ({
+    kind: 'tuples',
+    revision: wide(prng),
+    tuples: some(prng, storedTuple),
+    last: maybe(prng, wide<number>),
+  }),
+};
+
+/** Requests between nodes by kind. */
+export const requests: Makers<RpcRequest> = {
+  'plan-split': (prng) => ({
+    ...{
+      kind: 'plan-split',
+      partition: anyPartition(prng),
+      byLoad: flag(prng),
+      percent: prng.below(101),
+    },
+    only: maybe(prng, () => ({ space: 1 as SpaceId, tag: 'job' })),
+  }),
+  'change-map': (prng) => ({
+    kind: 'change-map',
+    command: prng.pick([
+      ...Object.values<(prng: Prng) => MapCommand>(spaceCommands),
+      ...Object.values<(prng: Prng) => MapCommand>(placementCommands),
+    ])(prng),
+  }),
+  'read-copies': (prng) => ({
+    kind: 'read-copies',
+    partition: partition(prng),
+    keys: some(prng, (its) => ({ space: its.below(1_000), id: wide(its) })),
+  }),
+  'read-index': (prng) => ({ kind: 'read-index', group: prng.between(0, 256) as GroupId }),
+  'transfer-leadership': (prng) => ({
+    kind: 'transfer-leadership',
+    group: prng.between(0, 256) as GroupId,
+    to: wide(prng),
+  }),
+  'read-status': (prng) => ({
+    kind: 'read-status',
+    withSpaces: flag(prng),
+    withWaiting: flag(prng),
+    sessions: some(prng, (its) => wide<SessionId>(its)),
+  }),
+  'read-events': (prng) => ({
+    kind: 'read-events',
+    partition: partition(prng),
+    after: maybe(prng, place),
+    bytesMax: prng.between(0, 262_144),
+    listing: maybe(prng, (its) => ({
+      space: space(its),
+      template: maybe(its, template),
+      states: ['ready', 'dead'],
+      failed: flag(its),
+      after: wide<number>(its),
+      follows: flag(its),
+    })),
+  }),
+  'read-group-part': (prng) => ({
+    kind: 'read-group-part',
+    group: partition(prng),
+    snapshot: wide(prng),
+    read: wide(prng),
+  }),
+  'find-finished': (prng) => ({
+    ...{ kind: 'find-finished', partition: partition(prng), before: orZero(prng) },
+    query: {
+      ...{ space: space(prng), template: maybe(prng, template), tuple: orZero(prng) },
+      ...{ sinceMs: orZero(prng), untilMs: orZero(prng), outcomes: ['dead', 'taken'] },
+      ...{ values: some(prng, value), reason: shortWord(prng) },
+    },
+    ...{ max: prng.between(1, 1_000), bytesMax: prng.below(2 ** 20), needsOne: flag(prng) },
+    applied: maybe(prng, (its) => wide<LogIndex>(its)),
+  }),
+  'begin-snapshot': (prng) => ({ kind: 'begin-snapshot', snapshot: wide(prng) }),
+  'accept-loss': () => ({ kind: 'accept-loss', partition: 3 as PartitionId }),
+  'keep-snapshot': (prng) => ({
+    kind: 'keep-snapshot',
+    snapshot: wide(prng),
+    isOver: flag(prng),
+  }),
+};
+
+/** Answers to these requests by kind. */
+export const rpcResponses: Makers<RpcResponse> = {
+  'plan-split': (prng) => ({ kind: 'plan-split', cut: maybe(prng, cut), problem: 'it has no key' }),
+  'change-map': (prng) => ({
+    kind: 'change-map',
+    outcome: prng.pick(Object.values<(prng: Prng) => MapOutcome>(mapOutcomes))(prng),
+  }),
+  'read-copies': (prng) => ({
+    kind: 'read-copies',
+    copies: some(prng, (its) => ({
+      contents: storedTuple(its).bytes,
+      version: orZero(its),
+      isDamaged: flag(its),
+    })),
+  }),
+  'read-index': (prng) => ({ kind: 'read-index', index: wide<LogIndex>(prng) }),
+  'read-events': (prng) => ({
+    kind: 'read-events',
+    outcome: prng.pick(Object.values<(prng: Prng) => EventsOutcome>(eventsOutcomes))(prng),
+  }),
+  'find-finished': (prng) => ({
+    kind: 'find-finished',
+    jobs: some(prng, (its) => ({
+      ...{ number: orZero(its), bytes: its.below(2 ** 20) },
+      job: {
+        ...{ endedAtMs: wide<TimestampMs>(its), outcome: 'dead', tuple: storedTuple(its) },
+        ...{ reason: shortWord(its), attempts: [], steps: [] },
+      },
+    })),
+    ...{ before: orZero(prng), restMs: orZero(prng), sinceMs: orZero(prng), isCut: flag(prng) },
+    ...{ applied: wide<LogIndex>(prng), damage: maybe(prng, (its) => `${shortWord(its)}!`) },
+  }),
+  'begin-snapshot': (prng) => ({ kind: 'begin-snapshot', partitions: some(prng, partition) }),
+  'accept-loss': () => ({ kind: 'accept-loss' }),
+  'keep-snapshot': () => ({ kind: 'keep-snapshot' }),
+  'read-group-part': (prng) => ({
+    kind: 'read-group-part',
+    read: wide(prng),
+    part: Uint8Array.of(1, 2, 3),
+    rejection: prng.pick(['not-led', 'no-room', 'ending', 'ended'] as const),
+  }),
+  'no-answer': () => ({ kind: 'no-answer' }),
+  'read-status': (prng) => ({
+    kind: 'read-status',
+    status: {
+      groups: some(prng, (inner) => ({
+        group: inner.between(0, 256) as GroupId,
+        term: wide<Term>(inner),
+        committed: orZero(inner) as LogIndex,
+        replicas: some(inner, (its) => ({
+          replica: wide(its),
+          match: orZero(its) as LogIndex,
+          isActive: flag(its),
+        })),
+      })),
+      version: shortWord(prng),
+      dataLevel: prng.below(99),
+      wallMs: orZero(prng),
+      health: {
+        uptimeMs: orZero(prng),
+        busyMs: orZero(prng),
+        memoryUsedBytes: orZero(prng),
+        memoryLimitBytes: orZero(prng),
+        diskAvailableBytes: orZero(prng),
+        diskSizeBytes: orZero(prng),
+        alarms: some(prng, (its) => ({
+          kind: shortWord(its),
+          message: shortWord(its),
+          fix: shortWord(its),
+        })),
+        calls: some(prng, (its) => ({
+          kind: shortWord(its),
+          counts: some(its, (inner) => orZero(inner)),
+        })),
+        logFrame: orZero(prng),
+      },
+      sessions: some(prng, (its) => ({ sessionId: wide<SessionId>(its), name: shortWord(its) })),
+      waiting: some(prng, (its) => ({
+        ...{ space: shortWord(its), kind: shortWord(its), client: shortWord(its) },
+        ...{
+          template: Uint8Array.of(orZero(its) % 256),
+          calls: orZero(its),
+          oldestMs: orZero(its),
+        },
+      })),
+      spaces: some(prng, (its) => ({
+        name: shortWord(its),
+        ...{ ready: orZero(its), claimed: orZero(its), delayed: orZero(its) },
+        ...{ queued: orZero(its), dead: orZero(its), handed: orZero(its) },
+        ...{ tupleBytes: orZero(its), oldestReadyMs: orZero(its), waiting: orZero(its) },
+        ...{ written: orZero(its), taken: orZero(its), read: orZero(its), failed: orZero(its) },
+        tags: some(its, (each) => ({
+          tag: new Uint8Array([orZero(each) % 256]),
+          ...{ ready: orZero(each), claimed: orZero(each), delayed: orZero(each) },
+          ...{ queued: orZero(each), dead: orZero(each), handed: orZero(each) },
+          ...{ retrying: orZero(each), done: orZero(each), kept: orZero(each) },
+          oldestReadyMs: orZero(each),
+        })),
+      })),
+    },
+  }),
+};
+
+/** Items by kind. */
+export const items: {
+  readonly [K in CoordinationItem['kind']]: (prng: Prng) => CoordinationItem;
+} = {
+  'to-leader': (prng) =>
+    toLeaderItem(prng, prng.pick(Object.values<(prng: Prng) => ToLeader>(toLeaders))(prng)),
+  'from-leader': (prng) =>
+    fromLeaderItem(prng, prng.pick(Object.values<(prng: Prng) => Answer>(answers))(prng)),
+  'between-leaders': (prng) => ({
+    kind: 'between-leaders',
+    partition: partition(prng),
+    message: prng.pick(Object.values<(prng: Prng) => BetweenLeaders>(betweenLeaders))(prng),
+  }),
+  announcement: (prng) => ({
+    kind: 'announcement',
+    routers: some(prng, (its) => wide<RouterId>(its)),
+    leads: some(prng, (its) => ({ group: its.between(0, 256) as GroupId, epoch: epoch(its) })),
+    isLeaving: flag(prng),
+    full: prng.pick<{ full?: Full }>([{}, { full: 'disk' }, { full: 'memory' }]).full,
+    clientAddress: prng.pick(['', '127.0.0.1:7447', '[::1]:80', 'node-1.tuplet.example:7447']),
+  }),
+  'quota-use': (prng) => ({
+    kind: 'quota-use',
+    partition: partition(prng),
+    spaces: some(prng, (its) => ({
+      space: space(its),
+      tuples: orZero(its),
+      bytes: orZero(its),
+      writes: orZero(its),
+    })),
+  }),
+  'rpc-call': (prng) => ({
+    kind: 'rpc-call',
+    call: call(prng),
+    request: prng.pick(Object.values<(prng: Prng) => RpcRequest>(requests))(prng),
+  }),
+  reply: (prng) => ({
+    kind: 'reply',
+    call: call(prng),
+    answer: prng.pick(Object.values<(prng: Prng) => RpcResponse>(rpcResponses))(prng),
+  }),
+};
+
+/** An item of any kind. Messages and answers are more frequent. */
+export function anyItem(prng: Prng): CoordinationItem {
+  const kinds = [
+    'to-leader',
+    'from-leader',
+    ...(Object.keys(items) as (keyof typeof items)[]),
+  ] as const;
+  return items[prng.pick(kinds)](prng);
+}
+
+function readerOptions(prng: Prng): ReaderOptions {
+  const template = flag(prng) ? Uint8Array.of(1, 2) : undefined;
+  return { name: 'billing', id: orZero(prng), template, kinds: prng.below(4_096) };
+}
