@@ -225,7 +225,8 @@ class Field {
       const level = nextLevel === undefined ? '' : ', writer.level';
       return `${check}writeNumber(writer, ${id}, numberOf${element}(${value}${level}));`;
     }
-    const present = this.isOptional && this.isNumber ? 'Present' : '';
+    const keepsEmpty = this.isList ? source.type === 'string' : this.isOptional && this.isNumber;
+    const present = keepsEmpty ? 'Present' : '';
     const name = { bool: 'Flag', string: 'String', bytes: 'Bytes' }[source.type] ?? 'Number';
     return `write${present}${name}(writer, ${id}, ${value});`;
   }

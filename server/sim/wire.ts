@@ -287,12 +287,13 @@ export function tupleOf(bytes: Uint8Array | undefined): TupleJson {
 }
 
 /** The states, by their number in the API; a missing state means ready. */
-export const tupleStates: readonly TupleState[] = [
+export const tupleStates: readonly (TupleState | undefined)[] = [
   'ready',
   'ready',
   'handed',
   'claimed',
   'delayed',
+  undefined,
   'dead',
 ];
 

@@ -51,7 +51,7 @@ export const stateNumbers = {
   handed: 2,
   claimed: 3,
   delayed: 4,
-  dead: 5,
+  dead: 6,
 } as const;
 
 /**

@@ -184,9 +184,9 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     return begunStepsOf(metaOf(this.tuple));
   }
 
-  async step(name: string, run: (key: string) => unknown): Promise<unknown> {
+  async step(name: string, run: (key: string) => unknown, ...others: never[]): Promise<unknown> {
     try {
-      if (typeof run !== 'function') rejectOption('run', run, 'a function');
+      checkStep(run, others);
     } catch (error) {
       return rejected(error, methods.step);
     }
@@ -407,4 +407,11 @@ function inStep(): TupletError {
 
 function requiredMs(ms: number, leastMs: number): number {
   return checkedDuration('ms', ms, leastMs) ?? rejectOption('ms', ms, 'a number of milliseconds');
+}
+
+/** Checks the arguments of a step after its name. A caller that guesses an option must not rely on it. */
+export function checkStep(run: unknown, [options]: readonly unknown[]): void {
+  if (typeof run !== 'function') rejectOption('run', run, 'a function');
+  if (options !== undefined)
+    rejectOption('options', options, 'left out: a step has none, and `define` sets limits');
 }

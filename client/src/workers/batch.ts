@@ -1,6 +1,8 @@
 /** Calls a handler with a batch of jobs, and gives each job its outcome. */
+
 import { types } from 'node:util';
 import { rejectOption } from '../calls/options.ts';
+import { checkStep } from '../claims/active-claim.ts';
 import type { Claim } from '../claims/claim.ts';
 import { BatchFailure, Failure, Postponement, Requeue } from '../claims/failure.ts';
 import type { StepResult, Returned as StepReturn } from '../claims/steps.ts';
@@ -63,8 +65,8 @@ export async function runBatch(jobs: readonly WorkerJob[], handler: Handle): Pro
   const claims = Object.freeze(jobs.map(({ claim }) => claim));
   const tuples = Object.freeze(claims.map(({ tuple }) => tuple));
   const batch = {
-    step: (name: string, run: StepFunction) =>
-      jobs.reduce((step, job) => job.track(step), stepTogether(jobs, name, run)),
+    step: (name: string, run: StepFunction, ...others: never[]) =>
+      jobs.reduce((step, job) => job.track(step), stepTogether(jobs, name, run, others)),
   };
   try {
     const returned = (await handler(tuples, claims, batch)) ?? jobs.map(() => undefined);
@@ -87,8 +89,9 @@ async function stepTogether(
   jobs: readonly WorkerJob[],
   name: string,
   run: StepFunction,
+  others: readonly unknown[],
 ): Promise<unknown[]> {
-  if (typeof run !== 'function') rejectOption('run', run, 'a function');
+  checkStep(run, others);
   const claims = jobs.map(({ claim }) => claim);
   const keys = new Map<unknown, string>();
   const each: Promise<unknown>[] = [];

@@ -209,7 +209,11 @@ export function writeBytes(writer: Writer, field: number, bytes: Uint8Array): vo
 
 /** Writes a string, unless it is empty. */
 export function writeString(writer: Writer, field: number, text: string): void {
-  if (text === '') return;
+  if (text !== '') writePresentString(writer, field, text);
+}
+
+/** Writes a string even if it is empty, as an element of a list. */
+export function writePresentString(writer: Writer, field: number, text: string): void {
   writer.tag(field, WireType.LENGTH);
   writer.string(text);
 }

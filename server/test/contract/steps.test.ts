@@ -309,3 +309,12 @@ test('reads and streams of several partitions count steps towards the size of a 
   }
   t.is(count, 16);
 });
+
+test('a step rejects options instead of ignoring them', async (t) => {
+  const { space } = await startHouse(t);
+  await space.write(['job']);
+  const claim = await space.claim(['job']);
+  // @ts-expect-error: only JavaScript can pass them.
+  const step = claim.step('call', () => 1, { rate: '1/s' });
+  await t.throwsAsync(step, { message: /a step has none/ });
+});

@@ -17,7 +17,7 @@ import { runCommand } from './command.ts';
 
 const format = dataFormat - 1;
 
-/** The part of `log/identity` that is the same in every format. */
+/** The start of `log/identity`. In every format, a snapshot file has its format and checksum at the same offsets. */
 function logIdentity(): Buffer {
   const bytes = Buffer.alloc(32);
   bytes.write('TLOG');
@@ -39,6 +39,7 @@ for (const [file, command] of [
   ['log/identity', `${serve} --data old`],
   ['log/identity', `${serve} --data old --check`],
   ['log/identity', 'backup new --from-folder old'],
+  ['snapshots/000-0000000000000001-0000000000000001', `${serve} --data old`],
   ['node.json', `${serve} --data old --processes 2`],
   ['node-1/node.json', 'cluster up --data old'],
   ['manifest.json', `${serve} --data new --restore old`],

@@ -652,7 +652,7 @@ export abstract class Group<Command, Outcome = unknown> {
     const votedMs = this.#votedWallMs(term);
     // A jump of more than `outageMsMax` may come from wrong wall clocks, so it is ignored here. If
     // it was a real outage, `ClockWatch` sets the clock later (semantics 4.33).
-    const canSet = this.clockSetBy !== undefined;
+    const canSet = this.clockSetBy !== undefined && lastTimestampMs > 0;
     const wallMs = canSet && votedMs - lastTimestampMs > outageMsMax ? lastTimestampMs : votedMs;
     const timestamps = new TimestampClock({ lastTimestampMs, wallMs, nowMs });
     const leadIndex = Number.MAX_SAFE_INTEGER as LogIndex;
@@ -663,10 +663,10 @@ export abstract class Group<Command, Outcome = unknown> {
     this.touched = true;
   }
 
-  /** The clock after all entries of the log, of which some are not applied yet. */
+  /** The clock after all entries of the log, of which some are not applied yet. 0 in a new group. */
   #logEndMs(nowMs: number): TimestampMs {
-    let timestampMs =
-      this.#lastTimestamp.timestampMs + Math.floor(nowMs - this.#lastTimestamp.sinceMs);
+    const { timestampMs: appliedMs, sinceMs } = this.#lastTimestamp;
+    let timestampMs = appliedMs === 0 ? 0 : appliedMs + Math.floor(nowMs - sinceMs);
     const { log } = this.replica;
     const first = Math.max(log.firstIndex, this.appliedIndex + 1);
     for (const pending of log.entriesFrom(first, Number.POSITIVE_INFINITY)) {

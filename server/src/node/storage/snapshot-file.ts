@@ -8,8 +8,9 @@
  * `chunk: CRC 4 · bytes 4 (top bit: the chunk continues in the next piece) · bytes`
  * `footer: CRC 4 · all ones 4 · state hash 8 · chunks 8 · bytes of chunks 8`
  */
+
 import { assert } from '../../base/assert.ts';
-import type { DiskFile } from '../../base/environment.ts';
+import type { Disk, DiskFile } from '../../base/environment.ts';
 import { checkFormat, dataFormat } from '../../base/format-error.ts';
 import { checksum } from '../system/checksum.ts';
 import { SnapshotDamaged } from './damage.ts';
@@ -295,4 +296,14 @@ function joined(parts: readonly Uint8Array[]): Uint8Array {
     at += part.length;
   }
   return whole;
+}
+
+/** Reads only the header of a snapshot file. Rejects with FormatError if it is intact, and has another format. */
+export async function checkSnapshotFormat(disk: Disk, name: string): Promise<void> {
+  const file = await disk.open(name);
+  const { bytes } = await readAround(file, 0, headerBytes).finally(() => file.close());
+  if (bytes.length < headerBytes) return;
+  const view = viewOf(bytes);
+  const isIntact = view.getUint32(headerBytes - 4, true) === checksum(bytes.subarray(0, -4), 0);
+  if (isIntact) checkFormat('snapshot file', view.getUint32(4, true), name);
 }

@@ -1,4 +1,6 @@
+import { encodeTuple } from '@tuplet/proto';
 import test from 'ava';
+import type { TimestampMs } from '../../../base/ids.ts';
 import type { Original } from '../../../schema/gen/log.ts';
 import { Driver, home, tuple } from './testing-driver.ts';
 
@@ -19,7 +21,9 @@ const fresh: Original = {
 
 /** Writes a copy, and returns the events as `kind state deliveries`. */
 function copy(d: Driver, original: Partial<Original>): string[] {
-  const tuples = [{ ...tuple('job'), original: { ...fresh, ...original } }];
+  const tuples = [
+    { ...tuple(''), bytes: encodeTuple(['job']), original: { ...fresh, ...original } },
+  ];
   const before = d.allEvents().length;
   const command = { kind: 'write', operation: undefined, space: home, tuples } as const;
   d.do({ ...command, absence: undefined, handOvers: [] });
@@ -30,4 +34,10 @@ function copy(d: Driver, original: Partial<Original>): string[] {
 test('the events of a copy show its deliveries [3.38]', (t) => {
   const d = new Driver();
   t.deepEqual(copy(d, { deliveries: 1 }), ['written ready 1']);
+});
+
+test('a copy that waits for its next attempt counts as retrying [3.38]', (t) => {
+  const d = new Driver();
+  copy(d, { deliveries: 1, failures: 1, dueMs: (d.timestampMs + 1_000) as TimestampMs });
+  t.like(d.state.tuples.tags.loads(home, d.timestampMs), [{ delayed: 1, retrying: 1 }]);
 });

@@ -54,6 +54,13 @@ test('an empty data folder becomes a cluster of one partition with the space "de
   await world.close(host);
 });
 
+test('the clock of a new partition begins at the system time [4.24]', async (t) => {
+  const world = new HostWorld();
+  const host = await world.start();
+  t.true(host.stateOfPartition(p1).timestampMs >= world.wallFromMs);
+  await world.close(host);
+});
+
 test('a bootstrapped cluster keeps its number of partitions, and rejects another [6.6]', async (t) => {
   const world = new HostWorld();
   const first = await world.start({ partitions: 3 });

@@ -582,7 +582,6 @@ export const betweenLeaders: Makers<BetweenLeaders> = {
   'claims-ended': (prng) => ({
     kind: 'claims-ended',
     from: partition(prng),
-    number: orZero(prng),
     claims: several(prng, 1, claimKey),
   }),
 };
