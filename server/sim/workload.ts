@@ -31,10 +31,10 @@ export const simSpaces: readonly SimSpace[] = [
 ];
 
 const ordered = { tag: 'task', fields: [1] };
-const takeLimit = { tag: 'errand', fields: [1], atOnce: 2, max: 3, perMs: 700 };
+const keyLimit = { tag: 'errand', fields: [1], atOnce: 2, max: 3, perMs: 700 };
 
 /** The space of the workers. */
-export const jobSpace: SimSpace = { name: 'jobs', failuresMax: 3, ordered, takeLimit };
+export const jobSpace: SimSpace = { name: 'jobs', failuresMax: 3, ordered, keyLimit };
 
 /** The space of transfers between accounts. */
 export const bankSpace: SimSpace = { name: 'bank', failuresMax: 0 };
@@ -54,7 +54,7 @@ export function spaceSettingsOf({ like, failuresMax }: SimSpace, keepsDone = fal
 /** The definitions of `jobSpace`. */
 export function jobDefinitions(): readonly Definition[] {
   const key = fieldPaths.slice(1, 2);
-  const { tag, atOnce, max, perMs } = takeLimit;
+  const { tag, atOnce, max, perMs } = keyLimit;
   return [
     { ...plainDefinition([ordered.tag], 1), key, isOrdered: true },
     { ...plainDefinition([tag], 1), key, perKey: { atOnce, max, perMs } },

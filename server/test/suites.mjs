@@ -21,7 +21,7 @@ const ava = (...folders) => `ava ${folders.map((each) => `'${each}/**/*.test.js'
 const node = 'node --enable-source-maps';
 const sim = `${node} server/dist/sim/main.js`;
 const fuzz = `${node} server/dist/test/fuzz/main.js`;
-/** It needs a real disk, and .ci/run sets TMPDIR to a folder in memory. */
+/** Torture needs a real disk, but .ci/run sets TMPDIR to a folder in memory. */
 const torture = `env -u TMPDIR ${node} server/dist/torture/main.js`;
 /** New seeds find more than repeated ones. */
 const newSeed = `--seed ${Math.floor(Date.now() / 1_000)}`;
@@ -90,7 +90,7 @@ export const suites = {
         "build/venv/bin/pip install -q --no-compile -e 'client/python[test]'",
         'build/venv/bin/pytest -q -rA --show-capture=no client/python',
       ].join(' && '),
-      // Three steps, because each one builds client/java.
+      // These must not run in parallel: each builds client/java.
       'mvn -B -ntp -f client/java test',
       ava('server/dist/test/languages'),
       ava('server/dist/test/conformance'),

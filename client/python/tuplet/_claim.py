@@ -107,7 +107,7 @@ class Claim:
         other system, so that it can recognize the repetition: it is the same for each attempt.
 
         What a step returns is final. If it raises an exception, nothing is stored, and a retry of the
-        work runs the step again. Until it has succeeded, no other step can begin: they raise
+        work runs the step again. Until it has succeeded, no new step can begin: they raise
         STEP_FAILED. So to undo earlier steps, let the step return its failure, for example `False`.
 
         Args:
@@ -218,7 +218,7 @@ class Claim:
         self._steps.waits += 1
         await asyncio.sleep(0)  # In a `gather` of two waits, the job would wait only for the first.
         if not self._worker or self._steps.running or self._steps.waits > 1:
-            raise ValueError("a job can only wait in a worker, and while no other step runs")
+            raise ValueError("a job can only wait in a worker, and while no new step runs")
         await self._confirm(self._end(wait={"name": name, **wait}))
         raise Suspended
 

@@ -292,7 +292,7 @@ class Space(Grid):
             on_failure: gets the exception and the claim of each failure. Default: logs a warning.
             batch: the handler gets a Batch of up to this many jobs. It returns None, or for each job
                 its results or an exception. If it raises one, they are retried in smaller batches.
-            batch_wait: how long the first job of a batch waits for additional ones.
+            batch_wait: how long the first job of a batch waits for more jobs.
             offline_timeout: handlers are interrupted if no node was reachable for this long.
         """
         self._client._check_open()

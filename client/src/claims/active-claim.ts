@@ -412,6 +412,5 @@ function requiredMs(ms: number, leastMs: number): number {
 /** Checks the arguments of a step after its name. A caller that guesses an option must not rely on it. */
 export function checkStep(run: unknown, [options]: readonly unknown[]): void {
   if (typeof run !== 'function') rejectOption('run', run, 'a function');
-  if (options !== undefined)
-    rejectOption('options', options, 'left out: a step has none, and `define` sets limits');
+  if (options !== undefined) rejectOption('options', options, 'omitted, because a step has none');
 }

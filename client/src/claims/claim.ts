@@ -88,7 +88,7 @@ export interface Claim<Tuple = unknown[], Result = WritableTuple> {
   readonly isLost: boolean;
 
   /**
-   * True if the claim needs no other call: `complete`, `fail` or `release` is running, has
+   * True if the claim needs no more calls: `complete`, `fail` or `release` is running, has
    * succeeded, or has found that the claim is lost. In a worker, also if the server has rejected it.
    */
   readonly isSettled: boolean;
@@ -166,7 +166,7 @@ export interface Claim<Tuple = unknown[], Result = WritableTuple> {
    * system, so that it can recognize the repetition: it is the same for each attempt.
    *
    * What a step returns is final. If it throws, nothing is stored, and a retry runs it again. Until it
-   * has succeeded, no other step can begin: they reject with STEP_FAILED. So to undo earlier steps,
+   * has succeeded, no new step can begin: they reject with STEP_FAILED. So to undo earlier steps,
    * let the step return its failure, for example `false`.
    *
    * Each step of a handler needs its own name, and must end before the handler returns. Otherwise the job
@@ -241,7 +241,7 @@ export interface Claim<Tuple = unknown[], Result = WritableTuple> {
    * Operators can see the reason.
    *
    * By default the tuple is delayed by 1 s after the first failure, and twice as long after each
-   * additional one, up to 5 minutes. After too many failures it is dead: see `Space.jobs.redrive`. If a
+   * subsequent one, up to 5 minutes. After too many failures it is dead: see `Space.jobs.redrive`. If a
    * retry would not help, pass `{ retry: false }`: the tuple is then dead at once. If the worker has
    * `onDead`, that function runs instead.
    */

@@ -88,7 +88,7 @@ export class Steps {
     }
     const stored = this.#stored.get(name);
     const [before] = this.#failed;
-    // The failed step can still succeed in a retry, so no other step may compensate for it.
+    // The failed step can still succeed in a retry, so no new step may compensate for it.
     if (stored === undefined && before !== undefined && !this.#failed.has(name)) {
       const [other, cause] = [JSON.stringify(before[0]), before[1]];
       const message = `step ${JSON.stringify(name)} cannot begin, because step ${other} has failed and will be repeated: ${messageOf(cause)}; to continue without ${other}, let its function return the failure instead of throwing it`;

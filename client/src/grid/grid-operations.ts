@@ -82,7 +82,7 @@ const pageChecks: Checks<PageOptions> = {
 /** Some of the tuples that match. */
 export interface Page<Tuple> {
   readonly tuples: Tuple[];
-  /** Pass it to get the next page, which can be empty. Undefined: no other tuple matches. */
+  /** Pass it to get the next page, which can be empty. Undefined: no more tuples match. */
   readonly cursor: string | undefined;
 }
 

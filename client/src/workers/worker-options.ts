@@ -88,7 +88,7 @@ export interface BatchOptions<Size extends number | undefined = number> {
    * `claimTimeoutMs` then apply to whole batches. Default: it gets a single job.
    */
   readonly batch?: Size;
-  /** How long the first job of a batch waits for additional ones, in ms, up to a day. Default: 0. */
+  /** How long the first job of a batch waits for more jobs, in ms, up to a day. Default: 0. */
   readonly batchWaitMs?: number;
 }
 

@@ -17,8 +17,8 @@ import {
   withoutSpace,
 } from './history.ts';
 import { increments } from './increments.ts';
+import { keyLimits } from './key-limits.ts';
 import { notify } from './notify.ts';
-import { takeLimits } from './take-limits.ts';
 import { lateExpiry, leases, timestamps } from './timestamps.ts';
 import { transfers } from './transfers.ts';
 import { views } from './views.ts';
@@ -35,7 +35,7 @@ export const checkers: readonly Checker[] = [
   linearizable,
   claims,
   groups,
-  takeLimits,
+  keyLimits,
   delays,
   lateReady,
   empty,
@@ -55,7 +55,7 @@ export const checkers: readonly Checker[] = [
  * These compare the timestamps of different entries, which means nothing if the clock was set
  * between them.
  */
-const comparingTimestamps: ReadonlySet<Checker> = new Set([timestamps, delays, takeLimits]);
+const comparingTimestamps: ReadonlySet<Checker> = new Set([timestamps, delays, keyLimits]);
 
 /** Checks a parsed history, with all checkers by default. */
 export function checkHistory(

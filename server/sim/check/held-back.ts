@@ -7,7 +7,7 @@ import { hasCalm } from './calm.ts';
 import { settlingsOf } from './claim-ends.ts';
 import { orderedKeyOf, receiptTimesOf } from './groups.ts';
 import { type EventJson, type History, handOverOf, type Operation, tokenOf } from './history.ts';
-import { limitedKeyOf, limitOf } from './take-limits.ts';
+import { limitedKeyOf, limitOf } from './key-limits.ts';
 import type { Interval, Line } from './timeline.ts';
 
 const nsPerMs = 1_000_000;

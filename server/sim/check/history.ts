@@ -130,7 +130,7 @@ export interface EventJson {
 }
 
 /** A limit for each key. Tuples with different values in the fields have separate ones. */
-export interface TakeLimitJson {
+export interface KeyLimitJson {
   readonly tag: string;
   readonly fields: readonly number[];
   readonly atOnce: number;
@@ -145,7 +145,7 @@ export interface SpaceJson {
   readonly ordered?: { readonly tag: string; readonly fields: readonly number[] };
   /** Failures after which a tuple is dead. */
   readonly failuresMax?: number | undefined;
-  readonly takeLimit?: TakeLimitJson | undefined;
+  readonly keyLimit?: KeyLimitJson | undefined;
 }
 
 export interface SplitJson {

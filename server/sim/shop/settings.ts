@@ -1,4 +1,4 @@
-/** The space `shop` of a run: its rules and definitions, as the seed chooses them. */
+/** The space `shop` of a run: its settings and definitions, as the seed chooses them. */
 import { fieldPaths } from '@tuplet/proto';
 import { noLimit, plainDefinition } from '../../src/core/partition/grid/definition.ts';
 import type { Definition } from '../../src/schema/gen/log.ts';

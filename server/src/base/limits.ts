@@ -182,7 +182,7 @@ export const limits = {
   /** A block of a history is closed at this size, in bytes. A search reads it in about 1 ms. */
   doneBlockBytes: 131_072,
   /**
-   * No other claim can join another one once its joined tuples in the partition have this size, in bytes
+   * No more claims can join a claim once its joined tuples in the partition have this size, in bytes
    * (semantics 5.13). One entry ends all of them, and may have to read them from files.
    */
   joinedBytesMax: 8_388_608,
@@ -235,7 +235,7 @@ export const limits = {
   comparedBytesMax: 4_194_304,
 } as const;
 
-/** The type of `limits`. Tests can set lower values for a `Space` and its leader. */
+/** The type of `limits`. Tests can set lower values for a partition and its leader. */
 export type StateLimits = { readonly [name in keyof typeof limits]: number };
 
 assert(limits.batchBytesMax < logPayloadBytesMax, 'a batch must fit into an entry');

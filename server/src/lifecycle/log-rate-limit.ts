@@ -17,7 +17,7 @@ interface Written<Details> {
   details: Details;
 }
 
-/** The key for all subsequent kinds of lines after `logLinesMax` kinds. */
+/** The key for all other kinds of lines after `logLinesMax` kinds. */
 const others = '';
 
 /**

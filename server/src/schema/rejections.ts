@@ -54,11 +54,12 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
   'other-key': [
     'ROUTE_CHANGES',
     () =>
-      'the new tuple has another key than the old one; take the old tuple and write the new one',
+      'the new tuple has a different key from the old one; take the old tuple and write the new one',
   ],
   'job-too-large': [
     'TUPLE_TOO_LARGE',
-    () => 'with the tuples that its waits have taken, the job would have more than 3 MiB',
+    () =>
+      'with the tuples that its waits have taken, the job would have more than 3 MiB; wait for smaller tuples',
   ],
   'no-definition': [
     'NO_UNIQUE_KEY',
@@ -92,7 +93,7 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
   'replaces-other-key': [
     'REQUEST_INVALID',
     () =>
-      'replaces matches a tuple with another unique key; put the tag and the key into its template',
+      'the option replaces matches a tuple with another unique key; put the tag and the key into its template',
   ],
   'other-revision': ['REVISION_CHANGED', otherRevision],
   'steps-too-large': [
@@ -102,7 +103,8 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
   ],
   'result-too-large': [
     'REQUEST_TOO_LARGE',
-    () => 'with the tuples that its waits have taken, the job would have more than 3 MiB',
+    () =>
+      'with the tuples that its waits have taken, the job would have more than 3 MiB; wait for smaller tuples',
   ],
   'claims-too-large': [
     'REQUEST_TOO_LARGE',

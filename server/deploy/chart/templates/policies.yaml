@@ -21,7 +21,7 @@ spec:
   podSelector:
     matchLabels: {{- include "tuplet.selector" . | nindent 6 }}
   ingress:
-    # The ranges are for more processes. They still run for a while after `processes` was lowered.
+    # The ranges are for the additional processes. They still run for a while after `processes` was lowered.
     - ports: [{ port: nodes }, { port: grpc }, { port: 7502, endPort: 7532 }, { port: 7552, endPort: 7582 }]
       from:
         - podSelector:

@@ -352,7 +352,7 @@ async function runOne(
   server.onServing(node);
 }
 
-/** Runs a node in each of several more processes, and exits when they have ended. */
+/** Runs a node in each of several child processes, and exits when they have ended. */
 async function runMany(server: Server, plan: ProcessPlan): Promise<void> {
   const { options, configuration, logger, onServing } = server;
   const { ServerSupervisor } = await import('../processes/supervisor.ts');

@@ -39,7 +39,7 @@ export function identityIn(folder: string): Partial<NodeIdentity & { readonly fo
   }
 }
 
-/** Whether another process must still join. It then needs the names of process 1 and its machine. */
+/** Whether an additional process must still join. It then needs the names of process 1 and its machine. */
 export function isNew(dataDir: string, process: number): boolean {
   return process > 1 && identityIn(folderOf(dataDir, process)).joined === undefined;
 }
@@ -49,7 +49,7 @@ export function wasRemoved(folder: string): boolean {
   return /^node \d+ was removed from the cluster$/.test(identityIn(folder).expelled ?? '');
 }
 
-/** Deletes the folder of another process. After a crash, it is either complete or missing. */
+/** Deletes the folder of an additional process. After a crash, it is either complete or missing. */
 export async function deleteFolder(dataDir: string, process: number): Promise<void> {
   const trash = join(dataDir, `.process-${process}`);
   await rm(trash, { recursive: true, force: true });

@@ -16,7 +16,7 @@ import { folderOf, identityIn, isNew, otherProcessesIn } from './folders.ts';
 export const processesMax = 32;
 /** Process 2 accepts clients at this port plus 2, unless the operator chooses another one. */
 export const processPortsDefault = 7_500;
-/** Another process accepts other nodes at its client port plus this number. */
+/** An additional process accepts other nodes at its client port plus this number. */
 export const processPeerPortsAbove = 50;
 
 export interface ProcessPlan {

@@ -60,8 +60,9 @@ import { deliver, settle, stepsRejection, tooMuchJoined } from './settle.ts';
 import { forward } from './splits/forward.ts';
 import { applySplit } from './splits/split.ts';
 import type { SplitParts } from './splits/split-parts.ts';
+import { endOf, finite } from './store/deadlines.ts';
 import { noRow, type Row } from './store/rows.ts';
-import { endOf, finite, rewriteTuple, writeTuple } from './tuples/write.ts';
+import { rewriteTuple, writeTuple } from './tuples/write.ts';
 import { newMatches } from './tuples/write-if-absent.ts';
 
 const noRows: readonly Row[] = [];

@@ -29,7 +29,7 @@ import type { Division } from './splits/split-parts.ts';
 import { PartitionFiles, type ReadRecord } from './store/file-references.ts';
 import { noRow, type Row } from './store/rows.ts';
 import { TupleStore, type TupleUse } from './store/tuple-store.ts';
-import { DroppedIds } from './tuples/dropped-space-ids.ts';
+import { DroppedSpaceIds } from './tuples/dropped-space-ids.ts';
 import { Outbox } from './tuples/outbox.ts';
 
 /**
@@ -85,7 +85,7 @@ export class PartitionState implements PartitionParts {
   /** Tuples for other partitions. */
   readonly outbox: Outbox = new Outbox();
   /** Dropped spaces. Writes to them have no effect, and tuples that return are removed. */
-  readonly dropped: DroppedIds = new DroppedIds();
+  readonly dropped: DroppedSpaceIds = new DroppedSpaceIds();
   /**
    * The level of the last entry. Snapshots are written at this level, unless the data still needs a
    * higher one.

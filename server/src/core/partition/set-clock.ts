@@ -5,8 +5,8 @@ import { outageMsMax } from '../../base/limits.ts';
 import type { GridParts } from './grid/definitions.ts';
 import { deadlineOf } from './jobs/job-life.ts';
 import type { SplitParts } from './splits/split-parts.ts';
+import { endOf } from './store/deadlines.ts';
 import type { Row } from './store/rows.ts';
-import { endOf } from './tuples/write.ts';
 
 /** Sets the clock forward or back to `nowMs`. Reads all rows, but is rarely needed. */
 export function setClock(

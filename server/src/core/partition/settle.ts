@@ -43,13 +43,14 @@ import { stepsProblem, withStep } from './jobs/steps.ts';
 import { receiveWaitMessage } from './jobs/waits.ts';
 import { forward } from './splits/forward.ts';
 import type { SplitParts } from './splits/split-parts.ts';
+import { endOf } from './store/deadlines.ts';
 import { noRow, type Row } from './store/rows.ts';
-import { endOf, rewriteTuple } from './tuples/write.ts';
+import { rewriteTuple } from './tuples/write.ts';
 
 type SettleParts = GridParts & Pick<SplitParts, 'family'>;
 
 /**
- * Semantics 5.13: returns why no other claim can join the anchor in these options, or undefined.
+ * Semantics 5.13: returns why no more claims can join the anchor in these options, or undefined.
  * One entry must end all of them, and cannot be rejected if the anchor is in another partition.
  */
 export function tooMuchJoined(

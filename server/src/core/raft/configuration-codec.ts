@@ -53,7 +53,7 @@ export function decodeConfiguration(bytes: Uint8Array): Configuration {
     learnersNext: list(),
     autoLeave: bytes[0] === 1,
   };
-  assert(at === bytes.length, 'a configuration must have no more bytes');
+  assert(at === bytes.length, 'a configuration must have no trailing bytes');
   assertConfiguration(configuration);
   return configuration;
 }

@@ -40,8 +40,8 @@ import { loggedEventKinds } from '../../core/partition/events/event-codec.ts';
 import { reasonsMax } from '../../core/partition/jobs/job-life.ts';
 import { jobReasons } from '../../core/partition/jobs/reasons.ts';
 import { roomBytes, stepsProblem } from '../../core/partition/jobs/steps.ts';
+import { timeMsMax } from '../../core/partition/store/deadlines.ts';
 import { failuresCounted } from '../../core/partition/store/rows.ts';
-import { timeMsMax } from '../../core/partition/tuples/write.ts';
 import { electionTicks } from '../../core/raft/options.ts';
 import type {
   ClaimRequest,
@@ -496,7 +496,7 @@ function copyOf(
   return { ...tupleOf(tuple, null, null, path, traceOf(trace, `${field}.`)), original };
 }
 
-/** Leaves out the cause of a stop, as `savedCause` does. */
+/** Leaves out the cause of a stop. */
 const causeOf: ReadonlyMap<EndingCause | undefined, Original['cause']> = new Map([
   [EndingCause.FAILED, 'failed'],
   [EndingCause.LATE, 'late'],

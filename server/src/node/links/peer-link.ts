@@ -96,7 +96,7 @@ export interface LinkOptions {
   readonly onRejected?: (peer: NodeId, rejection: Rejection) => void;
   /**
    * Called when a peer has rejected this process for `linkTwiceMs`, and called again after each
-   * additional attempt. `TWICE`: another running process seems to use this node's number, and no peer
+   * subsequent attempt. `TWICE`: another running process seems to use this node's number, and no peer
    * has ever accepted this one. `OLD_COPY`: this node's data is an older copy.
    */
   readonly onExpelled?: (rejection: Rejection) => void;

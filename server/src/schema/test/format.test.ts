@@ -10,6 +10,7 @@ import { DiskWorld, entryOf, markOf } from '../../../sim/disk-world.ts';
 import { repositoryRoot } from '../../../test/repository.ts';
 import { dataFormat } from '../../base/format-error.ts';
 import type { TimestampMs } from '../../base/ids.ts';
+import { jobReasons } from '../../core/partition/jobs/reasons.ts';
 import { SnapshotCut } from '../../core/partition/snapshot/snapshot.ts';
 import { away, Driver, home, op } from '../../core/partition/test/testing-driver.ts';
 import { StepKind, Transition } from '../../core/raft/change.ts';
@@ -18,7 +19,7 @@ import { encodeConfiguration } from '../../core/raft/configuration-codec.ts';
 import { packRecord } from '../../node/storage/file-store.ts';
 import { levels } from '../levels.ts';
 
-const pinned = '5 a68d5094a22df61a';
+const pinned = '5 482391c531a563c0';
 
 /** A line for each field and enum value of the messages that are stored, or sent between nodes. */
 function messageShapes(): readonly string[] {
@@ -93,6 +94,7 @@ function otherSamples(): readonly (Uint8Array | string)[] {
   return [
     encodeTuple(values),
     keyOf(values),
+    ...Object.values(jobReasons).map(String),
     String(new Routing('space').slotOfTag('tag')),
     encodeChange({ transition: Transition.auto, steps, context: Uint8Array.of(2) }),
     encodeConfiguration({

@@ -10,8 +10,10 @@ import { answerBytes } from '../../partition/jobs/described.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { noRow } from '../../partition/store/rows.ts';
 
+type Parts = Pick<PartitionState, 'tuples' | 'jobs' | 'limits'>;
+
 /** Size of these tuples with their steps and failures, in bytes. Those that are gone count as 0. */
-export function touchedBytes(state: PartitionState, tuples: readonly TupleId[]): number {
+export function touchedBytes(state: Parts, tuples: readonly TupleId[]): number {
   let bytes = 0;
   for (const tuple of tuples) {
     const row = state.tuples.rowOf(tuple);
@@ -22,7 +24,7 @@ export function touchedBytes(state: PartitionState, tuples: readonly TupleId[]):
 
 /** Splits items into batches for one entry each, in order. There is always at least one batch. */
 export function batches<Item>(
-  state: PartitionState,
+  state: Parts,
   items: readonly Item[],
   tuplesOf: (item: Item) => readonly TupleId[],
 ): [Item[], ...Item[][]] {
@@ -55,7 +57,7 @@ export function endedBy({ tuple, settlement, joined, returned }: SettledClaim): 
  * the request, because a retry must find one result for all of it.
  */
 export function tooMuchToSettle(
-  state: PartitionState,
+  state: Parts,
   claims: readonly SettledClaim[],
 ): StoredRejection | undefined {
   if (claims.length === 1) return undefined;

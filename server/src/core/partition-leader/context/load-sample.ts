@@ -5,6 +5,8 @@ import type { Defined } from '../../partition/grid/definitions.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import type { Row } from '../../partition/store/rows.ts';
 
+type Parts = Pick<PartitionState, 'tuples' | 'definitions'>;
+
 /** So many samples find a share of the work to within about 2%. */
 export const samplesMax = 512;
 /** One of this many tuples is sampled. A prime, so that the samples meet all steps of a job. */
@@ -27,7 +29,7 @@ export interface Sample {
   readonly weight: number;
 }
 
-export function sampleOf({ tuples, definitions }: PartitionState, row: Row, weight = 1): Sample {
+export function sampleOf({ tuples, definitions }: Parts, row: Row, weight = 1): Sample {
   const defined = definitions.ofRow(row);
   const paths = [...fieldPaths.slice(0, 1), ...(defined?.definition.key ?? [])];
   const bytes = tuples.scanWith(row, paths, offsets);
@@ -47,9 +49,9 @@ export class LoadSample {
   work = 0;
   /** The newest samples, in no particular order. */
   readonly samples: Sample[] = [];
-  readonly #state: PartitionState;
+  readonly #state: Parts;
 
-  constructor(state: PartitionState) {
+  constructor(state: Parts) {
     this.#state = state;
   }
 

@@ -212,7 +212,7 @@ export class Definitions implements ContentObserver, RateCounter {
     takes.forget(this.#state.timestampMs, 2);
   }
 
-  /** Frees the takes that no longer count, also if no others happen. */
+  /** Frees the takes that no longer count, even if no new take happens. */
   forgetOldTakes(): void {
     const { timestampMs, limits } = this.#state;
     for (const { takes } of this.#rated.values().flat())

@@ -1,8 +1,9 @@
 /** Describes tuples and their jobs for clients, and says how large that makes an answer. */
+
 import type { Step, Wait } from '../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
+import { finite } from '../store/deadlines.ts';
 import type { Row } from '../store/rows.ts';
-import { finite } from '../tuples/write.ts';
 import { type Job, noJob } from './job.ts';
 import type { JobParts } from './job-parts.ts';
 import { bytesOfSteps } from './steps.ts';
@@ -69,7 +70,7 @@ interface Details {
 }
 
 /** Maximum size that these details of a tuple add to an answer, in bytes. */
-export function detailBytes(
+function detailBytes(
   { reasons = noJob.failures.reasons, steps = noJob.steps, stopReason, wait }: Details,
   trace: string | undefined,
 ): number {

@@ -35,14 +35,15 @@ import type {
 import type { Attempt, WrittenTuple } from '../../../schema/gen/results.ts';
 import { endedAs, reasonFor } from '../events/event-codec.ts';
 import { handedBytes } from '../sessions/sessions.ts';
+import { endOf } from '../store/deadlines.ts';
 import { failuresCounted, noRow, type Row } from '../store/rows.ts';
-import { endOf, writeTuple } from '../tuples/write.ts';
+import { writeTuple } from '../tuples/write.ts';
 import { type Claim, type Ending, type Job, lostClaim, noJob, type Rules } from './job.ts';
 import type { JobParts } from './job-parts.ts';
 import { jobReasons } from './reasons.ts';
 import { roomBytes, withStep } from './steps.ts';
 
-// Replicas must agree on these limits, so they can only change with a new level.
+// Replicas must agree on these limits, so they can only change with a new format.
 
 /** How many reasons for failures a job keeps. Older ones are dropped. */
 export const reasonsMax = 5;
@@ -50,7 +51,7 @@ export const reasonsMax = 5;
 const attemptsMax = 10;
 /** After this many crashes a job is exhausted by default. Ending it can crash as often again. */
 const crashesMaxDefault = 30;
-/** Another crash, or the failure of a whole batch, divides the size of a job's batches by this. */
+/** Each subsequent crash, or the failure of a whole batch, divides the size of a job's batches by this. */
 export const batchShrinking = 4;
 /** That takes a batch of 1,000 down to one job in this many crashes. */
 const shrinkingCrashes = 6;

@@ -3,7 +3,7 @@
 import type { Returns } from '../sessions/redelivery.ts';
 import type { Sessions } from '../sessions/sessions.ts';
 import type { Row } from '../store/rows.ts';
-import type { DroppedIds } from '../tuples/dropped-space-ids.ts';
+import type { DroppedSpaceIds } from '../tuples/dropped-space-ids.ts';
 import type { Outbox } from '../tuples/outbox.ts';
 import type { TupleParts } from '../tuples/write.ts';
 import type { FinishedJobs } from './history/finished-jobs.ts';
@@ -17,7 +17,7 @@ export interface JobParts extends TupleParts {
   readonly sessions: Sessions;
   readonly returns: Returns;
   readonly outbox: Outbox;
-  readonly dropped: DroppedIds;
+  readonly dropped: DroppedSpaceIds;
   readonly definitions: RateCounter;
 }
 

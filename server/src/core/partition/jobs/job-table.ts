@@ -9,7 +9,7 @@ import { bytesOfSteps } from './steps.ts';
 /**
  * While so many tuples of a partition have a trace, new ones get none. Unlike tuples, jobs are on the
  * JavaScript heap, and each snapshot copies their table in one turn. Replicas must agree, so it can only change
- * with a new level.
+ * with a new format.
  */
 const tracesMax = 50_000;
 

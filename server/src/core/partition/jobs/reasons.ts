@@ -1,6 +1,6 @@
 /**
  * The reasons that the server itself gives when a job fails or ends. A job stores them as data, like the
- * reasons of its workers, so replicas must agree on them. Never use the message of an error as one.
+ * reasons of its workers, so a change needs a new format. Never use the message of an error as one.
  */
 export const jobReasons = {
   replaced: 'a newer tuple has replaced it',

@@ -2,7 +2,9 @@
  * Finds the tuples whose lease, delay or claim ends next, with a binary heap. Each row stores its
  * position in the heap, so a tuple that was taken is removed at once.
  */
+
 import { assert } from '../../../base/assert.ts';
+import type { TimestampMs } from '../../../base/ids.ts';
 import { noRow, type Row, type TupleRows } from './rows.ts';
 
 const pageShift = 12;
@@ -130,4 +132,19 @@ export class Deadlines {
     (this.#pages[at >> pageShift] as Uint32Array)[at & pageMask] = row;
     this.#rows.setHeapPosition(row, at);
   }
+}
+
+/** The latest time that a column can store. No real clock reaches it. */
+export const timeMsMax: number = 2 ** 48 - 1;
+
+/** The timestamp plus a duration. Infinity without a duration. */
+export function endOf(timestampMs: TimestampMs, durationMs: number | undefined): number {
+  return durationMs === undefined
+    ? Number.POSITIVE_INFINITY
+    : Math.min(timestampMs + durationMs, timeMsMax);
+}
+
+/** Converts a time for a result. Infinity becomes undefined. */
+export function finite(timeMs: number): TimestampMs | undefined {
+  return timeMs === Number.POSITIVE_INFINITY ? undefined : (timeMs as TimestampMs);
 }

@@ -38,7 +38,7 @@ export function comparePositions(one: Position, other: Position, order: Order | 
  */
 export function abbreviate(key: Uint8Array): number {
   const kind = key[0] ?? 0;
-  // Only false and true differ in the lower half of their first byte, and they have no other.
+  // Only false and true differ in the lower half of their first byte, and they have only one byte.
   let number = (kind >> 4) * 256 + (key[1] ?? kind & 1);
   for (let at = 2; at < 7; at += 1) number = number * 256 + (key[at] ?? 0);
   for (let at = 7; at < key.length; at += 1) if (key[at] !== 0) return 2 * number + 1;

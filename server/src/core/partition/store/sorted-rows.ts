@@ -74,7 +74,7 @@ export class RowCursor {
     this.#at = at;
   }
 
-  /** The row at this position, or `noRow` if no other has this group. */
+  /** The row at this position, or `noRow` if the group has no more rows. */
   rowIn(group: number): Row {
     const leaf = this.#leaves[this.#leaf] as Leaf;
     return this.#at < leaf.count && leaf.group(this.#at) === group ? leaf.row(this.#at) : noRow;

@@ -6,7 +6,7 @@ import type { SpaceId } from '../../../base/ids.ts';
  * sent with an outdated map can arrive at any time. Ids are assigned in order, so they form few
  * ranges.
  */
-export class DroppedIds {
+export class DroppedSpaceIds {
   // Invariant: first and last id of each range, sorted. Ranges next to each other are merged.
   #ranges: SpaceId[] = [];
 

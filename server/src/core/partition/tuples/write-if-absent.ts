@@ -19,7 +19,7 @@ import type { TupleParts } from './write.ts';
 
 /**
  * Maximum size of what an entry compares with a template, in bytes. The most expensive template takes 50 ms
- * for it. Replicas must agree on this number and the next three, so they can only change with a new level.
+ * for it. Replicas must agree on this number and the next three, so they can only change with a new format.
  */
 const comparedBytesMax = 4_194_304;
 /** Each comparison with an alternative of the template counts as this many more bytes. */

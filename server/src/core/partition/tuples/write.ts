@@ -13,6 +13,7 @@ import type { NewTuple } from '../../../schema/gen/log.ts';
 import type { StoredTuple, TupleState, WrittenTuple } from '../../../schema/gen/results.ts';
 import { dueAt } from '../events/event-codec.ts';
 import type { EventLog, EventParts } from '../events/event-log.ts';
+import { endOf, finite } from '../store/deadlines.ts';
 import type { Row } from '../store/rows.ts';
 import { deliveriesMax, failuresCounted } from '../store/rows.ts';
 
@@ -85,17 +86,4 @@ export function rewriteTuple(
   state.tuples.replace(row, contents);
   state.eventLog.add('replaced', state, row, old);
   return old;
-}
-
-/** The latest time that a column can store. No real clock reaches it. */
-export const timeMsMax: number = 2 ** 48 - 1;
-
-/** The timestamp plus a duration. Infinity without a duration. */
-export function endOf(timestampMs: TimestampMs, durationMs: number | undefined): number {
-  return durationMs === undefined ? never : Math.min(timestampMs + durationMs, timeMsMax);
-}
-
-/** Converts a time for a result. Infinity becomes undefined. */
-export function finite(timeMs: number): TimestampMs | undefined {
-  return timeMs === Number.POSITIVE_INFINITY ? undefined : (timeMs as TimestampMs);
 }

@@ -174,11 +174,10 @@ test('S3: a late OPEN does not answer a later request of the same epoch [4.7]', 
   t.deepEqual(other.kinds(), ['stop']);
 });
 
-test('S1: for a session that an old version has opened, the home applies TOUCH before it answers [4.6]', (t) => {
+test('S1: for a partition that was created after the session, the home applies TOUCH before it answers [4.6]', (t) => {
   const home = newGroup(1);
   const other = newGroup(2);
-  // Versions before 0.5.0 did not log the number of partitions.
-  const command = { kind: 'open-session', leaseMs: 10_000, name: '', partitions: 0 } as const;
+  const command = { kind: 'open-session', leaseMs: 10_000, name: '', partitions: 1 } as const;
   const index = (home.state.appliedIndex + 1) as LogIndex;
   home.state.apply(index, { level: 1, timestampMs: home.timestampMs, command });
   home.elect(2);

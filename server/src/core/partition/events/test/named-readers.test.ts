@@ -126,7 +126,7 @@ test('snapshots and backups have the readers as they were at their start [12.4]'
   t.is(eventsOf(again.state, 'slow').length, 4);
 });
 
-test('the limit counts the memory that each subsequent reader of an event needs [12.6]', (t) => {
+test('the limit counts the memory that each additional reader of an event needs [12.6]', (t) => {
   const d = new Driver();
   for (const name of 'abc') create(d, name, 1);
   d.write('x');

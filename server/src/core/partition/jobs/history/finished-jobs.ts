@@ -9,7 +9,7 @@ import type { JobOutcome } from '../../../../schema/gen/results.ts';
 import type { HistoryItem, SavedBlock } from '../../../../schema/gen/snapshot.ts';
 import type { Row } from '../../store/rows.ts';
 import type { TupleStore } from '../../store/tuple-store.ts';
-import type { DroppedIds } from '../../tuples/dropped-space-ids.ts';
+import type { DroppedSpaceIds } from '../../tuples/dropped-space-ids.ts';
 import type { JobTable } from '../job-table.ts';
 import type { HistoryState } from './space-history.ts';
 import { type Block, SpaceHistory } from './space-history.ts';
@@ -28,7 +28,7 @@ export interface SavedItem {
 interface HistoryParts extends HistoryState {
   readonly tuples: TupleStore;
   readonly jobs: JobTable;
-  readonly dropped: DroppedIds;
+  readonly dropped: DroppedSpaceIds;
   readonly timestampMs: TimestampMs;
 }
 

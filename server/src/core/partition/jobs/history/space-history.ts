@@ -11,7 +11,7 @@ import type { PartitionFiles } from '../../store/file-references.ts';
 
 /**
  * A block is closed after this share of `keepMs`, because its jobs are removed together. Replicas must
- * agree on this number and the next, so they can only change with a new level.
+ * agree on this number and the next, so they can only change with a new format.
  */
 const blockShare = 8;
 /** But not earlier than this, in ms. */
@@ -196,7 +196,7 @@ export class SpaceHistory {
   remove({ first, closedAt, size, jobs: kept }: RemoveDoneCommand): boolean {
     const read = this.blockBefore(first + 1);
     if (read?.first !== first || read.closedAt !== closedAt) return false;
-    // An open block can have got more jobs.
+    // An open block may have grown.
     const later = closedAt === 0 ? this.#writer.view().subarray(size) : [];
     const jobs = new Uint8Array(kept.length + later.length);
     jobs.set(kept);

@@ -7,6 +7,6 @@ import java.util.List;
  *
  * @param <T> the type of the tuples
  * @param tuples the matches on this page
- * @param cursor continues with the next page, which can be empty. Null: no other tuple matches
+ * @param cursor continues with the next page, which can be empty. Null: no more tuples match
  */
 public record Page<T extends Record>(List<T> tuples, String cursor) {}

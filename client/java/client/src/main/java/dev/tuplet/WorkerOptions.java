@@ -68,7 +68,7 @@ public final class WorkerOptions {
     return with(start -> start.getClaimBuilder().setBatch(checked("batch", size, 1_000)));
   }
 
-  /** Sets how long the first job of a batch waits for additional ones. Default: it does not wait. */
+  /** Sets how long the first job of a batch waits for more jobs. Default: it does not wait. */
   public WorkerOptions batchWait(Duration wait) {
     return with(start -> start.setBatchWait(Values.duration(wait)));
   }

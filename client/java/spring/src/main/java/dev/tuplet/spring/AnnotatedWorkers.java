@@ -73,7 +73,7 @@ final class AnnotatedWorkers implements SmartLifecycle {
   @Override
   public void stop() {
     isRunning = false;
-    // No worker must get more jobs while another one drains.
+    // A worker must not get new jobs while another one drains.
     workers.values().forEach(worker -> stopping.execute(worker::close));
     workers.values().forEach(Worker::close);
   }

@@ -6,7 +6,7 @@ import {
   type EventJson,
   type History,
   handOverOf,
-  type TakeLimitJson,
+  type KeyLimitJson,
   type Violation,
 } from './history.ts';
 import type { TupleJson } from './values.ts';
@@ -15,12 +15,12 @@ import type { TupleJson } from './values.ts';
 export function limitOf(
   history: History,
   { space, tuple }: { readonly space: string; readonly tuple: TupleJson },
-): TakeLimitJson | undefined {
-  const limit = history.spaces.get(space)?.takeLimit;
+): KeyLimitJson | undefined {
+  const limit = history.spaces.get(space)?.keyLimit;
   return limit?.tag === tuple[0] ? limit : undefined;
 }
 
-function groupOf(space: string, { fields }: TakeLimitJson, tuple: TupleJson): string {
+function groupOf(space: string, { fields }: KeyLimitJson, tuple: TupleJson): string {
   return JSON.stringify([space, ...fields.map((field) => tuple[field])]);
 }
 
@@ -84,11 +84,11 @@ class Limits {
   }
 
   #say(message: string): void {
-    this.violations.push({ checker: 'take-limits', message, operations: [] });
+    this.violations.push({ checker: 'key-limits', message, operations: [] });
   }
 }
 
-export const takeLimits: Checker = {
-  name: 'take-limits',
+export const keyLimits: Checker = {
+  name: 'key-limits',
   check: (history) => new Limits(history).run(),
 };
