@@ -310,7 +310,7 @@ test('reads and streams of several partitions count steps towards the size of a 
   t.is(count, 16);
 });
 
-test('a step rejects options instead of ignoring them', async (t) => {
+test('a step rejects options instead of ignoring them [5.20]', async (t) => {
   const { space } = await startHouse(t);
   await space.write(['job']);
   const claim = await space.claim(['job']);

@@ -40,8 +40,8 @@ function addExport(program: Command): void {
       'after',
       `
 The file starts with the spaces. The definitions and tuples of each partition follow, the oldest first. Values
-that JSON lacks are objects: {"$int": …}, {"$float": …}, {"$bytes": …}, {"$timestamp": …}. Ids and revisions
-are not exported; \`tuplet backup\` keeps them. The name of the file ends in .part until the export is complete. If
+that JSON lacks are objects: {"$int": …}, {"$float": …}, {"$bytes": …}, {"$timestamp": …}. An import gives
+new ids and revisions; \`tuplet backup\` keeps them. The name of the file ends in .part until the export is complete. If
 the command was killed, delete its .part file before you start another.
 ${examples('export all.ndjson', "export orders.ndjson 'order,...' --only shop")}`,
     )

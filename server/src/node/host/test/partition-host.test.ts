@@ -91,7 +91,7 @@ test('an entry that cannot be encoded fails its call, and the node continues [10
   const failed = await world.answer(router, router.write(p1, ['a'], { leaseMs: 0.5 }));
   t.like(failed, {
     kind: 'result',
-    result: { kind: 'unchanged', rejection: { reason: 'INTERNAL' } },
+    result: { kind: 'unchanged', rejection: { cause: 'unencodable' } },
   });
   const written = await world.answer(router, router.write(p1, ['a']));
   t.like(written, { kind: 'result', result: { kind: 'written' } });

@@ -43,7 +43,6 @@ function write(call: number): ToLeader {
   const times = { leaseMs: undefined, delayMs: undefined };
   const rest = {
     ...times,
-    group: undefined,
     replaces: undefined,
     schedule: undefined,
     trace: undefined,
