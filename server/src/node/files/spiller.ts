@@ -61,6 +61,8 @@ export class Spiller {
   #scannedBytes = 0;
   /** No file is written before this time, because the disk was full or a file is damaged. */
   #writeAtMs = 0;
+  /** Whether a write has not fitted since the spiller was last idle. The reserve can still be complete then. */
+  #lacksRoom = false;
 
   constructor(options: HostOptions, parts: SpillerParts) {
     this.#clock = options.clock;
@@ -96,6 +98,7 @@ export class Spiller {
         // A file that was deleted gets no more records. The repairer handles those that it had.
         const isOfDisk = error instanceof DiskError && ['full', 'missing'].includes(error.kind);
         if (!(isOfDisk || error instanceof FileDamaged)) this.#parts.life.fail(error);
+        if (isOfDisk && error.kind === 'full') this.#lacksRoom = true;
         this.#writeAtMs = this.#clock.monotonicMs() + diskFullRetryMs;
       })
       .finally(() => {
@@ -123,8 +126,10 @@ export class Spiller {
       const stale = isFull ? [] : this.#parts.eraser.filesToEmpty(group);
       if (stale.length > 0) return this.#erase(group, stale);
       const sparse = this.#sparse(group, isFull);
-      if (sparse.length > 0) return this.#empty(group, isFull ? sparse.slice(0, 1) : sparse);
+      const fitting = isFull || this.#lacksRoom ? sparse.slice(0, 1) : sparse;
+      if (fitting.length > 0) return this.#empty(group, fitting);
     }
+    this.#lacksRoom = false;
     return undefined;
   }
 

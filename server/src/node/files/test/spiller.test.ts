@@ -84,23 +84,25 @@ test('disk space returns although one tuple of each file stays [4.30]', async (t
   await world.close(host);
 });
 
-test('a full disk accepts writes again after every second tuple was taken [10.4]', async (t) => {
-  const full = new HostWorld(1, { capacityBytes: 1_500_000 });
-  const { world, host, router, ids } = await backlog(Number.POSITIVE_INFINITY, full);
-  // Another program takes the room that is left.
-  world.disk.capacityBytes = world.disk.usedBytes();
-  t.true(ids.length > 300, `${ids.length} tuples`);
-  await remove(
-    world,
-    router,
-    ids.filter((_, at) => at % 2 === 0),
-  );
-  await world.time.run(10_000);
-  t.is((await write(world, router, 20)).length, 20);
-  t.is(jobsIn(host).length, 20 + (ids.length >> 1));
-  t.deepEqual(world.fatal, []);
-  await world.close(host);
-});
+// With some sizes, the reserve is complete, but there is no room to copy all files at once.
+for (const capacityKb of [1_450, 1_500, 1_550, 1_600])
+  test(`a full disk of ${capacityKb} kB accepts writes again after every second tuple was taken [10.4]`, async (t) => {
+    const full = new HostWorld(1, { capacityBytes: capacityKb * 1_000 });
+    const { world, host, router, ids } = await backlog(Number.POSITIVE_INFINITY, full);
+    // Another program takes the room that is left.
+    world.disk.capacityBytes = world.disk.usedBytes();
+    t.true(ids.length > 300, `${ids.length} tuples`);
+    await remove(
+      world,
+      router,
+      ids.filter((_, at) => at % 2 === 0),
+    );
+    await world.time.run(10_000);
+    t.is((await write(world, router, 20)).length, 20);
+    t.is(jobsIn(host).length, 20 + (ids.length >> 1));
+    t.deepEqual(world.fatal, []);
+    await world.close(host);
+  });
 
 test('a power cut at any change of a file loses no tuple [4.1]', async (t) => {
   for (let cutAt = 1, isCut = true; isCut; cutAt += 1) {
