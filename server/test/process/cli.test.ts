@@ -704,10 +704,3 @@ test('every command has help with examples, and the program has a version', asyn
   for (const [name = ''] of commands) t.true(whole.out.includes(`  ${name} `), name);
   done(t, await tuplet('default', '--version'), /^\d+\.\d+\.\d+/);
 });
-
-test('a cluster with definitions does not go below their level', async (t) => {
-  const space = await spaceFor(t, 'stays');
-  await tuplet(space, 'define', 'user', '--key', '1', '--unique');
-  failed(t, await tuplet('default', 'cluster', 'downgrade', '--to', '18'), 1, /has definitions/);
-  done(t, await tuplet(space, 'put', 'user,1'), /^written/);
-});

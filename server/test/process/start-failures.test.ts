@@ -239,7 +239,7 @@ test('an expired certificate or an unknown format ends the server for good', asy
   const [port] = await freePorts(1);
   const cluster = ['--node', '1', '--initial-members', `1=127.0.0.1:${port}`, '--insecure'];
   for (const [text, line] of [
-    ['{"format":9}', /the node's identity has format 9, .*; start the version of tuplet that/],
+    ['{"format":9}', /the node's identity has format 9, .*, start the version of tuplet that/],
     ['{', /node\.json is damaged; run `tuplet cluster replace` for this node, and start with an/],
   ] as const) {
     writeFileSync(join(data, 'node.json'), text);
