@@ -81,7 +81,7 @@ function checkStop({ books, record }: ShopAtRest, { askedAt, canEnd, tuple }: Cl
   } else if (!canEnd) say('is ending, but went to a claim that cannot end it');
   else if (isEndedAsReplaced(tuple)) {
     if (fieldsOf(tuple).tag !== 'digest') say(`has the stop ${tuple.job.stopReason}`);
-  } else if (tuple.job.cause === undefined) {
+  } else if (tuple.job.cause === 'stopped') {
     if (books.stops.has(tuple.id)) record.count('a claim ended a stopped job');
     else say('is stopped, but no client has asked for that');
   }
@@ -267,7 +267,10 @@ function checkLimits({ record, options }: ShopAtRest, events: readonly ShopEvent
  * Semantics 7.11. The leader has chosen at some time between the call and its entry. No customer may have had
  * a ready order and fewer claims during all of that time.
  */
-function checkFairness({ books, record, map }: ShopAtRest, { askedAt, tuple }: Claimed): void {
+function checkFairness(
+  { books, record, map, options }: ShopAtRest,
+  { askedAt, tuple }: Claimed,
+): void {
   const { tag, key } = fieldsOf(tuple);
   if (tag !== 'order') return;
   // After a split, takes get offers, and no event shows that an offer has locked an order.
@@ -288,7 +291,13 @@ function checkFairness({ books, record, map }: ShopAtRest, { askedAt, tuple }: C
   const ready = unchanged.filter((each) => each.tuple.state === 'ready' && !isRemoval(each));
   if (ready.some((each) => each.tuple.id < tuple.id))
     record.count('fair sharing passed over an older job');
-  const passed = ready.find((each) => claimsIn([...atCall.values(), ...during], each.key) < least);
+  // Semantics 7.10: with a concurrency of 1, a key waits for the delivery of its results, which no event shows.
+  const mayAwaitResults = (customer: number): boolean =>
+    options.limitsAll && orders.some((each) => each.key === customer && isRemoval(each));
+  const passed = ready.find(
+    (each) =>
+      !mayAwaitResults(each.key) && claimsIn([...atCall.values(), ...during], each.key) < least,
+  );
   if (passed === undefined) return;
   const text = `customer ${key} got order ${tuple.id}, although customer ${passed.key} had fewer`;
   record.say('fair sharing', `${text} and order ${passed.tuple.id} was ready`);

@@ -496,8 +496,8 @@ function copyOf(
   return { ...tupleOf(tuple, null, null, path, traceOf(trace, `${field}.`)), original };
 }
 
-/** Leaves out the cause of a stop. */
 const causeOf: ReadonlyMap<EndingCause | undefined, Original['cause']> = new Map([
+  [EndingCause.STOPPED, 'stopped'],
   [EndingCause.FAILED, 'failed'],
   [EndingCause.LATE, 'late'],
 ]);
