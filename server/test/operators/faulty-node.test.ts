@@ -102,7 +102,7 @@ const commands: {
   'cluster split': () => [['--tag', 'keyed']],
   'cluster accept-loss': () => [[]],
   'cluster upgrade': () => [['--check']],
-  'cluster downgrade': () => [['--to', '1'], 1],
+  'cluster downgrade': () => [['--to', '99'], 1],
   apply: () => [['-f', join(folder, 'spaces.yaml')]],
   backup: (id) => [[join(folder, `backup-${id}`)]],
   export: (id) => [[join(folder, `export-${id}`)]],
