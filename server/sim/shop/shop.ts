@@ -272,6 +272,8 @@ export class Shop {
     const { tuples, requests } = led.state;
     const byMs = this.#random.pick([-1, 1]) * this.#random.between(1, 500);
     const toMs = led.clockMs + byMs;
+    // The check below could not tell whether the entry was applied.
+    if (requests.ledSinceMs === toMs) return;
     const delayed = () =>
       this.#recent
         .map((id) => tuples.rowOf(id))
