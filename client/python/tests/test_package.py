@@ -26,6 +26,8 @@ def test_a_copy_installs_without_the_repository(source, tmp_path):
     program = "import tuplet; print(tuplet.__file__, tuplet.TupletError('DEADLINE', '').code)"
     assert run("-c", program, cwd=target) == f"{target}/tuplet/__init__.py DEADLINE_EXCEEDED\n"
     version = json.loads((CHECKOUT / "client/package.json").read_text())["version"]
+    # PEP 440 spells a development version in its own way.
+    version = version.replace("-dev", ".dev0")
     assert (target / f"tuplet-{version}.dist-info").exists()
 
 

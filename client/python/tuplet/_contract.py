@@ -42,18 +42,19 @@ def message(name: str) -> Any:
 
 
 @functools.cache
-def names(enum: str) -> list[str]:
+def names(enum: str) -> dict[int, str]:
     """The values of an enum by number: `names("TupleState")[1]` is "ready"."""
-    values = [value.name for value in _pool.FindEnumTypeByName(f"tuplet.v1.{enum}").values]
-    return [value.removeprefix(values[0][: -len("UNSPECIFIED")]).lower() for value in values]
+    values = _pool.FindEnumTypeByName(f"tuplet.v1.{enum}").values
+    prefix = values[0].name.removesuffix("UNSPECIFIED")
+    return {value.number: value.name.removeprefix(prefix).lower() for value in values}
 
 
 def number(enum: str, name: str) -> int:
     """The number of an enum's value. Raises ValueError if there is none with this name."""
-    known = names(enum)[1:]
+    known = {each: value for value, each in names(enum).items() if value != 0}
     if name not in known:
         raise ValueError(f"expected one of {', '.join(known)}, got {name!r}")
-    return known.index(name) + 1
+    return known[name]
 
 
 class TupletError(Exception):
