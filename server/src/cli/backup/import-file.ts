@@ -4,7 +4,7 @@
  */
 import { createReadStream, existsSync } from 'node:fs';
 import { rm, writeFile } from 'node:fs/promises';
-import { type Client, type Copy, type Space, TupletError } from '@tuplet/client';
+import { type Client, type Copy, type Space, Timestamp, TupletError } from '@tuplet/client';
 import { eventTag, scheduleTag } from '@tuplet/proto';
 import { definitionsWith, definitionText, isInForce } from '@tuplet/tools/definitions';
 import { fileMode } from '../../node/system/make-folders.ts';
@@ -157,7 +157,7 @@ async function importBatch(
       } else if (hasExpired(line.copy)) fates[at] = 'ended';
       else if (line.copy.tuple[0] === eventTag) fates[at] = 'event';
       else if (line.copy.tuple[0] === scheduleTag)
-        fates[at] = await importSchedule(client.space(space), line.copy);
+        fates[at] = await importSchedule(client.space(space), line.copy, options);
       else spaces.set(space, (spaces.get(space) ?? new Map()).set(at, line.copy));
     } catch (error) {
       fates[at] = error as Error;
@@ -199,11 +199,20 @@ function hasExpired({ original: { leaseEnd } }: Copy): boolean {
   return leaseEnd !== undefined && leaseEnd.toMilliseconds() <= Date.now();
 }
 
-async function importSchedule(target: Space, { tuple: fields }: Copy): Promise<Fate> {
+/** The schedule starts anew, which can move its next run. */
+async function importSchedule(
+  target: Space,
+  { tuple: fields }: Copy,
+  { onWarning }: ImportOptions,
+): Promise<Fate> {
   const [, name, , when, timeZone, tuple, next] = fields;
   const times = typeof when === 'string' ? when : { every: Number(when) };
   const options = { timeoutMs, timeZone: String(timeZone), paused: next === false };
-  await target.schedules.set(String(name), times, tuple as unknown[], options);
+  const planned = await target.schedules.set(String(name), times, tuple as unknown[], options);
+  if (next instanceof Timestamp && planned?.toMilliseconds() !== next.toMilliseconds())
+    onWarning?.(
+      `space ${target.name}: the next run of schedule ${name} has moved from ${next} to ${planned}; to run it earlier, use \`tuplet schedule run\``,
+    );
   return 'written';
 }
 
