@@ -1,6 +1,6 @@
 /**
- * Thrown for a bug in our own code. Never catch it: the process must exit, and recovers its state
- * from the log after a restart.
+ * Thrown for a bug in our own code. The process exits, and recovers its state from the log after a
+ * restart. Catch it only where the damaged part can be discarded, and pass it to a `BugListener`.
  */
 export class InvariantError extends Error {
   override readonly name = 'InvariantError';
@@ -24,3 +24,11 @@ export function present<T>(value: T | undefined | null, message: string): T {
 export function unreachable(value: never): never {
   throw new InvariantError(`unreachable: ${String(value)}`);
 }
+
+/** Learns of a bug that the node has survived. `effect` tells the operator what has failed. */
+export type BugListener = (effect: string, error: unknown) => void;
+
+/** The default `BugListener`, so that tests and the simulator fail at the first bug. */
+export const rethrow: BugListener = (_, error) => {
+  throw error;
+};

@@ -128,6 +128,11 @@ export class NodeLog {
 
   // Problems of this node.
 
+  /** See `BugListener`. */
+  bug(effect: string, error: unknown): void {
+    this.#errors.log(`${effect}; please report this bug: ${error}`, { err: error });
+  }
+
   warning(message: string): void {
     this.#warnings.log(message, {});
   }

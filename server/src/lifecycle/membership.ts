@@ -130,6 +130,7 @@ export class Membership {
       clock: environment.clock,
       nodeOf: (group, replica) => this.#locations?.nodeOf(group, replica),
       onWarning: (message) => environment.log.rejection(message),
+      onBug: (effect, error) => environment.log.bug(effect, error),
       onLeaving: (peer) => environment.log.shuttingDown(peer),
       health: () => ({
         ...environment.monitor.health(),

@@ -3,7 +3,7 @@
  * between its nodes can contain. All nodes must support it. DESIGN.md tells how to change a
  * message.
  */
-import { Reader, Writer } from '@tuplet/proto';
+import { EncodeError, Reader, Writer } from '@tuplet/proto';
 import { FormatError } from '../base/format-error.ts';
 
 /** The levels that a server supports. */
@@ -55,6 +55,8 @@ export function levelProblem<T>(
     write(writer, message);
     return undefined;
   } catch (error) {
+    // The sender of the message reports this.
+    if (error instanceof EncodeError) return undefined;
     if (!(error instanceof LevelTooLow)) throw error;
     return `${error.message}: upgrade all nodes, then run \`tuplet cluster upgrade\``;
   }

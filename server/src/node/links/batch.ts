@@ -3,8 +3,7 @@
  * coordination.proto, which have the same fields. Items are encoded when they are added, so that the
  * caller can reuse their memory.
  */
-import { malformed, Reader, Writer } from '@tuplet/proto';
-import { assert } from '../../base/assert.ts';
+import { EncodeError, malformed, Reader, Writer } from '@tuplet/proto';
 import type { NodeId } from '../../base/ids.ts';
 import {
   enter,
@@ -30,7 +29,7 @@ const keptBufferBytesMax = 256 * 1_024;
 export interface BatchFormat<Item> {
   /** Maximum number of items in a batch. */
   readonly itemsMax: number;
-  /** Maximum size of a batch, in bytes. Each item must fit. */
+  /** Maximum size of a batch, in bytes. */
   readonly bytesMax: number;
   readonly write: (writer: Writer, item: Item) => void;
   /** Reads an item up to the reader's end. The item must keep only bytes that `memory` has copied. */
@@ -74,7 +73,7 @@ export class BatchWriter<Item> {
 
   /**
    * Adds an item, written at a level (schema/levels.ts). Returns false if it does not fit: then send the
-   * result of `finish` and add it again.
+   * result of `finish` and add it again. Throws EncodeError if it is invalid, or too large for any batch.
    */
   add(item: Item, level: number = levels.levelMax): boolean {
     const { itemsMax, bytesMax, write } = this.#format;
@@ -92,10 +91,12 @@ export class BatchWriter<Item> {
       // If encoding fails, keep the other items and remove only this one.
       if (!isWhole) writer.position = before;
     }
-    if (writer.position > bytesMax) {
-      assert(this.#count > 0, 'every item must fit into an empty batch');
+    const bytes = writer.position;
+    if (bytes > bytesMax) {
       writer.position = before;
-      return false;
+      if (this.#count > 0) return false;
+      const message = `the message to another node has ${bytes} bytes, limit ${bytesMax}; send less in one call`;
+      throw new EncodeError({ reason: 'REQUEST_TOO_LARGE', field: '', message });
     }
     this.#count += 1;
     return true;
@@ -124,7 +125,7 @@ export class BatchWriter<Item> {
  * Decodes a batch. The result shares no memory with it. Throws DecodeError if the batch is malformed.
  */
 export function readBatch<Item>(
-  { itemsMax, bytesMax, read }: BatchFormat<Item>,
+  { itemsMax, bytesMax, read }: Omit<BatchFormat<Item>, 'write'>,
   bytes: Uint8Array,
   memory: PayloadMemory,
 ): Batch<Item> {

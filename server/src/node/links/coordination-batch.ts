@@ -1,5 +1,5 @@
 /** The messages between routers, leaders and nodes in a `CoordinationBatch`. */
-import { isProblem, malformed, type Reader, type Template } from '@tuplet/proto';
+import { DecodeError, isProblem, malformed, Reader, type Template } from '@tuplet/proto';
 import { frameBytesMax } from '../../base/limits.ts';
 import { templates } from '../../schema/fields.ts';
 import {
@@ -8,7 +8,8 @@ import {
   type ToLeader,
   writeCoordinationItem,
 } from '../../schema/gen/coordination.ts';
-import type { BatchFormat } from './batch.ts';
+import { type BatchFormat, readBatch } from './batch.ts';
+import { type Envelope, readEnvelope } from './envelope.ts';
 import type { PayloadMemory } from './payload-memory.ts';
 
 export const coordinationBatch: BatchFormat<CoordinationItem> = {
@@ -18,6 +19,33 @@ export const coordinationBatch: BatchFormat<CoordinationItem> = {
   write: writeCoordinationItem,
   read: readItem,
 };
+
+/** An item whose contents cannot be decoded. */
+interface InvalidItem {
+  readonly kind: 'invalid';
+  readonly envelope: Envelope;
+  readonly error: DecodeError;
+}
+
+const tolerantBatch = { ...coordinationBatch, read: readOrReject };
+
+/** Decodes a batch. Throws DecodeError only if an invalid part of it belongs to no call. */
+export function readCoordinationItems(
+  bytes: Uint8Array,
+  memory: PayloadMemory,
+): readonly (CoordinationItem | InvalidItem)[] {
+  return readBatch(tolerantBatch, bytes, memory).items;
+}
+
+function readOrReject(reader: Reader, memory: PayloadMemory): CoordinationItem | InvalidItem {
+  const { bytes, position, end } = reader;
+  try {
+    return readItem(reader, memory);
+  } catch (error) {
+    if (!(error instanceof DecodeError)) throw error;
+    return { kind: 'invalid', envelope: readEnvelope(new Reader(bytes, position, end)), error };
+  }
+}
 
 function readItem(reader: Reader, memory: PayloadMemory): CoordinationItem {
   const copy = memory.takeRest(reader);

@@ -1,3 +1,4 @@
+import { EncodeError } from '@tuplet/proto';
 import type { Clock } from '../../base/environment.ts';
 import type { GroupId, NodeId } from '../../base/ids.ts';
 import { type Message, MessageKind } from '../../core/raft/message.ts';
@@ -5,6 +6,7 @@ import type { CoordinationItem, ToLeaderItem } from '../../schema/gen/coordinati
 import { LevelTooLow } from '../../schema/levels.ts';
 import { BatchWriter } from '../links/batch.ts';
 import { coordinationBatch } from '../links/coordination-batch.ts';
+import type { Envelope } from '../links/envelope.ts';
 import { Lane, laneRules } from '../links/lane.ts';
 import type { PeerLinks } from '../links/peer-links.ts';
 import { type GroupMessage, raftBatch } from '../links/raft-codec.ts';
@@ -19,6 +21,16 @@ const heldMs = 5;
 
 /** Functions of the links that `FrameBatcher` uses. */
 export type OutboxLinks = Pick<PeerLinks, 'send' | 'flush' | 'isConnected' | 'fullness'>;
+
+interface FrameBatcherOptions {
+  readonly self: NodeId;
+  readonly clock: Clock;
+  readonly links: OutboxLinks;
+  /** The level of the cluster. */
+  readonly level: () => number;
+  /** Called in a later turn for a message that was not sent, because it cannot be encoded. */
+  readonly onInvalid: (to: NodeId, envelope: Envelope, error: EncodeError) => void;
+}
 
 /** The messages that wait for one node. */
 interface Waiting {
@@ -38,12 +50,13 @@ export class FrameBatcher {
   readonly #clock: Clock;
   readonly #links: OutboxLinks;
   readonly #level: () => number;
+  readonly #onInvalid: FrameBatcherOptions['onInvalid'];
   readonly #waiting = new Map<NodeId, Waiting>();
   #isScheduled = false;
   #isReleasing = false;
 
-  /** `level`: the level of the cluster. */
-  constructor(self: NodeId, clock: Clock, links: OutboxLinks, level: () => number) {
+  constructor({ self, clock, links, level, onInvalid }: FrameBatcherOptions) {
+    this.#onInvalid = onInvalid;
     this.#self = self;
     this.#level = level;
     this.#clock = clock;
@@ -99,8 +112,10 @@ export class FrameBatcher {
       this.#links.send(to, Lane.coordination, coordination.finish());
       coordination.add(item, level);
     } catch (error) {
-      if (!(error instanceof LevelTooLow)) throw error;
-      this.#add(to, waiting, item, error.needed);
+      if (error instanceof LevelTooLow) this.#add(to, waiting, item, error.needed);
+      else if (error instanceof EncodeError && item.kind !== 'announcement')
+        this.#clock.soon(() => this.#onInvalid(to, item, error));
+      else throw error;
     }
   }
 

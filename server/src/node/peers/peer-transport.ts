@@ -1,5 +1,5 @@
-import { EncodeError, type ErrorReason } from '@tuplet/proto';
-import { assert, present, unreachable } from '../../base/assert.ts';
+import type { ProblemError } from '@tuplet/proto';
+import { assert, type BugListener, present, rethrow, unreachable } from '../../base/assert.ts';
 import type { Cancel, Clock } from '../../base/environment.ts';
 import type { GroupId, NodeId, PartitionId, RouterId, Term } from '../../base/ids.ts';
 import { hasLostQuorum } from '../../core/cluster/nodes.ts';
@@ -28,7 +28,8 @@ import type { Peers } from '../groups/peers.ts';
 import type { PartitionHost } from '../host/partition-host.ts';
 import { historyPage, type PageRequest } from '../job-history/history-page.ts';
 import { BatchWriter, readBatch } from '../links/batch.ts';
-import { coordinationBatch } from '../links/coordination-batch.ts';
+import { readCoordinationItems } from '../links/coordination-batch.ts';
+import type { Envelope } from '../links/envelope.ts';
 import { Lane } from '../links/lane.ts';
 import { PayloadMemory } from '../links/payload-memory.ts';
 import type { PeerLinks } from '../links/peer-links.ts';
@@ -75,6 +76,8 @@ interface PeerTransportOptions {
   readonly nodeOf: (group: GroupId, replica: number) => NodeId | undefined;
   /** Called with warnings for the operator's log. */
   readonly onWarning: (message: string) => void;
+  /** Called for a message that cannot be encoded or decoded. Default: `rethrow`. */
+  readonly onBug?: BugListener;
   /** Called when another node announces its shutdown. */
   readonly onLeaving?: (node: NodeId) => void;
   /** The resources and alarms of this node, for operators. Undefined: unknown. */
@@ -175,7 +178,13 @@ export class PeerTransport implements Peers {
   link(links: PeerTransportLinks): void {
     const { self, clock } = this.#options;
     const { cluster } = this.#open.host.map;
-    const outbox = new FrameBatcher(self, clock, links, () => cluster.level);
+    const outbox = new FrameBatcher({
+      self,
+      clock,
+      links,
+      level: () => cluster.level,
+      onInvalid: (to, envelope, error) => this.#failCall(self, to, envelope, error),
+    });
     this.#parts = { ...this.#open, links, outbox };
   }
 
@@ -427,7 +436,7 @@ export class PeerTransport implements Peers {
     rpc.broken(peer);
   }
 
-  /** Handles a frame. Throws DecodeError if it is malformed. */
+  /** Handles a frame. Throws DecodeError if it is malformed, unless only the contents of a call are. */
   frame(peer: NodeId, lane: Lane, bytes: Uint8Array): void {
     if (lane !== Lane.coordination) {
       for (const { group, message } of readBatch(raftBatch, bytes, this.#payloads).items)
@@ -435,8 +444,10 @@ export class PeerTransport implements Peers {
       return;
     }
     const answers = new Map<RouterId, FromLeader[]>();
-    for (const item of readBatch(coordinationBatch, bytes, this.#payloads).items) {
-      if (item.kind !== 'from-leader') this.#receive(peer, item);
+    for (const item of readCoordinationItems(bytes, this.#payloads)) {
+      if (item.kind === 'invalid')
+        this.#failCall(peer, this.#options.self, item.envelope, item.error);
+      else if (item.kind !== 'from-leader') this.#receive(peer, item);
       else {
         const messages = answers.get(item.router) ?? [];
         messages.push(item.message);
@@ -486,6 +497,52 @@ export class PeerTransport implements Peers {
         return;
       default:
         unreachable(item);
+    }
+  }
+
+  /**
+   * Ends the call of a request or an answer that cannot get from one node to another. Closing the link
+   * would not help: the caller would send the same message over the next one.
+   */
+  #failCall(from: NodeId, to: NodeId, envelope: Envelope, error: ProblemError): void {
+    const { self, onBug = rethrow } = this.#options;
+    const isCallersFault =
+      envelope.kind === 'to-leader' && error.problem.reason === 'REQUEST_TOO_LARGE';
+    if (!isCallersFault) onBug(`dropped an invalid message from node ${from} to node ${to}`, error);
+    const isRequest = envelope.kind === 'to-leader' || envelope.kind === 'rpc-call';
+    const [caller, callee] = isRequest ? [from, to] : [to, from];
+    const reject = (
+      router: RouterId,
+      call: Pick<FromLeader, 'call' | 'partition' | 'epoch'>,
+    ): void => {
+      const reason = isCallersFault ? 'REQUEST_TOO_LARGE' : 'INTERNAL';
+      const message = { ...call, kind: 'rejected', reason, message: error.message } as const;
+      if (caller === self) this.#routers.get(router)?.deliver([message]);
+      else this.#say(caller, { kind: 'from-leader', router, message });
+    };
+    switch (envelope.kind) {
+      case 'to-leader': {
+        const { router, partition, message } = envelope;
+        const epoch = this.directory.leaderOf(partition)?.epoch;
+        // Otherwise the router sends the call to the next leader, and it fails there.
+        if (epoch !== undefined) reject(router, { call: message.call, partition, epoch });
+        return;
+      }
+      case 'from-leader':
+        reject(envelope.router, envelope.message);
+        return;
+      case 'rpc-call':
+      case 'reply': {
+        const reply = {
+          kind: 'reply',
+          call: envelope.call,
+          answer: { kind: 'no-answer' },
+        } as const;
+        if (caller === self) this.#open.rpc.replied(callee, reply);
+        else this.#say(caller, reply);
+        return;
+      }
+      default: // The other messages belong to no call, and can get lost.
     }
   }
 
@@ -562,13 +619,10 @@ export class PeerTransport implements Peers {
     // The router resends its calls as soon as a leader is known.
     if (leader === undefined) return;
     const problem = levelProblem(writeToLeader, message, host.map.cluster.level);
-    const reject = (reason: ErrorReason, text: string): void => {
-      const rejected = { kind: 'rejected', reason, message: text } as const;
+    if (problem !== undefined) {
+      const rejected = { kind: 'rejected', reason: 'NEEDS_UPGRADE', message: problem } as const;
       const answer = { ...rejected, call: message.call, partition: to, epoch: leader.epoch };
       this.#options.clock.soon(() => this.#routers.get(from)?.deliver([answer]));
-    };
-    if (problem !== undefined) {
-      reject('NEEDS_UPGRADE', problem);
       return;
     }
     if (leader.node === this.#options.self) {
@@ -576,13 +630,7 @@ export class PeerTransport implements Peers {
       host.dispatcher.send(to, from, message);
     } else {
       this.sent.elsewhere += 1;
-      try {
-        this.#say(leader.node, { kind: 'to-leader', partition: to, router: from, message });
-      } catch (error) {
-        // Only this call fails, and not the node.
-        if (!(error instanceof EncodeError)) throw error;
-        reject('INTERNAL', `the server cannot send the request: ${error.message}`);
-      }
+      this.#say(leader.node, { kind: 'to-leader', partition: to, router: from, message });
     }
   }
 

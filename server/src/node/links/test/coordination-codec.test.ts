@@ -1,10 +1,15 @@
 import { deepStrictEqual, match, ok } from 'node:assert';
 import { fileURLToPath } from 'node:url';
 import { loadSync, type MessageTypeDefinition } from '@grpc/proto-loader';
-import { DecodeError, encodeTemplate, limits as shared, type Template } from '@tuplet/proto';
+import {
+  DecodeError,
+  EncodeError,
+  encodeTemplate,
+  limits as shared,
+  type Template,
+} from '@tuplet/proto';
 import test from 'ava';
 import { Prng } from '../../../../test/prng.ts';
-import { InvariantError } from '../../../base/assert.ts';
 import type { NodeId, PartitionId, Slot, SpaceId, Term } from '../../../base/ids.ts';
 import { frameBytesMax } from '../../../base/limits.ts';
 import type {
@@ -252,12 +257,12 @@ function storedTuple(): StoredTuple {
   return first;
 }
 
-test('an item that exceeds a whole batch throws an InvariantError', (t) => {
+test('an item that exceeds a whole batch throws an EncodeError', (t) => {
   const bytes = bytesTuple(shared.tupleBytesMax);
   const tuples = Array.from({ length: 3 }, () => ({ slot: 1 as Slot, bytes, leaseMs: undefined }));
   const writer = new BatchWriter(coordinationBatch, 1 as NodeId, 2 as NodeId);
   t.throws(() => writer.add(change({ kind: 'write', space: 1 as SpaceId, tuples })), {
-    instanceOf: InvariantError,
+    instanceOf: EncodeError,
     message: /every item must fit into an empty batch/,
   });
 });

@@ -12,6 +12,7 @@ import type {
   SpaceId,
   Term,
 } from '../../../base/ids.ts';
+import { frameBytesMax } from '../../../base/limits.ts';
 import { Entry, EntryKind, Message, MessageKind } from '../../../core/raft/message.ts';
 import type { FromLeader, ToLeader } from '../../../schema/gen/coordination.ts';
 import { Lane } from '../../links/lane.ts';
@@ -492,4 +493,61 @@ test('a node that was full gets leaderships again once it has had room for a whi
   t.false(bench.a.mesh.mayLead(move.group, move.to), 'the node might be full again soon');
   bench.clock.advance(5_000);
   t.true(bench.a.mesh.mayLead(move.group, move.to));
+});
+
+/** A router of node 1, while node 2 leads partition 1. */
+function withRemoteLeader() {
+  const bench = new Bench();
+  const router = new FakeRouter(11);
+  const partitions = bench.a.mesh.partitions();
+  partitions.attach(router);
+  bench.turns();
+  bench.leadsAtB(p1, 3);
+  return { bench, router, partitions };
+}
+
+for (const [problem, name, reason] of [
+  ['that its receiver rejects', 'x'.repeat(1_000), 'INTERNAL'],
+  ['that cannot be encoded', '\ud800', 'INTERNAL'],
+  ['that is too large for a frame', 'x'.repeat(frameBytesMax), 'REQUEST_TOO_LARGE'],
+] as const)
+  test(`a call ${problem} fails alone`, (t) => {
+    const { bench, router, partitions } = withRemoteLeader();
+    const invalid = { kind: 'open-session', call: 2, leaseMs: 1, name } as const;
+    for (const message of [write(1), invalid, write(3)]) partitions.send(p1, router.id, message);
+    bench.turns();
+    t.deepEqual(
+      bench.b.host.sent.map(({ message }) => message.call),
+      [1, 3],
+    );
+    t.like(router.delivered, [{ kind: 'rejected', reason, call: 2, partition: p1, epoch: 3 }]);
+    t.is(bench.a.warnings.length + bench.b.warnings.length, reason === 'INTERNAL' ? 1 : 0);
+  });
+
+for (const [problem, answer] of [
+  ['is rejected', { kind: 'session-opened', session: 1 as SessionId, leaseMs: 0 }],
+  ['cannot be encoded', { kind: 'counted', count: -1 }],
+] as const)
+  test(`a call fails alone if its answer ${problem}`, (t) => {
+    const { bench, router } = withRemoteLeader();
+    const leader = { partition: p1, epoch: 3 as Term };
+    bench.b.host.attached.get(router.id)?.deliver([
+      { ...leader, ...answer, call: 1 },
+      { ...leader, kind: 'done', call: 2 },
+    ]);
+    bench.turns();
+    t.like(
+      router.delivered.toSorted((a, b) => a.call - b.call),
+      [{ ...leader, kind: 'rejected', reason: 'INTERNAL' }, { kind: 'done' }],
+    );
+  });
+
+test('a request that another node rejects ends at once', (t) => {
+  const bench = new Bench();
+  const answers: unknown[] = [];
+  const details = { withSpaces: false, withWaiting: false, sessions: [0 as SessionId] };
+  bench.a.mesh.statusOf(two, (status) => answers.push(status), details);
+  bench.turns();
+  t.deepEqual(answers, [undefined]);
+  t.deepEqual(bench.b.warnings, ['dropped an invalid message from node 1 to node 2']);
 });

@@ -202,6 +202,7 @@ export class BenchNode {
       clock,
       nodeOf: (_group, replica) => replica as NodeId,
       onWarning: (message) => this.warnings.push(message),
+      onBug: (effect) => this.warnings.push(effect),
       onLeaving: (node) => this.leaving.push(node),
     });
     this.mesh.open(this.host as unknown as PeerTransportHost, this.links);
