@@ -272,9 +272,12 @@ export class Admin {
     return await this.#call('splitPartition', request, options);
   }
 
-  /** Accepts that tuples were lost in damaged files. Until then, backups fail. */
-  async acceptLoss(options?: CallOptions): Promise<void> {
-    await this.#call('acceptLoss', () => ({}), options);
+  /**
+   * Accepts that tuples were lost in damaged files. Until then, backups fail. Also skips the log entries at
+   * which partitions have stopped, and describes them (semantics 10.16).
+   */
+  async acceptLoss(options?: CallOptions): Promise<{ readonly skipped: readonly string[] }> {
+    return await this.#call('acceptLoss', () => ({}), options);
   }
 
   /**

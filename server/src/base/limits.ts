@@ -87,18 +87,15 @@ export const splitPartitionsMax = 255;
  */
 export const logSegmentBytes: number = 64 * mebibyte;
 /**
- * Maximum payload of an entry, in bytes: a request of 3.5 MiB (semantics 1.20) and what the entry
- * adds to it.
+ * Maximum size of the log entry of a call, in bytes: a request of 3.5 MiB (semantics 1.20) and what the
+ * entry adds to it.
  */
-export const logPayloadBytesMax: number = 4 * mebibyte;
+export const callEntryBytesMax: number = 4 * mebibyte;
 /**
- * Maximum size that an entry adds to each of its tuples, in bytes: tags, lengths, slot and lease.
+ * Maximum size of any entry, in bytes. Another partition cannot reject the results of a call, and adds up
+ * to 10 bytes to each one.
  */
-export const logTupleOverheadBytes = 64;
-/**
- * Maximum size that an entry adds in total, in bytes: timestamp, space, identity and one hand-over.
- */
-const logEntryOverheadBytes = 4 * kibibyte;
+export const logPayloadBytesMax: number = callEntryBytesMax + 256 * kibibyte;
 /**
  * Maximum size of a write to the log, and of a batch of messages to another node, in bytes: two of
  * the largest entries. A change between a router and a leader can contain all data of a request
@@ -126,10 +123,14 @@ export const limits = {
    */
   batchTuplesMax: 1_000,
   /**
-   * Maximum size of the tuples in an expiry or drop, in bytes. Limits the size of its events
-   * (semantics 4.25).
+   * Maximum size of the tuples in an expiry, and of those that a leader sends or indexes in one step, in
+   * bytes.
    */
   batchBytesMax: 1_048_576,
+  /** Maximum work of a call (semantics 10.15). The largest completion of a job needs about half. */
+  entryWorkMax: 16_777_216,
+  /** Work that cannot be rejected is divided into batches of this size. */
+  batchWorkMax: 4_194_304,
   /** How long an ended session is remembered, in ms. No OPEN can be delayed for longer (S3). */
   endedMarkMs: 600_000,
   /**
@@ -194,11 +195,6 @@ export const limits = {
    */
   workReserveBytes: 8_388_608,
   /**
-   * Maximum size of the stored tuples that the claims or receipts of one entry name, and of those that
-   * waiting reads get in one turn, in bytes (semantics 5.12).
-   */
-  touchedBytesMax: 4_194_304,
-  /**
    * Maximum number of waiting takes and reads in a partition. A node often has 100,000, and all of
    * them can wait in the same partition. The same limit applies separately to calls whose results
    * wait for other partitions.
@@ -240,15 +236,6 @@ export type StateLimits = { readonly [name in keyof typeof limits]: number };
 
 assert(limits.batchBytesMax < logPayloadBytesMax, 'a batch must fit into an entry');
 assert(
-  sharedLimits.messageBytesMax + limits.batchTuplesMax * logTupleOverheadBytes <
-    logPayloadBytesMax - logEntryOverheadBytes,
-  'the tuples of a request must fit into an entry',
-);
-assert(
-  sharedLimits.tupleBytesMax + logTupleOverheadBytes < logPayloadBytesMax - logEntryOverheadBytes,
-  'a changed tuple must fit into an entry',
-);
-assert(
   logPayloadBytesMax < limits.sessionBytesMax,
   'a session must have room for any single result',
 );
@@ -285,19 +272,6 @@ export const notifyEventsMax = 500;
  */
 export const notifyMessageBytes: number = 256 * kibibyte;
 
-assert(
-  // A request has a tuple and a template. The canonical form of the tuple can be larger than the
-  // received one.
-  2 * sharedLimits.messageBytesMax + manyMax * logTupleOverheadBytes + logEntryOverheadBytes <
-    frameBytesMax,
-  'a change must fit into a batch',
-);
-assert(
-  // The tuple before and after a replacement.
-  2 * (sharedLimits.tupleBytesMax + logTupleOverheadBytes) + logEntryOverheadBytes < frameBytesMax,
-  'a result must fit into a batch',
-);
-
 /** gRPC's limit for messages, in bytes. Larger than ours, so that clients get our error, which explains more. */
 export const grpcMessageBytesMax: number = sharedLimits.messageBytesMax + 64 * kibibyte;
 /** Maximum number of client connections per node. */
@@ -320,11 +294,6 @@ export const keepalive = {
 } as const;
 
 assert(manyMax <= limits.batchTuplesMax, 'a call must need only one entry per partition');
-assert(
-  sharedLimits.messageBytesMax + 2 * manyMax * logTupleOverheadBytes <
-    logPayloadBytesMax - logEntryOverheadBytes,
-  'settleMany must fit into an entry',
-);
 
 /**
  * Large tuples can use this much of a node's memory, in bytes, or a sixteenth of its limit if that is
@@ -358,10 +327,3 @@ export const idleTimestampMs = 3_600_000;
 
 /** Maximum size of the text that names the client of a claim, in bytes. */
 export const workerBytesMax = 256;
-// Each tuple of a write can go to another take. The other fields of a hand-over have less than 128 bytes.
-assert(
-  sharedLimits.messageBytesMax +
-    limits.batchTuplesMax * (logTupleOverheadBytes + 128 + workerBytesMax) <
-    logPayloadBytesMax - logEntryOverheadBytes,
-  'a write with its hand-overs must fit into an entry',
-);

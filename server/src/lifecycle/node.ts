@@ -512,6 +512,7 @@ async function openHost(
     eraseMs: options.eraseMs,
     onFatal: options.onFatal ?? ((error) => endProcess(logger, error)),
     onWarning: (message) => log.warning(message),
+    onBug: (effect, error) => log.bug(effect, error),
     onEvent: (event) => {
       monitor.noticed(event);
       log.detail(event);

@@ -3,7 +3,7 @@
  * between its nodes can contain. All nodes must support it. DESIGN.md tells how to change a
  * message.
  */
-import { EncodeError, Reader, Writer } from '@tuplet/proto';
+import { EncodeError, type Reader, Writer } from '@tuplet/proto';
 import { FormatError } from '../base/format-error.ts';
 
 /** The levels that a server supports. */
@@ -67,13 +67,6 @@ export function readLevel(reader: Reader, what: string): number {
   const level = reader.uint32();
   if (supports(levels, level)) return level;
   throw new FormatError({ what, found: `level ${level}`, read: levelsText(levels) });
-}
-
-/** The level of an encoded log entry, which is its first field. */
-export function levelOfEntry(payload: Uint8Array): number {
-  const reader = new Reader(payload);
-  reader.tag();
-  return reader.uint32();
 }
 
 /** Whether a level is in a range. */

@@ -106,10 +106,19 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
     () =>
       'with the tuples that its waits have taken, the job would have more than 3 MiB; wait for smaller tuples',
   ],
-  'claims-too-large': [
+  'too-much-work': [
     'REQUEST_TOO_LARGE',
-    (count, bytes, max) =>
-      `the tuples of the ${count} claims have ${bytes} bytes, limit ${max}; settle fewer claims in one request`,
+    (work, max) =>
+      `the call would touch at least ${work} bytes of new and stored tuples, limit ${max}; use fewer or smaller tuples in one call`,
+  ],
+  'entry-too-large': [
+    'REQUEST_TOO_LARGE',
+    (bytes, max) =>
+      `the log entry of the call has ${bytes} bytes, limit ${max}; send fewer or smaller tuples in one call`,
+  ],
+  skipped: [
+    'INTERNAL',
+    () => 'the call has stopped its partition, and an operator has discarded it',
   ],
   unencodable: ['INTERNAL', (detail) => `the server cannot store the request: ${detail}`],
 };

@@ -348,6 +348,18 @@ test.serial('alerts fire for nodes with older copies of their data', async (t) =
   await watch.until(['TupletOldCopy']);
 });
 
+test.serial('an alert fires for a stopped partition', async (t) => {
+  const target = `127.0.0.1:${(await freePorts(1))[0]}`;
+  const script = fileURLToPath(new URL('../operators/buggy-server.js', import.meta.url));
+  const server = await ServerProcess.start({ script, arguments: ['--listen-http', target] });
+  t.teardown(() => server.dispose());
+  const watch = await Watch.start(t, [target]);
+  await using client = await connect(`tuplet://${server.address}`);
+  await watch.fire(['TupletPartitionStopped'], {
+    again: () => write(client.space('default'), 'throws'),
+  });
+});
+
 test('each alert has fired in the tests above', (t) => {
   const onDisk = ['TupletDiskFillsUp', 'TupletDiskNearlyFull', 'TupletDiskFull'];
   // The memory is full too soon, and then this alarm ends. `monitoring.test.ts` checks the rule.

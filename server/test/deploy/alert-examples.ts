@@ -43,6 +43,7 @@ export const firing: Readonly<Record<string, Readonly<Record<string, string>>>> 
   ...Object.fromEntries(
     Object.entries({
       TupletNodeCutOff: 'QUORUM_LOST',
+      TupletPartitionStopped: 'PARTITION_STOPPED',
       TupletOldCopy: 'OLD_COPY',
       TupletDataConflict: 'DATA_CONFLICT',
       TupletDataLost: 'DATA_LOST',

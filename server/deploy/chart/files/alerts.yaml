@@ -55,6 +55,19 @@ groups:
           summary: "{{ $labels.name }} has partitions without a leader."
           description: "This node cannot reach a majority of the replicas of some partitions. If other nodes can, clients use those instead."
           runbook: docs/guides/alerts.md#tupletnodecutoff
+      - alert: TupletPartitionStopped
+        expr: |-
+          max without (process) (tuplet_alarm{kind="PARTITION_STOPPED"} == 1)
+          * on (namespace, job, instance) group_left (name)
+            topk by (namespace, job, instance) (1,
+              label_replace(last_over_time(tuplet_node_info[15m]), "name", "$1", "machine", "(.+)"))
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.name }} has stopped a partition."
+          description: "A bug has made a log entry fail. The node continues with its other partitions. If all replicas have stopped, calls for this partition fail."
+          runbook: docs/guides/alerts.md#tupletpartitionstopped
       - alert: TupletOldCopy
         expr: |-
           max without (process) (tuplet_alarm{kind="OLD_COPY"} == 1)

@@ -70,7 +70,7 @@ async function readGroups(
   const load = async (group: GroupId): Promise<RecoveredState> => {
     const found = kept.get(group);
     if (found === undefined) return new RecoveredState();
-    return await loadLastCopy(found.disk, found, (at) => filesOf(group).read(at));
+    return await loadLastCopy(found.disk, found, (at) => filesOf(group).read(at), onLoss);
   };
   const known = (await load(mapGroup)).map.state();
   const { epoch, nextSpaceId } = known;

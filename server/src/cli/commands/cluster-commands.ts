@@ -315,13 +315,17 @@ function addAcceptLoss(cluster: Command): void {
   clientCommand(
     cluster,
     'accept-loss',
-    'accept that tuples were lost in damaged files, so that backups succeed again',
+    'accept the loss of tuples in damaged files, and skip the entries that have stopped partitions',
   )
     .addHelpText('after', examples('cluster accept-loss'))
     .action(
       withClient(async ({ client, show }) => {
-        await client.admin.acceptLoss();
-        show({ accepted: true }, 'accepted the loss of tuples; their alarm ends within a minute');
+        const { skipped } = await client.admin.acceptLoss();
+        const text =
+          skipped.length === 0
+            ? 'accepted the loss of tuples; their alarm ends within a minute'
+            : `${skipped.join('\n')}\nnow restart a node that has the alarm PARTITION_STOPPED`;
+        show({ accepted: true, skipped }, text);
       }),
     );
 }

@@ -1,6 +1,7 @@
 import type { TupleId } from '../../base/ids.ts';
 import { idleTimestampMs } from '../../base/limits.ts';
-import { batches } from './context/entry-size.ts';
+import { jobsWork } from '../partition/jobs/job-work.ts';
+import { batches } from '../partition/store/batches.ts';
 import type { LeaderContext } from './context/leader-context.ts';
 
 /** Proposes the log entries that no call asks for, at most one of each kind at a time. */
@@ -31,8 +32,9 @@ export class Housekeeping {
     const nextMs = Math.min(state.tuples.deadlines.nextMs, forgetMs);
     const timestampMs = ports.timestampMs();
     if (nextMs > timestampMs) return;
-    // `expiredRows` counts only the tuples, but the job history also copies their steps.
-    const [tuples] = batches(state, state.expiredRows(timestampMs), (tuple) => [tuple]);
+    const [tuples = []] = batches(state.limits, state.expiredRows(timestampMs), (tuple) =>
+      jobsWork(state, [tuple]),
+    );
     if (tuples.length === 0 && forgetMs > timestampMs) return;
     this.#expire(tuples);
   }

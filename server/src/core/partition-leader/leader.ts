@@ -25,12 +25,13 @@ import type {
 import type { Command } from '../../schema/gen/log.ts';
 import { earlierOf } from '../partition/apply.ts';
 import { holdsBack } from '../partition/grid/definition.ts';
+import { jobsWork } from '../partition/jobs/job-work.ts';
 import type { Outcome } from '../partition/outcome.ts';
 import { isQuiet } from '../partition/splits/blockers.ts';
+import { batches } from '../partition/store/batches.ts';
 import { noRow, type Row } from '../partition/store/rows.ts';
 import { type RowObserver, totalOf } from '../partition/store/tuple-store.ts';
 import { isDropped, spaceDropped } from './context/admission.ts';
-import { batches } from './context/entry-size.ts';
 import { LeaderContext } from './context/leader-context.ts';
 import type { LeaderOptions, Settle } from './context/ports.ts';
 import { ReaderCalls } from './events/named-reader-calls.ts';
@@ -481,7 +482,8 @@ export class Leader implements RowObserver {
   /** E3. Always logs an entry. If this leader was replaced, its own state may be outdated. */
   #acknowledge(from: RouterId, message: Acknowledge): void {
     const { call, session, lowWatermark, receipts, returned, canWait } = message;
-    const parts = batches(this.#context.state, receipts, ({ tuple }) => [tuple]);
+    const { state, limits } = this.#context;
+    const parts = [...batches(limits, receipts, ({ tuple }) => jobsWork(state, [tuple]))];
     const last = parts.pop() ?? [];
     const command: Command = { kind: 'receipt', session, lowWatermark, receipts: last, returned };
     // Only the last entry raises the low watermark. Otherwise the tuples of later ones would return

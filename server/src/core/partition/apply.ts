@@ -5,7 +5,7 @@
  * low watermark.
  */
 
-import { assert, present, unreachable } from '../../base/assert.ts';
+import { assert, InvariantError, present, unreachable } from '../../base/assert.ts';
 import { idIn, type Sequence, type SessionId, type SpaceId } from '../../base/ids.ts';
 import type {
   CancelCommand,
@@ -25,10 +25,13 @@ import type {
   ReplaceCommand,
   SessionOperation,
   SettleCommand,
+  StoredRejection,
   UnchangedCommand,
   WriteCommand,
 } from '../../schema/gen/log.ts';
 import type { Result, StoredTuple, WrittenTuple } from '../../schema/gen/results.ts';
+import { rejected } from '../../schema/rejections.ts';
+import { callWork } from './entry-work.ts';
 import { writeCopy } from './grid/copies.ts';
 import { applyDefine } from './grid/define.ts';
 import { crossesKeys, writeBlocker } from './grid/key-checks.ts';
@@ -51,6 +54,7 @@ import {
   returnTuples,
   unclaim,
 } from './jobs/job-life.ts';
+import { jobWork } from './jobs/job-work.ts';
 import { removeLost } from './jobs/lost-tuples.ts';
 import { sendMatches } from './jobs/waits.ts';
 import type { OperationOutcome, Outcome } from './outcome.ts';
@@ -60,6 +64,7 @@ import { deliver, settle, stepsRejection, tooMuchJoined } from './settle.ts';
 import { forward } from './splits/forward.ts';
 import { applySplit } from './splits/split.ts';
 import type { SplitParts } from './splits/split-parts.ts';
+import { batches } from './store/batches.ts';
 import { endOf, finite } from './store/deadlines.ts';
 import { noRow, type Row } from './store/rows.ts';
 import { rewriteTuple, writeTuple } from './tuples/write.ts';
@@ -76,6 +81,13 @@ export interface PartitionParts extends SplitParts {
 /** Applies the command of an entry. */
 // biome-ignore lint/complexity/noExcessiveLinesPerFunction: one case for each command.
 export function applyCommand(state: PartitionParts, command: Command): Outcome {
+  const work = callWork(state, command);
+  const { entryWorkMax } = state.limits;
+  if (work > entryWorkMax)
+    return applyUnchanged(
+      state,
+      rejectCall(command, rejected('too-much-work', work, entryWorkMax)),
+    );
   switch (command.kind) {
     case 'write':
       return applyWrite(state, command);
@@ -145,9 +157,24 @@ export function applyCommand(state: PartitionParts, command: Command): Outcome {
       return { kind: 'done' };
     case 'lead':
       return applyLead(state, command);
+    case 'skip':
+      throw new InvariantError('this replica has applied entries that an operator has skipped');
     default:
       return unreachable(command);
   }
+}
+
+/** Returns the command that takes the place of a rejected one. Retries of its call get the same rejection. */
+export function rejectCall(command: Command, rejection: StoredRejection): UnchangedCommand {
+  const operation = 'operation' in command ? command.operation : undefined;
+  return { kind: 'unchanged', operation, rejection, space: spaceOf(command) };
+}
+
+/** The space that a command names, if any. */
+export function spaceOf(command: Command): SpaceId | undefined {
+  if (command.kind === 'keyed' || command.kind === 'replace') return command.change.space;
+  if (command.kind === 'change-jobs') return command.selection.space;
+  return 'space' in command ? command.space : undefined;
 }
 
 /** E2 `WRITE`. */
@@ -354,14 +381,9 @@ function applyDropSpace(state: PartitionParts, command: DropSpaceCommand): Outco
   state.readers.drop(command.space);
   state.waits.drop(command.space);
   state.finished.drop(command.space);
-  let bytes = 0;
-  const batch: Row[] = [];
-  for (const row of droppedRows(state, command.space)) {
-    bytes += tuples.rows.size(row);
-    if (batch.length > 0 && bytes > limits.batchBytesMax) break;
-    batch.push(row);
-    if (batch.length === limits.batchTuplesMax) break;
-  }
+  const [batch = []] = batches(limits, droppedRows(state, command.space), (row) =>
+    jobWork(state, row),
+  );
   for (const row of batch) cancelJob(state, row, undefined);
   // No stream reads the events of the space any more, and snapshots must not keep its data.
   if (droppedRows(state, command.space).next().done === true) state.eventLog.blank(command.space);

@@ -7,14 +7,16 @@
 import { assert } from '../../base/assert.ts';
 import type { LogIndex, PartitionId, SpaceId, TimestampMs, TupleId } from '../../base/ids.ts';
 import { limits, type StateLimits } from '../../base/limits.ts';
-import type { Entry } from '../../schema/gen/log.ts';
+import type { Command, Entry } from '../../schema/gen/log.ts';
 import type { Split } from '../../schema/gen/map.ts';
 import { levels } from '../../schema/levels.ts';
+import { rejected } from '../../schema/rejections.ts';
 import type { PartitionParts } from './apply.ts';
-import { applyCommand } from './apply.ts';
+import { applyCommand, rejectCall } from './apply.ts';
 import { EventLog } from './events/event-log.ts';
 import { NamedReaders } from './events/named-readers.ts';
 import type { Preparation } from './grid/define.ts';
+import { prepareDefine } from './grid/define.ts';
 import { Definitions } from './grid/definitions.ts';
 import { FinishedJobs } from './jobs/history/finished-jobs.ts';
 import { JobTable } from './jobs/job-table.ts';
@@ -44,6 +46,18 @@ const readyPollMax = 16;
 const snapshotHeadBytes = 10 * 1_024;
 /** Approximate overhead of each tuple in a snapshot, in bytes. */
 const snapshotItemBytes = 32;
+
+/**
+ * An entry fails if it really needs this many times `entryWorkMax`. That takes a few seconds, so the partition
+ * stops before the watchdog ends the node.
+ */
+const runawayFactor = 64;
+
+/** The entries from a failed one through the SKIP entry that names it. */
+export interface Skip {
+  readonly from: LogIndex;
+  readonly through: LogIndex;
+}
 
 interface PartitionOptions {
   readonly partition: PartitionId;
@@ -98,10 +112,16 @@ export class PartitionState implements PartitionParts {
   /** The partition's clock at the last applied entry (semantics 4.24). */
   timestampMs: TimestampMs = 0 as TimestampMs;
   /**
-   * Whether the last entry was applied with the placeholder of a damaged tuple. The state can then differ
-   * from that of the other replicas, so it must not be used. Not part of snapshots.
+   * Whether the last entry has failed, or has used the placeholder of a damaged tuple. The state can then
+   * differ from that of the other replicas, so it must not be used. Not part of snapshots.
    */
   isTainted = false;
+  /** The command of the last entry, if that has failed. Only a part of it may be applied. */
+  failedCommand: Command | undefined;
+  /** Entries that must have no effect. The recovery sets this before it replays them. */
+  skips: readonly Skip[] = [];
+  /** The work of all entries since the state was loaded, and of the largest one. For metrics. */
+  readonly entryWork: { total: number; max: number } = { total: 0, max: 0 };
   /** Number of lost tuples that no operator has accepted yet (semantics 4.31). */
   lostTuples = 0;
   /** The last assigned ids. */
@@ -138,28 +158,77 @@ export class PartitionState implements PartitionParts {
     };
   }
 
+  /** Whether the last entry has failed (semantics 10.16). */
+  get isStopped(): boolean {
+    return this.failedCommand !== undefined;
+  }
+
   /** A partition without data that has this one as its parent. */
   emptyChild(partition: PartitionId): PartitionState {
     return new PartitionState({ ...this.#options, partition, splits: this.family.splits });
   }
 
-  /** Applies the entry at `index`. It must be the next one after the last applied entry. */
+  /**
+   * Does a slice of the work that the next entry needs, if this replica has missed its preparations (K1).
+   * Returns whether the entry can be applied now.
+   */
+  prepareFor(command: Command): boolean {
+    if (command.kind !== 'define') return true;
+    const { misses } = this.files;
+    const isReady = prepareDefine(this, command);
+    if (this.files.misses === misses) return isReady;
+    // The index has the placeholder of a damaged tuple. The entry must notice that itself.
+    this.preparation = undefined;
+    return true;
+  }
+
+  /**
+   * Applies the entry at `index`. It must be the next one after the last applied entry. If the entry throws,
+   * the state is stopped.
+   */
   apply(index: LogIndex, entry: Entry): Outcome {
     assert(index === this.appliedIndex + 1, 'entries must be applied in order, each only once');
     assert(this.division === undefined, 'a split must be complete before the next entry');
-    const { misses } = this.files;
+    const { meter } = this.tuples;
+    const before = meter.total;
+    meter.totalMax = before + runawayFactor * this.limits.entryWorkMax;
     this.appliedIndex = index;
+    try {
+      return this.#apply(entry);
+    } catch (error) {
+      this.isTainted = true;
+      this.failedCommand = entry.command;
+      throw error;
+    } finally {
+      meter.totalMax = Number.POSITIVE_INFINITY;
+      this.entryWork.total += meter.total - before;
+      this.entryWork.max = Math.max(this.entryWork.max, meter.total - before);
+    }
+  }
+
+  #apply(entry: Entry): Outcome {
+    const { misses } = this.files;
     const lastMs = this.timestampMs;
     if (entry.timestampMs > this.timestampMs) this.timestampMs = entry.timestampMs;
     this.level = entry.level;
     this.finished.beginEntry();
-    const outcome = applyCommand(this, entry.command);
+    const outcome = applyCommand(this, this.#unlessSkipped(entry.command));
     this.sessions.endEntry(this.timestampMs);
     forgetOldContents(this, lastMs);
     this.requests.endEntry(this.timestampMs);
     this.eventLog.endEntry(this.timestampMs);
     if (this.files.misses > misses) this.isTainted = true;
     return outcome;
+  }
+
+  /** The call of a failed entry is rejected, or its retry would stop the partition again. Later calls can be retried. */
+  #unlessSkipped(command: Command): Command {
+    for (const { from, through } of this.skips) {
+      if (this.appliedIndex === from) return rejectCall(command, rejected('skipped'));
+      if (this.appliedIndex > from && this.appliedIndex <= through)
+        return { kind: 'unchanged', operation: undefined, rejection: undefined };
+    }
+    return command;
   }
 
   /** Skips a Raft entry without a command, such as the start of a term or a change of replicas. */

@@ -4,6 +4,7 @@
  */
 
 import { unreachable } from '../../base/assert.ts';
+import { groupBy } from '../../base/group-by.ts';
 import { originOf, type PartitionId, type SpaceId, type TupleId } from '../../base/ids.ts';
 import type {
   ClaimKey,
@@ -12,6 +13,7 @@ import type {
   DeliverCommand,
   JoinedClaims,
   NewTuple,
+  OutboxMessage,
   SettleCommand,
   SettledClaim,
   Settlement,
@@ -21,6 +23,7 @@ import type {
 import type { OutboxMessagePlace, SettledResult } from '../../schema/gen/results.ts';
 import type { RequestRejection } from '../../schema/rejections.ts';
 import { rejected } from '../../schema/rejections.ts';
+import { messageWork } from './entry-work.ts';
 import type { GridParts } from './grid/definitions.ts';
 import { missingKey } from './grid/key-checks.ts';
 import { upsert } from './grid/put.ts';
@@ -221,7 +224,7 @@ function complete(
   const results = outboxMessages.filter((each) => each.tuples.length > 0);
   const canHold = results.length + ending.size > 0;
   const keyHash = canHold ? state.definitions.orderedKeyOf(row) : undefined;
-  completeTuples(state, space, rows, tuples);
+  for (const result of completeTuples(state, rows, tuples)) writeResult(state, space, result);
   const sent = results.map(({ partition, tuples: its }) => {
     const completed = ending.delete(partition) ? { claims } : undefined;
     return state.outbox.add(partition, { space, tuples: its, completed, keyHash, layout });
@@ -289,17 +292,16 @@ function endingRows(
   return ending;
 }
 
-/** Removes claimed tuples, unless a result takes their place, and writes the other results. */
+/** Removes claimed tuples, unless a result takes their place. Returns the other results. */
 function completeTuples(
   state: SettleParts,
-  space: SpaceId,
   rows: ReadonlySet<Row>,
   results: readonly NewTuple[],
-): void {
-  let others = results;
+): readonly NewTuple[] {
+  const replacing = groupBy(results, ({ replaces }) => replaces);
+  const placed = new Set<NewTuple>();
   for (const row of rows) {
-    const id = state.tuples.idOf(row);
-    const result = others.find(({ replaces }) => replaces === id);
+    const [result] = replacing.get(state.tuples.idOf(row)) ?? [];
     if (result !== undefined && outgrows(state, row, result)) failOutgrown(state, row, result);
     else if (result !== undefined && staysInPlace(state, row, result))
       replaceClaimed(state, row, result);
@@ -307,9 +309,9 @@ function completeTuples(
       completeJob(state, row);
       continue;
     }
-    others = others.filter((other) => other !== result);
+    placed.add(result);
   }
-  for (const tuple of others) writeResult(state, space, tuple);
+  return results.filter((result) => !placed.has(result));
 }
 
 /**
@@ -361,15 +363,27 @@ function writeResult(state: SettleParts, space: SpaceId, tuple: NewTuple): void 
 /**
  * D1: writes tuples from another partition, ends joined claims, and continues waits. Skips outbox messages
  * that are already written, because the sender repeats them until it gets a confirmation.
+ *
+ * It is too late to reject results that need too much work. So they go into this partition's own outbox, one
+ * by one, and later entries write them. Newer results queue behind them.
  */
 export function deliver(state: SettleParts, { from, outboxMessages }: DeliverCommand): void {
+  const { partition, outbox, limits } = state;
+  const isDeferred = ({ number, isForwarded }: OutboxMessage): boolean =>
+    isForwarded === true && number > outbox.receivedFrom(partition);
+  let mustDefer = from !== partition && outbox.to(partition).some(isDeferred);
   for (const message of outboxMessages) {
     const { number, space, completed, returned, wait } = message;
     if (number <= state.outbox.receivedFrom(from)) continue;
     state.outbox.receive(from, number);
     if (state.dropped.has(space)) continue;
     const tuples = forward(state, from, message);
-    completeTuples(state, space, endingRows(state, space, completed?.claims ?? []), tuples);
+    mustDefer ||= tuples.length > 1 && messageWork(state, message) > limits.entryWorkMax;
+    const ending = endingRows(state, space, completed?.claims ?? []);
+    for (const result of completeTuples(state, ending, tuples)) {
+      if (mustDefer) outbox.add(partition, { space, tuples: [result], isForwarded: true });
+      else writeResult(state, space, result);
+    }
     if (returned !== undefined) releaseJoined(state, space, returned.claims);
     if (wait !== undefined) receiveWaitMessage(state, from, space, wait);
   }

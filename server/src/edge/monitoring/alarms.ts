@@ -29,6 +29,7 @@ const starvedLoopMs = 50;
 
 export type AlarmKind =
   | 'QUORUM_LOST'
+  | 'PARTITION_STOPPED'
   | 'OLD_COPY'
   | 'DATA_CONFLICT'
   | 'DATA_LOST'
@@ -59,6 +60,8 @@ export interface CertificateNotice {
 export interface NodeCondition {
   /** Groups with a replica on this node that have had no leader for some time. */
   readonly leaderless: readonly GroupId[];
+  /** Partitions whose replica on this node has stopped, because an entry has failed. */
+  readonly stopped: readonly GroupId[];
   /** The names of nodes that are rejected because their data is an older copy. */
   readonly oldCopies: readonly string[];
   /** Groups of which another node has other data, although both have acknowledged it. */
@@ -116,6 +119,13 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
     poll: ({ leaderless }) =>
       leaderless.length === 0 ? undefined : `no leader in ${groupsText(leaderless)}`,
     fix: 'start the nodes that are down, or repair the network between the nodes',
+  },
+  PARTITION_STOPPED: {
+    poll: ({ stopped }) =>
+      stopped.length === 0
+        ? undefined
+        : `a log entry has failed in ${groupsText(stopped)}; the log of the node names it`,
+    fix: 'restart the node; if the alarm returns, see "Recover a stopped partition" in docs/guides/repair.md',
   },
   OLD_COPY: {
     poll: ({ oldCopies }) =>

@@ -333,7 +333,10 @@ export class Monitor {
       clockMismatch: clocks.mismatch,
       oldCopies: oldCopies(),
       contradicted,
-      tainted: states.filter(({ isTainted }) => isTainted).map(({ partition }) => partition),
+      stopped: states.filter(({ isStopped }) => isStopped).map(({ partition }) => partition),
+      tainted: states
+        .filter(({ isTainted, isStopped }) => isTainted && !isStopped)
+        .map(({ partition }) => partition),
       withLostTuples: states
         .filter(({ lostTuples }) => lostTuples > 0)
         .map(({ partition }) => partition),

@@ -151,6 +151,24 @@ function proposalMetrics({ host, meters }: NodeSources): readonly Metric[] {
       'Number of log entries that were pending when this node lost a leadership. The next leader may still commit them.',
       growthOf(host, (group) => host.countersOf(group).lost),
     ),
+    value(
+      'tuplet_entry_work_total',
+      'Work of the applied log entries: the bytes that they have touched, and a fixed amount for each tuple and file.',
+      growthOf(host, (group) =>
+        host.hasReplica(group as PartitionId)
+          ? host.stateOfPartition(group as PartitionId).entryWork.total
+          : 0,
+      ),
+    ),
+    value(
+      'tuplet_entry_work_max_ratio',
+      'Work of the largest log entry since the start, as a share of the limit for a call.',
+      () =>
+        Math.max(
+          0,
+          ...host.partitions().map(({ state }) => state.entryWork.max / state.limits.entryWorkMax),
+        ),
+    ),
     values(
       'tuplet_wal_fsync_duration_seconds',
       'How long the disk takes to sync a write to the log.',

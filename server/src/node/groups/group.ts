@@ -2,7 +2,7 @@ import { DecodeError, Fifo, type Writer } from '@tuplet/proto';
 import { assert, present } from '../../base/assert.ts';
 import { FormatError } from '../../base/format-error.ts';
 import type { GroupId, LogIndex, Term, TimestampMs } from '../../base/ids.ts';
-import { outageMsMax } from '../../base/limits.ts';
+import { logPayloadBytesMax, outageMsMax } from '../../base/limits.ts';
 import { decodeChange } from '../../core/raft/change-codec.ts';
 import { votersOf } from '../../core/raft/configuration.ts';
 import { bestSuccessor } from '../../core/raft/membership.ts';
@@ -13,7 +13,7 @@ import {
   MessageKind,
   noBytes,
 } from '../../core/raft/message.ts';
-import { LevelTooLow, levelOfEntry, levels } from '../../schema/levels.ts';
+import { LevelTooLow, levels } from '../../schema/levels.ts';
 import type { Payloads } from './payloads.ts';
 import type { Replica } from './replica.ts';
 import type { Slice } from './slice.ts';
@@ -115,8 +115,20 @@ export interface GroupSurroundings {
 }
 
 /** A command that this leader has proposed and not applied yet. */
-export interface Proposal<Command, Outcome = unknown> extends GroupEntry<Command, Outcome> {
+export interface Proposal<Outcome = unknown> {
   readonly index: LogIndex;
+  readonly settle: SettleOf<Outcome> | undefined;
+}
+
+/** Thrown by `Group.propose`. */
+export class EntryTooLarge extends Error {
+  override readonly name = 'EntryTooLarge';
+  readonly bytes: number;
+
+  constructor(bytes: number, bytesMax: number) {
+    super(`the log entry has ${bytes} bytes, limit ${bytesMax}`);
+    this.bytes = bytes;
+  }
 }
 
 /** Messages that only the leader of a term sends. */
@@ -192,7 +204,7 @@ export abstract class Group<Command, Outcome = unknown> {
   // The last term in which this replica led. It must not lead twice in a term.
   #ledTerm = 0;
   // Invariant: sorted by index, and all above the applied index.
-  readonly #proposals = new Fifo<Proposal<Command, Outcome>>();
+  readonly #proposals = new Fifo<Proposal<Outcome>>();
   /** Size of the payloads of these proposals, in bytes. */
   inFlightBytes = 0;
   /** The wall clocks of the replicas that voted for this one in `#votesTerm`. */
@@ -227,17 +239,16 @@ export abstract class Group<Command, Outcome = unknown> {
 
   /** The highest level of the entries that are not applied yet. 0 if there are none. */
   get pendingLevel(): number {
+    return this.pendingEntries().reduce((max, { level }) => Math.max(max, level), 0);
+  }
+
+  /** The commands in the log that are not applied yet. */
+  protected pendingEntries(): readonly GroupEntry<Command, Outcome>[] {
     const { log } = this.replica;
     const first = Math.max(log.firstIndex, this.appliedIndex + 1);
-    // On a single node, the payloads of proposals are overwritten when the log has copied them.
-    const proposals = this.#proposals.items();
-    const proposed = proposals[0]?.index ?? Number.POSITIVE_INFINITY;
-    const levels = log
+    return log
       .entriesFrom(first, Number.POSITIVE_INFINITY)
-      .filter(({ index, kind }) => index < proposed && kind === EntryKind.normal)
-      .filter(({ payload }) => payload.length > 0)
-      .map(({ payload }) => levelOfEntry(payload));
-    return Math.max(0, ...levels, ...proposals.map(({ level }) => level));
+      .flatMap((entry) => this.#read(entry) ?? []);
   }
 
   /** Whether the state is wrong, see `PartitionState.isTainted`. The group then applies nothing more. */
@@ -298,10 +309,16 @@ export abstract class Group<Command, Outcome = unknown> {
    * Called when the leadership ends. Discards the leader's state, which must send no more answers.
    * `lost` contains its pending proposals. The next leader may still commit them.
    */
-  protected abstract endLeading(term: Term, lost: Fifo<Proposal<Command, Outcome>>): void;
+  protected abstract endLeading(term: Term, lost: Fifo<Proposal<Outcome>>): void;
   protected abstract readonly leadCommand: Command;
   /** Continues with a tainted state, because no replica has a better one. */
   protected acceptTaint(): void {}
+
+  /** Maximum size of a command's entry, in bytes. Default: the limit of the log. */
+  protected entryBytesMax?(command: Command): number;
+
+  /** See `PartitionState.prepareFor`. */
+  protected prepareFor?(command: Command): boolean;
 
   /** The time to which a command sets the clock, if any. Absent if the group never sets its clock. */
   protected clockSetBy?(command: Command): TimestampMs | undefined;
@@ -347,7 +364,8 @@ export abstract class Group<Command, Outcome = unknown> {
 
   /**
    * Appends a command to the log and returns its index. Calls `settle` if this leadership applies
-   * the entry.
+   * the entry. Throws EntryTooLarge, EncodeError or DecodeError, and appends nothing, unless every replica
+   * can store and read the entry.
    */
   propose(
     command: Command,
@@ -356,19 +374,24 @@ export abstract class Group<Command, Outcome = unknown> {
     level: number = this.#around.map.level,
   ): LogIndex {
     const index = (this.replica.log.lastIndex + 1) as LogIndex;
-    const proposal = { index, level, timestampMs: this.timestampMs(nowMs), command, settle };
+    const entry = { level, timestampMs: this.timestampMs(nowMs), command };
     let payload: Uint8Array;
     try {
-      payload = this.payloads.encode(this.writeEntry, proposal);
+      payload = this.payloads.encode(this.writeEntry, entry);
     } catch (error) {
       if (error instanceof LevelTooLow) return this.propose(command, nowMs, settle, error.needed);
       throw error;
     }
-    assert(this.replica.propose(payload) === index, 'a leader must accept proposals');
+    const bytesMax = this.entryBytesMax?.(command) ?? logPayloadBytesMax;
+    if (payload.length > bytesMax) throw new EntryTooLarge(payload.length, bytesMax);
     // The level may have left out fields. The leader must apply the same as its followers. On a single
     // node, the payload is overwritten before that.
     const isWhole = level >= levels.levelMax;
-    this.#proposals.push(isWhole ? proposal : { ...proposal, ...this.decode(payload.slice()) });
+    // Only the decoder checks the limits of fields.
+    const decoded = this.decode(isWhole ? payload : payload.slice());
+    assert(this.replica.propose(payload) === index, 'a leader must accept proposals');
+    this.replica.log.entry(index).read = isWhole ? entry : decoded;
+    this.#proposals.push({ index, settle });
     this.inFlightBytes += payload.length;
     return index;
   }
@@ -468,9 +491,11 @@ export abstract class Group<Command, Outcome = unknown> {
     }
   }
 
-  #read(entry: Entry): void {
+  /** Decodes an entry once, and returns its command. Undefined for the entries of Raft itself. */
+  #read(entry: Entry): GroupEntry<Command, Outcome> | undefined {
     if (entry.kind === EntryKind.change) decodeChange(entry.payload);
     else if (entry.payload.length > 0) entry.read ??= this.decode(entry.payload);
+    return entry.read as GroupEntry<Command, Outcome> | undefined;
   }
 
   /**
@@ -512,6 +537,19 @@ export abstract class Group<Command, Outcome = unknown> {
    */
   #findSoundLeader(): void {
     const { replica } = this;
+    const best = this.bestVoter();
+    if (best === undefined) return;
+    if (best !== replica.id) replica.transferLeader(best);
+    // An unapplied change of the configuration may add a voter with a better state.
+    else if (replica.log.unappliedChange(replica.lastIndex) === undefined) this.acceptTaint();
+  }
+
+  /**
+   * For a damaged Raft leader: a voter with a better state. This replica if it is tainted, and no other one has
+   * applied more. Undefined if that is not known yet.
+   */
+  protected bestVoter(): number | undefined {
+    const { replica } = this;
     const others = votersOf(replica.configuration).filter((id) => id !== replica.id);
     const answering = others.filter((id) => {
       const { round = 0, active, wasActive } = replica.tracker.find(id) ?? {};
@@ -522,11 +560,8 @@ export abstract class Group<Command, Outcome = unknown> {
       (this.#damagedThere.get(id) !== 'state' ||
         (this.appliedThere.get(id) ?? 0) > this.soundIndex);
     const target = answering.find((id) => !this.isDamagedAt(id)) ?? answering.find(isBetter);
-    if (target !== undefined) replica.transferLeader(target);
-    else if (this.isTainted && !this.isReplacing && answering.length === others.length) {
-      // An unapplied change of the configuration may add a voter with a better state.
-      if (replica.log.unappliedChange(replica.lastIndex) === undefined) this.acceptTaint();
-    }
+    const isBest = this.isTainted && !this.isReplacing && answering.length === others.length;
+    return target ?? (isBest ? replica.id : undefined);
   }
 
   /**
@@ -613,10 +648,18 @@ export abstract class Group<Command, Outcome = unknown> {
 
   #apply(entry: Entry, nowMs: number): void {
     const { index } = entry;
-    if (entry.kind === EntryKind.normal && entry.payload.length > 0) {
-      const command = this.#commandOf(entry);
-      this.dataLevel = Math.max(this.dataLevel, command.level);
-      this.applyCommand(index, command, nowMs);
+    const read = this.#read(entry);
+    if (read !== undefined) {
+      if (this.prepareFor?.(read.command) === false) return;
+      // The entry stays in the log for a while, and must not keep this memory.
+      entry.read = undefined;
+      const { level, timestampMs, command } = read;
+      this.dataLevel = Math.max(this.dataLevel, level);
+      this.applyCommand(
+        index,
+        { level, timestampMs, command, settle: this.#endProposal(entry) },
+        nowMs,
+      );
       this.tailBytes += entry.payload.length;
       this.touched = true;
     } else this.pass(index);
@@ -633,18 +676,11 @@ export abstract class Group<Command, Outcome = unknown> {
     if (index === this.#leadership?.leadIndex && !this.isDamaged) this.beginServing();
   }
 
-  /** Returns the command of an entry. A leader uses its own proposal instead of decoding the entry. */
-  #commandOf(entry: Entry): GroupEntry<Command, Outcome> {
-    const own = this.#proposals.first();
-    if (own === undefined || own.index !== entry.index) {
-      const { read } = entry;
-      // The entry stays in the log for a while, and must not keep this memory.
-      entry.read = undefined;
-      return (read as GroupEntry<Command, Outcome> | undefined) ?? this.decode(entry.payload);
-    }
-    this.#proposals.shift();
-    this.inFlightBytes -= entry.payload.length;
-    return own;
+  /** If this leadership has proposed an entry, returns the function that waits for its outcome. */
+  #endProposal({ index, payload }: Entry): SettleOf<Outcome> | undefined {
+    if (this.#proposals.first()?.index !== index) return undefined;
+    this.inFlightBytes -= payload.length;
+    return this.#proposals.shift()?.settle;
   }
 
   #beginLeadership(term: Term, nowMs: number): void {
@@ -667,14 +703,8 @@ export abstract class Group<Command, Outcome = unknown> {
   #logEndMs(nowMs: number): TimestampMs {
     const { timestampMs: appliedMs, sinceMs } = this.#lastTimestamp;
     let timestampMs = appliedMs === 0 ? 0 : appliedMs + Math.floor(nowMs - sinceMs);
-    const { log } = this.replica;
-    const first = Math.max(log.firstIndex, this.appliedIndex + 1);
-    for (const pending of log.entriesFrom(first, Number.POSITIVE_INFINITY)) {
-      this.#read(pending);
-      const entry = pending.read as GroupEntry<Command> | undefined;
-      if (entry === undefined) continue;
+    for (const entry of this.pendingEntries())
       timestampMs = this.clockSetBy?.(entry.command) ?? Math.max(timestampMs, entry.timestampMs);
-    }
     return timestampMs as TimestampMs;
   }
 

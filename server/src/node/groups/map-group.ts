@@ -1,5 +1,5 @@
 import type { Fifo } from '@tuplet/proto';
-import { DecodeError, hash64, type Writer } from '@tuplet/proto';
+import { hash64, ProblemError, type Writer } from '@tuplet/proto';
 import type { LogIndex, Term, TimestampMs } from '../../base/ids.ts';
 import { decodeMessage, encodeMessage } from '../../base/wire-fields.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
@@ -15,6 +15,7 @@ import {
 } from '../../schema/gen/map.ts';
 import { levelProblem, levels } from '../../schema/levels.ts';
 import {
+  EntryTooLarge,
   Group,
   type GroupCut,
   type GroupEntry,
@@ -82,12 +83,20 @@ export class MapGroup extends Group<MapCommand, MapOutcome> {
     }
     // A new cluster begins with the highest level that its initial member supports.
     const level = command.kind === 'bootstrap' ? levels.levelMax : this.map.level;
-    const problem = this.#roomProblem(command) ?? this.#entryProblem(command, level);
+    const problem = this.#roomProblem(command) ?? upgradeProblem(command, level);
     if (problem !== undefined) {
       answer({ kind: 'rejected', problem });
       return;
     }
-    this.propose(command, nowMs, answer, level);
+    try {
+      this.propose(command, nowMs, answer, level);
+    } catch (error) {
+      if (!(error instanceof EntryTooLarge || error instanceof ProblemError)) throw error;
+      answer({
+        kind: 'rejected',
+        problem: { reason: 'REQUEST_INVALID', field: '', message: error.message },
+      });
+    }
     this.#hooks.wake();
   }
 
@@ -172,7 +181,7 @@ export class MapGroup extends Group<MapCommand, MapOutcome> {
     return this.map.timestampMs;
   }
 
-  protected override endLeading(_: Term, lost: Fifo<Proposal<MapCommand, MapOutcome>>): void {
+  protected override endLeading(_: Term, lost: Fifo<Proposal<MapOutcome>>): void {
     const message = 'the leader of the cluster map changed: the change may have been made';
     const problem: MapProblem = { reason: 'OUTCOME_UNKNOWN', field: '', message };
     for (let each = lost.shift(); each !== undefined; each = lost.shift())
@@ -187,21 +196,9 @@ export class MapGroup extends Group<MapCommand, MapOutcome> {
     if (kind !== 'create-space' || this.#hooks.admitsData()) return undefined;
     return { reason: 'DISK_FULL', field: '', message: 'the disk is full: no space can be created' };
   }
+}
 
-  /**
-   * Returns why other replicas could not read the log entry of a command, or undefined. Without this
-   * check, one such entry would stop all of them.
-   */
-  #entryProblem(command: MapCommand, level: number): MapProblem | undefined {
-    const low = levelProblem(writeMapCommand, command, level);
-    if (low !== undefined) return { reason: 'NEEDS_UPGRADE', field: '', message: low };
-    const entry = { level, timestampMs: 0 as TimestampMs, command };
-    try {
-      decodeMessage(readMapEntry, encodeMessage(writeMapEntry, entry));
-      return undefined;
-    } catch (error) {
-      if (!(error instanceof DecodeError)) throw error;
-      return { reason: 'REQUEST_INVALID', field: '', message: error.message };
-    }
-  }
+function upgradeProblem(command: MapCommand, level: number): MapProblem | undefined {
+  const message = levelProblem(writeMapCommand, command, level);
+  return message === undefined ? undefined : { reason: 'NEEDS_UPGRADE', field: '', message };
 }

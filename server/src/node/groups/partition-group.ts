@@ -1,5 +1,5 @@
-import { EncodeError, Fifo, Reader } from '@tuplet/proto';
-import { present } from '../../base/assert.ts';
+import { Fifo, ProblemError, Reader } from '@tuplet/proto';
+import { type BugListener, present } from '../../base/assert.ts';
 import type {
   CallId,
   GroupId,
@@ -12,6 +12,9 @@ import type {
   TimestampMs,
   TupleId,
 } from '../../base/ids.ts';
+import { callEntryBytesMax, logPayloadBytesMax } from '../../base/limits.ts';
+import { encodeMessage } from '../../base/wire-fields.ts';
+import { rejectCall } from '../../core/partition/apply.ts';
 import type { Outcome } from '../../core/partition/outcome.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import { SnapshotCut } from '../../core/partition/snapshot/snapshot.ts';
@@ -32,7 +35,9 @@ import { rejected } from '../../schema/rejections.ts';
 import type { FullNode } from '../capacity/full-disk-or-memory.ts';
 import { Proposed, type Quotas } from '../capacity/space-quotas.ts';
 import { Inbox, type InboxTotal } from '../host/dispatcher.ts';
+import { applyOrStop, describeCommands } from './failed-entries.ts';
 import {
+  EntryTooLarge,
   Group,
   type GroupCut,
   type GroupEntry,
@@ -66,6 +71,8 @@ export interface PartitionHooks {
     'rejectionOf' | 'isExceeded' | 'proposes' | 'heldFor' | 'requestBytesFor'
   >;
   readonly map: MapInfo;
+  /** A bug has ended the leadership or stopped the replica. */
+  readonly onBug: BugListener;
   /** The partition starts to serve on this node, in this epoch. */
   serving(partition: PartitionId, epoch: Term): void;
   /** The partition no longer serves on this node. */
@@ -161,7 +168,9 @@ export class PartitionGroup extends Group<Command, Outcome> {
   /** Y1: until then, the log must keep the entry of a split, so that each replica can still create the child. */
   override get canSnapshot(): boolean {
     const isPublished = this.#state.family.newestChild <= this.#hooks.map.partitions;
-    return super.canSnapshot && isPublished && this.unstoredChildren === 0;
+    // A snapshot does not say that the next entries are skipped.
+    const isSkipping = this.#state.skips.some(({ through }) => through > this.appliedIndex);
+    return super.canSnapshot && isPublished && !isSkipping && this.unstoredChildren === 0;
   }
 
   override get hasCommitted(): boolean {
@@ -169,7 +178,35 @@ export class PartitionGroup extends Group<Command, Outcome> {
   }
 
   protected override acceptTaint(): void {
-    this.#state.isTainted = false;
+    if (!this.#state.isStopped) this.#state.isTainted = false;
+  }
+
+  /**
+   * Semantics 10.16: logs that the failed entry and all after it are skipped, and describes them. Undefined
+   * unless this replica is the Raft leader, and no voter has got past that entry.
+   */
+  skipFailedEntry(): string | undefined {
+    const { replica, partition, appliedIndex: from } = this;
+    const { failedCommand, level, timestampMs } = this.#state;
+    const canPropose = replica.leads && replica.admitsProposals;
+    if (failedCommand === undefined || !canPropose || this.bestVoter() !== replica.id)
+      return undefined;
+    const later = this.pendingEntries().map(({ command }) => command);
+    const skipped = later.filter((command) => command.kind !== 'skip' || command.from !== from);
+    if (skipped.length === later.length)
+      replica.propose(
+        encodeMessage(writeEntry, { level, timestampMs, command: { kind: 'skip', from } }),
+      );
+    const what = describeCommands([failedCommand, ...skipped], this.#hooks.map);
+    return `partition ${partition} skips its entries from ${from} on: ${what}`;
+  }
+
+  protected override entryBytesMax(command: Command): number {
+    return 'operation' in command ? callEntryBytesMax : logPayloadBytesMax;
+  }
+
+  protected override prepareFor(command: Command): boolean {
+    return this.#state.prepareFor(command);
   }
 
   protected override get leadCommand(): LeadCommand {
@@ -246,7 +283,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
     const leader = this.inbox.size === 0 ? undefined : this.#leaderAt(nowMs);
     if (leader === undefined) return;
     for (let next = this.inbox.shiftKeep(); next !== undefined; next = this.inbox.shiftKeep())
-      leader.receive(next.from, next.message);
+      this.#receive(next.from, next.message);
   }
 
   /**
@@ -254,31 +291,62 @@ export class PartitionGroup extends Group<Command, Outcome> {
    * pending. Call it only if `wantsDrain` is set.
    */
   drain(slice: Slice, countMax: number): void {
-    const leader = present(this.#leader, 'only a leader gets messages');
     for (let count = 0; count < countMax && this.#hasRoom() && !slice.over(); count += 1) {
-      if (this.isDamaged) return;
+      if (this.isDamaged || this.#leader === undefined) return;
       this.#nowMs = slice.nowMs;
       const between = this.fromLeaders.shift();
-      if (between !== undefined) leader.receiveLeader(between);
+      if (between !== undefined) this.#lead((leader) => leader.receiveLeader(between));
       else {
         const waiting = this.#nextSplit === undefined ? this.inbox.shift() : undefined;
         if (waiting === undefined) return;
         const { from, message } = waiting;
-        if (message === undefined) leader.routerGone(from);
-        else leader.receive(from, message);
+        if (message === undefined) this.#lead((leader) => leader.routerGone(from));
+        else this.#receive(from, message);
       }
       this.touched = true;
     }
   }
 
+  /** A call that meets a bug fails. Otherwise its router would send it to the next leader. */
+  #receive(from: RouterId, message: ToLeader): void {
+    try {
+      this.#leader?.receive(from, message);
+    } catch (error) {
+      const text = `the call has met a bug in the leader of partition ${this.partition}; see the log of its node`;
+      this.#answer(from, message.call, { kind: 'rejected', reason: 'INTERNAL', message: text });
+      this.#replaceLeader(error);
+    }
+  }
+
+  /** Lets the leader work, if there is one. */
+  #lead(work: (leader: Leader) => void): void {
+    try {
+      if (this.#leader !== undefined) work(this.#leader);
+    } catch (error) {
+      this.#replaceLeader(error);
+    }
+  }
+
+  /** A leader only reads the replicated state. So after a bug, a new term is as good as a restart. */
+  #replaceLeader(error: unknown): void {
+    this.#hooks.onBug(
+      `the leader of partition ${this.partition} has failed, and begins a new term`,
+      error,
+    );
+    this.replica.renewTerm();
+    this.settleRole(this.#nowMs);
+  }
+
   /** Lets the leader search and answer. Call it if `touched` is set. */
   flush(nowMs: number): void {
     this.touched = false;
-    const leader = this.#leaderAt(nowMs);
-    leader?.flush();
-    // Unfinished searches must continue in the next turn, even if nothing else happens.
-    if (leader?.hasSlices === true) this.touched = true;
-    if (leader !== undefined && this.#nextSplit !== undefined) this.#resumeSplit(leader, nowMs);
+    if (this.#leaderAt(nowMs) === undefined) return;
+    this.#lead((leader) => {
+      leader.flush();
+      // Unfinished searches must continue in the next turn, even if nothing else happens.
+      if (leader.hasSlices) this.touched = true;
+      if (this.#nextSplit !== undefined) this.#resumeSplit(leader, nowMs);
+    });
   }
 
   /**
@@ -320,15 +388,12 @@ export class PartitionGroup extends Group<Command, Outcome> {
 
   /** Called at each tick. The leader's proposals and answers leave with the next turn. */
   override tick(nowMs: number): void {
-    const leader = this.#leaderAt(nowMs);
+    if (this.#leaderAt(nowMs) === undefined) return;
     // One entry can remove only some of the lost tuples, so the rest needs more leaderships.
-    if (leader !== undefined && this.lost.length > 0) {
-      this.repaired();
-      return;
-    }
-    leader?.tick();
+    if (this.lost.length > 0) this.repaired();
+    else this.#lead((leader) => leader.tick());
     // An expired offer can wake so many takes that they need more than one slice.
-    if (leader?.hasSlices === true) this.touched = true;
+    if (this.#leader?.hasSlices === true) this.touched = true;
   }
 
   /** Sets the partition's clock (semantics 4.33). Does nothing unless the group takes work. */
@@ -416,9 +481,10 @@ export class PartitionGroup extends Group<Command, Outcome> {
     if (entry.command.kind === 'drop-space') this.hasDropped = true;
     if (this.#isIdleTimestamp(entry)) this.#idle = { from: this.changedIndex, to: index };
     beginWork(this.#state.limits);
-    const outcome = this.#state.apply(index, entry);
+    const outcome = applyOrStop(this.#state, index, entry, this.#hooks);
+    if (outcome === undefined) return;
     if (entry.settle !== undefined) this.proposed?.applied(entry.command);
-    if (!this.isDamaged) this.#leader?.applied(index, entry, outcome);
+    if (!this.isDamaged) this.#lead((leader) => leader.applied(index, entry, outcome));
     if (entry.command.kind === 'split') this.#splitApplied();
   }
 
@@ -490,8 +556,8 @@ export class PartitionGroup extends Group<Command, Outcome> {
   }
 
   /**
-   * Proposes an entry, and returns its command. If the entry of a call cannot be encoded, because a check
-   * is missing, logs that the call was rejected: then only the call fails, and not the node.
+   * Proposes an entry, and returns its command. If the entry of a call is too large or invalid, logs that the
+   * call was rejected.
    */
   #log(command: Command, settle: SettleOf<Outcome>): Command {
     try {
@@ -499,9 +565,13 @@ export class PartitionGroup extends Group<Command, Outcome> {
       return command;
     } catch (error) {
       const isCall = 'operation' in command && command.kind !== 'unchanged';
-      if (!(error instanceof EncodeError && isCall)) throw error;
-      const rejection = rejected('unencodable', error.message);
-      return this.#log({ kind: 'unchanged', operation: command.operation, rejection }, settle);
+      if (!isCall || !(error instanceof EntryTooLarge || error instanceof ProblemError))
+        throw error;
+      const rejection =
+        error instanceof EntryTooLarge
+          ? rejected('entry-too-large', error.bytes, callEntryBytesMax)
+          : rejected('unencodable', error.message);
+      return this.#log(rejectCall(command, rejection), settle);
     }
   }
 

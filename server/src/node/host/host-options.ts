@@ -1,3 +1,4 @@
+import type { BugListener } from '../../base/assert.ts';
 import type { Durations } from '../../base/durations.ts';
 import type { Clock, Disk, Random } from '../../base/environment.ts';
 import type { StateLimits } from '../../base/limits.ts';
@@ -80,6 +81,8 @@ export interface HostOptions {
    * process must exit.
    */
   readonly onFatal: (error: Error) => void;
+  /** Learns of bugs that have ended a leadership or stopped a partition. Default: `rethrow`. */
+  readonly onBug?: BugListener;
   /** Receives warnings for the operator. */
   readonly onWarning?: (message: string) => void;
   /** Counts how long each sync of the log takes. */

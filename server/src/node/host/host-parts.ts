@@ -1,4 +1,6 @@
 /** Creates and connects the parts of a host, without starting them. */
+
+import { rethrow } from '../../base/assert.ts';
 import { limits, logSegmentBytes } from '../../base/limits.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import { FullNode } from '../capacity/full-disk-or-memory.ts';
@@ -128,6 +130,10 @@ export function createHostParts(given: HostOptions, data: OpenedData): HostParts
     map: cluster,
     serving: (partition, epoch) => {
       routers.announce(partition, epoch);
+      starter.partitionServes();
+    },
+    onBug: (effect, error) => {
+      (options.onBug ?? rethrow)(effect, error);
       starter.partitionServes();
     },
     divide: (group) => splitter.divide(group),

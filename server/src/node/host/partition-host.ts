@@ -422,6 +422,14 @@ export class PartitionHost {
     loop.wake(group);
   }
 
+  /** See `PartitionGroup.skipFailedEntry`. */
+  skipFailedEntry(partition: PartitionId): string | undefined {
+    const { life, groups, loop } = this.#parts;
+    const group = life.isServing ? groups.partition(partition) : undefined;
+    loop.wake(group);
+    return group?.skipFailedEntry();
+  }
+
   /** How many bytes of events each partition keeps for `notify`. */
   get eventBytesMax(): number {
     return this.#parts.eventBytesMax();

@@ -15,6 +15,7 @@ import {
   type CopyKey,
   type FromLeader,
   type Full,
+  type LossAccepted,
   type NodeHealth,
   type NodeStatus,
   type SpaceUse,
@@ -271,16 +272,25 @@ export class PeerTransport implements Peers {
     this.#open.rpc.invoke(from, request, () => undefined);
   }
 
-  /** Resets a partition's count of lost tuples, through its leader. Resolves with why that has failed. */
-  async acceptLoss(partition: PartitionId): Promise<Failure | undefined> {
+  /** Resets a partition's count of lost tuples, or skips the entry that has stopped it. */
+  async acceptLoss(partition: PartitionId): Promise<LossAccepted | Failure> {
     const { host, rpc } = this.#open;
     const request = { kind: 'accept-loss', partition } as const;
     const problem = levelProblem(writeRpcRequest, request, host.map.cluster.level);
     if (problem !== undefined) return invalid('NEEDS_UPGRADE', '', problem);
-    const leader = this.directory.leaderOf(partition)?.node ?? this.#options.self;
-    const answer = await new Promise((resolve) => rpc.invoke(leader, request, resolve));
-    if (answer !== undefined) return undefined;
-    return invalid('NO_LEADER', '', `partition ${partition} has no leader: try again`);
+    const leader = this.directory.leaderOf(partition)?.node;
+    // The Raft leader of a stopped partition does not announce itself.
+    for (const node of leader === undefined ? this.reachable() : [leader]) {
+      const answer = await new Promise<LossAccepted | undefined>((resolve) =>
+        rpc.invoke<'accept-loss'>(node, request, resolve),
+      );
+      if (answer !== undefined) return answer;
+    }
+    return invalid(
+      'NO_LEADER',
+      '',
+      `partition ${partition} has no leader: start all its nodes, and try again`,
+    );
   }
 
   /** Asks the leader of a partition where it should split. Resolves with undefined if none answers. */

@@ -130,12 +130,12 @@ export class GroupStarter {
     this.#makePartitions(() => this.partitionServes());
   }
 
-  /** Call it when a partition starts to serve on this node. The start may be waiting for it. */
+  /** Call it when a partition starts to serve on this node, or stops. The start may be waiting for it. */
   partitionServes(): void {
     const { map, partitions } = this.#parts.groups;
     if (this.#whenServing === undefined || map.epoch === undefined) return;
     if (partitions.length < map.map.partitions) return;
-    if (partitions.some((group) => group.epoch === undefined)) return;
+    if (partitions.some((group) => group.epoch === undefined && !group.state.isStopped)) return;
     this.#whenServing();
     this.#whenServing = undefined;
   }

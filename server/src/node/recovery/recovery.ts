@@ -3,8 +3,8 @@
  * are certainly committed (L1). Raft decides about the rest of the log.
  */
 
-import { hash64, Reader } from '@tuplet/proto';
-import { assert, present } from '../../base/assert.ts';
+import { hash64 } from '@tuplet/proto';
+import { assert, type BugListener, present, rethrow } from '../../base/assert.ts';
 import type { Clock, Disk } from '../../base/environment.ts';
 import { FormatError } from '../../base/format-error.ts';
 import type { GroupId, LogIndex, PartitionId } from '../../base/ids.ts';
@@ -16,15 +16,15 @@ import { PartitionState } from '../../core/partition/partition-state.ts';
 import { SnapshotLoader } from '../../core/partition/snapshot/snapshot-load.ts';
 import { stateHashOf } from '../../core/partition/snapshot/state-hash.ts';
 import { divide } from '../../core/partition/splits/division.ts';
-import { isSplitEntry } from '../../core/partition/splits/split.ts';
 import { noFiles, type ReadRecord } from '../../core/partition/store/file-references.ts';
 import { applyChange } from '../../core/raft/change.ts';
 import { decodeChange } from '../../core/raft/change-codec.ts';
 import { type Configuration, emptyConfiguration, isAlone } from '../../core/raft/configuration.ts';
 import { decodeConfiguration } from '../../core/raft/configuration-codec.ts';
 import { type Entry, noBytes, type Snapshot } from '../../core/raft/message.ts';
-import { type Entry as CommandEntry, readEntry } from '../../schema/gen/log.ts';
-import { type MapEntry, readClusterMapState, readMapEntry } from '../../schema/gen/map.ts';
+import { readEntry } from '../../schema/gen/log.ts';
+import { readClusterMapState, readMapEntry } from '../../schema/gen/map.ts';
+import { applyOrStop } from '../groups/failed-entries.ts';
 import { type GroupPast, noPast } from '../groups/group.ts';
 import type { ReplicaStart } from '../groups/replica.ts';
 import { Slice } from '../groups/slice.ts';
@@ -35,6 +35,7 @@ import type { SnapshotSummary } from '../storage/snapshot-file.ts';
 import { snapshotName } from '../storage/snapshots.ts';
 import { Storage, type StorageOptions } from '../storage/storage.ts';
 import type { KeptGroup } from '../storage/survey.ts';
+import { findSkips, needsHost } from './peek-entries.ts';
 import { StartError } from './start-error.ts';
 
 /** An open data folder. */
@@ -85,6 +86,8 @@ export class RecoveredState {
 
 interface OpenDataOptions extends Omit<StorageOptions, 'reading'> {
   readonly stateLimits?: Partial<StateLimits>;
+  /** See `HostOptions`. */
+  readonly onBug?: BugListener;
 }
 
 /**
@@ -132,6 +135,7 @@ export async function openData(
         storage,
         slice,
         clock,
+        onBug: options.onBug ?? rethrow,
       });
     }
     checkComplete(state);
@@ -146,13 +150,16 @@ export async function openData(
 /**
  * Loads a single group, and applies all its entries, even if this replica does not know whether they
  * were committed. For a group whose other replicas are lost: this one may have the last copy of an
- * acknowledged write. Rejects with SnapshotDamaged, DiskError, FormatError or StartError.
+ * acknowledged write. If an entry fails, calls `onLoss`, and returns the state before it.
+ * Rejects with SnapshotDamaged, DiskError, FormatError or StartError.
  */
 export async function loadLastCopy(
   disk: Disk,
-  { group, snapshot, entries }: KeptGroup,
-  read: ReadRecord = noFiles,
+  kept: KeptGroup,
+  read: ReadRecord,
+  onLoss: (what: string) => void,
 ): Promise<RecoveredState> {
+  const { group, snapshot, entries } = kept;
   const state = new RecoveredState();
   state.read = read;
   if (snapshot !== undefined) {
@@ -163,13 +170,19 @@ export async function loadLastCopy(
     one.finish(state, summary);
   } else if (group !== mapGroup)
     state.states.set(group as PartitionId, state.stateOfPartition(group as PartitionId));
-  const apply = applierOf(state, group);
+  const partition = state.states.get(group as PartitionId);
+  if (partition !== undefined) partition.skips = findSkips(partition, entries);
+  const apply = applierOf(state, group, (effect) =>
+    onLoss(`${effect}, so its entries from there on are missing`),
+  );
   let dataLevel = levelOf(state, group);
-  for (const entry of entries)
+  for (const [at, entry] of entries.entries())
     if (isNothing(entry)) apply(entry.index, undefined);
     else {
       dataLevel = Math.max(dataLevel, apply(entry.index, entry.payload));
-      if (group !== mapGroup) completeSplit(state, state.stateOfPartition(group as PartitionId));
+      if (partition?.isStopped)
+        return await loadLastCopy(disk, { ...kept, entries: entries.slice(0, at) }, read, onLoss);
+      if (partition !== undefined) completeSplit(state, partition);
     }
   state.pasts.set(group, { ...noPast, dataLevel });
   return state;
@@ -258,10 +271,12 @@ async function replay(options: {
   readonly storage: Storage;
   readonly slice: Slice;
   readonly clock: Clock;
+  readonly onBug: BugListener;
 }): Promise<void> {
   const { group, replica, summary, state, storage, slice, clock } = options;
   const { group: id, hardState } = group;
-  const apply = applierOf(state, id);
+  const apply = applierOf(state, id, options.onBug);
+  const partition = state.states.get(id as PartitionId);
   let dataLevel = summary === undefined ? 0 : levelOf(state, id);
   const snapshot =
     summary === undefined ? null : inFile(snapshotName(summary.mark), () => snapshotOf(summary));
@@ -270,15 +285,12 @@ async function replay(options: {
   let configuration = snapshot?.configuration ?? emptyConfiguration;
   let tailBytes = 0;
   let applied = 0;
+  const committed = committedEntries(group, configuration, replica);
+  if (partition !== undefined) partition.skips = findSkips(partition, committed);
   slice.begin(turnSliceMs);
-  for (const entry of group.entries) {
-    // If the replica is alone in its group, its whole log is committed, even beyond the saved
-    // commit index.
-    if (entry.index > hardState.commit && !isAlone(configuration, replica)) break;
-    if (state.states.get(id as PartitionId)?.isTainted) break;
+  for (const entry of committed) {
+    if (partition !== undefined && (partition.isTainted || needsHost(partition, entry))) break;
     try {
-      // Only the running host can create the child.
-      if (id !== mapGroup && !isNothing(entry) && isSplitEntry(entry.payload)) break;
       if (entry.kind === 1) configuration = configurationAfter(configuration, entry);
       if (isNothing(entry)) apply(entry.index, undefined);
       else dataLevel = Math.max(dataLevel, apply(entry.index, entry.payload));
@@ -315,6 +327,21 @@ async function replay(options: {
   });
 }
 
+/** While a replica is alone in its group, its whole log is committed, even beyond the saved commit index. */
+function committedEntries(
+  { entries, hardState }: RecoveredGroup,
+  first: Configuration,
+  replica: number,
+): readonly Entry[] {
+  let configuration = first;
+  for (const [at, entry] of entries.entries()) {
+    if (entry.index > hardState.commit && !isAlone(configuration, replica))
+      return entries.slice(0, at);
+    if (entry.kind === 1) configuration = configurationAfter(configuration, entry);
+  }
+  return entries;
+}
+
 function snapshotOf({ mark, context }: SnapshotSummary): Snapshot {
   const { index, term } = mark;
   return { index, term, configuration: decodeConfiguration(context), payload: noBytes };
@@ -337,17 +364,21 @@ function levelOf({ map, states }: RecoveredState, group: GroupId): number {
 function applierOf(
   state: RecoveredState,
   group: GroupId,
+  onBug: BugListener,
 ): (index: LogIndex, payload: Uint8Array | undefined) => number {
-  const isMap = group === mapGroup;
-  const machine = isMap ? state.map : state.stateOfPartition(group as PartitionId);
+  const machine = group === mapGroup ? state.map : state.stateOfPartition(group as PartitionId);
   return (index, payload) => {
     if (payload === undefined) {
       machine.pass(index);
       return 0;
     }
-    const reader = new Reader(payload);
-    const entry = isMap ? readMapEntry(reader) : readEntry(reader);
-    machine.apply(index, entry as MapEntry & CommandEntry);
+    if (machine instanceof ClusterMap) {
+      const entry = decodeMessage(readMapEntry, payload);
+      machine.apply(index, entry);
+      return entry.level;
+    }
+    const entry = decodeMessage(readEntry, payload);
+    applyOrStop(machine, index, entry, { map: state.map, onBug });
     return entry.level;
   };
 }

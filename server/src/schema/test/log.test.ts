@@ -313,6 +313,7 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
     kind: 'forget-requests',
     request: { kind: 'request', requestId: 'ab', space: 1 as SpaceId },
   }),
+  skip: fc.constant({ kind: 'skip', from: 57 as LogIndex }),
   'accept-loss': fc.record({ kind: fc.constant('accept-loss') }),
   'give-back': fc.record({ kind: fc.constant('give-back') }),
   settle: fc.record({

@@ -4,7 +4,6 @@ import type { SpaceId } from '../../../base/ids.ts';
 import type { Change } from '../../../schema/gen/coordination.ts';
 import type { SettledClaim } from '../../../schema/gen/log.ts';
 import { noRow } from '../../partition/store/rows.ts';
-import { tooMuchToSettle } from '../context/entry-size.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { Changes, SentChange } from '../tuples/changes.ts';
 import type { Takes } from '../tuples/takes.ts';
@@ -22,12 +21,9 @@ export class ClaimSettlements {
   }
 
   begin(sent: SentChange, change: Extract<Change, { readonly kind: 'settle' }>): void {
-    const tooMuch = tooMuchToSettle(this.#context.state, change.claims);
-    if (tooMuch !== undefined) {
-      this.#changes.logUnchanged(sent, tooMuch);
-      return;
-    }
-    const claims = change.claims.map((claim) => this.#decided(change.space, claim));
+    const { state, limits } = this.#context;
+    const isOver = state.tuples.meter.limit(limits.entryWorkMax);
+    const claims = change.claims.map((claim) => this.#decided(change.space, claim, isOver));
     const results = claims.flatMap(({ settlement }) =>
       settlement.kind === 'complete' ? settlement.tuples : [],
     );
@@ -42,10 +38,10 @@ export class ClaimSettlements {
    * For a completion, decides which tuples its results replace. For a failure, decides the reason and the pause.
    * Semantics 5.8: if the worker sets no pause, it doubles with each error.
    */
-  #decided(space: SpaceId, claim: SettledClaim): SettledClaim {
+  #decided(space: SpaceId, claim: SettledClaim, isOver: () => boolean): SettledClaim {
     const { tuple, settlement } = claim;
     if (settlement.kind === 'complete' && settlement.tuples.length > 0) {
-      const tuples = this.#takes.withReplaced(space, settlement.tuples);
+      const tuples = this.#takes.withReplaced(space, settlement.tuples, isOver);
       return tuples === settlement.tuples
         ? claim
         : { ...claim, settlement: { ...settlement, tuples } };

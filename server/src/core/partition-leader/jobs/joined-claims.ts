@@ -3,9 +3,10 @@ import { groupBy } from '../../../base/group-by.ts';
 import { originOf, type PartitionId, type SpaceId } from '../../../base/ids.ts';
 import type { ClaimsEnded, ClaimsQuery, JoinedClaim } from '../../../schema/gen/coordination.ts';
 import type { ClaimKey, SettledClaim } from '../../../schema/gen/log.ts';
+import { claimWork } from '../../partition/entry-work.ts';
 import { claimExists, waitExists } from '../../partition/jobs/job-life.ts';
+import { batches } from '../../partition/store/batches.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
-import { batches, endedBy } from '../context/entry-size.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 
 /** How often a leader looks for joined claims that it should ask about, in ms. */
@@ -143,7 +144,7 @@ export class JoinedClaims {
       else others.push(ended);
     }
     for (const [space, ended] of bySpace) {
-      for (const batch of batches(state, ended, endedBy)) {
+      for (const batch of batches(state.limits, ended, (claim) => claimWork(state, space, claim))) {
         const command = { kind: 'settle', operation: undefined, space, claims: batch } as const;
         this.#context.propose(command, () => undefined);
       }

@@ -11,11 +11,12 @@ import type { RouterId, SpaceId, TupleId } from '../../../base/ids.ts';
 import type { Answer, Sweep as SweepMessage } from '../../../schema/gen/coordination.ts';
 import { namesTupleState } from '../../../schema/gen/results.ts';
 import { isSelectable } from '../../partition/jobs/cancel.ts';
+import { jobsWork } from '../../partition/jobs/job-work.ts';
+import { batches } from '../../partition/store/batches.ts';
 import { noRow, type Row, stateNumbers } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
 import { isDropped, spaceDropped } from '../context/admission.ts';
 import { busyMsMax } from '../context/busy-tuples.ts';
-import { touchedBytes } from '../context/entry-size.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { rowBytes, work } from '../search/comparison-budget.ts';
 import { Search } from '../search/search.ts';
@@ -181,13 +182,11 @@ export class Sweeps implements RowObserver {
       wanted.kind === 'stop'
         ? { ...wanted, reason: budgets.fittingReason(selection.space, wanted.reason) }
         : wanted;
-    const tuples: TupleId[] = [];
-    for (let bytes = 0; bytes < limits.batchBytesMax && tuples.length < limits.batchTuplesMax; ) {
-      const id = ids.pop();
-      if (id === undefined) break;
-      tuples.push(id);
-      bytes += touchedBytes(state, [id]);
-    }
+    // The entry compares each tuple again, with each alternative.
+    const passes = 1 + selection.template.alternatives.length;
+    const next = ids.slice(-limits.batchTuplesMax).reverse();
+    const [tuples = []] = batches(limits, next, (id) => passes * jobsWork(state, [id]));
+    ids.length -= tuples.length;
     sweep.proposed += 1;
     this.#context.propose({ kind: 'change-jobs', selection, tuples, change }, (outcome) => {
       sweep.applied += 1;

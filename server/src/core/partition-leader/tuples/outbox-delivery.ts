@@ -1,10 +1,11 @@
-import type { PartitionId, TupleId } from '../../../base/ids.ts';
+import type { PartitionId } from '../../../base/ids.ts';
 import type { Deliver, Delivered } from '../../../schema/gen/coordination.ts';
 import type { OutboxMessage } from '../../../schema/gen/log.ts';
 import type { OutboxMessagePlace } from '../../../schema/gen/results.ts';
+import { messageWork } from '../../partition/entry-work.ts';
 import { claimExists } from '../../partition/jobs/job-life.ts';
+import { batches } from '../../partition/store/batches.ts';
 import { bytesOf } from '../../partition/tuples/outbox.ts';
-import { batches } from '../context/entry-size.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
 import type { Takes } from './takes.ts';
@@ -107,14 +108,13 @@ export class OutboxMessages {
 
   /** D1: writes outbox messages from another partition, then confirms them. */
   receive({ from, outboxMessages }: Deliver): void {
-    const { state, ports, partition } = this.#context;
+    const { state, ports, partition, limits } = this.#context;
     if (this.isPaused && from !== partition) return;
     const received = state.outbox.receivedFrom(from);
     const writing = Math.max(received, this.#writing.get(from) ?? 0);
     const unwritten = outboxMessages.filter(({ number }) => number > writing);
-    // Write only one batch, because the sender cannot know the size of the tuples whose claims end
-    // here. It resends the rest.
-    const [fresh] = batches(state, unwritten, (each) => this.#touchedBy(each));
+    // Write only one batch, because the sender cannot know the work here. It resends the rest.
+    const [fresh = []] = batches(limits, unwritten, (each) => messageWork(state, each));
     if (fresh.length === 0) {
       if (writing === received) this.#confirm(from);
       return;
@@ -126,9 +126,10 @@ export class OutboxMessages {
     )
       return;
     this.#writing.set(from, (fresh.at(-1) as OutboxMessage).number);
+    const isOver = state.tuples.meter.limit(limits.entryWorkMax);
     const decided = fresh.map((each) => ({
       ...each,
-      tuples: this.#takes.withReplaced(each.space, each.tuples),
+      tuples: this.#takes.withReplaced(each.space, each.tuples, isOver),
     }));
     const tuples = decided.flatMap((outboxMessage) => outboxMessage.tuples);
     this.#takes.logResults({ kind: 'deliver', from, outboxMessages: decided }, tuples, () =>
@@ -154,23 +155,16 @@ export class OutboxMessages {
     this.#send(from);
   }
 
-  /** The tuples of this partition that an outbox message changes. */
-  #touchedBy({ completed, returned, wait }: OutboxMessage): readonly TupleId[] {
-    const { tuples, jobs } = this.#context.state;
-    if (wait?.kind === 'matches') return [wait.job.tuple];
-    if (wait?.kind === 'end') return [...jobs.joinedTo(wait.job)].map((row) => tuples.idOf(row));
-    return [...(completed?.claims ?? []), ...(returned?.claims ?? [])].map(({ tuple }) => tuple);
-  }
-
   #lastTo(partition: PartitionId): number {
     return this.#context.state.outbox.to(partition).at(-1)?.number ?? 0;
   }
 
-  /** Y6: a message only counts as written when the parts that were forwarded are, too. */
+  /** Y6: a message only counts as written when the parts that were forwarded or deferred are, too. */
   #confirm(to: PartitionId): void {
     const { state, partition: from, ports } = this.#context;
     const number = state.outbox.receivedFrom(to);
-    const forwarded = state.family.children.flatMap(({ child: partition }) => {
+    const children = state.family.children.map(({ child }) => child);
+    const forwarded = (to === from ? children : [...children, from]).flatMap((partition) => {
       const last = state.outbox.to(partition).findLast(({ isForwarded }) => isForwarded);
       return last === undefined ? [] : { partition, number: last.number };
     });

@@ -3,7 +3,7 @@ import type { CallId, RouterId, TupleId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
 import type { Answer, Count, Get, Query, Read } from '../../../schema/gen/coordination.ts';
 import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
-import { describeRejection } from '../../../schema/rejections.ts';
+import { describeRejection, rejected } from '../../../schema/rejections.ts';
 import { findByKey } from '../../partition/grid/key-checks.ts';
 import { answerBytes, contentBytes, described } from '../../partition/jobs/described.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
@@ -112,8 +112,12 @@ export class Reads implements RowObserver {
     const { state } = this.#context;
     const rows: Row[] = [];
     const missing: number[] = [];
+    const { entryWorkMax } = state.limits;
+    const isOver = state.tuples.meter.limit(entryWorkMax);
     for (const [position, key] of keys.entries()) {
-      const found = findByKey(state, space, key);
+      const found = isOver()
+        ? rejected('too-much-work', entryWorkMax + 1, entryWorkMax)
+        : findByKey(state, space, key);
       if ('cause' in found) {
         this.#confirmed(from, call, { kind: 'rejected', ...describeRejection(found) });
         return;
@@ -207,7 +211,7 @@ export class Reads implements RowObserver {
   /** Answers woken reads, as many as fit into a slice. One tuple can wake 100,000 reads. */
   settle(): void {
     let left = this.#context.limits.searchSliceRows;
-    const endBytes = this.#answeredBytes + this.#context.limits.touchedBytesMax;
+    const endBytes = this.#answeredBytes + this.#context.limits.batchWorkMax;
     for (const waiting of this.#awake) {
       if (left === 0 || this.#answeredBytes >= endBytes) return;
       left -= 1;

@@ -449,9 +449,14 @@ export class Takes {
 
   /**
    * K2: lets results name the tuples that have their unique keys, so that these keep their ids. The entry must
-   * then be logged with `logResults`.
+   * then be logged with `logResults`. Looks up no more keys once the work `isOver`: the entry will not write
+   * these results.
    */
-  withReplaced(space: SpaceId, results: readonly NewTuple[]): readonly NewTuple[] {
+  withReplaced(
+    space: SpaceId,
+    results: readonly NewTuple[],
+    isOver: () => boolean,
+  ): readonly NewTuple[] {
     const { locks, state } = this.#context;
     const { tuples, definitions } = state;
     if (!definitions.hasSpace(space) && results.every(({ replaces }) => replaces === undefined))
@@ -459,8 +464,8 @@ export class Takes {
     return results.map((result) => {
       const named = result.replaces === undefined ? noRow : tuples.rowOf(result.replaces);
       if (named !== noRow && tuples.rows.isClaimed(named)) return result;
-      const [row = noRow] =
-        definitions.ofTuple(space, result.bytes)?.keys?.versionsOf(result.bytes) ?? [];
+      const keys = isOver() ? undefined : definitions.ofTuple(space, result.bytes)?.keys;
+      const [row = noRow] = keys?.versionsOf(result.bytes) ?? [];
       const isFree = row !== noRow && tuples.rows.isReady(row) && !locks.isTaken(tuples.idOf(row));
       return { ...result, replaces: isFree ? tuples.idOf(row) : undefined };
     });

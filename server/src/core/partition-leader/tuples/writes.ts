@@ -3,8 +3,8 @@ import { manyMax, type Template } from '@tuplet/proto';
 import type { Slot, SpaceId, TupleId } from '../../../base/ids.ts';
 import type { Change } from '../../../schema/gen/coordination.ts';
 import type { HandOver, NewTuple, WriteCommand } from '../../../schema/gen/log.ts';
-import { answerBytes } from '../../partition/jobs/described.ts';
 import { isLeftToUndo } from '../../partition/jobs/job-life.ts';
+import { jobWork } from '../../partition/jobs/job-work.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import { noRow } from '../../partition/store/rows.ts';
 import { busyMsMax } from '../context/busy-tuples.ts';
@@ -104,7 +104,7 @@ export class Writes {
     const changing = tuples.flatMap(({ slot }) => this.#changing(slot));
     const matches: TupleId[] = [];
     const surplus: TupleId[] = [];
-    for (let [count, bytes] = [0, 0]; count < manyMax; count += 1) {
+    for (let [count, work] = [0, 0]; count < manyMax; count += 1) {
       const row = walk.next();
       if (row === noRow && walk.isOver) break;
       if (row === noRow) {
@@ -114,9 +114,9 @@ export class Writes {
       const tuple = state.tuples.idOf(row);
       // The entry compares those again that are changing.
       if (changing.includes(tuple) || isLeftToUndo(state, row)) continue;
-      const hasRoom = matches.length < versionsMax && bytes < limits.touchedBytesMax;
+      const hasRoom = matches.length < versionsMax && work < limits.batchWorkMax;
       (hasRoom ? matches : surplus).push(tuple);
-      bytes += answerBytes(state, row);
+      work += jobWork(state, row);
     }
     const others = { template, since: state.tupleCounter, changing };
     const debounce = { others, matches, surplus, delayMsMax };

@@ -152,6 +152,7 @@ export class EventLog {
   /** Adds an event about the current state of a row. */
   add(kind: LoggedEventKind, state: EventParts, row: Row, more?: EventMore): void {
     const { tuples, appliedIndex, timestampMs } = state;
+    tuples.meter.addCopy(tuples.rows.size(row));
     const space = tuples.rows.space(row);
     let counts = this.#counts.get(space);
     if (counts === undefined) {

@@ -1,7 +1,7 @@
 /**
  * Applies a new definition (protocol K1). A new unique key needs an index of all tuples with the tag, which is
  * too much work for one entry. So the leader first logs *preparations*, with which each replica indexes a slice.
- * They change no replicated state: a replica that has missed them does the rest with the last entry.
+ * They change no replicated state: a replica that has missed them does the rest before the last entry.
  */
 
 import { FieldOffsets } from '@tuplet/proto';
@@ -78,6 +78,7 @@ export class Preparation implements ContentObserver {
     for (const row of this.#suspects) {
       const kind = this.keys.conflict(row);
       if (kind !== undefined) return { kind, tuple: this.#state.tuples.kept(row).bytes };
+      this.#suspects.delete(row);
     }
     return undefined;
   }
@@ -107,6 +108,15 @@ export function existingKeys(
 ): UniqueKeys | undefined {
   const before = definitions.ofTag(space, definition.tags[0] ?? null);
   return before && hasKeyOf(before.definition, definition) ? before.keys : undefined;
+}
+
+/** Indexes one more slice for the last entry of a definition. Returns whether none is left. */
+export function prepareDefine(state: DefineParts, command: DefineCommand): boolean {
+  const { space, definition, isPreparation } = command;
+  if (isPreparation || !definition.isUnique || state.dropped.has(space)) return true;
+  return (
+    existingKeys(state, space, definition) !== undefined || preparationFor(state, command).resume()
+  );
 }
 
 /** K1 `DEFINE`. The leader has compared the versions, and logs one definition at a time. */

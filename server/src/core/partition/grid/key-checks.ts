@@ -47,6 +47,16 @@ export function findByKey(
   space: SpaceId,
   tagAndKey: Uint8Array,
 ): Versions | StoredRejection {
+  const found = encodeKey(state, space, tagAndKey);
+  return 'cause' in found ? found : versionsIn(found.keys, found.keys.versionsWith(found.key));
+}
+
+/** Encodes `[tag, key]` for the index of its tag, or returns why the tag has no such key. */
+export function encodeKey(
+  state: GridParts,
+  space: SpaceId,
+  tagAndKey: Uint8Array,
+): { readonly keys: UniqueKeys; readonly key: Uint8Array } | StoredRejection {
   const [tag = null, key = null] = decodeTuple(tagAndKey);
   const defined = state.definitions.ofTag(space, tag);
   if (defined?.keys === undefined) return noUniqueKey(tag, defined);
@@ -55,8 +65,7 @@ export function findByKey(
   if (!Array.isArray(values) || values.length !== length)
     return rejected('key-length', valueText(tag), length, valueText(key));
   // The key encoding of a list is those of its elements, between two bytes.
-  const encoded = keyOf([tag, ...values]).subarray(1, -1);
-  return versionsIn(defined.keys, defined.keys.versionsWith(encoded));
+  return { keys: defined.keys, key: keyOf([tag, ...values]).subarray(1, -1) };
 }
 
 /** The tuples that a put or a delete changes, or why it is rejected. */
@@ -110,10 +119,11 @@ export function crossesKeys(
 ): StoredRejection | undefined {
   const { definitions } = state;
   const versions = definitions.ofTuple(space, tuple)?.keys?.versionsOf(tuple);
+  const own = new Set(versions);
   const isOther = (row: Row): boolean =>
     versions === undefined
       ? definitions.ofRow(row)?.keys !== undefined
-      : !versions.includes(row) &&
+      : !own.has(row) &&
         !isLeftToUndo(state, row) &&
         !state.tuples.rows.isExpired(row, state.timestampMs);
   return older.some(isOther) ? rejected('replaces-other-key') : undefined;

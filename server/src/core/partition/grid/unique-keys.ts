@@ -11,14 +11,15 @@ import {
 import type { Definition } from '../../../schema/gen/log.ts';
 import { isLeftToUndo } from '../jobs/job-life.ts';
 import type { JobParts } from '../jobs/job-parts.ts';
+import { jobWork } from '../jobs/job-work.ts';
 import { noRow, type Row } from '../store/rows.ts';
 import { hashKeys, TupleIndex } from '../store/tuple-index.ts';
+import { visitWork } from '../store/work-meter.ts';
 
 const offsets = new FieldOffsets();
 /** The key that is looked up, and that of a row which is compared with it. */
 const wanted = new Writer(1_024);
 const other = new Writer(1_024);
-const noRows: readonly Row[] = [];
 
 /** The parts of a partition's state that decide which tuple has a key. */
 export type KeyParts = Pick<JobParts, 'tuples' | 'jobs' | 'timestampMs'>;
@@ -55,6 +56,16 @@ export class UniqueKeys {
     return this.#lookUp();
   }
 
+  /** The work of replacing the versions of a key. Compares only hashes, so it reads no file. */
+  versionsWork(key: Uint8Array): number {
+    wanted.reset();
+    wanted.raw(key);
+    let work = 0;
+    for (const row of this.#candidates())
+      work += this.#hasKey(row) ? jobWork(this.#state, row) : visitWork;
+    return work;
+  }
+
   /** The encoding that `versionsWith` needs. Undefined if the tuple has no key. */
   keyOf(tuple: Uint8Array): Uint8Array | undefined {
     return this.#write(wanted, tuple, offsets.scan(tuple)) ? wanted.view().slice() : undefined;
@@ -72,30 +83,43 @@ export class UniqueKeys {
     return cursor.rowIn(hash) !== noRow || !this.#writeRow(other, row);
   }
 
-  /** `missing` if a row has no key, `duplicate` if its key has several present tuples. */
+  /** `missing` if a row has no key, `duplicate` if another tuple in any state has the same. */
   conflict(row: Row): 'missing' | 'duplicate' | undefined {
+    const { tuples, timestampMs } = this.#state;
+    const exists = (each: Row): boolean => !tuples.rows.isExpired(each, timestampMs);
     if (!this.#writeRow(wanted, row)) return 'missing';
-    return this.#lookUp().filter((each) => this.#isPresent(each)).length > 1
-      ? 'duplicate'
-      : undefined;
+    const isDuplicate = (each: Row): boolean =>
+      each !== row && exists(each) && this.#isWanted(each);
+    return exists(row) && this.#candidates().some(isDuplicate) ? 'duplicate' : undefined;
   }
 
   #isPresent(row: Row): boolean {
     return this.#state.jobs.of(row).newer === undefined;
   }
 
-  #lookUp(): readonly Row[] {
+  #hasKey(row: Row): boolean {
     const { tuples, timestampMs } = this.#state;
+    return !tuples.rows.isExpired(row, timestampMs) && !isLeftToUndo(this.#state, row);
+  }
+
+  #lookUp(): readonly Row[] {
+    return this.#candidates().filter((row) => this.#hasKey(row) && this.#isWanted(row));
+  }
+
+  /** The rows that have the hash of `wanted`. */
+  #candidates(): readonly Row[] {
     const hash = hashKeys(wanted, this.index.salt);
     const cursor = this.index.seek(hash);
-    let versions = noRows;
-    for (let row = cursor.rowIn(hash); row !== noRow; cursor.advance(), row = cursor.rowIn(hash)) {
-      if (tuples.rows.isExpired(row, timestampMs) || isLeftToUndo(this.#state, row)) continue;
-      this.#writeRow(other, row);
-      if (equalBytes(wanted.bytes, 0, wanted.position, other.bytes, 0, other.position))
-        versions = [...versions, row];
-    }
-    return versions;
+    const rows: Row[] = [];
+    for (let row = cursor.rowIn(hash); row !== noRow; cursor.advance(), row = cursor.rowIn(hash))
+      rows.push(row);
+    this.#state.tuples.meter.add(rows.length * visitWork);
+    return rows;
+  }
+
+  #isWanted(row: Row): boolean {
+    this.#writeRow(other, row);
+    return equalBytes(wanted.bytes, 0, wanted.position, other.bytes, 0, other.position);
   }
 
   #writeRow(writer: Writer, row: Row): boolean {

@@ -40,6 +40,7 @@ import { failuresCounted, noRow, type Row } from '../store/rows.ts';
 import { writeTuple } from '../tuples/write.ts';
 import { type Claim, type Ending, type Job, lostClaim, noJob, type Rules } from './job.ts';
 import type { JobParts } from './job-parts.ts';
+import { jobWork } from './job-work.ts';
 import { jobReasons } from './reasons.ts';
 import { roomBytes, withStep } from './steps.ts';
 
@@ -362,10 +363,8 @@ export function returnTuples(state: JobParts, held: readonly (readonly Row[])[])
 
 /** Returns waiting tuples to the space, as many as one entry can. */
 export function giveBack(state: JobParts): void {
-  const { tuples, jobs, appliedIndex } = state;
-  // If a tuple dies or expires, the history copies its steps.
-  const sizeOf = (row: Row): number => tuples.rows.size(row) + jobs.stepBytesOf(row);
-  const next = (): Row => state.returns.next(appliedIndex, sizeOf);
+  const { jobs, appliedIndex } = state;
+  const next = (): Row => state.returns.next(appliedIndex, (row) => jobWork(state, row));
   for (let row = next(); row !== noRow; row = next()) {
     if (jobs.of(row).claim !== lostClaim) releaseJob(state, row);
     else failJob(state, row, { reason: crashReason, isCrash: true });

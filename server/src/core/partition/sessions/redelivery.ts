@@ -11,9 +11,9 @@ import type { StateLimits } from '../../../base/limits.ts';
 import { noRow, type Row } from '../store/rows.ts';
 
 /**
- * How much one entry can return: a number of tuples and their size, but always at least one tuple.
+ * How much one entry can return: a number of tuples and their work, but always at least one tuple.
  */
-type ReturnLimits = Pick<StateLimits, 'batchTuplesMax' | 'batchBytesMax'>;
+type ReturnLimits = Pick<StateLimits, 'batchTuplesMax' | 'batchWorkMax'>;
 
 /** The tuples of a partition that wait to return, in order. */
 export class Returns {
@@ -22,7 +22,7 @@ export class Returns {
   /** The entry that has returned tuples last, and how many. */
   #entry = 0;
   #tuples = 0;
-  #bytes = 0;
+  #work = 0;
 
   constructor(limits: ReturnLimits) {
     this.#limits = limits;
@@ -53,16 +53,16 @@ export class Returns {
    * Removes and returns the next row. `noRow` if there is none or the entry with this index has reached
    * its limit.
    */
-  next(entry: LogIndex, sizeOf: (row: Row) => number): Row {
+  next(entry: LogIndex, workOf: (row: Row) => number): Row {
     if (entry !== this.#entry) {
       this.#entry = entry;
       this.#tuples = 0;
-      this.#bytes = 0;
+      this.#work = 0;
     }
     const row = this.#rows.first();
     if (row === undefined || this.#tuples >= this.#limits.batchTuplesMax) return noRow;
-    this.#bytes += sizeOf(row);
-    if (this.#tuples > 0 && this.#bytes > this.#limits.batchBytesMax) {
+    this.#work += workOf(row);
+    if (this.#tuples > 0 && this.#work > this.#limits.batchWorkMax) {
       // Keep the order: a smaller tuple must not return before this one.
       this.#tuples = this.#limits.batchTuplesMax;
       return noRow;

@@ -37,6 +37,7 @@ import { rowsByAge } from './rows-by-age.ts';
 import { Slabs } from './slabs.ts';
 import { isComplete, matchStub, placeholderOf, stubOf } from './stub.ts';
 import { TagCounts } from './tag-counts.ts';
+import { fileWork, tupleWork, visitWork, WorkMeter } from './work-meter.ts';
 
 /**
  * How many tuples of a loaded snapshot are added to lists in one step. Each needs a random memory
@@ -133,6 +134,7 @@ export class TupleStore {
   readonly slabs: Slabs = new Slabs();
   readonly deadlines: Deadlines = new Deadlines(this.rows);
   readonly tags: TagCounts = new TagCounts(this);
+  readonly meter: WorkMeter = new WorkMeter();
   /** The parts of the leader that must learn about changes now. */
   readonly observers: Set<RowObserver> = new Set();
   /**
@@ -229,6 +231,7 @@ export class TupleStore {
    * are in, because creating a view would take longer than a comparison.
    */
   scan(row: Row, fields: FieldOffsets): Uint8Array {
+    this.meter.add(visitWork);
     const place = this.rows.place(row);
     const chunk = this.slabs.chunkOf(place);
     const start = this.slabs.startOf(place);
@@ -259,6 +262,12 @@ export class TupleStore {
   /** Whether a tuple is in a file, or large enough to move there. */
   canSpill(row: Row): boolean {
     return this.rows.size(row) >= this.#largeBytesMin || this.rows.stubBytes(row) > 0;
+  }
+
+  /** The work of changing a tuple. It is the same whether or not this replica has the tuple in a file. */
+  workOf(row: Row): number {
+    const size = this.rows.size(row);
+    return tupleWork + size + (size >= this.#largeBytesMin ? fileWork : 0);
   }
 
   /** The files that contain tuples. */
@@ -419,6 +428,7 @@ export class TupleStore {
 
   /** Adds the newest tuple of a space. The arguments are copied. */
   add(columns: TupleColumns, bytes: Uint8Array): Row {
+    this.meter.addStep();
     const row = this.rows.add(columns, this.slabs.add(bytes), bytes.length);
     this.#countLarge(bytes.length);
     this.#index.add(row);
@@ -479,6 +489,7 @@ export class TupleStore {
    * tuple that becomes ready, it is the current time, which `TupleRows.readySinceMs` needs.
    */
   setState(row: Row, to: TupleState, dueMs: number = Number.POSITIVE_INFINITY): void {
+    this.meter.addStep();
     const { rows } = this;
     const from = rows.state(row);
     const tuples = this.#stateOfPartition(row);
@@ -497,6 +508,7 @@ export class TupleStore {
   }
 
   remove(row: Row): void {
+    this.meter.addStep();
     const { rows } = this;
     const space = rows.space(row);
     const tuples = this.#stateOfPartition(row);
@@ -516,6 +528,7 @@ export class TupleStore {
 
   /** Replaces the contents of a tuple. Its id, age, state and row do not change. */
   replace(row: Row, form: { revision: LogIndex; bytes: Uint8Array; leaseEndMs: number }): void {
+    this.meter.addStep();
     assert(this.rows.state(row) !== 'handed', 'a tuple that was taken cannot be replaced');
     this.tags.replace(row);
     this.deadlines.remove(row);
@@ -657,6 +670,8 @@ export class TupleStore {
     const held = this.#heldCopies.get(row);
     if (held !== undefined) return held;
     if (this.#lastCopy?.row !== row) {
+      this.meter.add(fileWork);
+      this.meter.addCopy(this.rows.size(row));
       const read = this.#files.read(this.#storedStubOf(row));
       if (read === undefined) return placeholderOf(this.stub(row));
       this.#lastCopy = { row, bytes: read };

@@ -12,6 +12,7 @@ import type { Command } from '../../../schema/gen/log.ts';
 import { levels } from '../../../schema/levels.ts';
 import { described } from '../jobs/described.ts';
 import { SnapshotCut } from '../snapshot/snapshot.ts';
+import { tupleWork } from '../store/work-meter.ts';
 import {
   away,
   Driver,
@@ -409,8 +410,8 @@ test('a raised low watermark gives back one batch per entry, whatever else the e
   t.is(d.state.sessions.bytesOf(away), 0);
 });
 
-test('an entry gives back at most 1 MiB, or one tuple, always in order [4.20]', (t) => {
-  const d = new Driver({ batchBytesMax: 10 });
+test('an entry gives back one batch, or one tuple, always in order [4.20]', (t) => {
+  const d = new Driver({ batchWorkMax: 2 * tupleWork + 10 });
   d.know(away);
   const texts = ['eleven bytes', 'nine bytes', 'x', 'y'];
   d.hand(op(away, 1), ...texts.map((text) => d.write(text)));
@@ -577,8 +578,8 @@ test('a dropped space loses its tuples in one batch, including its claims', (t) 
   t.deepEqual([...d.state.tuples.spaces()], []);
 });
 
-test('a batch of a dropped space is limited in bytes, but has at least one tuple', (t) => {
-  const d = new Driver({ batchTuplesMax: 9, batchBytesMax: 5 });
+test('a batch of a dropped space is limited in work, but has at least one tuple', (t) => {
+  const d = new Driver({ batchTuplesMax: 9, batchWorkMax: 2 * tupleWork + 5 });
   for (const text of ['abcdefgh', 'ab', 'cd', 'ef']) d.write(text);
   d.do({ kind: 'drop-space', space: home });
   t.deepEqual(d.ready(), ['ab', 'cd', 'ef']);

@@ -325,6 +325,7 @@ export class StateModel {
       case 'match':
       case 'define':
       case 'keyed':
+      case 'skip':
       case 'split':
         throw new Error(`the model lacks ${command.kind}`);
       default:

@@ -15,6 +15,7 @@ import type { SpaceId } from '../../../base/ids.ts';
 import type { Absence } from '../../../schema/gen/log.ts';
 import { noRow, type Row } from '../store/rows.ts';
 import { isComplete } from '../store/stub.ts';
+import { visitWork } from '../store/work-meter.ts';
 import type { TupleParts } from './write.ts';
 
 /**
@@ -36,7 +37,7 @@ const offsets = new FieldOffsets();
 
 /**
  * Up to `max` matches in any state that the leader has not compared (semantics 3.17): they were written since
- * then, or an entry between may have changed them. Undefined if too much would have to be compared: then the
+ * then, or an entry between may have changed them. Undefined if too much would have to be compared or replaced: then the
  * leader must search again.
  */
 export function newMatches(
@@ -52,6 +53,7 @@ export function newMatches(
   const { rows } = tuples;
   let bytesLeft = comparedBytesMax;
   const isMatch = (row: Row): boolean => {
+    bytesLeft -= visitWork;
     if (row === noRow || rows.space(row) !== space || bytesLeft < 0) return false;
     if (rows.isReady(row) && !rows.visible(row, timestampMs)) return false;
     // What is counted must not depend on whether this replica has the tuple in a file.
@@ -69,7 +71,11 @@ export function newMatches(
     return bytesLeft >= 0 && missedBy(template, chunk, offsets) === MATCHES;
   };
   const found: Row[] = [];
-  const isEnough = (row: Row): boolean => isMatch(row) && found.push(row) === max;
+  const isEnough = (row: Row): boolean => {
+    if (!isMatch(row)) return false;
+    bytesLeft -= tuples.workOf(row);
+    return found.push(row) === max;
+  };
   for (let counter = since + 1; counter <= tupleCounter && bytesLeft >= 0; counter += 1)
     if (isEnough(tuples.rowOfCounter(counter))) return found;
   if (changing.some((id) => isEnough(tuples.rowOf(id)))) return found;

@@ -22,7 +22,7 @@ import {
 import { partitionIds } from '../../../core/cluster/partition-ids.ts';
 import type { PeerTransport } from '../../../node/peers/peer-transport.ts';
 import { noDetails, type StatusDetails } from '../../../node/peers/requests/handlers.ts';
-import { type Failure, invalid } from '../../../node/router/failure.ts';
+import { type Failure, invalid, isFailure } from '../../../node/router/failure.ts';
 import type { Full, NodeStatus, SpaceLoad } from '../../../schema/gen/coordination.ts';
 import type {
   GroupPlacement,
@@ -155,12 +155,16 @@ export const clusterMethods: AdminMethods<
     return { parent, child };
   },
   acceptLoss: async (_, { cluster: { map, peerTransport } }, { changed }) => {
+    const skipped: string[] = [];
     for (const partition of partitionIds(map.partitions)) {
-      const failure = await peerTransport.acceptLoss(partition);
-      if (failure !== undefined) throw new RejectedError(failure);
+      const accepted = await peerTransport.acceptLoss(partition);
+      if (isFailure(accepted)) throw new RejectedError(accepted);
+      if (accepted.skipped === '') continue;
+      changed(accepted.skipped);
+      skipped.push(accepted.skipped);
     }
     changed('accepted the loss of tuples');
-    return {};
+    return { skipped };
   },
 };
 

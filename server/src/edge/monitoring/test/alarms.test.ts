@@ -12,6 +12,7 @@ const healthy: NodeCondition = {
   contradicted: [],
   tainted: [],
   withLostTuples: [],
+  stopped: [],
   mismatches: [],
   isDiskHung: false,
   full: undefined,
@@ -33,6 +34,7 @@ function certificate(hasExpired: boolean, stopsClients: boolean): Partial<NodeCo
 
 const causes: Readonly<Record<Exclude<AlarmKind, 'CANNOT_SPLIT'>, Partial<NodeCondition>>> = {
   QUORUM_LOST: { leaderless: [1 as GroupId, 2 as GroupId] },
+  PARTITION_STOPPED: { stopped: [1 as GroupId] },
   OLD_COPY: { oldCopies: ['node-3'] },
   DATA_CONFLICT: { contradicted: [1 as GroupId] },
   DATA_LOST: { withLostTuples: [1 as GroupId] },

@@ -56,7 +56,7 @@ test('a leader that reaches no other replica stops serving', (t) => {
   t.deepEqual(group.leaderships, ['serve 2', 'end']);
 });
 
-test('only followers decode committed entries, a leader uses its own', (t) => {
+test('each replica decodes an entry once', (t) => {
   const members = wordMembers(3);
   const { group } = members.lead(1);
   for (const word of ['a', 'b', 'c']) group.propose(word, 0);
@@ -65,7 +65,7 @@ test('only followers decode committed entries, a leader uses its own', (t) => {
   members.exchange();
   members.tick(1);
   t.deepEqual(group.words, ['lead', 'a', 'b', 'c']);
-  t.deepEqual(group.decoded, []);
+  t.deepEqual(group.decoded, ['lead', 'a', 'b', 'c']);
   t.deepEqual([group.inFlightEntries, group.inFlightBytes], [0, 0]);
   t.deepEqual(members.of(2).group.words, ['lead', 'a', 'b', 'c']);
   t.deepEqual(members.of(2).group.decoded, ['lead', 'a', 'b', 'c']);
@@ -126,7 +126,7 @@ test('entries of a lost leadership are not confused with others at the same inde
   }
 });
 
-test("an entry from a replica's earlier leadership is decoded if it is committed later", (t) => {
+test("an entry from a replica's earlier leadership is applied if it is committed later", (t) => {
   const members = wordMembers(3);
   const { group, replica } = members.lead(1);
   members.cut.add(1);
@@ -137,7 +137,6 @@ test("an entry from a replica's earlier leadership is decoded if it is committed
   t.is(group.inFlightEntries, 0, 'no caller waits for the entry');
   members.cut.clear();
   members.lead(1);
-  t.deepEqual(group.decoded, ['late']);
   t.deepEqual(group.words, ['lead', 'late', 'lead']);
 });
 
@@ -160,7 +159,7 @@ test('during a transfer, new work is rejected, and the transfer starts when all 
   t.deepEqual(group.leaderships, ['serve 2', 'end']);
   t.deepEqual(target.group.leaderships, ['serve 3']);
   t.true(group.words.includes('last'));
-  t.deepEqual(group.decoded, ['lead'], 'the old leader had applied its own entry');
+  t.is(group.lostCount, 0, 'the old leader had applied its own entry');
 });
 
 test('a leadership ends as soon as an applied entry makes Raft log the removal of the leader', (t) => {

@@ -1,6 +1,7 @@
 import test from 'ava';
 import { defaultSpace, tupleOf } from '../../../../sim/host-world.ts';
 import { Prng } from '../../../../test/prng.ts';
+import { rethrow } from '../../../base/assert.ts';
 import type { Clock } from '../../../base/environment.ts';
 import type {
   LogIndex,
@@ -67,6 +68,7 @@ class Fixture {
       send: (_to, message) => this.sent.push(message),
       sendLeader: () => undefined,
       damaged: new Set(),
+      onBug: rethrow,
       room: { ...room, fullFor: () => this.full },
       map: {
         ...{
@@ -262,6 +264,7 @@ function threeReplicas(sent: FromLeader[] = []): Members<PartitionGroup> {
       send: (_to: unknown, message: FromLeader) => void sent.push(message),
       sendLeader: () => undefined,
       damaged: new Set(),
+      onBug: rethrow,
       room,
       map: {
         ...{

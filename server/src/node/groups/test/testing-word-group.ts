@@ -8,7 +8,7 @@ import { type MakeGroup, Members } from './testing-groups.ts';
 export class WordGroup extends Group<string> {
   /** The applied words, in order. */
   readonly words: string[] = [];
-  /** Applied words that had to be decoded, because another leader had proposed them. */
+  /** The words that were decoded. */
   readonly decoded: string[] = [];
   /** The starts and ends of leaderships: `serve` with the term, or `end`. */
   readonly leaderships: string[] = [];

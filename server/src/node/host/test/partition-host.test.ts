@@ -84,18 +84,39 @@ test('a partition count outside 1 to 256 is rejected before anything is written 
   t.deepEqual(world.disk.files(), []);
 });
 
-test('an entry that cannot be encoded fails its call, and the node continues [10.5]', async (t) => {
-  const world = new HostWorld();
-  const host = await world.start({ partitions: 1 });
-  const router = world.router(host);
-  const failed = await world.answer(router, router.write(p1, ['a'], { leaseMs: 0.5 }));
-  t.like(failed, {
-    kind: 'result',
-    result: { kind: 'unchanged', rejection: { cause: 'unencodable' } },
+for (const [problem, tuples, cause] of [
+  ['cannot be encoded', [tupleOf(p1, ['a'], 0.5)], 'unencodable'],
+  ['a restart could not read', [tupleOf(p1, ['a'], 0)], 'unencodable'],
+  ['is too large', new Array(5).fill(tupleOf(p1, [new Uint8Array(900_000)])), 'entry-too-large'],
+] as const)
+  test(`an entry that ${problem} fails its call, and the node continues [10.15]`, async (t) => {
+    const world = new HostWorld();
+    const host = await world.start({ partitions: 1 });
+    const router = world.router(host);
+    const failed = await world.answer(
+      router,
+      router.mutate(p1, { kind: 'write', space: defaultSpace, tuples }),
+    );
+    t.like(failed, { kind: 'result', result: { kind: 'unchanged', rejection: { cause } } });
+    await world.answer(router, router.write(p1, ['a']));
+    await world.close(host);
+    const restarted = await world.start();
+    t.is(restarted.stateOfPartition(p1).tuples.count, 1);
+    await world.close(restarted);
   });
-  const written = await world.answer(router, router.write(p1, ['a']));
-  t.like(written, { kind: 'result', result: { kind: 'written' } });
-  t.is(host.stateOfPartition(p1).tuples.count, 1);
+
+test('a bug in the leader fails one call, and the next term applies the entries in flight', async (t) => {
+  const world = new HostWorld();
+  const bugs: string[] = [];
+  const host = await world.start({ partitions: 1, onBug: (effect) => bugs.push(effect) });
+  const router = world.router(host);
+  router.write(p1, ['in flight']);
+  const unknown = router.mutate(p1, { kind: 'unknown', space: defaultSpace } as never);
+  t.like(await world.answer(router, unknown), { kind: 'rejected', reason: 'INTERNAL' });
+  t.deepEqual(bugs, ['the leader of partition 1 has failed, and begins a new term']);
+  await world.time.run(200);
+  t.like(await world.answer(router, router.write(p1, ['later'])), { result: { kind: 'written' } });
+  t.is(host.stateOfPartition(p1).tuples.count, 2);
   await world.close(host);
 });
 

@@ -860,7 +860,7 @@ export const rpcResponses: Makers<RpcResponse> = {
     ...{ applied: wide<LogIndex>(prng), damage: maybe(prng, (its) => `${shortWord(its)}!`) },
   }),
   'begin-snapshot': (prng) => ({ kind: 'begin-snapshot', partitions: some(prng, partition) }),
-  'accept-loss': () => ({ kind: 'accept-loss' }),
+  'accept-loss': () => ({ kind: 'accept-loss', skipped: '1 write' }),
   'keep-snapshot': () => ({ kind: 'keep-snapshot' }),
   'read-group-part': (prng) => ({
     kind: 'read-group-part',

@@ -37,6 +37,7 @@ export type AnsweringHost = EventHost &
     | 'stateOf'
     | 'copiesOf'
     | 'planSplit'
+    | 'skipFailedEntry'
     | 'loadOf'
     | 'copyProgress'
   >;
@@ -78,10 +79,14 @@ export function peerHandlers(options: PeerHandlersOptions): AnswerTable {
       const copies = host.copiesOf(partition, keys);
       answer(copies && { kind: 'read-copies', copies });
     },
-    'accept-loss': ({ partition }, answer) =>
-      host.logCommand(partition, { kind: 'accept-loss' }, (isDone) =>
-        answer(isDone ? { kind: 'accept-loss' } : undefined),
-      ),
+    'accept-loss': ({ kind, partition }, answer) => {
+      const skipped = host.skipFailedEntry(partition);
+      if (skipped !== undefined) answer({ kind, skipped });
+      else
+        host.logCommand(partition, { kind }, (isDone) =>
+          answer(isDone ? { kind, skipped: '' } : undefined),
+        );
+    },
     'plan-split': (request, answer) => {
       const plan = host.planSplit(request);
       answer(plan && { kind: 'plan-split', ...plan });

@@ -8,13 +8,11 @@ import {
   FieldOffsets,
   isProblem,
   limits,
-  manyMax,
   matchTuple,
   numberOf,
 } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import { type CallId, type PartitionId, partitionOf, type TupleId } from '../../../base/ids.ts';
-import { logTupleOverheadBytes } from '../../../base/limits.ts';
 import { rootOf } from '../../../core/cluster/lineage.ts';
 import { numberBytesMax } from '../../../core/partition/grid/increment.ts';
 import { toByteString } from '../../../schema/fields.ts';
@@ -301,12 +299,6 @@ function settleIn(
     bytes += checked.bytes;
     claims.push({ tuple, revision, settlement: checked.settlement, joined, returned });
   }
-  const results = items.flatMap(({ outcome }) =>
-    outcome.kind === 'complete' ? outcome.results : [],
-  );
-  // An entry has room for the other fields of only this many tuples.
-  for (const { trace = '' } of results.slice(manyMax))
-    bytes += logTupleOverheadBytes + trace.length;
   if (bytes > messageBytesMax) {
     const message = `the encoded results and reasons have ${bytes} bytes, limit ${messageBytesMax}`;
     const field = many ? 'items' : 'complete.results';
@@ -464,6 +456,8 @@ function inDoubtAfter({ message }: Failure): Failure {
  * used the same identity for two operations.
  */
 function answerOf(kind: ChangeRequest['kind'], result: Result, partition: PartitionId): Answer {
+  if (result.kind === 'unchanged' && result.rejection !== undefined)
+    return rejectedBy({ partition, ...describeRejection(result.rejection) });
   if (!resultsOf[kind].includes(result.kind)) return identityReused;
   switch (result.kind) {
     case 'written':
@@ -473,8 +467,6 @@ function answerOf(kind: ChangeRequest['kind'], result: Result, partition: Partit
     case 'cancelled':
       return { kind: 'removed', found: result.found };
     case 'unchanged':
-      if (result.rejection !== undefined)
-        return rejectedBy({ partition, ...describeRejection(result.rejection) });
       if (kind === 'write-if-absent') return { kind: 'written', tuple: undefined };
       return kind === 'replace' || kind === 'increment'
         ? { kind: 'replaced', change: undefined }

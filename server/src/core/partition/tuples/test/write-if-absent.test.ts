@@ -35,7 +35,7 @@ function writeIfAbsent(
 ): string {
   const template = compileTemplate(encodeTemplate(alternatives.map((matchers) => ({ matchers }))));
   assert(!isProblem(template), 'the template is valid');
-  const d = new Driver();
+  const d = new Driver({ entryWorkMax: Number.POSITIVE_INFINITY });
   const write = { kind: 'write', operation: undefined, space: home, handOvers: [] } as const;
   const tuple: NewTuple = { slot: 0 as Slot, bytes: encodeTuple(fields), leaseMs: undefined };
   d.do({ ...write, tuples: new Array<NewTuple>(count).fill(tuple), absence: undefined });

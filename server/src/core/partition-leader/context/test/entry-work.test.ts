@@ -1,11 +1,15 @@
+import { decodeTuple, encodeTuple, fieldPaths } from '@tuplet/proto';
 import test from 'ava';
 import { addressOf } from '../../../../base/file-address.ts';
 import type { PartitionId, SessionId } from '../../../../base/ids.ts';
 import type { ClaimKey, ClaimOptions, Settlement } from '../../../../schema/gen/log.ts';
 import { describeRejection } from '../../../../schema/rejections.ts';
+import { plainDefinition } from '../../../partition/grid/definition.ts';
 import {
   any,
   applyDirectly,
+  define,
+  deliverBetween,
   handed,
   mutate,
   newGroup,
@@ -28,7 +32,8 @@ const options: ClaimOptions = { timeoutMs: undefined, failuresMax: 3, detached: 
 /** Room for three jobs. */
 const limits = {
   joinedBytesMax: 30_000,
-  touchedBytesMax: 35_000,
+  batchWorkMax: 35_000,
+  largeBytesMin: 20_000,
   batchBytesMax: 35_000,
   comparedBytesMax: 35_000,
 };
@@ -62,8 +67,9 @@ function settle(
     : `${result?.kind}`;
 }
 
-test('one request cannot end claims whose tuples are too large together [5.12]', (t) => {
+test('one request cannot end claims whose tuples are too large together [10.15]', (t) => {
   const { group, keys } = held(options);
+  Object.assign(group.state.limits, { entryWorkMax: 35_000 });
   const complete = { kind: 'complete', tuples: [], outboxMessages: [] } as const;
   t.is(settle(group, keys, complete), 'REQUEST_TOO_LARGE');
   t.is(settle(group, keys, { kind: 'release', retryMs: 0 }), 'REQUEST_TOO_LARGE');
@@ -164,3 +170,83 @@ for (const when of ['after', 'before'])
     group.settle();
     t.is(group.state.tuples.counts().claimed, 4);
   });
+
+/** Ten large records, of which one entry can replace three. */
+function withRecords(): TestingPartition {
+  const group = newGroup(1, { ...limits, entryWorkMax: 35_000 });
+  define(group, 'doc', { isUnique: true });
+  for (let key = 0; key < 10; key += 1) put(group, newTuple('doc', key, new Uint8Array(10_000)));
+  return group;
+}
+
+test('results from another partition are written in order, however much they replace [10.15]', (t) => {
+  const group = withRecords();
+  const sender = 2 as PartitionId;
+  const older = Array.from({ length: 10 }, (_, key) => newTuple('doc', key, 'older'));
+  const outboxMessages = [older, [newTuple('doc', 9, 'newer')]].map((tuples, at) => ({
+    number: at + 1,
+    space: testSpace,
+    tuples,
+  }));
+  const freed: number[] = [];
+  let bytes = group.state.tuples.bytesIn(testSpace);
+  group.onApplied = () => {
+    freed.push(bytes - group.state.tuples.bytesIn(testSpace));
+    bytes = group.state.tuples.bytesIn(testSpace);
+  };
+  for (const _ of outboxMessages)
+    group.receiveLeader({ kind: 'deliver', from: sender, outboxMessages });
+  group.settle();
+  t.false(
+    group.between.some(({ to }) => to === sender),
+    'unwritten results are not confirmed',
+  );
+  deliverBetween(group);
+  t.true(Math.max(...freed) < 35_000);
+  const keys = older.map((_, key) => encodeTuple(['doc', key]));
+  group.receive(1, { kind: 'get', call: 1, space: testSpace, keys });
+  const found = group.take('found')[0]?.tuples.map((tuple) => decodeTuple(tuple.bytes)[2]);
+  t.deepEqual(found, [...new Array(9).fill('older'), 'newer']);
+});
+
+test('small jobs count with the large versions that wait for them [10.15]', (t) => {
+  const group = newGroup(1, { ...limits, entryWorkMax: 35_000 });
+  const session = withSession(group);
+  const keys = [1, 2, 3, 4, 5].flatMap((key) => {
+    const replaces = template('doc', key, any);
+    put(group, newTuple('doc', key, 'small'));
+    group.receive(
+      1,
+      take(group, operation(session, key), replaces, {
+        query: query(replaces, { claim: options }),
+      }),
+    );
+    const tuples = [newTuple('doc', key, new Uint8Array(10_000))];
+    group.receive(
+      1,
+      mutate(group, undefined, { kind: 'write', space: testSpace, tuples, replaces }),
+    );
+    group.settle();
+    return group
+      .take('result')
+      .flatMap(handed)
+      .map(({ id, revision }) => ({ tuple: id, revision }));
+  });
+  t.is(settle(group, keys, { kind: 'release', retryMs: 0 }), 'REQUEST_TOO_LARGE');
+  t.is(settle(group, keys.slice(2), { kind: 'release', retryMs: 0 }), 'settled');
+});
+
+test('a replica that has missed the preparations of a unique key repeats them in slices', (t) => {
+  const group = newGroup(1, limits);
+  for (let key = 0; key < 10; key += 1) put(group, newTuple('doc', key, new Uint8Array(10_000)));
+  const definition = {
+    ...plainDefinition(['doc'], 1),
+    key: fieldPaths.slice(1, 2),
+    isUnique: true,
+  };
+  const command = { kind: 'define', space: testSpace, definition, isPreparation: false } as const;
+  t.deepEqual(
+    [1, 2, 3].map(() => group.state.prepareFor(command)),
+    [false, false, true],
+  );
+});

@@ -1,0 +1,146 @@
+/**
+ * Adds up the work of an entry before it changes anything (semantics 10.15, decision 0017). An entry of a few
+ * bytes can name a thousand large tuples, which each replica must read from files and copy into events.
+ *
+ * Everything here reads only replicated state, so all replicas get the same sum. Sums end soon after
+ * `entryWorkMax`, because counting is work, too.
+ */
+import { unreachable } from '../../base/assert.ts';
+import type { SpaceId } from '../../base/ids.ts';
+import { toByteString } from '../../schema/fields.ts';
+import type {
+  ClaimKey,
+  Command,
+  NewTuple,
+  OutboxMessage,
+  SettledClaim,
+} from '../../schema/gen/log.ts';
+import type { GridParts } from './grid/definitions.ts';
+import { encodeKey } from './grid/key-checks.ts';
+import { jobsWork, jobWork } from './jobs/job-work.ts';
+import { tupleWork, visitWork } from './store/work-meter.ts';
+
+/** The work of a call that the partition can reject. 0 for other commands. */
+export function callWork(state: GridParts, command: Command): number {
+  switch (command.kind) {
+    case 'write': {
+      const replaced = jobsWork(state, command.debounce?.matches ?? []);
+      return (
+        replaced +
+        writesWork(state, command.space, command.tuples) +
+        copiesWork(state, command.space, command.tuples)
+      );
+    }
+    case 'keyed': {
+      const { change } = command;
+      if (change.kind === 'put') return writeWork(state, change.space, change.tuple);
+      const found = encodeKey(state, change.space, change.key);
+      return 'cause' in found ? 0 : found.keys.versionsWork(found.key);
+    }
+    case 'settle':
+      return sum(state, command.claims, (claim) => claimWork(state, command.space, claim));
+    // These change one tuple, or as many as fit into one answer.
+    case 'replace':
+    case 'cancel':
+    case 'renew':
+    case 'hand':
+    case 'match':
+      return 0;
+    // These must not be rejected. They handle one batch, and leave the rest to later entries.
+    case 'change-jobs':
+    case 'define':
+    case 'deliver':
+    case 'drop-space':
+    case 'end':
+    case 'expire':
+    case 'give-back':
+    case 'lead':
+    case 'reader':
+    case 'receipt':
+    case 'remove-done':
+      return 0;
+    // These copy no tuples.
+    case 'accept-loss':
+    case 'delivered':
+    case 'forget-requests':
+    case 'forget-session':
+    case 'keep-done':
+    case 'know':
+    case 'open-session':
+    case 'set-clock':
+    case 'skip':
+    case 'split':
+    case 'touch':
+    case 'unchanged':
+      return 0;
+    default:
+      return unreachable(command);
+  }
+}
+
+/** The work of writing a tuple, and of replacing those with its unique key. */
+export function writeWork({ definitions }: GridParts, space: SpaceId, { bytes }: NewTuple): number {
+  const keys = definitions.ofTuple(space, bytes)?.keys;
+  const key = keys?.keyOf(bytes);
+  return tupleWork + bytes.length + (keys && key ? keys.versionsWork(key) : 0);
+}
+
+function writesWork(state: GridParts, space: SpaceId, tuples: readonly NewTuple[]): number {
+  return sum(state, tuples, (tuple) => writeWork(state, space, tuple));
+}
+
+/** An imported job can have steps to undo. It then stays as a version, which each later copy with its key meets. */
+function copiesWork(state: GridParts, space: SpaceId, tuples: readonly NewTuple[]): number {
+  const copies = tuples.filter(({ original }) => original !== undefined);
+  if (copies.length < 2) return 0;
+  const earlier = new Map<string, number>();
+  return sum(state, copies, ({ bytes }) => {
+    const key = state.definitions.ofTuple(space, bytes)?.keys?.keyOf(bytes);
+    if (key === undefined) return 0;
+    const work = earlier.get(toByteString(key)) ?? 0;
+    earlier.set(toByteString(key), work + tupleWork + key.length);
+    return work;
+  });
+}
+
+/** The work of ending or continuing a claim. */
+export function claimWork(state: GridParts, space: SpaceId, claim: SettledClaim): number {
+  const { settlement, joined, returned } = claim;
+  const row = state.tuples.rowOf(claim.tuple);
+  if (settlement.kind === 'step' || settlement.kind === 'begin' || settlement.kind === 'extend')
+    return tupleWork + state.jobs.of(row).steps.length * visitWork;
+  const ended =
+    jobWork(state, row) + joinedWork(state, joined?.claims) + joinedWork(state, returned?.claims);
+  if (settlement.kind === 'wait')
+    return ended + settlement.partitions.length * (tupleWork + settlement.template.length);
+  if (settlement.kind !== 'complete') return ended;
+  const written = writesWork(state, space, settlement.tuples);
+  return ended + written + settlement.outboxMessages.length * tupleWork;
+}
+
+/** The work of a message from another partition. */
+export function messageWork(state: GridParts, message: OutboxMessage): number {
+  const { space, tuples, completed, returned, wait } = message;
+  if (wait?.kind === 'matches') return jobsWork(state, [wait.job.tuple]);
+  if (wait?.kind === 'end')
+    return sum(state, state.jobs.joinedTo(wait.job), (row) => jobWork(state, row));
+  const ended = joinedWork(state, completed?.claims) + joinedWork(state, returned?.claims);
+  return ended + writesWork(state, space, tuples);
+}
+
+function joinedWork(state: GridParts, claims: readonly ClaimKey[] = []): number {
+  return sum(state, claims, ({ tuple }) => jobWork(state, state.tuples.rowOf(tuple)));
+}
+
+function sum<Item>(
+  { limits }: GridParts,
+  items: Iterable<Item>,
+  workOf: (item: Item) => number,
+): number {
+  let work = 0;
+  for (const item of items) {
+    work += workOf(item);
+    if (work > limits.entryWorkMax) break;
+  }
+  return work;
+}

@@ -1,0 +1,22 @@
+/** The work of changing a stored tuple. It is the same on all replicas (decision 0017). */
+import type { TupleId } from '../../../base/ids.ts';
+import { noRow, type Row } from '../store/rows.ts';
+import { tupleWork } from '../store/work-meter.ts';
+import type { JobParts } from './job-parts.ts';
+
+type Parts = Pick<JobParts, 'tuples' | 'jobs'>;
+
+/** Includes what the end of a job causes: its history, the end of its wait, and the start of a newer version. */
+export function jobWork({ tuples, jobs }: Parts, row: Row): number {
+  if (row === noRow) return tupleWork;
+  const { wait, newer } = jobs.of(row);
+  const next = newer === undefined ? noRow : tuples.rowOf(newer);
+  const messages = wait?.partitions.length ?? 0;
+  const own = tuples.workOf(row) + jobs.stepBytesOf(row) + messages * tupleWork;
+  return next === noRow ? own : own + tuples.workOf(next);
+}
+
+/** See `jobWork`. */
+export function jobsWork(state: Parts, ids: readonly TupleId[]): number {
+  return ids.reduce((work, id) => work + jobWork(state, state.tuples.rowOf(id)), 0);
+}
