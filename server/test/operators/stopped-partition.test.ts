@@ -1,4 +1,6 @@
 /** Follows "Recover a stopped partition" of docs/guides/repair.md, with servers that have a bug. */
+
+import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -42,7 +44,7 @@ async function stoppedBy(t: ExecutionContext, count: number, word: string) {
   await untilAlarms(count);
   t.regex(log.join(''), /partition \d has stopped at entry \d+ \(write in space default\)/);
   const first = present(servers.nodes[0], 'a node runs');
-  const command = (...args: string[]) => runCommand([...args, '--url', servers.url()]);
+  const command = (...args: string[]) => runCommand([...args, '--server', servers.url()]);
   return { servers, first, space, failed, untilAlarms, command };
 }
 
@@ -52,12 +54,12 @@ async function restart(node: ServerProcess): Promise<void> {
 }
 
 /** Backs up the folder of a node that does not run, and returns its number of tuples. */
-async function tuplesIn(t: ExecutionContext, node: ServerProcess, ...options: string[]) {
+function tuplesIn(t: ExecutionContext, node: ServerProcess, ...options: string[]) {
   const folder = mkdtempSync(join(tmpdir(), 'tuplet-stopped-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const backup = ['backup', join(folder, 'backup'), '--from-folder', node.folder, '-o', 'json'];
-  const { code, out, said } = await runCommand([...backup, ...options]);
-  return code === 0 ? JSON.parse(out).tuples : said.join('\n');
+  const { status, stdout, stderr } = spawnSync(process.execPath, [script, ...backup, ...options]);
+  return status === 0 ? JSON.parse(`${stdout}`).tuples : `${stderr}`;
 }
 
 test.serial(
@@ -69,9 +71,10 @@ test.serial(
     t.not((await command('cluster', 'status')).code, 0);
 
     await first.stop();
-    t.regex(
-      (await command('cluster', 'accept-loss', '--timeout', '3s')).said.join(),
-      /start all its nodes/,
+    t.is(
+      (await command('cluster', 'accept-loss', '--timeout', '3s')).code,
+      4,
+      'the missing replica may have applied the entry',
     );
     await first.restart();
     await untilAlarms(3);
@@ -91,7 +94,7 @@ test.serial(
       ['job', 'after'],
     ]);
     await Promise.all(servers.nodes.slice(1).map((node) => node.kill()));
-    for (const node of servers.nodes) t.is(await tuplesIn(t, node), 2);
+    for (const node of servers.nodes) t.is(tuplesIn(t, node), 2);
   },
 );
 
@@ -100,8 +103,8 @@ test.serial(
   async (t) => {
     const { first, space, untilAlarms, command } = await stoppedBy(t, 1, 'loops');
     await first.stop();
-    t.regex(await tuplesIn(t, first), /has stopped at entry .* --accept-loss/);
-    t.is(await tuplesIn(t, first, '--accept-loss'), 1);
+    t.regex(tuplesIn(t, first), /has stopped at entry .* --accept-loss/);
+    t.is(tuplesIn(t, first, '--accept-loss'), 1);
     await first.restart();
     await space.write([otherTag, 1]);
     await untilAlarms(1);

@@ -182,8 +182,8 @@ export class PartitionGroup extends Group<Command, Outcome> {
   }
 
   /**
-   * Semantics 10.16: logs that the failed entry and all after it are skipped, and describes them. Undefined
-   * unless this replica is the Raft leader, and no voter has got past that entry.
+   * Semantics 10.16: logs that the failed entry and all after it are skipped, if this replica is the Raft
+   * leader and no voter has got past that entry. Describes them once that is committed: call it until then.
    */
   skipFailedEntry(): string | undefined {
     const { replica, partition, appliedIndex: from } = this;
@@ -197,6 +197,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
       replica.propose(
         encodeMessage(writeEntry, { level, timestampMs, command: { kind: 'skip', from } }),
       );
+    if (replica.committed < replica.lastIndex) return undefined;
     const what = describeCommands([failedCommand, ...skipped], this.#hooks.map);
     return `partition ${partition} skips its entries from ${from} on: ${what}`;
   }
