@@ -110,6 +110,8 @@ interface AlarmRow {
    * ends at once, so that they return. Default: no.
    */
   readonly stopsService?: (node: NodeCondition) => boolean;
+  /** Replaces `alarmQuietMs`. */
+  readonly quietMs?: number;
   /** While this alarm is active, only it is shown, because both have the same cause. */
   readonly hiddenBy?: AlarmKind;
 }
@@ -126,6 +128,7 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
         ? undefined
         : `a log entry has failed in ${groupsText(stopped)}; the log of the node names it`,
     fix: 'restart the node; if the alarm returns, see "Recover a stopped partition" in docs/guides/repair.md',
+    quietMs: 0,
   },
   OLD_COPY: {
     poll: ({ oldCopies }) =>
@@ -285,7 +288,7 @@ export class Alarms {
     this.#helpfulNodes = node.helpfulNodes;
     const had = new Set(alarmKinds.filter((kind) => this.has(kind)));
     for (const kind of alarmKinds) {
-      const { poll, stopsService } = rows[kind];
+      const { poll, stopsService, quietMs = alarmQuietMs } = rows[kind];
       const message = poll(node);
       const before = this.#active.get(kind);
       if (message !== undefined) {
@@ -295,7 +298,7 @@ export class Alarms {
           stopsService: stops,
           seenMs: Math.max(nowMs, before?.seenMs ?? 0),
         });
-      } else if (before?.stopsService === true || nowMs - (before?.seenMs ?? 0) >= alarmQuietMs)
+      } else if (before?.stopsService === true || nowMs - (before?.seenMs ?? 0) >= quietMs)
         this.#active.delete(kind);
     }
     for (const kind of alarmKinds)
