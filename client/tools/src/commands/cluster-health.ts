@@ -1,7 +1,21 @@
 /** Finds the problems of a cluster and their fixes, and the nodes and machines that can be stopped safely. */
-import type { ClusterDescription, ClusterGroup, ClusterNode, ClusterReplica } from '@tuplet/client';
+import type {
+  ClusterDescription,
+  ClusterGroup,
+  ClusterNode,
+  ClusterReplica,
+  NodeAlarm,
+} from '@tuplet/client';
 import { groupsText } from '@tuplet/proto';
-import { argumentOf, byMachine, namesOf, numbersOf, titleOf, unitsOf } from '../machines.ts';
+import {
+  argumentOf,
+  byMachine,
+  namesOf,
+  numbersOf,
+  presentNodes,
+  titleOf,
+  unitsOf,
+} from '../machines.ts';
 
 /** A problem that an operator can fix, or that ends by itself. */
 export interface Problem {
@@ -11,6 +25,7 @@ export interface Problem {
     | 'NO_LEADER'
     | 'NODE_UNREACHABLE'
     | 'WRITES_REJECTED'
+    | 'ALARM'
     | 'NO_ROOM'
     | 'TOO_FEW_REPLICAS'
     | 'REPLICA_BEHIND';
@@ -23,6 +38,25 @@ export interface Problem {
  * Fewer may still be in transit.
  */
 const lagMax = 1_000;
+
+/**
+ * The alarms with which a cluster still accepts writes and counts as healthy. Every other alarm is a
+ * problem, also one that only a newer server knows.
+ */
+const warnings: ReadonlySet<string> = new Set([
+  'OLD_COPY',
+  'DATA_LOST',
+  'DATA_DAMAGED',
+  'VERSION_MISMATCH',
+  'DISK_NEARLY_FULL',
+  'MEMORY_NEARLY_FULL',
+  'CANNOT_SPLIT',
+  'CPU_STARVED',
+  'SLOW_FSYNC',
+  'CLOCK_JUMP',
+  'LINK_CUT',
+  'CERTIFICATE_EXPIRING',
+]);
 
 /** Whether replicas of a group are moving between nodes. */
 export function isMoving({ replicas }: ClusterGroup): boolean {
@@ -51,7 +85,16 @@ export function isAlone({ nodes }: ClusterDescription): boolean {
  * healthy.
  */
 export function problemsOf(cluster: ClusterDescription): readonly Problem[] {
-  const causes = [cutOff, leaderless, unreachable, full, stuckDrains, tooFewReplicas, behind];
+  const causes = [
+    cutOff,
+    leaderless,
+    unreachable,
+    full,
+    alarmed,
+    stuckDrains,
+    tooFewReplicas,
+    behind,
+  ];
   return causes.flatMap((find) => find(cluster));
 }
 
@@ -180,7 +223,8 @@ const fullCauses = { DISK_FULL: 'the disk is full', MEMORY_FULL: 'the memory is 
 
 function full({ nodes }: ClusterDescription): readonly Problem[] {
   return Object.entries(fullCauses).flatMap(([reason, cause]) => {
-    const found = nodes.filter(({ writesRejected }) => writesRejected === reason);
+    // A node at its limit has room for a moment again and again. Its alarm lasts.
+    const found = nodes.filter((node) => node.writesRejected === reason || hasAlarm(node, reason));
     if (found.length === 0) return [];
     const verb = unitsOf({ nodes }, found).length === 1 ? 'rejects' : 'reject';
     const message = `${namesOf({ nodes }, found)} ${verb} writes: ${cause}`;
@@ -189,6 +233,44 @@ function full({ nodes }: ClusterDescription): readonly Problem[] {
     const fix = alarm?.fix ?? 'take tuples that are no longer needed';
     return [{ kind: 'WRITES_REJECTED', message, fix }];
   });
+}
+
+/** Lists the alarms that are problems, except those that `leaderless` and `full` report. */
+function alarmed(cluster: ClusterDescription): readonly Problem[] {
+  return alarmsOf(cluster)
+    .filter(({ kind }) => !warnings.has(kind) && kind !== 'QUORUM_LOST' && !(kind in fullCauses))
+    .map((alarm) => ({ ...alarm, kind: alarm.kind === 'NO_ROOM' ? 'NO_ROOM' : 'ALARM' }));
+}
+
+/** Lists the alarms that are not problems, such as a disk that is nearly full. */
+export function warningsOf(cluster: ClusterDescription): readonly NodeAlarm[] {
+  return alarmsOf(cluster).filter(({ kind }) => warnings.has(kind));
+}
+
+/** The alarms of all nodes. Each kind appears once for a machine, and machines with the same message share it. */
+function alarmsOf({ nodes }: ClusterDescription): readonly NodeAlarm[] {
+  const byMessage = new Map<string, NodeAlarm & { readonly having: ClusterNode[] }>();
+  for (const unit of byMachine(presentNodes({ nodes })))
+    for (const each of distinctAlarms(unit.nodes)) {
+      const alarm = byMessage.get(each.message) ?? { ...each, having: [] };
+      alarm.having.push(...unit.nodes.filter((node) => hasAlarm(node, each.kind)));
+      byMessage.set(each.message, alarm);
+    }
+  return [...byMessage.values()].map(({ kind, message, fix, having }) => ({
+    kind,
+    message: `${namesOf({ nodes }, having)}: ${message}`,
+    fix,
+  }));
+}
+
+/** The first alarm of each kind that these nodes have. */
+export function distinctAlarms(nodes: readonly ClusterNode[]): NodeAlarm[] {
+  const alarms = nodes.flatMap((node) => node.alarms);
+  return alarms.filter(({ kind }, at) => alarms.findIndex((each) => each.kind === kind) === at);
+}
+
+export function hasAlarm({ alarms }: ClusterNode, kind: string): boolean {
+  return alarms.some((alarm) => alarm.kind === kind);
 }
 
 /**

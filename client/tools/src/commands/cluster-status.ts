@@ -20,6 +20,8 @@ import {
 import { table } from '../output.ts';
 import { say } from '../terminal.ts';
 import {
+  distinctAlarms,
+  hasAlarm,
   isAlone,
   isBehind,
   isEmpty,
@@ -31,6 +33,7 @@ import {
   problemsOf,
   stopBlocker,
   unanswered,
+  warningsOf,
 } from './cluster-health.ts';
 
 type Advice = Pick<Problem, 'message' | 'fix'>;
@@ -79,7 +82,7 @@ export function showCluster(
  */
 export function verdictOf(cluster: ClusterDescription, others: readonly Advice[] = []): string {
   const problems = [...problemsOf(cluster), ...others];
-  const alarms = alarmsOf(cluster);
+  const alarms = warningsOf(cluster);
   if (problems.length > 0) return showProblems(problems) + listed(alarms, '\n', 'alarm');
   return `healthy${listed(alarms, ', but ', 'alarm')}`;
 }
@@ -189,30 +192,6 @@ export function leftText(bytes: number, doneBytes: number, doneMs: number): stri
   return `${formatSize(bytes)}${time} left`;
 }
 
-/** Whether `problemsOf` reports an alarm. That of a full node lasts longer than it rejects writes. */
-function isReported({ nodes }: Unit, kind: string): boolean {
-  return kind === 'QUORUM_LOST' || nodes.some(({ writesRejected }) => writesRejected === kind);
-}
-
-/**
- * The alarms of all nodes, such as a disk that is nearly full. Each kind appears once for a machine,
- * and machines with the same message share it.
- */
-export function alarmsOf({ nodes }: ClusterDescription): readonly Advice[] {
-  const byMessage = new Map<string, { readonly fix: string; readonly having: ClusterNode[] }>();
-  for (const unit of byMachine(presentNodes({ nodes })))
-    for (const { kind, message, fix } of summaryOf(unit).alarms) {
-      if (isReported(unit, kind)) continue;
-      const alarm = byMessage.get(message) ?? { fix, having: [] };
-      alarm.having.push(...unit.nodes.filter((node) => hasAlarm(node, kind)));
-      byMessage.set(message, alarm);
-    }
-  return [...byMessage].map(([message, { fix, having }]) => ({
-    message: `${namesOf({ nodes }, having)}: ${message}`,
-    fix,
-  }));
-}
-
 /** Says how to complete an upgrade. */
 function versionHint({ nodes, level }: ClusterDescription): readonly string[] {
   const present = nodes.filter(({ state }) => state !== 'removed');
@@ -280,7 +259,6 @@ export function summaryOf({ name, nodes }: Unit): ClusterNode {
     (each) => each.diskSizeBytes && 1 - each.diskAvailableBytes / each.diskSizeBytes,
   );
   const versions = new Set(nodes.map(({ version }) => version).filter((version) => version !== ''));
-  const alarms = nodes.flatMap((node) => node.alarms);
   return {
     ...highest((each) => Number(each.reachable) + Number(stateText(each) === 'member')),
     name,
@@ -290,7 +268,7 @@ export function summaryOf({ name, nodes }: Unit): ClusterNode {
     diskSizeBytes,
     version: [...versions].join(', '),
     uptimeMs: highest(({ uptimeMs = Number.POSITIVE_INFINITY }) => -uptimeMs).uptimeMs,
-    alarms: alarms.filter(({ kind }, at) => alarms.findIndex((each) => each.kind === kind) === at),
+    alarms: distinctAlarms(nodes),
   };
 }
 
@@ -303,10 +281,6 @@ function unusualOf(unit: Unit): readonly ClusterNode[] {
       stateText(node) !== usual ||
       node.alarms.some(({ kind }) => !answering.every((each) => hasAlarm(each, kind))),
   );
-}
-
-function hasAlarm({ alarms }: ClusterNode, kind: string): boolean {
-  return alarms.some((alarm) => alarm.kind === kind);
 }
 
 function unitRow(cluster: ClusterDescription, unit: Unit): string[] {

@@ -3,8 +3,8 @@
  * open.
  */
 import { type Client, TupletError } from '@tuplet/client';
-import { problemsOf } from '../commands/cluster-health.ts';
-import { alarmsOf, headOf, hintsOf } from '../commands/cluster-status.ts';
+import { problemsOf, warningsOf } from '../commands/cluster-health.ts';
+import { headOf, hintsOf } from '../commands/cluster-status.ts';
 import type { ClusterSample } from '../commands/rates.ts';
 import { slownesses, slowProblems } from '../commands/slow-nodes.ts';
 import { poll, ratedLoads } from '../commands/top-command.ts';
@@ -132,7 +132,7 @@ export class Feed {
     return {
       ...this.#nothing,
       cluster: headOf(cluster),
-      problems: [...problemsOf(cluster), ...alarmsOf(cluster), ...slowProblems(cluster, slow)],
+      problems: [...problemsOf(cluster), ...warningsOf(cluster), ...slowProblems(cluster, slow)],
       hints: hintsOf(cluster),
       nodes: shownNodes(before, now, slow),
       partitions: shownPartitions(cluster),

@@ -51,7 +51,7 @@ function cluster(
   };
 }
 
-test('alarms are listed with their fix, but do not make a cluster unhealthy', (t) => {
+test('warnings are listed with their fix, but do not make a cluster unhealthy', (t) => {
   const alarm = { kind: 'SLOW_FSYNC', message: 'the disk is slow', fix: 'use a faster disk' };
   const lines = showCluster(cluster({ 2: { alarms: [alarm] } }), { all: false }).split('\n');
   t.deepEqual(lines.slice(0, 3), [
@@ -80,14 +80,21 @@ test('if a leader answers too late, the status does not claim that there is none
   t.regex(notCounted(described, 'tuples') ?? '', /not counted: node-1 did not answer in time/);
 });
 
-test('the alarm of a full node is shown once, also while it accepts writes for a moment', (t) => {
+test('a full node is one problem, also while it accepts writes for a moment', (t) => {
   const alarms = [{ kind: 'MEMORY_FULL', message: 'the memory is full', fix: 'take tuples' }];
   const listed = (writesRejected: string): readonly string[] =>
     showCluster(cluster({ 2: { alarms, writesRejected } }), { all: false })
       .split('\n')
       .filter((line) => line.startsWith('- '));
-  t.deepEqual(listed(''), ['- node-2: the memory is full']);
+  t.deepEqual(listed(''), ['- node-2 rejects writes: the memory is full']);
   t.deepEqual(listed('MEMORY_FULL'), ['- node-2 rejects writes: the memory is full']);
+});
+
+test('an alarm is a problem unless it is known to be only a warning', (t) => {
+  const found = ['DISK_HUNG', 'NO_ROOM', 'OF_A_NEWER_SERVER', 'CLOCK_JUMP'].map((kind) =>
+    kinds(cluster({ 2: { alarms: [{ kind, message: '', fix: '' }] } })),
+  );
+  t.deepEqual(found, [['ALARM'], ['NO_ROOM'], ['ALARM'], []]);
 });
 
 const lost = { reachable: false } as const;
