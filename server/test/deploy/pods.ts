@@ -99,7 +99,16 @@ async function main(folder: string, pods: Pod[]): Promise<void> {
   await check('tuplet-0,tuplet-1,tuplet-2');
   await scaleTo(4);
   await check('tuplet-0,tuplet-1,tuplet-2,tuplet-3');
-  await scaleTo(3);
+  // While the other nodes cannot take its replicas, the pod must stay.
+  const others = ['1', '2', '3'];
+  for (const node of others) await pods[0]?.run('tuplet', 'cluster', 'drain', node, '--no-wait');
+  const leaving = pods.slice(3);
+  const scaled = scaleTo(3);
+  await until('waiting to drain', leaving, async () =>
+    leaving.every(({ log }) => log.includes('will be retried')),
+  );
+  for (const node of others) await pods[0]?.run('tuplet', 'cluster', 'undrain', node);
+  await scaled;
   await check('tuplet-0,tuplet-1,tuplet-2');
   // The new pod gets the volume of the one that left.
   await scaleTo(4);

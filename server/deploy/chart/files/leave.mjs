@@ -3,10 +3,12 @@
 import { execFileSync } from 'node:child_process';
 import { openSync, readFileSync, writeFileSync } from 'node:fs';
 import { get } from 'node:https';
+import { setTimeout as pause } from 'node:timers/promises';
 
 const [, , statefulSet, replicationFactor] = process.argv;
 const { POD = '', KUBERNETES_SERVICE_HOST: host, KUBERNETES_SERVICE_PORT: port } = process.env;
 const account = '/var/run/secrets/kubernetes.io/serviceaccount';
+const drainAgainMs = 5_000;
 const log = containerLog();
 const say = (text) => writeFileSync(log, `${JSON.stringify({ msg: text })}\n`);
 
@@ -52,15 +54,35 @@ function ownNode() {
   return own?.machine || own?.node;
 }
 
-try {
+async function mustLeave() {
   const wanted = await podsWanted();
   const isLeaving = Number(POD.slice(POD.lastIndexOf('-') + 1)) >= wanted;
   // Fewer nodes cannot hold all replicas, for instance if all pods are stopped for a while.
-  if (isLeaving && wanted >= Number(replicationFactor)) {
+  return isLeaving && wanted >= Number(replicationFactor);
+}
+
+/**
+ * The cluster rejects a drain that does not fit. The pod stops when this script ends, and its replicas
+ * would be missing. So it keeps serving until there is room, or the scale-down is undone.
+ */
+async function drain(node) {
+  do {
+    try {
+      return tuplet('cluster', 'drain', String(node));
+    } catch {
+      say('the drain has failed, and will be retried: correct the error above, or scale up again');
+      await pause(drainAgainMs);
+    }
+  } while (await mustLeave().catch(() => true));
+  throw new Error('the StatefulSet was scaled again, so this pod keeps its data');
+}
+
+try {
+  if (await mustLeave()) {
     const node = ownNode();
     if (node === undefined) throw new Error(`the cluster has no node at ${POD}`);
-    say(`the StatefulSet has only ${wanted} pods from now on: moving all replicas to them`);
-    tuplet('cluster', 'drain', String(node));
+    say('the StatefulSet was scaled down: moving all replicas to the other pods');
+    await drain(node);
     // The next start with this volume begins with an empty folder.
     writeFileSync('/data/left', '');
     say('all replicas have moved: leaving the cluster');
