@@ -212,7 +212,8 @@ export class Admin {
   /**
    * Sets a node's state. Its replicas are then moved accordingly, which takes a while. Rejects with
    * NODE_NOT_FOUND or NODE_REMOVED, with NODE_REACHABLE if you set a reachable node to `gone`, and
-   * with NODE_NOT_EMPTY if you set a node with replicas to `removed`.
+   * with NODE_NOT_EMPTY if you set a node with replicas to `removed`. Rejects a drain with NO_ROOM if
+   * the other nodes lack the memory or the disk space.
    */
   async setNodeState(
     node: number,
@@ -226,7 +227,8 @@ export class Admin {
 
   /**
    * Sets the number of replicas of each partition, 1 to 7. The cluster then adds or deletes replicas,
-   * which takes a while. Rejects with TOO_FEW_MACHINES if you raise it above 3 and above the number of machines.
+   * which takes a while. Rejects with TOO_FEW_MACHINES if you raise it above 3 and above the number of machines,
+   * and with NO_ROOM if the nodes lack the memory or the disk space.
    */
   async setReplicaCount(count: number, options?: CallOptions): Promise<void> {
     await this.#call('setReplicaCount', () => ({ count }), options);

@@ -401,6 +401,8 @@ export class MeshCluster extends Cluster {
       linked: () => mesh.linked(),
       leaders: () => mesh.directory.leaders(),
       hasLastingRoom: (node) => mesh.directory.hasLastingRoom(node),
+      askRoom: (answer) => mesh.askRoom(answer),
+      onNoRoom: (message) => record.note(message),
       // Nodes learn this from each other's alarms.
       slowDisks: () => {
         const slow = this.nodes.filter(({ disk }) => disk.faults.slowSync > 0);

@@ -219,6 +219,8 @@ export class NodeLog {
         const what = isLost ? 'failed to send a snapshot' : 'sent a snapshot';
         return `${groupsText([group])}: ${what} to ${this.#replicaNode(group, to)}, ${bytes} bytes`;
       }
+      case 'full':
+        return `the ${event.full} is full`;
       case 'slow-sync':
         return `a sync of the log took ${Math.round(event.tookMs)} ms: the disk is slow, or the machine lacks CPU`;
       case 'session-ended': {

@@ -95,7 +95,7 @@ interface Environment {
   readonly disk: Disk;
   readonly logger: Logger;
   readonly log: NodeLog;
-  readonly monitor: Pick<Monitor, 'health' | 'load' | 'nodesWith' | 'mismatched' | 'cannotSplit'>;
+  readonly monitor: Pick<Monitor, 'health' | 'load' | 'nodesWith' | 'mismatched' | 'blocked'>;
 }
 
 const howToContinue =
@@ -364,6 +364,8 @@ export class Membership {
       leaders: () => this.peerTransport.directory.leaders(),
       hasLastingRoom: (node) =>
         this.peerTransport.directory.hasLastingRoom(node) && !cutOff().has(node),
+      askRoom: (answer) => this.peerTransport.askRoom(answer),
+      onNoRoom: (message) => monitor.blocked('NO_ROOM', message),
       slowDisks: () => monitor.nodesWith('SLOW_FSYNC'),
       watch: this.#beginSplits(host),
       handOver: (move) => this.peerTransport.handOver(move),
@@ -402,7 +404,7 @@ export class Membership {
       ...common,
       planSplit: (request) => peerTransport.planSplit(request),
       onPlanned: (message) => logger.info(message),
-      onBlocked: (message) => monitor.cannotSplit(message),
+      onBlocked: (message) => monitor.blocked('CANNOT_SPLIT', message),
     });
     const watch: LoadWatch = new LoadWatch({
       ...common,

@@ -28,8 +28,11 @@ export function retire(
       );
     if (isAsking || (isLeaving && hasReplicas)) return;
     isAsking = true;
-    change({ kind: 'set-node', node, state: isLeaving ? 'removed' : 'draining' }, () => {
-      isAsking = false;
-    });
+    change(
+      { kind: 'set-node', node, state: isLeaving ? 'removed' : 'draining', from: state },
+      () => {
+        isAsking = false;
+      },
+    );
   });
 }

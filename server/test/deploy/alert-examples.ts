@@ -55,6 +55,7 @@ export const firing: Readonly<Record<string, Readonly<Record<string, string>>>> 
       TupletMemoryNearlyFull: 'MEMORY_NEARLY_FULL',
       TupletDiskSlow: 'SLOW_FSYNC',
       TupletClockJump: 'CLOCK_JUMP',
+      TupletNoRoom: 'NO_ROOM',
       TupletCannotSplit: 'CANNOT_SPLIT',
       TupletLinkCut: 'LINK_CUT',
       TupletCertificateExpired: 'CERTIFICATE_EXPIRED',

@@ -211,6 +211,19 @@ groups:
           summary: "The system clock of {{ $labels.name }} was set, or differs from that of the cluster."
           description: "Leases follow real time, but dates in logs and of new tuples can be wrong."
           runbook: docs/guides/alerts.md#tupletclockjump
+      - alert: TupletNoRoom
+        expr: |-
+          max without (process) (tuplet_alarm{kind="NO_ROOM"} == 1)
+          * on (namespace, job, instance) group_left (name)
+            topk by (namespace, job, instance) (1,
+              label_replace(last_over_time(tuplet_node_info[15m]), "name", "$1", "machine", "(.+)"))
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.name }} reports replicas for which no node has room."
+          description: "A drain does not finish, or partitions have too few replicas."
+          runbook: docs/guides/alerts.md#tupletnoroom
       - alert: TupletCannotSplit
         expr: |-
           max without (process) (tuplet_alarm{kind="CANNOT_SPLIT"} == 1)

@@ -233,9 +233,10 @@ function addChange(
 
 /**
  * Sets the state of a node, or of all nodes of a machine. Begins with those for which the cluster will
- * reject it, so that such a command changes nothing.
+ * reject it, so that such a command changes nothing. A drain can lack room for any of the nodes: it is
+ * then cancelled for the others.
  */
-async function setState(
+export async function setState(
   { client }: Session,
   described: ClusterDescription,
   { name, nodes }: Unit,
@@ -243,8 +244,16 @@ async function setState(
 ): Promise<Unit> {
   const isRejected = ({ node, reachable }: ClusterNode): number =>
     Number(state === 'gone' ? reachable : !isEmpty(described, node));
-  for (const { node } of nodes.toSorted((one, other) => isRejected(other) - isRejected(one)))
-    await client.admin.setNodeState(node, state);
+  const drained: number[] = [];
+  try {
+    for (const each of nodes.toSorted((one, other) => isRejected(other) - isRejected(one))) {
+      await client.admin.setNodeState(each.node, state);
+      if (state === 'draining' && each.state === 'member') drained.push(each.node);
+    }
+  } catch (error) {
+    for (const node of drained) await client.admin.setNodeState(node, 'member');
+    throw error;
+  }
   const [first, ...others] = nodes;
   return { name, nodes: [{ ...first, state }, ...others.map((each) => ({ ...each, state }))] };
 }

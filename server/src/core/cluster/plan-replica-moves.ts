@@ -18,6 +18,7 @@ import type { ClusterMap } from './cluster-map.ts';
 import { countMachines, mayShareMachine, shareMachine } from './machines.ts';
 import { crowdsMachine, isMoving, mapGroup, stayingOf, withJoining } from './placements.ts';
 import { bestBy } from './rendezvous.ts';
+import type { Room } from './room.ts';
 
 /**
  * Maximum number of replicas that move at the same time in a cluster. Each move copies a whole
@@ -46,6 +47,8 @@ export interface MoveBlockers {
    * or the group.
    */
   readonly failed: ReadonlyMap<NodeId, ReadonlySet<GroupId>>;
+  /** Which nodes can take which replicas. Without it, the plan only tells whether a move is due. */
+  readonly room?: Room;
 }
 
 const noBlockers: MoveBlockers = { stuck: new Set(), unled: new Set(), failed: new Map() };
@@ -80,7 +83,7 @@ class Plan {
   readonly #balance: Balance;
   /** Number of new replicas on each node. */
   readonly #joining = new Map<NodeId, number>();
-  readonly #hasRoom: boolean;
+  readonly #mayBegin: boolean;
 
   constructor(
     map: PlannedMap,
@@ -93,7 +96,7 @@ class Plan {
     this.#blockers = blockers;
     const canProceed = (each: GroupPlacement): boolean =>
       isMoving(each) && this.#canChange(each) && this.#lostOf(each) === undefined;
-    this.#hasRoom = map.placements().filter(canProceed).length < movesMax;
+    this.#mayBegin = map.placements().filter(canProceed).length < movesMax;
     for (const placement of map.placements()) this.#countJoining(placement);
     const held = map
       .placements()
@@ -203,7 +206,7 @@ class Plan {
 
   /** Moves the replica that makes the nodes most even. */
   balance(): BeginMoveCommand | undefined {
-    if (!this.#hasRoom) return undefined;
+    if (!this.#mayBegin) return undefined;
     const targets = this.#targets.filter(
       ({ id }) => !this.#blockers.failed.has(id) && this.#mayTake(id),
     );
@@ -223,8 +226,7 @@ class Plan {
 
   #mayBalance(placement: GroupPlacement, place: ReplicaPlace, to: NodeRecord): boolean {
     const from = this.#map.node(place.node);
-    if (from?.state !== 'member' || isOn(placement, to.id) || this.#crowds(placement, to.id, place))
-      return false;
+    if (from?.state !== 'member' || !this.#accepts(to, placement, place)) return false;
     // The only replica of a group that will soon get more stays on its machine.
     const isOnly = placement.replicas.length === 1 && wantedVoters(this.#map, placement) > 1;
     if (isOnly && !shareMachine(from, to)) return false;
@@ -234,7 +236,7 @@ class Plan {
 
   /** Returns the first move that a rule finds. Skips groups that are already moving. */
   #first<Move>(rule: (placement: GroupPlacement) => Move | undefined): Move | undefined {
-    if (!this.#hasRoom) return undefined;
+    if (!this.#mayBegin) return undefined;
     for (const placement of this.#map.placements()) {
       if (isMoving(placement) || !this.#canChange(placement)) continue;
       const found = rule(placement);
@@ -266,11 +268,7 @@ class Plan {
 
   /** Chooses the node for a new replica, which replaces `leaving` or is added. */
   #target(placement: GroupPlacement, leaving: ReplicaPlace | undefined): NodeRecord | undefined {
-    const free = this.#targets.filter(
-      ({ id }) =>
-        (placement.group === mapGroup ? isLearner(placement, id) : !isOn(placement, id)) &&
-        !this.#crowds(placement, id, leaving),
-    );
+    const free = this.#targets.filter((node) => this.#accepts(node, placement, leaving));
     const best = bestBy(placement.group, free, (node) => {
       const sharing = this.#sharing(placement, leaving, node);
       return [
@@ -283,6 +281,20 @@ class Plan {
     });
     // If the best node is busy, wait for it instead of using a less reliable one.
     return best !== undefined && this.#mayTake(best.id) ? best : undefined;
+  }
+
+  /** Whether a node can get a new replica of a group. Every rule that adds one asks this. */
+  #accepts(
+    node: NodeRecord,
+    placement: GroupPlacement,
+    leaving: ReplicaPlace | undefined,
+  ): boolean {
+    const { id } = node;
+    return (
+      (placement.group === mapGroup ? isLearner(placement, id) : !isOn(placement, id)) &&
+      !this.#crowds(placement, id, leaving) &&
+      this.#blockers.room?.obstacle(placement.group, node) === undefined
+    );
   }
 
   #crowds(placement: GroupPlacement, node: NodeId, replaced: ReplicaPlace | undefined): boolean {

@@ -5,6 +5,7 @@
 
 import { groupsText } from '@tuplet/proto';
 import type { GroupId } from '../../base/ids.ts';
+import { shortfallFix, sizeText } from '../../core/cluster/room.ts';
 import type { Full, NodeAlarm } from '../../schema/gen/coordination.ts';
 import type { FreeSpace } from './disk-space.ts';
 
@@ -13,8 +14,8 @@ import type { FreeSpace } from './disk-space.ts';
  * all the time near its limit.
  */
 const alarmQuietMs = 60_000;
-/** The memory counts as nearly full if this share of the limit is used. */
-const memoryAlarmShare = 0.85;
+/** The memory counts as nearly full if this share of the limit is used. Moves fill it no further. */
+export const memoryAlarmShare = 0.85;
 /** If a sync of the log takes this long on average, there is an alarm, in ms. */
 const slowSyncMs = 100;
 /**
@@ -37,6 +38,7 @@ export type AlarmKind =
   | 'DISK_HUNG'
   | 'DISK_FULL'
   | 'MEMORY_FULL'
+  | 'NO_ROOM'
   | 'DISK_NEARLY_FULL'
   | 'MEMORY_NEARLY_FULL'
   | 'CANNOT_SPLIT'
@@ -157,14 +159,19 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
   // This alarm does not stop service: clients must still reach the node to take tuples, which frees
   // space.
   DISK_FULL: {
-    poll: ({ full }) => (full === 'disk' ? 'the disk is full: writes are rejected' : undefined),
+    poll: ({ full }) => (full === 'disk' ? fullText(full) : undefined),
     fix: 'remove other files from the disk, enlarge it, or take tuples that are no longer needed (this frees space only after --event-age, 10 minutes by default)',
     needsNodes: true,
   },
   MEMORY_FULL: {
-    poll: ({ full }) => (full === 'memory' ? 'the memory is full: writes are rejected' : undefined),
+    poll: ({ full }) => (full === 'memory' ? fullText(full) : undefined),
     fix: 'take tuples that are no longer needed, or raise --memory-bytes',
     needsNodes: true,
+  },
+  // The leader of the cluster map raises it.
+  NO_ROOM: {
+    poll: () => undefined,
+    fix: `${shortfallFix}; to cancel a drain: tuplet cluster undrain`,
   },
   DISK_NEARLY_FULL: {
     poll: ({ disk }) => {
@@ -230,6 +237,10 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
     fix: 'replace the file: the node reloads it',
   },
 };
+
+function fullText(full: Full): string {
+  return `the ${full} is full: writes are rejected`;
+}
 
 /** Several ports can use the same file, which is reported once. */
 function noticesOf(
@@ -299,6 +310,11 @@ export class Alarms {
     if (!had) this.#onChange(kind, this.#alarm(kind));
   }
 
+  /** Call it when the node begins to reject writes. At its limit, it can have room at every `poll`. */
+  raiseFull(full: Full, nowMs: number): void {
+    this.raise(full === 'disk' ? 'DISK_FULL' : 'MEMORY_FULL', fullText(full), nowMs);
+  }
+
   has(kind: AlarmKind): boolean {
     const { hiddenBy } = rows[kind];
     return this.#active.has(kind) && (hiddenBy === undefined || !this.#active.has(hiddenBy));
@@ -318,8 +334,4 @@ export class Alarms {
     const growth = `; or add ${count === 1 ? 'a node' : `${count} nodes`}: tuplet cluster add`;
     return { kind, message, fix: count === 0 ? fix : fix + growth, stopsService };
   }
-}
-
-function sizeText(bytes: number): string {
-  return bytes < 1e9 ? `${Math.round(bytes / 1e6)} MB` : `${(bytes / 1e9).toFixed(1)} GB`;
 }

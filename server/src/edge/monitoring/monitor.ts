@@ -20,7 +20,13 @@ import type { NodeHealth, NodeStatus } from '../../schema/gen/coordination.ts';
 import type { DiagnosticFile, Diagnostics } from '../api/admin/admin-streams.ts';
 import type { CallMeters } from '../api/call-meters.ts';
 import type { Gateway } from '../api/gateway.ts';
-import type { AlarmKind, Alarms, CertificateNotice, NodeCondition } from './alarms.ts';
+import {
+  type AlarmKind,
+  type Alarms,
+  type CertificateNotice,
+  memoryAlarmShare,
+  type NodeCondition,
+} from './alarms.ts';
 import { CallLatencies } from './call-latencies.ts';
 import { CutLinks } from './cut-links.ts';
 import { Delays } from './delays.ts';
@@ -119,7 +125,9 @@ export class Monitor {
     this.#options = options;
     const { clock, listen, folder } = options;
     this.#beganMs = clock.monotonicMs();
-    this.#disk = new DiskSpace(folder);
+    this.#disk = new DiskSpace(folder, () =>
+      (this.#node?.host.replicaSizes() ?? []).reduce((sum, { diskBytes }) => sum + diskBytes, 0),
+    );
     this.#slow = new SlowCalls(clock, (text) => options.onSlow(text));
     this.#meters = new Meters(clock);
     if (listen !== undefined) measureProcess();
@@ -162,14 +170,15 @@ export class Monitor {
     this.#mismatches.add(why);
   }
 
-  /** Records that a tag is too busy or too large for its partition. */
-  cannotSplit(message: string): void {
-    this.#options.alarms.raise('CANNOT_SPLIT', message, this.#options.clock.monotonicMs());
+  /** Records that the cluster needs a split or a move, but cannot make it. */
+  blocked(kind: 'CANNOT_SPLIT' | 'NO_ROOM', message: string): void {
+    this.#options.alarms.raise(kind, message, this.#options.clock.monotonicMs());
   }
 
   /** Records an event of a replica. */
   noticed(event: HostEvent): void {
     const nowMs = this.#options.clock.monotonicMs();
+    if (event.kind === 'full') this.#options.alarms.raiseFull(event.full, nowMs);
     if (event.kind === 'contradiction') this.#contradicted.add(event.group);
     if (event.kind === 'damage') this.#options.alarms.raise('DATA_DAMAGED', event.message, nowMs);
     if (event.kind === 'loss' && event.of === 'history')
@@ -196,6 +205,8 @@ export class Monitor {
   health(): Omit<NodeHealth, 'logFrame'> {
     const { clock, memory, alarms } = this.#options;
     const { availableBytes = 0, sizeBytes = 0 } = this.#disk.space ?? {};
+    const { total } = memory;
+    const disk = this.#disk.capacity(this.#node?.host.full === 'disk');
     return {
       uptimeMs: Math.floor(clock.monotonicMs() - this.#beganMs),
       busyMs: Math.floor(performance.eventLoopUtilization().active),
@@ -203,6 +214,9 @@ export class Monitor {
       memoryLimitBytes: memory.bytesMax,
       diskAvailableBytes: availableBytes,
       diskSizeBytes: sizeBytes,
+      memory: { ...total, reserveBytes: Math.round((1 - memoryAlarmShare) * total.limitBytes) },
+      ...(disk && { disk }),
+      sharesCapacity: memory.isShared,
       alarms: alarms.all().map(({ kind, message, fix }) => ({ kind, message, fix })),
       calls: [
         ...this.#calls.all(),
@@ -339,7 +353,9 @@ export class Monitor {
         .map(({ partition }) => partition),
       mismatches,
       isDiskHung: host.isDiskHung,
-      full: host.full,
+      // A partition that cannot split has a limit of its own.
+      full:
+        host.full ?? (states.every(({ tuples }) => tuples.slabs.hasRoom) ? undefined : 'memory'),
       disk: this.#disk.space,
       memoryShare: isKnown ? Math.min(...this.#memoryShares) : 0,
       ...this.#delays.poll(lateMs, this.syncs, utilization),

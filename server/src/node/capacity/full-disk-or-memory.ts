@@ -60,6 +60,8 @@ interface Shortage {
 interface FullNodeOptions {
   /** What is full on this node now. Undefined if nothing is. */
   readonly fullNow: () => Full | undefined;
+  /** Called each time the node begins to reject writes. */
+  readonly onFull?: (full: Full) => void;
   /** How many bytes the log can store without more disk space. */
   readonly logRoomBytes: () => number;
   /** Size of a log segment in bytes. */
@@ -119,7 +121,7 @@ export class FullNode {
 
   /** Updates the state. Called at the start of each turn, before new work. */
   poll(nowMs: number): void {
-    const { fullNow, peers, onWarning } = this.#options;
+    const { fullNow, onFull, peers, onWarning } = this.#options;
     const full = fullNow();
     this.#storedBytes = 0;
     if (full !== this.#full) {
@@ -128,6 +130,7 @@ export class FullNode {
       this.#full = full;
       this.#nextPollMs = nowMs;
       peers?.roomChanged(full);
+      if (full !== undefined) onFull?.(full);
     }
     this.#measure(nowMs);
     if (peers === undefined || nowMs < this.#nextPollMs) return;

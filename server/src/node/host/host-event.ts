@@ -1,5 +1,6 @@
 import type { GroupId, LogIndex, PartitionId, SessionId, Term } from '../../base/ids.ts';
 import type { Role } from '../../core/raft/state.ts';
+import type { Full } from '../../schema/gen/coordination.ts';
 
 /** Events of a host for the debug log. */
 export type HostEvent =
@@ -48,6 +49,11 @@ export type HostEvent =
       readonly to: number;
       readonly bytes: number;
       readonly isLost: boolean;
+    }
+  | {
+      /** The node begins to reject writes. */
+      readonly kind: 'full';
+      readonly full: Full;
     }
   | {
       /** A sync of the log took long. */

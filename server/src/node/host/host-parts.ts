@@ -98,6 +98,7 @@ export function createHostParts(given: HostOptions, data: OpenedData): HostParts
       if (storage.reserveState() !== 'ok') return 'disk';
       return options.isMemoryFull?.() ? 'memory' : undefined;
     },
+    onFull: (full) => options.onEvent?.({ kind: 'full', full }),
     logRoomBytes: () => storage.log.roomBytes(),
     segmentBytes,
     groups: () => groups.all,

@@ -1,7 +1,7 @@
 import type { Cancel } from '../../base/environment.ts';
 import type { FileAddress } from '../../base/file-address.ts';
 import type { GroupId, LogIndex, PartitionId, Term, TimestampMs } from '../../base/ids.ts';
-import { logSegmentBytes } from '../../base/limits.ts';
+import { logSegmentBytes, tupleOverheadBytes } from '../../base/limits.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import type { Leader, LeaderStats } from '../../core/partition-leader/leader.ts';
 import { isCaughtUp } from '../../core/raft/caught-up.ts';
@@ -14,6 +14,7 @@ import type {
   Full,
   GroupStatus,
   PlanSplit,
+  ReplicaSize,
   SpaceUse,
 } from '../../schema/gen/coordination.ts';
 import type { Command, SplitCommand } from '../../schema/gen/log.ts';
@@ -29,6 +30,7 @@ import { checkData, checkOptions } from '../recovery/start-checks.ts';
 import type { ClusterSnapshotParts } from '../snapshots/snapshot-parts.ts';
 import { wholeChunks } from '../snapshots/snapshot-records.ts';
 import type { SnapshotSender } from '../snapshots/snapshot-sender.ts';
+import { snapshotsKept } from '../storage/snapshots.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import type { HostOptions } from './host-options.ts';
 import { createHostParts, type HostParts } from './host-parts.ts';
@@ -322,6 +324,16 @@ export class PartitionHost {
   loadOf(group: GroupId): Pick<GroupStatus, 'bytes' | 'work'> | undefined {
     const led = this.#parts.groups.partition(group as PartitionId);
     return led?.leader && { bytes: led.state.dataBytes, work: led.leader.work };
+  }
+
+  /** Estimates what each replica of a partition needs on this node. */
+  replicaSizes(): ReplicaSize[] {
+    return this.partitions().map(({ state: { partition, stateBytes, tuples, finished } }) => {
+      const memoryBytes = stateBytes + tuples.count * tupleOverheadBytes;
+      let diskBytes = snapshotsKept * stateBytes + tuples.spilledBytes;
+      for (const history of finished.spaces.values()) diskBytes += history.bytes;
+      return { partition, memoryBytes: Math.ceil(memoryBytes), diskBytes: Math.ceil(diskBytes) };
+    });
   }
 
   /** See `SnapshotSender.progressOf`. */

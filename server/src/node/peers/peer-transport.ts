@@ -5,6 +5,7 @@ import type { GroupId, NodeId, PartitionId, RouterId, Term } from '../../base/id
 import { hasLostQuorum } from '../../core/cluster/nodes.ts';
 import { mapGroup, votersOf } from '../../core/cluster/placements.ts';
 import type { LeaderMove } from '../../core/cluster/plan-leaders.ts';
+import type { RoomReports } from '../../core/cluster/room.ts';
 import type { Message } from '../../core/raft/message.ts';
 import type { PlanSplit, SplitPlanned } from '../../schema/gen/coordination.ts';
 import {
@@ -57,6 +58,8 @@ import { framedChunks, readChunks } from './snapshot-stream.ts';
  * results, but before any answer is rejected.
  */
 const laneReadyShare = 1 / 8;
+/** How long nodes have to report their room, in ms. No move is based on older figures. */
+const roomWaitMs = 3_000;
 
 /** Functions of the node's host that the peer transport uses. */
 export type PeerTransportHost = AnsweringHost &
@@ -160,6 +163,7 @@ export class PeerTransport implements Peers {
       health,
       load,
       reachable: () => this.reachable(),
+      askRoom: (answer) => this.askRoom(answer),
     });
     const say = (to: NodeId, item: CoordinationItem): void => this.#say(to, item);
     const rpc = new PeerRpc({ self, clock, answers, isLinked, say });
@@ -251,6 +255,19 @@ export class PeerTransport implements Peers {
     const { rpc } = this.#open;
     const heard: AnswerTo<'read-status'> = (found) => answer(found?.status);
     rpc.invoke(node, { kind: 'read-status', ...details }, heard, timeoutMs);
+  }
+
+  /** Asks all reachable nodes for their room. Answers once. */
+  askRoom(answer: (reports: RoomReports) => void): void {
+    const nodes = this.reachable();
+    const reports = new Map<NodeId, NodeStatus | undefined>();
+    for (const node of nodes) {
+      const heard = (status: NodeStatus | undefined): void => {
+        reports.set(node, status);
+        if (reports.size === nodes.size) answer(reports);
+      };
+      this.statusOf(node, heard, noDetails, roomWaitMs);
+    }
   }
 
   /**

@@ -4,10 +4,13 @@ import { every } from '../../base/every.ts';
 import type { GroupId, NodeId, Term } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import { isCutOff } from '../../core/cluster/nodes.ts';
+import { isMoving } from '../../core/cluster/placements.ts';
 import { type LeaderMove, nextLeaderMove } from '../../core/cluster/plan-leaders.ts';
 import { nextMove } from '../../core/cluster/plan-replica-moves.ts';
+import { Room, type RoomReports } from '../../core/cluster/room.ts';
 import type { MapCommand, NodeRecord } from '../../schema/gen/map.ts';
 import type { MapPort } from '../groups/map-port.ts';
+import type { AskRoom } from '../peers/requests/room-check.ts';
 import { BlockedMoves } from './blocked-moves.ts';
 import type { LoadWatch } from './load-watch.ts';
 
@@ -43,10 +46,11 @@ interface AllocatorOptions {
   /** The node that leads each group. Contains only leaders that this node knows. */
   readonly leaders: () => ReadonlyMap<GroupId, NodeId>;
   /**
-   * Whether a node has had room for some time. If not, it gets no leaderships, and gets replicas
-   * only if no other node can store them.
+   * Whether a node has had room for some time. If not, it gets no leaderships, and is the last
+   * choice for replicas.
    */
   readonly hasLastingRoom: (node: NodeId) => boolean;
+  readonly askRoom: AskRoom;
   /** The nodes whose disks are slow. */
   readonly slowDisks: () => ReadonlySet<NodeId>;
   readonly watch: Pick<LoadWatch, 'loads' | 'version'>;
@@ -59,6 +63,8 @@ interface AllocatorOptions {
   readonly replaceAfterMs: number;
   /** Receives a log line for each planned change. */
   readonly onPlanned: (message: string) => void;
+  /** Called again and again while replicas must move, but no node has room for them. */
+  readonly onNoRoom: (message: string) => void;
 }
 
 /**
@@ -96,7 +102,8 @@ export class Allocator {
     this.#cancelSoon();
   }
 
-  #poll(): void {
+  /** `reports`: what the nodes have just said about their room. */
+  #poll(reports?: RoomReports): void {
     if (this.#isClosed) return;
     const { epoch, clock, cluster } = this.#options;
     const leadership = epoch();
@@ -112,16 +119,21 @@ export class Allocator {
     }
     const reachable = this.#reachable(nowMs);
     if (this.#isPlacing) return;
-    const next = this.#nextNode(nowMs, reachable) ?? this.#nextMove(nowMs, reachable);
-    if (next !== undefined) this.#place(next);
+    const next = this.#nextNode(nowMs, reachable) ?? this.#nextMove(nowMs, reachable, reports);
+    if (next === 'ask-room') this.#askRoom();
+    else if (next !== undefined) this.#place(next);
     else if (nowMs >= this.#balanceAtMs) this.#balance(nowMs, reachable);
   }
 
   /**
    * Returns the next move. Skips the planning if the last plan was empty and neither the map, nor
-   * the nodes, nor their loads have changed.
+   * the nodes, nor their loads have changed. Each move needs new reports, so that none are stale.
    */
-  #nextMove(nowMs: number, reachable: ReadonlySet<NodeId>): MapCommand | undefined {
+  #nextMove(
+    nowMs: number,
+    reachable: ReadonlySet<NodeId>,
+    reports: RoomReports | undefined,
+  ): MapCommand | 'ask-room' | undefined {
     const { cluster, leaders, watch } = this.#options;
     const blockers = this.#blockers.poll(cluster.placements(), leaders(), nowMs);
     const { stuck, unled } = blockers;
@@ -133,9 +145,28 @@ export class Allocator {
     const sets = [reachable, stuck, unled, failures].map((each) => [...each].sort().join());
     const seen = `${cluster.placementVersion} ${watch.version} ${sets.join(' ')}`;
     if (this.#nothingDue === seen) return undefined;
-    const next = nextMove(cluster, reachable, { stuck, unled, failed }, watch.loads);
-    if (next === undefined) this.#nothingDue = seen;
-    return next;
+    const measured = reports && { room: new Room(cluster, reports) };
+    const next = nextMove(cluster, reachable, { stuck, unled, failed, ...measured }, watch.loads);
+    if (next !== undefined) return reports === undefined ? 'ask-room' : next;
+    this.#nothingDue = seen;
+    if (reports !== undefined) this.#reportShortfall(reports, unled);
+    return undefined;
+  }
+
+  #askRoom(): void {
+    this.#isPlacing = true;
+    this.#options.askRoom((reports) => {
+      this.#isPlacing = false;
+      this.#poll(reports);
+    });
+  }
+
+  #reportShortfall(reports: RoomReports, unled: ReadonlySet<GroupId>): void {
+    const { cluster, onNoRoom } = this.#options;
+    // While a copy arrives, a part of it counts twice.
+    if (cluster.placements().some((each) => isMoving(each) && !unled.has(each.group))) return;
+    const shortfall = Room.shortfall(cluster, reports, { replicaCount: cluster.replicaCount });
+    if (shortfall?.kind === 'full') onNoRoom(shortfall.message);
   }
 
   #withoutRoom(nodes: ReadonlySet<NodeId>): readonly NodeId[] {

@@ -19,7 +19,7 @@ export { snapshotName } from './snapshot-name.ts';
 /**
  * Number of snapshots per group: the newest, and the previous one in case the newest is damaged.
  */
-const snapshotsKept = 2;
+export const snapshotsKept = 2;
 
 /** One of the two snapshots of a group. */
 export type Age = 'newest' | 'older';

@@ -37,6 +37,8 @@ export interface Taken {
 
 /** Measures the used memory from time to time. */
 export class MemoryLimit {
+  /** Whether the server has other processes, which count towards the same limit. */
+  readonly isShared: boolean;
   readonly #clock: Clock;
   readonly #bytesMax: number;
   readonly #runtimeBytes: number;
@@ -53,6 +55,7 @@ export class MemoryLimit {
     othersBytes: () => number = () => 0,
     processes = 1,
   ) {
+    this.isShared = processes > 1;
     this.#clock = clock;
     this.#bytesMax = bytesMax;
     const spareBytes = Math.floor(bytesMax / processes) - usableBytesMin;
@@ -82,6 +85,14 @@ export class MemoryLimit {
     this.#polledMs = nowMs;
     this.#isFull = this.usage().share > 1;
     return this.#isFull;
+  }
+
+  /** The usage and the limit of all processes of the server. A full heap counts as a full memory. */
+  get total(): { readonly usedBytes: number; readonly limitBytes: number } {
+    return {
+      usedBytes: Math.ceil(this.usage().share * this.#bytesMax),
+      limitBytes: this.#bytesMax,
+    };
   }
 
   /** The usage and the limit, for errors. */

@@ -3,7 +3,7 @@ import type { Session } from '@tuplet/tools/client-command';
 import test from 'ava';
 import { startHouse } from '../../../../test/contract/house.ts';
 import { runCommand } from '../../../../test/process/command.ts';
-import { emptied, lower, raise } from '../cluster-commands.ts';
+import { emptied, lower, raise, setState } from '../cluster-commands.ts';
 
 /** Waits for a node to be empty that shows these states, one per check. The last one repeats. */
 async function waited(
@@ -45,6 +45,19 @@ test('waiting for a node to be empty ends if the node becomes a member again', a
 
 test('a node without replicas counts as empty once it is draining, even if that is seen late', async (t) => {
   t.is(await waited(['member', 'draining'], 0), 0);
+});
+
+test('if the drain of a machine is rejected for its last node, all its nodes stay members', async (t) => {
+  const states: NodeState[] = [];
+  const setNodeState = async (node: number, state: NodeState): Promise<void> => {
+    if (node === 2) throw new Error('no room');
+    states.push(state);
+  };
+  const session = { client: { admin: { setNodeState } } } as unknown as Session;
+  const nodes = [1, 2].map((node) => ({ node, state: 'member' })) as [ClusterNode, ClusterNode];
+  const described = { nodes, groups: [] } as unknown as ClusterDescription;
+  await t.throwsAsync(setState(session, described, { name: 'db-1', nodes }, 'draining'));
+  t.deepEqual(states, ['draining', 'member']);
 });
 
 /** Runs an upgrade from level 15. `levelsOfLast`: what the map has for node-2, each time it is read. */

@@ -31,7 +31,9 @@ function certificate(hasExpired: boolean, stopsClients: boolean): Partial<NodeCo
   return { certificates: [{ message, hasExpired, stopsClients }] };
 }
 
-const causes: Readonly<Record<Exclude<AlarmKind, 'CANNOT_SPLIT'>, Partial<NodeCondition>>> = {
+const causes: Readonly<
+  Record<Exclude<AlarmKind, 'CANNOT_SPLIT' | 'NO_ROOM'>, Partial<NodeCondition>>
+> = {
   QUORUM_LOST: { leaderless: [1 as GroupId, 2 as GroupId] },
   OLD_COPY: { oldCopies: ['node-3'] },
   DATA_CONFLICT: { contradicted: [1 as GroupId] },

@@ -279,12 +279,21 @@ const unknownHealth = {
   diskSizeBytes: 0,
   alarms: [],
   calls: [],
+  sharesCapacity: false,
   logFrame: 0,
 };
 const leads = (count: number): CoordinationItem => {
   const status = { group: 1 as GroupId, term: 1 as Term, committed: 1 as LogIndex, replicas: [] };
   const groups = new Array(count).fill(status);
-  const its = { groups, version: '1', wallMs: 1, health: unknownHealth, dataLevel: 1, ...noLoad };
+  const its = {
+    groups,
+    version: '1',
+    wallMs: 1,
+    health: unknownHealth,
+    sizes: [],
+    dataLevel: 1,
+    ...noLoad,
+  };
   return { kind: 'reply', call: 1, answer: { kind: 'read-status', status: its } };
 };
 bound('the status of a node', [leads(257)], [leads(258)]);

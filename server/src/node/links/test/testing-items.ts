@@ -902,7 +902,9 @@ export const rpcResponses: Makers<RpcResponse> = {
           counts: some(its, (inner) => orZero(inner)),
         })),
         logFrame: orZero(prng),
+        sharesCapacity: prng.below(2) === 0,
       },
+      sizes: [],
       sessions: some(prng, (its) => ({ sessionId: wide<SessionId>(its), name: shortWord(its) })),
       waiting: some(prng, (its) => ({
         ...{ space: shortWord(its), kind: shortWord(its), client: shortWord(its) },

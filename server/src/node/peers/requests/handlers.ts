@@ -11,6 +11,7 @@ import type { ReplicaAges } from '../../notify/replica-ages.ts';
 import type { GroupReads } from './group-reads.ts';
 import { type NodeLoad, nodeStatus } from './node-status.ts';
 import type { AnswerTable, AnswerTo } from './peer-rpc.ts';
+import { type AskRoom, withRoomCheck } from './room-check.ts';
 
 /** How long a node waits for new events before it tells another node that there are none, in ms. */
 const eventWaitMs = 5_000;
@@ -38,6 +39,7 @@ export type AnsweringHost = EventHost &
     | 'copiesOf'
     | 'planSplit'
     | 'loadOf'
+    | 'replicaSizes'
     | 'copyProgress'
   >;
 
@@ -53,6 +55,7 @@ export interface PeerHandlersOptions {
   readonly reads: GroupReads;
   /** This node and the linked ones. */
   readonly reachable: () => ReadonlySet<NodeId>;
+  readonly askRoom: AskRoom;
   /** Whether the node of a replica can get a leadership now. */
   readonly canLead: (group: GroupId, replica: number) => boolean;
   /** The resources and alarms of this node. */
@@ -65,12 +68,13 @@ export interface PeerHandlersOptions {
 export function peerHandlers(options: PeerHandlersOptions): AnswerTable {
   const { clock, host, ages, reads, reachable, canLead, health, load } = options;
   const scans = new HistoryScans(host, clock);
+  const change = withRoomCheck(host.map, options.askRoom);
   return {
     'change-map': ({ command }, answer) => {
       // The node that asks may be unable to reach another one although this node can.
       const problem = reachableProblem(command, reachable());
       if (problem === undefined)
-        host.map.change(command, (outcome) => answer({ kind: 'change-map', outcome }));
+        change(command, (outcome) => answer({ kind: 'change-map', outcome }));
       else answer({ kind: 'change-map', outcome: { kind: 'rejected', problem } });
     },
     'read-group-part': (request, answer) => reads.answer(request, answer),

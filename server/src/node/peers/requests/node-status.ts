@@ -10,7 +10,7 @@ export type NodeLoad = Pick<NodeStatus, 'spaces' | 'waiting' | 'sessions'>;
 
 type StatusHost = Pick<
   PartitionHost,
-  'map' | 'replicaOf' | 'dataLevel' | 'loadOf' | 'copyProgress'
+  'map' | 'replicaOf' | 'dataLevel' | 'loadOf' | 'replicaSizes' | 'copyProgress'
 >;
 
 export const noLoad: NodeLoad = { spaces: [], waiting: [], sessions: [] };
@@ -23,7 +23,15 @@ export function nodeStatus(
   load: NodeLoad = noLoad,
 ): NodeStatus {
   const wallMs = Math.max(0, Math.floor(clock.wallMs()));
-  return { groups: ledStatus(host), version, wallMs, health, dataLevel: host.dataLevel, ...load };
+  return {
+    groups: ledStatus(host),
+    version,
+    wallMs,
+    health,
+    dataLevel: host.dataLevel,
+    sizes: host.replicaSizes(),
+    ...load,
+  };
 }
 
 const unknownHealth: NodeHealth = {
@@ -36,6 +44,7 @@ const unknownHealth: NodeHealth = {
   alarms: [],
   calls: [],
   logFrame: 0,
+  sharesCapacity: false,
 };
 
 /** The groups that this node leads, sorted by group. */

@@ -1,6 +1,6 @@
 import test from 'ava';
 import { HandClock } from '../../../../test/router/bench.ts';
-import type { GroupId, NodeId, Term } from '../../../base/ids.ts';
+import type { GroupId, NodeId, PartitionId, Term } from '../../../base/ids.ts';
 import { isMoving, mapGroup } from '../../../core/cluster/placements.ts';
 import type { LeaderMove } from '../../../core/cluster/plan-leaders.ts';
 import { descriptionOf, PlannedCluster } from '../../../core/cluster/test/testing-placement.ts';
@@ -39,6 +39,14 @@ class Bench {
       epoch: () => this.epoch as Term | undefined,
       linked: () => this.planned.alive,
       hasLastingRoom: (node) => node !== this.full,
+      askRoom: (answer) => {
+        const sizes = this.planned.map
+          .placements()
+          .map(({ group }) => ({ partition: group as PartitionId, memoryBytes: 0, diskBytes: 0 }));
+        const unlimited = { health: { sharesCapacity: false }, sizes };
+        answer(new Map([...this.planned.alive].map((node) => [node, unlimited])));
+      },
+      onNoRoom: () => undefined,
       slowDisks: () => this.slow,
       leaders: () => this.leaders,
       handOver: (move) => {

@@ -12,6 +12,7 @@ test('a replica that answers always counts as active, even right after a quorum 
   const host = {
     map: { cluster: { placements: () => [{ group: 1 }] } },
     loadOf: () => undefined,
+    replicaSizes: () => [],
     copyProgress: () => undefined,
     replicaOf: () => ({ leads: true, status }),
   } as unknown as Parameters<typeof nodeStatus>[0];
