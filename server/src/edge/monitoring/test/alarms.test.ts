@@ -12,6 +12,7 @@ const healthy: NodeCondition = {
   contradicted: [],
   tainted: [],
   withLostTuples: [],
+  stopped: [],
   mismatches: [],
   isDiskHung: false,
   full: undefined,
@@ -35,6 +36,7 @@ const causes: Readonly<
   Record<Exclude<AlarmKind, 'CANNOT_SPLIT' | 'NO_ROOM'>, Partial<NodeCondition>>
 > = {
   QUORUM_LOST: { leaderless: [1 as GroupId, 2 as GroupId] },
+  PARTITION_STOPPED: { stopped: [1 as GroupId] },
   OLD_COPY: { oldCopies: ['node-3'] },
   DATA_CONFLICT: { contradicted: [1 as GroupId] },
   DATA_LOST: { withLostTuples: [1 as GroupId] },
