@@ -32,7 +32,9 @@ function certificate(hasExpired: boolean, stopsClients: boolean): Partial<NodeCo
   return { certificates: [{ message, hasExpired, stopsClients }] };
 }
 
-const causes: Readonly<Record<Exclude<AlarmKind, 'CANNOT_SPLIT'>, Partial<NodeCondition>>> = {
+const causes: Readonly<
+  Record<Exclude<AlarmKind, 'CANNOT_SPLIT' | 'NO_ROOM'>, Partial<NodeCondition>>
+> = {
   QUORUM_LOST: { leaderless: [1 as GroupId, 2 as GroupId] },
   PARTITION_STOPPED: { stopped: [1 as GroupId] },
   OLD_COPY: { oldCopies: ['node-3'] },
