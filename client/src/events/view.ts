@@ -1,8 +1,10 @@
 /** `Space.view`: a local copy of all matching tuples that follows the changes of the space. */
 import { isDeepStrictEqual } from 'node:util';
+import { identityOfValue } from '@tuplet/proto';
 import { type Checks, callChecks, checkedFunction } from '../calls/options.ts';
 import { clientClosed } from '../engine/reasons.ts';
 import { metaOf } from '../tuples/answers.ts';
+import { toStored, type Writable } from '../tuples/value.ts';
 import type { EventKind, SyncKind } from './event.ts';
 import type { Subscription } from './notify.ts';
 
@@ -32,7 +34,7 @@ export const viewChecks: Checks<ViewOptions<never, unknown>> = {
 export interface View<Tuple, Key = number> extends Iterable<Tuple>, AsyncDisposable {
   /** The number of tuples. */
   readonly size: number;
-  /** Returns the oldest tuple with this key. Keys are compared as in a Map. */
+  /** Returns the oldest tuple with this key. Lists, records, bytes and dates are compared by their contents. */
   get(key: Key): Tuple | undefined;
   /** Returns all tuples with this key, the oldest first. */
   getAll(key: Key): readonly Tuple[];
@@ -60,21 +62,21 @@ export function followedView<Tuple, Key>(
 ): Promise<View<Tuple, Key>> {
   const byId = new Map<number, Tuple>();
   /** The oldest tuple first. */
-  const byKey = new Map<Key, Tuple[]>();
+  const byKey = new Map<unknown, Tuple[]>();
   let isComplete = false;
 
   /** Stores the tuple with this id, or removes it. */
   function set(id: number, tuple: Tuple | undefined): void {
     const old = byId.get(id);
     if (old !== undefined) {
-      const key = keyOf(old);
+      const key = identityOf(keyOf(old));
       const others = byKey.get(key)?.filter((other) => other !== old) ?? [];
       if (others.length === 0) byKey.delete(key);
       else byKey.set(key, others);
       byId.delete(id);
     }
     if (tuple !== undefined) {
-      const key = keyOf(tuple);
+      const key = identityOf(keyOf(tuple));
       const tuples = byKey.get(key) ?? [];
       tuples.splice(tuples.findLastIndex((other) => idOf(other) < id) + 1, 0, tuple);
       byKey.set(key, tuples);
@@ -114,8 +116,8 @@ export function followedView<Tuple, Key>(
       get ageMs() {
         return events.silentMs;
       },
-      get: (key) => byKey.get(key)?.[0],
-      getAll: (key) => [...(byKey.get(key) ?? [])],
+      get: (key) => byKey.get(identityOf(key))?.[0],
+      getAll: (key) => [...(byKey.get(identityOf(key)) ?? [])],
       done: follow(() => resolve(view)).catch((error) => {
         if (isComplete) throw error;
         reject(error);
@@ -129,4 +131,10 @@ export function followedView<Tuple, Key>(
 
 function idOf(tuple: unknown): number {
   return metaOf(tuple as unknown[])?.id ?? 0;
+}
+
+/** What stands for a key in a Map, which would never find an object again. The quote sets strings apart. */
+function identityOf(key: unknown): unknown {
+  if (typeof key === 'string') return `"${key}`;
+  return typeof key === 'object' ? identityOfValue(toStored(key as Writable)) : key;
 }

@@ -258,6 +258,13 @@ test('a view has the progress that a worker has saved [8.2]', async (t) => {
   t.deepEqual(changes, ['page 2', 'page 3', 'marker']);
 });
 
+test('a view finds a key that consists of several fields', async (t) => {
+  const { space } = await startHouse(t);
+  await space.write(['seat', 'a', 1]);
+  await using view = await space.view(['seat', m.string, m.int], { key: ([, ...key]) => key });
+  t.deepEqual([view.get(['a', 1]), view.get(['a', 2])], [['seat', 'a', 1], undefined]);
+});
+
 test('a view has the jobs that wait for their turn [7.8]', async (t) => {
   const { space } = await startHouse(t);
   await space.define('job', { concurrency: { total: 1 } });
