@@ -34,7 +34,7 @@ export function planSplit(context: LeaderContext, { only, byLoad, percent }: Pla
   const samples = byLoad ? context.load.samples : sampleBytes(context.state);
   const wanted = percent / 100;
   const total = weightOf(samples);
-  const [heaviest = []] = [...groupBy(samples, tagName).values()].sort(
+  const [heaviest = []] = [...groupBy(samples, tagIdentity).values()].sort(
     (one, other) => weightOf(other) - weightOf(one),
   );
   const [first] = heaviest;
@@ -163,8 +163,8 @@ function sampleBytes(state: PartitionState): readonly Sample[] {
 }
 
 /** Tags that share a definition split together. */
-function tagName({ space, slot, defined, tag }: Sample): string {
-  return `${space} ${slot} ${defined === undefined ? tag?.join() : valueText(defined.definition.tags[0] ?? null)}`;
+function tagIdentity({ space, slot, defined, tag }: Sample): string {
+  return `${space} ${slot} ${defined === undefined ? tag?.join() : identityOfValue(defined.definition.tags[0] ?? null)}`;
 }
 
 function weightOf(samples: readonly Sample[]): number {

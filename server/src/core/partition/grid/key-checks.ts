@@ -3,6 +3,7 @@
 import {
   decodeTuple,
   decodeValue,
+  equalBytes,
   FieldOffsets,
   type FieldPath,
   keyOf,
@@ -11,6 +12,8 @@ import {
   type Template,
   type Value,
   valueText,
+  Writer,
+  writePathKey,
 } from '@tuplet/proto';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { toByteString } from '../../../schema/fields.ts';
@@ -22,6 +25,7 @@ import { haveOnlySameKey } from './definition.ts';
 import type { Defined, GridParts } from './definitions.ts';
 import type { UniqueKeys } from './unique-keys.ts';
 
+const keyWriter = new Writer(1_024);
 const offsets = new FieldOffsets();
 
 /** A change must wait, because a client has this tuple. */
@@ -139,10 +143,21 @@ export function changesKey(state: GridParts, row: Row, bytes: Uint8Array): boole
   if (!before?.definition.key.length && !after?.definition.key.length) return false;
   if (before === undefined || after === undefined) return true;
   if (before !== after && !haveOnlySameKey(before.definition, after.definition)) return true;
-  const { keys, hashKey, definition } = before;
+  const { keys, definition } = before;
   if (keys !== undefined) return !keys.versionsOf(bytes)?.includes(row);
-  const old = hashKey(tuples.scanWith(row, definition.key, offsets), offsets);
-  return old !== hashKey(bytes, offsets.scan(bytes));
+  const old = encodedKey(definition.key, tuples.scanWith(row, definition.key, offsets), offsets);
+  const next = encodedKey(definition.key, bytes, offsets.scan(bytes));
+  return !equalBytes(old, 0, old.length, next, 0, next.length);
+}
+
+function encodedKey(
+  key: readonly FieldPath[],
+  tuple: Uint8Array,
+  fields: FieldOffsets,
+): Uint8Array {
+  keyWriter.reset();
+  for (const path of key) writePathKey(keyWriter, path, tuple, fields);
+  return keyWriter.finish();
 }
 
 /** Such as `42` or `["berlin", 7]`, for messages. */

@@ -6,12 +6,14 @@ import type { ClaimKey } from '../../../../schema/gen/log.ts';
 import { claimExists } from '../../../partition/jobs/job-life.ts';
 import {
   applyDirectly,
+  define,
   mutate,
   newGroup,
   newTuple,
   operation,
   put,
   type TestingPartition,
+  template,
   testSlot,
   testSpace,
   withSession,
@@ -78,4 +80,18 @@ test('the question about an anchor that is gone goes on to the child [6.17]', (t
   group.receiveLeader({ kind: 'claims-query', from: other, claims: [{ claim: joined, anchor }] });
   group.settle();
   t.like(group.between[0], { to: child, message: { kind: 'claims-query', from: other } });
+});
+
+test('a replace cannot move a tuple to another key that has the same hash', (t) => {
+  const group = newGroup(1);
+  define(group, 'job', {});
+  Object.assign(group.state.definitions.ofTag(testSpace, 'job') ?? {}, { hashKey: () => 1 });
+  put(group, newTuple('job', 1));
+  const target = { kind: 'template', template: template('job', 1) } as const;
+  group.receive(
+    1,
+    mutate(group, undefined, { kind: 'replace', space: testSpace, target, ...newTuple('job', 2) }),
+  );
+  group.settle();
+  t.like(group.take('result'), [{ result: { rejection: { cause: 'other-key' } } }]);
 });
