@@ -1,5 +1,5 @@
 /** Names a field of a tuple, or a value inside its records, and finds that value in stored bytes. */
-import { compareBytes, type Run } from './bytes.ts';
+import { compareBytes, equalBytes, type Run } from './bytes.ts';
 import { KEY_END, writeKey } from './key.ts';
 import { limits } from './limits.ts';
 import { contentStart, type FieldOffsets, lengthAt, StoredTag } from './stored.ts';
@@ -7,6 +7,7 @@ import type { Writer } from './wire.ts';
 
 /** A field, followed by keys of nested records. Its text is such as `3` or `4.address.city`. */
 export interface FieldPath {
+  /** For messages and the wire. Compare paths with `isSamePath`. */
   readonly text: string;
   /** The position of the field, from 0. */
   readonly field: number;
@@ -25,6 +26,16 @@ export function parseFieldPath(text: string): FieldPath | undefined {
   const [field, ...keys] = text.split('.');
   if (Number(field) >= limits.arityMax) return undefined;
   return { text, field: Number(field), keys: keys.map((key) => encoder.encode(key)) };
+}
+
+/** Whether two paths name the same value, or both are undefined. */
+export function isSamePath(one: FieldPath | undefined, other: FieldPath | undefined): boolean {
+  if (one === other || one === undefined || other === undefined) return one === other;
+  if (one.field !== other.field || one.keys.length !== other.keys.length) return false;
+  return one.keys.every((key, at) => {
+    const its = other.keys[at] as Uint8Array;
+    return equalBytes(key, 0, key.length, its, 0, its.length);
+  });
 }
 
 /** The paths of whole fields, by position. */

@@ -26,6 +26,7 @@ export {
   type FieldPath,
   fieldPathLengthMax,
   fieldPaths,
+  isSamePath,
   locate,
   located,
   parseFieldPath,

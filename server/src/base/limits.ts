@@ -216,10 +216,10 @@ export const limits = {
    */
   parkedBytesMax: 67_108_864,
   /**
-   * Maximum number of indexes per partition. Each needs about 23 bytes per tuple of its space. One that
-   * was unused for 10 s gives way to a new one.
+   * How much work a leader's indexes can add to one log entry, in the unit of `comparedBytesMax`. This is
+   * enough for 1,000 small tuples in five indexes. Other updates follow in slices.
    */
-  tupleIndexesMax: 16,
+  indexUpkeepBytesMax: 2_621_440,
   /** With fewer ready tuples in a space, an index costs more than it saves. */
   tupleIndexRowsMin: 64,
   /**

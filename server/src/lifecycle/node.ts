@@ -234,7 +234,7 @@ export interface RunningNode {
   readonly isNew: boolean;
   /** Whether `restore` was ignored, because the data already comes from that backup. */
   readonly wasRestored: boolean;
-  /** Memory that tuples, events and results use, in bytes. */
+  /** Memory that tuples, events, results and indexes use, in bytes. */
   readonly dataBytes: number;
   /** This node in the cluster map. Undefined while a new node's map is behind. */
   readonly record: NodeRecord | undefined;
@@ -773,9 +773,9 @@ function adminOf(
 
 function dataBytesOf(host: PartitionHost): number {
   let bytes = 0;
-  for (const { state } of host.partitions()) {
+  for (const { partition, state } of host.partitions()) {
     const { tuples, eventLog, requests } = state.heldBytes;
-    bytes += tuples + eventLog + requests;
+    bytes += tuples + eventLog + requests + (host.leaderStats(partition)?.indexBytes ?? 0);
   }
   return bytes;
 }

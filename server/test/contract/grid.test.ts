@@ -381,10 +381,10 @@ test('the copy of a retried job runs when the claim of its key has ended [7.5]',
   t.deepEqual(await space.takeIfExists(users), ['user', 1, 'copy']);
 });
 
-test('a sorted take gets an index although other templates have used up the room [3.42]', async (t) => {
+test('a sorted take succeeds although other templates have used up the room for indexes [3.42]', async (t) => {
   const { space } = await startHouse(t);
   await fill(space, 500, (at) => ['user', at, {}]);
-  for (let at = 0; at < 20; at += 1)
+  for (let at = 0; at < 70; at += 1)
     await space.read(['user', m.any, m.record({ [`field${at}`]: 1 })]);
   // The node's clock stands still, so no index becomes old.
   t.like(await space.take(users, { orderBy: 1, descending: true }), ['user', 499]);

@@ -234,7 +234,7 @@ export class Leader implements RowObserver {
    */
   flush(): void {
     this.#settle();
-    const { state, matcher, allMatcher, searches, queues, limits } = this.#context;
+    const { state, indexes, searches, queues, limits } = this.#context;
     if (state.returns.count > 0) this.#housekeeping.giveBack();
     this.#readers.flush();
     this.#reads.forgetCopies();
@@ -246,8 +246,7 @@ export class Leader implements RowObserver {
     queues.resume(2 * limits.searchSliceRows * rowBytes);
     this.#takes.resume();
     this.#waitingJobs.resume(limits.searchSliceRows * rowBytes);
-    matcher.indexes.build();
-    allMatcher.indexes.build();
+    indexes.build();
     searches.resume(limits.searchSliceRows * rowBytes);
   }
 
@@ -298,9 +297,8 @@ export class Leader implements RowObserver {
 
   /** Whether `flush` has more work for the next turn. */
   get hasSlices(): boolean {
-    const { matcher, allMatcher, searches, queues } = this.#context;
-    if (matcher.indexes.isBuilding || allMatcher.indexes.isBuilding || searches.count > 0)
-      return true;
+    const { indexes, searches, queues } = this.#context;
+    if (indexes.builds.size > 0 || searches.count > 0) return true;
     if (queues.hasSlices || queues.opened.size + queues.rebuilt.size > 0) return true;
     if (this.#sweeps.hasSlices || this.#waitingJobs.hasSlices) return true;
     return this.#reads.hasAwake || this.#takes.hasAwake || this.#claims.hasChanged;
@@ -322,16 +320,13 @@ export class Leader implements RowObserver {
   }
 
   stats(): LeaderStats {
-    const ready = this.#context.matcher.indexes.stats();
-    const all = this.#context.allMatcher.indexes.stats();
     return {
       waiters: this.#takes.count + this.#reads.count,
       offers: this.#takes.offers,
       sessions: this.#home.count,
       parked: this.#admission.parkedCount,
       blocked: this.#context.locks.blockedCount,
-      indexes: ready.indexes + all.indexes,
-      indexBytes: ready.bytes + all.bytes,
+      ...this.#context.indexes.stats(),
     };
   }
 

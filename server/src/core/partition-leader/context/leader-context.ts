@@ -1,11 +1,12 @@
 import { Fifo } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
-import type { CallId, PartitionId, RouterId, SpaceId, Term, TupleId } from '../../../base/ids.ts';
+import type { CallId, PartitionId, RouterId, Term, TupleId } from '../../../base/ids.ts';
 import type { StateLimits } from '../../../base/limits.ts';
 import type { Answer, FromLeader, ToLeader } from '../../../schema/gen/coordination.ts';
 import type { Command } from '../../../schema/gen/log.ts';
 import type { RequestRejection } from '../../../schema/rejections.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
+import { Indexes } from '../search/indexes.ts';
 import { Queues } from '../search/queues/queues.ts';
 import { Searches } from '../search/searches.ts';
 import { TupleMatcher } from '../search/tuple-matcher.ts';
@@ -33,6 +34,7 @@ export class LeaderContext {
   readonly limits: StateLimits;
   readonly locks: Locks;
   readonly busy: BusyTuples = new BusyTuples(this);
+  readonly indexes: Indexes;
   /** Finds ready tuples. */
   readonly matcher: TupleMatcher;
   /** Finds tuples in any state. */
@@ -64,8 +66,9 @@ export class LeaderContext {
     this.limits = state.limits;
     this.locks = new Locks(this);
     this.load = new LoadSample(state);
-    this.matcher = new TupleMatcher(state, this, 'ready');
-    this.allMatcher = new TupleMatcher(state, this, 'all');
+    this.indexes = new Indexes(this);
+    this.matcher = new TupleMatcher(state, this.indexes, 'ready');
+    this.allMatcher = new TupleMatcher(state, this.indexes, 'all');
     this.queues = new Queues(this);
     this.searches = new Searches(state.tuples.observers);
   }
@@ -73,11 +76,6 @@ export class LeaderContext {
   /** Monotonic time of the current message, entry or tick, in ms. */
   get nowMs(): number {
     return this.ports.nowMs();
-  }
-
-  /** See IndexHost. */
-  indexBytesMax(space: SpaceId): number {
-    return this.ports.full() === 'memory' ? 0 : this.budgets.budgetBytes(space);
   }
 
   /** Returns increasing numbers for waiting calls and queues. */
@@ -106,8 +104,7 @@ export class LeaderContext {
   tick(): void {
     this.busy.tick();
     this.queues.tick();
-    this.matcher.indexes.tick();
-    this.allMatcher.indexes.tick();
+    this.indexes.tick();
     if (this.nowMs >= this.waitEndMs) this.proposeWaiting();
   }
 

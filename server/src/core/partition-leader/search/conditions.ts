@@ -5,6 +5,7 @@ import {
   type FieldPath,
   fieldPaths,
   fixedValue,
+  isSamePath,
   keyOf,
   keyOfStored,
   type Run,
@@ -12,9 +13,9 @@ import {
   Writer,
   writeKey,
 } from '@tuplet/proto';
+import { present } from '../../../base/assert.ts';
 import { sortKeyBytesMax } from '../../../base/limits.ts';
-import type { Order, Position } from '../../../schema/gen/coordination.ts';
-import { hashKeys, type TupleIndex } from '../../partition/store/tuple-index.ts';
+import { hashKeys, type KeyRange, type TupleIndex } from '../../partition/store/tuple-index.ts';
 
 /** An index has at most this many fields. Additional ones rarely exclude more tuples. */
 const fieldsMax = 9;
@@ -22,6 +23,8 @@ const fieldsMax = 9;
 const combinationsMax = 256;
 /** Longer keys of records are data rather than names of fields, in bytes. */
 const recordKeyBytesMax = 64;
+/** Values in more deeply nested records get no index, because leaders remember the paths that searches want. */
+const recordDepthMax = 8;
 
 /** A field must have one value, or one of some. */
 export interface Equality {
@@ -42,7 +45,7 @@ export interface Conditions {
 }
 
 const keys = new Writer(1_024);
-const decoder = new TextDecoder();
+const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
 
 /** Every match of the alternative meets these conditions. */
 export function conditionsOf({ matchers }: CompiledPattern): Conditions {
@@ -56,7 +59,7 @@ export function conditionsOf({ matchers }: CompiledPattern): Conditions {
     else if (matcher.kind === 'any-of' && combinations * matcher.keys.length <= combinationsMax) {
       combinations *= matcher.keys.length;
       equalities.push({ path, values: matcher.keys });
-    } else if (matcher.kind === 'record') {
+    } else if (matcher.kind === 'record' && path.keys.length < recordDepthMax) {
       for (const entry of matcher.entries)
         if (entry.key.end - entry.key.start <= recordKeyBytesMax)
           visit(inside(path, entry.key), entry.matcher);
@@ -69,8 +72,7 @@ export function conditionsOf({ matchers }: CompiledPattern): Conditions {
 function inside({ text, field, keys: outer }: FieldPath, { bytes, start, end }: Run): FieldPath {
   const key = bytes.slice(start, end);
   const name = decoder.decode(key);
-  // Quote keys that a path cannot express, so that two indexes never get the same name.
-  const shown = /^[^."]+$/.test(name) ? name : JSON.stringify(name).replaceAll('.', '\\u002e');
+  const shown = /^[\p{L}\p{N}_-]+$/u.test(name) ? name : JSON.stringify(name);
   return { text: `${text}.${shown}`, field, keys: [...outer, key] };
 }
 
@@ -82,30 +84,30 @@ function isBounded(matcher: CompiledMatcher): boolean {
   return matcher.kind === 'prefix';
 }
 
-/** The hashes that the matches have in an index. Undefined unless all its fields are fixed. */
-export function hashesFor(
-  equalities: readonly Equality[],
-  { fields, salt }: TupleIndex,
-): number[] | undefined {
+/** The hashes that the matches have in an index. All its fields must be fixed. */
+export function hashesFor(equalities: readonly Equality[], { fields, salt }: TupleIndex): number[] {
   const hashes: number[] = [];
-  const extend = (at: number): boolean => {
-    const field = fields[at];
-    if (field === undefined) return hashes.push(hashKeys(keys, salt)) > 0;
-    const values = equalities.find(({ path }) => path.text === field.text)?.values;
-    if (values === undefined) return false;
+  const extend = (at: number): void => {
+    if (at === fields.length) {
+      hashes.push(hashKeys(keys, salt));
+      return;
+    }
+    const equality = equalities.find(({ path }) => isSamePath(path, fields[at]));
+    const { values } = present(equality, 'a template must fix each field of its index');
     if ('bytes' in values) {
       writeKey(keys, values.bytes, values.start, values.end);
-      return extend(at + 1);
+      extend(at + 1);
+      return;
     }
     const { position } = keys;
-    return values.every((key) => {
+    for (const key of values) {
       keys.position = position;
       keys.raw(key);
-      return extend(at + 1);
-    });
+      extend(at + 1);
+    }
   };
   keys.reset();
-  if (!extend(0)) return undefined;
+  extend(0);
   return hashes.length === 1 ? hashes : [...new Set(hashes)];
 }
 
@@ -117,17 +119,8 @@ export function tagKeys({
   return matcher?.kind === 'any-of' ? matcher.keys : undefined;
 }
 
-/** The positions just before and just after a range, in an order by its field. */
-export function positionsAround(range: Range, { isDescending }: Order): [Position, Position] {
-  const [lowest, highest] = sortKeyRange(range);
-  return [
-    { key: isDescending ? highest : lowest, id: 0 },
-    { key: isDescending ? lowest : highest, id: Number.MAX_VALUE },
-  ];
-}
-
 /** The lowest and the highest sort key that a value in a range can have. */
-function sortKeyRange({ matcher }: Range): readonly [Uint8Array, Uint8Array] {
+export function sortKeyRange({ matcher }: Range): KeyRange {
   const cut = (key: Uint8Array): Uint8Array => key.subarray(0, sortKeyBytesMax);
   if (matcher.kind === 'number-range') return [keyOf(matcher.lower), keyOf(matcher.upper)];
   if (matcher.kind === 'octet-range') {

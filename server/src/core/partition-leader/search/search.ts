@@ -11,15 +11,17 @@ import {
   type Value,
 } from '@tuplet/proto';
 import { ExactSum } from '../../../base/sum.ts';
-import type { Position, SearchPlan } from '../../../schema/gen/coordination.ts';
+import type { Order, Position, SearchPlan } from '../../../schema/gen/coordination.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { comparePositions } from '../../partition/store/order.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { RowObserver, TupleStore } from '../../partition/store/tuple-store.ts';
 import { rowBytes, work } from './comparison-budget.ts';
+import { FirstMatches } from './first-matches.ts';
+import type { IndexChoice } from './index-choice.ts';
 import type { TupleMatcher, Wanted } from './tuple-matcher.ts';
-import type { RowFilter } from './walk.ts';
+import type { Candidates, RowFilter } from './walk.ts';
 
 /** A search is costly if its rows cost this many times as much as small ones. */
 const costlyShare = 16;
@@ -46,7 +48,8 @@ export interface SearchQuery extends Wanted {
  * Finds the first matches of a template. At its end, the matches are exact for that moment.
  *
  * The search reads the candidates in their order. If a tuple changes that it may have passed, it notes the row,
- * and reads it again in its next turn.
+ * and reads it again in its next turn. A sorted search without an index reads all candidates by age instead, and
+ * keeps the first matches.
  */
 export class Search implements RowObserver {
   readonly #state: PartitionState;
@@ -55,6 +58,12 @@ export class Search implements RowObserver {
   readonly #query: SearchQuery;
   /** The matches, if `begin` has found them. */
   #rows: readonly Row[] | undefined;
+  /** The first matches of a sorted search that `resume` has found. */
+  readonly #first: FirstMatches | undefined;
+  /** The order in which `resume` reads the candidates. Undefined: by age. */
+  #readOrder: Order | undefined;
+  /** Whether it has given up a scan for a new index. It does so only once, so that it surely ends. */
+  #hasLeftScan = false;
   /** All candidates up to this position were read. */
   #last: Position | undefined;
   /** Rows of such tuples that have changed since. */
@@ -75,6 +84,9 @@ export class Search implements RowObserver {
   /** Number of rows that were read, also of those that needed no comparison. */
   #rowsRead = 0;
   #bytes = 0;
+  /** The work of this slice for tuples that match, and for others. */
+  #matchedBytes = 0;
+  #missedBytes = 0;
   #index = '';
 
   /**
@@ -92,6 +104,9 @@ export class Search implements RowObserver {
     this.#matcherNow = matcherNow;
     this.#query = query;
     this.#last = query.after;
+    this.#readOrder = query.order;
+    if (query.order !== undefined && Number.isFinite(query.max))
+      this.#first = new FirstMatches(query.order, query.max);
   }
 
   /** How many tuples were compared, and by which index they were found. */
@@ -107,6 +122,7 @@ export class Search implements RowObserver {
   /** The matches in their order. Use them in the turn in which the search ends. There can be more than `max`. */
   rows(): readonly Row[] {
     if (this.#rows !== undefined) return this.#rows;
+    if (this.#first !== undefined) return this.#first.rows;
     const rows: Row[] = [];
     for (let row = this.#found.indexOf(1); row >= 0; row = this.#found.indexOf(1, row + 1))
       rows.push(row as Row);
@@ -161,7 +177,7 @@ export class Search implements RowObserver {
 
   /** Adds the claimed matches, unless `matcherNow` finds them. Undefined if that takes longer than until `end`. */
   #withClaimed(rows: Row[], end: number): readonly Row[] | undefined {
-    const { space, template, states } = this.#query;
+    const { space, template, states, after, order } = this.#query;
     if (!states.includes('claimed') || this.#matcherNow.states.includes('claimed')) return rows;
     const { tuples, jobs } = this.#state;
     const { length } = rows;
@@ -172,20 +188,23 @@ export class Search implements RowObserver {
       if (tuples.rows.space(row) !== space || !this.#isWanted(row)) continue;
       const missed = tuples.missedBy(template, row, 0, end);
       if (missed !== MATCHES && missed < template.alternatives.length) return undefined;
-      if (missed === MATCHES && this.#isAfter(row, this.#query.after)) rows.push(row);
+      if (missed === MATCHES && this.#isAfter(row, after, order)) rows.push(row);
     }
     return rows.length > length ? this.#sorted(rows) : rows;
   }
 
   /** Reads more tuples, for about `bytesMax`. Returns whether the search has ended. */
   resume(bytesMax: number): boolean {
-    const { space, template, order, max, after, states } = this.#query;
+    const { space, states } = this.#query;
     // Otherwise a grid would get each index twice. What changes behind the position is read again anyway.
     const counts = this.#state.tuples.counts(space);
     const areAllReady = states.every((state) => state === 'ready' || counts[state] === 0);
     const matcher = areAllReady ? this.#matcherNow : this.#matcher;
-    const candidates = matcher.candidates({ space, template, order, after: this.#last });
-    if (candidates === undefined) return false;
+    const choice = matcher.resumedChoice(space);
+    const candidates = this.#candidates(matcher, choice);
+    const max = this.#isScanning ? Number.POSITIVE_INFINITY : this.#query.max;
+    this.#matchedBytes = 0;
+    this.#missedBytes = 0;
     const begin = matching.bytes;
     // However many tuples change, the search must also read others.
     const end = begin + bytesMax + this.#changed.length * rowBytes;
@@ -198,8 +217,8 @@ export class Search implements RowObserver {
         // The row may be free by now, or have a tuple that the search will reach later.
         const isPassed =
           this.#isHere(changed) &&
-          this.#isAfter(changed, after) &&
-          !this.#isAfter(changed, this.#last);
+          this.#isAfter(changed, this.#start, this.#readOrder) &&
+          !this.#isAfter(changed, this.#last, this.#readOrder);
         this.#read(changed, isPassed || changed === last, end);
       } else if (!isExhausted && this.count < max && this.#seen < wanted) {
         const next = candidates.next();
@@ -211,17 +230,49 @@ export class Search implements RowObserver {
         isOver = isExhausted || this.count >= max || this.#seen >= wanted;
       }
     }
-    if (last !== noRow) this.#last = this.#state.tuples.positionOf(last, order);
+    if (last !== noRow) this.#last = this.#state.tuples.positionOf(last, this.#readOrder);
     this.#index = candidates.index;
     this.#bytes += matching.bytes - begin;
-    return isOver;
+    choice.charge(this.#missedBytes, this.#isScanning ? this.#matchedBytes : 0);
+    if (!isOver || this.#first === undefined) return isOver;
+    if (this.#first.rows.length >= Math.min(this.count, this.#query.max)) return true;
+    // Too many of the first matches are gone, and the next ones were not kept.
+    this.restart();
+    return false;
+  }
+
+  /** The candidates that were not read yet. A sorted search begins again if its index appears or disappears. */
+  #candidates(matcher: TupleMatcher, choice: IndexChoice): Candidates {
+    const { space, template, order } = this.#query;
+    if (order !== undefined) {
+      const after = this.#isScanning ? this.#query.after : this.#last;
+      const sorted = matcher.inOrder({ space, template, after }, order, choice);
+      const mustScan = sorted === undefined || (this.#isScanning && this.#hasLeftScan);
+      if (mustScan !== this.#isScanning) {
+        this.#hasLeftScan ||= this.#isScanning;
+        this.#readOrder = mustScan ? undefined : order;
+        this.restart();
+      }
+      if (!mustScan) return sorted;
+    }
+    return matcher.byAge({ space, template, after: this.#last }, choice);
+  }
+
+  /** Whether a sorted search reads its candidates by age. */
+  get #isScanning(): boolean {
+    return this.#readOrder !== this.#query.order;
+  }
+
+  /** The position after which it begins to read. */
+  get #start(): Position | undefined {
+    return this.#isScanning ? undefined : this.#query.after;
   }
 
   changed(row: Row): void {
     const { tuples } = this.#state;
-    const { space, order } = this.#query;
+    const { space } = this.#query;
     if (this.#last === undefined || tuples.rows.space(row) !== space) return;
-    if (order === undefined && tuples.idOf(row) > this.#last.id) return;
+    if (this.#readOrder === undefined && tuples.idOf(row) > this.#last.id) return;
     this.#changed.push(row);
     if (row === this.#unfinished) this.#unfinished = noRow;
   }
@@ -232,7 +283,8 @@ export class Search implements RowObserver {
 
   /** Call it if the search pauses without learning about changes. It starts from the beginning. */
   restart(): void {
-    this.#last = this.#query.after;
+    this.#last = this.#start;
+    this.#first?.clear();
     this.#changed.length = 0;
     this.#unfinished = noRow;
     this.#found.fill(0);
@@ -250,6 +302,13 @@ export class Search implements RowObserver {
   }
 
   #read(row: Row, isPassed: boolean, end: number): void {
+    const { bytes } = matching;
+    this.#compare(row, isPassed, end);
+    if (this.#found[row] === 1) this.#matchedBytes += matching.bytes - bytes;
+    else this.#missedBytes += matching.bytes - bytes;
+  }
+
+  #compare(row: Row, isPassed: boolean, end: number): void {
     const { template } = this.#query;
     const isCompared = isPassed && this.#isWanted(row);
     this.#rowsRead += 1;
@@ -264,8 +323,17 @@ export class Search implements RowObserver {
     const isMatch = this.#missed === MATCHES;
     const isDone = isMatch || this.#missed === template.alternatives.length;
     this.#unfinished = isDone ? noRow : row;
-    if (isDone) this.#mark(row, isMatch ? 1 : 2);
+    if (isMatch) this.#addMatch(row);
+    else if (isDone) this.#mark(row, 2);
     else this.#changed.push(row);
+  }
+
+  #addMatch(row: Row): void {
+    const { order, after } = this.#query;
+    const position = order && this.#state.tuples.positionOf(row, order);
+    const isOnEarlierPage = position && after && comparePositions(position, after, order) <= 0;
+    this.#mark(row, isOnEarlierPage ? 2 : 1);
+    if (position && !isOnEarlierPage) this.#first?.add(row, position);
   }
 
   #isHere(row: Row): boolean {
@@ -273,8 +341,7 @@ export class Search implements RowObserver {
     return !rows.isFree(row) && rows.space(row) === this.#query.space;
   }
 
-  #isAfter(row: Row, position: Position | undefined): boolean {
-    const { order } = this.#query;
+  #isAfter(row: Row, position: Position | undefined, order: Order | undefined): boolean {
     return (
       !position || comparePositions(this.#state.tuples.positionOf(row, order), position, order) > 0
     );
@@ -317,6 +384,7 @@ export class Search implements RowObserver {
 
   #mark(row: Row, to: 0 | 1 | 2): void {
     const before = this.#found[row] ?? 0;
+    if (before === 1) this.#first?.delete(row);
     if (to > 0 && row >= this.#found.length) this.#grow();
     if (to === 1 && this.#query.summed !== undefined) {
       const number = this.#numberIn(row);

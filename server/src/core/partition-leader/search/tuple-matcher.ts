@@ -1,8 +1,8 @@
 /**
  * Finds the tuples that may match a template, by age or in an order, and decides which index to use for that.
- * It asks for an index when it first needs one, and reads more tuples until that is built.
+ * No search depends on an index: without one, it reads more tuples.
  */
-import type { CompiledPattern, Template } from '@tuplet/proto';
+import { type CompiledPattern, isSamePath, matching, type Run, type Template } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { Order, Position } from '../../../schema/gen/coordination.ts';
 import { namesTupleState, type TupleState } from '../../../schema/gen/results.ts';
@@ -10,29 +10,29 @@ import type { PartitionState } from '../../partition/partition-state.ts';
 import { comparePositions } from '../../partition/store/order.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { TupleIndex } from '../../partition/store/tuple-index.ts';
+import { rowBytes } from './comparison-budget.ts';
 import {
   type Conditions,
   conditionsOf,
+  type Equality,
   hashesFor,
-  positionsAround,
+  sortKeyRange,
   tagKeys,
 } from './conditions.ts';
-import { Indexes, type IndexHost, indexName } from './indexes.ts';
+import { IndexChoice } from './index-choice.ts';
+import type { Indexes } from './indexes.ts';
+import { Scope, updateBytes } from './live-index.ts';
 import { type Chain, MergedChains } from './merged-chains.ts';
 import { type Candidates, Walk } from './walk.ts';
 
-/**
- * Before each search, an unfinished index grows by the number of rows that the last search has checked,
- * divided by this. Adding a row costs about five times as much as checking one. So building the index takes
- * less time than searching, and it is complete after eight searches.
- */
-const paceRows = 8;
-/** Up to this many candidates are sorted without an index. */
+/** Up to this many candidates are sorted at once. More need an index, or a `Search`. */
 const sortedRowsMax = 128;
 /** After so many candidates, and at each doubling, a search by age considers the index of a range. */
 const rangeAfterRows = 32;
 /** It uses that index if the range has at most this many times as many rows, which it must then sort by age. */
 const rangeShare = 8;
+/** It considers at most this many ranges of a template. */
+const rangesMax = 4;
 
 /** What to look for. */
 export interface Wanted {
@@ -44,21 +44,26 @@ export interface Wanted {
   readonly after?: Position | undefined;
 }
 
+interface SortedCandidates extends Candidates {
+  /** Whether no other index is worth trying: theirs uses all conditions, or they are few. */
+  readonly isNarrow: boolean;
+}
+
+const noConditions: Conditions = { equalities: [], ranges: [] };
+
 export class TupleMatcher {
   /** The states of the tuples that it finds. */
   readonly states: readonly TupleState[];
-  readonly indexes: Indexes;
+  readonly #indexes: Indexes;
   readonly #state: PartitionState;
-  readonly #isForReady: boolean;
-  /** The most recent walk. */
-  #latest: Walk | undefined;
+  readonly #scope: Scope;
   #known: { readonly template: Template; readonly rows: readonly Row[] } | undefined;
 
-  constructor(state: PartitionState, host: IndexHost, finds: 'ready' | 'all') {
+  constructor(state: PartitionState, indexes: Indexes, finds: 'ready' | 'all') {
     this.#state = state;
-    this.#isForReady = finds === 'ready';
-    this.states = this.#isForReady ? ['ready'] : namesTupleState;
-    this.indexes = new Indexes(state, host, this.#isForReady);
+    this.#indexes = indexes;
+    this.#scope = new Scope(state.tuples, finds);
+    this.states = finds === 'ready' ? ['ready'] : namesTupleState;
   }
 
   /** Returns the matching tuples one by one, including expired ones. */
@@ -66,11 +71,10 @@ export class TupleMatcher {
     const { tuples } = this.#state;
     if (this.#known?.template === wanted.template)
       return new Walk(tuples, undefined, listed(this.#known.rows, ''));
-    // Otherwise all calls to a new leader would scan everything. This cannot wait until the end of the turn,
-    // because one turn can start several walks.
-    this.indexes.build(Math.floor((this.#latest?.looked ?? 0) / paceRows));
-    this.#latest = new Walk(tuples, wanted.template, this.candidates(wanted));
-    return this.#latest;
+    const choice = new IndexChoice(this.#indexes, wanted.space, this.#scope, false);
+    const { order } = wanted;
+    const candidates = order ? this.#sorted(wanted, order, choice) : this.byAge(wanted, choice);
+    return new Walk(tuples, wanted.template, candidates, choice);
   }
 
   /**
@@ -83,120 +87,141 @@ export class TupleMatcher {
     this.#known = undefined;
   }
 
-  /** The tuples that may match. Undefined while the index for their order is being built. */
-  candidates(wanted: Wanted): Candidates | undefined {
-    return wanted.order === undefined ? this.#byAge(wanted) : this.#sorted(wanted, wanted.order);
+  /** Chooses the indexes for another slice of a search that began with a walk. */
+  resumedChoice(space: SpaceId): IndexChoice {
+    return new IndexChoice(this.#indexes, space, this.#scope, true);
   }
 
-  #sorted({ space, template, after }: Wanted, order: Order): Candidates | undefined {
+  /** The tuples that may match, in an order. Undefined without a sorted index. */
+  inOrder(
+    { template, after }: Wanted,
+    order: Order,
+    choice: IndexChoice,
+  ): SortedCandidates | undefined {
     const [only, ...more] = template.alternatives;
-    const conditions = only === undefined || more.length > 0 ? undefined : conditionsOf(only);
-    const equalities = conditions?.equalities.filter(({ values }) => 'bytes' in values) ?? [];
-    const fields = equalities.map(({ path }) => path);
-    const index = this.indexes.get(space, fields, order);
-    if (index !== undefined) {
-      const [hash = 0] = hashesFor(equalities, index) ?? [];
-      const range = conditions?.ranges.find(({ path }) => path.text === order.field.text);
-      if (range === undefined)
-        return this.#merged([{ cursor: index.seek(hash, after), hash }], index);
-      const [start, end] = positionsAround(range, order);
-      const isInside = after !== undefined && comparePositions(after, start, order) > 0;
-      const cursor = index.seek(hash, isInside ? after : start);
-      const count = cursor.distanceTo(index.seek(hash, end));
-      return limited(this.#merged([{ cursor, hash }], index), count);
-    }
-    const { tuples } = this.#state;
-    const unsorted = this.#byAge({ space, template });
-    const few: (Position & { readonly row: Row })[] = [];
-    for (let row = unsorted.next(); row !== noRow; row = unsorted.next()) {
+    const { equalities, ranges } = only && more.length === 0 ? conditionsOf(only) : noConditions;
+    const fixed = equalities.filter(hasOneValue);
+    const index = choice.exact(fixed, order.field) ?? choice.narrowest(fixed, order.field);
+    if (index === undefined) return undefined;
+    const [hash = 0] = hashesFor(fixed, index);
+    const range = ranges.find(({ path }) => isSamePath(path, order.field));
+    const keys = range && sortKeyRange(range);
+    const rows = index.read(hash, keys, order.isDescending, after);
+    const usedConditions = index.fields.length + (range === undefined ? 0 : 1);
+    const usesAll = more.length === 0 && usedConditions === equalities.length + ranges.length;
+    return {
+      index: indexName(index),
+      next: () => rows.next().value ?? noRow,
+      isNarrow: usesAll || index.count(hash, keys) <= sortedRowsMax,
+    };
+  }
+
+  /** Reads a sorted index, or sorts a few candidates. Undefined if neither is possible. */
+  #sorted(wanted: Wanted, order: Order, choice: IndexChoice): Candidates | undefined {
+    const indexed = this.inOrder(wanted, order, choice);
+    if (indexed?.isNarrow) return indexed;
+    const { space, template, after } = wanted;
+    const { tuples, limits } = this.#state;
+    const unsorted = this.byAge({ space, template }, choice);
+    const rows: Row[] = [];
+    for (let row = unsorted.next(); row !== noRow; row = unsorted.next())
+      if (rows.push(row) > sortedRowsMax) return indexed;
+    const begin = matching.bytes;
+    const later: (Position & { readonly row: Row })[] = [];
+    for (const row of rows) {
       // The key of a large tuple can take milliseconds.
-      if (few.length === sortedRowsMax || (tuples.canSpill(row) && few.length > 1)) {
-        this.indexes.request(space, fields, order, true);
-        return undefined;
-      }
-      few.push({ ...tuples.positionOf(row, order), row });
+      if (matching.bytes - begin > limits.searchSliceRows * rowBytes) return indexed;
+      const position = tuples.positionOf(row, order);
+      if (after === undefined || comparePositions(position, after, order) > 0)
+        later.push({ ...position, row });
     }
-    const later = few.filter(
-      (each) => after === undefined || comparePositions(each, after, order) > 0,
-    );
     later.sort((one, other) => comparePositions(one, other, order));
+    if (rows.length >= limits.tupleIndexRowsMin) choice.charge(0, rows.length * updateBytes);
     return listed(
       later.map(({ row }) => row),
       unsorted.index,
     );
   }
 
-  #byAge({ space, template: { alternatives }, after }: Wanted): Candidates {
-    if (!this.indexes.isWorthwhile(space)) return this.#all(space, after);
+  /** The tuples that may match, the oldest first. */
+  byAge({ space, template: { alternatives }, after }: Wanted, choice: IndexChoice): Candidates {
+    if (this.#scope.count(space) < this.#state.limits.tupleIndexRowsMin)
+      return this.#all(space, after);
     const chains: Chain[] = [];
     let first: TupleIndex | undefined;
     let conditions: Conditions | undefined;
     for (const pattern of alternatives) {
       conditions = conditionsOf(pattern);
-      const index = this.#indexFor(space, pattern, conditions);
+      const index = this.#indexFor(space, pattern, conditions, choice);
       first = index && (first ?? index);
       if (index === undefined) break;
-      for (const hash of hashesFor(conditions.equalities, index) ?? [])
+      for (const hash of hashesFor(conditions.equalities, index))
         chains.push({ cursor: index.seek(hash, after), hash });
     }
     const candidates = first === undefined ? this.#all(space, after) : this.#merged(chains, first);
     if (!conditions?.ranges.length || alternatives.length > 1) return candidates;
-    return this.#withRange(candidates, space, conditions);
+    return this.#withRange(candidates, conditions, choice);
   }
 
-  /** The index of a unique key or of all fixed fields. If there is none yet, the best one for some of them. */
+  /** The index of a unique key or of all fixed fields. If there is none, the best one for some of them. */
   #indexFor(
     space: SpaceId,
     pattern: CompiledPattern,
     { equalities }: Conditions,
+    choice: IndexChoice,
   ): TupleIndex | undefined {
     if (equalities.length === 0) return undefined;
     const { definitions } = this.#state;
-    const fields = equalities.map(({ path }) => path);
-    if (fields.length > 1 && definitions.hasSpace(space)) {
+    if (equalities.length > 1 && definitions.hasSpace(space)) {
       const [unique, ...others] =
         tagKeys(pattern)?.map((tag) => definitions.ofKey(space, tag)?.keys?.index) ?? [];
-      const hasKey = unique?.fields.every((own) => fields.some(({ text }) => text === own.text));
+      const hasKey = unique?.fields.every((own) =>
+        equalities.some(({ path }) => isSamePath(path, own)),
+      );
       if (hasKey && others.every((each) => each === unique)) return unique;
     }
-    const index = this.indexes.get(space, fields);
-    if (index !== undefined) return index;
     const [tag] = pattern.matchers;
-    const isNeedless =
-      fields.length === 1 && tag?.kind === 'actual' && this.indexes.isDominatedBy(space, tag);
-    if (!isNeedless) this.indexes.request(space, fields);
-    return this.indexes.best(space, fields);
+    if (equalities.length === 1 && tag?.kind === 'actual' && this.#isDominatedBy(space, tag))
+      return choice.narrowest(equalities);
+    return choice.exact(equalities) ?? choice.narrowest(equalities);
+  }
+
+  /** Whether a space has so few tuples with other tags that building an index of the tag would save nothing. */
+  #isDominatedBy(space: SpaceId, tag: Run): boolean {
+    const { tuples, limits } = this.#state;
+    const own = tuples.tags.count(space, tag, this.states);
+    return own !== undefined && this.#scope.count(space) - own < limits.tupleIndexRowsMin;
   }
 
   #all(space: SpaceId, after: Position | undefined): Candidates {
     let next =
-      after === undefined ? this.indexes.oldest(space) : this.#state.tuples.after(space, after.id);
-    if (next !== noRow && !this.#covers(next)) next = this.indexes.after(next);
+      after === undefined ? this.#scope.oldest(space) : this.#state.tuples.after(space, after.id);
+    if (next !== noRow && !this.#scope.has(next)) next = this.#scope.after(next);
     return {
       index: '',
       next: () => {
         const row = next;
-        if (row !== noRow) next = this.indexes.after(row);
+        if (row !== noRow) next = this.#scope.after(row);
         return row;
       },
     };
   }
 
-  #merged(chains: readonly Chain[], { fields, order }: TupleIndex): Candidates {
+  #merged(chains: readonly Chain[], index: TupleIndex): Candidates {
     const merged = new MergedChains(chains, this.#state.tuples);
     return {
-      index: indexName(fields, order),
+      index: indexName(index),
       next: () => {
         let row = merged.next();
         // The index of a unique key has tuples in all states.
-        while (row !== noRow && !this.#covers(row)) row = merged.next();
+        while (row !== noRow && !this.#scope.has(row)) row = merged.next();
         return row;
       },
     };
   }
 
   /** Continues with the index of the range, once that is cheaper. A worker often finds its job before. */
-  #withRange(byAge: Candidates, space: SpaceId, conditions: Conditions): Candidates {
+  #withRange(byAge: Candidates, conditions: Conditions, choice: IndexChoice): Candidates {
     let source = byAge;
     let last = noRow;
     let count = 0;
@@ -211,7 +236,7 @@ export class TupleMatcher {
           last !== noRow &&
           count <= 2 * this.#state.limits.searchSliceRows
         ) {
-          source = this.#inRange(space, conditions, last, count * rangeShare) ?? byAge;
+          source = this.#inRange(conditions, choice, last, count * rangeShare) ?? byAge;
           candidates.index = source.index;
         }
         last = source.next();
@@ -221,39 +246,28 @@ export class TupleMatcher {
     return candidates;
   }
 
-  /** The rows in a range that are newer than `last`, by age. Undefined without an index, or if there are more. */
+  /** The rows newer than `last` in a range of at most `max` rows, by age. Undefined if no index has such a range. */
   #inRange(
-    space: SpaceId,
-    { equalities, ranges: [range] }: Conditions,
+    { equalities, ranges }: Conditions,
+    choice: IndexChoice,
     last: Row,
     max: number,
   ): Candidates | undefined {
-    if (range === undefined) return undefined;
     const { rows } = this.#state.tuples;
-    const fixed = equalities.filter(({ values }) => 'bytes' in values);
-    const fields = fixed.map(({ path }) => path);
-    const order = { field: range.path, isDescending: false };
-    const index =
-      this.indexes.get(space, fields, order) ??
-      this.indexes.get(space, fields, { ...order, isDescending: true });
-    if (index === undefined) {
-      this.indexes.request(space, fields, order);
-      return undefined;
+    const fixed = equalities.filter(hasOneValue);
+    for (const range of ranges.slice(0, rangesMax)) {
+      const index = choice.exact(fixed, range.path) ?? choice.narrowest(fixed, range.path);
+      if (index === undefined) continue;
+      const [hash = 0] = hashesFor(fixed, index);
+      const keys = sortKeyRange(range);
+      if (index.count(hash, keys) > max) continue;
+      const found = [...index.read(hash, keys)].filter(
+        (row) => rows.counter(row) > rows.counter(last),
+      );
+      found.sort((one, other) => rows.counter(one) - rows.counter(other));
+      return listed(found, indexName(index));
     }
-    const [hash = 0] = hashesFor(fixed, index) ?? [];
-    const [start, end] = positionsAround(range, index.order ?? order);
-    const cursor = index.seek(hash, start);
-    const count = cursor.distanceTo(index.seek(hash, end));
-    if (count > max) return undefined;
-    const found: Row[] = [];
-    for (let left = count; left > 0; left -= 1, cursor.advance())
-      if (rows.counter(cursor.rowIn(hash)) > rows.counter(last)) found.push(cursor.rowIn(hash));
-    found.sort((one, other) => rows.counter(one) - rows.counter(other));
-    return listed(found, indexName(fields, index.order));
-  }
-
-  #covers(row: Row): boolean {
-    return !this.#isForReady || this.#state.tuples.rows.isReady(row);
+    return undefined;
   }
 }
 
@@ -262,7 +276,12 @@ function listed(rows: readonly Row[], index: string): Candidates {
   return { index, next: () => rows[at++] ?? noRow };
 }
 
-function limited({ index, next }: Candidates, count: number): Candidates {
-  let at = 0;
-  return { index, next: () => (at++ < count ? next() : noRow) };
+function hasOneValue({ values }: Equality): boolean {
+  return 'bytes' in values;
+}
+
+/** What `explain` shows, such as `0, 2` or `0, sorted by 4.age`. */
+function indexName({ fields, order }: TupleIndex): string {
+  const names = fields.map(({ text }) => text);
+  return (order === undefined ? names : [...names, `sorted by ${order.field.text}`]).join(', ');
 }

@@ -3,6 +3,7 @@ import { MATCHES, matching, type Template } from '@tuplet/proto';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { TupleStore } from '../../partition/store/tuple-store.ts';
 import { rowBytes, work } from './comparison-budget.ts';
+import type { IndexChoice } from './index-choice.ts';
 
 /** Decides whether a row is compared at all. Must be faster than comparing. */
 export type RowFilter = (row: Row) => boolean;
@@ -20,7 +21,8 @@ export class Walk {
   readonly #tuples: TupleStore;
   /** Undefined if all rows are already known to match. */
   readonly #template: Template | undefined;
-  /** Undefined if they are not known yet. The walk then never ends. */
+  readonly #choice: IndexChoice | undefined;
+  /** Undefined if they are too many to sort at once. The walk then never ends. */
   readonly candidates: Candidates | undefined;
   /** Whether the walk has reached its end. */
   isOver = false;
@@ -33,7 +35,9 @@ export class Walk {
     tuples: TupleStore,
     template: Template | undefined,
     candidates: Candidates | undefined,
+    choice?: IndexChoice,
   ) {
+    this.#choice = choice;
     this.#tuples = tuples;
     this.#template = template;
     this.candidates = candidates;
@@ -45,22 +49,28 @@ export class Walk {
    * work has compared too much.
    */
   next(filter?: RowFilter, end: number = work.comparedEnd): Row {
+    const begin = matching.bytes;
+    let missedBytes = 0;
+    let match = noRow;
     while (
+      match === noRow &&
       this.candidates !== undefined &&
       (this.#template === undefined || matching.bytes < end)
     ) {
       const row = this.candidates.next();
       if (row === noRow) {
         this.isOver = true;
-        return noRow;
+        break;
       }
       this.looked += 1;
       if (this.#template !== undefined) matching.bytes += rowBytes;
-      if (filter?.(row) === false) continue;
-      if (this.matches(row, end)) return row;
-      if (this.isCut) break;
+      const isCompared = filter?.(row) !== false;
+      if (isCompared && this.matches(row, end)) match = row;
+      else missedBytes = matching.bytes - begin;
+      if (isCompared && this.isCut) break;
     }
-    return noRow;
+    this.#choice?.charge(missedBytes);
+    return match;
   }
 
   /** Compares any row. Sets `isCut` if that takes longer than until `end`. */

@@ -12,6 +12,9 @@ import {
 import { sortKeyBytesMax } from '../../../base/limits.ts';
 import type { Order, Position } from '../../../schema/gen/coordination.ts';
 
+/** Finding a sort key costs as much as comparing this many bytes, in addition to its own (see `matching`). */
+const sortKeyCostBytes = 96;
+
 const writer = new Writer(1_024);
 const nullKey = keyOf(null);
 /** The key of each position in the order by age. */
@@ -19,6 +22,7 @@ export const noKey: Uint8Array = new Uint8Array(0);
 
 /** The beginning of the key encoding of the value by which a tuple is sorted. */
 export function sortKey({ field }: Order, bytes: Uint8Array, offsets: FieldOffsets): Uint8Array {
+  matching.bytes += sortKeyCostBytes;
   if (!locate(field, bytes, offsets)) return nullKey;
   writer.reset();
   writeKey(writer, bytes, located.start, located.end);

@@ -88,6 +88,27 @@ export class RowCursor {
     this.#at = 0;
   }
 
+  /** The position before this one, which must not be the first. */
+  previous(): RowCursor {
+    if (this.#at > 0) return new RowCursor(this.#leaves, this.#leaf, this.#at - 1);
+    const { count } = this.#leaves[this.#leaf - 1] as Leaf;
+    return new RowCursor(this.#leaves, this.#leaf - 1, count - 1);
+  }
+
+  isBefore(other: RowCursor): boolean {
+    return this.#leaf === other.#leaf ? this.#at < other.#at : this.#leaf < other.#leaf;
+  }
+
+  /** The rows of a group from here to another position. This position does not move. */
+  *rowsUntil(end: RowCursor, group: number): Generator<Row, void> {
+    for (
+      const at = new RowCursor(this.#leaves, this.#leaf, this.#at);
+      at.isBefore(end);
+      at.advance()
+    )
+      yield at.rowIn(group);
+  }
+
   /** Number of rows from here to another position. Negative if that is earlier. */
   distanceTo(other: RowCursor): number {
     if (other.#leaf < this.#leaf) return -1;

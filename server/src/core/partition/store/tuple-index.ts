@@ -1,5 +1,6 @@
 /** An index of tuples: groups them by a hash of some fields, and sorts each group by age or by a field. */
 import {
+  equalBytes,
   FieldOffsets,
   type FieldPath,
   matching,
@@ -20,6 +21,15 @@ const largeEntryBytes = 200;
 interface Entry extends Position {
   readonly hash: number;
 }
+
+/** A copy of a small tuple that has left its row. */
+interface OldTuple {
+  readonly id: number;
+  readonly bytes: Uint8Array;
+}
+
+/** The lowest and the highest sort key of some rows. */
+export type KeyRange = readonly [Uint8Array, Uint8Array];
 
 const offsets = new FieldOffsets();
 const keys = new Writer(1_024);
@@ -53,7 +63,7 @@ function modulo(number: number): number {
 export class TupleIndex {
   /** Tuples with equal values in these fields have the same hash. */
   readonly fields: readonly FieldPath[];
-  /** Undefined: by age. */
+  /** Always ascending, because `read` serves both directions. Undefined: by age. */
   readonly order: Order | undefined;
   /** See `hashKeys`. Searches pause when they meet many collisions, so only unique keys need one. */
   readonly salt: number;
@@ -64,13 +74,15 @@ export class TupleIndex {
   );
   /** Large tuples can move to files, and then the index must not read them again. */
   readonly #large = new NumberMap<Entry>();
+  /** The rows of `removeLater`. Comparisons need their old contents until they are removed. */
+  readonly #stale = new Map<Row, Entry | OldTuple>();
 
-  constructor(tuples: TupleStore, fields: readonly FieldPath[], order?: Order, salt = 0) {
+  constructor(tuples: TupleStore, fields: readonly FieldPath[], sortedBy?: FieldPath, salt = 0) {
     this.salt = salt;
     this.#tuples = tuples;
     this.fields = fields;
-    this.order = order;
-    this.#paths = order === undefined ? fields : [...fields, order.field];
+    this.order = sortedBy && { field: sortedBy, isDescending: false };
+    this.#paths = sortedBy === undefined ? fields : [...fields, sortedBy];
   }
 
   /** Memory used, in bytes. */
@@ -86,6 +98,7 @@ export class TupleIndex {
   /** Adds a row unless it is there, and returns its hash. With a known `hash`, it does not read the tuple. */
   add(row: Row, hash?: number): number {
     const tuples = this.#tuples;
+    if (this.#stale.has(row)) this.remove(row);
     const entry =
       hash === undefined ? this.#entry(row) : { hash, key: noKey, id: tuples.idOf(row) };
     if (tuples.canSpill(row)) this.#large.set(row, entry);
@@ -95,10 +108,26 @@ export class TupleIndex {
 
   /** Does nothing if the row is not there. */
   remove(row: Row): void {
-    if (this.#tuples.canSpill(row) && !this.#large.has(row)) return;
+    if (!this.#stale.has(row) && this.#tuples.canSpill(row) && !this.#large.has(row)) return;
     const entry = this.#entry(row);
     this.#rows.delete(entry.hash, this.#valueAt(entry), entry, row);
     if (this.#large.size > 0) this.#large.delete(row);
+    this.#stale.delete(row);
+  }
+
+  /** Remembers what `remove` will need after the row has changed. `copy` returns the bytes of a small tuple. */
+  removeLater(row: Row, copy: () => Uint8Array): void {
+    if (this.#stale.has(row)) return;
+    const tuples = this.#tuples;
+    const old = tuples.canSpill(row)
+      ? this.#large.get(row)
+      : { id: tuples.idOf(row), bytes: copy() };
+    if (old !== undefined) this.#stale.set(row, old);
+  }
+
+  /** The rows that wait for `remove`. Do not read the index while there are any. */
+  get stale(): ReadonlyMap<Row, unknown> {
+    return this.#stale;
   }
 
   /** The rows with a hash, from the first one on, or from the first one after a position. */
@@ -109,25 +138,95 @@ export class TupleIndex {
     return this.#rows.seek(hash, this.#valueAt(next), next);
   }
 
+  /** The number of rows with a hash, or of those in a range. */
+  count(hash: number, range?: KeyRange): number {
+    const [start, end] = this.#bounds(hash, range);
+    return Math.max(0, start.distanceTo(end));
+  }
+
+  /** The rows with a hash in a range, after a position. In both directions, equal keys come oldest first. */
+  read(
+    hash: number,
+    range: KeyRange | undefined,
+    isDescending = false,
+    after?: Position,
+  ): Generator<Row, void> {
+    const [start, end] = this.#bounds(hash, range);
+    if (isDescending) return this.#descending(hash, start, end, after);
+    const next = after === undefined ? start : this.seek(hash, after);
+    return (next.isBefore(start) ? start : next).rowsUntil(end, hash);
+  }
+
+  /** Steps backwards from key to key, and reads the rows of each key forwards. */
+  *#descending(
+    hash: number,
+    start: RowCursor,
+    rangeEnd: RowCursor,
+    after: Position | undefined,
+  ): Generator<Row, void> {
+    let end = rangeEnd;
+    if (after !== undefined) {
+      const [first, last] = this.#bounds(hash, [after.key, after.key]);
+      if (first.isBefore(start)) return;
+      if (first.isBefore(end)) {
+        yield* this.seek(hash, after).rowsUntil(last, hash);
+        end = first;
+      }
+    }
+    while (start.isBefore(end)) {
+      let first = end.previous();
+      const key = this.#keyOf(first.rowIn(hash));
+      const lower = start.isBefore(first) ? this.#keyOf(first.previous().rowIn(hash)) : noKey;
+      if (equalBytes(key, 0, key.length, lower, 0, lower.length))
+        first = this.seek(hash, { key, id: 0 });
+      yield* first.rowsUntil(end, hash);
+      end = first;
+    }
+  }
+
+  /** The position of the first row of a range, and the one after its last row. */
+  #bounds(hash: number, range: KeyRange | undefined): readonly [RowCursor, RowCursor] {
+    if (range === undefined) return [this.seek(hash), this.seek(hash + 1)];
+    const [lowest, highest] = range;
+    return [
+      this.seek(hash, { key: lowest, id: 0 }),
+      this.seek(hash, { key: highest, id: Number.MAX_VALUE }),
+    ];
+  }
+
+  #keyOf(row: Row): Uint8Array {
+    return (this.#remembered(row) ?? this.#tuples.positionOf(row, this.order)).key;
+  }
+
   #entry(row: Row): Entry {
-    const known = this.#large.size === 0 ? undefined : this.#large.get(row);
-    if (known !== undefined) return known;
-    const bytes = this.#tuples.scanWith(row, this.#paths, offsets);
+    const tuples = this.#tuples;
+    return (
+      this.#remembered(row) ??
+      this.#entryOf(tuples.scanWith(row, this.#paths, offsets), offsets, tuples.idOf(row))
+    );
+  }
+
+  /** The entry of a large or stale row. */
+  #remembered(row: Row): Entry | undefined {
+    if (this.#stale.size + this.#large.size === 0) return undefined;
+    const old = this.#stale.get(row) ?? this.#large.get(row);
+    return old && 'bytes' in old ? this.#entryOf(old.bytes, offsets.scan(old.bytes), old.id) : old;
+  }
+
+  #entryOf(bytes: Uint8Array, fields: FieldOffsets, id: number): Entry {
     keys.reset();
-    for (const field of this.fields) writePathKey(keys, field, bytes, offsets);
-    const key = this.order === undefined ? noKey : sortKey(this.order, bytes, offsets);
-    return { hash: hashKeys(keys, this.salt), key, id: this.#tuples.idOf(row) };
+    for (const field of this.fields) writePathKey(keys, field, bytes, fields);
+    const key = this.order === undefined ? noKey : sortKey(this.order, bytes, fields);
+    return { hash: hashKeys(keys, this.salt), key, id };
   }
 
   #valueAt({ key, id }: Position): number {
-    if (this.order === undefined) return id;
-    return this.order.isDescending ? -abbreviate(key) : abbreviate(key);
+    return this.order === undefined ? id : abbreviate(key);
   }
 
   #compare(row: Row, probe: Position, value: number): number {
-    const id = this.#tuples.idOf(row);
+    const id = this.#stale.get(row)?.id ?? this.#tuples.idOf(row);
     if (this.order === undefined || value % 2 === 0) return id - probe.id;
-    const { key } = this.#large.get(row) ?? this.#tuples.positionOf(row, this.order);
-    return comparePositions({ key, id }, probe, this.order);
+    return comparePositions({ key: this.#keyOf(row), id }, probe, this.order);
   }
 }

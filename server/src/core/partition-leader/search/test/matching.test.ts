@@ -68,7 +68,7 @@ function randomTuple(prng: Prng): Value[] {
 test('an index finds the same tuples as a scan, oldest first, under any changes [3.24, 3.25]', (t) => {
   for (let seed = 1; seed <= 12; seed += 1) {
     const prng = new Prng(seed, 'matching');
-    const group = newGroup(1, { tupleIndexRowsMin: 1, tupleIndexesMax: 4 });
+    const group = newGroup(1, { tupleIndexRowsMin: 1, indexUpkeepBytesMax: seed * 500 });
     const templates = Array.from({ length: 6 }, () => randomTemplate(prng));
     let sessions = 0;
     let session = withSession(group);
@@ -123,25 +123,6 @@ test('a new leader builds its index after a few takes without a match, even with
   t.is(group.leader?.stats().indexes, 1);
 });
 
-test('one template shape more than the index limit leaves most others their index', (t) => {
-  const shapes = 9;
-  const group = newGroup(1, { tupleIndexesMax: shapes - 1 });
-  const session = withSession(group);
-  const rows = 2_000;
-  const fields = (value: number): Value[] => Array.from({ length: shapes }, () => value);
-  put(group, ...Array.from({ length: rows }, (_, value) => newTuple(...fields(value))));
-  const steps = countSteps(group);
-  const takes = shapes * 50;
-  for (let call = 1; call <= takes; call += 1) {
-    const matching = template(
-      ...fields(-call).map((value, at) => (at === call % shapes ? value : any)),
-    );
-    group.receive(1, register(group, operation(session, call), matching));
-    group.leader?.flush();
-  }
-  t.true(steps.count < (takes * rows) / 2, `${steps.count} steps for ${takes} takes`);
-});
-
 test('after a backlog, indexes use no more memory than the remaining tuples need', (t) => {
   const group = newGroup();
   const backlog = 40_000;
@@ -162,9 +143,8 @@ test('after a backlog, indexes use no more memory than the remaining tuples need
   t.true(bytesAfter < bytesAtPeak / 4, `${bytesAfter} of ${bytesAtPeak}`);
   poll(template(any, 'c', any));
   poll(template(any, any, 'c'));
-  poll(template(any, 'c', 'c'));
-  t.is(group.leader?.stats().indexes, 4);
-  t.true(bytes() - bytesAfter < 3 * 20_000, `${bytes() - bytesAfter} for three more`);
+  t.is(group.leader?.stats().indexes, 3);
+  t.true(bytes() - bytesAfter < 2 * 20_000, `${bytes() - bytesAfter} for two more`);
 });
 
 class Standing implements Waiting {

@@ -239,7 +239,7 @@ test('a search over several turns returns the state at its end, oldest first, un
     const schedule = new Schedule(seed, {
       searchSliceRows: prng.between(1, 5),
       tupleIndexRowsMin: prng.pick([1, 1_000]),
-      tupleIndexesMax: prng.between(1, 4),
+      indexUpkeepBytesMax: prng.pick([0, 1_000, 1_000_000]),
     });
     for (let step = 0; step < 150; step += 1) schedule.step();
     schedule.end();
@@ -304,7 +304,7 @@ test('a sorted read looks only at the range of its field [3.42]', (t) => {
     search();
     const { found, bytes } = search();
     t.deepEqual(found, isDescending ? ids.slice(500, 505).reverse() : ids.slice(500, 505));
-    t.true(bytes < 20 * rowBytes, `${bytes / rowBytes} rows`);
+    t.true(bytes < 30 * rowBytes, `${bytes / rowBytes} rows`);
   }
 });
 
@@ -383,7 +383,7 @@ test('a tag gets an index only when its space has enough other tuples', (t) => {
   put(group, ...Array.from({ length: 10 }, (_, value) => newTuple('job', value)));
   const indexes = [1, 2].map((call) => {
     put(group, newTuple('other', call));
-    count(group, call, template('job', any));
+    for (let again = 0; again < 10; again += 1) count(group, call, template('job', any));
     group.settle();
     return group.leader?.stats().indexes;
   });
@@ -406,35 +406,6 @@ test('a count that uses an index continues at the right row while that index gro
   t.deepEqual(
     group.take('counted').map((said) => said.count),
     [903],
-  );
-});
-
-test('a count finds all matches if its last alternative evicts the index of its first', (t) => {
-  const limits = { searchSliceRows: 1, tupleIndexRowsMin: 1, tupleIndexesMax: 2 };
-  const group = newGroup(1, limits);
-  const tuples = Array.from({ length: 30 }, (_, value) => newTuple('a', value, 'b'));
-  put(group, ...tuples, newTuple('other', 99, 'b'));
-  for (const fields of [
-    ['a', any, any],
-    [any, 1, any],
-  ]) {
-    count(group, 1, template(...fields));
-    turnsUntil(group, 'counted');
-    group.said.length = 0;
-  }
-  t.is(group.leader?.stats().indexes, 2);
-  const alternatives = union([
-    ['a', any, any],
-    [any, 1, any],
-    [any, 2, 'c'],
-  ]);
-  count(group, 2, alternatives);
-  put(group, newTuple('a', 99, 'b'));
-  t.deepEqual(group.take('counted'), []);
-  turnsUntil(group, 'counted');
-  t.deepEqual(
-    group.take('counted').map((said) => said.count),
-    [31],
   );
 });
 

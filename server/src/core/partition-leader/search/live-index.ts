@@ -1,0 +1,125 @@
+/** An index that is built in slices while its tuples change, and catches up in slices after a burst of changes. */
+import { type FieldPath, matching } from '@tuplet/proto';
+import type { SpaceId } from '../../../base/ids.ts';
+import { noRow, type Row } from '../../partition/store/rows.ts';
+import { TupleIndex } from '../../partition/store/tuple-index.ts';
+import { type TupleStore, totalOf } from '../../partition/store/tuple-store.ts';
+import { rowBytes } from './comparison-budget.ts';
+
+/** Adding or removing a row costs as much as comparing this many bytes, in addition to its keys. */
+export const updateBytes: number = 6 * rowBytes;
+
+/** Which tuples of a space an index has: the ready ones, or all. */
+export class Scope {
+  readonly tuples: TupleStore;
+  readonly #isReadyOnly: boolean;
+
+  constructor(tuples: TupleStore, states: 'ready' | 'all') {
+    this.tuples = tuples;
+    this.#isReadyOnly = states === 'ready';
+  }
+
+  has(row: Row): boolean {
+    return !this.#isReadyOnly || this.tuples.rows.isReady(row);
+  }
+
+  count(space: SpaceId): number {
+    const counts = this.tuples.counts(space);
+    return this.#isReadyOnly ? counts.ready : totalOf(counts);
+  }
+
+  /** The oldest row of a space, or `noRow`. */
+  oldest(space: SpaceId): Row {
+    return this.#isReadyOnly ? this.tuples.oldestReady(space) : this.tuples.oldest(space);
+  }
+
+  /** The next newer row, or `noRow`. */
+  after(row: Row): Row {
+    return this.#isReadyOnly ? this.tuples.nextReady(row) : this.tuples.rows.next(row);
+  }
+}
+
+/** What identifies an index within its space. */
+export interface IndexShape {
+  readonly scope: Scope;
+  /** The fields that a template must fix. */
+  readonly fields: readonly FieldPath[];
+  /** Undefined: by age. */
+  readonly sortedBy: FieldPath | undefined;
+}
+
+export class LiveIndex {
+  readonly index: TupleIndex;
+  /** The work of keeping it up to date since a search last used it (see `matching`). */
+  upkeepBytes = 0;
+  readonly #scope: Scope;
+  /** This row and all newer ones are missing. `noRow` if the index has reached the newest. */
+  #next: Row;
+  /** Older rows that are missing. */
+  readonly #postponed = new Set<Row>();
+  /** No row in the index has a higher counter. */
+  #counterMax = 0;
+  #wasComplete = false;
+
+  constructor(space: SpaceId, { scope, fields, sortedBy }: IndexShape) {
+    this.index = new TupleIndex(scope.tuples, fields, sortedBy);
+    this.#scope = scope;
+    this.#next = scope.oldest(space);
+  }
+
+  get isComplete(): boolean {
+    return this.#next === noRow && this.backlog === 0;
+  }
+
+  /** The number of postponed updates that need memory. */
+  get backlog(): number {
+    return this.#postponed.size + this.index.stale.size;
+  }
+
+  /** Makes postponed updates and adds missing rows, until `matching.bytes` reaches `end`. */
+  build(end: number): void {
+    const begin = matching.bytes;
+    for (const row of this.index.stale.keys()) {
+      if (matching.bytes >= end) break;
+      this.#remove(row);
+    }
+    for (const row of this.#postponed) {
+      if (matching.bytes >= end) break;
+      this.#postponed.delete(row);
+      this.#add(row);
+    }
+    for (; this.#next !== noRow && matching.bytes < end; this.#next = this.#scope.after(this.#next))
+      this.#add(this.#next);
+    if (this.#wasComplete) this.upkeepBytes += matching.bytes - begin;
+    this.#wasComplete ||= this.isComplete;
+  }
+
+  /** Adds a row now, or leaves that to `build`. */
+  insert(row: Row, hasTime: boolean): void {
+    const { rows } = this.#scope.tuples;
+    if (this.#next !== noRow && rows.counter(row) >= rows.counter(this.#next)) return;
+    if (hasTime) this.#add(row);
+    else if (rows.counter(row) > this.#counterMax) this.#next = row;
+    else this.#postponed.add(row);
+  }
+
+  /** Removes a row now, or leaves that to `build`. For `copy`, see `TupleIndex.removeLater`. */
+  delete(row: Row, hasTime: boolean, copy: () => Uint8Array): void {
+    if (this.#next === row) this.#next = this.#scope.after(row);
+    if (this.#scope.tuples.rows.counter(row) > this.#counterMax) return;
+    this.#postponed.delete(row);
+    if (hasTime) this.#remove(row);
+    else this.index.removeLater(row, copy);
+  }
+
+  #remove(row: Row): void {
+    matching.bytes += updateBytes;
+    this.index.remove(row);
+  }
+
+  #add(row: Row): void {
+    matching.bytes += updateBytes;
+    this.index.add(row);
+    this.#counterMax = Math.max(this.#counterMax, this.#scope.tuples.rows.counter(row));
+  }
+}
