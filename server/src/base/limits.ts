@@ -217,9 +217,9 @@ export const limits = {
   parkedBytesMax: 67_108_864,
   /**
    * How much work a leader's indexes can add to one log entry, in the unit of `comparedBytesMax`. This is
-   * enough for 1,000 small tuples in five indexes. Other updates follow in slices.
+   * enough for 1,000 small tuples in four indexes. Other updates follow in slices.
    */
-  indexUpkeepBytesMax: 2_621_440,
+  indexUpkeepBytesMax: 2_097_152,
   /** With fewer ready tuples in a space, an index costs more than it saves. */
   tupleIndexRowsMin: 64,
   /**

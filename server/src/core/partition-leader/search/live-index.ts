@@ -2,7 +2,7 @@
 import { type FieldPath, matching } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
-import { TupleIndex } from '../../partition/store/tuple-index.ts';
+import { type OldTuple, TupleIndex } from '../../partition/store/tuple-index.ts';
 import { type TupleStore, totalOf } from '../../partition/store/tuple-store.ts';
 import { rowBytes } from './comparison-budget.ts';
 
@@ -104,7 +104,7 @@ export class LiveIndex {
   }
 
   /** Removes a row now, or leaves that to `build`. For `copy`, see `TupleIndex.removeLater`. */
-  delete(row: Row, hasTime: boolean, copy: () => Uint8Array): void {
+  delete(row: Row, hasTime: boolean, copy: () => OldTuple): void {
     if (this.#next === row) this.#next = this.#scope.after(row);
     if (this.#scope.tuples.rows.counter(row) > this.#counterMax) return;
     this.#postponed.delete(row);

@@ -8,6 +8,7 @@ import { isSamePath, matching } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import type { Row } from '../../partition/store/rows.ts';
+import type { OldTuple } from '../../partition/store/tuple-index.ts';
 import { totalOf } from '../../partition/store/tuple-store.ts';
 import { rowBytes, work } from './comparison-budget.ts';
 import { type IndexShape, LiveIndex } from './live-index.ts';
@@ -164,9 +165,9 @@ export class SpaceIndexes {
 
   /** Updates the indexes for a tuple that has changed or will be removed. Postpones the work after `end`. */
   update(row: Row, isRemoved: boolean, end: number): void {
-    let old: Uint8Array | undefined;
-    const copy = (): Uint8Array => {
-      old ??= this.#host.state.tuples.kept(row).bytes;
+    let old: OldTuple | undefined;
+    const copy = (): OldTuple => {
+      old ??= this.#host.state.tuples.kept(row);
       return old;
     };
     for (const account of this.#built) {

@@ -23,7 +23,7 @@ interface Entry extends Position {
 }
 
 /** A copy of a small tuple that has left its row. */
-interface OldTuple {
+export interface OldTuple {
   readonly id: number;
   readonly bytes: Uint8Array;
 }
@@ -115,13 +115,10 @@ export class TupleIndex {
     this.#stale.delete(row);
   }
 
-  /** Remembers what `remove` will need after the row has changed. `copy` returns the bytes of a small tuple. */
-  removeLater(row: Row, copy: () => Uint8Array): void {
+  /** Remembers what `remove` will need after the row has changed. All indexes can share one `copy`. */
+  removeLater(row: Row, copy: () => OldTuple): void {
     if (this.#stale.has(row)) return;
-    const tuples = this.#tuples;
-    const old = tuples.canSpill(row)
-      ? this.#large.get(row)
-      : { id: tuples.idOf(row), bytes: copy() };
+    const old = this.#tuples.canSpill(row) ? this.#large.get(row) : copy();
     if (old !== undefined) this.#stale.set(row, old);
   }
 
