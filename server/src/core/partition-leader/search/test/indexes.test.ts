@@ -209,6 +209,21 @@ test('a log entry does limited work for indexes, and they catch up afterwards', 
   t.is(table.indexes, 64);
 });
 
+test('an index catches up with removals whose rows already have other tuples', (t) => {
+  const table = new Table({ indexUpkeepBytesMax: 0 }).write(200, (at) => [at, 0]);
+  const { group } = table;
+  const { tuples } = group.state;
+  table.read(all, { order: by('2') });
+  for (const row of upTo(100).reverse() as Row[])
+    group.receive(
+      1,
+      mutate(group, undefined, { kind: 'cancel', space: testSpace, tuple: tuples.idOf(row) }),
+    );
+  table.write(100, (at) => [200 + at, 0]);
+  t.is(table.indexes, 1);
+  t.deepEqual(table.read(all, { order: by('2'), max: 300 }), upTo(300).slice(100));
+});
+
 test('a full node gives up indexes, and does not build them again as soon as it has room [3.42]', (t) => {
   const table = new Table().write(15_000);
   table.sortInWays(4);
