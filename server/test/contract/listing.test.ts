@@ -258,7 +258,7 @@ test('a view has the progress that a worker has saved [8.2]', async (t) => {
   t.deepEqual(changes, ['page 2', 'page 3', 'marker']);
 });
 
-test('a view finds a key that consists of several fields', async (t) => {
+test('a view finds a key that consists of several fields [8.2]', async (t) => {
   const { space } = await startHouse(t);
   await space.write(['seat', 'a', 1]);
   await using view = await space.view(['seat', m.string, m.int], { key: ([, ...key]) => key });
