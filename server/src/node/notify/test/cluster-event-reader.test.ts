@@ -69,7 +69,9 @@ class Bench {
     for (const [node, holder] of [[one, this.own] as const, ...this.others]) {
       const say = (to: NodeId, item: CoordinationItem): void => this.#deliver(node, to, item);
       const ages = { keepsUp: () => holder.keepsUp, ageMs: () => 0 };
-      const answers = peerHandlers({ clock, host: holder.host, ages } as never);
+      // None of these replicas leads.
+      const readIndex: EventsSources['readIndex'] = (_, answer) => answer(undefined);
+      const answers = peerHandlers({ clock, host: { ...holder.host, readIndex }, ages } as never);
       const isLinked = (to: NodeId): boolean => this.#linked.has(to);
       this.#rpc.set(node, new PeerRpc({ self: node, clock, answers, isLinked, say }));
     }

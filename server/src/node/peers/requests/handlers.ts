@@ -106,10 +106,13 @@ export function peerHandlers(options: PeerHandlersOptions): AnswerTable {
       answer({ kind: 'read-status', status });
     },
     'read-events': (request, answer) => {
-      // A replica that lags would silently return no new events.
-      if (!host.hasReplica(request.partition) || !ages.keepsUp(request.partition))
-        answer(undefined);
-      else answerEvents(host, clock, request, answer);
+      const { partition } = request;
+      const answerIf = (isCurrent: boolean): void =>
+        isCurrent ? answerEvents(host, clock, request, answer) : answer(undefined);
+      // A replica that lags would silently return no new events. The age of one that was not read for a
+      // while is unknown, but a leader can prove at once that it is current.
+      if (host.hasReplica(partition) && ages.keepsUp(partition)) answerIf(true);
+      else host.readIndex(partition, (index) => answerIf(index !== undefined));
     },
     'find-finished': (request, answer) => scans.answer(request, answer),
     'begin-snapshot': ({ snapshot }, answer) => {
