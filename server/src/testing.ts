@@ -50,12 +50,19 @@ export interface TestNode extends AsyncDisposable {
   close(): Promise<void>;
 }
 
-/** Starts a test node. */
-export async function startTestNode(options: TestNodeOptions = {}): Promise<TestNode> {
+/** What a test node uses of the server that it runs. */
+export type TestedServer = Pick<RunningNode, 'address' | 'states' | 'dueInMs' | 'close'>;
+export type { HandClock };
+
+/** Starts a test node. Leave out `start`: Tuplet's own tests use it to run a cluster instead. */
+export async function startTestNode(
+  options: TestNodeOptions = {},
+  start: (options: NodeOptions & { clock: HandClock }) => Promise<TestedServer> = startNode,
+): Promise<TestNode> {
   const { disk = new MemoryDisk(), ...rest } = options;
   const clock = new HandClock(clocks.get(disk)?.wallMs() ?? wallMsAtStart);
   clocks.set(disk, clock);
-  const node = await startNode({
+  const node = await start({
     partitions: 16,
     ...rest,
     disk,
@@ -110,7 +117,7 @@ const busyTurnsMax = 200;
 
 /** Moves the clock from deadline to deadline, and lets the node and its clients react to each. */
 async function advance(
-  node: RunningNode,
+  node: TestedServer,
   clock: HandClock,
   clients: readonly Client[],
   ms: number,
@@ -157,13 +164,13 @@ async function advance(
 }
 
 /** The longest lease of the sessions that can expire. Those of `TestNode.connect` cannot. */
-function expiringLeaseMs(node: RunningNode): number {
+function expiringLeaseMs(node: TestedServer): number {
   const sessions = node.states().flatMap((state) => [...state.sessions.allHome()]);
   const leases = sessions.map(({ leaseMs }) => leaseMs);
   return Math.max(0, ...leases.filter((leaseMs) => leaseMs < sessionLeaseMsMax));
 }
 
-function count(node: RunningNode, state: 'claimed' | 'handed'): number {
+function count(node: TestedServer, state: 'claimed' | 'handed'): number {
   return node.states().reduce((sum, { tuples }) => sum + tuples.counts()[state], 0);
 }
 

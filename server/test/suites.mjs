@@ -42,9 +42,12 @@ export const suites = {
     steps: [ava('server/dist/src/{node,edge,lifecycle,cli}', 'server/dist/test/transport')],
   },
   contract: {
-    about: 'the SDK for TypeScript, each rule of the semantics, and pairs of features',
+    about: 'the SDK for TypeScript, the semantics on one node and on three, and pairs of features',
     needs: [],
-    steps: [ava('client/dist/src', 'server/dist/test/{sdk,contract,pairs}')],
+    steps: [
+      ava('client/dist/src', 'server/dist/test/{sdk,contract,pairs}'),
+      'CONTRACT_SETUP=three-nodes ava server/dist/test/contract',
+    ],
   },
   commands: {
     about: 'the command `tuplet`, its tools, and the benchmarks',

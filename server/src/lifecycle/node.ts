@@ -242,6 +242,8 @@ export interface RunningNode {
   readonly mapPlacement: GroupPlacement | undefined;
   /** The states of the partitions with a replica on this node. For the test clock. */
   states(): readonly PartitionState[];
+  /** The node that leads each group, as far as this node knows. For tests. */
+  leaders(): ReadonlyMap<number, number>;
   /** In how many ms the next lease, delay, claim or wait ends, or Infinity. For the test clock. */
   dueInMs(): number;
   /** Begins to move all replicas away. The node then removes itself, and `onExpelled` is called. */
@@ -631,6 +633,7 @@ function runningNode(
       return host.map.cluster.placement(mapGroup);
     },
     states: () => host.partitions().map(({ state }) => state),
+    leaders: () => membership.peerTransport.directory.leaders(),
     dueInMs: () => {
       const nowMs = clock.monotonicMs();
       return Math.min(host.dueInMs(nowMs), router.dueMs - nowMs);

@@ -12,13 +12,17 @@ import type { TestNode } from '../../src/testing.ts';
 import { failureOf } from '../gateway/client.ts';
 import { startSecured } from '../gateway/secured.ts';
 import { runCommand } from '../process/command.ts';
-import { advanceUntil, type House, splitTag, startHouse } from './house.ts';
+import { advanceUntil, type House, type HouseOptions, splitTag, startHouse } from './house.ts';
 
 const { searchHistory } = contract.HistoryService.methods;
 const orders = ['order', f.int, f.rest] as const;
 
-async function startShop(t: ExecutionContext, more: object = {}): Promise<House & { shop: Space }> {
-  const house = await startHouse(t, { partitions: 4 });
+async function startShop(
+  t: ExecutionContext,
+  more: object = {},
+  options: HouseOptions = {},
+): Promise<House & { shop: Space }> {
+  const house = await startHouse(t, { partitions: 4, ...options });
   await house.client.admin.createSpace('shop', { keepDone: '30d', ...more });
   return { ...house, shop: house.client.space('shop') };
 }
@@ -271,8 +275,11 @@ test('a history at its size limit says so, and an idle one becomes empty in time
   );
   await node.advance(62_000);
   t.deepEqual(await found(shop), []);
+  await node.advance(600_000);
   await filesWhen(node, (count) => count === 0);
 });
+
+const onlyCopy = { needsOneNode: 'in a cluster, another replica has an intact copy of the file' };
 
 /** Changes a byte of a file. */
 async function damage(disk: MemoryDisk, name: string, offset: number): Promise<void> {
@@ -293,7 +300,7 @@ async function searched(space: Space): Promise<{ count: number; error?: TupletEr
 }
 
 test('a search says which jobs a damaged file had, and the node continues [13.7]', async (t) => {
-  const { node, shop } = await startShop(t);
+  const { node, shop } = await startShop(t, {}, onlyCopy);
   await finish(shop, 0, 500, 500);
   const [name = ''] = await filesWhen(node, (count) => count === 1);
   const size = await (await node.disk.open(name)).size();
@@ -306,7 +313,7 @@ test('a search says which jobs a damaged file had, and the node continues [13.7]
 });
 
 test('a node starts without a file of its history, and a search says so [13.6, 13.7]', async (t) => {
-  const { node, client, shop } = await startShop(t);
+  const { node, client, shop } = await startShop(t, {}, onlyCopy);
   await finish(shop, 0, 500, 500);
   const [name = ''] = await filesWhen(node, (count) => count === 1);
   // Lets the node write a snapshot, so that it cannot repair the file from its log.
@@ -314,7 +321,9 @@ test('a node starts without a file of its history, and a search says so [13.6, 1
   await client.close();
   await node.close();
   await node.disk.remove(name);
-  const later = (await startHouse(t, { disk: node.disk, partitions: 4 })).client.space('shop');
+  const later = (await startHouse(t, { disk: node.disk, partitions: 4, ...onlyCopy })).client.space(
+    'shop',
+  );
   await finish(later, 500, 501);
   const after = await searched(later);
   t.true(after.count > 1 && after.count < 500, 'the newer jobs are found');

@@ -1,11 +1,16 @@
-/** The fixture of the API tests: a node in this process, the SDK, and a bare gRPC client. */
+/**
+ * The fixture of the API tests: a node in this process, the SDK, and a bare gRPC client. The node can
+ * stand for a cluster: see setups.ts.
+ */
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Client, type ConnectOptions, connect, t as formal, type Space } from '@tuplet/client';
 import * as contract from '@tuplet/proto/contract';
 import type { ExecutionContext } from 'ava';
+import { startNode } from '../../src/lifecycle/node.ts';
 import { startTestNode, type TestNode, type TestNodeOptions } from '../../src/testing.ts';
 import { BareClient } from '../gateway/client.ts';
 import { waitForTurn } from '../gateway/turn.ts';
+import { type ContractServer, startServer } from './setups.ts';
 
 const { methods } = contract.TupleSpaceService;
 
@@ -27,22 +32,33 @@ export interface House {
   bareClient(): BareClient;
   /** Opens another SDK client. */
   sdkClient(options?: ConnectOptions): Promise<Client>;
+  /** The partitions, as their leaders describe them. In a cluster, `describeNode` shows none. */
+  partitions(): Promise<Partitions>;
+}
+
+type Partitions = contract.DescribeNodeResponse['partitions'];
+
+export interface HouseOptions extends TestNodeOptions {
+  /** Why the test cannot run on a cluster. It then gets a single node in every setup. */
+  readonly needsOneNode?: string;
 }
 
 /** Starts a node with the space `jobs`, or on a disk of an earlier node, which has it. */
-export async function startHouse(
-  t: ExecutionContext,
-  options: TestNodeOptions = {},
-): Promise<House> {
+export async function startHouse(t: ExecutionContext, options: HouseOptions = {}): Promise<House> {
   await waitForTurn(t);
-  const node = await startTestNode(options);
+  const { needsOneNode, ...rest } = options;
+  let server: ContractServer | undefined;
+  const node = await startTestNode(rest, async (all) => {
+    server = await (needsOneNode === undefined ? startServer(t, all, all.clock) : startNode(all));
+    return server;
+  });
   const ends: (() => unknown)[] = [];
   t.teardown(async () => {
     for (const end of ends) await end();
     await node.close();
   });
-  const bareClient = (): BareClient => {
-    const bare = new BareClient(node.address);
+  const bareClient = (address = node.address): BareClient => {
+    const bare = new BareClient(address);
     ends.push(() => bare.close());
     return bare;
   };
@@ -56,7 +72,18 @@ export async function startHouse(
   const client = await sdkClient();
   if (options.disk === undefined) await client.admin.createSpace(jobs.name);
   const space = client.space(jobs.name);
-  return { node, client, space, bare: bareClient(), bareClient, sdkClient };
+  const bare = bareClient();
+  const leaders = server?.leaderAddresses?.map(bareClient) ?? [bare];
+  const partitions = (): Promise<Partitions> => ledPartitions(leaders);
+  return { node, client, space, bare, bareClient, sdkClient, partitions };
+}
+
+async function ledPartitions(nodes: readonly BareClient[]): Promise<Partitions> {
+  const { describeNode } = contract.AdminService.methods;
+  const answers = await Promise.all(nodes.map((node) => node.call(describeNode, {})));
+  return answers
+    .flatMap(({ partitions }) => partitions.filter(({ term }) => term > 0))
+    .sort((one, other) => one.partition - other.partition);
 }
 
 /**

@@ -47,7 +47,9 @@ test('a full space rejects writes and changes nothing, until a take makes room [
 });
 
 test('if only some of many tuples are written, writeMany rejects and tells which [3.2]', async (t) => {
-  const { client, space } = await limited(t, { maxTuples: 2 });
+  const needsOneNode = 'simultaneous writes at two leaders can exceed a quota (semantics 10.11)';
+  const { client, space } = await startHouse(t, { needsOneNode });
+  await client.admin.setSpaceQuotas('jobs', { maxTuples: 2 });
   // Both tags fit alone, but not together. They belong to different partitions.
   const jobs = [
     ['mail', 1],

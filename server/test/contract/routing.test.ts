@@ -96,7 +96,8 @@ test('a space created like another shares its routing [6.5]', async (t) => {
 });
 
 test('a cluster can begin with several partitions, and must start with the same number [6.6]', async (t) => {
-  const { bare, node } = await startHouse(t);
+  const needsOneNode = 'it restarts the data by itself, as a single node with other options';
+  const { bare, node } = await startHouse(t, { needsOneNode });
   t.is((await bare.call(admin.describeNode, {})).partitions.length, 16);
   await node.close();
   await t.throwsAsync(startTestNode({ disk: node.disk, partitions: 8 }));
@@ -210,15 +211,13 @@ test('unpinned takes remove one tuple in the whole cluster, never two, and none 
 });
 
 test('waiting unpinned takes lock nothing and do not poll [6.11]', async (t) => {
-  const { node, bare, space } = await startHouse(t);
+  const { node, bare, space, partitions } = await startHouse(t);
   const ask = { space: jobs, template: template(any, 'none') };
   const waiting = Array.from({ length: 20 }, () => bare.begin(methods.take, ask));
   await bare.call(methods.count, { space: jobs });
   await space.write(['job', 1]);
-  const applied = async (): Promise<number> => {
-    const { partitions } = await bare.call(admin.describeNode, {});
-    return partitions.reduce((sum, each) => sum + each.applied, 0);
-  };
+  const applied = async (): Promise<number> =>
+    (await partitions()).reduce((sum, each) => sum + each.applied, 0);
   const before = await applied();
   await node.advance(5_000);
   t.is(await applied(), before);

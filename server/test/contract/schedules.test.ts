@@ -3,10 +3,10 @@ import { connect, t as m, metaOf, type Space } from '@tuplet/client';
 import { encodeTuple } from '@tuplet/proto';
 import { TupleSpaceService } from '@tuplet/proto/contract';
 import test from 'ava';
-import { startNode } from '../../src/lifecycle/node.ts';
 import { hostClock } from '../../src/node/system/clock.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import { jobs, startHouse } from './house.ts';
+import { startServer } from './setups.ts';
 
 const minutely = '* * * * *';
 const report = ['report', 'sales'] as const;
@@ -244,7 +244,7 @@ test('after an outage, a schedule runs once and is then on time again [11.3]', a
       after: hostClock.after.bind(hostClock),
       soon: hostClock.soon.bind(hostClock),
     };
-    const node = await startNode({ disk, clock, listen: '127.0.0.1:0', partitions: 1 });
+    const node = await startServer(t, { disk, clock, listen: '127.0.0.1:0', partitions: 1 });
     const client = await connect(`tuplet://${node.address}`);
     try {
       return await use(client.space('default'));
@@ -267,7 +267,7 @@ test('after an outage, a schedule runs once and is then on time again [11.3]', a
 test('a schedule continues while the wall clock jumps and returns [4.24, 11.1]', async (t) => {
   let offMs = 0;
   const clock = { ...hostClock, wallMs: () => hostClock.wallMs() + offMs };
-  const node = await startNode({
+  const node = await startServer(t, {
     ...{ disk: new MemoryDisk(), clock, listen: '127.0.0.1:0', partitions: 1 },
   });
   t.teardown(() => node.close());

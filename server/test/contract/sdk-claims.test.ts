@@ -12,10 +12,10 @@ import {
 } from '@tuplet/client';
 import { SessionService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
-import { startNode } from '../../src/lifecycle/node.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import { repositoryRoot } from '../repository.ts';
 import { advanceUntil, type House, startHouse } from './house.ts';
+import { startServer } from './setups.ts';
 
 const job = ['job', m.int] as const;
 
@@ -340,8 +340,8 @@ for (const [what, downMs, sessionLeaseMs] of [
   // Serial, because these servers run on real time: other tests would slow them down.
   test.serial(`${what} only pauses a worker [5.4, 5.6]`, async (t) => {
     const disk = new MemoryDisk();
-    const start = (listen: string): ReturnType<typeof startNode> =>
-      startNode({ disk, listen, segmentBytes: 8_388_608 });
+    const start = (listen: string): ReturnType<typeof startServer> =>
+      startServer(t, { disk, listen, segmentBytes: 8_388_608 });
     const first = await start('127.0.0.1:0');
     const client = await connect(`tuplet://${first.address}`, { sessionLeaseMs: 60_000 });
     const workers = await connect(`tuplet://${first.address}`, { sessionLeaseMs });

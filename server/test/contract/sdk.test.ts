@@ -11,6 +11,8 @@ import {
 } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { startTestNode, type TestNode } from '../../src/testing.ts';
+import { waitForTurn } from '../gateway/turn.ts';
+import { startServer } from './setups.ts';
 
 interface House {
   readonly node: TestNode;
@@ -19,7 +21,8 @@ interface House {
 }
 
 async function start(t: ExecutionContext): Promise<House> {
-  const node = await startTestNode();
+  await waitForTurn(t);
+  const node = await startTestNode({}, (options) => startServer(t, options, options.clock));
   const client = await connect(node.url);
   t.teardown(async () => {
     await client.close();

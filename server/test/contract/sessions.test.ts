@@ -25,9 +25,8 @@ function take(
 }
 
 /** The number of entries that all partitions have applied. */
-async function entries({ bare }: House): Promise<number> {
-  const { partitions } = await bare.call(contract.AdminService.methods.describeNode, {});
-  return partitions.reduce((sum, { applied }) => sum + applied, 0);
+async function entries(house: House): Promise<number> {
+  return (await house.partitions()).reduce((sum, { applied }) => sum + applied, 0);
 }
 
 test('a session is stored at the home given by its id, and keep-alives need no log entries [4.5]', async (t) => {

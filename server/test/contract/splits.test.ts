@@ -30,8 +30,8 @@ async function fillUsers(space: Space, count: number, payload = ''): Promise<voi
   await space.writeMany(numbers(count).map((id) => ['user', id, payload]));
 }
 
-async function tuplesOfPartitions({ client }: House): Promise<number[]> {
-  return (await client.admin.describeNode()).partitions.map(({ ready }) => ready);
+async function tuplesOfPartitions(house: House): Promise<number[]> {
+  return (await house.partitions()).map(({ ready }) => ready);
 }
 
 test('a split divides the keys of a tag, and each tuple keeps its id [6.17]', async (t) => {

@@ -70,7 +70,7 @@ test('a waiting call ends 100 ms before its gRPC deadline [3.21]', async (t) => 
 });
 
 test('waiting reads and takes cause no log entries, pinned or not [3.23]', async (t) => {
-  const { node, bare } = await startHouse(t);
+  const { node, bare, partitions } = await startHouse(t);
   const session = await BareSession.open(bare, 3_600);
   const ask = (of: Uint8Array) => ({ space: jobs, template: of });
   // From here on, every partition knows the session.
@@ -81,16 +81,10 @@ test('waiting reads and takes cause no log entries, pinned or not [3.23]', async
     const of = { ...ask(template(`tag-${at}`, any)), wait: ifExists, operation: own };
     await bare.call(methods.take, of);
   }
-  const applied = async (): Promise<readonly number[]> => {
-    const { describeNode } = contract.AdminService.methods;
-    const { partitions } = await bare.call(describeNode, {});
-    return partitions.map((partition) => partition.applied);
-  };
-  const waiters = async (): Promise<number> => {
-    const { describeNode } = contract.AdminService.methods;
-    const { partitions } = await bare.call(describeNode, {});
-    return partitions.reduce((sum, partition) => sum + partition.waiters, 0);
-  };
+  const applied = async (): Promise<readonly number[]> =>
+    (await partitions()).map((partition) => partition.applied);
+  const waiters = async (): Promise<number> =>
+    (await partitions()).reduce((sum, partition) => sum + partition.waiters, 0);
   const before = await applied();
   for (let at = 0; at < 200; at += 1) {
     const own = session.operation(100 + at, { lowWatermark: 2 });

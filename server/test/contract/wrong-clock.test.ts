@@ -1,11 +1,15 @@
 /** A server that starts with a wrong system clock, or whose clock is set while it runs. */
+import { setTimeout as pause } from 'node:timers/promises';
 import { type Client, connect, metaOf, type Space } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
-import { type RunningNode, startNode } from '../../src/lifecycle/node.ts';
 import { hostClock } from '../../src/node/system/clock.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
+import type { TestedServer } from '../../src/testing.ts';
+import { startServer } from './setups.ts';
 
 const followAfterMs = 5 * 60_000;
+/** The tests of this file run at the same time, so their polls must leave CPU for the servers. */
+const pollMs = 100;
 const hourMs = 3_600_000;
 const dayMs = 24 * hourMs;
 const beganMs = Date.UTC(2026, 0, 1, 8);
@@ -14,11 +18,13 @@ const beganMs = Date.UTC(2026, 0, 1, 8);
 class Server {
   /** How far the system clock is ahead. */
   wrongMs = 0;
+  readonly #t: ExecutionContext;
   readonly #disk = new MemoryDisk();
   #skippedMs = -hostClock.monotonicMs();
-  #life: { readonly node: RunningNode; readonly client: Client } | undefined;
+  #life: { readonly node: TestedServer; readonly client: Client } | undefined;
 
   constructor(t: ExecutionContext) {
+    this.#t = t;
     t.teardown(() => this.#stop());
   }
 
@@ -44,7 +50,12 @@ class Server {
       monotonicMs: () => this.nowMs - beganMs,
       wallMs: () => this.nowMs + this.wrongMs,
     };
-    const node = await startNode({ disk: this.#disk, clock, listen: '127.0.0.1:0', partitions: 1 });
+    const node = await startServer(this.#t, {
+      disk: this.#disk,
+      clock,
+      listen: '127.0.0.1:0',
+      partitions: 1,
+    });
     const client = await connect(`tuplet://${node.address}`, { sessionLeaseMs: hourMs });
     this.#life = { node, client };
     if (isFirst) await client.admin.createSpace('shop', { keepDone: '30d' });
@@ -63,8 +74,10 @@ class Server {
   async alarm(): Promise<string> {
     for (;;) {
       const { nodes } = await this.#client.admin.describeCluster();
-      const found = nodes[0]?.alarms.find(({ message }) => message.includes('partition'));
+      const alarms = nodes.flatMap((node) => node.alarms);
+      const found = alarms.find(({ message }) => message.includes('partition'));
       if (found !== undefined) return found.message;
+      await pause(pollMs);
     }
   }
 
@@ -77,7 +90,7 @@ class Server {
 
   /** Waits until the partition's clock is so far ahead of the true time. */
   async shows(aheadMs: number): Promise<void> {
-    while (Math.abs((await this.aheadMs()) - aheadMs) > 60_000);
+    while (Math.abs((await this.aheadMs()) - aheadMs) > 60_000) await pause(pollMs);
   }
 
   /** How far the date of a new tuple is ahead of the true time. */
@@ -152,7 +165,8 @@ for (const [name, wrongMs] of [
       t.regex(await server.alarm(), alarm);
       await server.follow();
     } else await server.shows(0);
-    while (String((await server.shop.schedules.list())[0]?.next) !== '2026-01-01T09:00:00Z');
+    while (String((await server.shop.schedules.list())[0]?.next) !== '2026-01-01T09:00:00Z')
+      await pause(pollMs);
     await server.endsOnTime(t, filledMs);
     await server.shop.take(['report']);
   });

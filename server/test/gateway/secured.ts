@@ -5,8 +5,9 @@ import { join } from 'node:path';
 import { type Client, connect, createToken, type Right } from '@tuplet/client';
 import type { ExecutionContext } from 'ava';
 import type { AccessOptions } from '../../src/lifecycle/client-security.ts';
-import { type NodeOptions, startNode } from '../../src/lifecycle/node.ts';
+import type { NodeOptions } from '../../src/lifecycle/node.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
+import { startServer } from '../contract/setups.ts';
 
 export const adminToken = 'the-token-of-the-administrator';
 
@@ -29,7 +30,7 @@ export async function startSecured(
   const folder = mkdtempSync(join(tmpdir(), 'tuplet-access-'));
   const adminTokenFile = join(folder, 'admin-token');
   writeFileSync(adminTokenFile, `${adminToken}\n`);
-  const node = await startNode({
+  const node = await startServer(t, {
     disk: new MemoryDisk(),
     listen: '127.0.0.1:0',
     partitions: 2,
