@@ -225,7 +225,9 @@ class Field {
       const level = nextLevel === undefined ? '' : ', writer.level';
       return `${check}writeNumber(writer, ${id}, numberOf${element}(${value}${level}));`;
     }
-    const keepsEmpty = this.isList ? source.type === 'string' : this.isOptional && this.isNumber;
+    // An empty value must not become a missing one: a leader applies its own entries without decoding them.
+    const keepsEmpty =
+      (this.isList || this.isOptional) && (this.isNumber || source.type === 'string');
     const present = keepsEmpty ? 'Present' : '';
     const name = { bool: 'Flag', string: 'String', bytes: 'Bytes' }[source.type] ?? 'Number';
     return `write${present}${name}(writer, ${id}, ${value});`;

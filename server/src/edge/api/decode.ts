@@ -563,6 +563,7 @@ export function settleItemOf(
   }
   const joined = claimsOf(item.joined, `${path}joined`);
   const returned = claimsOf(item.returned, `${path}returned`);
+  checkSize(`${path}returned`, returned.length, [0, manyMax], 'claims');
   const others = returned.filter(({ tuple }) => tuple !== key.tuple);
   const count = joined.length + others.length;
   checkSize(`${path}joined`, count, [0, joinedMax], 'joined and returned claims');

@@ -4,6 +4,7 @@
  */
 import { DecodeError, Reader, Writer } from '@tuplet/proto';
 import type { LogIndex, PartitionId, SpaceId } from '../../base/ids.ts';
+import { groupMax } from '../../base/limits.ts';
 
 /** How far a stream has sent what it reads from a partition. */
 export interface Place {
@@ -72,6 +73,7 @@ function read(reader: Reader): Cursor | undefined {
     const position = reader.uint32();
     const listed = allListed - reader.uint64();
     const knownChild = reader.uint32();
+    if (knownChild > groupMax) return undefined;
     places.set(partition, { revision, position, listed, knownChild });
   }
   return reader.position === reader.end ? { clusterId, space, places } : undefined;

@@ -1,5 +1,5 @@
 /** Sends what a worker reports about its jobs to their partitions, and replies (protocol X5). */
-import { errorRow, manyMax } from '@tuplet/proto';
+import { durationMsMax, errorRow, manyMax } from '@tuplet/proto';
 import { groupBy } from '../../base/group-by.ts';
 import { originOf } from '../../base/ids.ts';
 import { batchShrinking } from '../../core/partition/jobs/job-life.ts';
@@ -94,7 +94,7 @@ export class Settlements {
       if (isPaused && nowMs - (job.extendedMs ?? -Infinity) < extendEveryMs) continue;
       job.extendedMs = isPaused ? nowMs : undefined;
       const leftMs = Math.max(1, Math.ceil(job.timeoutAtMs - nowMs));
-      const timeoutMs = isPaused ? leftMs + outageMsMax : leftMs;
+      const timeoutMs = Math.min(isPaused ? leftMs + outageMsMax : leftMs, durationMsMax);
       this.#add({ report: ownReport(job.assignment, { kind: 'extend', timeoutMs }), job });
     }
   }

@@ -32,6 +32,7 @@ import type {
 } from '../../../schema/gen/map.ts';
 import type { Caller } from '../../access/caller.ts';
 import { summedTags } from '../../monitoring/space-metrics.ts';
+import { positive } from '../decode.ts';
 import { RejectedError } from '../rejected.ts';
 import type { AdminMethods } from './admin.ts';
 import { catchUp, changeMap, problemFailure } from './map-failure.ts';
@@ -84,7 +85,8 @@ export const clusterMethods: AdminMethods<
       const message = `must have at most ${manyMax} sessions, got ${sessions.length}`;
       throw new RejectedError(invalid('REQUEST_TOO_LARGE', 'sessions', message, manyMax));
     }
-    const wanted = { ...details, sessions: sessions as SessionId[] };
+    const ids = sessions.map((id, at) => positive<SessionId>(id, `sessions[${at}]`));
+    const wanted = { ...details, sessions: ids };
     const described = describedOf(cluster, await askUntilLed(cluster, wanted));
     return caller === undefined ? described : visibleTo(caller, described);
   },

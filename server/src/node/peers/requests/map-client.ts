@@ -193,8 +193,8 @@ export class MapClient {
 function spaceProblem(command: MapCommand): MapProblem | undefined {
   if (command.kind === 'create-space')
     return spaceNameProblem(command.name, 'name') ?? spaceSettingsProblem(command.settings);
-  const isUnfit =
-    command.kind === 'drop-space' && spaceNameProblem(command.name, 'name') !== undefined;
+  const namesSpace = command.kind === 'drop-space' || command.kind === 'set-quotas';
+  const isUnfit = namesSpace && spaceNameProblem(command.name, 'name') !== undefined;
   const message = 'no space has this name';
   return isUnfit ? { reason: 'SPACE_NOT_FOUND', field: 'name', message } : undefined;
 }
