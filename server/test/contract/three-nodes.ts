@@ -69,15 +69,10 @@ export async function startThreeNodes(
   await hand?.quiet();
   referee.expectsLinks = true;
 
-  const watch = setInterval(() => {
-    if (hasVote(entry)) referee.fail('the entry node has a replica, so calls may cross no link');
-    // The child of a split must elect its leader, and a closed link must reconnect.
-    if (!hasLeaders(nodes) || referee.hasFailed) void passTime(hand);
-  }, 5);
+  const watching = watch(entry, nodes, referee, hand);
   const close = async (): Promise<void> => {
-    clearInterval(watch);
     referee.expectsLinks = false;
-    await entry.close();
+    await Promise.all([entry.close(), watching]);
     await whileTimePasses(hand, Promise.all(storing.map((node) => node.close())));
   };
   return {
@@ -87,6 +82,21 @@ export async function startThreeNodes(
     dueInMs: () => Math.min(...nodes.map((node) => node.dueInMs())),
     close,
   };
+}
+
+/** Runs until the cluster stops. */
+async function watch(
+  entry: RunningNode,
+  nodes: readonly RunningNode[],
+  referee: Referee,
+  hand: HandClock | undefined,
+): Promise<void> {
+  while (referee.expectsLinks) {
+    if (hasVote(entry)) referee.fail('the entry node has a replica, so calls may cross no link');
+    // The child of a split must elect its leader, and a closed link must reconnect.
+    if (!hasLeaders(nodes) || referee.hasFailed) await passTime(hand);
+    else await pause(tickMs);
+  }
 }
 
 async function newMachines(first: Disk): Promise<Machines> {
@@ -165,6 +175,7 @@ function afterAnswers(hand: HandClock, delayMs: number, run: () => void): Cancel
   };
 }
 
+/** Takes one step, and lets its votes arrive. A late vote would set back the clock of its partition. */
 async function passTime(hand: HandClock | undefined): Promise<void> {
   hand?.moveTo(hand.monotonicMs() + 2 * tickMs);
   await (hand?.quiet() ?? pause(tickMs));
