@@ -750,7 +750,7 @@ test('changes that wait for locked tuples are rejected beyond a limit', (t) => {
   put(group, newTuple('counter', 5));
   group.receive(1, register(group, operation(session, 1), counter));
   // Waiting takes do not count towards the limit.
-  group.receive(1, register(group, operation(session, 2), counter));
+  group.receive(1, { ...register(group, operation(session, 2), counter), waitEnded: true });
   increment(group, operation(session, 3));
   t.deepEqual(group.take('rejected'), []);
   increment(group, operation(session, 4));

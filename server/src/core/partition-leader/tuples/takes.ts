@@ -164,13 +164,15 @@ export class Takes {
     if (tooMany !== undefined) this.#end(waiter, tooMany);
   }
 
-  /** W2: a direct take no longer waits. If a hand-over is in flight, its outcome is the answer. */
+  /** W2: a take no longer waits. If a hand-over is in flight, its outcome is the answer. */
   endWait(from: RouterId, message: EndWait): void {
     const waiter = this.#waiterOf(from, message);
-    if (waiter?.isDirect !== true || waiter.state === 'confirming') return;
+    if (waiter === undefined || waiter.state === 'confirming') return;
     waiter.isWaitEnded = true;
     waiter.isCancelled ||= message.cancelled;
-    if (waiter.state !== 'logged') this.#match(waiter);
+    // A take with an offer accepts it, or is sent again.
+    if (waiter.isDirect ? waiter.state !== 'logged' : waiter.state === 'waiting')
+      this.#match(waiter);
   }
 
   /** W4: the take accepts its offer. The offer may have expired, or belong to an earlier leader. */
@@ -619,12 +621,11 @@ export class Takes {
   }
 
   /**
-   * W2: says that nothing matches: to a direct take when its wait has ended, to any other once.
+   * W2: says once that nothing matches, when the wait has ended. An earlier answer would miss later writes.
    * If a match is only locked, waits until it is released.
    */
   #sayEmpty(waiter: Waiter, found: Found): void {
-    const isDue = waiter.isDirect ? waiter.isWaitEnded : !waiter.isTold;
-    if (!isDue || found.isPending) return;
+    if (!waiter.isWaitEnded || waiter.isTold || found.isPending) return;
     if (found.hidden !== 0) this.#block(waiter, found.hidden);
     else if (this.#awaitsReceipt(waiter)) return;
     else if (waiter.isDirect) this.#sayNothing(waiter);

@@ -112,8 +112,12 @@ export class OfferedTake implements Call {
   }
 
   endWait(): void {
+    if (this.#isWaitEnded) return;
     this.#isWaitEnded = true;
-    this.#conclude();
+    const [call, operation] = [this.#number, this.#operation];
+    for (const [at, partition] of this.#partitions.entries())
+      if (this.#epochs[at] !== undefined)
+        this.#ports.send(partition, { kind: 'end-wait', call, operation, cancelled: false });
   }
 
   /** C5: the client cancels the take. */

@@ -53,10 +53,12 @@ export class ReadCall extends SearchCall {
   readonly #partitions: readonly PartitionId[];
   /**
    * `collecting` and `completing` need an answer from every partition, unless enough tuples were
-   * found. `waiting` and `ending` accept the first match. In `completing` and `ending` the wait has
-   * timed out.
+   * found. `waiting` and `ending` accept the first match. In `completing` the call has no wait, and in
+   * `ending` it has timed out.
    */
   #phase: 'collecting' | 'completing' | 'waiting' | 'ending';
+  /** What follows if `collecting` finds nothing. Its first answers can be older than the timeout. */
+  #nextPhase: 'waiting' | 'ending' = 'waiting';
   readonly #returns: ReadRequest['returns'];
   #found: StoredTuple[] = [];
   #foundBytes = 0;
@@ -88,7 +90,7 @@ export class ReadCall extends SearchCall {
   }
 
   endWait(): void {
-    if (this.#phase === 'collecting') this.#phase = 'completing';
+    this.#nextPhase = 'ending';
     if (this.#phase !== 'waiting') return;
     this.#phase = 'ending';
     this.start();
@@ -119,7 +121,7 @@ export class ReadCall extends SearchCall {
     if (message.kind !== 'nothing' || !isCurrent) return undefined;
     if (this.#found.length > 0) return this.#answer();
     if (this.#phase !== 'collecting' || this.open.size > 1) return this.#answer();
-    this.#phase = 'waiting';
+    this.#phase = this.#nextPhase;
     for (const each of this.#partitions) this.open.set(each, undefined);
     this.start();
     return undefined;

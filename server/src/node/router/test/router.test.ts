@@ -523,6 +523,17 @@ test('an unpinned read of many that finds nothing waits for the first tuple', (t
   t.is(answers[0]?.kind, 'found');
 });
 
+test('an unpinned read of many does not time out with answers from before its timeout [3.19]', (t) => {
+  const bench = new RouterBench();
+  const { answers } = bench.call(read({ template: template(any, any), max: 10 }));
+  const early = bench.sent();
+  bench.clock.advance(1_000);
+  for (const { to, message } of early) bench.reply(message, to, { kind: 'nothing' });
+  t.deepEqual(answers, []);
+  for (const { to, message } of bench.sent()) bench.reply(message, to, { kind: 'nothing' });
+  t.deepEqual(answers, [{ kind: 'nothing' }]);
+});
+
 test('a read fails if the tuples of several partitions do not fit in one answer [3.6]', (t) => {
   const bench = new RouterBench();
   const { answers } = bench.call(read({ template: template(any, any), max: 10, waitMs: 0 }));

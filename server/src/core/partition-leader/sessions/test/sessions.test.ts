@@ -337,7 +337,8 @@ test('unknown session ids leave nothing in memory, whichever ids callers send', 
 test('C5: a take that ends before its session is known here leaves no waiter', (t) => {
   const { home, other, session } = pair();
   const over = operation(session, 1);
-  for (const op of [over, operation(session, 2)]) other.receive(1, register(other, op, job));
+  for (const op of [over, operation(session, 2)])
+    other.receive(1, { ...register(other, op, job), waitEnded: true });
   other.receive(1, { kind: 'withdraw', call: 1, operation: over });
   deliverBetween(home, other);
   t.deepEqual(other.kinds(), ['empty', 'empty']);
@@ -364,7 +365,7 @@ test('S1: once the session is known, parked requests continue in order as the pi
     other.receive(1, write(other, operation(session, sequence), newTuple('job', sequence)));
   }
   const over = operation(session, 6);
-  other.receive(1, register(other, over, template('other', any)));
+  other.receive(1, { ...register(other, over, template('other', any)), waitEnded: true });
   const ask = other.between.splice(0)[0];
   if (ask !== undefined) home.receiveLeader(ask.message);
   home.settle();

@@ -48,7 +48,7 @@ test('takes that only find tuples reserved for others do not search again for ea
     group.receive(1, take(group, operation(session, q), job, { waitEnded: true }));
   }
   for (let q = 2 * many + 1; q <= 3 * many; q += 1) {
-    group.receive(1, register(group, operation(session, q), job));
+    group.receive(1, { ...register(group, operation(session, q), job), waitEnded: true });
   }
   t.deepEqual(group.kinds(), []);
   const looks = countPolls(group);

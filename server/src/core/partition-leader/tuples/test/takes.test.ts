@@ -82,10 +82,7 @@ test('W1: waiters are served in order of arrival, direct or not [3.26]', (t) => 
   group.receive(1, register(group, operation(session, 1), job));
   group.receive(1, take(group, operation(session, 2), job));
   put(group, newTuple('job', 1));
-  t.deepEqual(
-    group.kinds().filter((kind) => kind !== 'empty'),
-    ['offer'],
-  );
+  t.deepEqual(group.kinds(), ['offer']);
   put(group, newTuple('job', 2));
   t.is(group.state.tuples.counts().handed, 1);
 });
@@ -106,7 +103,7 @@ test('W1: a call that waited elsewhere before keeps its place in line [3.26]', (
 test('W2: EMPTY is sent once, when nothing is ready, and not because of a lock [3.29]', (t) => {
   const { group, op, offer } = offered();
   const other = operation(op.session, 2);
-  group.receive(2, register(group, other, job));
+  group.receive(2, { ...register(group, other, job), waitEnded: true });
   group.leader?.flush();
   t.deepEqual(group.kinds(), [], 'a match that is locked is still a match');
   accept(group, op, offer);
@@ -116,11 +113,13 @@ test('W2: EMPTY is sent once, when nothing is ready, and not because of a lock [
   t.deepEqual(group.kinds(), []);
 });
 
-test('W2, W1: EMPTY is sent again to a waiter that registers again', (t) => {
+test('W2, W1: EMPTY is sent only after the wait, and again to a waiter that registers again [3.19]', (t) => {
   const group = newGroup();
   const op = operation(withSession(group), 1);
   group.receive(1, register(group, op, job));
-  group.receive(1, register(group, op, job));
+  t.deepEqual(group.kinds(), []);
+  group.receive(1, { kind: 'end-wait', call: 1, operation: op, cancelled: false });
+  group.receive(1, { ...register(group, op, job), waitEnded: true });
   t.deepEqual(group.kinds(), ['empty', 'empty']);
 });
 

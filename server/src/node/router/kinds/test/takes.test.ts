@@ -132,8 +132,9 @@ test('C1: a new epoch at another partition gets the open request again', (t) => 
 
 test('C4: "nothing" is returned when the wait has ended and every partition has sent EMPTY [3.29]', (t) => {
   const caller = unpinned();
-  receive(caller, one, { kind: 'empty' });
   caller.take.endWait();
+  t.is(caller.sent.filter(({ message }) => message.kind === 'end-wait').length, 2);
+  receive(caller, one, { kind: 'empty' });
   t.deepEqual(caller.answers, []);
   receive(caller, two, { kind: 'empty' });
   t.deepEqual(caller.answers, [nothing]);
