@@ -43,7 +43,7 @@ export type {
   WriteManyOptions,
   WriteOptions,
 } from './calls/options.ts';
-export type { Claim, Waited, WaitForOptions } from './claims/claim.ts';
+export type { Claim, SleepOptions, Waited, WaitForOptions } from './claims/claim.ts';
 export { Failure, type FailureOptions } from './claims/failure.ts';
 export type { BegunStep } from './claims/steps.ts';
 export {

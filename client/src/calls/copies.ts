@@ -90,8 +90,8 @@ function encodeCopy({ tuple, original }: Copy): Uint8Array {
 function storedOf(original: Original): StoredTupleInit {
   const { state = 'ready', deliveries, failures, writtenAt, leaseEnd, job, trace } = original;
   const { due, crashes, reasons, failedAt, begunSteps, wait, canEnd, replaced } = job ?? {};
-  const steps = job?.steps?.map(({ name, result, tuples }) => ({
-    name,
+  const steps = job?.steps?.map(({ result, tuples, ...step }) => ({
+    ...step,
     result: result === undefined ? null : encodeValue(toStored(result)),
     tuples: tuples?.map(tupleBytes),
   }));

@@ -1,5 +1,5 @@
 /** Keeps the state of a claim, and sends its calls. Programs see only the members of `Claim`. */
-import { durationOfMs } from '@tuplet/proto';
+import { durationOfMs, Timestamp, timestampOfMs } from '@tuplet/proto';
 import type { ClaimReleaseInit, SettleItemInit, WaitInit } from '@tuplet/proto/contract';
 import { failed, type Method, rejected } from '../calls/caller.ts';
 import {
@@ -26,7 +26,7 @@ import { pause } from '../grpc/pause.ts';
 import type { Traces } from '../tracing/traces.ts';
 import { type Ending, metaOf, type Step, valuesOf } from '../tuples/answers.ts';
 import type { PreparedTemplate } from '../tuples/template.ts';
-import type { Claim, WaitForOptions } from './claim.ts';
+import type { Claim, SleepOptions, WaitForOptions } from './claim.ts';
 import { type ClaimKey, type ClaimLink, shortReason, toVersion } from './claim-link.ts';
 import { Failure, Postponement } from './failure.ts';
 import { encoded, JoinedTuples } from './joined-tuples.ts';
@@ -40,8 +40,10 @@ const noReasons: readonly string[] = [];
 
 const waitForChecks: Checks<WaitForOptions> = {
   count: (name, count) => checkedCount(name, count, [0, tuplesMax]),
-  timeoutMs: checkedDuration,
+  timeoutMs: toTimeout,
+  until: toUntil,
 };
+const sleepChecks: Checks<SleepOptions> = { until: toUntil };
 
 const unawaitedMessage = 'the claim has ended before its step: await each step in the handler';
 const movedMessage =
@@ -201,6 +203,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     try {
       this.#checkOpen();
       const stored = steps.begin(name);
+      if (stored?.wait !== undefined) await steps.check(stored);
       if (stored !== undefined) return stored.result;
     } catch (error) {
       return rejected(error, methods.step);
@@ -249,8 +252,14 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     }
   }
 
-  async sleep(name: string, ms: number): Promise<void> {
-    await this.#wait(methods.sleep, name, () => ({ timeout: durationOfMs(requiredMs(ms, 0)) }));
+  async sleep(name: string, time: number | SleepOptions): Promise<void> {
+    await this.#wait(methods.sleep, name, () => {
+      if (typeof time === 'number') return { timeout: toTimeout('ms', time) };
+      if (time?.until === undefined)
+        rejectOption('ms', time, 'a number of milliseconds, or { until: date }');
+      checkOptions(time, sleepChecks);
+      return { until: toUntil('until', time.until) };
+    });
   }
 
   async waitFor(name: string, template: unknown, options?: WaitForOptions): Promise<unknown> {
@@ -261,12 +270,13 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     } catch (error) {
       return rejected(error, methods.waitFor);
     }
-    const { count, timeoutMs } = options ?? {};
+    const { count, timeoutMs, until } = options ?? {};
     if (count === 0) return [];
     const { tuples } = await this.#wait(methods.waitFor, name, () => ({
       template: prepared.encode(),
-      count,
-      timeout: toDuration(timeoutMs),
+      count: count ?? 1,
+      timeout: toTimeout('timeoutMs', timeoutMs),
+      until: toUntil('until', until),
     }));
     const found = tuples?.map((tuple) => valuesOf(encoded(tuple), prepared));
     return count === undefined ? found?.[0] : found;
@@ -279,7 +289,10 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     try {
       this.#checkOpen();
       const stored = await this.#ownSteps.beginWait(name);
-      if (stored !== undefined) return stored;
+      if (stored !== undefined) {
+        await this.#ownSteps.check(stored, encode());
+        return stored;
+      }
       if (worker === undefined) throw cannotWait('it has no worker; use `space.worker`');
     } catch (error) {
       return rejected(error, method);
@@ -403,6 +416,19 @@ function inStep(): TupletError {
   const message =
     'a step cannot take or update tuples, because a retry skips it: call claim.take and claim.update outside of steps';
   return errorFor('REQUEST_INVALID', message);
+}
+
+/** The time that is left until a date is negative in each attempt after that date. */
+function toTimeout(name: string, ms: number | undefined): WaitInit['timeout'] {
+  return toDuration(checkedDuration(name, typeof ms === 'number' ? Math.max(0, ms) : ms));
+}
+
+/** A number is rejected, because it could be seconds, milliseconds or a duration. */
+function toUntil(name: string, date: Date | Timestamp | undefined): WaitInit['until'] {
+  if (date === undefined || date instanceof Timestamp) return date;
+  if (!(date instanceof Date) || Number.isNaN(date.getTime()))
+    rejectOption(name, date, 'a valid Date or a Timestamp');
+  return timestampOfMs(Math.max(0, date.getTime()));
 }
 
 function requiredMs(ms: number, leastMs: number): number {

@@ -2,6 +2,7 @@
  * What a program can do with a claimed tuple (semantics §5): complete, fail, release or extend the
  * claim, save progress, and take joined tuples.
  */
+import type { Timestamp } from '@tuplet/proto';
 import type {
   CallOptions,
   FailOptions,
@@ -20,14 +21,25 @@ export interface WaitForOptions {
    * More than 1 needs a pinned template.
    */
   readonly count?: number;
-  /** After this many ms, the wait takes nothing, and resolves with undefined. Default: no limit. */
+  /**
+   * Resolves with undefined if there is no match after this many ms. A match that was written in time always
+   * wins, so 0 or less only looks for one. Default: no limit.
+   */
   readonly timeoutMs?: number;
+  /** The same as a date, which can be in the past. With both, the earlier one counts. */
+  readonly until?: Date | Timestamp;
 }
 
-/** What `Claim.waitFor` resolves with: a list with `count`, and possibly undefined with `timeoutMs`. */
+/** Options of `Claim.sleep`. */
+export interface SleepOptions {
+  /** When the job continues, by the clock of the server. It can be in the past. */
+  readonly until: Date | Timestamp;
+}
+
+/** What `Claim.waitFor` resolves with: a list with `count`, and possibly undefined with a time limit. */
 export type Waited<Tuple, Options> =
   | ('count' extends keyof Options ? Tuple[] : Tuple)
-  | ('timeoutMs' extends keyof Options ? undefined : never);
+  | (keyof Options & ('timeoutMs' | 'until') extends never ? never : undefined);
 
 /**
  * A claimed tuple. It stays in the space, but no other call gets it. End the claim with `complete`,
@@ -170,7 +182,7 @@ export interface Claim<Tuple = unknown[], Result = WritableTuple> {
    * let the step return its failure, for example `false`.
    *
    * Each step of a handler needs its own name, and must end before the handler returns. Otherwise the job
-   * is dead. The steps of a tuple can store 256 KiB together.
+   * is dead. The steps of a tuple can store 256 KiB together, and `onDead` has additional room.
    */
   step<StepReturn extends Returned>(
     name: string,
@@ -178,9 +190,9 @@ export interface Claim<Tuple = unknown[], Result = WritableTuple> {
   ): Promise<StepResult<StepReturn>>;
 
   /**
-   * Pauses the job for `ms` milliseconds, without a worker. The handler does not continue in this process,
-   * not even in a `finally` block. Later, any worker runs it again from its start, and skips the finished
-   * steps and this one. So put all effects before it into steps.
+   * Pauses the job for some milliseconds or until a date, without a worker. The handler does not continue in
+   * this process, not even in a `finally` block. Later, any worker runs it again from its start, and skips the
+   * finished steps and this one. So put all effects before it into steps.
    *
    * ```ts
    * await claim.step('welcome', () => send(user, 'welcome'));
@@ -191,11 +203,12 @@ export interface Claim<Tuple = unknown[], Result = WritableTuple> {
    * A stop or the deadline ends the pause. Only the handler of a worker can call this, and not while a step
    * or another wait runs.
    */
-  sleep(name: string, ms: number): Promise<void>;
+  sleep(name: string, time: number | SleepOptions): Promise<void>;
 
   /**
    * Like `sleep`, but waits until a tuple matches, also one that is already there. Takes it in the step that
-   * wakes the job, and resolves with it. Every later attempt gets the same tuple.
+   * wakes the job, and resolves with it. Every later attempt gets the same tuple, or fails with
+   * STEP_CHANGED if that does not fit its template and count.
    *
    * ```ts
    * const answer = await claim.waitFor('approval', ['approval', order, t.bool], { timeoutMs: 86_400_000 });

@@ -3,7 +3,7 @@
  * 5.20 and 5.21).
  */
 import { decodeValue, encodeValue } from '@tuplet/proto';
-import type { StepInit } from '@tuplet/proto/contract';
+import type { StepInit, WaitInit } from '@tuplet/proto/contract';
 import { failed, type Method } from '../calls/caller.ts';
 import { rejectOption } from '../calls/options.ts';
 import { cannotWait } from '../engine/reasons.ts';
@@ -114,6 +114,20 @@ export class Steps {
     );
   }
 
+  /**
+   * Rejects with STEP_CHANGED unless a stored step fits what the handler asks for now: this wait, or without
+   * one, a function. If they differ, the server decides (semantics 5.34).
+   */
+  async check({ name, wait: stored }: Step, wait?: WaitInit): Promise<void> {
+    if (isSameWait(stored, wait)) return;
+    try {
+      await this.#store({ name, wait });
+    } catch (error) {
+      this.#failed.set(name, error);
+      throw error;
+    }
+  }
+
   /** Calls the function of a step. */
   call(run: (key: string) => unknown, key: string): unknown {
     this.isCalling = true;
@@ -150,6 +164,12 @@ export class Steps {
     // Return the decoded value, so that the first attempt sees the same result as a retry.
     return fromStored(decodeValue(result));
   }
+}
+
+function isSameWait(stored: Step['wait'], asked: WaitInit | undefined): boolean {
+  if (stored === undefined || asked === undefined) return stored === asked;
+  if (!stored.template || !asked.template) return !stored.template && !asked.template;
+  return stored.count === asked.count && Buffer.compare(stored.template, asked.template) === 0;
 }
 
 async function encoded(method: Method, value: Writable): Promise<Uint8Array> {

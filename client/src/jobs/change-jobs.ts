@@ -93,6 +93,9 @@ export class SpaceJobs<Tuple extends readonly unknown[] = AnyTuple> {
    * dead tuples (dead letters), and those that wait for their next attempt. To see them, call
    * `readMany` with `{ states: ['dead', 'delayed'], failed: true }`.
    *
+   * With `{ states: ['delayed'] }`, it also reaches jobs in `Claim.waitFor`. Their handlers begin the wait
+   * again at once, so that it gets a changed template. Its timeout does not start again.
+   *
    * By default, they can be taken again at once. Each is retried once, even if it fails again during the
    * call. For timeouts, see `Space.cancel`.
    *

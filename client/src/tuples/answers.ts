@@ -118,6 +118,10 @@ export interface Step {
   readonly result: Value | undefined;
   /** The tuples that `Claim.waitFor` has taken, if any. */
   readonly tuples?: Value[][] | undefined;
+  /** What it has waited for, if it was `Claim.sleep` or `Claim.waitFor`. */
+  readonly wait?: Omit<Wait, 'name'> | undefined;
+  /** Set if it was imported without saying whether it was a wait. */
+  readonly untyped?: boolean;
 }
 
 const bounds = { tupleBytesMax: limits.storedBytesMax };
@@ -210,12 +214,14 @@ function jobOf(message: JobMessage, failures: number, isExact: boolean): Job {
     crashes,
     reasons,
     failedAt: timestampOf(failedAt),
-    steps: steps.map(({ name, result, tuples }) => ({
+    steps: steps.map(({ name, result, tuples, wait, untyped }) => ({
       name,
       result: result === null ? undefined : fromStored(decodeValue(result), isExact),
       ...(tuples.length > 0 && {
         tuples: tuples.map((bytes) => valuesOf(bytes, isExact ? asStored : undefined)),
       }),
+      ...(wait && { wait: { template: wait.template?.slice(), count: wait.count } }),
+      ...(untyped && { untyped }),
     })),
     begunSteps: message.begunSteps,
     ending:

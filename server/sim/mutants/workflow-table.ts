@@ -36,6 +36,7 @@ export const workflowMutants: readonly Mutant[] = [
     'wait !== undefined && (ending?.hasBegun ?? true)',
     'false',
   ),
+  one('a wait times out without a last search', life, 'undecided.size === 0', 'true'),
   one(
     'a sweep ignores the matches that appear while it lasts',
     sweeps,

@@ -155,6 +155,12 @@ function checkWake(
     const waitedMs = (woke?.timestampMs ?? 0) - (began?.timestampMs ?? 0);
     if (waitedMs < timeoutMs && !setsClocks)
       say(`it has ended after ${waitedMs} of ${timeoutMs} ms`);
+    const missed = [...books.events.values()].filter(([written, next]) => {
+      if (!signals || !began || !woke || written?.tag !== 'signal') return false;
+      const hasStayed = next === undefined || next.seenAt > woke.seenAt;
+      return isSelected(signals, written) && written.seenAt < began.seenAt && hasStayed;
+    });
+    if (missed.length >= count) say(`it has timed out beside ${missed.length} matches`);
   } else if (taken.length !== count || !taken.every((each) => signals && isSelected(signals, each)))
     say(`it has taken ${JSON.stringify(taken)}`);
   else {

@@ -159,7 +159,7 @@ export class Workflows {
       name: `wait ${claim.tuple.revision}`,
       signals: isSleep ? undefined : { key, owner },
       count,
-      timeoutMs: isSleep || random.chance(1, 3) ? random.pick([20, 150, 1_000]) : undefined,
+      timeoutMs: isSleep || random.chance(1, 3) ? random.pick([0, 20, 150, 1_000]) : undefined,
     };
     claim.wait = wait;
     const signals = isSleep || owner === sharedTopic ? 0 : count + random.pick([-1, 0, 0, 0, 1]);

@@ -155,7 +155,8 @@ function checkWait({ template, count }: Pick<Wait, 'template' | 'count'>): void 
     throw malformed('a wait must have a valid template and count');
 }
 
-function checkStep({ result }: Step): void {
+function checkStep({ result, wait }: Step): void {
+  if (wait?.template) checkWait(wait);
   if (result !== undefined && canonicalValue(result) !== result)
     throw malformed('the result of a step is not a value in canonical form');
 }

@@ -96,10 +96,15 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
       'the option replaces matches a tuple with another unique key; put the tag and the key into its template',
   ],
   'other-revision': ['REVISION_CHANGED', otherRevision],
+  'step-changed': [
+    'STEP_CHANGED',
+    (name, part) =>
+      `the job has stored step ${JSON.stringify(name)} with another ${part} than the handler now uses; restore the old ${part}, or rename the step so that it runs again`,
+  ],
   'steps-too-large': [
     'REQUEST_TOO_LARGE',
     (name, bytes, max) =>
-      `with the result of step ${JSON.stringify(name)}, the steps of the tuple have ${bytes} bytes, limit ${max}; return less from steps, or store the data elsewhere and return where it is`,
+      `with the result of step ${JSON.stringify(name)}, the steps of the tuple have ${bytes} bytes, limit ${max}; return less from steps, or continue a long loop in a new job`,
   ],
   'result-too-large': [
     'REQUEST_TOO_LARGE',

@@ -56,3 +56,46 @@ test.serial(
     }
   },
 );
+
+test.serial(
+  'a match that came in time wins although all nodes are down at the timeout [5.32]',
+  async (t) => {
+    const cluster = await ServerCluster.start(3);
+    const client = await connect(cluster.url());
+    try {
+      const space = client.space('default');
+      const ids = Array.from({ length: 40 }, (_, id) => id);
+      // The matches become ready during the outage, before the waits end.
+      const delayMs = 2_000;
+      await space.writeMany(
+        ids.filter((id) => id % 5 > 0).map((id) => [`${tags[id % 4]}`, id]),
+        { delayMs },
+      );
+      const until = new Date(Date.now() + delayMs + 500);
+      await space.writeMany(ids.map((id) => ['order', id]));
+      space.worker(
+        ['order', m.int],
+        async ([, id], claim) => {
+          const answer = await claim.waitFor('answer', [m.oneOf(...tags), id], { until });
+          return [['done', id, answer !== undefined]];
+        },
+        { concurrency: ids.length, onFailure() {} },
+      );
+      while ((await space.count(['order', m.int], { states: ['ready', 'claimed'] })) > 0);
+      await Promise.all(cluster.nodes.map((node) => node.kill()));
+      await pause(Math.max(0, until.getTime() - Date.now()));
+      await Promise.all(cluster.nodes.map((node) => node.restart()));
+      t.deepEqual(
+        await space.takeMany(['done', m.int, m.bool], {
+          min: ids.length,
+          orderBy: 1,
+          waitMs: patienceMs,
+        }),
+        ids.map((id) => ['done', id, id % 5 > 0]),
+      );
+    } finally {
+      await client.close();
+      await cluster.dispose();
+    }
+  },
+);

@@ -1,7 +1,7 @@
-/** Jobs that sleep and wait without a worker (semantics 5.32 and 5.33). */
+/** Jobs that sleep and wait without a worker (semantics 5.32 to 5.34). */
 import { type Claim, Failure, t as m, metaOf, type Space } from '@tuplet/client';
 import test from 'ava';
-import { advanceUntil, startHouse } from './house.ts';
+import { advanceUntil, splitTag, startHouse } from './house.ts';
 
 const order = ['order', m.int] as const;
 const done = ['done', m.rest] as const;
@@ -193,4 +193,169 @@ test('a wait that could not work is an error [5.32]', async (t) => {
     await space.write(['order', at + 1]);
     t.regex(String(await space.take(done)), message);
   }
+});
+
+test('a match that is already there wins, however short the wait is [5.32]', async (t) => {
+  const { node, client, space } = await startHouse(t);
+  await splitTag(client, space.name, 'veto');
+  const limits = [{ timeoutMs: -5 }, { timeoutMs: 0 }, { timeoutMs: 1 }, { until: new Date(0) }];
+  const ids = Array.from({ length: 24 }, (_, id) => id);
+  await space.writeMany(ids.filter((id) => id % 3 > 0).map((id) => ['veto', id, id]));
+  await space.writeMany(ids.map((id) => ['order', id]));
+  space.worker(
+    order,
+    async ([, id], claim) => {
+      const veto = await claim.waitFor('veto', ['veto', m.int, id], limits[id % limits.length]);
+      return [['done', id, veto !== undefined]];
+    },
+    { concurrency: ids.length },
+  );
+  const ended = await advanceUntil(node, space.takeMany(done, { min: ids.length, orderBy: 1 }));
+  t.deepEqual(
+    ended,
+    ids.map((id) => ['done', id, id % 3 > 0]),
+  );
+});
+
+test('matches that an order or a rate holds back win at the timeout, also after splits [5.32, 6.17]', async (t) => {
+  const { node, client, space } = await startHouse(t);
+  await space.define('order', { key: 1 });
+  await space.define('veto', { key: 1, ordered: true, rate: { perKey: '1/d' } });
+  const ids = Array.from({ length: 24 }, (_, id) => id);
+  await space.writeMany(
+    ids.flatMap((id) =>
+      [
+        ['order', id],
+        ['veto', id],
+        ['veto', id],
+      ].slice(0, 2 + (id % 2)),
+    ),
+  );
+  space.worker(order, async ([, id], claim) => {
+    const vetoes = await claim.waitFor('vetoes', ['veto', id], { count: 2, timeoutMs: 600_000 });
+    return [['done', id, vetoes?.length ?? 0]];
+  });
+  for (const id of ids) await waiting(space, id);
+  for (const tag of ['veto', 'veto', 'veto', 'order'])
+    await client.admin.splitPartition({ space: space.name, tag });
+  await node.advance(600_000);
+  const ended = await advanceUntil(node, space.takeMany(done, { min: ids.length, orderBy: 1 }));
+  t.deepEqual(
+    ended,
+    ids.map((id) => ['done', id, 2 * (id % 2)]),
+  );
+});
+
+test('a match wins although a transaction has it at the timeout [5.32]', async (t) => {
+  const { node, space } = await startHouse(t);
+  await space.writeMany([['order', 1], ['veto'], ['audit']]);
+  const audit = await space.claim(['audit']);
+  await audit.update(['veto'], (veto) => veto);
+  space.worker(order, async (_, claim) => [
+    ['done', (await claim.waitFor('veto', ['veto'], { timeoutMs: 1_000 })) ?? null],
+  ]);
+  await waiting(space, 1);
+  await node.advance(5_000);
+  await audit.complete();
+  t.deepEqual(await advanceUntil(node, space.take(done)), ['done', ['veto']]);
+});
+
+test('a redrive of delayed jobs gives waits their new template, and keeps their timeouts [5.34]', async (t) => {
+  const { node, space } = await startHouse(t);
+  const deploy = (...rest: [] | [typeof m.rest]) =>
+    space.worker(order, async ([, id], claim) => {
+      if (id === 3) await claim.sleep('pause', 900_000);
+      const answer = await claim.waitFor('answer', ['answer', id, ...rest], { timeoutMs: 100_000 });
+      return [['done', id, answer !== undefined]];
+    });
+  const old = deploy();
+  await space.writeMany([1, 2, 3].map((id) => ['order', id]));
+  for (const id of [1, 2, 3]) await waiting(space, id);
+  const { due } = metaOf(await waiting(space, 2))?.job ?? {};
+  await old.close();
+  await node.advance(5_000);
+  deploy(m.rest);
+  await space.write(['answer', 1, 'by ann']);
+  t.is(await space.jobs.redrive(order, { states: ['delayed'] }), 2);
+  t.deepEqual(await space.take(done), ['done', 1, true]);
+  const other = metaOf(await waiting(space, 2));
+  t.true(other && (await space.jobs.redrive(other)));
+  t.deepEqual(metaOf(await waiting(space, 2))?.job?.due, due);
+});
+
+test('a stored step never answers another question, even if the handler catches the error [5.34]', async (t) => {
+  const { node, space } = await startHouse(t);
+  type Ask = (claim: Claim<unknown>) => Promise<unknown>;
+  const step: Ask = (its) => its.step('x', () => {});
+  const sleep: Ask = (its) => its.sleep('x', 0);
+  const match: Ask = (its) => its.waitFor('x', ['yes']);
+  const timeout: Ask = (its) => its.waitFor('x', ['no'], { timeoutMs: 0 });
+  const changes: [string, Ask, Ask][] = [
+    ['method', step, sleep],
+    ['method', sleep, timeout],
+    ['method', match, step],
+    ['count', match, (its) => its.waitFor('x', ['yes'], { count: 2 })],
+    ['template', match, timeout],
+    ['template', timeout, match],
+  ];
+  await space.writeMany(changes.map(() => ['yes']));
+  const handler = async ([, at]: readonly [string, number], claim: Claim<unknown>) => {
+    await changes[at]?.[claim.steps.has('deploy') ? 2 : 1](claim).catch(() => {});
+    await claim.sleep('deploy', 0);
+    return [['done', await claim.step('ship', () => 'shipped')]];
+  };
+  space.worker(order, handler, { onDead, onFailure, maxErrors: 1 });
+  for (const [at, [part]] of changes.entries()) {
+    await space.write(['order', at]);
+    t.regex(
+      String(await advanceUntil(node, space.take(done))),
+      new RegExp(`"x" with another ${part}`),
+    );
+  }
+});
+
+for (const definition of [
+  { rate: { total: '1/h' } },
+  { key: 1, rate: { perKey: '1/h' } },
+  { key: 1, ordered: true, rate: { perKey: '1/h', total: '1/h' } },
+] as const)
+  test(`a wake-up needs no room in a rate, but a retry does: ${JSON.stringify(definition)} [7.9]`, async (t) => {
+    const { node, space } = await startHouse(t);
+    await space.define('order', { ...definition, priority: 2 });
+    await space.write(['order', 1, 0]);
+    const runs: number[] = [];
+    const handler = async (
+      [, , priority]: readonly [string, number, number],
+      claim: Claim<unknown>,
+    ) => {
+      runs.push(priority);
+      // This job comes first, but has no room in the rate.
+      await claim.step('rival', async () => void (await space.write(['order', 1, 9])));
+      for (const name of ['first', 'second']) await claim.sleep(name, 10);
+      throw new Failure('again', { retryInMs: 1_000 });
+    };
+    space.worker(['order', m.int, m.int], handler, { onFailure });
+    await advanceUntil(
+      node,
+      space.read(['order', 1, 0], { states: ['delayed'], failed: true, waitMs: 120_000 }),
+    );
+    await node.advance(2_000);
+    t.deepEqual(runs, [0, 0, 0]);
+  });
+
+test('`onDead` can undo each step of a job whose steps are full [5.20]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.write(['order', 1]);
+  const receipt = (): string => 'x'.repeat(20_000);
+  const handler = async (_: unknown, claim: Claim<unknown>): Promise<void> => {
+    for (let part = 0; ; part += 1) await claim.step(`charge ${part}`, receipt);
+  };
+  space.worker(order, handler, {
+    onFailure,
+    onDead: async (_, reason, claim) => {
+      for (const name of claim.steps.keys()) await claim.step(`undo ${name}`, receipt);
+      return [['done', reason]];
+    },
+  });
+  t.regex(String(await space.take(done)), /limit 262144/);
 });

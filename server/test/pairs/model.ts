@@ -32,6 +32,8 @@ export interface Job extends Version {
   isDead: boolean;
   isReplaced: boolean;
   wasTaken: boolean;
+  /** Whether it continues after a wait, which a rate does not count. */
+  isResuming?: boolean;
   /** Whether the worker of its last claim had `onDead`. */
   hadOnDead: boolean;
   errors: number;
@@ -95,6 +97,7 @@ export class Model {
 
   /** Semantics 7.8 and 7.9: whether a limit keeps a ready job from takes. */
   waitsForLimit(job: Job, limit: 'concurrency' | 'rate'): boolean {
+    if (limit === 'rate' && job.isResuming) return false;
     const keys =
       limit === 'rate'
         ? this.#takes
@@ -291,7 +294,7 @@ export class Model {
       if (job.ending === undefined || claim.hasOnDead) {
         Object.assign(job, { claim, wasTaken: true });
         if (worker) Object.assign(job, { deadlineMs, hadOnDead: worker.hasOnDead });
-        this.#takes.push({ key: this.#key(job), atMs: this.#nowMs });
+        if (!job.isResuming) this.#takes.push({ key: this.#key(job), atMs: this.#nowMs });
       } else if (isReserved(job)) wanted = wanted.filter((other) => other !== job);
       else this.#fail(job, 'errors', 'never');
       this.#settle();
@@ -351,6 +354,7 @@ export class Model {
     // A job that was replaced does not wait.
     if (job.ending !== ending) return;
     Object.assign(job, { wait: { name, count }, dueMs: this.#nowMs + ms, ...noFailures });
+    job.isResuming = true;
     if (name === 'sleep') job.steps[name] = [];
   }
 
@@ -360,6 +364,7 @@ export class Model {
     // Its next crash exhausts the job, so it must run alone.
     if (kind === 'crashes' && job.claim?.batch !== 1) job.batchMax = 1;
     job[kind] += 1;
+    job.isResuming = false;
     this.#return(job);
     if (!this.jobs.includes(job)) return;
     if (retryAt !== 'never' && (isInOnDead || job[kind] < failuresMax)) {
@@ -377,7 +382,7 @@ export class Model {
   /** Returns a job as if no take had counted for it. */
   #refund(job: Job): void {
     const at = this.#takes.findLastIndex(({ key }) => key === this.#key(job));
-    this.#takes.splice(at, 1);
+    if (!job.isResuming) this.#takes.splice(at, 1);
     this.#return(job);
   }
 

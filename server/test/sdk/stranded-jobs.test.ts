@@ -87,3 +87,22 @@ test.serial('a worker does not warn of jobs that others claim or take', async (t
   await claim?.complete();
   t.deepEqual(await warningsOf(t, space, template, () => space.take(['mail', m.int])), []);
 });
+
+test.serial(
+  'a worker warns of a tuple that a waiting job misses because of its shape',
+  async (t) => {
+    const { space } = await startHouse(t);
+    warnings = [];
+    pauses.length = 0;
+    await space.write(['order']);
+    const { id } = await space.write(['approval', 1, 'by ann']);
+    space.worker(['order'], async (_, claim) => [await claim.waitFor('approval', ['approval', 1])]);
+    while (warnings.length === 0) {
+      pauses.pop()?.();
+      await space.count();
+    }
+    t.deepEqual(warnings, [
+      `no wait takes tuple ${id} (approval) in space jobs: it has 3 fields, but this wait asks for 2`,
+    ]);
+  },
+);

@@ -1,6 +1,6 @@
 /** Compares an import with its original, in everything that a worker can see. */
 
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Client, connect, float, t as m, metaOf, type Space } from '@tuplet/client';
@@ -196,6 +196,30 @@ test('the copy of a job with steps to undo still waits for a worker with onDead 
   t.is(await target.count(['job'], { states: ['dead'] }), 0);
   await using _ending = target.worker(['job'], () => t.fail(), { onDead });
   await target.take(['refunded']);
+});
+
+test('the steps of a copy answer the same waits, and any if the file does not name them [3.38, 5.34]', async (t) => {
+  const { from, to, source, target } = await newClusters(t);
+  const work = (space: Space) =>
+    space.worker(['job'], async (_, claim) => {
+      await claim.step('ask', () => {});
+      await claim.sleep('pause', 0);
+      await claim.waitFor('veto', ['veto', 'é'], { timeoutMs: 0 });
+      if (space === target) return [['done']];
+      return claim.fail('enough', { retry: false });
+    });
+  await source.write(['job']);
+  work(source);
+  await source.read(['job'], { states: ['dead'], waitMs: 60_000 });
+  const file = await exported(t, from);
+  await imported(t, to, file);
+  t.deepEqual(await visible(target), await visible(source));
+  const steps = ['ask', 'pause', 'veto'].map((name) => ({ name }));
+  writeFileSync(file, `${JSON.stringify({ space: 'jobs', tuple: ['job'], steps })}\n`);
+  await imported(t, to, file);
+  await target.jobs.redrive(['job']);
+  work(target);
+  await target.takeMany(['done'], { min: 2 });
 });
 
 test('the copy of a replaced job does not run beside its newer version [3.35, 3.38]', async (t) => {

@@ -50,6 +50,7 @@ ${examples(
   "redrive 'thumbnail,...'",
   "redrive 'pay,...' --failed-with 'connection reset' --since today --dry-run",
   "redrive --max 1 'thumbnail,...'    # only one of them",
+  "redrive 'order,...' --states delayed    # also begins each waitFor again",
   "redrive --space mail '...'         # all of the space",
 )}`,
     );
@@ -129,12 +130,15 @@ async function planOf(
   const test = testOf({ reason: options.failedWith, from: options.since?.getTime() });
   const usual = failed ? retriedStates : test === undefined ? cancelledStates : (['dead'] as const);
   const { states = usual, max = Number.POSITIVE_INFINITY, reason } = options;
+  // Such a redrive also reaches jobs that wait for tuples. The server cannot count these.
+  const hasWaits = failed && states.every((state) => state === 'delayed');
   const retry = defined({ retryInMs: options.delay });
   const told = defined({ reason });
   const find = async (most: number, among?: ReadonlySet<number>): Promise<Version[]> => {
     const found: Version[] = [];
-    for await (const tuple of readAll(space, template, states, failed)) {
-      const { id = 0, revision = 0, state = 'dead' } = metaOf(tuple) ?? {};
+    for await (const tuple of readAll(space, template, states, failed && !hasWaits)) {
+      const { id = 0, revision = 0, state = 'dead', failures, job } = metaOf(tuple) ?? {};
+      if (hasWaits && failures === 0 && job?.wait?.template === undefined) continue;
       if (among?.has(id) === false || test?.(tuple) === false) continue;
       if (found.push({ id, revision, state }) === most) break;
     }
@@ -155,7 +159,9 @@ async function planOf(
     };
   }
   const count = async (): Promise<number> =>
-    Math.min(max, await space.count(template, { timeoutMs, states, failed }));
+    hasWaits
+      ? (await find(max)).length
+      : Math.min(max, await space.count(template, { timeoutMs, states, failed }));
   return {
     count,
     change: async (agreed) => {

@@ -5,6 +5,7 @@ import {
   type Definition,
   type Original,
   type SpaceSettings,
+  type Step,
   Timestamp,
   type Writable,
 } from '@tuplet/client';
@@ -13,7 +14,11 @@ import { togetherToJson, valueFromJson, valueToJson } from '@tuplet/tools/value-
 import { optionsOf } from '../../core/partition/grid/definition.ts';
 import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';
 import { traceOf } from '../../edge/api/encode.ts';
-import type { NewTuple, Definition as StoredDefinition } from '../../schema/gen/log.ts';
+import type {
+  NewTuple,
+  Definition as StoredDefinition,
+  Step as StoredStep,
+} from '../../schema/gen/log.ts';
 import type { ClusterMapState, SpaceRecord } from '../../schema/gen/map.ts';
 import type { SnapshotJob } from '../../schema/gen/snapshot.ts';
 
@@ -89,13 +94,7 @@ export function tupleLine(space: string, stored: Uint8Array, tuple: LoadedTuple)
 export function withJob(line: string, job: SnapshotJob): string {
   const { crashes, reasons, failedAtMs, stop, trace } = job;
   const begun = job.steps.filter(({ isOpen }) => isOpen).map(({ name }) => name);
-  const steps = job.steps
-    .filter(({ isOpen }) => !isOpen)
-    .map(({ name, result, tuples }) => ({
-      name,
-      result: result && valueToJson(decodeValue(result)),
-      tuples: tuples?.length ? tuples.map(fieldsOf) : undefined,
-    }));
+  const steps = job.steps.filter(({ isOpen }) => !isOpen).map(stepToJson);
   return lineOf({
     ...JSON.parse(line),
     crashes: crashes || undefined,
@@ -111,6 +110,33 @@ export function withJob(line: string, job: SnapshotJob): string {
     ...(job.wait?.template && { state: undefined, delayEnd: undefined }),
     trace: trace && traceOf(trace),
   });
+}
+
+/** A step without a result has `wait: null` if it has run a function, and no `wait` if that is unknown. */
+function stepToJson({ name, result, tuples, wait, untyped }: StoredStep): object {
+  if (result !== undefined) return { name, result: valueToJson(decodeValue(result)) };
+  const awaited = wait?.template
+    ? { template: btoa(wait.template), count: wait.count }
+    : wait && {};
+  return {
+    name,
+    tuples: tuples?.length ? tuples.map(fieldsOf) : undefined,
+    wait: untyped ? undefined : (awaited ?? null),
+  };
+}
+
+function parseStep(json: unknown): Step {
+  const { name, result, tuples, wait } = Object(json);
+  if (result !== undefined) return { name, result: valueFromJson(result) as Step['result'] };
+  return {
+    name,
+    result: undefined,
+    tuples: tuples?.map((fields: unknown[]) => fields.map(valueFromJson)),
+    wait: wait
+      ? { template: wait.template && Buffer.from(wait.template, 'base64'), count: wait.count ?? 0 }
+      : undefined,
+    untyped: wait === undefined,
+  };
 }
 
 /** The line of a result that is written now. */
@@ -168,11 +194,7 @@ export function parseLine(text: string): ExportLine {
       crashes,
       reasons,
       failedAt: timeIn('failedAt'),
-      steps: steps?.map(({ name, result, tuples }: Record<string, unknown[][] | undefined>) => ({
-        name,
-        result: result === undefined ? undefined : valueFromJson(result),
-        tuples: tuples?.map((fields) => fields.map(valueFromJson)),
-      })),
+      steps: steps?.map(parseStep),
       begunSteps: others.begunSteps,
       canEnd: others.canEnd,
       replaced: others.replaced,

@@ -291,6 +291,7 @@ export class Leader implements RowObserver {
     this.#claims.tick();
     this.#outboxMessages.tick();
     this.#joined.tick();
+    this.#waitingJobs.tick();
     this.#readers.tick();
     this.#context.tick();
     this.flush();

@@ -52,7 +52,7 @@ import {
   unclaim,
 } from './jobs/job-life.ts';
 import { removeLost } from './jobs/lost-tuples.ts';
-import { sendMatches } from './jobs/waits.ts';
+import { sendMatches, sendUnmatched } from './jobs/waits.ts';
 import type { OperationOutcome, Outcome } from './outcome.ts';
 import { allPartitions, type ChangeResult, handedBytes, resultBytes } from './sessions/sessions.ts';
 import { setClock } from './set-clock.ts';
@@ -89,8 +89,10 @@ export function applyCommand(state: PartitionParts, command: Command): Outcome {
       return applyCancel(state, command);
     case 'change-jobs':
       return { kind: 'changed', tuples: changeJobs(state, command) };
-    case 'match': // A2
-      return { kind: sendMatches(state, command) ? 'done' : 'miss' };
+    case 'match': {
+      const send = command.tuples.length > 0 ? sendMatches : sendUnmatched; // A2, A4
+      return { kind: send(state, command) ? 'done' : 'miss' };
+    }
     case 'renew':
       return applyRenew(state, command);
     case 'unchanged':
@@ -294,7 +296,7 @@ function applySettle(state: PartitionParts, command: SettleCommand): Outcome {
   const early = begin(state, command.operation);
   if (early !== undefined) return early;
   if (state.dropped.has(command.space)) return { kind: 'miss' };
-  const rejection = stepsRejection(state, command.claims);
+  const rejection = stepsRejection(state, command);
   if (rejection !== undefined) return finish(state, command, { kind: 'unchanged', rejection });
   return finish(state, command, settle(state, command));
 }

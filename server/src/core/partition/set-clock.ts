@@ -23,12 +23,13 @@ export function setClock(
     timeMs === Number.POSITIVE_INFINITY ? timeMs : Math.max(1, endOf(timeMs as TimestampMs, byMs));
   // Such a tuple was written before the clock went ahead, so its lease and delay have the right dates.
   const isOlder = (row: Row): boolean => undoesOutage && rows.writtenAtMs(row) <= nowMs;
-  // A deadline is a date. If the wait of a job ended before it, the job would continue as after a timeout.
-  const isDeadline = (row: Row, ms: number): boolean =>
-    rows.state(row) === 'delayed' && ms === deadlineOf(state, row);
+  // A deadline and `until` are dates. If a wait ended before them, its job would continue too early.
+  const isDate = (row: Row, ms: number): boolean =>
+    rows.state(row) === 'delayed' &&
+    (ms === deadlineOf(state, row) || ms === state.jobs.of(row).wait?.untilMs);
   rows.changeTimes('leases', (row, ms) => (ms > oldMs && isOlder(row) ? ms : moved(ms)));
   rows.changeTimes('dues', (row, ms) =>
-    isDeadline(row, ms) || (isOlder(row) && hasFirstDelay(state, row)) ? ms : moved(ms),
+    isDate(row, ms) || (isOlder(row) && hasFirstDelay(state, row)) ? ms : moved(ms),
   );
   tuples.deadlines.reorder();
   for (const { takes } of state.definitions.all()) takes.moveTimes(oldMs, moved);

@@ -27,6 +27,7 @@ import { upsert } from './grid/put.ts';
 import { outgrows, staysInPlace } from './grid/replace.ts';
 import { answerBytes } from './jobs/described.ts';
 import {
+  awaitsTuples,
   beginWait,
   canRevive,
   claimExists,
@@ -35,11 +36,12 @@ import {
   forgetTake,
   interruption,
   keepStep,
+  redriveWait,
   releaseJob,
   reviveJob,
 } from './jobs/job-life.ts';
 import { jobReasons } from './jobs/reasons.ts';
-import { stepsProblem, withStep } from './jobs/steps.ts';
+import { changedStep, stepOfWait, stepsProblem, withStep } from './jobs/steps.ts';
 import { receiveWaitMessage } from './jobs/waits.ts';
 import { forward } from './splits/forward.ts';
 import type { SplitParts } from './splits/split-parts.ts';
@@ -72,24 +74,40 @@ export function tooMuchJoined(
  */
 export function stepsRejection(
   state: SettleParts,
-  claims: readonly SettledClaim[],
+  { space, claims }: SettleCommand,
 ): StoredRejection | undefined {
   const { tuples, jobs } = state;
   const steps = new Map<TupleId, readonly Step[]>();
   const isTooLarge = (result: NewTuple): boolean =>
     result.replaces !== undefined && outgrows(state, tuples.rowOf(result.replaces), result);
-  for (const { tuple, settlement } of claims) {
+  for (const claimed of claims) {
+    const { tuple, settlement } = claimed;
     if (settlement.kind === 'complete' && settlement.tuples.some(isTooLarge))
       return rejected('result-too-large');
     if (!('name' in settlement)) continue;
-    const others = steps.get(tuple) ?? jobs.of(tuples.rowOf(tuple)).steps;
-    const result = settlement.kind === 'step' ? settlement.result : undefined;
-    const all = withStep(others, { kind: 'step', name: settlement.name, result });
-    const problem = stepsProblem(all);
+    const row = rowWith(state, space, claimed);
+    if (row === noRow) continue;
+    const job = jobs.of(row);
+    const others = steps.get(tuple) ?? job.steps;
+    const step: Step =
+      settlement.kind === 'wait'
+        ? stepOfWait(settlement)
+        : { result: undefined, ...settlement, kind: 'step' };
+    const stored = others.find(({ name }) => name === step.name);
+    const change = stored && changedStep(stored, step);
+    if (change !== undefined) return change;
+    if (isStepCheck(settlement)) continue;
+    const all = withStep(others, step);
+    const problem = stepsProblem(tuples.rows.size(row), all, job.ending?.hasBegun === true);
     if (problem !== undefined) return problem;
     steps.set(tuple, all);
   }
   return undefined;
+}
+
+/** Whether a worker only asks if a stored step fits the wait of its handler. */
+export function isStepCheck(settlement: Settlement): boolean {
+  return settlement.kind === 'step' && settlement.wait !== undefined;
 }
 
 /** E6 `SETTLE`: ends or continues claims, each one independently. */
@@ -144,8 +162,10 @@ function settleOne(
     if (settlement.kind !== 'release') return 'lost';
     // J2: a client can let claims join a tuple that is not claimed.
     if (joined.length > 0) releaseJoined(state, space, [claimed, ...joined]);
-    if (joined.length > 0 || !canRevive(state, row)) return 'lost';
-    reviveJob(state, row, settlement.retryMs);
+    if (joined.length > 0) return 'lost';
+    if (awaitsTuples(state, row)) redriveWait(state, row);
+    else if (canRevive(state, row)) reviveJob(state, row, settlement.retryMs);
+    else return 'lost';
     return nothingSent;
   }
   // J1: a joined claim ends only with the one that it has joined.
@@ -172,6 +192,7 @@ function settleOne(
       keepStep(state, row, { ...settlement, kind: 'step', result: undefined, isOpen: true });
       return nothingSent;
     case 'step':
+      if (isStepCheck(settlement)) return nothingSent;
       // Copy the result, because the memory of the entry is reused.
       keepStep(state, row, { ...settlement, result: settlement.result?.slice() });
       return nothingSent;

@@ -6,6 +6,7 @@
 import {
   canonicalTuple,
   canonicalValue,
+  compileTemplate,
   failureLimitMax,
   isProblem,
   isTraceparent,
@@ -56,7 +57,8 @@ import type {
 } from '../../node/router/request.ts';
 import { shortened } from '../../node/router/request.ts';
 import { textLengthMax } from '../../node/schedules/schedule.ts';
-import type { ClaimKey, JobChange, Original, Step } from '../../schema/gen/log.ts';
+import { toByteString } from '../../schema/fields.ts';
+import type { ClaimKey, JobChange, Original, Step, StepWait } from '../../schema/gen/log.ts';
 import { namesTupleState } from '../../schema/gen/results.ts';
 import { describeRejection } from '../../schema/rejections.ts';
 import { definitionOf, fieldPathOf, orderOf, positionOf } from './definition-codec.ts';
@@ -510,14 +512,18 @@ function copiedSteps(job: contract.Job, tupleBytes: number, field: string): read
       return isProblem(bytes) ? reject(bytes.reason, `${path}.tuples`, bytes.message) : bytes;
     });
     checkSize(`${path}.tuples`, tuples.length, [0, resultsMax], 'tuples');
-    return { ...stepOf(step, path), ...(tuples.length > 0 && { tuples }) };
+    return {
+      ...stepOf(step, path),
+      ...(tuples.length > 0 && { tuples }),
+      ...(step.untyped && { untyped: true }),
+    };
   });
   const begun = job.begunSteps.map((name, at): Step => {
     const path = `${field}.begun_steps[${at}]`;
     return { kind: 'step', name: stepNameOf(name, path), result: undefined, isOpen: true };
   });
   const steps = [...finished, ...begun];
-  const rejection = stepsProblem(steps);
+  const rejection = stepsProblem(tupleBytes, steps, job.ending !== null);
   const problem = rejection && describeRejection(rejection);
   if (problem !== undefined) reject(problem.reason, `${field}.steps`, problem.message);
   if (steps.some(({ tuples }) => tuples) && roomBytes(tupleBytes, steps) < 0) {
@@ -644,18 +650,38 @@ function outcomeOf(
   }
 }
 
-function waitOf({ name, template, count, timeout }: contract.Wait, path: string): RequestedWait {
-  if (template === null && timeout === null)
-    reject('REQUEST_INVALID', path, 'needs a template, a timeout or both');
-  checkSize(`${path}.template`, template?.length ?? 0, [0, waitTemplateBytesMax], 'bytes');
-  checkCount(`${path}.count`, count, resultsMax);
+function waitOf(wait: contract.Wait, path: string): RequestedWait {
+  const { name, template, timeout, until } = wait;
+  if ((template ?? timeout ?? until) === null)
+    reject('REQUEST_INVALID', path, 'needs `template`, `timeout` or `until`');
+  // A program that computes the time until a date gets a negative one if it is late.
+  const isOver =
+    (timeout !== null && Math.min(timeout.seconds, timeout.nanos) < 0) ||
+    (until !== null && until.seconds <= 0);
+  const timeoutMs = isOver ? 0 : timeout && durationMs(timeout, `${path}.timeout`, 0);
   return {
     kind: 'wait',
     name: stepNameOf(name, `${path}.name`),
     template: template ?? undefined,
-    count: count || 1,
-    timeoutMs: timeout === null ? undefined : durationMs(timeout, `${path}.timeout`, 0),
+    count: checkedWaitCount(wait, path),
+    timeoutMs: timeoutMs ?? undefined,
+    untilMs: isOver ? undefined : instantMs(until, `${path}.until`),
   };
+}
+
+/** Checks the limits of a wait, and returns its count. */
+function checkedWaitCount({ template, count }: contract.Wait, path: string): number {
+  checkSize(`${path}.template`, template?.length ?? 0, [0, waitTemplateBytesMax], 'bytes');
+  checkCount(`${path}.count`, count, resultsMax);
+  return template === null ? 1 : count || 1;
+}
+
+function awaitedOf(wait: contract.Wait, path: string): StepWait {
+  const count = checkedWaitCount(wait, path);
+  if (wait.template === null) return { template: '', count };
+  const compiled = compileTemplate(wait.template);
+  if (isProblem(compiled)) reject(compiled.reason, `${path}.template`, compiled.message);
+  return { template: toByteString(wait.template), count };
 }
 
 function stepNameOf(name: string, field: string): string {
@@ -663,8 +689,10 @@ function stepNameOf(name: string, field: string): string {
   return name;
 }
 
-function stepOf({ name, result }: contract.Step, path: string): Step {
+function stepOf({ name, result, wait }: contract.Step, path: string): Step {
   stepNameOf(name, `${path}.name`);
+  if (wait !== null)
+    return { kind: 'step', name, result: undefined, wait: awaitedOf(wait, `${path}.wait`) };
   // A result that is not a value would fail everybody who reads the job, or a page of the history.
   const value = result === null || result.length === 0 ? undefined : canonicalValue(result);
   if (value !== undefined && isProblem(value))

@@ -8,6 +8,7 @@ import { partitionOf } from '../../base/ids.ts';
 import { type Failure, isFailure } from '../../node/router/failure.ts';
 import type { ReaderSummary, Success } from '../../node/router/request.ts';
 import { fromByteString } from '../../schema/fields.ts';
+import type { StepWait } from '../../schema/gen/log.ts';
 import type { JobInfo, StoredTuple, WrittenTuple } from '../../schema/gen/results.ts';
 import { type RouterCall, readerKindBits } from './decode.ts';
 import { cursorText, definitionMessage } from './definition-codec.ts';
@@ -223,18 +224,21 @@ function jobOf(job: JobInfo): contract.JobInit {
     due: instant(dueMs),
     reasons,
     crashes,
-    steps: steps.filter(({ isOpen }) => !isOpen),
+    steps: steps
+      .filter(({ isOpen }) => !isOpen)
+      .map((step) => ({ ...step, wait: step.wait && awaitedOf(step.wait) })),
     begunSteps: steps.filter(({ isOpen }) => isOpen).map(({ name }) => name),
     ending: reason === undefined ? undefined : { cause: causeNumbers[cause], reason },
-    wait: wait && {
-      name: wait.name,
-      ...(wait.template !== '' && { template: fromByteString(wait.template), count: wait.count }),
-    },
+    wait: wait && { name: wait.name, ...awaitedOf(wait) },
     batchMax,
     canEnd: job.canEnd,
     replaced: job.isReplaced,
     failedAt: instant(failedAtMs),
   };
+}
+
+function awaitedOf({ template, count }: StepWait): contract.WaitInit {
+  return template === '' ? {} : { template: fromByteString(template), count };
 }
 
 /** Converts a time of a partition's clock. Undefined means never. */

@@ -283,7 +283,8 @@ export interface SettleRequest {
    */
   readonly many: boolean;
 }
-export interface RequestedWait extends Pick<Wait, 'kind' | 'name' | 'timeoutMs' | 'count'> {
+export interface RequestedWait
+  extends Pick<Wait, 'kind' | 'name' | 'timeoutMs' | 'untilMs' | 'count'> {
   /** Undefined for a sleep. */
   readonly template: Uint8Array | undefined;
 }
@@ -437,7 +438,8 @@ export function requestWork(request: Request): number {
 const idBytes = 16;
 
 export function settledBytes({ outcome }: SettleItem): number {
-  if (outcome.kind === 'step') return idBytes + (outcome.result?.length ?? 0);
+  if (outcome.kind === 'step')
+    return idBytes + ((outcome.result ?? outcome.wait?.template)?.length ?? 0);
   if (outcome.kind === 'wait') return idBytes + (outcome.template?.length ?? 0);
   if (outcome.kind !== 'complete') return idBytes;
   return outcome.results.reduce((sum, { bytes }) => sum + bytes.length, idBytes);

@@ -43,6 +43,8 @@ export class Settlements {
   keptBytes = 0;
   /** False once the worker is ending. */
   waitsForRoom = true;
+  /** Whether the worker has let a job wait for tuples. */
+  hasWaited = false;
   readonly #context: WorkerContext;
   readonly #sessions: WorkerSessions;
   readonly #jobs: AssignedJobs;
@@ -65,6 +67,7 @@ export class Settlements {
     const job = this.#jobs.get(reported.item);
     const report = job === undefined ? reported : withoutBlame(reported, job);
     const { outcome } = report.item;
+    this.hasWaited ||= outcome.kind === 'wait' && outcome.template !== undefined;
     if (job !== undefined && outcome.kind === 'extend')
       job.timeoutAtMs = this.#context.nowMs + outcome.timeoutMs;
     if (job?.state === 'running' && endsClaim(outcome)) {

@@ -5,7 +5,8 @@
  * Such a job becomes the oldest of its tag, so a check only reads the oldest few. Its template has the
  * same plain values as the worker's, so the partitions use the same index and search no backlog.
  *
- * Also warns of the jobs that a worker misses because its named reader has overflowed.
+ * Also warns of tuples that its oldest waiting jobs miss in the same way, and of the jobs that a worker misses
+ * because its named reader has overflowed.
  */
 import {
   type CompiledMatcher,
@@ -24,6 +25,7 @@ import {
   type Template,
   type Value,
 } from '@tuplet/proto';
+import { templateOf } from '../../core/partition/jobs/wait-table.ts';
 import type { StoredTuple, TupleState } from '../../schema/gen/results.ts';
 import { overflowText } from '../router/procedures/readers.ts';
 import type { Target } from '../router/routing.ts';
@@ -40,8 +42,13 @@ const readMax = 3;
 /** A longer first field may be personal data, which a log must not have. */
 const tagBytesMax = 66;
 
-const advice =
-  'Let a worker match it, for example with a union of templates, or replace or cancel it. If it is not a job, give it another tag. See the guide "Change a job".';
+/** What can miss a tuple, and what to do then. */
+const advice = {
+  worker:
+    'Let a worker match it, for example with a union of templates, or replace or cancel it. If it is not a job, give it another tag.',
+  wait: 'A job keeps the template with which its wait began. Let the handler match the tuple, and then run `tuplet redrive --states delayed` for its jobs.',
+};
+type Taker = keyof typeof advice;
 const any: MatcherSpec = { kind: 'any' };
 
 /** How the shape of a tuple differs from a pattern. */
@@ -53,12 +60,14 @@ interface Difference {
 }
 
 /** Checks until the stream ends. Finds no stranded jobs if the worker's user lacks the right to read. */
-export function watchForStrandedJobs(context: WorkerContext): void {
+export function watchForStrandedJobs(context: WorkerContext, hasWaited: () => boolean): void {
   const warned = new Set<string>();
   const checkAgain = (): void => {
     const target = context.target();
     if (target !== undefined) {
-      check(context, target.template, warned);
+      check(context, 'worker', target.template, warned);
+      // A search for delayed jobs can need another index, which other workers should not pay for.
+      if (hasWaited()) checkWaits(context, warned);
       checkReaders(context, target, warned);
     }
     context.after(checkEveryMs, checkAgain);
@@ -66,7 +75,21 @@ export function watchForStrandedJobs(context: WorkerContext): void {
   context.after(firstCheckMs, checkAgain);
 }
 
-function check(context: WorkerContext, template: Template, warned: Set<string>): void {
+function checkWaits(context: WorkerContext, warned: Set<string>): void {
+  const { space, template } = context.options;
+  const search = { space, template, states: ['delayed'] as const };
+  context.ports.call({ kind: 'read', ...search, max: readMax, min: 1, waitMs: 0 }, (answer) => {
+    for (const { job } of answer.kind === 'found' ? answer.tuples : [])
+      if (job?.wait?.template) check(context, 'wait', templateOf(job.wait), warned);
+  });
+}
+
+function check(
+  context: WorkerContext,
+  taker: Taker,
+  template: Template,
+  warned: Set<string>,
+): void {
   const tagged = template.alternatives.filter(hasTag);
   if (tagged.length === 0) return;
   const { space } = context.options;
@@ -85,7 +108,7 @@ function check(context: WorkerContext, template: Template, warned: Set<string>):
   };
   const warn = ({ id, bytes }: StoredTuple): void => {
     const tuple = decodeTuple(bytes);
-    const [difference] = tagged.flatMap((pattern) => shapeDifference(pattern, tuple) ?? []);
+    const [difference] = tagged.flatMap((pattern) => shapeDifference(taker, pattern, tuple) ?? []);
     if (difference === undefined) return;
     const cause = `(${tuple[0]}) in space ${space.name}: ${difference.text}`;
     // Another worker may be busy with such jobs.
@@ -94,7 +117,7 @@ function check(context: WorkerContext, template: Template, warned: Set<string>):
       warned.add(cause);
       context.ports.send({
         kind: 'warning',
-        text: `no worker takes tuple ${id} ${cause}\n${advice}`,
+        text: `no ${taker} takes tuple ${id} ${cause}\n${advice[taker]} See the guide "Change a job".`,
       });
     });
   };
@@ -153,6 +176,7 @@ function plainValues({ matchers }: CompiledPattern): MatcherSpec[] {
 
 /** Undefined if a value differs, such as the stage: then the tuple is meant for another reader. */
 function shapeDifference(
+  taker: Taker,
   pattern: CompiledPattern,
   tuple: readonly Value[],
 ): Difference | undefined {
@@ -165,7 +189,7 @@ function shapeDifference(
   const hasLength = rest ? tuple.length >= matchers.length : tuple.length === matchers.length;
   if (miss === undefined || !hasLength) {
     const wanted = `${matchers.length}${rest ? ' or more' : ''}`;
-    const text = `it has ${tuple.length} fields, but this worker asks for ${wanted}`;
+    const text = `it has ${tuple.length} fields, but this ${taker} asks for ${wanted}`;
     return { alike: { matchers: alike }, text };
   }
   const [at, matcher] = miss;
@@ -174,7 +198,7 @@ function shapeDifference(
   const asked = its === typeIn(matcher) ? 'other contents' : typeIn(matcher);
   return {
     alike: { matchers: alike.with(at, { kind: 'formal', formal }) },
-    text: `field ${at} has the type ${its}, but this worker asks for ${asked}`,
+    text: `field ${at} has the type ${its}, but this ${taker} asks for ${asked}`,
   };
 }
 

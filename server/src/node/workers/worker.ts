@@ -108,7 +108,7 @@ export class Worker {
     const distinct = Array.from(this.#jobs.all(), (job) => job.assignment);
     this.#sessions.inherit(lastSession, distinct);
     this.#checkAlive();
-    watchForStrandedJobs(this.#context);
+    watchForStrandedJobs(this.#context, () => this.#settlements.hasWaited);
   }
 
   report(report: Report): void {

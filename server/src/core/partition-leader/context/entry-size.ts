@@ -8,6 +8,7 @@ import type { SettledClaim, StoredRejection } from '../../../schema/gen/log.ts';
 import { rejected } from '../../../schema/rejections.ts';
 import { answerBytes } from '../../partition/jobs/described.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
+import { isStepCheck } from '../../partition/settle.ts';
 import { noRow } from '../../partition/store/rows.ts';
 
 type Parts = Pick<PartitionState, 'tuples' | 'jobs' | 'limits'>;
@@ -44,8 +45,9 @@ export function batches<Item>(
   return all;
 }
 
-/** The tuples that the end of a claim reads. Steps and extensions read none. */
+/** The tuples that the end of a claim reads. New steps and extensions read none. */
 export function endedBy({ tuple, settlement, joined, returned }: SettledClaim): readonly TupleId[] {
+  if (isStepCheck(settlement)) return [tuple];
   if (settlement.kind === 'step' || settlement.kind === 'begin' || settlement.kind === 'extend')
     return [];
   const others = [...(joined?.claims ?? []), ...(returned?.claims ?? [])];

@@ -38,7 +38,8 @@ function changeBytes(change: Change): number {
 
 function claimBytes({ settlement }: SettledClaim): number {
   let bytes = overheadBytes;
-  if (settlement.kind === 'step') bytes += settlement.result?.length ?? 0;
+  if (settlement.kind === 'step')
+    bytes += (settlement.result ?? settlement.wait?.template)?.length ?? 0;
   if (settlement.kind === 'wait') bytes += settlement.template.length;
   if (settlement.kind !== 'complete') return bytes;
   for (const tuple of settlement.tuples) bytes += tuple.bytes.length;

@@ -10,7 +10,7 @@ import { matching } from '@tuplet/proto';
 import type { RouterId, SpaceId, TupleId } from '../../../base/ids.ts';
 import type { Answer, Sweep as SweepMessage } from '../../../schema/gen/coordination.ts';
 import { namesTupleState } from '../../../schema/gen/results.ts';
-import { isSelectable } from '../../partition/jobs/cancel.ts';
+import { isSelectable, selectsWait } from '../../partition/jobs/cancel.ts';
 import { noRow, type Row, stateNumbers } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
 import { isDropped, spaceDropped } from '../context/admission.ts';
@@ -93,8 +93,11 @@ export class Sweeps implements RowObserver {
     const { state, allMatcher, searches, limits } = this.#context;
     const { space, template, states: bits } = message.selection;
     const states = namesTupleState.filter((each) => (bits & (1 << stateNumbers[each])) !== 0);
-    const failed = message.change.kind === 'retry';
-    const query = { space, template, states, failed, max: Number.POSITIVE_INFINITY };
+    const filter = (row: Row): boolean =>
+      message.change.kind !== 'retry' ||
+      state.tuples.rows.failures(row) > 0 ||
+      selectsWait(state, row, message.selection);
+    const query = { space, template, states, filter, max: Number.POSITIVE_INFINITY };
     const search = new Search(state, allMatcher, query);
     const sweep: Sweep = {
       from,

@@ -1,7 +1,7 @@
 /**
  * Finds the matches of the jobs that wait for tuples of this partition (protocol A2). A new wait searches the
  * tuples, and a new tuple looks up the waits. The entry checks the decision, so no tuple is locked, and takes
- * that already wait come first.
+ * that already wait come first. After its timeout, a wait searches once more (A4).
  */
 import { FieldOffsets, Fifo, matching, type Template } from '@tuplet/proto';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
@@ -12,7 +12,7 @@ import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { rowBytes } from '../search/comparison-budget.ts';
-import { Search } from '../search/search.ts';
+import { Search, type SearchQuery } from '../search/search.ts';
 
 /** How many searches of waits can need more than one turn at a time. */
 const searchesMax = 4;
@@ -36,6 +36,8 @@ export class WaitingJobs implements RowObserver {
   readonly #searching = new Set<WaitRequest>();
   /** The waits with a match that its queue has held back. */
   readonly #blocked = new Set<WaitRequest>();
+  /** The waits whose last search must be repeated, because a match may be about to become ready. */
+  readonly #postponed = new Set<WaitRequest>();
   /** The waits and tuples that entries in flight name. */
   readonly #logged = new Set<WaitRequest | TupleId>();
   readonly #keepWhole: (space: SpaceId, template: Template) => void;
@@ -67,7 +69,14 @@ export class WaitingJobs implements RowObserver {
       hasOlderTuples ||= ready.length < tuples.counts(space).ready;
     }
     // A million searches take seconds. They can find nothing if the waits see every ready tuple anyway.
-    if (hasOlderTuples) this.#inherited = waits.all();
+    const all = waits.all();
+    if (hasOlderTuples) this.#inherited = all;
+    for (const wait of all) if (wait.timedOutAtMs !== undefined) this.#due.push(wait);
+  }
+
+  tick(): void {
+    for (const wait of this.#postponed) this.#due.push(wait);
+    this.#postponed.clear();
   }
 
   changed(row: Row): void {
@@ -100,7 +109,9 @@ export class WaitingJobs implements RowObserver {
       if (this.#searching.size >= searchesMax) break;
       const wait = this.#due.shift() ?? this.#inherited.pop();
       if (wait === undefined) break;
-      this.#search(wait);
+      if (!this.#isOpen(wait) || this.#searching.has(wait)) continue;
+      if (wait.timedOutAtMs === undefined) this.#search(wait);
+      else this.#searchLast(wait, wait.timedOutAtMs);
     }
     for (const end = matching.bytes + bytesMax; matching.bytes < end && ports.hasRoom(); ) {
       const tuple = this.#offering === undefined ? this.#tuples.shift() : undefined;
@@ -137,16 +148,13 @@ export class WaitingJobs implements RowObserver {
   }
 
   #search(wait: WaitRequest): void {
-    const { state, matcher, searches, queues, limits } = this.#context;
+    const { state, queues } = this.#context;
     const { space, count } = wait;
-    if (!this.#isOpen(wait) || this.#searching.has(wait)) return;
     if (count > 1) {
       this.#lacking.set(wait, 1);
       this.#keepWhole(space, this.#compiled(wait));
     }
     const found = (rows: readonly Row[]): void => {
-      this.#searching.delete(wait);
-      if (!this.#isOpen(wait)) return;
       const free = rows.filter(this.#isFree);
       const ids = queues.admitted(free.slice(0, count)).map((row) => state.tuples.idOf(row));
       if (ids.length < Math.min(count, free.length)) this.#blocked.add(wait);
@@ -167,12 +175,57 @@ export class WaitingJobs implements RowObserver {
       if (!this.#blocked.has(wait) && state.tuples.matches(row, template)) this.#blocked.add(wait);
       return false;
     };
-    const query = { space, template, states: matcher.states, max: count, filter };
+    this.#run(wait, { template, filter }, found);
+  }
+
+  /** A4: ignores the order and the limits of the matches, because these could hold them back forever. */
+  #searchLast(wait: WaitRequest, timedOutAtMs: number): void {
+    const { tuples, jobs, timestampMs } = this.#context.state;
+    const { space, count } = wait;
+    // After an outage, the delay of a match can be over although no entry has ended it yet.
+    if (tuples.deadlines.nextMs <= Math.min(timedOutAtMs, timestampMs)) {
+      this.#postponed.add(wait);
+      return;
+    }
+    const template = this.#compiled(wait);
+    // The matches that other waits or transactions have at the moment, and may give back.
+    let borrowed = 0;
+    const countBorrowed = (row: Row): void => {
+      matching.bytes += rowBytes;
+      if (tuples.rows.space(row) === space && tuples.matches(row, template)) borrowed += 1;
+    };
+    const filter = (row: Row): boolean => {
+      if (this.#logged.has(tuples.idOf(row))) countBorrowed(row);
+      return this.#isFree(row);
+    };
+    this.#run(wait, { template, filter }, (rows) => {
+      const ids = rows.filter(this.#isFree).map((row) => tuples.idOf(row));
+      if (ids.length >= count) {
+        this.#log(wait, ids.slice(0, count));
+        return;
+      }
+      for (const row of jobs.joined) countBorrowed(row);
+      if (rows.length + borrowed >= count) this.#postponed.add(wait);
+      else this.#log(wait, []);
+    });
+  }
+
+  /** Calls `found` with the ready matches of a wait, unless it ends first. */
+  #run(
+    wait: WaitRequest,
+    wanted: Pick<SearchQuery, 'template' | 'filter'>,
+    found: (rows: readonly Row[]) => void,
+  ): void {
+    const { state, matcher, searches, limits } = this.#context;
+    const query = { ...wanted, space: wait.space, states: matcher.states, max: wait.count };
     const search = new Search(state, matcher, query);
     if (search.begin(limits.searchSliceRows * rowBytes)) found(search.rows());
     else {
       this.#searching.add(wait);
-      searches.add(undefined, search, () => found(search.rows()));
+      searches.add(undefined, search, () => {
+        this.#searching.delete(wait);
+        if (this.#isOpen(wait)) found(search.rows());
+      });
     }
   }
 

@@ -157,7 +157,7 @@ export class OutboxMessages {
   /** The tuples of this partition that an outbox message changes. */
   #touchedBy({ completed, returned, wait }: OutboxMessage): readonly TupleId[] {
     const { tuples, jobs } = this.#context.state;
-    if (wait?.kind === 'matches') return [wait.job.tuple];
+    if (wait?.kind === 'matches' || wait?.kind === 'unmatched') return [wait.job.tuple];
     if (wait?.kind === 'end') return [...jobs.joinedTo(wait.job)].map((row) => tuples.idOf(row));
     return [...(completed?.claims ?? []), ...(returned?.claims ?? [])].map(({ tuple }) => tuple);
   }

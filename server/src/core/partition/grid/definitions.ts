@@ -201,7 +201,7 @@ export class Definitions implements ContentObserver, RateCounter {
     change: (takes: readonly TakesUntil[], rate: Limit) => readonly TakesUntil[],
   ): void {
     const defined = this.ofRow(row);
-    if (defined === undefined) return;
+    if (defined === undefined || this.#state.jobs.of(row).isResuming) return;
     const { takes, definition, hashKey } = defined;
     const { total, perKey, key } = definition;
     if (total.max > 0) takes.set(allKeys, change(takes.get(allKeys), total));

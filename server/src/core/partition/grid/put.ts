@@ -74,7 +74,7 @@ function canOverwrite(state: GridParts, row: Row, tuple: NewTuple): boolean {
   if (tuple.replaces !== tuples.idOf(row) || (tuple.delayMs ?? tuple.original) !== undefined)
     return false;
   noticeDeadline(state, row);
-  const { steps, ending, newer } = jobs.of(row);
+  const { steps, ending, newer, isResuming } = jobs.of(row);
   const isFresh = tuples.rows.failures(row) + steps.length === 0 && (ending ?? newer) === undefined;
-  return isFresh && tuples.rows.isReady(row);
+  return isFresh && !isResuming && tuples.rows.isReady(row);
 }

@@ -53,7 +53,7 @@ export function outgrows(
   { bytes }: NewContents,
 ): boolean {
   const { steps } = jobs.of(row);
-  return steps.some(({ tuples }) => tuples?.length) && roomBytes(bytes.length, steps) < 0;
+  return steps.length > 0 && roomBytes(bytes.length, steps) < 0;
 }
 
 function contentsOf(

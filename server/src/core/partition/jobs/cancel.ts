@@ -4,7 +4,7 @@ import type { TupleId } from '../../../base/ids.ts';
 import type { CancelCommand, ChangeJobsCommand, JobSelection } from '../../../schema/gen/log.ts';
 import type { Row } from '../store/rows.ts';
 import { noRow, stateNumbers } from '../store/rows.ts';
-import { cancelJob, canRevive, reviveJob, stopJob } from './job-life.ts';
+import { awaitsTuples, cancelJob, canRevive, redriveWait, reviveJob, stopJob } from './job-life.ts';
 import type { JobParts } from './job-parts.ts';
 
 /**
@@ -38,6 +38,11 @@ export function isSelectable(state: JobParts, row: Row, selection: JobSelection)
   return hasState && (rows.isHeld(row) || rows.leaseEndMs(row) > state.timestampMs);
 }
 
+/** Semantics 5.34: jobs that wait for tuples have not failed, so a retry must ask for delayed jobs alone. */
+export function selectsWait(state: JobParts, row: Row, { states }: JobSelection): boolean {
+  return states === 1 << stateNumbers.delayed && awaitsTuples(state, row);
+}
+
 /** B1: cancels, stops or retries jobs, and returns them. Each is compared again, because it can have changed meanwhile. */
 export function changeJobs(state: JobParts, command: ChangeJobsCommand): TupleId[] {
   const { selection, change } = command;
@@ -48,6 +53,7 @@ export function changeJobs(state: JobParts, command: ChangeJobsCommand): TupleId
     if (change.kind === 'stop') stopJob(state, row, change.reason);
     else if (change.kind === 'retry' && canRevive(state, row))
       reviveJob(state, row, change.retryMs);
+    else if (change.kind === 'retry' && selectsWait(state, row, selection)) redriveWait(state, row);
     else if (change.kind === 'cancel' && canCancel(state, row))
       cancelJob(state, row, change.reason);
     else return false;

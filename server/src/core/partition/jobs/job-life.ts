@@ -11,7 +11,7 @@
  */
 
 import { crashReason } from '@tuplet/proto';
-import { assert } from '../../../base/assert.ts';
+import { assert, present } from '../../../base/assert.ts';
 import {
   type LogIndex,
   originOf,
@@ -41,7 +41,7 @@ import { writeTuple } from '../tuples/write.ts';
 import { type Claim, type Ending, type Job, lostClaim, noJob, type Rules } from './job.ts';
 import type { JobParts } from './job-parts.ts';
 import { jobReasons } from './reasons.ts';
-import { roomBytes, withStep } from './steps.ts';
+import { roomBytes, stepOfWait, withStep } from './steps.ts';
 
 // Replicas must agree on these limits, so they can only change with a new format.
 
@@ -112,9 +112,11 @@ export function handleTimeout(state: JobParts, row: Row): void {
   else {
     noticeDeadline(state, row);
     const { wait, ending } = state.jobs.of(row);
-    if (wait !== undefined && (ending?.hasBegun ?? true)) finishWait(state, row);
-    else endWait(state, row);
-    endDelay(state, row);
+    if (wait !== undefined && (ending?.hasBegun ?? true)) timeOutWait(state, row, wait);
+    else {
+      endWait(state, row);
+      endDelay(state, row);
+    }
   }
 }
 
@@ -252,6 +254,10 @@ export function releaseJob(
   state.tuples.rows.countReturn(row, false);
   endClaim(state, row);
   if (batchMax !== undefined) change(state, row, { failures: { ...job.failures, batchMax } });
+  // A handler that gives its job back has ended the attempt. In the other cases, it has not had its turn.
+  const isPostponed = job.claim && !job.claim.anchor && !isUnstarted && batchMax === undefined;
+  const isStopped = state.jobs.of(row).ending?.hasBegun === false;
+  if (job.isResuming && isPostponed && !isStopped) change(state, row, { isResuming: false });
   retry(state, row, retryMs);
   state.eventLog.add('returned', state, row);
 }
@@ -282,6 +288,7 @@ export function failJob(
       batchMax: isCrash ? batchMaxAfterCrash(job, crashes) : job.failures.batchMax,
     },
     attempts: withFailure(job, state.timestampMs, reason),
+    isResuming: false,
   });
   endClaim(state, row);
   const isOver = isFinal || isExhausted(job, isCrash, crashes, rows.failures(row));
@@ -410,13 +417,12 @@ function retry(state: JobParts, row: Row, retryMs: number): void {
   // A job that has become ending during its claim must not wait for its end.
   if (retryMs === 0 || state.jobs.of(row).ending?.hasBegun === false)
     state.tuples.setState(row, 'ready', state.timestampMs);
-  else delay(state, row, retryMs);
+  else delayUntil(state, row, endOf(state.timestampMs, retryMs));
 }
 
 /** Delays a job, at most until its deadline. */
-function delay(state: JobParts, row: Row, delayMs: number | undefined): void {
-  const dueMs = Math.min(endOf(state.timestampMs, delayMs), deadlineOf(state, row));
-  state.tuples.setState(row, 'delayed', dueMs);
+function delayUntil(state: JobParts, row: Row, dueMs: number): void {
+  state.tuples.setState(row, 'delayed', Math.min(dueMs, deadlineOf(state, row)));
 }
 
 function withAttempt(job: Job, startedAtMs: TimestampMs, worker: string): Attempt[] {
@@ -456,20 +462,67 @@ export function beginWait(state: JobParts, row: Row, wait: Wait): void {
     releaseJob(state, row);
     return;
   }
-  const { name, template, count } = wait;
-  if (template === '') keepStep(state, row, { kind: 'step', name, result: undefined });
+  const { template, count, layout } = wait;
+  if (template === '') keepStep(state, row, stepOfWait(wait));
   rows.setReturns(row, rows.deliveries(row) + 1, 0);
   rows.setRevision(row, state.appliedIndex);
   const job = unclaimed(state.jobs.of(row));
-  state.jobs.set(row, { ...job, failures: noJob.failures, wait });
-  delay(state, row, wait.timeoutMs);
+  const { failures } = noJob;
+  state.jobs.set(row, { ...job, failures, wait, redrivenWait: undefined, isResuming: true });
+  delayUntil(state, row, dueMsOf(wait, job, state.timestampMs));
   state.eventLog.add('returned', state, row);
   const key = { tuple: state.tuples.idOf(row), revision: state.appliedIndex };
   const space = rows.space(row);
   const bytesMax = Math.max(0, roomBytes(rows.size(row), job.steps));
-  const request = { kind: 'request', job: key, space, template, count, bytesMax } as const;
+  const request = { kind: 'request', job: key, space, template, count, bytesMax, layout } as const;
   for (const partition of wait.partitions)
-    sendWaitMessage(state, partition, space, request, wait.layout);
+    sendWaitMessage(state, partition, space, request, layout);
+}
+
+/** When a wait that begins now times out. A redrive must not prolong its timeout. */
+function dueMsOf(wait: Wait, { redrivenWait }: Job, nowMs: TimestampMs): number {
+  const { name, timeoutMs, untilMs = never } = wait;
+  const keptMs =
+    timeoutMs !== undefined && redrivenWait?.name === name ? redrivenWait.dueMs : never;
+  return Math.max(nowMs, Math.min(endOf(nowMs, timeoutMs), untilMs, keptMs));
+}
+
+/** A4: only the partitions with the matches know whether one has come in time, so the job asks them. */
+function timeOutWait(state: JobParts, row: Row, wait: Wait): void {
+  const { rows } = state.tuples;
+  const job = { tuple: state.tuples.idOf(row), revision: rows.revision(row) };
+  for (const partition of wait.partitions)
+    sendWaitMessage(state, partition, rows.space(row), { kind: 'timeout', job }, wait.layout);
+  toggleUndecided(state, row, wait.partitions);
+}
+
+/**
+ * A4: each partition is named twice, when it is asked and when it has found nothing. The answer of a child
+ * can overtake that of its parent, which says that it was asked. If none is left, the wait has timed out.
+ */
+export function toggleUndecided(state: JobParts, row: Row, named: readonly PartitionId[]): void {
+  const wait = present(state.jobs.of(row).wait, 'only a job that waits can time out');
+  const undecided = new Set(wait.undecided);
+  for (const partition of named) if (!undecided.delete(partition)) undecided.add(partition);
+  if (undecided.size === 0) finishWait(state, row);
+  else {
+    change(state, row, { wait: { ...wait, undecided: [...undecided] } });
+    delayUntil(state, row, never);
+  }
+}
+
+/** Whether a job waits for tuples. */
+export function awaitsTuples({ jobs }: Pick<JobParts, 'jobs'>, row: Row): boolean {
+  return Boolean(jobs.of(row).wait?.template);
+}
+
+/** Semantics 5.34: ends a wait for tuples without its step, so that the present handler begins it again. */
+export function redriveWait(state: JobParts, row: Row): void {
+  const { name, undecided } = present(state.jobs.of(row).wait, 'the job must wait');
+  const dueMs = undecided?.length ? state.timestampMs : state.tuples.rows.dueMs(row);
+  if (dueMs < never) change(state, row, { redrivenWait: { name, dueMs } });
+  endWait(state, row);
+  endDelay(state, row);
 }
 
 /** A3: a waiting job takes the matches that a partition has sent. None: it has no room for them. */
@@ -483,13 +536,10 @@ export function wakeJob(
     const { name = '' } = state.jobs.of(row).wait ?? {};
     endWait(state, row);
     failJob(state, row, { reason: jobReasons.matchesTooLarge(name), isFinal: true });
-  } else {
-    finishWait(state, row, from, tuples);
-    endDelay(state, row);
-  }
+  } else finishWait(state, row, from, tuples);
 }
 
-/** Stores the step of a wait. Without `tuples`, it has timed out. */
+/** Stores the step of a wait, and makes its job ready. Without `tuples`, it has timed out. */
 function finishWait(
   state: JobParts,
   row: Row,
@@ -498,9 +548,9 @@ function finishWait(
 ): void {
   const { wait } = state.jobs.of(row);
   assert(wait !== undefined, 'only a job that waits can finish its wait');
-  if (wait.template !== '')
-    keepStep(state, row, { kind: 'step', name: wait.name, result: undefined, tuples });
+  if (wait.template !== '') keepStep(state, row, { ...stepOfWait(wait), tuples });
   endWait(state, row, from);
+  endDelay(state, row);
 }
 
 /** Ends the wait of a job, if it has one. It has taken the matches of the partition `from`. */

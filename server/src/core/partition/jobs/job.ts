@@ -2,7 +2,7 @@
 import type { Sequence, SessionId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import type { ClaimKey, ClaimOptions, EndingCause, Step, Wait } from '../../../schema/gen/log.ts';
 import type { Attempt } from '../../../schema/gen/results.ts';
-import type { SnapshotJob } from '../../../schema/gen/snapshot.ts';
+import type { RedrivenWait, SnapshotJob } from '../../../schema/gen/snapshot.ts';
 
 /** Never changed, only replaced, because snapshots share it. */
 export interface Job {
@@ -17,6 +17,10 @@ export interface Job {
   readonly steps: readonly Step[];
   /** What the job waits for. It is delayed meanwhile. */
   readonly wait: Wait | undefined;
+  /** The wait that a redrive has ended, until the handler begins the next one. */
+  readonly redrivenWait: RedrivenWait | undefined;
+  /** Whether its claim, or its next one, continues after a wait. A rate does not count that (semantics 7.9). */
+  readonly isResuming: boolean;
   /** Set if the work must not continue. Nothing undoes that. */
   readonly ending: Ending | undefined;
   /** The version that has replaced this one. It waits until this one is gone or dead. */
@@ -87,6 +91,8 @@ export const noJob: Job = {
   attempts: [],
   steps: [],
   wait: undefined,
+  redrivenWait: undefined,
+  isResuming: false,
   ending: undefined,
   newer: undefined,
   origin: {},
@@ -96,6 +102,7 @@ export const noJob: Job = {
 export function isEmpty(job: Job): boolean {
   const { claim, rules, failures, attempts, steps, wait, ending, newer, origin } = job;
   if (failures.reasons.length + attempts.length + steps.length > 0) return false;
+  if (job.isResuming || job.redrivenWait !== undefined) return false;
   const others = claim ?? rules.canEnd ?? rules.deadlineMs ?? failures.batchMax ?? wait;
   return (others ?? ending ?? newer ?? origin.schedule ?? origin.trace) === undefined;
 }
@@ -123,6 +130,8 @@ export function savedJob(tuple: TupleId, job: Job): SnapshotJob {
     attempts: job.attempts,
     steps: job.steps,
     wait: job.wait,
+    redrivenWait: job.redrivenWait,
+    isResuming: job.isResuming || undefined,
     stop: ending && { reason: ending.reason, isEnding: ending.hasBegun, cause: ending.cause },
     newer: job.newer,
     schedule: job.origin.schedule,
@@ -151,6 +160,8 @@ export function loadedJob(saved: SnapshotJob): Job {
     attempts: saved.attempts?.length ? saved.attempts : noJob.attempts,
     steps: saved.steps.length > 0 ? saved.steps : noJob.steps,
     wait: saved.wait,
+    redrivenWait: saved.redrivenWait,
+    isResuming: saved.isResuming ?? false,
     ending: stop && {
       cause: stop.cause,
       reason: stop.reason,

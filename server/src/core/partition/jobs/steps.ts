@@ -1,11 +1,18 @@
 /** The steps of a job, and their limits. Replicas must agree on these, so they cannot change. */
 
-import { limits } from '@tuplet/proto';
-import type { Step, StoredRejection } from '../../../schema/gen/log.ts';
+import { FieldOffsets, limits, matchTuple } from '@tuplet/proto';
+import type { Step, StoredRejection, Wait } from '../../../schema/gen/log.ts';
 import { rejected } from '../../../schema/rejections.ts';
+import { templateOf } from './wait-table.ts';
 
 /** How many bytes the names and results of a job's steps can have, so that the job fits into one answer. */
 const resultBytesMax = 256 * 1_024;
+/**
+ * A job that is ending can store this many more, so that it can undo each step even if they are full. If its
+ * tuples are so large that it would not fit into an answer, it gets less, but at least the minimum.
+ */
+const undoBytesMax = 512 * 1_024;
+const undoBytesMin = 128 * 1_024;
 /**
  * Counts for each step, in addition to its name and its result. Each new step costs time for all others, so
  * a tuple can have about 1,000.
@@ -14,8 +21,10 @@ const stepBytes = 256;
 /** Counts for each tuple that a wait has taken: its tag and length in an answer. */
 export const takenTupleBytes = 5;
 
+const offsets = new FieldOffsets();
+
 interface Size {
-  /** Of the names and results, in bytes. */
+  /** Of the names, results and templates, in bytes. */
   readonly results: number;
   /** Of the tuples that waits have taken, in bytes. */
   readonly tuples: number;
@@ -34,8 +43,8 @@ function sizeOf(steps: readonly Step[]): Size {
   return size;
 }
 
-function added(size: Size, { name, result, tuples = [] }: Step, times: 1 | -1): Size {
-  const results = stepBytes + Buffer.byteLength(name) + (result?.length ?? 0);
+function added(size: Size, { name, result, wait, tuples = [] }: Step, times: 1 | -1): Size {
+  const results = stepBytes + Buffer.byteLength(name) + ((result ?? wait?.template)?.length ?? 0);
   const taken = tuples.reduce((sum, { length }) => sum + takenTupleBytes + length, 0);
   return { results: size.results + times * results, tuples: size.tuples + times * taken };
 }
@@ -57,13 +66,45 @@ export function withStep(steps: readonly Step[], step: Step): readonly Step[] {
 
 /** How many more bytes a job's tuple and the tuples of its waits can have. Negative: they are too large. */
 export function roomBytes(tupleBytes: number, steps: readonly Step[]): number {
-  return limits.tupleBytesMax - tupleBytes - sizeOf(steps).tuples;
+  const { results, tuples } = sizeOf(steps);
+  const borrowed = Math.max(0, results - resultBytesMax - undoBytesMin);
+  return limits.tupleBytesMax - tupleBytes - tuples - borrowed;
 }
 
 /** Returns why the steps of a tuple are too large, or undefined. */
-export function stepsProblem(steps: readonly Step[]): StoredRejection | undefined {
-  const { results } = sizeOf(steps);
-  if (results <= resultBytesMax) return undefined;
+export function stepsProblem(
+  tupleBytes: number,
+  steps: readonly Step[],
+  isEnding: boolean,
+): StoredRejection | undefined {
+  const { results, tuples } = sizeOf(steps);
+  const unused = limits.tupleBytesMax - tupleBytes - tuples;
+  const max = resultBytesMax + (isEnding ? Math.min(undoBytesMax, undoBytesMin + unused) : 0);
+  if (results <= max) return undefined;
   const { name = '' } = steps.at(-1) ?? {};
-  return rejected('steps-too-large', name, results, resultBytesMax);
+  return rejected('steps-too-large', name, results, max);
+}
+
+/** The step that a wait leaves, without its matches. */
+export function stepOfWait({ name, template, count }: Wait): Step {
+  return { kind: 'step', name, result: undefined, wait: { template, count } };
+}
+
+/** Semantics 5.34: returns why a stored step cannot stand for the one that a handler asks for, or undefined. */
+export function changedStep(stored: Step, { name, wait }: Step): StoredRejection | undefined {
+  if (stored.untyped) return undefined;
+  if (kindOf(stored.wait) !== kindOf(wait)) return rejected('step-changed', name, 'method');
+  if (stored.wait?.count !== wait?.count) return rejected('step-changed', name, 'count');
+  if (wait === undefined || stored.wait?.template === wait.template) return undefined;
+  // Matches also answer a wider template. A timeout does not: that template may have had a match.
+  const { tuples = [] } = stored;
+  const template = templateOf(wait);
+  const fits =
+    tuples.length > 0 && tuples.every((each) => matchTuple(template, each, offsets.scan(each)));
+  return fits ? undefined : rejected('step-changed', name, 'template');
+}
+
+function kindOf(wait: Step['wait']): 'function' | 'sleep' | 'tuples' {
+  if (wait === undefined) return 'function';
+  return wait.template === '' ? 'sleep' : 'tuples';
 }

@@ -28,7 +28,7 @@ interface Shape {
 }
 
 /** Compiles the template of a wait. A million compiled ones would need too much memory. */
-export function templateOf({ template }: WaitRequest): Template {
+export function templateOf({ template }: Pick<WaitRequest, 'template'>): Template {
   const compiled = compileTemplate(fromByteString(template));
   assert(!isProblem(compiled), 'the template of a wait must be checked before it is logged');
   return compiled;
@@ -39,7 +39,7 @@ export function templateOf({ template }: WaitRequest): Template {
  * leader finds the waits for a tuple at once. Only leaders read it, so replicas can differ in it.
  */
 export class WaitTable {
-  /** Called for each new wait. */
+  /** Called for each new wait, and again after its timeout. */
   onAdded: ((wait: WaitRequest) => void) | undefined;
   /** By their jobs, the oldest first. */
   readonly #waits = new Map<TupleId, WaitRequest>();

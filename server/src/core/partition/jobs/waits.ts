@@ -1,5 +1,5 @@
 /**
- * Gives waiting jobs their matches (protocol A1 to A3). The matches can be in another partition than the job.
+ * Gives waiting jobs their matches (protocol A1 to A4). The matches can be in another partition than the job.
  * That partition claims them and sends copies. The job's partition then decides whether it still waits. So a
  * match is taken exactly once, or returns unchanged to its place.
  */
@@ -7,6 +7,7 @@
 import { unreachable } from '../../../base/assert.ts';
 import { originOf, type PartitionId, type SpaceId } from '../../../base/ids.ts';
 import type { MatchCommand, WaitEnd, WaitMessage } from '../../../schema/gen/log.ts';
+import type { SplitParts } from '../splits/split-parts.ts';
 import { noRow, type Row } from '../store/rows.ts';
 import {
   claimJob,
@@ -16,6 +17,7 @@ import {
   handleTimeout,
   releaseJob,
   sendWaitMessage,
+  toggleUndecided,
   waitExists,
   wakeJob,
 } from './job-life.ts';
@@ -34,15 +36,26 @@ export function receiveWaitMessage(
     case 'request':
       state.waits.add(message);
       return;
-    case 'matches': {
+    case 'timeout': {
+      // Without the wait, its matches are already on their way to the job.
+      const wait = state.waits.get(message.job);
+      if (wait !== undefined) state.waits.add({ ...wait, timedOutAtMs: state.timestampMs });
+      return;
+    }
+    case 'matches':
+    case 'unmatched': {
       // Otherwise, the end of the wait is already on its way to the sender.
       if (!waitExists(state, message.job)) return;
       const row = state.tuples.rowOf(message.job.tuple);
-      // Copy the tuples, because the memory of the entry is reused.
-      const tuples = message.tuples.map((tuple) => tuple.slice());
-      // The entry that ends the wait can be late. A job whose lease is over would lose the matches.
-      if (state.tuples.rows.deadlineMs(row) <= state.timestampMs) handleTimeout(state, row);
-      else wakeJob(state, row, message.from ?? from, tuples);
+      // The entry that ends the job can be late. A job whose lease is over would lose the matches.
+      const endMs = Math.min(state.tuples.rows.leaseEndMs(row), deadlineOf(state, row));
+      if (endMs <= state.timestampMs) handleTimeout(state, row);
+      else if (message.kind === 'unmatched') toggleUndecided(state, row, message.partitions);
+      else {
+        // Copy the tuples, because the memory of the entry is reused.
+        const tuples = message.tuples.map((tuple) => tuple.slice());
+        wakeJob(state, row, message.from ?? from, tuples);
+      }
       return;
     }
     case 'end':
@@ -79,6 +92,20 @@ export function sendMatches(state: JobParts, { job, tuples: ids }: MatchCommand)
     job,
     tuples: copies,
   });
+  return true;
+}
+
+/** A4: forgets a wait whose last search has found too few matches, and tells its job. */
+export function sendUnmatched(
+  state: JobParts & Pick<SplitParts, 'family'>,
+  { job }: MatchCommand,
+): boolean {
+  const wait = state.waits.get(job);
+  if (wait?.timedOutAtMs === undefined) return false;
+  state.waits.delete(job);
+  const children = state.family.unknownChildren(wait).map(({ child }) => child);
+  const partitions = [state.partition, ...children];
+  sendWaitMessage(state, originOf(job), wait.space, { kind: 'unmatched', job, partitions });
   return true;
 }
 

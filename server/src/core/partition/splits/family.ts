@@ -10,7 +10,7 @@ import {
   type SpaceId,
   type TupleId,
 } from '../../../base/ids.ts';
-import type { ClaimKey } from '../../../schema/gen/log.ts';
+import type { ClaimKey, OutboxMessage } from '../../../schema/gen/log.ts';
 import type { KeyCut, Split } from '../../../schema/gen/map.ts';
 import { ancestry, rootOf } from '../../cluster/lineage.ts';
 import type { TupleIds } from '../store/tuple-store.ts';
@@ -75,6 +75,16 @@ export class Family implements TupleIds {
       this.#ancestry.some(({ parent, index }) => parent === origin && index >= claim.revision);
     const later = wasHere ? this.children.filter(({ index }) => index >= claim.revision) : [];
     return later.map(({ child }) => child);
+  }
+
+  /** The children that can have tuples of a message's space, and that its sender has not known. */
+  unknownChildren({
+    space,
+    layout = 0,
+  }: Pick<OutboxMessage, 'space' | 'layout'>): readonly Split[] {
+    return this.children.filter(
+      ({ child, cut }) => child > layout && (cut.keys?.space ?? space) === space,
+    );
   }
 
   /** Whether a claim cannot be in any other partition. */

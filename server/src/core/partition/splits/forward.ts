@@ -25,8 +25,7 @@ export function forward(
 ): readonly NewTuple[] {
   const { space, layout } = message;
   let staying = message.tuples;
-  for (const { child, cut } of state.family.children) {
-    if (child <= (layout ?? 0) || (cut.keys !== undefined && cut.keys.space !== space)) continue;
+  for (const { child, cut } of state.family.unknownChildren(message)) {
     const tuples = movedBy(cut, staying);
     staying = staying.filter((tuple) => !tuples.has(tuple));
     const ifInherited = (named: JoinedClaims | undefined): JoinedClaims | undefined =>
@@ -58,7 +57,10 @@ function forwardedWait(
 ): WaitMessage | undefined {
   switch (wait.kind) {
     case 'request':
+    case 'timeout':
       return wait;
+    case 'unmatched':
+      return waitExists(state, wait.job) ? undefined : wait;
     case 'matches': {
       if (waitExists(state, wait.job)) return undefined;
       // Copy the tuples, because the memory of the entry is reused.

@@ -349,7 +349,8 @@ function settlementOf(
   const others = layout === undefined ? noPartitions : at.others;
   if (outcome.kind === 'fail')
     return { settlement: outcome, bytes: Buffer.byteLength(outcome.reason) };
-  if (outcome.kind === 'step') return { settlement: outcome, bytes: outcome.result?.length ?? 0 };
+  if (outcome.kind === 'step')
+    return { settlement: outcome, bytes: (outcome.result ?? outcome.wait?.template)?.length ?? 0 };
   if (outcome.kind === 'wait') return waitOf(outcome, space, `${field}wait.template`);
   if (outcome.kind !== 'complete') return { settlement: outcome, bytes: 0 };
   if (outcome.results.length + others.length === 0) return completedAlone;
@@ -374,7 +375,7 @@ function settlementOf(
 }
 
 function waitOf(
-  { kind, name, timeoutMs, template, count }: RequestedWait,
+  { kind, name, timeoutMs, untilMs, template, count }: RequestedWait,
   space: RoutedSpace,
   field: string,
 ): { readonly settlement: Settlement; readonly bytes: number } | Failure {
@@ -386,6 +387,7 @@ function waitOf(
     kind,
     name,
     timeoutMs,
+    untilMs,
     template: template ? toByteString(template) : '',
     count,
     partitions: target?.partitions ?? noPartitions,

@@ -10,6 +10,8 @@ const statuses = ['absent', 'waiting', 'delayed', 'reserved', 'running'] as cons
 export type Status = (typeof statuses)[number];
 
 export class JobColumns {
+  /** The jobs that continue after a wait, in queues with a rate. The rate does not hold them back. */
+  readonly resuming: Set<Row> = new Set();
   readonly #keys: (Key | undefined)[] = [];
   #priorities = new Float64Array(0);
   #statuses = new Uint8Array(0);
@@ -52,6 +54,7 @@ export class JobColumns {
 
   /** Also call it for the rows of a closed queue, which would keep its memory. */
   forget(row: Row): void {
+    this.resuming.delete(row);
     if (row < this.#keys.length) this.#keys[row] = undefined;
   }
 }

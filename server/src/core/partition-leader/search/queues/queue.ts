@@ -26,8 +26,14 @@ export class Key {
   delayed = 0;
   reserved = 0;
   running = 0;
-  /** How many more of its jobs can begin now. */
+  /** Number of waiting jobs that continue after a wait, and of reserved jobs that do not. */
+  resuming = 0;
+  starting = 0;
+  /** How many more of its jobs can begin now, and how many of them need no room in a rate. */
   room = 0;
+  resumable = 0;
+  /** Whether its rate has room. */
+  canStart = false;
   /**
    * The virtual time at which its next job would be finished, if each took 1 / `weight`: self-clocked fair
    * queueing (Golestani 1994).
@@ -51,6 +57,8 @@ export class Key {
 export interface QueueHost {
   readonly tuples: TupleStore;
   readonly columns: JobColumns;
+  /** Whether a job continues after a wait. */
+  isResuming(row: Row): boolean;
   /** The timestamp of an entry that is proposed now. */
   timestampMs(): number;
   /** Whether results of a key's last job are still on their way to other partitions. */
@@ -86,6 +94,9 @@ export class Queue {
   #running = 0;
   /** How many waiting jobs could begin now without the total limits. */
   #unblocked = 0;
+  /** The sums of these fields of all keys. */
+  #resumable = 0;
+  #starting = 0;
   /** The turn of the last job that has begun. */
   #virtualTime = 0;
 
@@ -110,7 +121,7 @@ export class Queue {
 
   /** The next job of an index, or `noRow`. */
   next(index: QueueIndex): Row {
-    return this.hasNext ? index.next : noRow;
+    return this.hasNext ? index.next(this.#totalStarts() > 0) : noRow;
   }
 
   /** Whether the order and the limits let a job begin now. */
@@ -118,6 +129,8 @@ export class Queue {
     const key = this.#host.columns.key(row);
     if (key === undefined || this.#host.columns.status(row) !== 'waiting') return false;
     if (key.room <= 0 || this.#totalRoom() <= 0) return false;
+    const canStart = key.canStart && this.#totalStarts() > 0;
+    if (!canStart && !this.#host.columns.resuming.has(row)) return false;
     return !this.definition.isOrdered || this.all.firstOf(key) === row;
   }
 
@@ -131,6 +144,9 @@ export class Queue {
     if (this.#isListed(from)) this.all.delete(key, row);
     if (from === 'waiting') for (const { index } of this.templates) index.delete(key, row);
     this.#count(key, row, from, -1);
+    const hasRate = this.definition.total.max + this.definition.perKey.max > 0;
+    if (hasRate && this.#host.isResuming(row)) columns.resuming.add(row);
+    else columns.resuming.delete(row);
     this.#count(key, row, to, 1);
     if (this.definition.isFair) this.#takeTurn(key, from, to);
     if (this.#isListed(to)) this.all.add(key, row);
@@ -193,6 +209,12 @@ export class Queue {
   #count(key: Key, row: Row, status: Status, by: 1 | -1): void {
     if (status === 'absent') return;
     key[status] += by;
+    const isResuming = this.#host.columns.resuming.has(row);
+    if (status === 'waiting' && isResuming) key.resuming += by;
+    if (status === 'reserved' && !isResuming) {
+      key.starting += by;
+      this.#starting += by;
+    }
     if (status === 'waiting') this.#waiting += by;
     else if (status === 'running') this.#running += by;
     else if (status === 'reserved' && by > 0) this.reserved.add(row);
@@ -212,6 +234,7 @@ export class Queue {
 
   #withdraw(key: Key): void {
     this.#unblocked -= Math.max(0, Math.min(key.room, key.waiting));
+    this.#resumable -= key.resumable;
     this.all.withdraw(key);
     for (const { index } of this.templates) index.withdraw(key);
   }
@@ -222,8 +245,15 @@ export class Queue {
     const isFree =
       key.reserved + key.running === 0 && this.#host.columns.status(oldest) === 'waiting';
     const isStuck = key.waiting === 0 || this.#host.hasUndelivered(key.hash);
-    const room = isStuck ? 0 : this.#room(perKey, key.hash, key.reserved, key.running);
+    const starts = isStuck ? 0 : this.#starts(perKey, key.hash, key.starting);
+    const resuming = isOrdered ? Number(this.#host.columns.resuming.has(oldest)) : key.resuming;
+    const room = isStuck
+      ? 0
+      : Math.min(freeSlots(perKey, key.reserved + key.running), starts + resuming);
     key.room = isOrdered ? Math.min(room, Number(isFree)) : room;
+    key.canStart = starts > 0;
+    key.resumable = Math.min(key.room, resuming);
+    this.#resumable += key.resumable;
     this.#unblocked += Math.max(0, Math.min(key.room, key.waiting));
     this.all.offer(key, oldest);
     for (const { index } of this.templates) index.offer(key, oldest);
@@ -238,18 +268,27 @@ export class Queue {
   }
 
   #totalRoom(): number {
-    return this.#room(this.definition.total, allKeys, this.reserved.size, this.#running);
+    const slots = freeSlots(this.definition.total, this.reserved.size + this.#running);
+    return Math.min(slots, this.#totalStarts() + this.#resumable);
   }
 
-  /** How many more jobs a limit allows now. If its rate allows none, asks for a `refresh` when it does. */
-  #room({ atOnce, max }: Limit, hash: number, reserved: number, running: number): number {
-    const room = (atOnce || Number.POSITIVE_INFINITY) - reserved - running;
-    if (max === 0) return room;
+  #totalStarts(): number {
+    return this.#starts(this.definition.total, allKeys, this.#starting);
+  }
+
+  /** How many more jobs a rate lets start now. If none, asks for a `refresh` when it does. */
+  #starts({ max }: Limit, hash: number, reserved: number): number {
+    if (max === 0) return Number.POSITIVE_INFINITY;
     const { takes } = this.defined;
     const nowMs = this.#host.timestampMs();
     // The takes of reserved jobs are counted when their entries are applied.
     const rateRoom = max - reserved - takes.count(hash, nowMs);
     if (rateRoom <= 0) this.#host.refreshAt(this, hash, takes.nextEndMs(hash, nowMs));
-    return Math.min(room, rateRoom);
+    return Math.max(0, rateRoom);
   }
+}
+
+/** How many more jobs a limit lets run at the same time. */
+function freeSlots({ atOnce }: Limit, begun: number): number {
+  return Math.max(0, (atOnce || Number.POSITIVE_INFINITY) - begun);
 }

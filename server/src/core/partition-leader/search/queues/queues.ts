@@ -90,6 +90,7 @@ export class Queues implements RowObserver {
     this.#host = {
       tuples: context.state.tuples,
       columns: this.#columns,
+      isResuming: (row) => context.state.jobs.of(row).isResuming,
       timestampMs: () => context.ports.timestampMs(),
       hasUndelivered: (hash) => this.#undelivered.size > 0 && this.#undelivered.has(hash),
       refreshAt: (queue, hash, timeMs) => {

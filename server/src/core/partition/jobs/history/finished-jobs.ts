@@ -127,7 +127,9 @@ export class FinishedJobs {
     const { attempts, steps: all, origin } = jobs.of(row);
     const tuple = origin.trace === undefined ? stored : { ...stored, trace: origin.trace };
     // The tuples that a wait has taken have their own entries.
-    const steps = all.filter(({ isOpen }) => !isOpen).map(({ tuples: _, ...step }) => step);
+    const steps = all
+      .filter(({ isOpen }) => !isOpen)
+      .map(({ tuples: _, wait: __, ...step }) => step);
     history.add({ endedAtMs, outcome, tuple, reason, attempts, steps });
     this.#dueMs = Math.min(this.#dueMs, history.dueMs);
   }
