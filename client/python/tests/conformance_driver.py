@@ -7,6 +7,7 @@ import re
 import sys
 import time
 from contextlib import ExitStack, suppress
+from datetime import datetime, timezone
 from types import SimpleNamespace
 from typing import Any
 
@@ -34,6 +35,8 @@ class Command(dict):
             if (value := self.get(key)) is not None:
                 name = re.sub("([A-Z])", r"_\1", key.removesuffix("Ms")).lower()
                 options[name] = value / 1000 if key.endswith("Ms") else value
+        if self.until is not None:
+            options["until"] = datetime.fromtimestamp(self.until / 1000, timezone.utc)
         return options
 
     @property
@@ -200,7 +203,7 @@ OPERATIONS = {
     "claim.undo": undo,
     "claim.extend": lambda c, claim: claim.extend(c.ms / 1000),
     "claim.step": step,
-    "claim.sleep": lambda c, claim: claim.sleep(c.name, c.ms / 1000),
+    "claim.sleep": lambda c, claim: claim.sleep(c.name, c.ms and c.ms / 1000, **c.options),
     "claim.waitFor": lambda c, claim: claim.wait_for(c.name, c.template, **c.options),
     "block": block,
     "pause": lambda c, _: asyncio.sleep(c.ms / 1000),

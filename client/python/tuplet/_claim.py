@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
+from datetime import datetime
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, overload
 
@@ -13,9 +14,18 @@ from ._awaiting import check_awaited, check_begun, must_await
 from ._contract import FULL, TupletError, log, names
 from ._failure import Failure, Postponed, Suspended
 from ._joined import BUSY_SECONDS, Joined
-from ._steps import Step, Steps, run_step
+from ._steps import Step, Steps, check_stored, run_step
 from ._threads import block, blocking, resolved
-from ._values import Fields, Seconds, duration_of, plain_tuple, template_of, tuple_of, version_of
+from ._values import (
+    Fields,
+    Seconds,
+    duration_of,
+    plain_tuple,
+    template_of,
+    tuple_of,
+    value_of,
+    version_of,
+)
 
 if TYPE_CHECKING:
     from ._space import Space
@@ -122,13 +132,15 @@ class Claim:
         self._check_alone()
         return (await run_step([self], name, run_one))[0]
 
-    async def sleep(self, name: str, seconds: Seconds) -> None:
-        """A step that pauses the job without a worker.
+    async def sleep(
+        self, name: str, seconds: Seconds | None = None, *, until: datetime | None = None
+    ) -> None:
+        """A step that pauses the job without a worker, for a time or until a date.
 
         The handler ends here, with a BaseException. Later, any worker runs it again from its start,
         and skips the finished steps and this one. So put all effects before it into steps.
         """
-        await self._wait(name, timeout=duration_of(seconds))
+        await self._wait(name, {}, seconds, until)
 
     async def wait_for(
         self,
@@ -137,15 +149,17 @@ class Claim:
         *,
         count: int | None = None,
         timeout: Seconds | None = None,
+        until: datetime | None = None,
     ) -> Any:
         """Like `sleep`, but waits for a match, takes it, and returns it in each later attempt.
 
-        With `count`, takes that many at once, and returns a list. After `timeout`, returns None.
+        With `count`, takes that many at once, and returns a list. Returns None if no match was
+        written before `timeout` or `until`. Both can already be over.
         """
         if count == 0:
             return []
-        wait = {"template": template_of(template), "count": count, "timeout": duration_of(timeout)}
-        found = await self._wait(name, **wait)
+        wait = {"template": template_of(template), "count": count or 1}
+        found = await self._wait(name, wait, timeout, until)
         return found[0] if found and count is None else found
 
     async def update(
@@ -211,15 +225,21 @@ class Claim:
         """Returns the tuple without counting a failure."""
         await self._confirm(self._end(release={"retry_in": duration_of(retry_in)}))
 
-    async def _wait(self, name: str, **wait: Any) -> Any:
+    async def _wait(
+        self, name: str, wait: dict[str, Any], timeout: Seconds | None, until: datetime | None
+    ) -> Any:
+        if until is not None and not isinstance(until, datetime):
+            raise TypeError(f"until must be a datetime, got {until!r}")
+        end = {"timeout": duration_of(timeout), "until": until and value_of(until).timestamp_value}
         self._check_alone()
         if not self._begin_step(name):
+            await check_stored(self, name, wait)
             return self.steps[name].result
         self._steps.waits += 1
         await asyncio.sleep(0)  # In a `gather` of two waits, the job would wait only for the first.
         if not self._worker or self._steps.running or self._steps.waits > 1:
             raise ValueError("a job can only wait in a worker, and while no new step runs")
-        await self._confirm(self._end(wait={"name": name, **wait}))
+        await self._confirm(self._end(wait={"name": name, **wait, **end}))
         raise Suspended
 
     def _begin_step(self, name: str) -> bool:

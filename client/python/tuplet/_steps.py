@@ -41,6 +41,7 @@ class Steps:
             tuples = [plain_tuple(each) for each in step.tuples] or None
             result = plain(step.result) if step.HasField("result") else tuples
             self.earlier[step.name] = Step(True, result, self.key(step.name))
+        self.awaited = {step.name: step.wait for step in stored.job.steps if step.HasField("wait")}
         self.begun: set[str] = set()
         self.running: set[asyncio.Future[None]] = set()
         self.waits = 0
@@ -80,6 +81,8 @@ async def run_step(claims: Sequence[Claim], name: str, run: Any) -> list[Any]:
     for claim in claims:
         claim._check()
     due = [claim for claim in claims if claim._begin_step(name)]
+    for claim in claims:
+        await check_stored(claim, name, None)
     ended = asyncio.get_running_loop().create_future()
     for claim in due:
         claim._steps.running.add(ended)
@@ -101,6 +104,21 @@ async def run_step(claims: Sequence[Claim], name: str, run: Any) -> list[Any]:
         for claim in due:
             claim._steps.running.discard(ended)
     return [results[each] if each in results else each.steps[name].result for each in claims]
+
+
+async def check_stored(claim: Claim, name: str, wait: dict[str, Any] | None) -> None:
+    """Raises STEP_CHANGED unless the stored step fits this wait, or without one, a function.
+
+    If they differ, the server decides (semantics 5.34).
+    """
+    stored = claim._steps.awaited.get(name)
+    if wait == (stored and {field.name: value for field, value in stored.ListFields()}):
+        return
+    try:
+        await claim._continue(step={"name": name, "wait": wait})
+    except TupletError as error:
+        claim._steps.failed[name] = error
+        raise
 
 
 async def _call(claims: list[Claim], name: str, run: Any) -> Sequence[Any]:

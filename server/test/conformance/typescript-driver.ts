@@ -24,6 +24,7 @@ interface Command {
   readonly op: string;
   readonly on?: number;
   readonly run?: number;
+  readonly until?: number;
   readonly url: string;
   readonly space: string;
   readonly name: string;
@@ -76,6 +77,10 @@ function print(message: object): void {
 
 function options(command: Command): object {
   return Object.fromEntries(Object.entries(command).filter(([key]) => optionNames.includes(key)));
+}
+
+function until({ until: ms }: Command): { until: Date } | undefined {
+  return ms === undefined ? undefined : { until: new Date(ms) };
 }
 
 function toTemplate(fields: Tuple): Tuple {
@@ -195,8 +200,9 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
   'claim.extend': (c, { claim }) => claim.extend(c.ms),
   'claim.step': (c, { claim }) =>
     claim.step(c.name, (key) => serve<string>({ event: 'step', of: c.id, key }, [claim])),
-  'claim.sleep': (c, { claim }) => claim.sleep(c.name, c.ms),
-  'claim.waitFor': (c, { claim }) => claim.waitFor(c.name, toTemplate(c.template), options(c)),
+  'claim.sleep': (c, { claim }) => claim.sleep(c.name, until(c) ?? c.ms),
+  'claim.waitFor': (c, { claim }) =>
+    claim.waitFor(c.name, toTemplate(c.template), until(c) ?? options(c)),
   pause: (c) => pause(c.ms),
   block: (c) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, c.ms),
 };

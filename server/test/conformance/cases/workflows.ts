@@ -82,6 +82,47 @@ export const workflowFeatures: Features = {
       t.is(await second.call('claim.waitFor', approval), null);
       second.return();
     },
+
+    async 'a wait lasts `until` a date, and stays finished if its time changes'(t, f) {
+      const { worker, run } = await f.startJob();
+      const until = Date.now() + 800;
+      const approval = { name: 'approval', template: ['approval', 1] };
+      run.send('claim.sleep', { name: 'nap', until });
+      const second = await worker.run();
+      t.true(Date.now() > until - 200);
+      await second.call('claim.sleep', { name: 'nap', until: until + 3_600_000 });
+      second.send('claim.waitFor', { ...approval, until });
+      const third = await worker.run();
+      t.is(await third.call('claim.waitFor', { ...approval, timeoutMs: -5 }), null);
+      third.return();
+    },
+
+    async 'a wait whose time is over takes a match that is there'(t, f) {
+      const { worker, run } = await f.startJob();
+      const veto = { name: 'veto', template: ['veto', 1], timeoutMs: -5 };
+      await f.space.write(['veto', 1]);
+      run.send('claim.waitFor', veto);
+      const second = await worker.run();
+      t.deepEqual(await second.call('claim.waitFor', veto), ['veto', 1]);
+      second.return();
+    },
+
+    async 'a stored match answers a wider template, but no other question'(t, f) {
+      const { worker, run } = await f.startJob();
+      const name = 'approval';
+      await f.space.write(['approval', 1]);
+      run.send('claim.waitFor', { name, template: ['approval', 1] });
+      const wider = await worker.run();
+      t.deepEqual(await wider.call('claim.waitFor', { name, template: ['approval', '...'] }), [
+        'approval',
+        1,
+      ]);
+      wider.throw('again', { retryInMs: 1 });
+      for (const op of ['claim.waitFor', 'claim.sleep', 'claim.step']) {
+        const changed = await worker.run();
+        t.is(await changed.reject(op, { name, template: ['approval', 2], ms: 1 }), 'STEP_CHANGED');
+      }
+    },
   },
 
   '`onDead`, stops and deadlines': {

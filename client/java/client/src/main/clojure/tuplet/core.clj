@@ -363,12 +363,20 @@
   [name f]
   (plain (.step (claim) (stored name) Object (reify Claim$Step (run [_ key] (stored (f key)))))))
 
-(defn sleep! "Pauses the job without a worker. The handler then runs again, and skips its steps." [name time]
-  (.sleep (claim) (stored name) (duration time)))
+(defn sleep!
+  "Pauses the job without a worker, for a time or until an inst. The handler then runs again, and skips its steps."
+  [name time]
+  (if (inst? time)
+    (.sleepUntil (claim) (stored name) (stored time))
+    (.sleep (claim) (stored name) (duration time))))
 
-(defn wait-for! "Like `sleep!`, but takes a match. Returns it, or nil after the :timeout." [name template & [options]]
-  (let [timeout (some-> (checked options :timeout) :timeout duration)]
-    (<-tuple (first (.waitFor (claim) (stored name) (->template template) 1 timeout)))))
+(defn wait-for!
+  "Like `sleep!`, but takes a match. Returns it, or nil after the :timeout, which can be an inst."
+  [name template & [options]]
+  (let [timeout (:timeout (checked options :timeout))]
+    (<-tuple (first (if (inst? timeout)
+                      (.waitUntil (claim) (stored name) (->template template) 1 (stored timeout))
+                      (.waitFor (claim) (stored name) (->template template) 1 (some-> timeout duration)))))))
 
 (defn save! "Saves progress: a retry of the work gets this tuple." [tuple]
   (.save (claim) (->tuple tuple)))

@@ -11,11 +11,13 @@ import dev.tuplet.v1.TupleVersion;
 import dev.tuplet.v1.Wait;
 import dev.tuplet.v1.WatchClaimRequest;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.Arrays;
 import java.util.Collections;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
@@ -199,7 +201,12 @@ public final class Claim<T extends Record> implements AutoCloseable {
    * worker runs the handler from its start, so put all earlier effects into steps.
    */
   public void sleep(String name, Duration time) {
-    steps.await(Wait.newBuilder().setName(name).setTimeout(Values.duration(time)));
+    steps.await(lasting(name, time));
+  }
+
+  /** Like {@link #sleep}, but until a date, which can be in the past. */
+  public void sleepUntil(String name, Instant until) {
+    steps.await(until(name, until));
   }
 
   /** Like {@link #sleep}, but waits for a match and takes it. Each retry gets the same tuple. */
@@ -210,10 +217,31 @@ public final class Claim<T extends Record> implements AutoCloseable {
   /** Takes {@code count} matches at once, or none after the timeout, which can be null. */
   public <U extends Record> List<U> waitFor(
       String name, Template<U> other, int count, Duration timeout) {
+    var wait = timeout == null ? Wait.newBuilder().setName(name) : lasting(name, timeout);
+    return await(wait, other, count);
+  }
+
+  /** Takes {@code count} matches at once, or none after a date, which can be in the past. */
+  public <U extends Record> List<U> waitUntil(
+      String name, Template<U> other, int count, Instant until) {
+    return await(until(name, until), other, count);
+  }
+
+  private <U extends Record> List<U> await(Wait.Builder wait, Template<U> other, int count) {
     if (count == 0) return List.of();
-    var wait = Wait.newBuilder().setName(name).setTemplate(other.unsorted()).setCount(count);
-    if (timeout != null) wait.setTimeout(Values.duration(timeout));
+    wait.setTemplate(other.unsorted()).setCount(count);
     return steps.await(wait).getTuplesList().stream().map(other::decode).toList();
+  }
+
+  /** The time that is left until a date is negative in each attempt after that date. */
+  private static Wait.Builder lasting(String name, Duration time) {
+    var timeout = Values.duration(time.isNegative() ? Duration.ZERO : time);
+    return Wait.newBuilder().setName(name).setTimeout(timeout);
+  }
+
+  private static Wait.Builder until(String name, Instant until) {
+    var date = Values.encode(Objects.requireNonNull(until, "until")).getTimestampValue();
+    return Wait.newBuilder().setName(name).setUntil(date);
   }
 
   /**

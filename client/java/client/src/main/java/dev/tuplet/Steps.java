@@ -54,7 +54,7 @@ final class Steps {
     var open = new ArrayList<C>();
     try {
       for (var claim : claims) {
-        var known = claim.steps.begin(name);
+        var known = claim.steps.begin(name, null);
         if (known != null) results.put(claim, decode(known.getResult(), type));
         else {
           claim.steps.running.readLock().lock();
@@ -121,7 +121,7 @@ final class Steps {
   /** Returns only if an earlier attempt has finished the wait. */
   Step await(Wait.Builder wait) {
     checkAlone();
-    var known = begin(wait.getName());
+    var known = begin(wait.getName(), wait.clone().clearName().clearTimeout().clearUntil().build());
     if (known != null) return known;
     if (claim.worker == null || isRunning())
       throw new IllegalStateException("only the handler of a worker can wait, and not in a step");
@@ -158,7 +158,7 @@ final class Steps {
   }
 
   /** Returns the step if an earlier attempt has finished it, and otherwise null. */
-  private Step begin(String name) {
+  private Step begin(String name, Wait wait) {
     var step = "step \"" + name + "\"";
     if (name.isEmpty() || name.length() > 200)
       throw new Failure("the name of " + step + " needs 1 to 200 characters").noRetry();
@@ -167,11 +167,28 @@ final class Steps {
     if (!begun.add(name))
       throw new Failure("this handler has already run " + step + "; rename one").noRetry();
     for (var known : claim.stored.getJob().getStepsList())
-      if (known.getName().equals(name)) return known;
+      if (known.getName().equals(name)) return checked(known, wait);
     if (failed.isEmpty() || failed.containsKey(name)) return null;
     begun.remove(name);
     throw new TupletException(
         "STEP_FAILED", step + " cannot begin until these steps have succeeded: " + failed);
+  }
+
+  /**
+   * Throws STEP_CHANGED unless a stored step fits this wait, or for null, a function. If they
+   * differ, the server decides (semantics 5.34).
+   */
+  private Step checked(Step known, Wait wait) {
+    if (known.hasWait() ? known.getWait().equals(wait) : wait == null) return known;
+    var asked = Step.newBuilder().setName(known.getName());
+    if (wait != null) asked.setWait(wait);
+    try {
+      Sender.join(claim.send(SettleItem.newBuilder().setStep(asked)));
+      return known;
+    } catch (TupletException error) {
+      failed.put(known.getName(), error);
+      throw error;
+    }
   }
 
   /** The other SDKs make the same key, with JavaScript's encodeURIComponent. */

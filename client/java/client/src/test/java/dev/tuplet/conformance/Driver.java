@@ -25,6 +25,7 @@ import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.time.Instant;
 import java.time.ZoneOffset;
 import java.util.List;
 import java.util.Locale;
@@ -337,7 +338,10 @@ public final class Driver {
       case "claim.undo" -> claim.undo();
       case "claim.extend" -> claim.extend(c.time("ms"));
       case "claim.save" -> claim.save(c.tuple());
-      case "claim.sleep" -> claim.sleep(name, c.time("ms"));
+      case "claim.sleep" -> {
+        if (c.has("until")) claim.sleepUntil(name, Instant.ofEpochMilli(c.number("until")));
+        else claim.sleep(name, c.time("ms"));
+      }
       case "claim.take" -> {
         return claim.take(c.template());
       }
@@ -348,6 +352,10 @@ public final class Driver {
         return claim.step(name, Object.class, key -> run(c, "step", List.of(claim), key));
       }
       case "claim.waitFor" -> {
+        if (c.has("until")) {
+          var until = Instant.ofEpochMilli(c.number("until"));
+          return claim.waitUntil(name, c.template(), 1, until).stream().findFirst();
+        }
         return claim.waitFor(name, c.template(), 1, c.time("timeoutMs")).stream().findFirst();
       }
       default -> throw new UnsupportedOperationException(c.text("op"));
