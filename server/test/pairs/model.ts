@@ -95,9 +95,8 @@ export class Model {
     return this.settings.isOrdered && !job.isDead && job.claim === undefined && !isFirst;
   }
 
-  /** Semantics 7.8 and 7.9: whether a limit keeps a ready job from takes. */
+  /** Semantics 7.8 and 7.9: whether a limit is reached for a ready job. */
   waitsForLimit(job: Job, limit: 'concurrency' | 'rate'): boolean {
-    if (limit === 'rate' && job.isResuming) return false;
     const keys =
       limit === 'rate'
         ? this.#takes
@@ -316,7 +315,7 @@ export class Model {
   }
 
   #canRun(job: Job): boolean {
-    const isLimited = this.waitsForLimit(job, 'concurrency') || this.waitsForLimit(job, 'rate');
+    const isLimited = this.waitsForLimit(job, 'concurrency') || (!job.isResuming && this.waitsForLimit(job, 'rate'));
     return this.state(job) === 'ready' && !this.waitsForOrder(job) && !isLimited;
   }
 

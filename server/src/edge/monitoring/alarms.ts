@@ -29,6 +29,7 @@ const starvedLoopMs = 50;
 
 export type AlarmKind =
   | 'QUORUM_LOST'
+  | 'PARTITION_STOPPED'
   | 'OLD_COPY'
   | 'DATA_CONFLICT'
   | 'DATA_LOST'
@@ -59,6 +60,8 @@ export interface CertificateNotice {
 export interface NodeCondition {
   /** Groups with a replica on this node that have had no leader for some time. */
   readonly leaderless: readonly GroupId[];
+  /** Partitions whose replica on this node has stopped, because an entry has failed. */
+  readonly stopped: readonly GroupId[];
   /** The names of nodes that are rejected because their data is an older copy. */
   readonly oldCopies: readonly string[];
   /** Groups of which another node has other data, although both have acknowledged it. */
@@ -107,6 +110,8 @@ interface AlarmRow {
    * ends at once, so that they return. Default: no.
    */
   readonly stopsService?: (node: NodeCondition) => boolean;
+  /** Replaces `alarmQuietMs`. */
+  readonly quietMs?: number;
   /** While this alarm is active, only it is shown, because both have the same cause. */
   readonly hiddenBy?: AlarmKind;
 }
@@ -116,6 +121,14 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
     poll: ({ leaderless }) =>
       leaderless.length === 0 ? undefined : `no leader in ${groupsText(leaderless)}`,
     fix: 'start the nodes that are down, or repair the network between the nodes',
+  },
+  PARTITION_STOPPED: {
+    poll: ({ stopped }) =>
+      stopped.length === 0
+        ? undefined
+        : `a log entry has failed in ${groupsText(stopped)}; the log of the node names it`,
+    fix: 'restart the node; if the alarm returns, see "Recover a stopped partition" in docs/guides/repair.md',
+    quietMs: 0,
   },
   OLD_COPY: {
     poll: ({ oldCopies }) =>
@@ -275,7 +288,7 @@ export class Alarms {
     this.#helpfulNodes = node.helpfulNodes;
     const had = new Set(alarmKinds.filter((kind) => this.has(kind)));
     for (const kind of alarmKinds) {
-      const { poll, stopsService } = rows[kind];
+      const { poll, stopsService, quietMs = alarmQuietMs } = rows[kind];
       const message = poll(node);
       const before = this.#active.get(kind);
       if (message !== undefined) {
@@ -285,7 +298,7 @@ export class Alarms {
           stopsService: stops,
           seenMs: Math.max(nowMs, before?.seenMs ?? 0),
         });
-      } else if (before?.stopsService === true || nowMs - (before?.seenMs ?? 0) >= alarmQuietMs)
+      } else if (before?.stopsService === true || nowMs - (before?.seenMs ?? 0) >= quietMs)
         this.#active.delete(kind);
     }
     for (const kind of alarmKinds)
