@@ -315,7 +315,9 @@ export class Model {
   }
 
   #canRun(job: Job): boolean {
-    const isLimited = this.waitsForLimit(job, 'concurrency') || (!job.isResuming && this.waitsForLimit(job, 'rate'));
+    const isLimited =
+      this.waitsForLimit(job, 'concurrency') ||
+      (!job.isResuming && this.waitsForLimit(job, 'rate'));
     return this.state(job) === 'ready' && !this.waitsForOrder(job) && !isLimited;
   }
 

@@ -56,12 +56,12 @@ import {
 } from './jobs/job-life.ts';
 import { jobWork } from './jobs/job-work.ts';
 import { removeLost } from './jobs/lost-tuples.ts';
-import { sendMatches, sendUnmatched } from './jobs/waits.ts';
+import { sendMatches } from './jobs/waits.ts';
 import type { OperationOutcome, Outcome } from './outcome.ts';
 import { allPartitions, type ChangeResult, handedBytes, resultBytes } from './sessions/sessions.ts';
 import { setClock } from './set-clock.ts';
 import { deliver, settle, stepsRejection, tooMuchJoined } from './settle.ts';
-import { forward } from './splits/forward.ts';
+import { forward, sendUnmatched } from './splits/forward.ts';
 import { applySplit } from './splits/split.ts';
 import type { SplitParts } from './splits/split-parts.ts';
 import { batches } from './store/batches.ts';

@@ -18,7 +18,7 @@ import type {
 import type { GridParts } from './grid/definitions.ts';
 import { encodeKey } from './grid/key-checks.ts';
 import { jobsWork, jobWork } from './jobs/job-work.ts';
-import { isStepCheck } from './settle.ts';
+import { isStepCheck } from './jobs/steps.ts';
 import { tupleWork, visitWork } from './store/work-meter.ts';
 
 /** The work of a call that the partition can reject. 0 for other commands. */
@@ -123,7 +123,8 @@ export function claimWork(state: GridParts, space: SpaceId, claim: SettledClaim)
 /** The work of a message from another partition. */
 export function messageWork(state: GridParts, message: OutboxMessage): number {
   const { space, tuples, completed, returned, wait } = message;
-  if (wait?.kind === 'matches' || wait?.kind === 'unmatched') return jobsWork(state, [wait.job.tuple]);
+  if (wait?.kind === 'matches' || wait?.kind === 'unmatched')
+    return jobsWork(state, [wait.job.tuple]);
   if (wait?.kind === 'end')
     return sum(state, state.jobs.joinedTo(wait.job), (row) => jobWork(state, row));
   const ended = joinedWork(state, completed?.claims) + joinedWork(state, returned?.claims);

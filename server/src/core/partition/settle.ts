@@ -44,7 +44,7 @@ import {
   reviveJob,
 } from './jobs/job-life.ts';
 import { jobReasons } from './jobs/reasons.ts';
-import { changedStep, stepOfWait, stepsProblem, withStep } from './jobs/steps.ts';
+import { changedStep, isStepCheck, stepOfWait, stepsProblem, withStep } from './jobs/steps.ts';
 import { receiveWaitMessage } from './jobs/waits.ts';
 import { forward } from './splits/forward.ts';
 import type { SplitParts } from './splits/split-parts.ts';
@@ -106,11 +106,6 @@ export function stepsRejection(
     steps.set(tuple, all);
   }
   return undefined;
-}
-
-/** Whether a worker only asks if a stored step fits the wait of its handler. */
-export function isStepCheck(settlement: Settlement): boolean {
-  return settlement.kind === 'step' && settlement.wait !== undefined;
 }
 
 /** E6 `SETTLE`: ends or continues claims, each one independently. */

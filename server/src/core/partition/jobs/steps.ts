@@ -1,7 +1,7 @@
 /** The steps of a job, and their limits. Replicas must agree on these, so they cannot change. */
 
 import { FieldOffsets, limits, matchTuple } from '@tuplet/proto';
-import type { Step, StoredRejection, Wait } from '../../../schema/gen/log.ts';
+import type { Settlement, Step, StoredRejection, Wait } from '../../../schema/gen/log.ts';
 import { rejected } from '../../../schema/rejections.ts';
 import { templateOf } from './wait-table.ts';
 
@@ -88,6 +88,11 @@ export function stepsProblem(
 /** The step that a wait leaves, without its matches. */
 export function stepOfWait({ name, template, count }: Wait): Step {
   return { kind: 'step', name, result: undefined, wait: { template, count } };
+}
+
+/** Whether a worker only asks if a stored step fits the wait of its handler. */
+export function isStepCheck(settlement: Settlement): boolean {
+  return settlement.kind === 'step' && settlement.wait !== undefined;
 }
 
 /** Semantics 5.34: returns why a stored step cannot stand for the one that a handler asks for, or undefined. */

@@ -7,7 +7,6 @@
 import { unreachable } from '../../../base/assert.ts';
 import { originOf, type PartitionId, type SpaceId } from '../../../base/ids.ts';
 import type { MatchCommand, WaitEnd, WaitMessage } from '../../../schema/gen/log.ts';
-import type { SplitParts } from '../splits/split-parts.ts';
 import { noRow, type Row } from '../store/rows.ts';
 import {
   claimJob,
@@ -92,20 +91,6 @@ export function sendMatches(state: JobParts, { job, tuples: ids }: MatchCommand)
     job,
     tuples: copies,
   });
-  return true;
-}
-
-/** A4: forgets a wait whose last search has found too few matches, and tells its job. */
-export function sendUnmatched(
-  state: JobParts & Pick<SplitParts, 'family'>,
-  { job }: MatchCommand,
-): boolean {
-  const wait = state.waits.get(job);
-  if (wait?.timedOutAtMs === undefined) return false;
-  state.waits.delete(job);
-  const children = state.family.unknownChildren(wait).map(({ child }) => child);
-  const partitions = [state.partition, ...children];
-  sendWaitMessage(state, originOf(job), wait.space, { kind: 'unmatched', job, partitions });
   return true;
 }
 

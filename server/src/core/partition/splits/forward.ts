@@ -2,15 +2,16 @@
 
 import { FieldOffsets, KeyedTags } from '@tuplet/proto';
 import { unreachable } from '../../../base/assert.ts';
-import type { PartitionId } from '../../../base/ids.ts';
+import { originOf, type PartitionId } from '../../../base/ids.ts';
 import type {
   JoinedClaims,
+  MatchCommand,
   NewTuple,
   OutboxMessage,
   WaitMessage,
 } from '../../../schema/gen/log.ts';
 import type { Cut } from '../../../schema/gen/map.ts';
-import { waitExists } from '../jobs/job-life.ts';
+import { sendWaitMessage, waitExists } from '../jobs/job-life.ts';
 import type { SplitParts } from './split-parts.ts';
 
 type ForwardParts = Pick<SplitParts, 'partition' | 'family' | 'outbox' | 'tuples' | 'jobs'>;
@@ -39,6 +40,20 @@ export function forward(
     state.outbox.add(child, { space, ...parts, layout, isForwarded: true });
   }
   return staying;
+}
+
+/** A4: forgets a wait whose last search has found too few matches, and tells its job which children have it too. */
+export function sendUnmatched(
+  state: ForwardParts & Pick<SplitParts, 'waits' | 'dropped'>,
+  { job }: MatchCommand,
+): boolean {
+  const wait = state.waits.get(job);
+  if (wait?.timedOutAtMs === undefined) return false;
+  state.waits.delete(job);
+  const children = state.family.unknownChildren(wait).map(({ child }) => child);
+  const partitions = [state.partition, ...children];
+  sendWaitMessage(state, originOf(job), wait.space, { kind: 'unmatched', job, partitions });
+  return true;
 }
 
 function movedBy({ slot, keys }: Cut, all: readonly NewTuple[]): Set<NewTuple> {
