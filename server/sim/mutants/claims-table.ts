@@ -149,8 +149,8 @@ const definitions: readonly Mutant[] = [
   one(
     'running jobs do not count towards the limit of their key',
     queue,
-    'key.hash, key.reserved, key.running)',
-    'key.hash, key.reserved, 0)',
+    'perKey, key.reserved + key.running)',
+    'perKey, key.reserved)',
   ),
   one(
     'only the first tag of a shared definition has its queue',
@@ -173,8 +173,8 @@ const definitions: readonly Mutant[] = [
   one(
     'running jobs do not count towards a total limit',
     queue,
-    'this.reserved.size, this.#running)',
-    'this.reserved.size, 0)',
+    'this.reserved.size + this.#running)',
+    'this.reserved.size)',
   ),
   one(
     'a new leader forgets the recent takes of a rate',
