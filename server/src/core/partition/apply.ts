@@ -61,7 +61,7 @@ import type { OperationOutcome, Outcome } from './outcome.ts';
 import { allPartitions, type ChangeResult, handedBytes, resultBytes } from './sessions/sessions.ts';
 import { setClock } from './set-clock.ts';
 import { deliver, settle, stepsRejection, tooMuchJoined } from './settle.ts';
-import { forward } from './splits/forward.ts';
+import { forward, sendUnmatched } from './splits/forward.ts';
 import { applySplit } from './splits/split.ts';
 import type { SplitParts } from './splits/split-parts.ts';
 import { batches } from './store/batches.ts';
@@ -101,8 +101,10 @@ export function applyCommand(state: PartitionParts, command: Command): Outcome {
       return applyCancel(state, command);
     case 'change-jobs':
       return { kind: 'changed', tuples: changeJobs(state, command) };
-    case 'match': // A2
-      return { kind: sendMatches(state, command) ? 'done' : 'miss' };
+    case 'match': {
+      const send = command.tuples.length > 0 ? sendMatches : sendUnmatched; // A2, A4
+      return { kind: send(state, command) ? 'done' : 'miss' };
+    }
     case 'renew':
       return applyRenew(state, command);
     case 'unchanged':
@@ -321,7 +323,7 @@ function applySettle(state: PartitionParts, command: SettleCommand): Outcome {
   const early = begin(state, command.operation);
   if (early !== undefined) return early;
   if (state.dropped.has(command.space)) return { kind: 'miss' };
-  const rejection = stepsRejection(state, command.claims);
+  const rejection = stepsRejection(state, command);
   if (rejection !== undefined) return finish(state, command, { kind: 'unchanged', rejection });
   return finish(state, command, settle(state, command));
 }

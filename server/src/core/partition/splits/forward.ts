@@ -2,15 +2,16 @@
 
 import { FieldOffsets, KeyedTags } from '@tuplet/proto';
 import { unreachable } from '../../../base/assert.ts';
-import type { PartitionId } from '../../../base/ids.ts';
+import { originOf, type PartitionId } from '../../../base/ids.ts';
 import type {
   JoinedClaims,
+  MatchCommand,
   NewTuple,
   OutboxMessage,
   WaitMessage,
 } from '../../../schema/gen/log.ts';
 import type { Cut } from '../../../schema/gen/map.ts';
-import { waitExists } from '../jobs/job-life.ts';
+import { sendWaitMessage, waitExists } from '../jobs/job-life.ts';
 import type { SplitParts } from './split-parts.ts';
 
 type ForwardParts = Pick<SplitParts, 'partition' | 'family' | 'outbox' | 'tuples' | 'jobs'>;
@@ -25,8 +26,7 @@ export function forward(
 ): readonly NewTuple[] {
   const { space, layout } = message;
   let staying = message.tuples;
-  for (const { child, cut } of state.family.children) {
-    if (child <= (layout ?? 0) || (cut.keys !== undefined && cut.keys.space !== space)) continue;
+  for (const { child, cut } of state.family.unknownChildren(message)) {
     const tuples = movedBy(cut, staying);
     staying = staying.filter((tuple) => !tuples.has(tuple));
     const ifInherited = (named: JoinedClaims | undefined): JoinedClaims | undefined =>
@@ -40,6 +40,20 @@ export function forward(
     state.outbox.add(child, { space, ...parts, layout, isForwarded: true });
   }
   return staying;
+}
+
+/** A4: forgets a wait whose last search has found too few matches, and tells its job which children have it too. */
+export function sendUnmatched(
+  state: ForwardParts & Pick<SplitParts, 'waits' | 'dropped'>,
+  { job }: MatchCommand,
+): boolean {
+  const wait = state.waits.get(job);
+  if (wait?.timedOutAtMs === undefined) return false;
+  state.waits.delete(job);
+  const children = state.family.unknownChildren(wait).map(({ child }) => child);
+  const partitions = [state.partition, ...children];
+  sendWaitMessage(state, originOf(job), wait.space, { kind: 'unmatched', job, partitions });
+  return true;
 }
 
 function movedBy({ slot, keys }: Cut, all: readonly NewTuple[]): Set<NewTuple> {
@@ -58,7 +72,10 @@ function forwardedWait(
 ): WaitMessage | undefined {
   switch (wait.kind) {
     case 'request':
+    case 'timeout':
       return wait;
+    case 'unmatched':
+      return waitExists(state, wait.job) ? undefined : wait;
     case 'matches': {
       if (waitExists(state, wait.job)) return undefined;
       // Copy the tuples, because the memory of the entry is reused.
