@@ -2,7 +2,8 @@
 version: 2
 updates:
   - package-ecosystem: npm
-    directories: [/, /client/packages, /docs/site, /server/deploy/tools]
+    directories:
+      [/, /client/packages, /docs/site, /server/deploy/tools, /server/test/queries/packages]
     schedule: { interval: monthly }
     groups:
       npm: { update-types: [minor, patch] }

@@ -46,6 +46,14 @@ export const suites = {
     needs: [],
     steps: [ava('client/dist/src', 'server/dist/test/{sdk,contract,pairs}')],
   },
+  queries: {
+    about: 'random queries over real data, with SQLite as the judge',
+    needs: [],
+    steps: [
+      'npm ci --prefix server/test/queries/packages',
+      `SEED=$(date +%s) ${ava('server/dist/test/queries')}`,
+    ],
+  },
   commands: {
     about: 'the command `tuplet`, its tools, and the benchmarks',
     needs: ['OpenSSL'],
@@ -139,6 +147,7 @@ export const suites = {
       `${torture} --damage 200`,
       `${fuzz} --minutes 10`,
       `${fuzz} --hostile`,
+      'npm ci --prefix server/test/queries/packages',
       "FULL_LENGTH=on ava --concurrency 1 --timeout 30m $(grep -rl --include '*.test.js' FULL_LENGTH server/dist)",
       `${node} server/dist/sim/mutants/run.js`,
     ],
