@@ -95,7 +95,7 @@ export const splitMutants: readonly Mutant[] = [
   one(
     'the log of a child continues that of its parent',
     division,
-    'child.appliedIndex = (split.child * countersPerPartition);',
+    'child.appliedIndex = (start.revision + counterOf(split.index));',
     'child.appliedIndex = parent.appliedIndex;',
   ),
   one(

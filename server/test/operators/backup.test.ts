@@ -310,3 +310,42 @@ test('a backup never writes to a folder with files, and a node that joins cannot
   t.is(joining.code, 2);
   t.regex(joining.said.join('\n'), /--restore only applies to a new cluster/);
 });
+
+test.serial(
+  'no id, revision or cursor is valid twice, also if a backup is restored twice [9.6]',
+  async (t) => {
+    const pages = ['page', field.int, field.any] as const;
+    const keys = Array.from({ length: 40 }, (_, key) => key);
+    const [ids, revisions] = [new Set<number>(), new Set<number>()];
+    let folder: string | undefined;
+    let cursor: string | undefined;
+    for (const life of ['original', 'first restore', 'second restore']) {
+      const server = await ServerProcess.start({
+        firstArguments: folder ? ['--restore', folder] : [],
+      });
+      t.teardown(() => server.dispose());
+      const url = `tuplet://${server.address}`;
+      await using client = await connect(url);
+      const space = client.space('default');
+      await space.define('page', { key: 1, unique: true });
+      folder ??= await backedUp(t, url);
+      const written = [];
+      for (const key of keys) written.push(await space.put(['page', key, life]));
+      // The new partition has the same number in each cluster.
+      await client.admin.splitPartition({ space: 'default', tag: 'page' });
+      for (const key of keys) written.push(await space.put(['page', key, life]));
+      t.deepEqual(
+        written.filter(({ id, revision }) => ids.has(id) || revisions.has(revision)),
+        [],
+        life,
+      );
+      for (const { id, revision } of written) {
+        ids.add(id);
+        revisions.add(revision);
+      }
+      if (cursor)
+        await t.throwsAsync(space.readPage(pages, { cursor }), { message: /another query/ });
+      cursor = (await space.readPage(pages, { limit: 1 })).cursor;
+    }
+  },
+);

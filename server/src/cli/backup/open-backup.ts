@@ -58,7 +58,10 @@ async function opened(folder: string): Promise<Backup> {
     await checkFile(folder, file, (chunk) => reader.add(chunk));
     reader.finish();
   }
-  const restored = restoredMapOf(map, createHash('sha256').update(bytes).digest('hex'));
+  const ageMs = Date.now() - Date.parse(manifest.takenAt);
+  if (Number.isNaN(ageMs))
+    throw new BackupError(`${folder}: takenAt in ${manifestName} is not a time`);
+  const restored = restoredMapOf(map, createHash('sha256').update(bytes).digest('hex'), ageMs);
   return {
     manifest,
     restore: {

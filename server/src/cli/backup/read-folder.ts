@@ -4,7 +4,13 @@ import { statSync } from 'node:fs';
 import { countersPerPartition } from '@tuplet/proto';
 import { type Disk, DiskError } from '../../base/environment.ts';
 import { FormatError } from '../../base/format-error.ts';
-import type { GroupId, LogIndex, PartitionId, TupleId } from '../../base/ids.ts';
+import {
+  counterOf,
+  type GroupId,
+  type LogIndex,
+  type PartitionId,
+  type TupleId,
+} from '../../base/ids.ts';
 import { encodeMessage } from '../../base/wire-fields.ts';
 import { ancestry } from '../../core/cluster/lineage.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
@@ -237,9 +243,9 @@ function* chunksOf(
 }
 
 /**
- * An empty partition in place of a missing one. Its ids and outbox message numbers continue above
+ * An empty partition in place of a missing one. Its ids, revisions and outbox message numbers continue above
  * those that the missing one has assigned, because clients and other partitions may know them: each
- * restore raises them and the epoch by `restoredIdsSkipped`.
+ * restore raises them and the epoch by the same number.
  */
 function emptyState(partition: PartitionId, all: readonly Split[], epoch: number): PartitionState {
   const line = [partition, ...ancestry(all, partition).map(({ parent }) => parent)];
@@ -248,7 +254,9 @@ function emptyState(partition: PartitionId, all: readonly Split[], epoch: number
   );
   const state = new PartitionState({ partition, splits });
   // The log of a restored partition continues at this index, so it cannot be 0.
-  state.appliedIndex = (line.length > 1 ? partition * countersPerPartition : 1) as LogIndex;
+  const first = line.length > 1 ? partition * countersPerPartition : 1;
+  const atLastSplit = Math.max(0, ...splits.map(({ index }) => counterOf(index)));
+  state.appliedIndex = (first + atLastSplit + epoch) as LogIndex;
   state.tupleCounter = Math.max(0, ...splits.map(({ counter }) => counter)) + epoch;
   state.sessionCounter = epoch;
   state.outbox.skipNumbers(epoch);

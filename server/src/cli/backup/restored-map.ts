@@ -12,6 +12,19 @@ import { BackupError } from './backup-error.ts';
  */
 const bootstrapBytesMax = nodesMax * 2_048;
 
+/** More than a partition assigns on average, for each ms. */
+const idsPerMs = 64;
+/** A very old backup, or a wrong clock, must not use up the 2^44 ids of a partition. In ms: 398 days. */
+const ageMsMax = 2 ** 35;
+
+/**
+ * How many ids and revisions to skip, because clients may know them. A backup does not know that it was restored
+ * before, so only its age can put this restore ahead of an earlier one.
+ */
+function idsToSkip(ageMs: number): number {
+  return restoredIdsSkipped + idsPerMs * (Math.abs(ageMs) % ageMsMax);
+}
+
 /**
  * Converts the map. Throws BackupError if the spaces do not fit into one log entry, because the map
  * of a new cluster must be a single entry.
@@ -28,13 +41,16 @@ export function restoredMapOf(
     splits = [],
   }: ClusterMapState,
   backup: string,
+  ageMs = 0,
 ): RestoredMap {
+  const idsSkipped = idsToSkip(ageMs);
   // The new cluster reuses the ids of spaces that were created after the backup. Skip ahead in the
   // epoch, so that a client that knows such a space notices that its map is outdated.
-  const epoch = epochThen + restoredIdsSkipped;
+  const epoch = epochThen + idsSkipped;
   const restored: RestoredMap = {
     backup,
     epoch,
+    idsSkipped,
     nextSpaceId,
     spaces,
     splits,

@@ -199,6 +199,11 @@ export class ClusterMap {
     return this.#now.bootstrap.backup;
   }
 
+  /** As in `RestoredMap`. 0 if the cluster was not restored. */
+  get idsSkipped(): number {
+    return this.#now.bootstrap.idsSkipped ?? 0;
+  }
+
   /**
    * The roles and users of clients, as an encoded tuplet.v1.Access. Undefined if there are none.
    */
@@ -538,6 +543,7 @@ export class ClusterMap {
       initialMembers: initialMembers.map(({ id, zone, machine }) => ({ id, zone, machine })),
       backup: restored?.backup ?? '',
       restoredSplits: restored?.splits?.length || undefined,
+      idsSkipped: restored?.idsSkipped,
     };
     this.#splits = restored?.splits ?? [];
     for (const initialMember of initialMembers)
@@ -555,6 +561,8 @@ export class ClusterMap {
       this.#now.nextSpaceId = restored.nextSpaceId;
       this.#now.epoch = restored.epoch;
       this.#now.access = restored.access?.slice();
+      // The epoch has skipped ahead, so no client knows this revision.
+      this.#now.accessRevision = restored.epoch;
       return { kind: 'done' };
     }
     const tupleBytesMax = limits.tupleBytesDefault;

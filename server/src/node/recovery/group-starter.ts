@@ -200,7 +200,16 @@ export class GroupStarter {
     const { replica } = this.#bootstrap;
     const { clock, stateLimits = {} } = this.#options;
     const isEnding = (): boolean => this.#parts.life.isEnding;
-    const around = { storage: this.#parts.storage, clock, limits: stateLimits, restore, isEnding };
+    // Each node has computed its own number. All replicas must use the one that the map has committed.
+    const { idsSkipped } = this.#parts.groups.map.map;
+    const around = {
+      storage: this.#parts.storage,
+      clock,
+      limits: stateLimits,
+      restore,
+      idsSkipped,
+      isEnding,
+    };
     for (const partition of partitions) {
       const initialMembers = this.#initialMembersOf(partition);
       const restored = await restorePartition({ partition, replica, initialMembers }, around);

@@ -114,7 +114,7 @@ async function restoreWith(
     if (around.isEnding()) return undefined;
     restoring.add(chunk);
   }
-  return await storeFirstState(restoring.finish(), beginning, around);
+  return await storeFirstState(restoring.finish(around.idsSkipped), beginning, around);
 }
 
 /** The replica must be on disk before it can have a snapshot. */
@@ -178,6 +178,7 @@ interface Surroundings {
   readonly clock: Clock;
   readonly limits: Partial<StateLimits>;
   readonly restore: Restore;
+  readonly idsSkipped: number;
   /** Whether the host is closing. This stops the restore. */
   readonly isEnding: () => boolean;
 }

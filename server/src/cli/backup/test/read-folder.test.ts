@@ -68,7 +68,13 @@ function bootstrapped(): LogWrite {
   const fresh = new ClusterMap();
   fresh.apply(1 as LogIndex, { ...timestamp, command: begin });
   const { spaces, nextSpaceId } = fresh.state();
-  const restored = { backup: 'b', epoch: restoredIdsSkipped, nextSpaceId, spaces };
+  const restored = {
+    backup: 'b',
+    epoch: restoredIdsSkipped,
+    idsSkipped: restoredIdsSkipped,
+    nextSpaceId,
+    spaces,
+  };
   const payload = encodeMessage(writeMapEntry, { ...timestamp, command: { ...begin, restored } });
   return entry(map, 4, payload);
 }
@@ -172,7 +178,7 @@ test('a missing partition is only accepted explicitly, and the empty one repeats
   t.deepEqual(losses, ['1 of 2 partitions are missing (2)']);
   t.is(manifest.tuples, 1);
   const empty = loadState([readFileSync(join(folder, 'partition-002.snapshot'))]);
-  t.is(empty.appliedIndex, 1 as LogIndex);
+  t.is(empty.appliedIndex, (restoredIdsSkipped + 1) as LogIndex);
   // The restore of this backup skips as many again.
   t.is(empty.outbox.add(first, { space: 1 as SpaceId, tuples: [] }).number, restoredIdsSkipped + 1);
 });

@@ -110,7 +110,10 @@ test('a restored cluster has exactly the spaces of its backup, with their ids an
   const { spaces, nextSpaceId, epoch } = before.state();
   const backup = 'ab'.repeat(32);
   const map = new ClusterMap();
-  apply(map, { ...found('ee', 7), restored: { backup, spaces, nextSpaceId, epoch } });
+  apply(map, {
+    ...found('ee', 7),
+    restored: { backup, spaces, nextSpaceId, epoch, idsSkipped: 1 },
+  });
   t.deepEqual(map.spaces(), before.spaces());
   t.deepEqual(map.space('more'), like);
   t.is(map.space('default'), undefined);

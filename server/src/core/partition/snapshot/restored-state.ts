@@ -8,7 +8,7 @@
  */
 import { countersPerPartition, malformed } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
-import type { SpaceId } from '../../../base/ids.ts';
+import { counterOf, type LogIndex, type SpaceId } from '../../../base/ids.ts';
 import { restoredIdsSkipped, type StateLimits } from '../../../base/limits.ts';
 import type { SnapshotJob } from '../../../schema/gen/snapshot.ts';
 import { loadedJob } from '../jobs/job.ts';
@@ -66,7 +66,7 @@ export class RestoredState {
   }
 
   /** Returns the partition. Call it after the last chunk. Throws DecodeError. */
-  finish(): PartitionState {
+  finish(idsSkipped: number = restoredIdsSkipped): PartitionState {
     this.#reader.finish();
     const state = present(this.#state, 'a snapshot must begin with a header');
     // The data can need the level of the snapshot.
@@ -87,13 +87,18 @@ export class RestoredState {
     state.splitAttempt = 0;
     const { lastPlace } = state.eventLog;
     state.eventLog.loadPlaces(lastPlace, lastPlace);
-    // The old cluster may have assigned more ids after the snapshot, and clients may know them.
-    // Never use those again.
-    state.tupleCounter += restoredIdsSkipped;
-    state.sessionCounter += restoredIdsSkipped;
+    // The old cluster may have assigned more ids and revisions after the snapshot, and clients may
+    // know them. Never use those again.
+    assert(
+      counterOf(state.appliedIndex) + idsSkipped < countersPerPartition,
+      'no revisions are left',
+    );
+    state.appliedIndex = (state.appliedIndex + idsSkipped) as LogIndex;
+    state.tupleCounter += idsSkipped;
+    state.sessionCounter += idsSkipped;
     // The snapshots of receivers may be newer than this one, and contain numbers that this one has
     // not assigned yet.
-    state.outbox.skipNumbers(restoredIdsSkipped);
+    state.outbox.skipNumbers(idsSkipped);
     assert(state.tupleCounter < countersPerPartition, 'no ids are left for tuples');
     assert(state.sessionCounter < countersPerPartition, 'no ids are left for sessions');
     return state;

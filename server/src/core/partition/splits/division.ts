@@ -5,7 +5,13 @@
 
 import { countersPerPartition, FieldOffsets, fieldPaths, KeyedTags } from '@tuplet/proto';
 import { addressOf, placeAt } from '../../../base/file-address.ts';
-import type { LogIndex, PartitionId, Sequence, SpaceId } from '../../../base/ids.ts';
+import {
+  counterOf,
+  type LogIndex,
+  type PartitionId,
+  type Sequence,
+  type SpaceId,
+} from '../../../base/ids.ts';
 import type { Cut } from '../../../schema/gen/map.ts';
 import { handedBytes } from '../sessions/sessions.ts';
 import { recordsOf } from '../store/byte-log.ts';
@@ -44,8 +50,9 @@ export function* divide<State extends SplitParts>(
 ): Generator<void, State> {
   const child = parent.emptyChild(split.child);
   const { misses } = parent.files;
-  child.appliedIndex = (split.child * countersPerPartition) as LogIndex;
-  const start = { revision: child.appliedIndex, position: 0 };
+  const start = { revision: (split.child * countersPerPartition) as LogIndex, position: 0 };
+  // The child continues its parent's count, because before a restore, another child may have had its number.
+  child.appliedIndex = (start.revision + counterOf(split.index)) as LogIndex;
   child.eventLog.loadPlaces(start, start);
   yield* copySettings(parent, child, split.cut);
   const moving = yield* copyTuples(parent, child, split.cut, files);

@@ -54,7 +54,11 @@ async function backup(): Promise<{ readonly restore: Restore; readonly host: Par
   const { spaces, nextSpaceId, epoch, partitions } = map;
   return {
     host,
-    restore: restoreOf(files, { spaces, nextSpaceId, epoch, backup: 'b1' }, partitions),
+    restore: restoreOf(
+      files,
+      { spaces, nextSpaceId, epoch, idsSkipped: 2 ** 32, backup: 'b1' },
+      partitions,
+    ),
   };
 }
 

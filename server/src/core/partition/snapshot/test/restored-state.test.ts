@@ -49,11 +49,11 @@ test('a handed-over tuple is given back in its old place, with one more delivery
   t.is(d.state.tuples.stored(d.state.tuples.rowOf((2 ** 44 + 1) as TupleId)).deliveries, 0);
 });
 
-test('a restored space keeps the log index and the timestamp, but no sessions, results or events', (t) => {
+test('a restored space skips revisions, and keeps the timestamp, but no sessions, results or events', (t) => {
   const before = held();
   before.do({ kind: 'open-session', leaseMs: 5_000, name: '', partitions: 0 });
   const d = restored(chunksOf(before.state));
-  t.is(d.state.appliedIndex, before.state.appliedIndex);
+  t.is(d.state.appliedIndex - before.state.appliedIndex, 2 ** 32);
   t.is(d.state.timestampMs, before.state.timestampMs);
   t.deepEqual(d.events(), []);
   t.is(d.state.sessions.state(away), 'unknown');
