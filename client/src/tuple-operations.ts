@@ -205,12 +205,12 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
   }
 
   /**
-   * Returns up to `limit` matching tuples. If it returns fewer, no others matched.
+   * Returns all matching tuples, or the first `limit` of them.
    *
    * With `min`, it waits until that many tuples match. The list is empty if `waitMs` ends before that.
    *
-   * Rejects with REQUEST_TOO_LARGE if the tuples exceed 3.5 MiB. Also rejects if a partition that
-   * can contain matches does not answer.
+   * Rejects with REQUEST_TOO_LARGE if these are more than 1,000 tuples or 3.5 MiB: use `readPage` or
+   * `readEach` for those. Also rejects if a partition that can contain matches does not answer.
    */
   readMany<const From extends TemplateFor<Tuple>>(
     template: Fitting<Tuple, From>,
@@ -222,7 +222,7 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
   }
 
   /**
-   * Like `readMany`, but removes the tuples. They all come from one partition, and the list is
+   * Removes and returns up to `limit` matches. They all come from one partition, and the list is
    * shorter if it would exceed 3.5 MiB. To take every match, repeat the call until the list is empty.
    */
   takeMany<const From extends TemplateFor<Tuple>>(

@@ -160,7 +160,7 @@ export class SimNode {
     const process = this.#newProcess(`${address}/${id}`);
     const partitions = busFor(process, host, random.fork(`bus/${id}`), bus, watch);
     const view = this.#leaders.viewOf(host.map.cluster.clusterId, address, process);
-    const eventSources = ownEventSources(host, host.map.cluster.clusterId, process.clock);
+    const eventSources = ownEventSources(host, process.clock);
     const own = { address, id, process, network, partitions, view, eventSources };
     this.#gateways.set(address, new SimGateway({ ...own, givings, onBug }));
   }

@@ -9,7 +9,6 @@ import type { EventHost } from '../src/node/peers/requests/handlers.ts';
  */
 export function ownEventSources(
   host: EventHost,
-  clusterId: string,
   clock: Clock,
   // The host answers only after it has applied an entry, so the local index is the end.
   readIndex: EventsSources['readIndex'] = (partition, answer) =>
@@ -27,7 +26,6 @@ export function ownEventSources(
     onChange: () => () => undefined,
   };
   return {
-    clusterId,
     eventBytesMax,
     open: (...what) => new ClusterEventReader(sources, ...what),
     nowMs: () => clock.monotonicMs(),

@@ -14,6 +14,7 @@ from ._values import (
     Fields,
     Seconds,
     duration_of,
+    max_of,
     order_of,
     plain,
     plain_tuple,
@@ -157,13 +158,15 @@ class Grid(ABC):
         order_by: Field | None = None,
         descending: bool = False,
     ) -> Page:
-        """Like `read_many`, and also returns a cursor, which never expires.
+        """Returns up to `limit` matches, as many as fit into 3.5 MiB, and a cursor.
 
-        For the next page, pass it with the same template and order.
+        Until the cursor is None, pass it with the same query for the next page. It never expires.
         """
-        request = {"template": template_of(template), "states": states_of(states), "max": limit}
+        request = {"template": template_of(template), "states": states_of(states)}
         order = order_of(order_by, descending)
-        answer = await self._call("ReadMany", order=order, cursor=cursor or "", **request)
+        answer = await self._call(
+            "ReadMany", max=max_of(limit), order=order, cursor=cursor or "", **request
+        )
         return Page([plain_tuple(each.tuple) for each in answer.found], answer.cursor or None)
 
     async def sum(

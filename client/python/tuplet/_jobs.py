@@ -106,7 +106,7 @@ class Jobs:
         until: datetime | timedelta | None = None,
         outcomes: Iterable[str] = (),
         containing: Any = ...,
-        limit: int = 100,
+        limit: int | None = None,
     ) -> list[FinishedJob]:
         """Returns the newest matching jobs that have ended. The space must keep them (`--keep-done`).
 
@@ -118,17 +118,17 @@ class Jobs:
             until: only jobs that ended before this time.
             outcomes: see `FinishedJob`. Default: all.
             containing: only tuples with this value in any field, list or dict.
-            limit: the maximum number of jobs. If the list is shorter, no others match.
+            limit: the maximum number of jobs. Default: all.
         """
-        if limit < 1:
+        if limit is not None and limit < 1:
             raise ValueError(f"limit must be at least 1, got {limit}")
         request = self._search(template, since, until, outcomes, containing)
         jobs: list[FinishedJob] = []
         while True:
-            request["max"] = min(limit - len(jobs), 1000)
+            request["max"] = 1000 if limit is None else min(limit - len(jobs), 1000)
             page = await self._space._client._call("SearchHistory", **request)
             jobs += map(finished_job, page.jobs)
-            if not page.cursor or len(jobs) >= limit:
+            if not page.cursor or len(jobs) == limit:
                 return jobs
             request["cursor"] = page.cursor
 
@@ -219,10 +219,14 @@ class Schedules:
         return answer.next.ToDatetime(UTC) if answer.HasField("next") else None
 
     async def list(self) -> Sequence[Schedule]:
-        """Returns up to 1,000 schedules."""
+        """Returns all schedules."""
         template = ("tuplet/schedule", str, int, Any, str, list, Any)
         states = ["ready", "handed", "claimed", "delayed"]
-        rows, newest = await self._space.read_many(template, states=states), {}
+        page = await self._space.read_page(template, states=states)
+        rows, newest = [*page.tuples], {}
+        while page.cursor is not None:
+            page = await self._space.read_page(template, states=states, cursor=page.cursor)
+            rows += page.tuples
         # While it is changed, a schedule has several versions.
         for _, name, _, when, zone, fields, due in sorted(rows, key=lambda row: row[1:3]):
             if due is not None:

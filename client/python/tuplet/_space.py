@@ -20,6 +20,7 @@ from ._values import (
     Seconds,
     duration_of,
     limit_of,
+    max_of,
     order_of,
     plain_tuple,
     seconds_of,
@@ -130,14 +131,18 @@ class Space(Grid):
         self,
         template: Sequence[Any],
         *,
-        limit: int = 1_000,
+        limit: int | None = None,
         states: Iterable[str] = (),
         order_by: Field | None = None,
         descending: bool = False,
     ) -> list[Fields]:
-        """Returns up to `limit` matching tuples, at most 1,000. If there are fewer, no others match."""
-        request = {"template": template_of(template), "states": states_of(states), "max": limit}
-        answer = await self._call("ReadMany", order=order_of(order_by, descending), **request)
+        """Returns all matching tuples, or the first `limit` of them.
+
+        Fails with REQUEST_TOO_LARGE beyond 1,000 tuples or 3.5 MiB: use `read_page` for those.
+        """
+        request = {"template": template_of(template), "states": states_of(states)}
+        order = order_of(order_by, descending)
+        answer = await self._call("ReadMany", max=max_of(limit), order=order, **request)
         return [plain_tuple(each.tuple) for each in answer.found]
 
     @overload

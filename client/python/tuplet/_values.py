@@ -192,6 +192,13 @@ def order_of(field: Field | None, descending: bool) -> dict[str, Any] | None:
     return None if field is None else {"field": str(field), "descending": descending}
 
 
+def max_of(limit: int | None) -> int:
+    """Encodes the limit of a read. To the server, 0 means no limit."""
+    if limit is not None and limit < 1:
+        raise ValueError(f"limit must be 1 to 1,000, got {limit}")
+    return limit or 0
+
+
 def limit_of(count: int | None) -> int | None:
     """Encodes a limit for errors or crashes. 0: no limit. None: the default."""
     return 0xFFFF_FFFF if count == 0 else count

@@ -254,7 +254,7 @@ export function checkFailures(name: string, count: number): void {
 
 /** How many tuples a call returns. */
 export interface ManyOptions {
-  /** Maximum number of tuples to return, 1 to 1,000. Default: 1,000. */
+  /** Maximum number of tuples to return, 1 to 1,000. Default: all matches for `readMany`, otherwise 1,000. */
   readonly limit?: number;
   /**
    * Wait until this many tuples match, 1 to `limit`. More than 1 needs a template with a plain tag. Default: do

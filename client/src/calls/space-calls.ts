@@ -107,9 +107,10 @@ export class SpaceCalls {
     options: (ReadOneOptions & ManyOptions) | undefined,
     waits: boolean = options?.min !== undefined,
   ): Promise<Result> {
-    const { limit: max = manyMax, min, failed, id: tupleId } = options ?? {};
+    const { limit, min, failed, id: tupleId } = options ?? {};
+    const max = limit ?? (name === 'takeMany' ? manyMax : undefined);
     const waitMs = options?.waitMs ?? (waits ? Number.POSITIVE_INFINITY : 0);
-    checkedCount('min', min, [1, max]);
+    checkedCount('min', min, [1, limit ?? manyMax]);
     const prepared = prepare(template);
     const converter = this.converter(prepared);
     const states = toStates(options?.states);
@@ -127,6 +128,26 @@ export class SpaceCalls {
       return found || waitMs === Number.POSITIVE_INFINITY ? tupleOf(found, converter) : undefined;
     };
     return this.send(name, request, options, read, waitMs) as Promise<Result>;
+  }
+
+  /** Reads one page of the matches. */
+  page<Tuple>(
+    template: unknown,
+    options: (ReadOneOptions & ManyOptions & { readonly cursor?: string | undefined }) | undefined,
+  ): Promise<{ tuples: Tuple[]; cursor: string | undefined }> {
+    const prepared = prepare(template);
+    const request = {
+      template: prepared.encode(),
+      max: options?.limit,
+      states: toStates(options?.states),
+      failed: options?.failed,
+      order: toOrder(options),
+      page: { kind: 'cursor', value: options?.cursor ?? '' } as const,
+    };
+    return this.send('readMany', request, options, ({ found, cursor }) => ({
+      tuples: found.map((stored) => tupleOf(stored, this.converter(prepared)) as Tuple),
+      cursor: cursor || undefined,
+    }));
   }
 
   /** Counts matching tuples, or all tuples without a template. */

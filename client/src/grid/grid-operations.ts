@@ -1,5 +1,5 @@
 /** The methods of a space that define tags, use their keys, and query many tuples. */
-import { decodeValue, encodeValue, manyMax } from '@tuplet/proto';
+import { decodeValue, encodeValue } from '@tuplet/proto';
 import { AggregateKind } from '@tuplet/proto/contract';
 import {
   type CallOptions,
@@ -23,7 +23,7 @@ import {
   shown,
   toStates,
 } from '../calls/options.ts';
-import { prepare, toDuration, toOrder, tupleBytes } from '../calls/request-fields.ts';
+import { prepare, toDuration, tupleBytes } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { errorFor } from '../error.ts';
 import { TupleOperations } from '../tuple-operations.ts';
@@ -221,8 +221,9 @@ export class GridOperations<
   }
 
   /**
-   * Returns up to `limit` matches, and a cursor for the next ones. The cursor is a text that never expires, so a
-   * web page can keep it. Rejects like `readMany`.
+   * Returns up to `limit` matches, and a cursor for the next ones. A page has fewer if they exceed 3.5 MiB, so
+   * continue until the cursor is undefined. The cursor is a text that never expires, so a web page can keep it.
+   * With another template, order or states, the call rejects it with CURSOR_INVALID.
    *
    * ```ts
    * const { tuples, cursor } = await space.readPage(['user', t.rest], { orderBy: '2.name', limit: 50 });
@@ -232,26 +233,9 @@ export class GridOperations<
     template: Fitting<Tuple, From>,
     options?: PageOptions,
   ): Promise<Page<Found<Tuple, From>>> {
-    return this.#calls.run(methods.readPage, options, pageChecks, () => {
-      const { limit: max = manyMax, cursor: value = '', failed } = options ?? {};
-      const prepared = prepare(template);
-      const states = toStates(options?.states);
-      const page = { kind: 'cursor', value } as const;
-      const request = {
-        template: prepared.encode(),
-        max,
-        states,
-        failed,
-        order: toOrder(options),
-        page,
-      };
-      return this.#calls.send('readMany', request, options, ({ found, cursor }) => ({
-        tuples: found.map(
-          (stored) => tupleOf(stored, this.#calls.converter(prepared)) as Found<Tuple, From>,
-        ),
-        cursor: cursor || undefined,
-      }));
-    });
+    return this.#calls.run(methods.readPage, options, pageChecks, () =>
+      this.#calls.page(template, options),
+    );
   }
 
   /**

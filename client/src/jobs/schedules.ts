@@ -109,7 +109,7 @@ export class SpaceSchedules<Tuple extends readonly unknown[] = AnyTuple> {
     });
   }
 
-  /** Returns the schedules of the space, up to 1,000. */
+  /** Returns the schedules of the space. */
   list(options?: CallOptions): Promise<Schedule<ReturnedFor<Tuple>>[]> {
     return this.#calls.run(methods.list, options, callChecks, () =>
       readSchedules(this.#calls, options),
@@ -145,7 +145,13 @@ async function readSchedules<Tuple>(
 ): Promise<Schedule<Tuple>[]> {
   const template = [scheduleTag, t.string, t.int, t.any, t.string, t.list(t.rest), t.not(null)];
   const states = ['ready', 'handed', 'claimed', 'delayed'] as const;
-  const rows = await calls.find<Row[]>('readMany', template, { ...options, states });
+  const rows: Row[] = [];
+  let cursor: string | undefined;
+  do {
+    const page = await calls.page<Row>(template, { ...options, states, cursor });
+    rows.push(...page.tuples);
+    cursor = page.cursor;
+  } while (cursor !== undefined);
   const newest = new Map<string, Row>();
   for (const row of rows) {
     const [, name, version] = row;

@@ -204,8 +204,8 @@ export const partitionMutants: readonly Mutant[] = [
     one(
       'a read of many omits partitions that did not answer',
       'server/dist/src/node/router/kinds/reading.js',
-      'super.end(isTooLarge ? answerTooLarge(this.query.max) : answer);',
-      'super.end(isFailure(answer) && this.#found.length > 0 ? this.#answer() : answer);',
+      'super.end(answer);',
+      'super.end("reason" in answer && this.#found.length > 0 ? this.#answer() : answer);',
     ),
   ),
   ...joined,

@@ -67,7 +67,7 @@ export class Gateways {
       view: this.#cluster.viewOf(node) ?? this.#viewOf(node, process),
       eventSources:
         this.#cluster.eventSourcesOf(node) ??
-        ownEventSources(host, host.map.cluster.clusterId, process.clock, (partition, answer) =>
+        ownEventSources(host, process.clock, (partition, answer) =>
           this.#readIndex(process, partition, answer),
         ),
       hasLostQuorum: () => this.#cluster.hasLostQuorum(node),

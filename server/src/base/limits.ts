@@ -110,9 +110,8 @@ assert(frameBytesMax > logPayloadBytesMax, 'an entry must fit into a frame');
 assert(logSegmentBytes >= 2 * frameBytesMax, 'a frame must fit into a segment');
 
 /**
- * How many ids of tuples and sessions a restored cluster skips in each partition after those in its
- * backup. The original cluster does not assign as many in years, and enough remain for thousands of
- * restores.
+ * The least number of ids and revisions that a restored cluster skips in each partition: see `idsToSkip`. Enough
+ * remain for thousands of restores.
  */
 export const restoredIdsSkipped: number = 2 ** 32;
 
@@ -272,6 +271,8 @@ export const resultsMax = 10_000;
  * room for other fields.
  */
 export const answerTupleBytesMax: number = 3.25 * mebibyte;
+/** A read without a limit asks for one tuple more than an answer can have, and fails if it finds that many. */
+export const readMax: number = manyMax + 1;
 /** Maximum lease of a session, in ms (semantics 4.5). */
 export const sessionLeaseMsMax = 3_600_000;
 /** Maximum length of a request id, in bytes (semantics 4.16). */

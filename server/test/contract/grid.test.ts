@@ -250,7 +250,7 @@ for (const count of [20, 3_000])
     for (const at of expected.slice(0, 4))
       t.is((await space.take(['tag 0', m.int, m.any], order))[1], at);
     await t.throwsAsync(space.readPage([m.rest], { cursor: 'nonsense' }), {
-      message: /cursor of a page/,
+      message: /cursor belongs to another query/,
     });
   });
 

@@ -204,6 +204,7 @@ export class RouterBench {
     return {
       map: {
         partitions: count,
+        clusterId: '',
         initialPartitions: count,
         splits: [],
         get epoch() {

@@ -32,6 +32,7 @@ import {
   holdMsMax,
   nameBytesMax,
   readerTemplateBytesMax,
+  readMax,
   requestIdBytesMax,
   resultsMax,
   sessionLeaseMsMax,
@@ -59,7 +60,7 @@ import { textLengthMax } from '../../node/schedules/schedule.ts';
 import type { ClaimKey, JobChange, Original, Step } from '../../schema/gen/log.ts';
 import { namesTupleState } from '../../schema/gen/results.ts';
 import { describeRejection } from '../../schema/rejections.ts';
-import { definitionOf, fieldPathOf, orderOf, positionOf } from './definition-codec.ts';
+import { definitionOf, fieldPathOf, orderOf } from './definition-codec.ts';
 import {
   checkCount,
   checkLength,
@@ -354,15 +355,19 @@ function readOf(call: Extract<RouterCall, { readonly kind: 'read' | 'readMany' }
   const many = call.kind === 'readMany' ? call.value : undefined;
   const space = spaceOf(value.space);
   const states = statesOf(value.states);
-  const { template, waitMs, max, min } = searchOf(value, many);
+  const { template, waitMs, max, min } = searchOf(
+    value,
+    many && { ...many, max: many.max || manyMax },
+  );
   const failed = hasFailedOnly(value, template);
   const order = orderOf(value.order);
   const read = { kind: 'read', space, states, failed, template, waitMs, max, min, order } as const;
   if (many?.page) {
     if (waitMs > 0 || min > 1)
       reject('REQUEST_INVALID', 'cursor', 'needs a wait of zero, and no `min`');
-    return { ...read, after: positionOf(many.page.value, order), returns: 'page' };
+    return { ...read, cursor: many.page.value };
   }
+  if (many?.max === 0) return { ...read, max: readMax };
   if (call.kind === 'readMany' || call.value.tupleId === 0) return read;
   if (waitMs > 0) reject('REQUEST_INVALID', 'wait', 'must be zero if tuple_id is set');
   return { ...read, id: call.value.tupleId as TupleId };

@@ -1,4 +1,4 @@
-/** Checks the definitions, orders and cursors of clients, and converts them in both directions. */
+/** Checks the definitions and orders of clients, and converts them in both directions. */
 import {
   decodeValue,
   durationMsMax,
@@ -17,9 +17,9 @@ import {
   valueText,
 } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
-import { sortKeyBytesMax, tagBytesMax, tagsMax } from '../../base/limits.ts';
+import { tagBytesMax, tagsMax } from '../../base/limits.ts';
 import { isLimit } from '../../core/partition/grid/definition.ts';
-import type { Order, Position } from '../../schema/gen/coordination.ts';
+import type { Order } from '../../schema/gen/coordination.ts';
 import type { Definition, Limit, Weight } from '../../schema/gen/log.ts';
 import { checkLength, reject } from './rejected.ts';
 
@@ -38,26 +38,6 @@ export function fieldPathOf(text: string, field: string): FieldPath {
 export function orderOf(order: contract.Order | null): Order | undefined {
   if (order === null) return undefined;
   return { field: fieldPathOf(order.field, 'order.field'), isDescending: order.descending };
-}
-
-/** The cursor of the page that follows a position. */
-export function cursorText({ id, key }: Position): string {
-  return `${id.toString(36)}.${Buffer.from(key).toString('base64url')}`;
-}
-
-/** Undefined for the first page. Throws RejectedError. */
-export function positionOf(cursor: string, order: Order | undefined): Position | undefined {
-  if (cursor === '') return undefined;
-  const [, id = '', key = ''] = /^([0-9a-z]{1,11})\.([\w-]{0,400})$/.exec(cursor) ?? [];
-  const position = {
-    id: Number.parseInt(id, 36),
-    key: new Uint8Array(Buffer.from(key, 'base64url')),
-  };
-  const { length } = position.key;
-  const fitsOrder = order === undefined ? length === 0 : length > 0 && length <= sortKeyBytesMax;
-  if (Number.isSafeInteger(position.id) && fitsOrder) return position;
-  const message = `must be the cursor of a page with the same order, got ${valueText(cursor)}`;
-  return reject('REQUEST_INVALID', 'cursor', message);
 }
 
 /** Decodes tags that definitions and groups can name. Throws RejectedError. */

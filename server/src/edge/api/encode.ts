@@ -10,7 +10,7 @@ import type { ReaderSummary, Success } from '../../node/router/request.ts';
 import { fromByteString } from '../../schema/fields.ts';
 import type { JobInfo, StoredTuple, WrittenTuple } from '../../schema/gen/results.ts';
 import { type RouterCall, readerKindBits } from './decode.ts';
-import { cursorText, definitionMessage } from './definition-codec.ts';
+import { definitionMessage } from './definition-codec.ts';
 import { statusOf } from './status.ts';
 
 type ReplyInit = Exclude<contract.ReplyResponseInit, { readonly kind: 'error' }>;
@@ -44,9 +44,9 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
       return { kind, value: { outcome, found: found[0] } };
     }
     case 'readMany': {
-      const next = answer.kind === 'found' ? answer.next : undefined;
+      const cursor = answer.kind === 'found' ? answer.cursor : undefined;
       const { outcome, found } = searched(answer);
-      return { kind, value: { outcome, found, cursor: next && cursorText(next) } };
+      return { kind, value: { outcome, found, cursor } };
     }
     case 'takeMany':
       return { kind, value: searched(answer) };

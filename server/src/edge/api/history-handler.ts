@@ -3,9 +3,17 @@
  * each client.
  */
 import type { ServerWritableStream } from '@grpc/grpc-js';
-import { canonicalValue, decodeValue, isProblem, manyMax, StoredTag } from '@tuplet/proto';
+import {
+  canonicalValue,
+  decodeValue,
+  identityOfValue,
+  isProblem,
+  manyMax,
+  StoredTag,
+} from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import type { HistoryPage, PageRequest } from '../../node/job-history/history-page.ts';
+import { queryFingerprint } from '../../node/router/cursors.ts';
 import { type Failure, isFailure } from '../../node/router/failure.ts';
 import type { RoutedSpace, SpaceDirectory } from '../../node/router/routing.ts';
 import type { HistoryQuery } from '../../schema/gen/coordination.ts';
@@ -153,7 +161,12 @@ function pageRequestOf(
     const message = `space ${name} does not keep finished jobs; to keep them from now on, use \`tuplet space set ${name} --keep-done 30d\``;
     throw new RejectedError({ reason: 'NO_HISTORY', message });
   }
-  return { query, max: max || jobsDefault, cursor };
+  const { template, values, ...filters } = query;
+  const fingerprint = queryFingerprint(space, template, {
+    ...filters,
+    values: values.map(identityOfValue),
+  });
+  return { query, max: max || jobsDefault, cursor, fingerprint };
 }
 
 function msOf(time: contract.TimestampMessage | null): number | undefined {

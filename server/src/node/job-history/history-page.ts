@@ -13,6 +13,7 @@ import type {
 } from '../../schema/gen/coordination.ts';
 import type { FinishedJob } from '../../schema/gen/results.ts';
 import type { PeerRpc } from '../peers/requests/peer-rpc.ts';
+import { cursorInvalid } from '../router/cursors.ts';
 import { type Failure, isFailure, noLeader } from '../router/failure.ts';
 
 /** Maximum size of the jobs of a page, in bytes. A larger job is alone on its page. */
@@ -27,6 +28,8 @@ export interface PageRequest {
   readonly max: number;
   /** Empty for the first page. */
   readonly cursor: string;
+  /** See `queryFingerprint`. */
+  readonly fingerprint: string;
   /** Whether to remove the jobs instead of returning them. */
   readonly removes?: true | undefined;
   /** Whether the client no longer waits for the page. */
@@ -68,12 +71,12 @@ interface Source {
 /** Returns the next page of a search. Each page gets further, but it can be empty. */
 export async function historyPage(
   sources: PageSources,
-  { query, max, cursor, removes, isCancelled }: PageRequest,
+  { query, max, cursor, fingerprint, removes, isCancelled }: PageRequest,
 ): Promise<HistoryPage | Failure> {
   const { clock, map } = sources;
   const begun =
-    cursor === '' ? start(map.partitions) : parsed(cursor, query, map.initialPartitions);
-  if (begun === undefined) return invalidCursor;
+    cursor === '' ? start(map.partitions) : parsed(cursor, fingerprint, map.initialPartitions);
+  if (begun === undefined) return cursorInvalid;
   let { sinceMs, isCut } = begun;
   const endMs = clock.monotonicMs() + pageMs;
   const jobs: FinishedJob[] = [];
@@ -114,7 +117,7 @@ export async function historyPage(
       removed += found.removed ?? 0;
     }
   }
-  const next = cursorOf(query, { all: begun.all, sinceMs, isCut });
+  const next = cursorOf(fingerprint, { all: begun.all, sinceMs, isCut });
   return { jobs, removed, cursor: next, sinceMs, isCut };
 }
 
@@ -189,12 +192,6 @@ const hasSplit: Failure = {
   retryMs: 100,
 };
 
-const invalidCursor: Failure = {
-  reason: 'CURSOR_INVALID',
-  field: 'cursor',
-  message: 'the cursor does not come from the history of this space; search again without it',
-};
-
 /** The contents of a cursor. */
 interface Progress extends Pick<HistoryPage, 'sinceMs' | 'isCut'> {
   readonly all: readonly Source[];
@@ -210,10 +207,11 @@ function start(partitions: number): Progress {
   return { all, sinceMs: 0, isCut: false };
 }
 
-function cursorOf({ space }: HistoryQuery, { all, sinceMs, isCut }: Progress): string {
+function cursorOf(fingerprint: string, { all, sinceMs, isCut }: Progress): string {
   if (newestOf(all) === undefined) return '';
   const writer = new Writer();
-  for (const number of [space, sinceMs, Number(isCut)]) writer.uint64(number);
+  writer.string(fingerprint);
+  for (const number of [sinceMs, Number(isCut)]) writer.uint64(number);
   for (const source of all) {
     const next = source.jobs.at(-1);
     writer.uint64(next === undefined ? source.before : next.number + 1);
@@ -222,10 +220,10 @@ function cursorOf({ space }: HistoryQuery, { all, sinceMs, isCut }: Progress): s
   return Buffer.from(writer.view()).toString('base64url');
 }
 
-function parsed(cursor: string, { space }: HistoryQuery, partitions: number): Progress | undefined {
+function parsed(cursor: string, fingerprint: string, partitions: number): Progress | undefined {
   const reader = new Reader(Buffer.from(cursor, 'base64url'));
   try {
-    if (reader.uint64() !== space) return undefined;
+    if (reader.string() !== fingerprint) return undefined;
     const [sinceMs, isCut] = [reader.uint64(), reader.uint64() > 0];
     const all: Source[] = [];
     // Partitions that have split off since the first page have only newer jobs.

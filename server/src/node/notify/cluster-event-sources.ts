@@ -49,7 +49,6 @@ export class ClusterEventSources {
       onChange: (run) => host.map.onChange(run),
     };
     return {
-      clusterId: host.map.cluster.clusterId,
       eventBytesMax: host.eventBytesMax,
       open: (...what) => new ClusterEventReader(sources, ...what),
       nowMs: () => clock.monotonicMs(),

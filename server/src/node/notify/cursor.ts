@@ -1,9 +1,9 @@
 /**
  * The cursor of a notify stream stores a position in each partition. Clients treat it as opaque
- * bytes. It is not secret and grants no rights. A cursor from another cluster or space is rejected.
+ * bytes. It is not secret and grants no rights. A cursor of another query is rejected.
  */
 import { DecodeError, Reader, Writer } from '@tuplet/proto';
-import type { LogIndex, PartitionId, SpaceId } from '../../base/ids.ts';
+import type { LogIndex, PartitionId } from '../../base/ids.ts';
 
 /** How far a stream has sent what it reads from a partition. */
 export interface Place {
@@ -24,9 +24,8 @@ export interface Place {
 export const allListed: number = Number.MAX_SAFE_INTEGER;
 
 interface Cursor {
-  /** Id of the cluster, 32 hex digits. */
-  readonly clusterId: string;
-  readonly space: SpaceId;
+  /** See `queryFingerprint`. */
+  readonly fingerprint: string;
   /** What the client has received from each partition. */
   readonly places: ReadonlyMap<PartitionId, Place>;
 }
@@ -34,11 +33,10 @@ interface Cursor {
 const formatVersion = 1;
 
 /** Encodes a cursor: a version, then numbers. Needs about 10 bytes per partition. */
-export function encodeCursor({ clusterId, space, places }: Cursor): Uint8Array {
+export function encodeCursor({ fingerprint, places }: Cursor): Uint8Array {
   const writer = new Writer(64 + 20 * places.size);
   writer.uint32(formatVersion);
-  writer.string(clusterId);
-  writer.uint32(space);
+  writer.string(fingerprint);
   writer.uint32(places.size);
   for (const [partition, { revision, position, listed, knownChild }] of places) {
     writer.uint32(partition);
@@ -63,8 +61,7 @@ export function decodeCursor(bytes: Uint8Array): Cursor | undefined {
 
 function read(reader: Reader): Cursor | undefined {
   if (reader.uint32() !== formatVersion) return undefined;
-  const clusterId = reader.string();
-  const space = reader.uint32() as SpaceId;
+  const fingerprint = reader.string();
   const places = new Map<PartitionId, Place>();
   for (let left = reader.uint32(); left > 0; left -= 1) {
     const partition = reader.uint32() as PartitionId;
@@ -74,5 +71,5 @@ function read(reader: Reader): Cursor | undefined {
     const knownChild = reader.uint32();
     places.set(partition, { revision, position, listed, knownChild });
   }
-  return reader.position === reader.end ? { clusterId, space, places } : undefined;
+  return reader.position === reader.end ? { fingerprint, places } : undefined;
 }

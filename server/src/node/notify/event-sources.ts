@@ -50,7 +50,6 @@ export interface EventReader {
 
 /** The event logs of all partitions. */
 export interface EventSources {
-  readonly clusterId: string;
   /** Maximum size of each partition's event log, in bytes. */
   readonly eventBytesMax: number;
   /**

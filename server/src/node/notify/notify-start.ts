@@ -4,11 +4,12 @@
  */
 
 import { countersPerPartition } from '@tuplet/proto';
-import type { PartitionId, SpaceId } from '../../base/ids.ts';
+import type { PartitionId } from '../../base/ids.ts';
 import { notifyMessageBytes, splitPartitionsMax } from '../../base/limits.ts';
 import { ancestry } from '../../core/cluster/lineage.ts';
 import type { Split } from '../../schema/gen/map.ts';
 import type { EventPlace } from '../../schema/gen/results.ts';
+import { cursorInvalid, queryFingerprint } from '../router/cursors.ts';
 import { type Failure, invalid, isFailure } from '../router/failure.ts';
 import type { SpaceRef } from '../router/request.ts';
 import type { SpaceDirectory } from '../router/routing.ts';
@@ -84,9 +85,14 @@ export function openNotify(
     return;
   }
   const { template, partitions } = target;
+  const { kinds, present } = request;
+  const fingerprint = queryFingerprint(space, template, {
+    ...present,
+    states: [...present.states].sort(),
+    kinds: [...kinds].sort(),
+  });
   const places = placesOf(request, {
-    clusterId: eventSources.clusterId,
-    space: space.id,
+    fingerprint,
     // A cursor has only the children that the stream would open at their splits.
     partitions: partitions.filter((partition) =>
       ancestry(space.splits, partition).every(({ cut }) => space.mayMove(cut, template)),
@@ -98,7 +104,6 @@ export function openNotify(
     opened(places);
     return;
   }
-  const { kinds, present } = request;
   const lists = [...places.values()].some(isListing);
   const rejection = lists
     ? request.unreadable
@@ -131,7 +136,16 @@ export function openNotify(
       return;
     }
     const first = request.cursor === 'oldest' ? parentsFirst(starts, space.splits) : starts;
-    const parts = { space: space.id, template, kinds, present, places: first, woken, openChild };
+    const parts = {
+      space: space.id,
+      fingerprint,
+      template,
+      kinds,
+      present,
+      places: first,
+      woken,
+      openChild,
+    };
     opened(new NotifyStream(eventSources, parts));
   });
 }
@@ -143,14 +157,13 @@ function isListing(after: After): boolean {
 function placesOf(
   request: NotifyRequest,
   addressed: {
-    readonly clusterId: string;
-    readonly space: SpaceId;
+    readonly fingerprint: string;
     readonly partitions: readonly PartitionId[];
     readonly partitionCount: number;
     readonly splits: readonly Split[];
   },
 ): StartPositions | Failure {
-  const { clusterId, space, partitions, splits } = addressed;
+  const { fingerprint, partitions, splits } = addressed;
   const { cursor: given } = request;
   const lineOf = (partition: PartitionId): PartitionId[] => [
     ...ancestry(splits, partition).map(({ parent }) => parent),
@@ -161,10 +174,7 @@ function placesOf(
   if (given === undefined || given === 'all')
     return new Map(partitions.map((each) => [each, given]));
   const cursor = decodeCursor(given);
-  if (cursor === undefined || cursor.clusterId !== clusterId || cursor.space !== space) {
-    const message = 'the cursor does not come from this space of this cluster';
-    return invalid('CURSOR_INVALID', 'cursor', message);
-  }
+  if (cursor?.fingerprint !== fingerprint) return cursorInvalid;
   const places = new Map<PartitionId, Place>();
   for (const each of partitions) {
     // Y10: the stream finds a child when it has read the parent up to their split.
@@ -176,10 +186,8 @@ function placesOf(
       known === undefined ||
       place === undefined ||
       (heir !== undefined && heir <= place.knownChild)
-    ) {
-      const message = `the cursor has no position for partition ${each}: it belongs to another template`;
-      return invalid('CURSOR_INVALID', 'cursor', message);
-    }
+    )
+      return cursorInvalid;
     places.set(known, place);
   }
   // The cursor can come from a node with a newer map.

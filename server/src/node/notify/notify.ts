@@ -114,6 +114,7 @@ export function eventsUnavailable(partition: PartitionId): Failure {
 export class NotifyStream {
   readonly #eventSources: EventSources;
   readonly #space: SpaceId;
+  readonly #fingerprint: string;
   readonly #template: Template | undefined;
   readonly #kinds: ReadonlySet<NotifyKind>;
   readonly #present: Wanted;
@@ -144,6 +145,8 @@ export class NotifyStream {
     eventSources: EventSources,
     options: {
       readonly space: SpaceId;
+      /** See `queryFingerprint`. */
+      readonly fingerprint: string;
       readonly template: Template | undefined;
       readonly kinds: ReadonlySet<NotifyKind>;
       readonly present: Wanted;
@@ -159,6 +162,7 @@ export class NotifyStream {
   ) {
     this.#eventSources = eventSources;
     this.#space = options.space;
+    this.#fingerprint = options.fingerprint;
     this.#template = options.template;
     this.#kinds = options.kinds;
     this.#present = options.present;
@@ -402,7 +406,7 @@ export class NotifyStream {
     // to time.
     for (const { partition } of this.#readings) this.#woken.add(partition);
     const places = new Map(this.#readings.map(({ partition, place }) => [partition, place]));
-    return encodeCursor({ clusterId: this.#eventSources.clusterId, space: this.#space, places });
+    return encodeCursor({ fingerprint: this.#fingerprint, places });
   }
 }
 

@@ -6,6 +6,7 @@ import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import { failuresMaxOf } from '../../core/cluster/space-checks.ts';
 import { stateNumbers } from '../../core/partition/store/rows.ts';
 import type { Call, CallPorts } from './call.ts';
+import { cursorInvalid, decodePageCursor, queryFingerprint } from './cursors.ts';
 import { type Failure, invalid, isFailure, stopped } from './failure.ts';
 import { changeCall, notPinned } from './kinds/change-plans.ts';
 import { canonicalKeys, DefinitionsCall, defineCall, GetCall } from './kinds/definition-calls.ts';
@@ -148,7 +149,18 @@ function read({ maker, number, space }: Making, request: ReadRequest): Call | Fa
   const partitions =
     tuple === undefined ? target.partitions : space.holdersOfTuple(tuple, 'tuple_id');
   if (isFailure(partitions)) return partitions;
-  const { order, after, returns } = request;
+  const { order, cursor, returns } = request;
+  const fingerprint =
+    cursor === undefined
+      ? undefined
+      : queryFingerprint(space, target.template, {
+          states: states.toSorted(),
+          failed,
+          orderBy: order?.field.text,
+          isDescending: order?.isDescending,
+        });
+  const after = fingerprint && cursor ? decodePageCursor(fingerprint, cursor) : request.after;
+  if (cursor && after === undefined) return cursorInvalid;
   const only = {
     ...(failed && { failed }),
     ...(tuple && { tuple }),
@@ -157,7 +169,14 @@ function read({ maker, number, space }: Making, request: ReadRequest): Call | Fa
   };
   const query = { space: space.id, template: target.template, max, min, ...only };
   const waits = request.waitMs > 0;
-  return new ReadCall(maker.ports, number, { partitions, query, states, waits, returns });
+  return new ReadCall(maker.ports, number, {
+    partitions,
+    query,
+    states,
+    waits,
+    returns,
+    fingerprint,
+  });
 }
 
 function take({ maker, number, space }: Making, request: TakeRequest): Call | Failure {

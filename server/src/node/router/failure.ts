@@ -3,7 +3,7 @@
  * which defines its gRPC code and whether the call definitely had no effect.
  */
 
-import { type ErrorReason, limits } from '@tuplet/proto';
+import { type ErrorReason, limits, manyMax } from '@tuplet/proto';
 import type { PartitionId } from '../../base/ids.ts';
 import { nameBytesMax, limits as stateLimits } from '../../base/limits.ts';
 import type { Rejection } from '../../schema/gen/results.ts';
@@ -58,6 +58,12 @@ export function invalid(
 export function answerTooLarge(max: number): Failure {
   const message = `the first ${max} matches exceed the 3.5 MiB of an answer; set a lower max, or narrow the template`;
   return invalid('REQUEST_TOO_LARGE', 'max', message, limits.messageBytesMax);
+}
+
+/** A read has more matches than the `fitting` ones that its answer can hold. */
+export function tooManyMatches(fitting: number): Failure {
+  const message = `more tuples match than the ${fitting} that fit into one answer (at most ${manyMax} tuples and 3.5 MiB); read them page by page, or set a limit of up to ${fitting}`;
+  return invalid('REQUEST_TOO_LARGE', 'max', message, fitting);
 }
 
 /** No leader of the partition is known. The call had no effect. */

@@ -147,8 +147,10 @@ export interface ReadRequest {
   readonly order?: Order | undefined;
   /** Leaves out the matches up to this position. Needs `returns`. */
   readonly after?: Position | undefined;
-  /** For a read that does not wait: also where its page ends, or only the value that sorts the first match. */
-  readonly returns?: 'page' | 'value';
+  /** For a read that does not wait: only the value that sorts the first match. */
+  readonly returns?: 'value';
+  /** Asks for the page after this cursor. Empty: the first page. Such a read must not wait. */
+  readonly cursor?: string;
 }
 export interface TakeRequest {
   readonly kind: 'take';
@@ -493,7 +495,7 @@ export type Answer =
       /** For a get: the positions of the keys without a tuple. */
       readonly missing?: readonly number[] | undefined;
       /** For a full page: where the next one begins. */
-      readonly next?: Position;
+      readonly cursor?: string;
     }
   /** A sum, a minimum or a maximum, as an encoded `Value` message. Undefined if there is none. */
   | { readonly kind: 'aggregated'; readonly value: Uint8Array | undefined }

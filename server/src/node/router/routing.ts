@@ -42,6 +42,7 @@ import type { RequestedTuple, SpaceRef } from './request.ts';
 
 /** The part of the cluster map that the router reads. */
 export interface MapView {
+  readonly clusterId: string;
   readonly partitions: number;
   readonly initialPartitions: number;
   /** The same array until a partition splits. */
@@ -73,6 +74,7 @@ export interface PlacedTuple {
 
 /** A space in one layout of the partitions, with its compiled routing. */
 export class RoutedSpace {
+  readonly clusterId: string;
   readonly id: SpaceId;
   readonly record: SpaceRecord;
   readonly splits: readonly Split[];
@@ -86,8 +88,9 @@ export class RoutedSpace {
 
   constructor(
     record: SpaceRecord,
-    map: Pick<MapView, 'partitions' | 'initialPartitions' | 'splits'>,
+    map: Pick<MapView, 'clusterId' | 'partitions' | 'initialPartitions' | 'splits'>,
   ) {
+    this.clusterId = map.clusterId;
     this.id = record.id;
     this.record = record;
     this.splits = map.splits;

@@ -87,17 +87,22 @@ export class Schedules {
   };
 
   async #replan(space: SpaceRef): Promise<void> {
-    const found = await this.#call({
-      kind: 'read',
+    // Read all pages first, or the new versions would appear on later ones.
+    const planned: StoredTuple[] = [];
+    const query = {
       space,
       template: schedules,
       states: ['delayed'],
       max: manyMax,
       min: 1,
-      waitMs: 0,
-    });
-    if (found.kind !== 'found') return;
-    for (const { id, bytes } of found.tuples) {
+    } as const;
+    for (let cursor: string | undefined = ''; cursor !== undefined; ) {
+      const page = await this.#call({ kind: 'read', ...query, waitMs: 0, cursor });
+      if (page.kind !== 'found') break;
+      planned.push(...page.tuples);
+      cursor = page.cursor;
+    }
+    for (const { id, bytes } of planned) {
       const [, name = null, version, when, ...rest] = decodeTuple(bytes, limits);
       const isPlanned = rest.at(-1) instanceof Timestamp;
       if (typeof version !== 'number' || typeof when !== 'string' || !isPlanned) continue;

@@ -193,6 +193,21 @@ export const gridFeatures: Features = {
         cursor: first.cursor,
       })) as Page<unknown>;
       t.deepEqual([last.tuples, last.cursor ?? null], [[dan], null]);
+      const other = { ...query, orderBy: 1, cursor: first.cursor };
+      t.is(await client.reject('readPage', other), 'CURSOR_INVALID');
+    },
+
+    async 'lists never stop silently at 1,000'(t, f) {
+      const client = await f.connect();
+      const names = Array.from({ length: 1_001 }, (_, at) => `name-${at}`);
+      await Promise.all(names.map((name) => f.space.write(['user', name])));
+      t.is(await client.reject('readMany', { template: ['user', '...'] }), 'REQUEST_TOO_LARGE');
+      await Promise.all(
+        names.map((name) =>
+          f.space.schedules.set(name, { every: 3_600_000 }, ['tick'], { paused: true }),
+        ),
+      );
+      t.is(((await client.call('schedules.list')) as string[]).length, names.length);
     },
 
     async '`sum`, `min` and `max` cover all matches'(t, f) {

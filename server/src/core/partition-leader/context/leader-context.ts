@@ -173,7 +173,7 @@ export class LeaderContext {
       case 'result':
         return { kind: 'result', call, partition, epoch, result: answer.result };
       case 'found':
-        if (answer.missing !== undefined) break;
+        if (answer.missing !== undefined || answer.isCut) break;
         return { kind: 'found', call, partition, epoch, tuples: answer.tuples };
       case 'offer': {
         const { operation, offer } = answer;

@@ -256,8 +256,7 @@ export class Reads implements RowObserver {
     }
     this.#remove(waiting);
     for (const tuple of tuples) this.#answeredBytes += contentBytes(tuple);
-    // Some matches are missing, so the answer would look complete.
-    if (isTooLarge) this.#confirmed(router, call, tooLarge);
+    if (isTooLarge) this.#confirmed(router, call, { kind: 'found', tuples, isCut: true });
     else this.#confirmed(router, call, isEnough ? { kind: 'found', tuples } : { kind: 'nothing' });
   }
 

@@ -164,7 +164,7 @@ test('a cursor older than the event log is rejected [8.9]', async (t) => {
   t.is(failure.reason, 'CURSOR_COMPACTED');
 });
 
-test('a cursor of another cluster or space, or an invalid one, is rejected', async (t) => {
+test('a cursor of another cluster, space or query, or an invalid one, is rejected', async (t) => {
   const { client } = await start(t);
   const other = await start(t);
   const foreign = other.client.notify({ space, from: fromNow });
@@ -181,6 +181,9 @@ test('a cursor of another cluster or space, or an invalid one, is rejected', asy
     from: { kind: 'cursor', value },
   });
   t.is((await elsewhere.failed).reason, 'CURSOR_INVALID');
+  const kinds = [contract.EventKind.WRITTEN];
+  const filtered = other.client.notify({ space, kinds, from: { kind: 'cursor', value } });
+  t.is((await filtered.failed).reason, 'CURSOR_INVALID');
 });
 
 test('a stream ends at once when its space is dropped', async (t) => {
@@ -224,7 +227,6 @@ function follow(t: ExecutionContext, read: EventReader['read']) {
     unsent: new UnsentBytes({ perConnectionMax: 1, max: 1 }),
     spaces: new RouterBench({ partitions: 1 }).router.spaces,
     eventSources: {
-      clusterId: '0',
       eventBytesMax: 100_000,
       open: (_partition, run) => {
         wake = run;

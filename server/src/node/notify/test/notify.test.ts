@@ -90,7 +90,7 @@ class Bench {
         return () => undefined;
       },
     };
-    const own = ownEventSources(host, '0', this.clock);
+    const own = ownEventSources(host, this.clock);
     return {
       ...own,
       open: (...what) => {

@@ -5,16 +5,18 @@ import {
   FieldOffsets,
   locate,
   located,
+  manyMax,
   numberOf,
   StoredTag,
 } from '@tuplet/proto';
-import type { CallId, PartitionId } from '../../../base/ids.ts';
+import type { CallId, PartitionId, TupleId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
 import { ExactSum } from '../../../base/sum.ts';
 import { contentBytes } from '../../../core/partition/jobs/described.ts';
 import { comparePositions, noKey, sortKey } from '../../../core/partition/store/order.ts';
 import type {
   Count,
+  Found,
   FromLeader,
   Position,
   Query,
@@ -22,7 +24,8 @@ import type {
 } from '../../../schema/gen/coordination.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import type { CallPorts } from '../call.ts';
-import { answerTooLarge, isFailure, noLeader, outcomeUnknown } from '../failure.ts';
+import { encodePageCursor } from '../cursors.ts';
+import { noLeader, outcomeUnknown, tooManyMatches } from '../failure.ts';
 import type { Answer, PartitionSearch, ReadRequest, States } from '../request.ts';
 import { RepeatableCall } from './repeatable-call.ts';
 
@@ -58,8 +61,10 @@ export class ReadCall extends SearchCall {
    */
   #phase: 'collecting' | 'completing' | 'waiting' | 'ending';
   readonly #returns: ReadRequest['returns'];
+  readonly #fingerprint: string | undefined;
   #found: StoredTuple[] = [];
-  #foundBytes = 0;
+  /** The matches that follow each of these tuples are missing, because they did not fit into an answer. */
+  readonly #cutAfter: TupleId[] = [];
 
   constructor(
     ports: CallPorts,
@@ -71,6 +76,8 @@ export class ReadCall extends SearchCall {
       /** Whether the call waits for a match. */
       readonly waits: boolean;
       readonly returns?: ReadRequest['returns'];
+      /** Set to read a page: the fingerprint of the query, for its cursor. */
+      readonly fingerprint?: string | undefined;
     },
   ) {
     super(ports, number, options.partitions);
@@ -78,13 +85,14 @@ export class ReadCall extends SearchCall {
     this.query = options.query;
     this.#states = options.states;
     this.#returns = options.returns;
+    this.#fingerprint = options.fingerprint;
     const collects = options.partitions.length > 1 && (options.query.max > 1 || this.#merges);
     if (collects) this.#phase = options.waits ? 'collecting' : 'completing';
     else this.#phase = options.waits ? 'waiting' : 'ending';
   }
 
   get #merges(): boolean {
-    return this.#returns !== undefined || this.query.order !== undefined;
+    return this.#fingerprint !== undefined || this.query.order !== undefined;
   }
 
   endWait(): void {
@@ -114,7 +122,7 @@ export class ReadCall extends SearchCall {
     if (message.kind === 'found') {
       // The next leader may already have this read.
       if (!isCurrent) this.#withdrawFrom(partition);
-      return this.#add(partition, message.tuples);
+      return this.#add(partition, message);
     }
     if (message.kind !== 'nothing' || !isCurrent) return undefined;
     if (this.#found.length > 0) return this.#answer();
@@ -126,33 +134,48 @@ export class ReadCall extends SearchCall {
   }
 
   /** Adds the matches of a partition. Ends the call if they are enough, or too many. */
-  #add(partition: PartitionId, tuples: readonly StoredTuple[]): Answer | undefined {
+  #add(partition: PartitionId, { tuples, isCut }: Found): Answer | undefined {
     this.open.delete(partition);
-    let isEnough = this.#phase === 'waiting' || this.#phase === 'ending';
-    if (this.#merges && !isEnough) this.#merge(tuples);
-    for (const tuple of this.#merges && !isEnough ? [] : tuples) {
-      this.#foundBytes += contentBytes(tuple);
-      if (this.#found.length > 0 && this.#foundBytes > answerTupleBytesMax) {
-        this.end(answerTooLarge(this.query.max));
-        return undefined;
-      }
-      this.#found.push(tuple);
-      isEnough ||= this.#found.length >= this.query.max;
-      if (this.#found.length >= this.query.max) break;
-    }
+    const last = tuples.at(-1);
+    if (isCut && last !== undefined) this.#cutAfter.push(last.id);
+    const all = [...this.#found, ...tuples];
+    this.#found = this.#fitting(this.#merges && this.#found.length > 0 ? this.#sorted(all) : all);
+    const isEnough =
+      this.#phase === 'waiting' ||
+      this.#phase === 'ending' ||
+      (!this.#merges && this.#isFull(this.#found));
     if (!isEnough) return this.#answer();
     this.end(this.#answer());
     return undefined;
   }
 
-  /** Keeps the first `max` of these tuples and the earlier ones. */
-  #merge(tuples: readonly StoredTuple[]): void {
-    this.#found = [...this.#found, ...tuples]
+  #sorted(tuples: readonly StoredTuple[]): readonly StoredTuple[] {
+    return tuples
       .map((tuple) => ({ tuple, position: this.#positionOf(tuple) }))
       .sort((one, other) => comparePositions(one.position, other.position, this.query.order))
-      .slice(0, this.query.max)
       .map(({ tuple }) => tuple);
-    this.#foundBytes = this.#found.reduce((sum, tuple) => sum + contentBytes(tuple), 0);
+  }
+
+  /** The first tuples, as far as they fit into an answer and no match is missing between them. */
+  #fitting(tuples: readonly StoredTuple[]): StoredTuple[] {
+    const kept: StoredTuple[] = [];
+    let bytes = 0;
+    for (const tuple of tuples) {
+      const last = kept.at(-1);
+      bytes += contentBytes(tuple);
+      if (last !== undefined && bytes > answerTupleBytesMax) this.#cutAfter.push(last.id);
+      if (this.#isFull(kept)) break;
+      kept.push(tuple);
+    }
+    return kept;
+  }
+
+  /** Whether no match can be added after these tuples. */
+  #isFull(tuples: readonly StoredTuple[]): boolean {
+    const last = tuples.at(-1);
+    return (
+      last !== undefined && (tuples.length >= this.query.max || this.#cutAfter.includes(last.id))
+    );
   }
 
   #positionOf({ id, bytes }: StoredTuple): Position {
@@ -170,16 +193,19 @@ export class ReadCall extends SearchCall {
       return { kind: 'aggregated', value: value?.[0] === StoredTag.NULL ? undefined : value };
     }
     if (last === undefined) return { kind: 'nothing' };
-    if (tuples.length > 1 && this.#foundBytes > answerTupleBytesMax) return answerTooLarge(max);
-    if (this.#returns === undefined || tuples.length < max)
-      return { kind: 'found', tuples, delivery: undefined };
-    return { kind: 'found', tuples, delivery: undefined, next: this.#positionOf(last) };
+    const found = { kind: 'found', tuples, delivery: undefined } as const;
+    if (!this.#isFull(tuples)) return found;
+    if (this.#fingerprint !== undefined)
+      return { ...found, cursor: encodePageCursor(this.#fingerprint, this.#positionOf(last)) };
+    // Without a cursor, only the caller's own limit can leave matches out (semantics 3.6).
+    return tuples.length === max && max <= manyMax
+      ? found
+      : tooManyMatches(Math.min(tuples.length, manyMax));
   }
 
   protected override end(answer: Answer): void {
     this.abandon();
-    const isTooLarge = isFailure(answer) && answer.reason === 'REQUEST_TOO_LARGE';
-    super.end(isTooLarge ? answerTooLarge(this.query.max) : answer);
+    super.end(answer);
   }
 
   #withdrawFrom(partition: PartitionId): void {

@@ -101,15 +101,15 @@ test('a read of two tuples sees both, even if one is taken in the same turn', (t
   t.is(group.take('found')[0]?.tuples.length, 2);
 });
 
-test('a read fails if its tuples do not fit in one answer [3.6]', (t) => {
+test('a read says if its tuples do not fit in one answer [3.6]', (t) => {
   const group = newGroup();
   const large = 'x'.repeat(1_000_000);
   put(group, ...[1, 2, 3].map((each) => newTuple('job', each, large)));
   const pairs = template('job', any, any);
   group.receive(2, read(1, pairs, { query: query(pairs, { min: 4, max: 9 }) }));
-  t.deepEqual(group.take('rejected'), []);
+  t.deepEqual(group.take('found'), []);
   put(group, newTuple('job', 4, large));
-  t.like(group.take('rejected'), [{ reason: 'REQUEST_TOO_LARGE' }]);
+  t.like(group.take('found'), [{ isCut: true }]);
 });
 
 test('the end of a wait gives "nothing", a cancel gives no answer', (t) => {

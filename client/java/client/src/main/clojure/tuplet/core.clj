@@ -166,11 +166,14 @@
      (<-tuple (.orElse (.read space (sorted-template template options) (duration wait)) nil)))))
 
 (defn read-many
-  "Returns a vector of matches. Options: :limit, up to 1,000, :states, such as [:dead], :order-by and :descending."
+  "Returns a vector of all matches, and fails beyond 1,000 or 3.5 MiB: see `read-page`.
+  Options: :limit, :states, such as [:dead], :order-by and :descending."
   ([space template] (read-many space template nil))
   ([^Space space template options]
-   (let [{:keys [limit states] :or {limit 1000}} (checked options :limit :states :order-by :descending)]
-     (mapv <-tuple (.readMany space (sorted-template template options) (int limit) (constants State states))))))
+   (let [{:keys [limit states]} (checked options :limit :states :order-by :descending)]
+     (mapv <-tuple (if limit
+                     (.readMany space (sorted-template template options) (int limit) (constants State states))
+                     (.readMany space (sorted-template template options) (constants State states)))))))
 
 (defn count
   "Returns the number of matches. Option: :states, by default all but :handed."

@@ -111,20 +111,25 @@ public abstract sealed class Grid permits Space {
   }
 
   /**
-   * Returns up to {@code limit} matches, at most 1,000, in these states. Default: ready and
-   * claimed. Fails with {@code REQUEST_TOO_LARGE} if they exceed 3.5 MiB.
+   * Returns all matches in these states. Default: ready and claimed. Fails with {@code
+   * REQUEST_TOO_LARGE} beyond 1,000 tuples or 3.5 MiB: use {@link #readPage} for those.
    */
+  public <T extends Record> List<T> readMany(Template<T> template, State... states) {
+    return read(template, ReadManyRequest.newBuilder(), states).tuples();
+  }
+
+  /** Returns only the first {@code limit} matches, 1 to 1,000. */
   public <T extends Record> List<T> readMany(Template<T> template, int limit, State... states) {
-    return read(template, ReadManyRequest.newBuilder().setMax(limit), states).tuples();
+    return read(template, limitedTo(limit), states).tuples();
   }
 
   /**
-   * Like {@link #readMany}, and also returns a cursor, which never expires. Pass null for the first
-   * page, and then the cursor of the last one, with the same template.
+   * Returns up to {@code limit} matches, as many as fit into 3.5 MiB, and a cursor, which never
+   * expires. Pass null for the first page, and then the last cursor with the same query.
    */
   public <T extends Record> Page<T> readPage(
       Template<T> template, int limit, String cursor, State... states) {
-    var request = ReadManyRequest.newBuilder().setMax(limit);
+    var request = limitedTo(limit);
     return read(template, request.setCursor(cursor == null ? "" : cursor), states);
   }
 
@@ -169,6 +174,12 @@ public abstract sealed class Grid permits Space {
     }
     for (int at : answer.getMissingList()) all.add(at, new Stored<>(Optional.empty(), 0));
     return all;
+  }
+
+  private static ReadManyRequest.Builder limitedTo(int limit) {
+    // To the server, 0 means no limit.
+    if (limit < 1) throw new IllegalArgumentException("limit must be 1 to 1,000, got " + limit);
+    return ReadManyRequest.newBuilder().setMax(limit);
   }
 
   private <T extends Record> Page<T> read(

@@ -46,13 +46,18 @@ public final class Schedules {
     return answer.hasNext() ? Optional.of(Values.instant(answer.getNext())) : Optional.empty();
   }
 
-  /** Returns up to 1,000 schedules, sorted by name. */
+  /** Returns all schedules, sorted by name. */
   public List<Schedule> list() {
     var template = Template.of(Row.class).where("next", Match.not(null));
     State[] states = {State.READY, State.HANDED, State.CLAIMED, State.DELAYED};
     var newest = new TreeMap<String, Row>();
-    for (var row : space.readMany(template, 1_000, states))
-      newest.merge(row.name, row, (a, b) -> a.version > b.version ? a : b);
+    String cursor = null;
+    do {
+      var page = space.readPage(template, 1_000, cursor, states);
+      for (var row : page.tuples())
+        newest.merge(row.name, row, (a, b) -> a.version > b.version ? a : b);
+      cursor = page.cursor();
+    } while (cursor != null);
     return newest.values().stream().map(Schedules::decode).toList();
   }
 

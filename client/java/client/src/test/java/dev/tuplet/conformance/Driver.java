@@ -226,7 +226,8 @@ public final class Driver {
           c.has("waitMs") ? space.read(c.template(), c.time("waitMs")) : space.read(c.template());
       case "take" ->
           c.has("waitMs") ? space.take(c.template(), c.time("waitMs")) : space.take(c.template());
-      case "readMany" -> space.readMany(c.template(), c.limit());
+      case "readMany" ->
+          c.has("limit") ? space.readMany(c.template(), c.limit()) : space.readMany(c.template());
       case "readPage" -> {
         var page = space.readPage(c.template(), c.limit(), c.text("cursor"));
         yield object("tuples", page.tuples(), "cursor", page.cursor());
