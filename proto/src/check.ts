@@ -3,10 +3,9 @@
  * canonical form.
  */
 import { byteAt, compareBytes } from './bytes.ts';
-import { decodeTuple, decodeValue } from './decode.ts';
-import { encodeTuple, encodeValue } from './encode.ts';
 import { defaultTupleLimits, limits, type TupleLimits } from './limits.ts';
 import { DecodeError, EncodeError, type Problem } from './problem.ts';
+import { rewriteTuple, rewriteValue } from './rewrite.ts';
 import {
   ELEMENT_TAG,
   KEY_TAG,
@@ -22,7 +21,7 @@ import { isTimestamp, type TupleBytes } from './value.ts';
 /**
  * Checks untrusted bytes against all rules for tuples in semantics §1, and returns the canonical
  * bytes. Canonical bytes, which all our encoders produce, take one pass without allocation and are
- * returned as they are. Other bytes are decoded to find out whether they are valid.
+ * returned as they are. Other bytes are rewritten, which also checks them.
  */
 export function canonicalTuple(
   bytes: Uint8Array,
@@ -34,7 +33,7 @@ export function canonicalTuple(
 
 function convert(bytes: Uint8Array, bounds: TupleLimits): TupleBytes | Problem {
   try {
-    return encodeTuple(decodeTuple(bytes, bounds), bounds);
+    return rewriteTuple(bytes, bounds) as TupleBytes;
   } catch (error) {
     return problemOf(error);
   }
@@ -48,7 +47,7 @@ export function canonicalValue(bytes: Uint8Array): Uint8Array | Problem {
     return bytes;
   }
   try {
-    return encodeValue(decodeValue(bytes));
+    return rewriteValue(bytes);
   } catch (error) {
     return problemOf(error);
   }
@@ -192,8 +191,8 @@ function isCanonicalList(bytes: Uint8Array, start: number, end: number, depth: n
   if (depth > limits.valueDepthMax) return false;
   let at = contentOf(bytes, start + 1, end);
   if (at < 0 || at + contentSize !== end) return false;
-  for (let length = 0; at < end; length += 1) {
-    if (length === limits.listLengthMax || byteAt(bytes, at) !== ELEMENT_TAG) return false;
+  while (at < end) {
+    if (byteAt(bytes, at) !== ELEMENT_TAG) return false;
     const element = contentOf(bytes, at + 1, end);
     if (element < 0) return false;
     at = element + contentSize;
@@ -208,8 +207,8 @@ function isCanonicalRecord(bytes: Uint8Array, start: number, end: number, depth:
   if (at < 0 || at + contentSize !== end) return false;
   let lastStart = 0;
   let lastEnd = -1;
-  for (let keys = 0; at < end; keys += 1) {
-    if (keys === limits.recordKeysMax || byteAt(bytes, at) !== ELEMENT_TAG) return false;
+  while (at < end) {
+    if (byteAt(bytes, at) !== ELEMENT_TAG) return false;
     const entry = contentOf(bytes, at + 1, end);
     if (entry < 0) return false;
     const entryEnd = entry + contentSize;

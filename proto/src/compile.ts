@@ -1,11 +1,10 @@
 import { compareBytes, equalBytes, type Run } from './bytes.ts';
 import { isCanonicalValue, problemOf } from './check.ts';
-import { decodeValue } from './decode.ts';
-import { encodeValue } from './encode.ts';
 import { keyOfStored } from './key.ts';
 import { limits } from './limits.ts';
 import { type DecodeError, type Problem, reject, within } from './problem.ts';
 import { type CompiledBound, compileRange } from './range.ts';
+import { rewriteValue } from './rewrite.ts';
 import { StoredTag } from './stored.ts';
 import {
   type CompiledEntry,
@@ -188,7 +187,7 @@ class Compiler extends Reader {
       case MatcherField.NEGATION:
         return negationOf(this.#matcher(depth + 1));
       case MatcherField.LIST:
-        return { kind: 'list', pattern: this.#pattern(limits.listLengthMax, depth + 1) };
+        return { kind: 'list', pattern: this.#pattern(templateMatchersMax, depth + 1) };
       case MatcherField.RECORD:
         return this.#record(depth + 1);
       case MatcherField.LIST_OF:
@@ -208,7 +207,7 @@ class Compiler extends Reader {
     const { bytes, position: start, end } = this;
     this.position = end;
     if (isCanonicalValue(bytes, start, end, 0)) return { bytes, start, end };
-    return whole(encodeValue(decodeValue(bytes.subarray(start, end))));
+    return whole(rewriteValue(bytes.subarray(start, end)));
   }
 
   #range(): CompiledMatcher {
@@ -282,10 +281,6 @@ class Compiler extends Reader {
     while (this.position < this.end) {
       const tag = this.tag();
       if (tag !== 0x0a) throw unexpected(tag, false, 'record pattern');
-      if (entries.length === limits.recordKeysMax) {
-        const message = `record pattern has more than ${limits.recordKeysMax} keys`;
-        throw reject('RECORD_TOO_LARGE', message, limits.recordKeysMax);
-      }
       const outer = this.#enter('.entries', entries.length);
       entries.push(this.#entry(depth));
       this.#leave(outer);

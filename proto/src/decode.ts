@@ -1,31 +1,46 @@
 /** Decodes tuples and values, and rejects those that exceed a limit. */
 import { byteAt } from './bytes.ts';
-import { defaultTupleLimits, limits, type TupleLimits } from './limits.ts';
+import { limits, type TupleLimits } from './limits.ts';
 import { type DecodeError, reject, within } from './problem.ts';
 import { ELEMENT_TAG, KEY_TAG, StoredTag, VALUE_TAG } from './stored.ts';
 import { readUtf8 } from './utf8.ts';
 import { floatOf, isTimestamp, Timestamp, type Value } from './value.ts';
 import { malformed, Reader } from './wire.ts';
 
+/** Code that decodes a stored tuple does not know the limit of its space. */
+const largest: TupleLimits = { tupleBytesMax: limits.storedBytesMax };
+
 /**
  * Decodes the fields of a tuple. Accepts any valid encoding, canonical or not, and checks all
  * limits. Throws DecodeError, which names the field. Bytes values are views.
  */
-export function decodeTuple(
+export function decodeTuple(bytes: Uint8Array, bounds: TupleLimits = largest): readonly Value[] {
+  return readFields(bytes, bounds, readValue);
+}
+
+export function checkTupleSize(size: number, { tupleBytesMax }: TupleLimits): void {
+  if (size > tupleBytesMax)
+    throw reject(
+      'TUPLE_TOO_LARGE',
+      `tuple has ${size} bytes, limit ${tupleBytesMax}`,
+      tupleBytesMax,
+    );
+}
+
+/** Calls `read` at the length of each field of a tuple. */
+export function readFields<T>(
   bytes: Uint8Array,
-  bounds: TupleLimits = defaultTupleLimits,
-): readonly Value[] {
-  if (bytes.length > bounds.tupleBytesMax) {
-    const message = `tuple has ${bytes.length} bytes, limit ${bounds.tupleBytesMax}`;
-    throw reject('TUPLE_TOO_LARGE', message, bounds.tupleBytesMax);
-  }
+  bounds: TupleLimits,
+  read: (reader: Reader, depth: number) => T,
+): T[] {
+  checkTupleSize(bytes.length, bounds);
   const reader = new Reader(bytes);
-  const fields: Value[] = [];
+  const fields: T[] = [];
   while (reader.position < reader.end) {
     if (reader.tag() !== ELEMENT_TAG) throw reject('UNKNOWN_FIELD', 'tuple has an unknown field');
     if (fields.length === limits.arityMax) throw rejectArity('more than 64');
     try {
-      fields.push(readValue(reader, 0));
+      fields.push(read(reader, 0));
     } catch (error) {
       throw within(error, `fields[${fields.length}]`);
     }
@@ -42,7 +57,7 @@ function rejectArity(count: string): DecodeError {
 /** Decodes a `Value` message with the same rules. Throws DecodeError. */
 export function decodeValue(bytes: Uint8Array): Value {
   const reader = new Reader(bytes);
-  return readContent(reader, 0);
+  return readOnlyKind(reader, 0, readKind);
 }
 
 /** Reads a length and a value of that length. `limits.valueDepthMax` bounds the recursion. */
@@ -52,7 +67,7 @@ function readValue(reader: Reader, depth: number): Value {
   const size = reader.length();
   const outer = reader.end;
   reader.end = reader.position + size;
-  const value = readContent(reader, depth);
+  const value = readOnlyKind(reader, depth, readKind);
   reader.end = outer;
   return value;
 }
@@ -83,18 +98,23 @@ function readQuick(reader: Reader): string | number | undefined {
   return zigzag & 1 ? -(zigzag >> 1) - 1 : zigzag >> 1;
 }
 
-function readContent(reader: Reader, depth: number): Value {
+/** Calls `read` after the tag of a value, which must have exactly one kind. */
+export function readOnlyKind<T>(
+  reader: Reader,
+  depth: number,
+  read: (reader: Reader, tag: number, depth: number) => T,
+): T {
   if (reader.position >= reader.end) {
     throw reject('VALUE_WITHOUT_KIND', 'value has no kind');
   }
-  const value = readKind(reader, reader.tag(), depth);
+  const value = read(reader, reader.tag(), depth);
   if (reader.position < reader.end) {
     throw reject('FIELD_REPEATED', 'value has more than one kind');
   }
   return value;
 }
 
-function readKind(reader: Reader, tag: number, depth: number): Value {
+export function readKind(reader: Reader, tag: number, depth: number): Value {
   switch (tag) {
     case StoredTag.STRING:
       return reader.string();
@@ -120,7 +140,12 @@ function readKind(reader: Reader, tag: number, depth: number): Value {
   }
 }
 
-function nested<T>(reader: Reader, depth: number, read: (reader: Reader, depth: number) => T): T {
+/** Reads a length, and calls `read` for the message of that length. */
+export function nested<T>(
+  reader: Reader,
+  depth: number,
+  read: (reader: Reader, depth: number) => T,
+): T {
   if (depth > limits.valueDepthMax) {
     const message = `value nests ${depth} deep, limit ${limits.valueDepthMax}`;
     throw reject('NESTED_TOO_DEEP', message, limits.valueDepthMax);
@@ -156,10 +181,6 @@ function readList(reader: Reader, depth: number): readonly Value[] {
   const values: Value[] = [];
   while (reader.position < reader.end) {
     if (reader.tag() !== ELEMENT_TAG) throw reject('UNKNOWN_FIELD', 'list has an unknown field');
-    if (values.length === limits.listLengthMax) {
-      const message = `list has more than ${limits.listLengthMax} elements`;
-      throw reject('LIST_TOO_LONG', message, limits.listLengthMax);
-    }
     try {
       values.push(readValue(reader, depth));
     } catch (error) {
@@ -174,10 +195,6 @@ function readRecord(reader: Reader, depth: number): ReadonlyMap<string, Value> {
   while (reader.position < reader.end) {
     if (reader.tag() !== ELEMENT_TAG) throw reject('UNKNOWN_FIELD', 'record has an unknown field');
     readEntry(reader, depth, entries);
-    if (entries.size > limits.recordKeysMax) {
-      const message = `record has more than ${limits.recordKeysMax} keys`;
-      throw reject('RECORD_TOO_LARGE', message, limits.recordKeysMax);
-    }
   }
   return entries;
 }
@@ -196,17 +213,15 @@ function readEntry(reader: Reader, depth: number, entries: Map<string, Value>): 
     const tag = reader.tag();
     if (tag === KEY_TAG && key === undefined) key = reader.string();
     else if (tag === VALUE_TAG && value === undefined) value = readEntryValue(reader, depth, key);
-    else if (tag === KEY_TAG || tag === VALUE_TAG) {
-      throw reject('FIELD_REPEATED', 'entry of a record has a field more than once');
-    } else throw reject('UNKNOWN_FIELD', 'entry of a record has an unknown field');
+    else throw rejectEntryField(tag);
   }
   reader.end = outer;
   key ??= '';
   if (value === undefined) {
-    throw within(reject('VALUE_WITHOUT_KIND', 'value has no kind'), place(key));
+    throw within(reject('VALUE_WITHOUT_KIND', 'value has no kind'), placeOfKey(key));
   }
   if (entries.has(key)) {
-    throw within(reject('DUPLICATE_KEY', 'duplicate key'), place(key));
+    throw within(reject('DUPLICATE_KEY', 'duplicate key'), placeOfKey(key));
   }
   entries.set(key, value);
 }
@@ -215,10 +230,16 @@ function readEntryValue(reader: Reader, depth: number, key: string | undefined):
   try {
     return readValue(reader, depth);
   } catch (error) {
-    throw within(error, place(key ?? ''));
+    throw within(error, placeOfKey(key ?? ''));
   }
 }
 
-function place(key: string): string {
+export function rejectEntryField(tag: number): DecodeError {
+  return tag === KEY_TAG || tag === VALUE_TAG
+    ? reject('FIELD_REPEATED', 'entry of a record has a field more than once')
+    : reject('UNKNOWN_FIELD', 'entry of a record has an unknown field');
+}
+
+export function placeOfKey(key: string): string {
   return `.record_value.entries[${JSON.stringify(key)}]`;
 }

@@ -163,10 +163,7 @@ function writeTimestamp(writer: Writer, value: Timestamp): void {
 function writeList(writer: Writer, values: readonly Value[], depth: number): void {
   rejectDepth(depth);
   const length = values.length;
-  if (length > limits.listLengthMax) {
-    const message = `list has ${length} elements, limit ${limits.listLengthMax}`;
-    throw reject('LIST_TOO_LONG', '', message, limits.listLengthMax);
-  }
+  rejectSize(length);
   writer.byte(StoredTag.LIST);
   const mark = writer.open();
   let i = 0;
@@ -185,10 +182,6 @@ function writeList(writer: Writer, values: readonly Value[], depth: number): voi
 
 function writeRecord(writer: Writer, record: ReadonlyMap<string, Value>, depth: number): void {
   rejectDepth(depth);
-  if (record.size > limits.recordKeysMax) {
-    const message = `record has ${record.size} keys, limit ${limits.recordKeysMax}`;
-    throw reject('RECORD_TOO_LARGE', '', message, limits.recordKeysMax);
-  }
   writer.byte(StoredTag.RECORD);
   const mark = writer.open();
   for (const [key, value] of inKeyOrder(record)) {

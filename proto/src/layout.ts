@@ -2,7 +2,7 @@
 import { equalBytes, type Run } from './bytes.ts';
 import { type FieldPath, located, locateInside, writePathKey } from './field-path.ts';
 import { hash32 } from './hash.ts';
-import { KEY_END, keyOf, writeFieldKey, writeKey } from './key.ts';
+import { KEY_END, keyOf, keyOfStored, writeFieldKey, writeKey } from './key.ts';
 import { limits } from './limits.ts';
 import { type Routing, tagsOf } from './slots.ts';
 import type { FieldOffsets } from './stored.ts';
@@ -78,8 +78,8 @@ export class KeyedTags {
   }
 
   /** The same for the argument of `get`, which is a list if the key has several fields. */
-  hashKey(key: Value): number {
-    const encoded = keyOf(key);
+  hashKey(key: Uint8Array): number {
+    const encoded = keyOfStored(key, 0, key.length);
     // The key encoding of a list is those of its elements, between two bytes.
     return this.#key.length === 1 ? hash32(encoded) : hash32(encoded.subarray(1, -1));
   }
@@ -156,11 +156,12 @@ export class Layout {
     return this.#find(slot);
   }
 
-  /** The partition of the tuple with a unique key. */
-  partitionOfKey(tag: Value, key: Value): number {
-    const split = this.#splitTags.length === 0 ? undefined : this.#splitTagsOf(keyOf(tag));
+  /** The partition of the tuple with a unique key. Both arguments are canonical stored values. */
+  partitionOfKey(tag: Uint8Array, key: Uint8Array): number {
+    const tagKey = keyOfStored(tag, 0, tag.length);
+    const split = this.#splitTagsOf(tagKey);
     if (split !== undefined) return this.#find(split.slot, split, split.tags.hashKey(key));
-    return this.#find(this.routing.slotOfTag(tag));
+    return this.#find(this.routing.slotOfKey(tagKey));
   }
 
   /** The partitions that can have tuples with a tag. The first one has the lowest hashes. */

@@ -8,10 +8,6 @@ export const limits = {
    * array of offsets.
    */
   arityMax: 64,
-  /** Elements of a list, and matchers of a list pattern (semantics 1.9). */
-  listLengthMax: 1_024,
-  /** Keys of a record, and of a record pattern (semantics 1.10). */
-  recordKeysMax: 256,
   /** Nesting depth of lists and records (semantics 1.11). Bounds every recursion over values. */
   valueDepthMax: 16,
   /** Default maximum size of an encoded tuple in bytes (semantics 1.19). */

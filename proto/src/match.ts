@@ -323,15 +323,17 @@ export function equalStored(
   bStart: number,
   bEnd: number,
 ): boolean {
-  if (equalBytes(a, aStart, aEnd, b, bStart, bEnd)) return true;
   const kind = byteAt(a, aStart);
+  const isContainer = kind === StoredTag.LIST || kind === StoredTag.RECORD;
+  // For a container, this would compare the same bytes again at each level of nesting.
+  if (!isContainer && equalBytes(a, aStart, aEnd, b, bStart, bEnd)) return true;
   const other = byteAt(b, bStart);
   if (kind === StoredTag.INT || kind === StoredTag.FLOAT) {
     if (other !== StoredTag.INT && other !== StoredTag.FLOAT) return false;
     if (kind === StoredTag.INT && other === StoredTag.INT) return false;
     return sameNumber(numberAt(a, aStart), numberAt(b, bStart));
   }
-  if (kind !== other || (kind !== StoredTag.LIST && kind !== StoredTag.RECORD)) return false;
+  if (kind !== other || !isContainer) return false;
   const aContent = contentStart(a, aStart);
   const bContent = contentStart(b, bStart);
   const equal = kind === StoredTag.LIST ? equalStored : equalEntries;

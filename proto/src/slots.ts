@@ -70,7 +70,7 @@ export class Routing {
     for (const pattern of template.alternatives) {
       const tags = tagsOf(pattern.matchers[0]);
       if (tags === null) return ALL;
-      for (const tag of tags) slots.add(this.#slotOfKey(tag));
+      for (const tag of tags) slots.add(this.slotOfKey(tag));
     }
     const sorted = [...slots].sort((a, b) => a - b);
     const [slot] = sorted;
@@ -80,10 +80,12 @@ export class Routing {
 
   /** The slot of all tuples with a tag. */
   slotOfTag(tag: Value): number {
-    return this.#only ?? this.#slotOfKey(keyOf(tag));
+    return this.slotOfKey(keyOf(tag));
   }
 
-  #slotOfKey(tagKey: Uint8Array): number {
+  /** The same for the key encoding of a tag. */
+  slotOfKey(tagKey: Uint8Array): number {
+    if (this.#only !== undefined) return this.#only;
     this.#begin();
     slotInput.raw(tagKey);
     return this.#finish();

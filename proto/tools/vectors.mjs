@@ -251,7 +251,6 @@ const badTuples = [
   ['MALFORMED_MESSAGE', 'a float of 7 bytes', '0a08 21 00000000000000'],
   ['MALFORMED_MESSAGE', 'field number 0', '0200'],
   ['NESTED_TOO_DEEP', '17 lists', nestedLists(17)],
-  ['LIST_TOO_LONG', '1,025 elements', lengthOf(lengthOf('0a020800'.repeat(1_025), '42'), '0a')],
 ];
 /** Bytes that are not a valid template. */
 const badTemplates = [

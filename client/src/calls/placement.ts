@@ -71,7 +71,7 @@ export class Placement {
   }
 
   #ofKey(tag: Uint8Array | null | undefined, key: Uint8Array | null | undefined): number {
-    return tag && key ? this.#layout.partitionOfKey(decodeValue(tag), decodeValue(key)) : 0;
+    return tag && key ? this.#layout.partitionOfKey(tag, key) : 0;
   }
 }
 

@@ -67,15 +67,6 @@ function nestedListBytes(depth: number): Uint8Array {
   return field(0x0a, bytes);
 }
 
-const recordOf = (keys: number): Value =>
-  new Map(Array.from({ length: keys }, (_, i) => [`k${i}`, null]));
-const entryOf = (index: number): Uint8Array => {
-  const key = Buffer.from(`k${String(index).padStart(4, '0')}`);
-  return field(0x0a, join([field(0x0a, key), field(0x12, NULL)]));
-};
-const recordBytes = (keys: number): Uint8Array =>
-  field(0x0a, field(0x4a, join(Array.from({ length: keys }, (_, i) => entryOf(i)))));
-
 /**
  * For each limit: the largest valid value passes both checks. One beyond it fails both with the
  * same reason, field and limit.
@@ -100,27 +91,6 @@ const cases: readonly LimitCase[] = [
     beyondValue: nulls(65),
     atBytes: times(64, field(0x0a, NULL)),
     beyondBytes: times(65, field(0x0a, NULL)),
-  },
-  {
-    reason: 'LIST_TOO_LONG',
-    limit: 1_024,
-    field: 'fields[1]',
-    atValue: [null, nulls(1_024)],
-    beyondValue: [null, nulls(1_025)],
-    atBytes: join([field(0x0a, NULL), field(0x0a, field(0x42, times(1_024, field(0x0a, NULL))))]),
-    beyondBytes: join([
-      field(0x0a, NULL),
-      field(0x0a, field(0x42, times(1_025, field(0x0a, NULL)))),
-    ]),
-  },
-  {
-    reason: 'RECORD_TOO_LARGE',
-    limit: 256,
-    field: 'fields[0]',
-    atValue: [recordOf(256)],
-    beyondValue: [recordOf(257)],
-    atBytes: recordBytes(256),
-    beyondBytes: recordBytes(257),
   },
   {
     reason: 'NESTED_TOO_DEEP',
@@ -293,4 +263,28 @@ test('a JavaScript value that cannot be stored is rejected with its position', (
     t.is(error?.problem.field, 'fields[1].list_value.values[0]');
     t.is(error?.problem.reason, 'VALUE_WITHOUT_KIND');
   }
+});
+
+test('§1 a record of any size is sorted, and a repeated key is found [1.10, 1.13]', (t) => {
+  const recordBytes = (keys: readonly string[]): Uint8Array => {
+    const entries = keys.map((key) =>
+      field(0x0a, join([field(0x12, NULL), field(0x0a, Buffer.from(key))])),
+    );
+    return field(0x0a, field(0x4a, Buffer.concat(entries)));
+  };
+  const many = Array.from(
+    { length: 70_000 },
+    (_, at) => `${['', '\0', 'é', '😀', '\uffff'][at % 5]}${at}`,
+  );
+  // Each of these keys adds one level to the recursion of the sort.
+  const nested = Array.from({ length: 2_400 }, (_, at) => 'k'.repeat(at)).reverse();
+  for (const keys of [many, nested]) {
+    const expected = encodeTuple([new Map(keys.map((key) => [key, null]))], limits);
+    t.is(Buffer.compare(canonicalTuple(recordBytes(keys), limits) as Uint8Array, expected), 0);
+  }
+  for (const repeated of [['5'], Array<string>(20).fill('5')])
+    t.like(canonicalTuple(recordBytes([...many.slice(0, 100), ...repeated])), {
+      reason: 'DUPLICATE_KEY',
+      field: 'fields[0].record_value.entries["5"]',
+    });
 });

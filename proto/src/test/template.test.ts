@@ -60,13 +60,13 @@ const bounds: readonly (readonly [InvalidReason, number, TemplateSpec, TemplateS
   ['TEMPLATE_ALTERNATIVES', 8, repeat(8, { matchers: [any] }), repeat(9, { matchers: [any] })],
   ['PATTERN_TOO_LONG', 64, [{ matchers: repeat(64, any) }], [{ matchers: repeat(65, any) }]],
   [
-    'PATTERN_TOO_LONG',
-    1_024,
-    one(list({ matchers: repeat(1_024, any) })),
-    one(list({ matchers: repeat(1_025, any) })),
+    'TEMPLATE_TOO_LARGE',
+    16_384,
+    one(list({ matchers: repeat(16_383, any) })),
+    one(list({ matchers: repeat(16_384, any) })),
   ],
   ['ANY_OF_SIZE', 256, one(anyOf(256)), one(anyOf(257))],
-  ['RECORD_TOO_LARGE', 256, one(recordOf(256)), one(recordOf(257))],
+  ['TEMPLATE_TOO_LARGE', 16_384, one(recordOf(16_383)), one(recordOf(16_384))],
   ['NESTED_TOO_DEEP', 32, one(nested('negation', 32)), one(nested('negation', 33))],
   ['NESTED_TOO_DEEP', 32, one(nested('list-of', 32)), one(nested('list-of', 33))],
   [

@@ -129,13 +129,19 @@ test('a write beyond a limit fails with the field and the limit, and writes noth
   const keys = (count: number): Writable =>
     Object.fromEntries(Array.from({ length: count }, (_, at) => [`k${at}`, at]));
   const nulls = (count: number): null[] => Array.from({ length: count }, () => null);
-  const within: Writable[][] = [[1], nulls(64), [nulls(1_024)], [keys(256)], [deep], [[]], [{}]];
+  const within: Writable[][] = [
+    [1],
+    nulls(64),
+    [nulls(250_000)],
+    [keys(50_000)],
+    [deep],
+    [[]],
+    [{}],
+  ];
   for (const fields of within) await space.write(fields);
   const beyond: [string, Writable[], string][] = [
     ['TUPLE_ARITY', [], '64'],
     ['TUPLE_ARITY', nulls(65), '64'],
-    ['LIST_TOO_LONG', ['x', nulls(1_025)], '1024'],
-    ['RECORD_TOO_LARGE', ['x', keys(257)], '256'],
     ['NESTED_TOO_DEEP', ['x', [deep]], '16'],
   ];
   for (const [reason, fields, limit] of beyond) {
@@ -190,7 +196,7 @@ test('takes return as many tuples as fit in 3.5 MiB, and reads that exceed it fa
     reason: 'REQUEST_TOO_LARGE',
     field: 'max',
     message:
-      'readMany: max: the first 6 matches exceed the 3.5 MiB of an answer; set a lower max, or narrow the template',
+      'readMany: max: more tuples match than the 3 that fit into one answer (at most 1000 tuples and 3.5 MiB); read them page by page, or set a limit of up to 3',
   };
   const reads = ['big', m.int, m.string] as const;
   for (const options of [{ waitMs: 0 }, {}])
@@ -277,4 +283,19 @@ test("records can have keys like those of an object's prototype [1.18]", async (
   const record = taken[1] as { readonly [key: string]: unknown };
   t.deepEqual(Object.entries(record).sort(), Object.entries(odd as object).sort());
   t.is(Object.getPrototypeOf(record), Object.prototype);
+});
+
+test('a list of more than a mebibyte works as a key and in a template [1.9, 1.19]', async (t) => {
+  const { client } = await startHouse(t);
+  await client.admin.createSpace('large', { tupleBytesMax: 2_000_000 });
+  const space = client.space('large');
+  const list = Array.from({ length: 300_000 }, (_, at) => at % 50);
+  await space.write(['vector', list]);
+  await t.throwsAsync(space.define('vector', { key: 2, unique: true }), {
+    message: /lacks a field/,
+  });
+  await space.define('vector', { key: 1, unique: true });
+  t.is(await space.count(['vector', list]), 1);
+  t.is(await space.get('vector', list.with(-1, 0)), undefined);
+  t.true(await space.delete('vector', list));
 });

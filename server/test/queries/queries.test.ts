@@ -1,9 +1,13 @@
 /** SQLite judges random queries over real data, between changes. To repeat a run, set SEED to its seed. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { inspect } from 'node:util';
-import { type Space, Timestamp } from '@tuplet/client';
+import { t as m, type Space, Timestamp } from '@tuplet/client';
 import type { ExecutionContext } from 'ava';
 import { useServers } from '../end-to-end/servers.ts';
 import { Prng } from '../prng.ts';
+import { runCommand } from '../process/command.ts';
 import { cities, countries, naughtyStrings, similarNames, webhooks } from './data-sets.ts';
 import { Judge, type Row } from './judge.ts';
 import { randomPath, randomQuery, valueAt } from './random-query.ts';
@@ -21,7 +25,8 @@ interface Table {
   readonly rows: Row[];
 }
 
-const smallCountries = () => countries().filter((each) => JSON.stringify(each).length < 12_000);
+/** SQLite would need too long to store the others. */
+const smallCountries = () => countries().filter((each) => JSON.stringify(each).length < 30_000);
 
 for (const [tag, dataSet, queries] of [
   ['similar-names', similarNames, 600],
@@ -59,6 +64,29 @@ for (const [tag, dataSet, queries] of [
       `only ${selective} queries selected a part of the tuples`,
     );
   });
+
+test('the shapes of all countries survive an export and an import [1.9]', async (t) => {
+  const { client, servers } = t.context;
+  // Canada and Russia need more than the default.
+  for (const name of ['shapes', 'copy'])
+    await client.admin.createSpace(name, { tupleBytesMax: 2 * 2 ** 20 });
+  const rows = countries().map((fields, key): Row => ['country', key, ...fields]);
+  for (const row of rows) await client.space('shapes').write(row);
+  const folder = mkdtempSync(join(tmpdir(), 'tuplet-shapes-'));
+  t.teardown(() => rmSync(folder, { recursive: true }));
+  const file = join(folder, 'shapes.ndjson');
+  for (const command of [
+    ['export', file, '--only', 'shapes'],
+    ['import', file, '--into', 'copy'],
+  ]) {
+    const { code, said } = await runCommand([...command, '-s', servers.url()]);
+    t.is(code, 0, said.join('\n'));
+  }
+  for (const row of rows) {
+    const copy = await client.space('copy').read(['country', row[1], m.rest]);
+    t.true(plain(copy) === plain(row), `country ${row[1]}`);
+  }
+});
 
 async function put({ space, judge, rows }: Table, row: Row): Promise<void> {
   await space.put(row);

@@ -5,7 +5,6 @@
 
 import {
   canonicalTuple,
-  decodeTuple,
   durationMsMax,
   ELEMENT_TAG,
   eventTag,
@@ -188,7 +187,9 @@ export class RoutedSpace {
 
   /** The partition of the canonical tuple `[tag, key]`. */
   partitionOfKey(tagAndKey: Uint8Array): PartitionId {
-    const [tag = null, key = null] = decodeTuple(tagAndKey);
+    const offsets = this.#offsets.scan(tagAndKey);
+    const tag = tagAndKey.subarray(offsets.start(0), offsets.end(0));
+    const key = tagAndKey.subarray(offsets.start(1));
     return this.#layout.partitionOfKey(tag, key) as PartitionId;
   }
 

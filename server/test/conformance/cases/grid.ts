@@ -197,6 +197,18 @@ export const gridFeatures: Features = {
       t.is(await client.reject('readPage', other), 'CURSOR_INVALID');
     },
 
+    async 'only bytes limit lists and records'(t, f) {
+      const client = await f.connect();
+      const embedding = Array.from({ length: 1_536 }, (_, at) => at + 0.5);
+      const tuple = [
+        'text',
+        embedding,
+        Object.fromEntries(embedding.map((each, at) => [`word${at}`, each])),
+      ];
+      await client.call('write', { tuple });
+      t.deepEqual(await client.call('read', { template: ['text', '...'] }), tuple);
+    },
+
     async 'lists never stop silently at 1,000'(t, f) {
       const client = await f.connect();
       const names = Array.from({ length: 1_001 }, (_, at) => `name-${at}`);

@@ -1,16 +1,18 @@
 /** Finds tuples by their unique keys, and checks that a change keeps the keys unique (semantics 7.3 to 7.6). */
 
 import {
-  decodeTuple,
+  contentStart,
   decodeValue,
   FieldOffsets,
   type FieldPath,
-  keyOf,
   locate,
   located,
+  StoredTag,
   type Template,
   type Value,
   valueText,
+  Writer,
+  writeFieldKey,
 } from '@tuplet/proto';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { toByteString } from '../../../schema/fields.ts';
@@ -23,6 +25,9 @@ import type { Defined, GridParts } from './definitions.ts';
 import type { UniqueKeys } from './unique-keys.ts';
 
 const offsets = new FieldOffsets();
+const keyWriter = new Writer();
+/** Messages show only the size of a larger value, in bytes, because a long list takes long to decode. */
+const shownBytesMax = 16 * 1_024;
 
 /** A change must wait, because a client has this tuple. */
 export interface Busy {
@@ -47,16 +52,25 @@ export function findByKey(
   space: SpaceId,
   tagAndKey: Uint8Array,
 ): Versions | StoredRejection {
-  const [tag = null, key = null] = decodeTuple(tagAndKey);
-  const defined = state.definitions.ofTag(space, tag);
-  if (defined?.keys === undefined) return noUniqueKey(tag, defined);
+  const defined = state.definitions.ofTuple(space, tagAndKey);
+  if (defined?.keys === undefined) return noUniqueKey(tagOf(tagAndKey), defined);
   const { length } = defined.definition.key;
-  const values = length === 1 ? [key] : key;
-  if (!Array.isArray(values) || values.length !== length)
-    return rejected('key-length', valueText(tag), length, valueText(key));
-  // The key encoding of a list is those of its elements, between two bytes.
-  const encoded = keyOf([tag, ...values]).subarray(1, -1);
-  return versionsIn(defined.keys, defined.keys.versionsWith(encoded));
+  keyWriter.reset();
+  writeFieldKey(keyWriter, tagAndKey, offsets.scan(tagAndKey), 0);
+  const key = tagAndKey.subarray(offsets.start(1));
+  if (length === 1) writeFieldKey(keyWriter, tagAndKey, offsets, 1);
+  else {
+    // The elements of a list are stored like the fields of a tuple.
+    if (key[0] !== StoredTag.LIST || offsets.scan(key, contentStart(key, 0)).arity !== length)
+      return rejected(
+        'key-length',
+        valueText(tagOf(tagAndKey)),
+        length,
+        valueText(shownValue(key)),
+      );
+    for (let at = 0; at < length; at += 1) writeFieldKey(keyWriter, key, offsets, at);
+  }
+  return versionsIn(defined.keys, defined.keys.versionsWith(keyWriter.view()));
 }
 
 /** The tuples that a put or a delete changes, or why it is rejected. */
@@ -153,12 +167,12 @@ export function keyText(key: readonly FieldPath[], tuple: Uint8Array): string {
 
 function valueAt(path: FieldPath, tuple: Uint8Array): Value | undefined {
   const isThere = locate(path, tuple, offsets.scan(tuple));
-  return isThere ? decodeValue(tuple.subarray(located.start, located.end)) : undefined;
+  return isThere ? shownValue(tuple.subarray(located.start, located.end)) : undefined;
 }
 
 function tagOf(tuple: Uint8Array): Value {
   offsets.scan(tuple);
-  return decodeValue(tuple.subarray(offsets.start(0), offsets.end(0)));
+  return shownValue(tuple.subarray(offsets.start(0), offsets.end(0)));
 }
 
 function noUniqueKey(tag: Value, defined: Defined | undefined): StoredRejection {
@@ -177,4 +191,8 @@ function missingField({ definition }: Defined, tuple: Uint8Array): string {
 
 function tagAndKeyTexts({ definition }: Defined, tuple: Uint8Array): [string, string] {
   return [valueText(tagOf(tuple)), keyText(definition.key, tuple)];
+}
+
+function shownValue(stored: Uint8Array): Value {
+  return stored.length > shownBytesMax ? stored : decodeValue(stored);
 }

@@ -1,5 +1,13 @@
 /** The jobs of one definition, and which of them can run next (semantics 7.7 to 7.12). */
-import { decodeValue, FieldOffsets, locate, located, NumberMap, numberOf } from '@tuplet/proto';
+import {
+  decodeValue,
+  FieldOffsets,
+  locate,
+  located,
+  NumberMap,
+  numberOf,
+  StoredTag,
+} from '@tuplet/proto';
 import type { TupleId } from '../../../../base/ids.ts';
 import type { Definition, Limit } from '../../../../schema/gen/log.ts';
 import { isLimit } from '../../../partition/grid/definition.ts';
@@ -180,6 +188,9 @@ export class Queue {
   #weightOf(bytes: Uint8Array): number {
     const [first] = this.definition.key;
     if (this.#weights.size === 0 || first === undefined || !locate(first, bytes, offsets)) return 1;
+    // Lists and records have no weights, and long ones take long to decode.
+    const kind = bytes[located.start];
+    if (kind === StoredTag.LIST || kind === StoredTag.RECORD) return 1;
     const value = decodeValue(bytes.subarray(located.start, located.end));
     return (
       this.#weights.get(typeof value === 'string' ? value : String(numberOf(value) ?? '')) ?? 1
