@@ -1,6 +1,5 @@
 import {
   compileTemplate,
-  decodeValue,
   FieldOffsets,
   isProblem,
   type Layout,

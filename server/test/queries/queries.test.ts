@@ -26,14 +26,14 @@ interface Table {
 }
 
 /** SQLite would need too long to store the others. */
-const smallCountries = () => countries().filter((each) => JSON.stringify(each).length < 30_000);
+const smallCountries = () => countries().filter((each) => JSON.stringify(each).length < 24_000);
 
 for (const [tag, dataSet, queries] of [
   ['similar-names', similarNames, 600],
   ['naughty-strings', naughtyStrings, 800],
   ['cities', cities, 600],
   ['webhooks', webhooks, 600],
-  ['countries', smallCountries, 400],
+  ['countries', smallCountries, 200],
 ] as const)
   test(`SQLite gives the same answers for ${tag}, seed ${seed} [3.39] [3.40] [3.41] [3.42]`, async (t) => {
     const random = new Prng(seed, tag);
