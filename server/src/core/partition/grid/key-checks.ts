@@ -52,6 +52,16 @@ export function findByKey(
   space: SpaceId,
   tagAndKey: Uint8Array,
 ): Versions | StoredRejection {
+  const found = encodeKey(state, space, tagAndKey);
+  return 'cause' in found ? found : versionsIn(found.keys, found.keys.versionsWith(found.key));
+}
+
+/** Encodes `[tag, key]` for the index of its tag, or returns why the tag has no such key. */
+export function encodeKey(
+  state: GridParts,
+  space: SpaceId,
+  tagAndKey: Uint8Array,
+): { readonly keys: UniqueKeys; readonly key: Uint8Array } | StoredRejection {
   const defined = state.definitions.ofTuple(space, tagAndKey);
   if (defined?.keys === undefined) return noUniqueKey(tagOf(tagAndKey), defined);
   const { length } = defined.definition.key;
@@ -70,7 +80,7 @@ export function findByKey(
       );
     for (let at = 0; at < length; at += 1) writeFieldKey(keyWriter, key, offsets, at);
   }
-  return versionsIn(defined.keys, defined.keys.versionsWith(keyWriter.view()));
+  return { keys: defined.keys, key: keyWriter.finish() };
 }
 
 /** The tuples that a put or a delete changes, or why it is rejected. */
@@ -124,10 +134,11 @@ export function crossesKeys(
 ): StoredRejection | undefined {
   const { definitions } = state;
   const versions = definitions.ofTuple(space, tuple)?.keys?.versionsOf(tuple);
+  const own = new Set(versions);
   const isOther = (row: Row): boolean =>
     versions === undefined
       ? definitions.ofRow(row)?.keys !== undefined
-      : !versions.includes(row) &&
+      : !own.has(row) &&
         !isLeftToUndo(state, row) &&
         !state.tuples.rows.isExpired(row, state.timestampMs);
   return older.some(isOther) ? rejected('replaces-other-key') : undefined;
