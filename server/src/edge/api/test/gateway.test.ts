@@ -311,7 +311,7 @@ const invalid: readonly (readonly [
   [
     'REQUEST_INVALID',
     'max',
-    (c) => c.failure(methods.readMany, { space, template: template(any), wait: now }),
+    (c) => c.failure(methods.readMany, { space, template: template(any), max: 1_001, wait: now }),
   ],
   ['REQUEST_INVALID', 'items', (c) => c.failure(methods.writeMany, { space })],
   [
