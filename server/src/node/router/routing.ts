@@ -5,7 +5,6 @@
 
 import {
   canonicalTuple,
-  decodeTuple,
   durationMsMax,
   ELEMENT_TAG,
   eventTag,
@@ -42,6 +41,7 @@ import type { RequestedTuple, SpaceRef } from './request.ts';
 
 /** The part of the cluster map that the router reads. */
 export interface MapView {
+  readonly clusterId: string;
   readonly partitions: number;
   readonly initialPartitions: number;
   /** The same array until a partition splits. */
@@ -73,6 +73,7 @@ export interface PlacedTuple {
 
 /** A space in one layout of the partitions, with its compiled routing. */
 export class RoutedSpace {
+  readonly clusterId: string;
   readonly id: SpaceId;
   readonly record: SpaceRecord;
   readonly splits: readonly Split[];
@@ -86,8 +87,9 @@ export class RoutedSpace {
 
   constructor(
     record: SpaceRecord,
-    map: Pick<MapView, 'partitions' | 'initialPartitions' | 'splits'>,
+    map: Pick<MapView, 'clusterId' | 'partitions' | 'initialPartitions' | 'splits'>,
   ) {
+    this.clusterId = map.clusterId;
     this.id = record.id;
     this.record = record;
     this.splits = map.splits;
@@ -185,7 +187,9 @@ export class RoutedSpace {
 
   /** The partition of the canonical tuple `[tag, key]`. */
   partitionOfKey(tagAndKey: Uint8Array): PartitionId {
-    const [tag = null, key = null] = decodeTuple(tagAndKey);
+    const offsets = this.#offsets.scan(tagAndKey);
+    const tag = tagAndKey.subarray(offsets.start(0), offsets.end(0));
+    const key = tagAndKey.subarray(offsets.start(1));
     return this.#layout.partitionOfKey(tag, key) as PartitionId;
   }
 

@@ -227,7 +227,8 @@ public final class Driver {
           c.has("waitMs") ? space.read(c.template(), c.time("waitMs")) : space.read(c.template());
       case "take" ->
           c.has("waitMs") ? space.take(c.template(), c.time("waitMs")) : space.take(c.template());
-      case "readMany" -> space.readMany(c.template(), c.limit());
+      case "readMany" ->
+          c.has("limit") ? space.readMany(c.template(), c.limit()) : space.readMany(c.template());
       case "readPage" -> {
         var page = space.readPage(c.template(), c.limit(), c.text("cursor"));
         yield object("tuples", page.tuples(), "cursor", page.cursor());
@@ -465,6 +466,7 @@ public final class Driver {
     if (value instanceof Optional<?> optional) return plain(optional.orElse(null));
     if (value instanceof Tuple tuple) return plain(tuple.fields());
     if (value instanceof List<?> list) return list.stream().map(Driver::plain).toList();
+    if (value instanceof Map<?, ?>) return value;
     if (value instanceof Enum<?> constant) return constant.name().toLowerCase(Locale.ROOT);
     boolean isJson =
         value instanceof Number || value instanceof Boolean || value instanceof JsonObject;
