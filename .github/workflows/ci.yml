@@ -23,7 +23,7 @@ jobs:
           persist-credentials: false
       # The checkout belongs to the runner's user, so git rejects it for root.
       - run: git config --system --add safe.directory '*'
-      # .ci/run uses micromamba to install Node.js 24 and actionlint.
+      # .ci/run uses micromamba to install Node.js 24, actionlint and grpcurl.
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

@@ -24,6 +24,7 @@ import {
   pascal,
   writeSource,
 } from '../../proto/tools/names.mjs';
+import { descriptorsText } from './descriptors.mjs';
 import { problemsOf, writeReleased } from './released.mjs';
 
 /** The .proto files in tuplet/internal/v1 from which TypeScript is generated. */
@@ -554,3 +555,4 @@ if (problems.length > 0) {
   process.exit(1);
 }
 for (const [path, text] of Object.entries(internalFiles(internal))) writeSource(path, text);
+writeSource('server/src/schema/gen/descriptors.ts', descriptorsText());

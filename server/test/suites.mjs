@@ -5,7 +5,9 @@ export const probes = {
   buildah: 'command -v buildah && command -v busybox',
   Chromium: 'test -x "$CHROMIUM" || test -x /usr/bin/chromium',
   Go: 'go version',
+  grpcurl: 'command -v grpcurl',
   Maven: 'command -v mvn',
+  nginx: 'command -v nginx',
   OpenSSL: 'openssl version',
   PostgreSQL: 'ls /usr/lib/postgresql/*/bin/initdb',
   Prometheus: 'command -v prometheus && command -v promtool',
@@ -82,8 +84,8 @@ export const suites = {
     steps: [ava('server/dist/test/{operators,upgrade,full-disk}')],
   },
   languages: {
-    about: 'Python, Java and Go, and the same conformance cases for each SDK',
-    needs: ['OpenSSL', 'Python', 'Maven', 'Go', 'protoc'],
+    about: 'Python, Java, Go and grpcurl, and the same conformance cases for each SDK',
+    needs: ['OpenSSL', 'Python', 'Maven', 'Go', 'protoc', 'grpcurl', 'nginx'],
     steps: [
       [
         'python3 -m venv --clear build/venv',
@@ -126,7 +128,7 @@ export const suites = {
   },
   long: {
     about: 'mutants, long simulations, long torture, damage and a hostile user. Takes hours',
-    needs: ['Python', 'Maven', 'Go', 'protoc', 'Rust'],
+    needs: ['Python', 'Maven', 'Go', 'protoc', 'Rust', 'nginx'],
     steps: [
       ...['raft', 'storage', 'node', 'partition', 'cluster'].map(
         (world) => `${sim} --world ${world} --minutes 10 ${newSeed}`,

@@ -40,15 +40,19 @@ export function addServices(server: Server, ports: ServicePorts): void {
   addCalls(server, calls, ports.unary);
   addCalls(server, contract.SessionService.methods, ports.unary);
   // `exchangeInterceptor` handles these calls, so they never reach this handler.
-  add(server, exchange, notOffered);
-  add(server, work, notOffered);
-  add(server, notify, notifyHandler(ports.notify));
+  addMethod(server, exchange, notOffered);
+  addMethod(server, work, notOffered);
+  addMethod(server, notify, notifyHandler(ports.notify));
   const { methods: history } = contract.HistoryService;
   for (const name of Object.keys(history) as (keyof typeof history)[])
-    add(server, { ...history[name], responseStream: true }, historyHandler(ports.history, name));
+    addMethod(
+      server,
+      { ...history[name], responseStream: true },
+      historyHandler(ports.history, name),
+    );
   const handlers = adminHandlers(ports.admin);
   for (const [name, method] of Object.entries(contract.AdminService.methods))
-    add(server, { ...method, responseStream: true }, handlers[name]);
+    addMethod(server, { ...method, responseStream: true }, handlers[name]);
 }
 
 /** Returns the server's interceptors. Exchange and Work bypass the streams of grpc-js. */
@@ -71,7 +75,7 @@ export function addCalls(
   for (const [name, method] of Object.entries(methods)) {
     const unary = unaryMethod(name as CallName, method);
     const reads = name === 'read' || name === 'readMany' || name === 'get';
-    add(server, { ...method, responseStream: true }, unaryHandler(ports, unary, reads));
+    addMethod(server, { ...method, responseStream: true }, unaryHandler(ports, unary, reads));
   }
 }
 
@@ -87,7 +91,8 @@ function unaryMethod(kind: CallName, method: AnyMethod): UnaryMethod {
   };
 }
 
-function add(
+/** Adds a method whose handler gets and sends encoded messages. */
+export function addMethod(
   server: Pick<Server, 'addService'>,
   method: Omit<AnyMethod, 'request' | 'response'>,
   handler: unknown,

@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { Client, credentials } from '@grpc/grpc-js';
+import { Client, credentials, status } from '@grpc/grpc-js';
 import { TupleSpaceService } from '@tuplet/proto/contract';
 import test from 'ava';
 import { healthOf } from '../../../../test/gateway/health.ts';
@@ -14,7 +14,7 @@ test('health checks work for the node and for each service', async (t) => {
   await t.throwsAsync(healthOf(node.address, 'tuplet.v1.None'));
 });
 
-test('reflection returns the published contract', async (t) => {
+test('an invalid request for reflection fails only its stream', async (t) => {
   const { node } = await start(t);
   const client = new Client(node.address, credentials.createInsecure());
   t.teardown(() => client.close());
@@ -23,15 +23,10 @@ test('reflection returns the published contract', async (t) => {
     (bytes: Buffer) => bytes,
     (bytes: Buffer) => bytes,
   );
-  // list_services = "": field 7, an empty string.
-  stream.write(Buffer.from([0x3a, 0x00]));
-  const answer = await new Promise<Buffer>((resolve) => stream.on('data', resolve));
-  const ended = once(stream, 'end');
-  stream.end();
-  await ended;
-  const text = answer.toString('latin1');
-  for (const service of ['TupleSpaceService', 'SessionService', 'AdminService'])
-    t.true(text.includes(`tuplet.v1.${service}`), service);
+  // The name of a file, whose 9 bytes are missing.
+  stream.resume().write(Buffer.from([0x1a, 9]));
+  t.like(await once(stream, 'error'), [{ code: status.INVALID_ARGUMENT }]);
+  t.is(await healthOf(node.address, ''), 'SERVING');
 });
 
 test('two nodes with port 0 get different ports on loopback', async (t) => {
