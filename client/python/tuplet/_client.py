@@ -338,6 +338,10 @@ class Client:
             is_ok = call.code() is grpc.StatusCode.OK
             if (error := check(call.result()) if is_ok else self._failed(call, server)) is None:
                 return call.result()
+            # Each call has its own stream, so a proxy can answer it with "Content Too Large".
+            if error.reason == "CONNECTION_LOST" and "status: 413" in error.message:
+                text = f"a proxy rejected a request of {request.ByteSize()} bytes"
+                error = TupletError("REQUEST_UNDELIVERABLE", text)
             # An earlier attempt may have succeeded.
             definite = error.definite = error.definite and definite
             # For a busy tuple, the server has already waited.

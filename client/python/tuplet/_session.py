@@ -87,7 +87,8 @@ class Session:
                     await self._send([*own, *(self._receipts - own)][:_RECEIPTS_MAX])
             if self.has_ended or not own & self._receipts:
                 break
-            await asyncio.sleep(pause_after(failures))
+            unconfirmed = TupletError("OUTCOME_UNKNOWN", "no server has confirmed a receipt")
+            await asyncio.sleep(pause_after(failures, unconfirmed))
         if found and not self.is_valid:
             log.warning("a receipt was late: another client may get tuple %d", found[0].tuple_id)
         self.takes.discard(sequence)

@@ -7,6 +7,7 @@ import itertools
 import math
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
@@ -15,7 +16,17 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 
-from ._contract import FULL, TupletError, check_size, log, message, pause_after, status_error
+from ._contract import (
+    FULL,
+    TupletError,
+    check_size,
+    log,
+    message,
+    pause_after,
+    retrying,
+    status_error,
+)
+from ._slow_start import SlowStart, undeliverable
 
 if TYPE_CHECKING:
     from ._client import Client
@@ -40,14 +51,27 @@ def key_of(claim: Any) -> tuple[int, int]:
     return claim.tuple_id, claim.revision
 
 
+def _version(key: tuple[int, int]) -> dict[str, int]:
+    return {"tuple_id": key[0], "revision": key[1]}
+
+
 @dataclass
-class _Report:
+class Report:
+    """A report without a final reply."""
+
+    number: int
     request: bytes
     reply: asyncio.Future[TupletError | None]
     ends: tuple[int, int] | None
     # Whether an earlier sending may have had its effect.
     is_in_doubt: bool = False
     has_warned: bool = False
+    # How many replies have asked for another sending.
+    delays: int = 0
+    # How many streams it has broken since its last reply.
+    breaks: int = 0
+    # Set if `request` only fails the job, because its real end was undeliverable.
+    rejection: TupletError | None = None
 
 
 class WorkStream:
@@ -65,7 +89,11 @@ class WorkStream:
         self._lock = threading.Lock()
         # Encoded requests for the current stream. None closes it.
         self._outbox: SimpleQueue[bytes | None] = SimpleQueue()
-        self._reports: dict[int, _Report] = {}
+        self._reports: dict[int, Report] = {}
+        self._unsent: deque[Report] = deque()
+        self._slow_start = SlowStart()
+        # Number of streams that have failed since one made progress.
+        self._failures = 0
         self.is_draining = self._is_closed = False
         self._jobs: dict[tuple[int, int], Any] = {}
         # The handlers that still run although they have ended their jobs.
@@ -81,13 +109,14 @@ class WorkStream:
         """Sends a report until it has a final reply. The result is its error, or None."""
         number, reply = next(self._ids), self._loop.create_future()
         request = Request(reports=[{"id": number, **fields}]).SerializeToString()
-        check_size(len(request) + 3)  # `busy` needs up to three bytes.
+        check_size(len(request) + 5)  # `busy` and `drain` need up to five bytes.
         with self._lock:
             if self._is_closed:
                 reply.set_result(TupletError("CLIENT_CLOSED", "the worker has ended"))
             else:
-                self._reports[number] = _Report(request, reply, ends)
-                self._outbox.put(request)
+                self._reports[number] = Report(number, request, reply, ends)
+                self._unsent.append(self._reports[number])
+                self._flush()
         return reply
 
     def free(self, run: object) -> None:
@@ -101,13 +130,16 @@ class WorkStream:
         """Asks for no more jobs. Can be called in any thread."""
         with self._lock:
             self.is_draining = True
-            self._outbox.put(Request(drain=True).SerializeToString())
+            self._outbox.put(b"")
 
     def close(self) -> None:
-        """Ends the stream after the reports so far. Unfinished jobs count a crash."""
+        """Ends the stream after the reports so far. Jobs with a handler count a crash."""
+        begun = [_version(key) for key in self._worker._claims.copy()]
         with self._lock:
             self._is_closed = True
-            self._outbox.put(Request(quit=True).SerializeToString())
+            self._slow_start.is_paced = False
+            self._flush()
+            self._outbox.put(Request(quit=True, begun=begun).SerializeToString())
 
     def pause(self) -> list[Any]:
         """Before a fork: waits until the thread has begun its read. Returns the connection."""
@@ -116,15 +148,15 @@ class WorkStream:
         return [self._channel] if self._call and self._call.is_active() else []
 
     def _run(self) -> None:
-        failure, failures = None, 0
+        failure = None
         try:
             self._client._run(self._watch())
             while error := self._read():
                 if not error.retryable:
                     raise error
-                failures = failures + 1 if self._lost_at < math.inf else 0
                 self._lost_at = min(self._lost_at, time.monotonic())
-                time.sleep(min(1, pause_after(failures, error)))
+                time.sleep(min(1, pause_after(self._failures, error)))
+                self._failures += 1
         except Exception as error:
             failure = None if self._is_closed else error
         self.close()
@@ -136,14 +168,16 @@ class WorkStream:
             if self._is_closed:
                 return None
             outbox = self._outbox = SimpleQueue()
-            first = Request(start=self._start, drain=self.is_draining)
+            first = Request(start=self._start)
             for job in self._jobs.values():
                 first.start.running.append(job)
                 first.start.running[-1].ClearField("tuple")
             outbox.put(first.SerializeToString())
             for report in self._reports.values():
                 report.is_in_doubt = True
-                outbox.put(report.request)
+            self._slow_start.restart()
+            self._unsent = deque(self._reports.values())
+            self._flush()
         # This thread must not enter gRPC while a handler forks, or the child would hang.
         server, forked = self._client._server, self._client._forked
         forked.wait()
@@ -152,7 +186,7 @@ class WorkStream:
             self._channel = channel
             work = channel.stream_stream("/tuplet.v1.WorkerService/Work", None, Response.FromString)
             metadata = [*self._client._metadata(), ("client-name-bin", self._client._name.encode())]
-            call = self._call = work(map(self._with_busy, _merged(outbox)), metadata=metadata)
+            call = self._call = work(map(self._with_state, _merged(outbox)), metadata=metadata)
             self._heard_at = time.monotonic()
             batch: list[Any] = []
             try:
@@ -160,15 +194,39 @@ class WorkStream:
                     self._receive(response, batch)
                     forked.wait()
             except grpc.RpcError:
-                return self._client._failed(call, server, is_unfit=True)
+                error = self._client._failed(call, server, is_unfit=True)
+                if not call.cancelled() and (culprit := self._slow_start.blame(error)):
+                    self._give_up(culprit, undeliverable(culprit, error))
+                return error
             finally:
                 self._heard_at = math.inf
                 outbox.put(None)
                 forked.wait()
         return None
 
-    def _with_busy(self, request: bytes) -> bytes:
-        return request + Request(busy=len(self.busy)).SerializeToString() if self.busy else request
+    def _with_state(self, request: bytes) -> bytes:
+        """Each message has it, because the node fills a slot as soon as it reads a report."""
+        state = Request(busy=len(self.busy), drain=self.is_draining or self._is_closed)
+        return request + bytes(state.SerializeToString())
+
+    def _flush(self) -> None:
+        """Sends the reports that the slow start admits. Needs the lock."""
+        # Until the node has answered, a broken stream says nothing about its reports.
+        if self._slow_start.is_paced and self._lost_at < math.inf:
+            return
+        while self._unsent and self._slow_start.admit(self._unsent[0]):
+            self._outbox.put(self._unsent.popleft().request)
+
+    def _give_up(self, report: Report, error: TupletError) -> None:
+        """If the report would have ended its job, the job fails instead of staying claimed."""
+        self._failures = 0
+        if report.ends:
+            settle = {"claim": _version(report.ends), "fail": {"reason": str(error)}}
+            failure = Request(reports=[{"id": report.number, "settle": settle}])
+            report.request, report.rejection = failure.SerializeToString(), error
+        else:
+            del self._reports[report.number]
+            self._post(self._deliver, Response(), [], [(report, error)])
 
     def _receive(self, response: Any, batch: list[Any]) -> None:
         """Notes what the next stream must know, and passes the rest to the event loop."""
@@ -185,6 +243,10 @@ class WorkStream:
                 batches.append([each.tuple for each in batch])
                 batch.clear()
         replies = [final for reply in response.replies if (final := self._replied(reply))]
+        with self._lock:
+            self._flush()
+        if response.replies or response.ping > 1:
+            self._failures = 0
         if response.ping:
             self._outbox.put(Request(pong=response.ping).SerializeToString())
         if response.ping >= _HEALTHY_PINGS:
@@ -192,16 +254,19 @@ class WorkStream:
         self._posted_at = min(self._posted_at, now)
         self._post(self._deliver, response, batches, replies)
 
-    def _replied(self, reply: Any) -> tuple[_Report, TupletError | None] | None:
+    def _replied(self, reply: Any) -> tuple[Report, TupletError | None] | None:
         """Returns the report of a reply and its error, unless it is sent again."""
         if (report := self._reports.get(reply.id)) is None:
             return None
+        self._slow_start.answered(report)
         error = status_error(reply.error) if reply.HasField("error") else None
         if error and reply.HasField("resend_in"):
             report.is_in_doubt |= not error.definite
             if error.reason in FULL and not report.has_warned:
                 report.has_warned = True
                 log.warning("the results of a job wait for room: %s", error)
+            report.delays += 1
+            retrying(report.delays, error)
             pause = reply.resend_in.ToTimedelta().total_seconds()
             self._post(self._loop.call_later, pause, self._resend, reply.id, self._outbox)
             return None
@@ -210,11 +275,14 @@ class WorkStream:
             self._jobs.pop(report.ends, None)
         if error and report.is_in_doubt:
             error.definite = False
-        return report, error
+        return report, report.rejection or error
 
     def _resend(self, number: int, outbox: SimpleQueue[bytes | None]) -> None:
-        if report := self._reports.get(number):
-            outbox.put(report.request)
+        with self._lock:
+            # A new stream has already repeated it.
+            if outbox is self._outbox and (report := self._reports.get(number)):
+                self._unsent.append(report)
+                self._flush()
 
     def _deliver(self, response: Any, batches: list[Any], replies: list[Any]) -> None:
         self._posted_at = math.inf

@@ -95,6 +95,7 @@ export class Engine {
       repliesHalvedMin: options.repliesHalvedMin ?? repliesHalvedDefault,
       arriving: (nowMs) => this.#arriving(nowMs),
       answered: (operation, response, bytes) => outcomes.answered(operation, response, bytes),
+      lost: (operation, error) => outcomes.lost(operation, error),
       broken: (error, operations) => this.#broken(error, operations),
     });
     const host: LaneHost = {

@@ -13,6 +13,7 @@ import { errorFor, type TupletError } from '../error.ts';
 import type { Channel, EngineEnvironment } from './environment.ts';
 import { envelopeBytesMax, type Operation } from './operation.ts';
 import { answerUnreadable } from './reasons.ts';
+import { firstBytes, type SlowStart, undeliverable } from './slow-start.ts';
 
 /** If a server is silent for this many ms although it must answer soon, the client sends it a probe. */
 const probeMs = 400;
@@ -41,10 +42,12 @@ export interface LinkHost extends EngineEnvironment {
   answered(operation: Operation, response: ReplyResponse | null, messageBytes: number): void;
   /** The server has sent its topology. Called before the replies of the same message. */
   topology(message: Topology): void;
+  /** This operation will get no answer. */
+  lost(operation: Operation, error: TupletError): void;
   /** The stream has ended, and these operations have no answer. */
   broken(error: TupletError, operations: readonly Operation[]): void;
-  /** There is room to send again, or something to send. */
-  wake(): void;
+  /** There is room to send again, or something to send: now, or at `atMs`. */
+  wake(atMs?: number): void;
 }
 
 export class Link {
@@ -55,6 +58,7 @@ export class Link {
   /** When the last call was sent. */
   usedMs = 0;
   readonly #host: LinkHost;
+  readonly #slowStart: SlowStart<Operation>;
   #channel: Channel | undefined;
   /** `full`: the channel accepts no more messages for now. */
   #state: 'open' | 'full' | 'closed' = 'open';
@@ -76,7 +80,8 @@ export class Link {
   /** Handles the second half of the last message. */
   #secondHalf: (() => void) | undefined;
 
-  constructor(host: LinkHost) {
+  constructor(slowStart: SlowStart<Operation>, host: LinkHost) {
+    this.#slowStart = slowStart;
     this.#host = host;
   }
 
@@ -91,6 +96,8 @@ export class Link {
       closed: (error: TupletError) => {
         this.#secondHalf?.();
         this.#channel = undefined;
+        const culprit = this.#slowStart.blame(error, this.#host.clock.nowMs());
+        if (culprit?.link === this) this.#host.lost(culprit, undeliverable(culprit, error));
         this.drop(error);
       },
     };
@@ -112,7 +119,7 @@ export class Link {
   /** Adds an attempt of the operation to the next message. Returns false if there is no room. */
   send(operation: Operation, nowMs: number): boolean {
     this.#makeRoom(operation.requestBytes);
-    if (this.#state !== 'open') return false;
+    if (this.#state !== 'open' || !this.#admit(operation, nowMs)) return false;
     const callId = ++this.#lastCallId;
     operation.link = this;
     operation.callId = callId;
@@ -122,6 +129,15 @@ export class Link {
     if (this.owesPrompt) this.#owedSinceMs ??= nowMs;
     ExchangeRequest.write(this.#unsent, { calls: [{ callId, request: operation.attempt(nowMs) }] });
     return true;
+  }
+
+  #admit(operation: Operation, nowMs: number): boolean {
+    if (!needsPacing(operation)) return true;
+    // Until the server has answered, a broken stream says nothing about its requests.
+    if (this.#slowStart.isPaced && this.node === 0) return false;
+    if (this.#slowStart.admit(operation, nowMs)) return true;
+    this.#host.wake(this.#slowStart.pacedUntilMs);
+    return false;
   }
 
   /** Ends the wait of an operation. The server still answers it. */
@@ -195,8 +211,10 @@ export class Link {
       const operation = this.#calls.get(callId);
       if (operation === undefined) continue;
       this.forget(operation);
+      if (needsPacing(operation)) this.#slowStart.answered(operation);
       this.#host.answered(operation, response, messageBytes);
     }
+    if (this.#slowStart.isPaced) this.#host.wake();
     this.#owedSinceMs = this.owesPrompt ? this.#heardMs : undefined;
   }
 
@@ -253,6 +271,7 @@ export class Link {
     const operations = this.#calls.values();
     for (const operation of operations) this.forget(operation);
     this.close();
+    this.#slowStart.restart();
     this.#host.broken(error, operations);
   }
 
@@ -261,6 +280,11 @@ export class Link {
     this.#state = 'closed';
     this.#channel?.close();
   }
+}
+
+/** The calls that keep sessions must not be delayed, and those that wait would delay all others. */
+function needsPacing({ space, waitMs, requestBytes }: Operation): boolean {
+  return space !== undefined && (waitMs === 0 || requestBytes > firstBytes);
 }
 
 /** Decodes each reply by itself, so that a value of a newer server fails only its own call. */

@@ -8,6 +8,7 @@ import { errorFor, type TupletError } from '../error.ts';
 import { backOffMs } from './back-off.ts';
 import { Link, type LinkHost, suspectMs } from './link.ts';
 import type { Operation } from './operation.ts';
+import { SlowStart } from './slow-start.ts';
 
 /** A new connection to any server must receive something within this many ms. */
 const openMs = 5_000;
@@ -32,11 +33,16 @@ interface Endpoint {
   topology?: Topology | undefined;
   failures: number;
   retryAtMs: number;
+  readonly slowStart: SlowStart<Operation>;
+}
+
+function newEndpoint(address?: string): Endpoint {
+  return { address, failures: 0, retryAtMs: 0, slowStart: new SlowStart() };
 }
 
 export class Links {
   readonly #host: Omit<LinkHost, 'topology'>;
-  readonly #any: Endpoint = { address: undefined, failures: 0, retryAtMs: 0 };
+  readonly #any = newEndpoint();
   /** By address. */
   readonly #endpoints = new Map([[this.#any.address, this.#any]]);
   /** The nodes and leaders of the cluster. This can be out of date. */
@@ -100,8 +106,7 @@ export class Links {
     const address = this.#addresses.get(node);
     if (address === undefined) return undefined;
     if (this.#any.link?.node === node) return this.#any.link;
-    if (!this.#endpoints.has(address))
-      this.#endpoints.set(address, { address, failures: 0, retryAtMs: 0 });
+    if (!this.#endpoints.has(address)) this.#endpoints.set(address, newEndpoint(address));
     const link = this.connect(nowMs, this.#endpoints.get(address));
     return link?.node === node ? link : undefined;
   }
@@ -109,7 +114,7 @@ export class Links {
   /** Returns the link of an endpoint. Opens one if the pause after the last one is over. */
   connect(nowMs: number, endpoint: Endpoint = this.#any): Link | undefined {
     if (endpoint.link !== undefined || nowMs < endpoint.retryAtMs) return endpoint.link;
-    const link: Link = new Link({
+    const link: Link = new Link(endpoint.slowStart, {
       ...this.#host,
       topology: (message) => this.#learn(endpoint, link, message),
       broken: (error, operations) => this.#broken(endpoint, error, operations),

@@ -138,6 +138,10 @@ export abstract class Operation<Name extends CallName = CallName> {
   retryAtMs: number = Number.POSITIVE_INFINITY;
   cancelTimer: Cancel | undefined;
   failures = 0;
+  /** How many of its attempts were lost with their link. */
+  losses = 0;
+  /** See PacedRequest. */
+  breaks = 0;
   /** How many servers were silent when they should have answered it. */
   silences = 0;
   /** Whether an attempt with this identity has ended with an unknown outcome. */

@@ -102,6 +102,8 @@ export class Session {
   #claimsAtMs = Number.POSITIVE_INFINITY;
   /** What the servers have not confirmed in time. */
   #repeat: (Acknowledgement & { atMs: number; timeoutMs: number }) | undefined;
+  /** Number of Acknowledges that have failed in a row. */
+  #failures = 0;
   #keepAtMs: number;
   #lastKeep: Operation | undefined;
 
@@ -260,6 +262,7 @@ export class Session {
     const done = (outcome: Responses['acknowledge'] | TupletError): void => {
       if (!(outcome instanceof TupletError)) this.#confirm(outcome);
       else if (isSessionOver(outcome)) this.end(outcome);
+      else this.#host.retrying?.(++this.#failures, outcome);
       const rest = {
         receipts: receipts.filter(({ sequence }) => this.#isOpen(sequence)),
         returned: returned.filter(({ sequence }) => this.#isOpen(sequence)),
@@ -281,6 +284,7 @@ export class Session {
   }
 
   #confirm({ received, returned }: Responses['acknowledge']): void {
+    this.#failures = 0;
     for (const { sequence } of returned) this.#returned(sequence);
     // A session that has ended gets the same answer, although its tuples have returned (4.18).
     if (this.#host.clock.nowMs() >= this.expiresAtMs) return;

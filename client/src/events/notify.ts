@@ -18,6 +18,7 @@ import { backOffMs } from '../engine/back-off.ts';
 import type { EngineRandom } from '../engine/environment.ts';
 import { clientClosed } from '../engine/reasons.ts';
 import { TupletError } from '../error.ts';
+import { retrying } from '../grpc/retry-warning.ts';
 import type { PreparedTemplate } from '../tuples/template.ts';
 import {
   EventDecoder,
@@ -235,6 +236,7 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
           }
           const silentMs = performance.now() - Math.max(this.#heardMs, askedMs);
           if (!failure.retryable || silentMs > this.#silentMsMax) throw this.#error(failure);
+          retrying(failures, failure);
         }
         const pauseMs = backOffMs(failures, this.#host.random);
         await this.#host.pause(Math.max(failure?.retryAfterMs ?? 0, pauseMs), stop);

@@ -6,6 +6,7 @@ import {
   type Interruption,
   type ReportInit,
   type ReportReply,
+  type SettleItemInit,
   WorkRequest,
   type WorkRequestInit,
   WorkResponse,
@@ -14,10 +15,12 @@ import {
 import { backOffMs } from '../engine/back-off.ts';
 import type { EngineRandom } from '../engine/environment.ts';
 import { clientClosed, tooLarge } from '../engine/reasons.ts';
+import { type PacedRequest, SlowStart, undeliverable } from '../engine/slow-start.ts';
 import { errorOf } from '../engine/status.ts';
 import { errorFor, TupletError } from '../error.ts';
 import type { CallEvents } from '../grpc/call.ts';
 import type { WorkChannel } from '../grpc/connection.ts';
+import { retrying } from '../grpc/retry-warning.ts';
 
 /** A node that has missed two pings is silent. These are the bounds of that time, in ms. */
 const silenceMsMin = 2_000;
@@ -32,8 +35,8 @@ const jobsBeforeMove = 1_000;
 const catchUpMs = 250;
 /** Reports share a message of up to this many bytes. A larger one could have more fields than a node decodes. */
 const sharedBytesMax = 262_144;
-/** A message needs up to three more bytes for `busy`. */
-const reportBytesMax = limits.messageBytesMax - 3;
+/** A message needs up to five more bytes for `busy` and `drain`. */
+const reportBytesMax = limits.messageBytesMax - 5;
 const endUnknown = 'the claim has ended, probably by this call, whose first answer was lost';
 
 /** Functions of the client that a stream uses. */
@@ -64,7 +67,9 @@ interface StreamOwner {
 }
 
 /** A report without a final reply. */
-interface OpenReport {
+interface OpenReport extends PacedRequest {
+  readonly id: number;
+  readonly claim: SettleItemInit['claim'];
   /** A WorkRequest with only this report. Protobuf merges messages that follow each other. */
   readonly bytes: Uint8Array;
   readonly endsJob: boolean;
@@ -73,6 +78,8 @@ interface OpenReport {
   readonly onDelayed: ((error: TupletError) => void) | undefined;
   /** Number of sendings that may have had their effect. */
   sendings: number;
+  /** Number of replies that have asked for another sending. */
+  delays: number;
   resend: NodeJS.Timeout | undefined;
 }
 
@@ -85,6 +92,7 @@ export class ResumingStream {
   readonly #owner: StreamOwner;
   readonly #reports = new NumberMap<OpenReport>();
   #unsent: OpenReport[] = [];
+  readonly #slowStart = new SlowStart<OpenReport>();
   #nextId = 1;
   /** `quitting`: the client is closed. An error: the stream has ended for good. */
   #state: 'working' | 'draining' | 'quitting' | TupletError = 'working';
@@ -148,7 +156,20 @@ export class ResumingStream {
     if (bytes.length > reportBytesMax) throw tooLarge(bytes.length, reportBytesMax, 'bytes');
     if (typeof this.#state !== 'string') return Promise.reject(this.#state);
     return new Promise((resolve, reject) => {
-      const open = { bytes, endsJob, resolve, reject, onDelayed, sendings: 0, resend: undefined };
+      const open = {
+        id,
+        claim: settle?.claim,
+        bytes,
+        requestBytes: bytes.length,
+        endsJob,
+        resolve,
+        reject,
+        onDelayed,
+        sendings: 0,
+        delays: 0,
+        breaks: 0,
+        resend: undefined,
+      };
       this.#reports.set(id, open);
       this.#queue(open);
     });
@@ -165,18 +186,20 @@ export class ResumingStream {
   drain(): void {
     if (this.#state !== 'working') return;
     this.#state = 'draining';
-    if (this.#ping > 0) this.#send({ drain: true });
-    else if (this.#channel === undefined && this.#owner.running().length === 0) this.#end();
+    this.#send({});
+    if (this.#channel === undefined && this.session === 0) this.#end();
   }
 
   /** Sends the open reports, and gives up all other jobs. */
   close(): void {
     if (typeof this.#state !== 'string') return;
     this.#nextAddress = undefined;
+    if (this.#state === 'working') this.#state = 'draining';
+    this.#slowStart.isPaced = false;
     this.#flush();
     this.#state = 'quitting';
     clearTimeout(this.#timer);
-    this.#send({ quit: true });
+    this.#send({ quit: true, begun: this.#owner.running().flatMap(({ claim }) => claim ?? []) });
     if (this.#channel === undefined) this.#end();
     else this.#timer = setTimeout(() => this.#end(), silenceMsMin);
   }
@@ -187,7 +210,9 @@ export class ResumingStream {
   }
 
   #send(request: WorkRequestInit, reports: readonly Uint8Array[] = []): void {
-    const fields = WorkRequest.encode({ busy: this.#owner.busy(), ...request });
+    // In each message, because the node fills a slot as soon as it reads `start` or a report.
+    const drain = this.#state !== 'working';
+    const fields = WorkRequest.encode({ busy: this.#owner.busy(), drain, ...request });
     this.#channel?.send(Buffer.concat([fields, ...reports]));
   }
 
@@ -203,7 +228,12 @@ export class ResumingStream {
     if (this.#ping === 0 || this.#state === 'quitting' || this.#leaveIfStale()) return;
     let parts: Uint8Array[] = [];
     let size = 0;
+    const nowMs = performance.now();
     for (const report of unsent) {
+      if (!this.#slowStart.admit(report, nowMs)) {
+        this.#unsent.push(report);
+        continue;
+      }
       if (parts.length === manyMax || (size > 0 && size + report.bytes.length > sharedBytesMax)) {
         this.#send({}, parts);
         parts = [];
@@ -227,6 +257,7 @@ export class ResumingStream {
     for (const reply of replies) this.#replied(reply);
     for (const warning of warnings) this.#owner.warn(warning);
     if (ping > 0) this.#pinged(ping);
+    if (this.#slowStart.isPaced) this.#flush();
     this.#jobs += jobs.length;
     this.#move(ping > 0);
   }
@@ -260,17 +291,19 @@ export class ResumingStream {
     this.#offlineTimer = undefined;
     this.#unsent = this.#reports.values();
     this.#flush();
-    if (this.#state === 'draining') this.#send({ drain: true });
   }
 
   #replied({ id, error: status, resendIn }: ReportReply): void {
     const report = this.#reports.get(id);
     if (report === undefined) return;
+    this.#slowStart.answered(report);
+    this.#failures = 0;
     const error = status && errorOf(readStatus(status));
     if (error !== null && resendIn !== null) {
       if (error.definite) report.sendings -= 1;
       report.resend = setTimeout(() => this.#queue(report), msOfDuration(resendIn));
       report.onDelayed?.(error);
+      retrying(++report.delays, error);
       return;
     }
     this.#reports.delete(id);
@@ -289,6 +322,7 @@ export class ResumingStream {
     else {
       this.#patience = Math.min(2 * this.#patience, patienceMax);
       this.#channel?.close(true);
+      retrying(this.#failures + 1, errorFor('CONNECTION_LOST', 'the server does not answer'));
       this.#reopen();
     }
   }
@@ -307,14 +341,31 @@ export class ResumingStream {
     const isOlder = error?.reason === 'NEEDS_UPGRADE' && this.#ping === 0;
     const isRejected = isOlder || (error?.retryable && error.code === 'RESOURCE_EXHAUSTED');
     if (isRejected) this.#owner.warn(`a worker cannot connect: ${error.message}`);
-    if (error === undefined || error.retryable || isOlder) this.#reopen(error === undefined);
-    else this.#end(error);
+    if (error === undefined) this.#reopen(true);
+    else if (error.retryable || isOlder) {
+      const culprit = this.#slowStart.blame(error, performance.now());
+      if (culprit !== undefined) this.#giveUp(culprit, undeliverable(culprit, error));
+      retrying(this.#failures + 1, error);
+      this.#reopen();
+    } else this.#end(error);
+  }
+
+  /** If the report would have ended its job, the job fails instead. Otherwise it would stay claimed. */
+  #giveUp({ id, claim, endsJob, reject }: OpenReport, error: TupletError): void {
+    this.#reports.delete(id);
+    this.#failures = 0;
+    const outcome = { kind: 'fail', value: { reason: error.message } } as const;
+    const fail = (): void => reject(error);
+    if (endsJob) this.report({ settle: { claim, outcome } }, true).then(fail, fail);
+    else fail();
   }
 
   /** `isDrained`: the node has ended the stream with OK. */
   #reopen(isDrained = false): void {
+    // After a stream that had answered, the next one returns the jobs that were lost on their way.
+    const isIdle = this.#ping === 0 && this.#owner.running().length === 0;
+    const isDone = this.#state === 'draining' && (isDrained || isIdle);
     this.#disconnect();
-    const isDone = this.#state === 'draining' && (isDrained || this.#owner.running().length === 0);
     if (isDone || this.#state === 'quitting') {
       this.#end();
       return;
@@ -329,6 +380,7 @@ export class ResumingStream {
     clearTimeout(this.#timer);
     for (const { resend } of this.#reports.values()) clearTimeout(resend);
     this.#channel = undefined;
+    this.#slowStart.restart();
     this.#ping = 0;
     this.#batch = [];
     this.#jobs = 0;

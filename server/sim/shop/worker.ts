@@ -63,7 +63,8 @@ export class SimWorker {
   end(how: 'drain' | 'quit' | 'die'): void {
     this.#isDraining = true;
     if (how === 'quit') for (const job of this.#running) this.#books.reported(job.assignment);
-    if (how !== 'die') this.#send({ [how]: true });
+    const begun = this.#running.flatMap(({ assignment }) => assignment.claim ?? []);
+    if (how !== 'die') this.#send(how === 'quit' ? { quit: true, begun } : { drain: true });
     if (how !== 'drain') this.process.kill();
   }
 

@@ -1,17 +1,22 @@
 /** Runs each case in each language. See client/conformance/README.md. */
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import test from 'ava';
 import { ServerCluster } from '../cluster/server-cluster.ts';
+import { codeBlocks } from '../code-blocks.ts';
 import { connect } from '../patient-client.ts';
 import { ServerProcess } from '../process/server-process.ts';
+import { repositoryRoot } from '../repository.ts';
+import { Authority } from '../transport/authority.ts';
 import { takeThousands } from './cases/calls.ts';
+import { largePages } from './cases/proxies.ts';
 import { DriverProcess, Remote } from './driver.ts';
 import { features } from './features.ts';
 import { Fixture } from './fixture.ts';
 import { chosenLanguages } from './languages.ts';
+import { startNginx } from './nginx.ts';
 
 const isFull = process.env['FULL_LENGTH'] === 'on';
 const folder = mkdtempSync(join(tmpdir(), 'tuplet-conformance-'));
@@ -59,6 +64,33 @@ for (const sdk of isFull ? sdks : []) {
     new Fixture(t, { ...sdk, address: node.address, observer }).run(takeThousands, 200_000),
   );
 }
+
+test('with the settings of the guide, nginx carries large results and many waits [10.15]', async (t) => {
+  const authority = Authority.for(t);
+  authority.sign('proxy');
+  const { certificate, key } = authority.sign('node', { names: 'DNS:tuplet.internal' });
+  const tls = ['--client-tls-cert', certificate, '--client-tls-key', key];
+  const server = await ServerProcess.start({ arguments: tls });
+  t.teardown(() => server.dispose());
+  const page = 'docs/guides/cluster.md';
+  const blocks = codeBlocks(page, readFileSync(join(repositoryRoot, page), 'utf8'));
+  const settings = (blocks.find(({ language }) => language === 'nginx')?.code ?? '')
+    .replace('10.0.0.1:7447', server.address)
+    .replaceAll('/etc/tuplet', authority.folder);
+  const nginx = await startNginx(t, settings);
+  for (const { name, command } of sdks) {
+    const driver = new DriverProcess(['env', `TUPLET_CA=${authority.file}`, ...command]);
+    t.teardown(() => driver.signal('SIGKILL'));
+    const options = { url: `tuplets://${nginx.address}`, space: 'default' };
+    const client = await new Remote(driver, []).create('connect', options);
+    for (let waits = 0; waits < 130; waits += 1) client.send('read', { template: ['never'] });
+    await client.call('writeMany', { tuples: [[name], ...largePages] });
+    const run = await (await client.create('worker', { template: [name] })).run();
+    await run.call('claim.complete', { results: [['done', name], ...largePages] });
+    t.truthy(await client.call('take', { template: ['done', name] }), name);
+    driver.signal('SIGKILL');
+  }
+});
 
 /** The short outage is still longer than the default lease of 10 s. */
 const [outageMs, jobMs] = isFull ? [20_000, 60_000] : [11_000, 0];

@@ -2,6 +2,7 @@
 import { callFeatures } from './cases/calls.ts';
 import { faultFeatures } from './cases/faults.ts';
 import { gridFeatures } from './cases/grid.ts';
+import { proxyFeatures } from './cases/proxies.ts';
 import { workerFeatures } from './cases/workers.ts';
 import { workflowFeatures } from './cases/workflows.ts';
 import type { Features } from './fixture.ts';
@@ -12,4 +13,5 @@ export const features: Features = {
   ...workerFeatures,
   ...workflowFeatures,
   ...faultFeatures,
+  ...proxyFeatures,
 };

@@ -38,11 +38,12 @@ export class Fixture {
   readonly admin: Admin;
   /** The clients of the driver connect through it. */
   readonly proxy: FaultyProxy;
+  /** The address of that proxy. */
+  readonly address: Promise<string>;
   /** The driver that all cases of this language share. */
   readonly driver: Remote;
   readonly #t: ExecutionContext;
   readonly #shared: SharedParts;
-  readonly #address: Promise<string>;
   readonly #transcript: string[] = [];
   readonly #ended = new AbortController();
 
@@ -53,7 +54,7 @@ export class Fixture {
     this.admin = shared.observer.admin;
     this.driver = new Remote(shared.driver, this.#transcript);
     this.proxy = new FaultyProxy(shared.address);
-    this.#address = this.proxy.listen();
+    this.address = this.proxy.listen();
   }
 
   /** Runs a case. If it fails, shows its last commands. */
@@ -75,7 +76,7 @@ export class Fixture {
 
   /** Connects a client of the SDK under test. */
   async connect(options: object = {}, driver: Remote = this.driver): Promise<Remote> {
-    const defaults = { url: `tuplet://${await this.#address}`, space: this.name, sessionLeaseMs };
+    const defaults = { url: `tuplet://${await this.address}`, space: this.name, sessionLeaseMs };
     const client = await driver.create('connect', { ...defaults, ...options });
     this.#t.teardown(async () => {
       // The driver can be dead, and a client can wait for a handler that the case has left running.

@@ -6,6 +6,8 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 export class FaultyProxy {
   /** True to close each new connection at once. */
   isRejecting = false;
+  /** How long the answers on new connections take to reach the client. */
+  delayMs = 0;
   readonly #server;
   readonly #connections = new Set<{ readonly client: Socket; readonly node: Socket }>();
 
@@ -52,6 +54,8 @@ export class FaultyProxy {
       node.destroy();
     };
     for (const socket of [client, node]) socket.on('error', close).on('close', close);
-    client.pipe(node).pipe(client);
+    client.pipe(node);
+    if (this.delayMs === 0) node.pipe(client);
+    else node.on('data', (bytes) => setTimeout(() => client.write(bytes), this.delayMs));
   }
 }

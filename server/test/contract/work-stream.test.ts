@@ -135,8 +135,9 @@ test('a worker that drains finishes its jobs, and one that quits gives them up [
   draining.send({ reports: [completion(await draining.job())], drain: true });
   t.is((await draining.ended).code, status.OK);
   const quitting = new BareWorker(t, node.address);
-  t.like(await quitting.job(), { tuple: { deliveries: 0 } });
-  quitting.send({ quit: true });
+  const { claim, tuple } = await quitting.job();
+  t.is(tuple?.deliveries, 0);
+  quitting.send({ quit: true, begun: [{ ...claim }] });
   t.is((await quitting.ended).code, status.OK);
   t.like(await space.claim(job), { tuple: ['job', 1], crashes: 1 });
 });

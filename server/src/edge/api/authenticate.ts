@@ -69,7 +69,13 @@ export function permittedRequestOf(call: RouterCall, caller: Caller | undefined)
 /** Health checks need no credentials, because load balancers and Kubernetes send none. */
 const healthService = '/grpc.health.v1.Health/';
 
-const rightsChanged = 'the credentials or rights of this client have changed: connect again';
+type EndStatus = Parameters<GrpcCall['sendStatus']>[0];
+
+/** To the SDK this looks like a broken connection. The client reconnects and is checked again. */
+const rightsChanged: EndStatus = {
+  code: grpcStatus.UNAVAILABLE,
+  details: 'the credentials or rights of this client have changed: connect again',
+};
 /** The streams with any number of requests. */
 const duplexPaths = [TupleSpaceService.methods.exchange.path, WorkerService.methods.work.path];
 
@@ -172,7 +178,9 @@ class GuardedCall extends ServerInterceptingCall {
     const rejection = account.rejection(use, this.#isDuplex ? 'normal' : 'high');
     if (rejection !== undefined || http2Stream(this.#call).destroyed) return rejection;
     this.#meter = new StreamMeter(account, use, this.#call, metadata);
-    this.#meter.onFull = ({ message }) => this.#end(listener, message);
+    // Without a reason, an SDK would suspect a proxy, and give up a large request (semantics 10.15).
+    this.#meter.onFull = ({ message }) =>
+      this.#end(listener, grpcStatusOf({ reason: 'OUTCOME_UNKNOWN', message }));
     return undefined;
   }
 
@@ -187,10 +195,9 @@ class GuardedCall extends ServerInterceptingCall {
     if (!this.#isOver) this.#call.sendMetadata(metadata);
   }
 
-  override sendMessage(message: unknown, taken: () => void): void {
+  override sendMessage(message: Buffer, taken: () => void): void {
     if (this.#isOver) return;
-    // The answers of reflection are not encoded yet.
-    const length = Buffer.isBuffer(message) ? message.length : 0;
+    const { length } = message;
     this.#meter?.add('answers', length);
     this.#call.sendMessage(message, () => {
       this.#meter?.add('answers', -length);
@@ -198,14 +205,13 @@ class GuardedCall extends ServerInterceptingCall {
     });
   }
 
-  override sendStatus(ended: Parameters<GrpcCall['sendStatus']>[0]): void {
+  override sendStatus(ended: EndStatus): void {
     if (!this.#isOver) this.#call.sendStatus(ended);
   }
 
-  /** To the SDK this looks like a broken connection. The client reconnects and is checked again. */
-  #end(listener: Listener, details: string): void {
+  #end(listener: Listener, ended: EndStatus): void {
     if (this.#isOver) return;
-    this.#call.sendStatus({ code: grpcStatus.UNAVAILABLE, details, metadata: null });
+    this.#call.sendStatus(ended);
     this.#over(listener);
   }
 

@@ -1,4 +1,3 @@
-import { status as grpcStatus } from '@grpc/grpc-js';
 import { NumberMap } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import type { Cancel, Clock } from '../../base/environment.ts';
@@ -197,8 +196,10 @@ export class Exchange {
   sendAway(): boolean {
     if (this.#open.size === 0 || this.#gone) return false;
     this.#lose();
-    // The calls may have taken effect, so the error must not claim the opposite.
-    this.#stream.emit('error', apart());
+    // The calls may have taken effect, so the error must not claim the opposite. With
+    // CONNECTION_LOST, an SDK would suspect its largest call (semantics 10.15).
+    const message = 'this node has lost quorum; try another node';
+    this.#stream.emit('error', grpcErrorOf({ reason: 'OUTCOME_UNKNOWN', message }));
     return true;
   }
 
@@ -537,14 +538,6 @@ export class Exchange {
     this.#writing.length = 0;
     this.#countReplies(-this.#replyBytes);
   }
-}
-
-/** The error of a node that has lost quorum. Clients treat it like a broken connection. */
-function apart(): Error {
-  return Object.assign(new Error(), {
-    code: grpcStatus.UNAVAILABLE,
-    details: 'this node has lost quorum; try another node',
-  });
 }
 
 function writtenBatch(replies: readonly WaitingReply[]): WrittenBatch {

@@ -78,6 +78,12 @@ export function decodeRunning({ running }: contract.WorkStart): readonly Assignm
   });
 }
 
+/** Throws RejectedError. */
+export function decodeBegun(begun: contract.WorkRequest['begun']): readonly ClaimKey[] {
+  checkCount('begun', begun.length, workerJobsMax, ' jobs');
+  return begun.map((claim) => claimKeyOf(claim, 'begun'));
+}
+
 /** Throws RejectedError, unless the report can still end its job. */
 export function decodeReport({ id, settle, batchFailed }: contract.Report): Report {
   if (settle === null) reject('REQUEST_INVALID', 'settle', 'missing');

@@ -23,7 +23,13 @@ import { replyOverheadBytes } from './limits/reply-budget.ts';
 import { type Receiver, receiverOf } from './limits/unsent-bytes.ts';
 import { checkCount, RejectedError, reject } from './rejected.ts';
 import { failureOf, grpcErrorOf, isRejection } from './status.ts';
-import { decodeOptions, decodeReport, decodeRunning, encodeResponse } from './work-codec.ts';
+import {
+  decodeBegun,
+  decodeOptions,
+  decodeReport,
+  decodeRunning,
+  encodeResponse,
+} from './work-codec.ts';
 
 /** Functions of the gateway that a worker's stream uses. */
 export interface WorkPorts extends Omit<ExchangePorts, 'router' | 'topology' | 'streams'> {
@@ -157,7 +163,7 @@ export class WorkStream {
   }
 
   *#receive(bytes: Buffer): Generator<void> {
-    const { start, reports, pong, drain, quit, busy } = WorkRequest.decode(
+    const { start, reports, pong, drain, quit, busy, begun } = WorkRequest.decode(
       receivedBytes(bytes),
       'reject',
     );
@@ -176,7 +182,7 @@ export class WorkStream {
       }
     if (pong > 0) worker.pong(pong);
     if (drain) worker.enter('draining');
-    if (quit) worker.enter('quitting');
+    if (quit) worker.quit(decodeBegun(begun));
     worker.setBusyHandlers(busy);
     // At once, because additional streams can receive before this one advances.
     this.#countWorker();

@@ -1,6 +1,7 @@
 /** The node's side of a worker's stream: checks that the worker is alive, gives it jobs, and ends the stream. */
 import { groupBy } from '../../base/group-by.ts';
 import type { SessionId } from '../../base/ids.ts';
+import type { ClaimKey } from '../../schema/gen/log.ts';
 import type { Failure } from '../router/failure.ts';
 import { AssignedJobs } from './assigned-jobs.ts';
 import { BatchSizes } from './batch-sizes.ts';
@@ -135,6 +136,18 @@ export class Worker {
     }
     this.#pong = Math.max(this.#pong, ping);
     this.#sessions.confirm(confirmed);
+  }
+
+  /** The worker gives up its jobs. Those that were still on their way to it must count no crash. */
+  quit(begun: readonly ClaimKey[]): void {
+    if (this.#state === 'quitting') return;
+    const crashed = new Set(begun.map((claim) => this.#jobs.get(claim)));
+    for (const job of this.#jobs.all()) {
+      if (job.state !== 'running' || crashed.has(job)) continue;
+      this.#jobs.remove(job);
+      this.#settlements.release([job.assignment]);
+    }
+    this.enter('quitting');
   }
 
   /** The worker gets no more jobs. */

@@ -27,6 +27,17 @@ async function loseAnswer(f: Fixture, op: 'take' | 'claim'): Promise<Remote> {
   return command;
 }
 
+/** Starts a worker, and waits until the node has sent it `job`, which never arrives. */
+async function loseJob(f: Fixture): Promise<{ client: Remote; worker: Remote }> {
+  const { client, worker, run } = await f.startJob();
+  await run.call('claim.complete', { results: [] });
+  run.return();
+  f.proxy.dropAnswers();
+  await f.space.write(job);
+  await f.expect([job], 'claimed');
+  return { client, worker };
+}
+
 export const faultFeatures: Features = {
   'lost answers': {
     async 'a write happens once'(t, f) {
@@ -141,6 +152,33 @@ export const faultFeatures: Features = {
       await closing.value();
     },
 
+    async 'a worker that closes while it is offline gets no other job'(t, f) {
+      const { worker, run } = await f.startJob({ concurrency: 2 });
+      f.proxy.isRejecting = true;
+      f.proxy.cut();
+      const closing = worker.send('close');
+      await allowMistake();
+      await f.space.write(['job', 2]);
+      f.proxy.delayMs = 150;
+      f.proxy.isRejecting = false;
+      run.return();
+      await closing.value();
+      t.is(metaOf(await f.space.read(['job', 2]))?.deliveries, 0);
+    },
+
+    async 'a job that is lost on its way to a closing worker counts no failure'(t, f) {
+      const { worker } = await loseJob(f);
+      worker.send('close');
+      await allowMistake();
+      f.proxy.cut();
+      t.is(metaOf(await f.space.read(job))?.failures, 0);
+    },
+
+    async 'a job that is on its way to a closing client counts no failure'(t, f) {
+      (await loseJob(f)).client.send('close');
+      t.is(metaOf(await f.space.read(job))?.failures, 0);
+    },
+
     async 'a worker learns of a cancellation that it has missed'(_, f) {
       const { run } = await f.startJob();
       f.proxy.dropAnswers();
@@ -151,13 +189,13 @@ export const faultFeatures: Features = {
       await f.expect([]);
     },
 
-    async 'a worker can start while no node is reachable'(_, f) {
-      const client = await f.connect();
+    async 'a worker can start while no node is reachable, and warns'(_, f) {
+      const client = await f.connect({}, f.startDriver());
       f.proxy.isRejecting = true;
       f.proxy.cut();
       const worker = await client.create('worker', { template });
       await f.space.write(job);
-      await allowMistake();
+      await f.until(async () => /still retrying.*CONNECTION_LOST/.test(client.driver.log), true);
       f.proxy.isRejecting = false;
       await f.finishOnlyRun(worker, await worker.run());
     },

@@ -1,5 +1,6 @@
 import { EventEmitter } from 'node:events';
-import { status } from '@grpc/grpc-js';
+import { type StatusObject, status } from '@grpc/grpc-js';
+import { STATUS_TRAILER } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { tuple } from '../../../../test/router/bench.ts';
@@ -168,7 +169,7 @@ function openStream(
   readonly abandoned: number[];
   /** Calls that wait for a match. */
   readonly waiting: number[];
-  readonly errors: { readonly code: number }[];
+  readonly errors: StatusObject[];
   send(callId: number): void;
 } {
   const stream = new HeldStream();
@@ -189,8 +190,8 @@ function openStream(
   };
   const streams = new Set<Exchange>();
   const exchange = begin(t, stream, router, { streams });
-  const errors: { readonly code: number }[] = [];
-  stream.on('error', (error) => errors.push(error as unknown as { readonly code: number }));
+  const errors: StatusObject[] = [];
+  stream.on('error', (error) => errors.push(error as unknown as StatusObject));
   const send = (callId: number): void => {
     const value = { space: { name: 'jobs' }, template: new Uint8Array() };
     const calls = [{ callId, request: { kind: 'read', value } as const }];
@@ -254,6 +255,7 @@ test('an isolated node sends away only clients with waiting calls', (t) => {
     errors.map(({ code }) => code),
     [status.UNAVAILABLE],
   );
+  t.regex(String(errors[0]?.metadata.get(STATUS_TRAILER)), /OUTCOME_UNKNOWN/);
   t.is(streams.size, 0);
   exchange.sendAway();
   t.is(errors.length, 1);

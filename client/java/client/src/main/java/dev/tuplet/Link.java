@@ -1,5 +1,6 @@
 package dev.tuplet;
 
+import com.google.protobuf.Empty;
 import com.google.protobuf.Message;
 import dev.tuplet.v1.Call;
 import dev.tuplet.v1.EndCall;
@@ -24,9 +25,11 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Future;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
+import java.util.function.Predicate;
 
 /**
  * One connection to a node, with an Exchange stream that carries calls in batches. It is not used
@@ -35,6 +38,9 @@ import java.util.function.Consumer;
 final class Link {
   /** A node that has not answered after this time is frozen or cut off. */
   private static final long OPEN_SECONDS = 5;
+
+  /** Pause before a health check that follows a large request. It doubles up to the limit. */
+  private static final long NUDGE_MS = 100, NUDGE_MS_MAX = 10_000;
 
   /** A batch ends before this size, unless it has only one call. */
   private static final int BATCH_BYTES = 262_144;
@@ -47,11 +53,14 @@ final class Link {
    */
   private static final int CALLS_MAX = 8_192;
 
-  /** Gets one of these calls for each request. */
+  /** Gets an answer or a failure for each request. */
   interface Caller {
     void answered(Reply reply);
 
     void failed(TupletException error);
+
+    /** The size of the request for the slow start. 0 if it must not be paced. */
+    int pacedBytes();
   }
 
   /** Completes when the node has answered, and so has accepted the token. */
@@ -62,12 +71,20 @@ final class Link {
   private final String address;
   private final Map<Long, Call> unsent = new LinkedHashMap<>();
   private final Map<Long, Caller> callers = new HashMap<>();
+  private final SlowStart<Caller> slowStart;
   private ManagedChannel channel;
   private ClientCall<Message, ?> stream;
   private long lastId;
   private boolean isBroken;
 
-  Link(ScheduledExecutorService thread, Access access, String address) {
+  /** Whether the slow start has ever held a call back. */
+  private boolean hasHeld;
+
+  private Future<?> nudge = CompletableFuture.completedFuture(null);
+
+  Link(
+      ScheduledExecutorService thread, Access access, String address, SlowStart<Caller> slowStart) {
+    this.slowStart = slowStart;
     this.thread = thread;
     this.access = access;
     this.address = address;
@@ -138,7 +155,7 @@ final class Link {
   long send(Call.Builder call, Caller caller) {
     unsent.put(++lastId, call.setCallId(lastId).build());
     if (caller != null) callers.put(lastId, caller);
-    if (unsent.size() == 1) thread.execute(this::flush);
+    if (unsent.size() == 1 || call.hasKeepSession()) thread.execute(this::flush);
     return lastId;
   }
 
@@ -160,23 +177,62 @@ final class Link {
     return isBroken;
   }
 
-  /** Removes and returns the first items, as many as can share a message. */
-  static <M extends Message> List<M> nextBatch(Iterable<M> unsent) {
+  /** Removes and returns the first admitted items, as many as can share a message. */
+  static <M extends Message> List<M> nextBatch(Iterable<M> unsent, Predicate<M> admit) {
     var batch = new ArrayList<M>();
     int bytes = 0;
-    for (var items = unsent.iterator(); items.hasNext(); items.remove()) {
+    for (var items = unsent.iterator(); items.hasNext(); ) {
       var item = items.next();
-      bytes += item.getSerializedSize();
-      if (bytes > BATCH_BYTES && !batch.isEmpty() || batch.size() == BATCH_MAX) break;
+      int size = item.getSerializedSize();
+      if (bytes + size > BATCH_BYTES && !batch.isEmpty() || batch.size() == BATCH_MAX) break;
+      if (!admit.test(item)) continue;
+      bytes += size;
       batch.add(item);
+      items.remove();
     }
     return batch;
   }
 
   private void flush() {
-    while (!isBroken && opened.isDone() && !unsent.isEmpty() && stream.isReady())
-      stream.sendMessage(
-          ExchangeRequest.newBuilder().addAllCalls(nextBatch(unsent.values())).build());
+    while (!isBroken && opened.isDone() && !unsent.isEmpty() && stream.isReady()) {
+      var calls = nextBatch(unsent.values(), this::admit);
+      if (calls.isEmpty()) return;
+      stream.sendMessage(ExchangeRequest.newBuilder().addAllCalls(calls).build());
+      watchForReset(slowStart);
+    }
+  }
+
+  /**
+   * nginx holds the reset of a stream back until the other streams of its connection have traffic.
+   * So health checks follow while a stream has much without an answer.
+   */
+  void watchForReset(SlowStart<?> sent) {
+    if (sent.unansweredBytes() <= SlowStart.FIRST_BYTES) return;
+    nudge.cancel(false);
+    nudgeLater(sent, NUDGE_MS);
+  }
+
+  private void nudgeLater(SlowStart<?> sent, long ms) {
+    Runnable check =
+        () -> {
+          if (isBroken || sent.unansweredBytes() == 0) return;
+          var empty = Empty.getDefaultInstance();
+          var call = start("grpc.health.v1.Health/Check", empty, null, answer -> {}, error -> {});
+          call.request(1);
+          call.sendMessage(empty);
+          call.halfClose();
+          if (ms < NUDGE_MS_MAX) nudgeLater(sent, 2 * ms);
+        };
+    nudge = thread.schedule(check, ms, TimeUnit.MILLISECONDS);
+  }
+
+  private boolean admit(Call call) {
+    var caller = callers.get(call.getCallId());
+    int bytes = caller == null ? 0 : caller.pacedBytes();
+    if (bytes == 0 || slowStart.admit(caller, bytes)) return true;
+    if (!hasHeld) thread.schedule(this::flush, SlowStart.PACED_NANOS, TimeUnit.NANOSECONDS);
+    hasHeld = true;
+    return false;
   }
 
   private void receive(ExchangeResponse response) {
@@ -184,15 +240,22 @@ final class Link {
     for (var reply : response.getRepliesList()) {
       var caller = callers.remove(reply.getCallId());
       if (caller == null) continue;
+      slowStart.answered(caller, caller.pacedBytes());
       if (reply.hasError()) caller.failed(TupletException.of(reply.getError()));
       else caller.answered(reply);
     }
+    if (slowStart.isPaced) flush();
+  }
+
+  private void giveUp(Caller caller, TupletException error) {
+    if (callers.values().remove(caller)) caller.failed(error);
   }
 
   private void ended(TupletException error) {
     var text = error != null ? error.text : "the stream has ended";
     if (opened.isDone() && !isBroken)
       Sender.LOG.log(Level.WARNING, "lost the connection to " + address + ": " + text);
+    if (!isBroken) slowStart.blame(error, this::giveUp);
     // The end of a stream says nothing about its calls. For example, the next one may have a new
     // token.
     close(opened.isDone() || error == null ? lost(text) : error);

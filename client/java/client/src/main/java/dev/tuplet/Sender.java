@@ -4,7 +4,6 @@ import com.google.protobuf.Message;
 import dev.tuplet.v1.Call;
 import dev.tuplet.v1.Reply;
 import dev.tuplet.v1.WriteOutcome;
-import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashSet;
@@ -70,7 +69,10 @@ final class Sender {
   private final Set<Operation> operations = new HashSet<>();
   private CompletableFuture<Session> session;
   private int current;
-  private int failedOpens;
+
+  /** That of the newest link. */
+  private SlowStart<Link.Caller> slowStart = new SlowStart<>();
+
   private long nextOpenNanos = System.nanoTime();
   private boolean isClosing;
   private boolean isClosed;
@@ -220,13 +222,12 @@ final class Sender {
     var own = links.get(current);
     own.removeIf(Link::isBroken);
     for (var link : own) if (!link.isFull()) return link;
-    var link = new Link(thread, access, addresses.get(current));
+    slowStart = slowStart.next();
+    var link = new Link(thread, access, addresses.get(current), slowStart);
     own.add(link);
     link.opened.whenComplete(
         (same, error) -> {
           if (error != null) leave(link);
-          failedOpens = error == null ? 0 : failedOpens + 1;
-          if (failedOpens == 5) LOG.log(Level.WARNING, "waiting for a server: " + error);
         });
     long now = System.nanoTime(), pause = Math.max(0, nextOpenNanos - now);
     nextOpenNanos = now + pause + OPEN_PAUSE_NANOS;
@@ -294,6 +295,7 @@ final class Sender {
     final CompletableFuture<Reply> result = new CompletableFuture<>();
     final boolean mayWait;
     private final Call.Builder call;
+    private final int bytes;
 
     private final long waitEndNanos;
     private final Duration timeout;
@@ -312,6 +314,7 @@ final class Sender {
 
     Operation(Call.Builder call, Duration wait, Duration timeout) {
       this.call = call;
+      bytes = call.build().getSerializedSize();
       this.timeout = timeout;
       mayWait = !wait.isZero() || call.hasTake() || call.hasOpenSession();
       waitEndNanos = System.nanoTime() + wait.toNanos();
@@ -367,13 +370,23 @@ final class Sender {
     @Override
     public void failed(TupletException error) {
       if (link != null && UNFIT.contains(error.reason())) leave(link);
+      // The next link paces these calls. Pauses would scatter them, and hide one that breaks links.
+      boolean wasCut = link != null && link.isBroken() && !link.opened.isCompletedExceptionally();
       link = null;
       definite &= error.definite();
       last = error;
       // A take is returned, not repeated (protocol K3). For a busy tuple, the server has waited.
-      if (error.retryable() && !call.hasTake() && !error.reason().equals("TUPLE_BUSY"))
-        later(error.pauseMs(failures++), this::attempt);
-      else fail(error);
+      if (error.retryable() && !call.hasTake() && !error.reason().equals("TUPLE_BUSY")) {
+        long pauseMs = error.pauseMs(failures++);
+        later(wasCut ? 0 : pauseMs, this::attempt);
+      } else fail(error);
+    }
+
+    /** The calls that keep sessions must not be delayed, and those that wait would delay others. */
+    @Override
+    public int pacedBytes() {
+      boolean isExempt = mayWait || call.hasKeepSession() || call.hasAcknowledge();
+      return isExempt && bytes <= SlowStart.FIRST_BYTES ? 0 : bytes;
     }
 
     private void expire() {

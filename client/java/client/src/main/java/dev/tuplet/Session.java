@@ -89,18 +89,22 @@ final class Session {
   private CompletableFuture<?> confirm(long sequence, AcknowledgeRequest.Builder request) {
     var confirmed = new CompletableFuture<Void>();
     request.setSessionId(id).setLowWatermark(lowWatermark());
-    repeat(Call.newBuilder().setAcknowledge(request), confirmed);
+    repeat(Call.newBuilder().setAcknowledge(request), confirmed, 1);
     // A caller that ends its wait must not keep the take open.
     return confirmed.thenRun(() -> close(sequence)).copy();
   }
 
-  private void repeat(Call.Builder call, CompletableFuture<Void> confirmed) {
+  private void repeat(Call.Builder call, CompletableFuture<Void> confirmed, int attempt) {
     var sent = sender.send(call, Duration.ZERO, sender.lease).thenApply(Reply::getAcknowledge);
     sent.whenComplete(
         (answer, error) -> {
           int count = error != null ? 0 : answer.getReceivedCount() + answer.getReturnedCount();
           if (count > 0 || keeping.isCancelled()) confirmed.complete(null);
-          else sender.later(RESEND_MS, () -> repeat(call, confirmed));
+          else {
+            var text = "no server has confirmed a receipt";
+            new TupletException("OUTCOME_UNKNOWN", text).retrying(attempt);
+            sender.later(RESEND_MS, () -> repeat(call, confirmed, attempt + 1));
+          }
         });
   }
 

@@ -9,6 +9,7 @@ import com.google.rpc.Status;
 import java.io.IOException;
 import java.io.InputStreamReader;
 import java.io.UncheckedIOException;
+import java.lang.System.Logger.Level;
 import java.nio.charset.StandardCharsets;
 import java.util.HashMap;
 import java.util.List;
@@ -19,6 +20,14 @@ import java.util.concurrent.ThreadLocalRandom;
 public final class TupletException extends RuntimeException {
   private static final long serialVersionUID = 1;
   private static final Map<String, JsonObject> ROWS = rows();
+
+  /** With their pauses, so many attempts take longer than an election. Then a warning follows. */
+  private static final int FAILURES_MIN = 8;
+
+  /** A process repeats the warning for a reason after this time. */
+  private static final long WARNING_NANOS = 60_000_000_000L;
+
+  private static final Map<String, Long> WARNED_NANOS = new HashMap<>();
 
   final String text;
   private final String reason;
@@ -87,8 +96,21 @@ public final class TupletException extends RuntimeException {
     return as(reason, definite);
   }
 
+  /** Warns if this many failures in a row are more than a short fault (semantics 10.15). */
+  void retrying(int failures) {
+    if (failures < FAILURES_MIN) return;
+    synchronized (WARNED_NANOS) {
+      var last = WARNED_NANOS.get(reason);
+      if (last != null && System.nanoTime() - last < WARNING_NANOS) return;
+      WARNED_NANOS.put(reason, System.nanoTime());
+    }
+    var warning = "still retrying after " + failures + " failures: " + getMessage();
+    Sender.LOG.log(Level.WARNING, warning);
+  }
+
   /** The pause after this many earlier failures: 25 ms, doubled up to 2 s. */
   long pauseMs(int failures) {
+    retrying(failures + 1);
     long pause = Math.min(25L << Math.min(failures, 16), 2_000);
     return Math.max(ThreadLocalRandom.current().nextLong(pause / 2, pause), retryAfterMs);
   }

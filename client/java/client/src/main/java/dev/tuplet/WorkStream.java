@@ -28,11 +28,25 @@ import java.util.concurrent.Future;
  * methods but {@link #report} run in the thread of the {@link Sender}.
  */
 final class WorkStream {
+  /** After this many pings, a stream counts as healthy. */
+  private static final int HEALTHY_PINGS = 4;
+
   /** A report without a final reply. */
   private static final class Pending extends CompletableFuture<Void> {
     Report report;
     boolean mayHaveArrived;
     boolean hasWarned;
+
+    /** Number of replies that have asked for another sending. */
+    int delays;
+
+    /** Set if the report only fails the job, because its real end was undeliverable. */
+    TupletException rejection;
+
+    boolean endsJob() {
+      var item = report.getSettle();
+      return item.hasComplete() || item.hasFail() || item.hasRelease() || item.hasWait();
+    }
   }
 
   /** The handlers that keep their slots after the ends of their jobs. Any thread can add one. */
@@ -50,6 +64,7 @@ final class WorkStream {
   private ClientCall<Message, ?> call;
 
   private Link link;
+  private SlowStart<Pending> slowStart = new SlowStart<>();
   private Future<?> silence = CompletableFuture.completedFuture(null);
   private long silenceMs;
   private long lastId;
@@ -58,13 +73,20 @@ final class WorkStream {
   /** Number of streams that were tried since the last message. */
   private int attempts;
 
+  /** Number of streams that have failed since one made progress. */
+  private int failures;
+
   private boolean isClosed;
 
   WorkStream(Sender sender, Worker worker, WorkStart.Builder start) {
     this.sender = sender;
     this.worker = worker;
     this.start = start.setLease(Values.duration(sender.lease));
-    silenceMs = Math.min(5_000, Math.max(2_000, sender.lease.toMillis() / 2));
+    silenceMs = firstSilenceMs();
+  }
+
+  private long firstSilenceMs() {
+    return Math.min(5_000, Math.max(2_000, sender.lease.toMillis() / 2));
   }
 
   void open() {
@@ -104,8 +126,9 @@ final class WorkStream {
 
   /** The node then returns the jobs that have not ended, and ends the stream. */
   void quit() {
+    slowStart.isPaced = false;
     flush();
-    send(WorkRequest.newBuilder().setQuit(true));
+    send(WorkRequest.newBuilder().setQuit(true).addAllBegun(running.keySet()));
     isClosed = true;
     if (call == null) worker.end(null);
   }
@@ -148,6 +171,9 @@ final class WorkStream {
     if (call != null) {
       if (error != null && !isClosed) sender.leave(link);
       pending.values().forEach(each -> each.mayHaveArrived = true);
+      // If the whole link has broken, the cause can be the request of another stream.
+      if (!link.isBroken()) slowStart.blame(error, this::giveUp);
+      slowStart = slowStart.next();
     }
     call = null;
     silence.cancel(false);
@@ -155,13 +181,24 @@ final class WorkStream {
     batch.clear();
     // If the token has expired, the next stream reads its file again.
     boolean isRenewal = attempts == 0 && TupletException.has(error, "UNAUTHENTICATED");
+    // After a stream that had answered, the next one returns the jobs that were lost on their way.
+    boolean isIdle = attempts > 0 && running.isEmpty();
     if (error == null || isClosed || error.reason().equals("CLIENT_CLOSED")) worker.end(null);
     else if (!error.retryable() && !isRenewal) worker.end(error);
-    else if (!worker.isRunning() && running.isEmpty()) worker.end(null);
-    else {
-      if (attempts == 5) Sender.LOG.log(Level.WARNING, "a worker waits: " + error.getMessage());
-      sender.later(Math.min(1_000, error.pauseMs(attempts)), this::open);
-    }
+    else if (!worker.isRunning() && isIdle) worker.end(null);
+    else sender.later(Math.min(1_000, error.pauseMs(failures++)), this::open);
+  }
+
+  /** If the report would have ended its job, the job fails instead of staying claimed. */
+  private void giveUp(Pending own, TupletException error) {
+    failures = 0;
+    if (own.endsJob()) {
+      var failure = Report.newBuilder().setId(own.report.getId());
+      var item = failure.getSettleBuilder().setClaim(own.report.getSettle().getClaim());
+      item.getFailBuilder().setReason(error.getMessage());
+      own.report = failure.build();
+      own.rejection = error;
+    } else pending.remove(own.report.getId()).completeExceptionally(error);
   }
 
   private void receive(WorkResponse response) {
@@ -175,6 +212,10 @@ final class WorkStream {
     response.getRepliesList().forEach(this::replied);
     response.getWarningsList().forEach(text -> Sender.LOG.log(Level.WARNING, text));
     if (response.getPing() != 0) send(WorkRequest.newBuilder().setPong(response.getPing()));
+    if (response.getRepliesCount() > 0 || response.getPing() > 1) failures = 0;
+    if (slowStart.isPaced) flush();
+    // Behind a proxy, silences can recur for as long as the worker runs.
+    if (response.getPing() >= HEALTHY_PINGS) silenceMs = firstSilenceMs();
   }
 
   private void assigned(Assignment job) {
@@ -188,12 +229,14 @@ final class WorkStream {
   private void replied(ReportReply reply) {
     var own = pending.get(reply.getId());
     if (own == null) return;
+    slowStart.answered(own, own.report.getSerializedSize());
     var error = reply.hasError() ? TupletException.of(reply.getError()) : null;
     if (reply.hasResendIn()) {
       own.mayHaveArrived |= !error.definite();
       if (error.isFull() && !own.hasWarned)
         Sender.LOG.log(Level.WARNING, "results wait for room: " + error.getMessage());
       own.hasWarned |= error.isFull();
+      error.retrying(++own.delays);
       var stream = call;
       sender.later(
           Values.duration(reply.getResendIn()).toMillis(),
@@ -204,12 +247,12 @@ final class WorkStream {
       return;
     }
     pending.remove(reply.getId());
-    var item = own.report.getSettle();
-    if (item.hasComplete() || item.hasFail() || item.hasRelease() || item.hasWait()) {
-      running.remove(item.getClaim());
+    if (own.endsJob()) {
+      running.remove(own.report.getSettle().getClaim());
       // The first sending has probably ended the job.
       if (own.mayHaveArrived && TupletException.has(error, "CLAIM_LOST")) error = null;
     }
+    if (own.rejection != null) error = own.rejection;
     if (error == null) own.complete(null);
     else own.completeExceptionally(error);
   }
@@ -221,6 +264,17 @@ final class WorkStream {
   }
 
   private void flush() {
-    while (!unsent.isEmpty()) send(WorkRequest.newBuilder().addAllReports(Link.nextBatch(unsent)));
+    // Until the node has answered, a broken stream says nothing about its reports.
+    if (slowStart.isPaced && attempts > 0) return;
+    while (!unsent.isEmpty()) {
+      var reports = Link.nextBatch(unsent, this::admit);
+      if (reports.isEmpty()) return;
+      send(WorkRequest.newBuilder().addAllReports(reports));
+      link.watchForReset(slowStart);
+    }
+  }
+
+  private boolean admit(Report report) {
+    return slowStart.admit(pending.get(report.getId()), report.getSerializedSize());
   }
 }

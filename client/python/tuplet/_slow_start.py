@@ -1,0 +1,75 @@
+"""Paces the reports that follow a broken stream, and finds one that breaks every stream.
+
+A proxy can limit the bytes of a whole stream. If each new stream repeated all open reports at once,
+it would break again before the first reply (semantics 10.15).
+"""
+
+from __future__ import annotations
+
+import time
+from typing import TYPE_CHECKING
+
+from ._contract import TupletError
+
+if TYPE_CHECKING:
+    from ._stream import Report
+
+# A paced stream waits for replies after this many bytes. As in TCP, each round trip doubles that.
+_FIRST_BYTES = 16_384
+# Pacing ends after this time, so that a partition without a leader does not block the others.
+_PACED_SECONDS = 2
+# A report fails after it has broken this many streams. Fewer could be a coincidence.
+_BREAKS_MAX = 5
+# If a stream outlives a report by this time, that report has not broken it.
+_SUSPECTED_SECONDS = 30
+
+
+class SlowStart:
+    """Follows the successive streams of one worker."""
+
+    def __init__(self) -> None:
+        # Whether the last stream has left much without a reply.
+        self.is_paced = False
+        self._sent_bytes = self._answered_bytes = 0
+        self._first_sent_at = 0.0
+        # An open report that is far larger than all that this stream had carried before.
+        self._suspect: Report | None = None
+
+    def admit(self, report: Report) -> bool:
+        """Returns whether a report can be sent now. If so, counts it as sent."""
+        if self._sent_bytes == 0:
+            self._first_sent_at = time.monotonic()
+        if self.is_paced:
+            if time.monotonic() - self._first_sent_at >= _PACED_SECONDS:
+                self.is_paced = False
+            elif self._sent_bytes >= _FIRST_BYTES + 2 * self._answered_bytes:
+                return False
+            elif len(report.request) > max(_FIRST_BYTES, 4 * self._sent_bytes):
+                self._suspect = report
+        self._sent_bytes += len(report.request)
+        return True
+
+    def answered(self, report: Report) -> None:
+        report.breaks = 0
+        self._answered_bytes += len(report.request)
+        if report is self._suspect:
+            self._suspect = None
+
+    def blame(self, error: TupletError) -> Report | None:
+        """The other side has ended the stream. Returns a report that must not be sent again."""
+        if (suspect := self._suspect) is None or error.reason != "CONNECTION_LOST":
+            return None
+        is_recent = time.monotonic() - self._first_sent_at < _SUSPECTED_SECONDS
+        suspect.breaks = suspect.breaks + 1 if is_recent else 0
+        return suspect if suspect.breaks >= _BREAKS_MAX else None
+
+    def restart(self) -> None:
+        """Call it between two streams."""
+        self.is_paced = self._sent_bytes - self._answered_bytes > _FIRST_BYTES
+        self._sent_bytes = self._answered_bytes = 0
+        self._suspect = None
+
+
+def undeliverable(report: Report, cause: TupletError) -> TupletError:
+    text = f"a request of {len(report.request)} bytes broke {_BREAKS_MAX} streams ({cause.message})"
+    return TupletError("REQUEST_UNDELIVERABLE", text)
