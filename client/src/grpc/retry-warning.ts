@@ -1,4 +1,4 @@
-/** Warns of retries that do not end soon (semantics 10.15). */
+/** Warns of retries that do not end soon (semantics 10.17). */
 import type { TupletError } from '../error.ts';
 
 /** With their pauses, so many attempts take longer than an election. */

@@ -16,7 +16,7 @@ function lastStream(bytes: number, error: TupletError, afterMs = 1): number | un
   return undefined;
 }
 
-test('only a large request is given up, and not because of an outage or a timeout [10.15]', (t) => {
+test('only a large request is given up, and not because of an outage or a timeout [10.17]', (t) => {
   t.is(lastStream(100_000, reset), 6);
   t.is(lastStream(1_000, reset), undefined);
   t.is(lastStream(100_000, errorFor('OUTCOME_UNKNOWN', 'no quorum')), undefined);

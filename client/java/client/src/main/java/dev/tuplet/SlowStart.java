@@ -6,7 +6,7 @@ import java.util.function.BiConsumer;
 
 /**
  * Paces the requests that follow a broken stream, and finds one that breaks every stream (semantics
- * 10.15). A proxy can limit the bytes of a whole stream. If each new stream repeated all open
+ * 10.17). A proxy can limit the bytes of a whole stream. If each new stream repeated all open
  * requests at once, it would break again before the first answer.
  */
 final class SlowStart<R> {

@@ -96,7 +96,7 @@ public final class TupletException extends RuntimeException {
     return as(reason, definite);
   }
 
-  /** Warns if this many failures in a row are more than a short fault (semantics 10.15). */
+  /** Warns if this many failures in a row are more than a short fault (semantics 10.17). */
   void retrying(int failures) {
     if (failures < FAILURES_MIN) return;
     synchronized (WARNED_NANOS) {
