@@ -5,6 +5,7 @@ export const probes = {
   buildah: 'command -v buildah && command -v busybox',
   Chromium: 'test -x "$CHROMIUM" || test -x /usr/bin/chromium',
   Go: 'go version',
+  Linux: 'test -r /proc/self/schedstat -a -r /proc/self/io',
   Maven: 'command -v mvn',
   OpenSSL: 'openssl version',
   PostgreSQL: 'ls /usr/lib/postgresql/*/bin/initdb',
@@ -68,13 +69,14 @@ export const suites = {
     ],
   },
   cluster: {
-    about: 'real nodes that fail, join and drain: linearizability, torture, random requests',
+    about: 'real nodes that fail, join and drain: linearizability and torture',
     needs: ['OpenSSL', 'Go'],
-    steps: [
-      ava('server/dist/test/{cluster,linearizable}'),
-      `${torture} --nodes 3 --clients 6`,
-      `${fuzz} --minutes 0.5`,
-    ],
+    steps: [ava('server/dist/test/{cluster,linearizable}'), `${torture} --nodes 3 --clients 6`],
+  },
+  fuzz: {
+    about: 'generated calls of every RPC, at their limits, against three real nodes',
+    needs: ['Linux'],
+    steps: [`${fuzz} --minutes 0.6`],
   },
   operators: {
     about: 'backups, TLS, moves, rolling upgrades and a full disk, with real nodes',
@@ -126,7 +128,7 @@ export const suites = {
   },
   long: {
     about: 'mutants, long simulations, long torture, damage and a hostile user. Takes hours',
-    needs: ['Python', 'Maven', 'Go', 'protoc', 'Rust'],
+    needs: ['Linux', 'Python', 'Maven', 'Go', 'protoc', 'Rust'],
     steps: [
       ...['raft', 'storage', 'node', 'partition', 'cluster'].map(
         (world) => `${sim} --world ${world} --minutes 10 ${newSeed}`,
@@ -137,7 +139,7 @@ export const suites = {
       `${torture} --upgrade --nodes 3 --clients 3`,
       `${torture} --splits 20`,
       `${torture} --damage 200`,
-      `${fuzz} --minutes 10`,
+      `${fuzz} --minutes 30`,
       `${fuzz} --hostile`,
       "FULL_LENGTH=on ava --concurrency 1 --timeout 30m $(grep -rl --include '*.test.js' FULL_LENGTH server/dist)",
       `${node} server/dist/sim/mutants/run.js`,

@@ -8,6 +8,7 @@ import { BareClient } from '../gateway/client.ts';
 import { Prng } from '../prng.ts';
 import { ServerProcess } from '../process/server-process.ts';
 import { Attacker, attacks, prepare, space } from './attacks.ts';
+import { stretchesIn } from './loop-watch.ts';
 
 const adminToken = 'the-token-of-the-administrator';
 const attackers = 8;
@@ -30,6 +31,8 @@ function peakMb(pid: number): number {
 
 interface Harm {
   readonly growthMb: number;
+  /** The most CPU time that the main thread used at a stretch. */
+  readonly stretchMs: number;
   /** How long the slowest write of the other user took. */
   readonly waitMs: number;
   /** What the other user saw. */
@@ -41,15 +44,18 @@ export async function runHostileUser(
   names: readonly string[],
   seed: number,
   durationMs: number,
-  log: (text: string) => void,
 ): Promise<Harm> {
   const folder = mkdtempSync(join(tmpdir(), 'tuplet-fuzz-'));
   const tokenFile = join(folder, 'token');
   writeFileSync(tokenFile, adminToken, { mode: 0o600 });
-  let isAttacked = false;
+  let attackedAtMs = Infinity;
+  let stretchMs = 0;
   const node = await ServerProcess.start({
     arguments: ['--admin-token-file', tokenFile],
-    log: (text) => isAttacked && log(text),
+    log: (text) => {
+      for (const { ms, atMs } of stretchesIn(text))
+        if (atMs > attackedAtMs) stretchMs = Math.max(stretchMs, ms);
+    },
   });
   const other = await connect(`tuplet://${node.address}`, { token: adminToken });
   await other.admin.createSpace(space.name, { maxBytes: 2e6 });
@@ -63,12 +69,10 @@ export async function runHostileUser(
   const first = bare();
   await prepare(first);
   first.close();
-  // The next report of the event loop still covers the start, in which the node loads its code.
-  await pause(2_000);
-  isAttacked = true;
-  let hasEnded = false;
-  void node.ended().then(() => {
-    hasEnded = true;
+  attackedAtMs = Date.now();
+  let exit: string | undefined;
+  void node.closed().then(({ code, signal }) => {
+    exit = `the node exited with code ${code} and signal ${signal}`;
   });
   const beforeMb = peakMb(node.pid);
   const endMs = performance.now() + durationMs;
@@ -92,12 +96,12 @@ export async function runHostileUser(
     await Promise.all([written.catch((error) => errors.push(String(error))), pause(50)]);
   }
   await Promise.all(running);
-  if (hasEnded) throw new Error('the node has ended');
+  if (exit !== undefined) throw new Error(exit);
   const growthMb = peakMb(node.pid) - beforeMb;
   await events[Symbol.asyncIterator]().return?.();
   await listening;
   await other.close();
   await node.dispose();
   rmSync(folder, { recursive: true });
-  return { growthMb, waitMs, errors };
+  return { growthMb, stretchMs, waitMs, errors };
 }

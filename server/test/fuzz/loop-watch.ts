@@ -1,40 +1,33 @@
 /**
- * Loaded into a server with `--import`: measures how much CPU time its event loop needs between two
- * polls, and reports the longest on the error output once a second. CPU time does not grow while
- * the machine is busy with other processes.
+ * Loaded into a server with `--import`: measures how much CPU time its main thread uses between two
+ * timers, and reports long stretches on the error output. CPU time does not grow while the machine is
+ * busy with other processes. Needs Linux.
  */
 import { readFileSync } from 'node:fs';
 import { isMainThread } from 'node:worker_threads';
 
-/** Begins each report. */
-export const loopReport = 'event loop:';
 const pollMs = 20;
-const reportMs = 1_000;
-/** Length of a clock tick in `/proc`, in ms. */
-const tickMs = 10;
+/** Shorter stretches are not reported, in ms. */
+const reportedMsMin = 40;
 
-/** CPU time of the main thread, in ms. Where the system does not tell it, that of the process. */
-function cpuMs(): number {
-  try {
-    const stat = readFileSync(`/proc/self/task/${process.pid}/stat`, 'latin1');
-    const [user, system] = stat.slice(stat.lastIndexOf(')')).split(' ').slice(12, 14).map(Number);
-    return ((user ?? 0) + (system ?? 0)) * tickMs;
-  } catch {
-    const { user, system } = process.cpuUsage();
-    return (user + system) / 1_000;
-  }
+/** CPU time of the main thread of a process, in ms. */
+export function cpuMs(pid: number): number {
+  return Number.parseInt(readFileSync(`/proc/${pid}/schedstat`, 'latin1'), 10) / 1e6;
+}
+
+/** Finds the reports in a server's output. `atMs` is the Unix time of the middle of a stretch. */
+export function stretchesIn(output: string): { ms: number; atMs: number }[] {
+  const reports = [...output.matchAll(/event loop: (\d+) ms at (\d+)/g)];
+  return reports.map(([, ms, atMs]) => ({ ms: Number(ms), atMs: Number(atMs) }));
 }
 
 if (isMainThread && process.argv.includes('serve')) {
-  let lastMs = cpuMs();
-  let longestMs = 0;
+  let last = { usedMs: cpuMs(process.pid), atMs: Date.now() };
   setInterval(() => {
-    const nowMs = cpuMs();
-    longestMs = Math.max(longestMs, nowMs - lastMs);
-    lastMs = nowMs;
+    const now = { usedMs: cpuMs(process.pid), atMs: Date.now() };
+    const ms = Math.round(now.usedMs - last.usedMs);
+    if (ms >= reportedMsMin)
+      process.stderr.write(`event loop: ${ms} ms at ${Math.round((last.atMs + now.atMs) / 2)}\n`);
+    last = now;
   }, pollMs).unref();
-  setInterval(() => {
-    process.stderr.write(`${loopReport} ${longestMs} ms\n`);
-    longestMs = 0;
-  }, reportMs).unref();
 }

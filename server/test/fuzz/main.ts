@@ -1,191 +1,149 @@
-/**
- * `npm run fuzz`: sends random requests to three real nodes, and fails if a node ends or its event loop
- * stands still.
- */
+/** `npm run fuzz`: searches for calls that harm three real nodes. DESIGN.md explains how. */
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import { pathToFileURL } from 'node:url';
-import { type Client, connect } from '@tuplet/client';
+import { inspect } from 'node:util';
 import { Command, Option } from 'commander';
-import { ServerCluster } from '../cluster/server-cluster.ts';
-import { BareClient } from '../gateway/client.ts';
 import { Prng } from '../prng.ts';
 import { repositoryRoot } from '../repository.ts';
 import { attacks } from './attacks.ts';
+import { describe, parse, stringify } from './call.ts';
+import { FuzzCaller, type Sent } from './caller.ts';
 import { runHostileUser } from './hostile-user.ts';
-import { loopReport } from './loop-watch.ts';
-import { sendHardTimes, sends } from './requests.ts';
+import { FuzzedNodes } from './nodes.ts';
+import type { Rpc } from './schema.ts';
+import { FuzzSearch } from './search.ts';
 
-/** The event loop of a node must not need more CPU time without a pause, in ms. */
-const stillMsMax = 200;
+/** How much CPU time a main thread should use at a stretch, in ms. */
+const stretchMsAim = 100;
+/** The search fails above this. It seeks the worst case, and a garbage collection can add to any stretch. */
+const stretchMsMax = 1_000;
 /** How much a user with a quota of 2 MB may make a node grow, in MB. */
 const growthMbMax = 100;
-/** How long that user may hold the event loop, in ms of CPU time. */
-const stallMsMax = 100;
 /** How long a write of another user may take meanwhile, in ms. The attackers use the same cores. */
 const waitMsMax = 1_000;
-const callers = 24;
-/** How long a node can take for a write at the end, in ms. */
-const answerMsMax = 60_000;
 
 interface Options {
   readonly minutes: string;
   readonly seed: string;
+  readonly replay?: string;
   readonly hostile?: true | readonly string[];
 }
 
-/** What a node has said. */
-class Watched {
-  /** Number of reports about its event loop. */
-  reports = 0;
-  longestMs = 0;
-  /** The end of its error output. */
-  text = '';
+type Stretch = Sent & { readonly ms: number; readonly node: number };
 
-  /** Returns the longest time of the event loop without a pause in this text, in ms. */
-  hear(text: string): number {
-    let longestMs = 0;
-    for (const [, ms] of text.matchAll(/event loop: (\d+) ms/g)) {
-      this.reports += 1;
-      longestMs = Math.max(longestMs, Number(ms));
-    }
-    const others = text.split('\n').filter((line) => !line.startsWith(loopReport));
-    this.text = (this.text + others.join('\n')).slice(-4_000);
-    return longestMs;
-  }
+const say = (line: string): void => void process.stdout.write(`${line}\n`);
+
+/** Saves the round of a call for `--replay`, up to that call. */
+function save(name: string, { call, round }: Sent): void {
+  const folder = join(repositoryRoot, 'build/fuzz');
+  mkdirSync(folder, { recursive: true });
+  const file = join(folder, `${name}.ndjson`);
+  writeFileSync(
+    file,
+    round
+      .slice(0, round.lastIndexOf(call) + 1)
+      .map(stringify)
+      .join('\n'),
+  );
+  say(`  npm run fuzz -- --replay ${file}`);
 }
 
-/** The nodes, what was seen of them, and what is wrong. */
-class Fuzz {
-  readonly watched: readonly Watched[] = [new Watched(), new Watched(), new Watched()];
-  readonly findings: string[] = [];
-  sent = 0;
-  accepted = 0;
-  #isRunning = false;
-  readonly #latest: string[] = [];
-
-  #find(what: string): void {
-    this.findings.push(what);
-    process.stdout.write(`${what}\nbefore that: ${this.#latest.join(', ')}\n`);
+function report(seed: string, caller: FuzzCaller, stretches: Stretch[], faults: string[]): void {
+  const counts = [...caller.counts].map(([{ name }, its]) => `${name} ${its.accepted}/${its.sent}`);
+  say(`accepted calls: ${counts.join(', ')}`);
+  for (const [at, stretch] of stretches.sort((one, other) => other.ms - one.ms).entries()) {
+    const { ms, node, call } = stretch;
+    if (at > 0 && ms <= stretchMsAim) break;
+    say(`${ms} ms of CPU time at a stretch on node ${node}, during ${describe(call)}`);
+    save(`${seed}-${call.rpc.name}`, stretch);
   }
+  const last = caller.sent.at(-1);
+  for (const fault of faults.slice(0, 5)) say(`FAULT: ${fault}`);
+  if (faults.length === 0 || last === undefined) return;
+  say('the last calls:');
+  for (const { call } of caller.sent.slice(-5)) say(`  ${describe(call)}`);
+  save(`${seed}-fault`, last);
+}
 
-  async start(): Promise<ServerCluster> {
-    const cluster = await ServerCluster.start(3, {
-      // Every large tuple moves to a file.
-      arguments: ['--large-memory-bytes', '0'],
-      log: (node, text) => {
-        const its = this.watched[node - 1];
-        const ms = its?.hear(text) ?? 0;
-        if (!this.#isRunning || its === undefined) return;
-        its.longestMs = Math.max(its.longestMs, ms);
-        if (ms > stillMsMax) this.#find(`node ${node} stood still for ${ms} ms of CPU time`);
-      },
-    });
-    for (const [at, node] of cluster.nodes.entries())
-      void node.ended().then((code) => {
-        const { text = '' } = this.watched[at] ?? {};
-        const error = /^\w*Error: .*/m.exec(text)?.[0] ?? text;
-        if (this.#isRunning) this.#find(`node ${at + 1} ended with ${code}: ${error}`);
-      });
-    // The first seconds of a node, in which it loads its code, do not count.
-    const loaded = this.watched.map(({ reports }) => reports + 2);
-    while (this.watched.some(({ reports }, at) => reports < (loaded[at] ?? 0))) await pause(50);
-    this.#isRunning = true;
-    return cluster;
-  }
-
-  /** Sends one request after the other, until the time is over or something is found. */
-  async call(random: Prng, bare: BareClient, client: Client, endMs: number): Promise<void> {
-    while (performance.now() < endMs && this.findings.length === 0) {
-      const name = random.pick(Object.keys(sends));
-      this.sent += 1;
-      this.#latest.push(name);
-      if (this.#latest.length > 20) this.#latest.shift();
-      try {
-        await sends[name]?.({ random, bare, client });
-        this.accepted += 1;
-      } catch {
-        // Most requests are invalid.
+async function run({ minutes, seed, replay }: Options): Promise<boolean> {
+  const nodes = await FuzzedNodes.start();
+  const { faults } = nodes;
+  const caller = new FuzzCaller(nodes);
+  const longest = new Map<Rpc, Stretch>();
+  const blame = (): void => {
+    for (const { ms, atMs, node } of nodes.stretches.splice(0)) {
+      const sent = caller.sent.findLast((each) => each.atMs <= atMs);
+      if (sent === undefined || ms <= (longest.get(sent.call.rpc)?.ms ?? 0)) continue;
+      longest.set(sent.call.rpc, { ...sent, ms, node });
+      if (ms > stretchMsMax) faults.push(`a stretch of ${ms} ms, limit ${stretchMsMax}`);
+    }
+  };
+  const beganMs = performance.now();
+  try {
+    if (replay === undefined) {
+      const search = new FuzzSearch(new Prng(Number(seed)), caller, nodes);
+      await search.followCursors();
+      while (performance.now() < beganMs + Number(minutes) * 60_000) {
+        await search.round();
+        blame();
       }
+      await search.cover();
+      for (const [{ name }, { accepted, error }] of caller.counts)
+        if (accepted === 0)
+          faults.push(`no call of ${name} was accepted; the last error: ${error}`);
+    } else {
+      await caller.beginRound();
+      for (const line of readFileSync(replay, 'utf8').trim().split('\n'))
+        await caller.send(parse(line));
     }
-    bare.close();
+    if (faults.length === 0) await nodes.restart();
+  } catch (error) {
+    // If a node is exiting, its exit code and its last lines say more than this error.
+    await pause(2_000);
+    if (faults.length === 0) faults.push(inspect(error));
   }
-
-  /** Checks that all nodes still work. */
-  async end(cluster: ServerCluster): Promise<void> {
-    for (const [at, { address }] of cluster.nodes.entries()) {
-      if (this.findings.length > 0) break;
-      const client = await connect(`tuplet://${address}`);
-      await client.admin.createSpace('last', { ifNotExists: true });
-      const written = client.space('last').write(['last', at], { timeoutMs: answerMsMax });
-      await written.catch((error) => this.#find(`node ${at + 1} does not answer: ${error}`));
-      await client.close();
-    }
-    this.#isRunning = false;
-    if (this.accepted + this.findings.length === 0) this.#find('no request succeeded');
-  }
+  blame();
+  await nodes.dispose();
+  report(seed, caller, [...longest.values()], faults);
+  const seconds = Math.round((performance.now() - beganMs) / 1_000);
+  const verdict = faults.length === 0 ? 'all nodes restarted and serve' : 'FAILED';
+  say(
+    `fuzz with seed ${seed}: ${seconds} s; entries took up to ${nodes.workRatio.toFixed(2)} of the limit of work; ${verdict}`,
+  );
+  return faults.length === 0;
 }
 
-async function runHostile({ minutes, seed, hostile = true }: Options): Promise<void> {
+async function runHostile({ minutes, seed, hostile = true }: Options): Promise<boolean> {
   const names = hostile === true ? Object.keys(attacks) : hostile;
-  const watched = new Watched();
-  const { growthMb, waitMs, errors } = await runHostileUser(
+  const { growthMb, stretchMs, waitMs, errors } = await runHostileUser(
     names,
     Number(seed),
     Number(minutes) * 60_000,
-    (text) => {
-      watched.longestMs = Math.max(watched.longestMs, watched.hear(text));
-    },
   );
   const hasFailed =
-    growthMb > growthMbMax ||
-    watched.longestMs > stallMsMax ||
-    waitMs > waitMsMax ||
-    errors.length > 0;
-  process.stdout.write(
-    `hostile user with seed ${seed}: the node grew by ${growthMb} MB; its event loop needed up to ${watched.longestMs} ms of CPU time without a pause; the other user waited up to ${waitMs} ms, and saw ${errors[0] ?? 'no error'}${hasFailed ? '; FAILED' : ''}\n`,
+    growthMb > growthMbMax || stretchMs > stretchMsAim || waitMs > waitMsMax || errors.length > 0;
+  say(
+    `hostile user with seed ${seed}: the node grew by ${growthMb} MB, and used up to ${stretchMs} ms of CPU time at a stretch; the other user waited up to ${waitMs} ms, and saw ${errors[0] ?? 'no error'}${hasFailed ? '; FAILED' : ''}`,
   );
-  process.exitCode = hasFailed ? 1 : 0;
+  return !hasFailed;
 }
 
-async function run({ minutes, seed }: Options): Promise<void> {
-  const fuzz = new Fuzz();
-  const cluster = await fuzz.start();
-  const client = await connect(cluster.url());
-  const endMs = performance.now() + Number(minutes) * 60_000;
-  const bareOf = (at: number): BareClient => new BareClient(cluster.nodes[at % 3]?.address ?? '');
-  await sendHardTimes({ bare: bareOf(0) });
-  await Promise.all(
-    Array.from({ length: callers }, (_, at) =>
-      fuzz.call(new Prng(Number(seed), `caller ${at}`), bareOf(at), client, endMs),
-    ),
-  );
-  await fuzz.end(cluster);
-  await client.close();
-  await cluster.dispose();
-  const { sent, accepted, findings } = fuzz;
-  const longestMs = Math.max(...fuzz.watched.map((its) => its.longestMs));
-  process.stdout.write(
-    `fuzz with seed ${seed}: ${sent} requests, ${accepted} accepted; the event loops needed up to ${longestMs} ms of CPU time without a pause; ${findings.length === 0 ? 'all nodes live' : `FAILED: ${findings[0]}`}\n`,
-  );
-  process.exitCode = findings.length === 0 ? 0 : 1;
-}
-
-const watch = pathToFileURL(join(repositoryRoot, 'server/dist/test/fuzz/loop-watch.js'));
-process.env['NODE_OPTIONS'] = `--import=${watch}`;
+process.env['NODE_OPTIONS'] = `--import=${new URL('loop-watch.js', import.meta.url)}`;
 
 await new Command('fuzz')
-  .description('sends random requests to three nodes, which must neither end nor stand still')
-  .option('--minutes <number>', 'how long to send them', '1')
-  .option('--seed <number>', 'repeats the requests of a run', String(Date.now() % 1_000_000))
+  .description('searches for calls that crash or stall a node, or close a link between nodes')
+  .option('--minutes <number>', 'how long to search', '1')
+  .option('--seed <number>', 'seed of the random choices', String(Date.now() % 1_000_000))
+  .option('--replay <file>', 'instead, send the calls that a search has saved')
   .addOption(
     new Option(
       '--hostile [attacks...]',
       'instead, attack one node as a user with a quota of 2 MB',
     ).choices(Object.keys(attacks)),
   )
-  .action((options: Options) =>
-    options.hostile === undefined ? run(options) : runHostile(options),
-  )
+  .action(async (options: Options) => {
+    const hasPassed = await (options.hostile === undefined ? run(options) : runHostile(options));
+    process.stdout.write('', () => process.exit(hasPassed ? 0 : 1));
+  })
   .parseAsync();
-process.exit();

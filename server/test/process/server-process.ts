@@ -119,6 +119,15 @@ export class ServerProcess {
     return new Promise((resolve) => child.once('exit', (code) => resolve(code)));
   }
 
+  /** Resolves once the running process has exited, and `log` has got all its output. */
+  closed(): Promise<{ code: number | null; signal: string | null }> {
+    const child = this.#process;
+    if (child === undefined) throw new Error('the server does not run');
+    return new Promise((resolve) =>
+      child.once('close', (code, signal) => resolve({ code, signal })),
+    );
+  }
+
   /** Kills the server and removes its temporary folder. */
   async dispose(): Promise<void> {
     if (this.#process !== undefined) await this.kill();
