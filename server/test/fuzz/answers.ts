@@ -89,7 +89,9 @@ export class RoundAnswers {
         );
       }
       case 'answer': {
-        const kept = this.#messages.get(content.name)?.get(content.rpc) ?? [];
+        const byRpc = this.#messages.get(content.name);
+ // A call from another round can name an RPC that has not answered in this one.
+ const kept = byRpc?.get(content.rpc) ?? [...(byRpc?.values() ?? [])].at(-1) ?? [];
         return kept.at(-1 - ((content.age + copy) % kept.length))?.[content.name] ?? '';
       }
       case 'counter':

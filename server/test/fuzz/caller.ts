@@ -16,10 +16,13 @@ const idlePollsMax = 3;
 const pollMs = 15;
 /** Reading the metrics costs more than a small call, so they are read after this much CPU time, in ms. */
 const meteredMsMin = 40;
+const rejectionCodes = new Set([status.INVALID_ARGUMENT, status.RESOURCE_EXHAUSTED, status.NOT_FOUND]);
 
 export interface Outcome {
   /** The error of the call, or the first one inside its answers. */
   failure?: Pick<ReceivedFailure, 'code' | 'message' | 'metadata'>;
+  /** The first failure that lies in the request itself, unlike a lost claim or a key that exists. */
+  rejection?: Outcome['failure'];
   /** False without a failure: the call still waits. */
   isAccepted: boolean;
   /** The names of the fields of its answers. */
@@ -88,7 +91,7 @@ export class FuzzCaller {
         await Promise.race([ended, pause(pollMs)]);
         // Other calls can keep the nodes busy for as long as this one waits.
         if (!isAlone()) idlePolls += outcome.isAccepted || outcome.failure ? 1 : 0.05;
-        else if (this.#open.has(stream) && nodes.isIdle()) idlePolls += 1;
+        else if (stream.writableLength === 0 && nodes.isIdle()) idlePolls += 1;
       }
     }
     const after = nodes.usage();
@@ -117,6 +120,7 @@ export class FuzzCaller {
           `${status[failure.code]}: ${failure.message}, for ${describe(call)}`,
         );
       outcome.failure ??= failure;
+ if (rejectionCodes.has(failure.code)) outcome.rejection ??= failure;
       outcome.isAccepted = false;
       count.error = failure.message;
     };

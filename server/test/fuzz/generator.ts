@@ -20,8 +20,8 @@ import { commonTypes, type Field, messages, type Rpc } from './schema.ts';
 
 /** Few tags and keys, so that calls meet each other's tuples. */
 const tags = ['job', 'record', 'row'];
-const words = ['', 'a', 'b', '1', '1', '2', '2.a'];
-const oddWords = ['\0', '*', '__proto__', '😀', 'tuplet/schedule', 'tuplet/event'];
+const words = ['a', 'b', '1', '1', '2', '2.a'];
+const oddWords = ['', '\0', '*', '__proto__', '😀', 'tuplet/schedule', 'tuplet/event'];
 const oddIntegers = [255, 65_536, 2 ** 31 - 1, 2 ** 31, 2 ** 32 - 1, 2 ** 53 - 1, -1, -(2 ** 63)];
 const floats = [0.5, -0, 1e308, 5e-324, Number.NaN, Infinity, -Infinity];
 /** Fields that must not repeat an earlier value. */
@@ -70,7 +70,7 @@ export const opening: readonly Call[] = [
 export class CallGenerator {
   readonly #random: Prng;
   readonly #answers: () => RoundAnswers;
-  /** By type and then by field, the last accepted message with that field. So rare fields are not forgotten. */
+  /** By use and then by field, the last accepted message with that field. So rare fields are not forgotten. */
   readonly #accepted = new Map<string, Map<string, Content>>();
   /** Fields that an error has named while they were absent. */
   readonly #required = new Set<Field>();
@@ -85,10 +85,10 @@ export class CallGenerator {
     for (const { part, path, isData } of spots(call.parts)) {
       const { count, bytes } = measure(inner(part));
       if (isData || count > reusedMax.count || bytes > reusedMax.bytes) continue;
-      const kept = this.#accepted.get(part.field.type) ?? new Map();
+      const kept = this.#accepted.get(useOf(part.field)) ?? new Map();
       for (const { field } of inner(part)) kept.set(field.key, part.content);
       if (path.length === 1) for (const name of answered) kept.set(name, part.content);
-      if (kept.size > 0) this.#accepted.set(part.field.type, kept);
+      if (kept.size > 0) this.#accepted.set(useOf(part.field), kept);
     }
   }
 
@@ -188,7 +188,7 @@ export class CallGenerator {
     if (!messages.has(type)) return this.#scalar(field);
     const typical = this.#random.chance(15, 16) && this.#typical(field, depth);
     if (typical) return literal(type, typical);
-    const accepted = this.#accepted.get(type);
+    const accepted = this.#accepted.get(useOf(field));
     if (accepted && this.#random.chance(1, 2)) return this.#random.pick([...accepted.values()]);
     return this.#message(type, depth);
   }
@@ -281,6 +281,9 @@ export class CallGenerator {
     return { kind: 'answer', rpc: random.pick(sources), name, age };
   }
 }
+
+/** A request is valid alone and in a batch. Other messages can be valid in one field only. */
+const useOf = ({ type, key }: Field): string => (type.endsWith('Request') ? type : key);
 
 /** Whether a message cannot have both fields, or the field twice. */
 const excludes = (one: Field, other: Field): boolean =>

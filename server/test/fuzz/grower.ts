@@ -55,7 +55,7 @@ export class Grower {
       const { pad = '', length = 0 } = this.#longest.get(field) ?? {};
       if (length <= content.head.length) continue;
       const grown = replaced(call, spot, padded(spot.part, pad, length - content.head.length));
-      if (!(await this.#send(grown)).failure) call = grown;
+      if (!(await this.#send(grown)).rejection) call = grown;
     }
     return call;
   }
@@ -63,7 +63,7 @@ export class Grower {
   async #findLongest(call: Call, spot: Spot, head: string): Promise<void> {
     for (const pad of ['語', 'x']) {
       const make = (count: number) => replaced(call, spot, padded(spot.part, pad, count));
-      if ((await this.#send(make(1))).failure) continue;
+      if ((await this.#send(make(1))).rejection) continue;
       const count = await this.#largest(make, 1, shortMax);
       this.#longest.set(spot.part.field, {
         pad,
@@ -140,22 +140,22 @@ export class Grower {
     let last: { size: number; limit: number; got: number } | undefined;
     for (let tries = 0; tries < 12 && size > accepted; tries += 1) {
       const call = make(size);
-      const { failure } = await this.#send(call);
-      if (failure === undefined && last !== undefined) return size;
-      if (failure === undefined) accepted = size;
+      const { rejection } = await this.#send(call);
+      if (rejection === undefined && last !== undefined) return size;
+      if (rejection === undefined) accepted = size;
       else rejected = size;
       // The last steps of a bisection with large calls cost more than they find.
       if (rejected < accepted * 1.2 && measure(call.parts).bytes > 10_000) break;
       // gRPC itself rejects a request that is far too large, without naming our limit.
-      const limit = Number(failure?.metadata.get('limit') ?? limits.messageBytesMax);
+      const limit = Number(rejection?.metadata.get('limit') ?? limits.messageBytesMax);
       const got = Math.max(
-        ...(failure?.message.replaceAll(/\[\d+\]/g, '').match(/\d+/g) ?? []).map(Number),
+        ...(rejection?.message.replaceAll(/\[\d+\]/g, '').match(/\d+/g) ?? []).map(Number),
       );
       const slope =
         last?.limit === limit
           ? (last.got - got) / (last.size - size)
           : Math.max(1, Math.floor(got / size));
-      const aimed = got === limit ? limit : size - Math.ceil((got - limit) / slope);
+      const aimed = got === limit ? Math.min(limit, size - 1) : size - Math.ceil((got - limit) / slope);
       last = aimed > accepted && aimed < rejected ? { size, limit, got } : undefined;
       size = last ? aimed : Math.floor(Math.sqrt((accepted + 1) * (rejected - 1)));
     }

@@ -14,7 +14,7 @@ const partitionsMax = 8;
 /** Maximum number of calls in a sequence. */
 const sequenceMax = 24;
 /** Maximum number of tries to add a field to one call. */
-const additionsMax = 50;
+const additionsMax = 80;
 /** An RPC that is not accepted in this many rounds counts as not covered. */
 const coverRoundsMax = 30;
 /** Each RPC once for each few fields that it has, because more fields need more calls. */
@@ -23,12 +23,11 @@ const ordinary = rpcs
   .flatMap((rpc) =>
     Array<Rpc>(Math.ceil(Math.min(fieldsBelow(rpc.path).length, 40) / 4)).fill(rpc),
   );
-/** The RPCs that can carry many messages in one request. */
-const bulky = rpcs.filter(
-  ({ isAdministrative, path }) =>
-    !isAdministrative &&
-    fieldsBelow(path).some((field) => field.isRepeated && messages.has(field.type)),
-);
+/** The RPCs with a list of messages. Streams only carry the same messages again, and are slower to try. */
+const bulky = [...new Set(ordinary)].filter(({ path }) => {
+  const [request, ...others] = fieldsBelow(path);
+  return !request?.isRepeated && others.some((field) => field.isRepeated && messages.has(field.type));
+});
 const administrative = rpcs.filter((rpc) => rpc.isAdministrative);
 
 /** The costliest find for each RPC. One list for all would soon have only variants of one call. */
@@ -46,7 +45,7 @@ class Records<Find> {
     for (const each of all) {
       rest -= each.score;
       if (rest > 0) continue;
-      each.score *= 0.9;
+      each.score *= 0.7;
       return each.find;
     }
     return undefined;
@@ -68,7 +67,7 @@ export class FuzzSearch {
   };
   /** How long each strategy has run, in ms. */
   readonly #strategies = [
-    { share: 1, usedMs: 0, run: () => this.#survey() },
+    { share: 2, usedMs: 0, run: () => this.#survey() },
     { share: 4, usedMs: 0, run: () => this.#pushSome() },
     { share: 2, usedMs: 0, run: () => this.#explore() },
     { share: 2, usedMs: 0, run: () => this.#breed() },
@@ -176,13 +175,13 @@ export class FuzzSearch {
     while (tried.length < additionsMax) {
       const present = spots(call.parts).map(({ part }) => part.field);
       const isOpen = (field: Field): boolean =>
-        !present.includes(field) && tried.filter((each) => each === field).length < 4;
+        !present.includes(field) && tried.filter((each) => each === field).length < 6;
       const open = this.#generator.additions(call).filter(({ field }) => isOpen(field));
       if (open.length === 0) break;
       const { field, make } = this.#random.pick(open);
       tried.push(field);
       const larger = make();
-      if (!(await this.#send(larger)).failure) call = larger;
+      if (!(await this.#send(larger)).rejection) call = larger;
     }
     return this.#grower.growNames(call);
   }
@@ -198,10 +197,10 @@ export class FuzzSearch {
     for (const call of calls) {
       for (const list of spots(call.parts)) {
         if (list.isData || !list.part.field.isRepeated || list.path.length === 1) continue;
-        const { cost, isAccepted } = await this.#send(
+        const { cost, rejection } = await this.#send(
           replaced(call, list, { ...list.part, times: 50 }),
         );
-        if (isAccepted) this.#expanding.offer(call.rpc, { call, list }, cost.addedBytes);
+        if (!rejection) this.#expanding.offer(call.rpc, { call, list }, cost.addedBytes);
       }
     }
   }
