@@ -84,7 +84,8 @@ export const clusterMethods: AdminMethods<
       const message = `must have at most ${manyMax} sessions, got ${sessions.length}`;
       throw new RejectedError(invalid('REQUEST_TOO_LARGE', 'sessions', message, manyMax));
     }
-    const wanted = { ...details, sessions: sessions as SessionId[] };
+    // No session has the id 0, and messages between nodes cannot contain it.
+    const wanted = { ...details, sessions: sessions.filter((id) => id > 0) as SessionId[] };
     const described = describedOf(cluster, await askUntilLed(cluster, wanted));
     return caller === undefined ? described : visibleTo(caller, described);
   },

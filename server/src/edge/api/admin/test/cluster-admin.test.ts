@@ -173,3 +173,19 @@ test('a leadership is not transferred to a full node', async (t) => {
   const message = 'node 2 cannot become a leader while its disk is full';
   t.like(await t.throwsAsync(transfer), { failure: { reason: 'DISK_FULL', message } });
 });
+
+test('other nodes are not asked for session 0, because they would reject the message', async (t) => {
+  const asked: unknown[] = [];
+  const ports = portsOf({
+    clock: { wallMs: () => 0, monotonicMs: () => 0 },
+    map: { nodes: () => [], placements: () => [] },
+    peerTransport: { reachable: () => new Set([1]), directory: { self: 1 } },
+    statusOf: (_node: NodeId, answer: (status: object) => void, wanted: { sessions: number[] }) => {
+      asked.push(wanted.sessions);
+      answer({ groups: [], spaces: [], sessions: [], waiting: [], wallMs: 0 });
+    },
+  });
+  const request = { withSpaces: false, withWaiting: false, sessions: [0, 7] };
+  await clusterMethods.describeCluster(request, ports, client);
+  t.deepEqual(asked, [[7]]);
+});
