@@ -6,16 +6,11 @@ import type { Content, Part } from './call.ts';
 import type { Field, Rpc } from './schema.ts';
 
 type Scalar = number | string | Uint8Array;
-/** The scalar fields of one message, such as the id and the revision of a claim. */
-type Scalars = Record<string, Scalar>;
-
-/** How many values of each field are kept: enough to fill a list with different claims. */
-const keptMax = 2_000;
 
 export class RoundAnswers {
   readonly space: string;
-  /** The messages that had a field, by the field's name and then by RPC, the latest last. */
-  readonly #messages = new Map<string, Map<string, Scalars[]>>();
+  /** By the name of a field and then by RPC, its values in the last answer that had it. */
+  readonly #values = new Map<string, Map<string, Scalar[]>>();
   #counter = 0;
 
   constructor(space: string) {
@@ -24,38 +19,33 @@ export class RoundAnswers {
 
   /** The RPCs that have answered with a field of this name. */
   sources(name: string): string[] {
-    return [...(this.#messages.get(name)?.keys() ?? [])];
+    return [...(this.#values.get(name)?.keys() ?? [])];
   }
 
   /** Remembers an answer. Returns the names of its fields, and the errors inside it. */
-  add(rpc: Rpc, bytes: Uint8Array): { names: Set<string>; failures: ReceivedFailure[] } {
-    const names = new Set<string>();
+  add(rpc: Rpc, bytes: Uint8Array): { names: string[]; failures: ReceivedFailure[] } {
+    const found = new Map<string, Scalar[]>();
     const failures: ReceivedFailure[] = [];
     const visit = (type: protobuf.Type, message: object): void => {
       if (type.name === 'Tuple' || type.name === 'Value' || type.name === 'Template') return;
       const failure = type.name === 'Status' && decodeStatus(type.encode(message).finish());
       if (failure) return void failures.push(failure);
-      const scalars: Scalars = {};
       for (const [name, values] of Object.entries(message)) {
         const its = type.fields[name]?.resolvedType;
         for (const value of [values].flat()) {
-          names.add(name);
+          const kept = found.get(name) ?? [];
+          found.set(name, kept);
           if (its instanceof protobuf.Type) visit(its, value);
-          else if (value.length === undefined) scalars[name] = Number(value);
-          else if (value.length < 10_000) scalars[name] = Buffer.from(value);
+          else if (value.length === undefined) kept.push(Number(value));
+          else if (value.length < 10_000) kept.push(Buffer.from(value));
         }
       }
-      for (const name of Object.keys(scalars)) this.#keep(name, rpc.name, scalars);
     };
     visit(rpc.response, rpc.response.decode(bytes));
-    return { names, failures };
-  }
-
-  #keep(name: string, rpc: string, scalars: Scalars): void {
-    const byRpc = this.#messages.get(name) ?? new Map<string, Scalars[]>();
-    const kept = byRpc.get(rpc) ?? [];
-    if (kept.push(scalars) > keptMax) kept.shift();
-    this.#messages.set(name, byRpc.set(rpc, kept));
+    for (const [name, kept] of found)
+      if (kept.length > 0)
+        this.#values.set(name, (this.#values.get(name) ?? new Map()).set(rpc.name, kept));
+    return { names: [...found.keys()], failures };
   }
 
   encode(parts: readonly Part[]): Buffer {
@@ -89,10 +79,10 @@ export class RoundAnswers {
         );
       }
       case 'answer': {
-        const byRpc = this.#messages.get(content.name);
- // A call from another round can name an RPC that has not answered in this one.
- const kept = byRpc?.get(content.rpc) ?? [...(byRpc?.values() ?? [])].at(-1) ?? [];
-        return kept.at(-1 - ((content.age + copy) % kept.length))?.[content.name] ?? '';
+        const byRpc = this.#values.get(content.name);
+        // A call from another round can name an RPC that has not answered in this one.
+        const kept = byRpc?.get(content.rpc) ?? [...(byRpc?.values() ?? [])].at(-1) ?? [];
+        return kept.at(-1 - ((content.age + copy) % kept.length)) ?? '';
       }
       case 'counter':
         return ++this.#counter;

@@ -10,7 +10,7 @@ export type Content =
   /** A string or bytes: `head`, and then `count` times `pad`. */
   | { readonly kind: 'text'; readonly head: string; readonly pad: string; readonly count: number }
   | { readonly kind: 'message'; readonly parts: readonly Part[] }
-  /** A field of an answer of this RPC. `age` counts back from the latest one. */
+  /** A field of the last answer of this RPC. If it has several, `age` counts back from the last. */
   | { readonly kind: 'answer'; readonly rpc: string; readonly name: string; readonly age: number }
   /** A number that is higher each time. */
   | { readonly kind: 'counter' }

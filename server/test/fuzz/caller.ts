@@ -16,7 +16,11 @@ const idlePollsMax = 3;
 const pollMs = 15;
 /** Reading the metrics costs more than a small call, so they are read after this much CPU time, in ms. */
 const meteredMsMin = 40;
-const rejectionCodes = new Set([status.INVALID_ARGUMENT, status.RESOURCE_EXHAUSTED, status.NOT_FOUND]);
+const rejectionCodes = new Set([
+  status.INVALID_ARGUMENT,
+  status.RESOURCE_EXHAUSTED,
+  status.NOT_FOUND,
+]);
 
 export interface Outcome {
   /** The error of the call, or the first one inside its answers. */
@@ -120,7 +124,7 @@ export class FuzzCaller {
           `${status[failure.code]}: ${failure.message}, for ${describe(call)}`,
         );
       outcome.failure ??= failure;
- if (rejectionCodes.has(failure.code)) outcome.rejection ??= failure;
+      if (rejectionCodes.has(failure.code)) outcome.rejection ??= failure;
       outcome.isAccepted = false;
       count.error = failure.message;
     };

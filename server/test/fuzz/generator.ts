@@ -256,7 +256,7 @@ export class CallGenerator {
     if (type === 'enum') return number(random.pick(numbers));
     if (type === 'double') return number(random.pick(floats));
     const isText = type === 'string' || type === 'bytes';
-    if (random.chance(1, 16))
+    if (random.chance(1, 24))
       return isText ? text(random.pick(oddWords)) : number(random.pick(oddIntegers));
     if (counters.has(name) && random.chance(3, 4)) return { kind: 'counter' };
     if (isText && /space's name|name of [\w' ]*space/i.test(comment)) return { kind: 'space' };
@@ -266,7 +266,7 @@ export class CallGenerator {
     const answer = this.#answer(answerNames[name] ?? name, sources);
     if (answer && random.chance(name.endsWith('_id') ? 7 : 3, 8)) return answer;
     if (isText)
-      return text(random.pick(examples.length > 0 && random.chance(3, 4) ? examples : words));
+      return text(random.pick(examples.length > 0 && random.chance(7, 8) ? examples : words));
     return number(random.pick([0, 1, 1, 2, 3, ...numbers]));
   }
 

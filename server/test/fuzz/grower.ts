@@ -34,6 +34,12 @@ function padded(part: Part, pad: string, count: number): Part {
     : part;
 }
 
+/** The largest number in an error, without positions and quotes. It is usually the one above the limit. */
+function largestNumber(message: string): number {
+  const numbers = message.replaceAll(/\[\d+\]|".*"/g, '').match(/\d+/g) ?? [];
+  return Math.max(...numbers.map(Number));
+}
+
 export class Grower {
   readonly #random: Prng;
   readonly #send: (call: Call) => Promise<Outcome>;
@@ -137,7 +143,7 @@ export class Grower {
       if (size + step <= high && isSendable(make(size + step))) size += step;
     let accepted = low;
     let rejected = size + 1;
-    let last: { size: number; limit: number; got: number } | undefined;
+    let last: { size: number; check: string | undefined; got: number } | undefined;
     for (let tries = 0; tries < 12 && size > accepted; tries += 1) {
       const call = make(size);
       const { rejection } = await this.#send(call);
@@ -148,15 +154,16 @@ export class Grower {
       if (rejected < accepted * 1.2 && measure(call.parts).bytes > 10_000) break;
       // gRPC itself rejects a request that is far too large, without naming our limit.
       const limit = Number(rejection?.metadata.get('limit') ?? limits.messageBytesMax);
-      const got = Math.max(
-        ...(rejection?.message.replaceAll(/\[\d+\]/g, '').match(/\d+/g) ?? []).map(Number),
-      );
+      const got = largestNumber(rejection?.message ?? '');
+      const check = rejection?.message.replaceAll(/\d/g, '');
+      // Two rejections by the same check tell what one more element adds to the checked number.
       const slope =
-        last?.limit === limit
+        last && last.check === check
           ? (last.got - got) / (last.size - size)
           : Math.max(1, Math.floor(got / size));
-      const aimed = got === limit ? Math.min(limit, size - 1) : size - Math.ceil((got - limit) / slope);
-      last = aimed > accepted && aimed < rejected ? { size, limit, got } : undefined;
+      const aimed =
+        got === limit ? Math.min(limit, size - 1) : size - Math.ceil((got - limit) / slope);
+      last = aimed > accepted && aimed < rejected ? { size, check, got } : undefined;
       size = last ? aimed : Math.floor(Math.sqrt((accepted + 1) * (rejected - 1)));
     }
     return accepted;

@@ -82,9 +82,10 @@ async function run({ minutes, seed, replay }: Options): Promise<boolean> {
   const beganMs = performance.now();
   try {
     if (replay === undefined) {
-      const search = new FuzzSearch(new Prng(Number(seed)), caller, nodes);
+      const endMs = beganMs + Number(minutes) * 60_000;
+      const search = new FuzzSearch(new Prng(Number(seed)), caller, nodes, endMs);
       await search.followCursors();
-      while (performance.now() < beganMs + Number(minutes) * 60_000) {
+      while (search.hasTime) {
         await search.round();
         blame();
       }

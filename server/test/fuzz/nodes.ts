@@ -3,9 +3,9 @@ import { readFileSync } from 'node:fs';
 import { type Client, connect } from '@tuplet/client';
 import { encodeTuple, limits } from '@tuplet/proto';
 import { TupleSpaceService } from '@tuplet/proto/contract';
-import { BareClient } from '../gateway/client.ts';
 import { present } from '../../src/base/assert.ts';
 import { ServerCluster } from '../cluster/server-cluster.ts';
+import { BareClient } from '../gateway/client.ts';
 import { cpuMs, stretchesIn } from './loop-watch.ts';
 
 const { methods } = TupleSpaceService;
@@ -115,7 +115,7 @@ export class FuzzedNodes {
     const url = `${this.#outputs[node - 1]?.metricsUrl}/metrics`;
     const metrics = await (await fetch(url, { headers: { connection: 'close' } })).text();
     const read = (name: string): number =>
-      Number(new RegExp(`^${name}\\S* (.+)`, 'm').exec(metrics)?.[1] ?? 0);
+      Number(new RegExp(`^${name}\\S* (.+)`, 'm').exec(metrics)?.[1]);
     const ratio = read('tuplet_entry_work_max_ratio');
     this.workRatio = Math.max(this.workRatio, ratio);
     if (!(ratio <= 1))
@@ -128,9 +128,15 @@ export class FuzzedNodes {
     const { admin } = this.#client;
     const { nodes, groups, replicaCount } = await admin.describeCluster(patient);
     this.partitions = groups.length - 1;
-    for (const { node, state } of nodes)
-      if (state !== 'member') await admin.setNodeState(node, 'member', patient);
     if (replicaCount !== 3) await admin.setReplicaCount(3, patient);
+    // A draining node gets no leaderships. It keeps its replicas, because no other node can take them.
+    const hasAll = groups.every(
+      ({ replicas }) => replicas.filter(({ role }) => role === 'voter').length === 3,
+    );
+    for (const { node, state } of nodes) {
+      const wanted = node === 1 && hasAll ? 'draining' : 'member';
+      if (state !== wanted) await admin.setNodeState(node, wanted, patient);
+    }
     await admin.setLevel(0, patient);
     for (const { group, leader } of groups) {
       // This can fail while replicas move. The next round tries again.

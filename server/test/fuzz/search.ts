@@ -26,7 +26,9 @@ const ordinary = rpcs
 /** The RPCs with a list of messages. Streams only carry the same messages again, and are slower to try. */
 const bulky = [...new Set(ordinary)].filter(({ path }) => {
   const [request, ...others] = fieldsBelow(path);
-  return !request?.isRepeated && others.some((field) => field.isRepeated && messages.has(field.type));
+  return (
+    !request?.isRepeated && others.some((field) => field.isRepeated && messages.has(field.type))
+  );
 });
 const administrative = rpcs.filter((rpc) => rpc.isAdministrative);
 
@@ -56,6 +58,7 @@ export class FuzzSearch {
   readonly #random: Prng;
   readonly #caller: FuzzCaller;
   readonly #nodes: FuzzedNodes;
+  readonly #endMs: number;
   readonly #generator: CallGenerator;
   readonly #grower: Grower;
   /** Lists whose elements become larger on their way to the log. */
@@ -73,12 +76,17 @@ export class FuzzSearch {
     { share: 2, usedMs: 0, run: () => this.#breed() },
   ];
 
-  constructor(random: Prng, caller: FuzzCaller, nodes: FuzzedNodes) {
+  constructor(random: Prng, caller: FuzzCaller, nodes: FuzzedNodes, endMs: number) {
+    this.#endMs = endMs;
     this.#random = random;
     this.#caller = caller;
     this.#nodes = nodes;
     this.#generator = new CallGenerator(random, () => caller.answers);
     this.#grower = new Grower(random, (call) => this.#send(call));
+  }
+
+  get hasTime(): boolean {
+    return performance.now() < this.#endMs;
   }
 
   /** Runs one round of the strategy that is furthest behind its share of the time. */
@@ -157,7 +165,7 @@ export class FuzzSearch {
           if (random.chance(1, 8)) await this.#caller.send({ ...call, damage: random.uint32() });
         }
       });
-    await Promise.all(some(20));
+    await Promise.all(some(12));
     await Promise.all([...some(1), this.#administer(random.pick(administrative))]);
   }
 
@@ -208,7 +216,7 @@ export class FuzzSearch {
   /** Pushes calls that expand, and then any call, which meets what they have stored. */
   async #pushSome(): Promise<void> {
     const sequence: Call[] = [];
-    for (let each = 0; each < 3; each += 1) {
+    for (let each = 0; each < 3 && this.hasTime; each += 1) {
       const known = this.#expanding.pick(this.#random);
       if (known) await this.#push(await this.#grower.growList(known.call, known.list), sequence);
     }
@@ -218,6 +226,7 @@ export class FuzzSearch {
 
   /** Grows a call to several limits at once. */
   async #push(first: Call, sequence: Call[]): Promise<void> {
+    if (!this.hasTime) return;
     let call = await this.#grower.growList(first);
     while (this.#random.chance(1, 3)) call = await this.#grower.growList(call);
     const filled = await this.#grower.fill(call);
@@ -227,7 +236,7 @@ export class FuzzSearch {
   /** Sends a call as the next one of a sequence, and keeps the sequence if the call sets a record. */
   async #record(call: Call, sequence: Call[]): Promise<void> {
     const { rpc } = call;
-    if (rpc.isAdministrative || !isSendable(call)) return;
+    if (rpc.isAdministrative || !isSendable(call) || !this.hasTime) return;
     const { cost } = await this.#send(call);
     sequence.push(call);
     this.#costly.cpuMs.offer(rpc, [...sequence], cost.cpuMs);
