@@ -15,6 +15,8 @@ const partitionsMax = 8;
 const sequenceMax = 24;
 /** Maximum number of tries to add a field to one call. */
 const additionsMax = 80;
+/** Enough elements that their bytes stand out from heartbeats. */
+const sampleLength = 50;
 /** An RPC that is not accepted in this many rounds counts as not covered. */
 const coverRoundsMax = 30;
 /** Each RPC once for each few fields that it has, because more fields need more calls. */
@@ -183,7 +185,7 @@ export class FuzzSearch {
     while (tried.length < additionsMax) {
       const present = spots(call.parts).map(({ part }) => part.field);
       const isOpen = (field: Field): boolean =>
-        !present.includes(field) && tried.filter((each) => each === field).length < 6;
+        !present.includes(field) && tried.filter((each) => each === field).length < 8;
       const open = this.#generator.additions(call).filter(({ field }) => isOpen(field));
       if (open.length === 0) break;
       const { field, make } = this.#random.pick(open);
@@ -205,11 +207,20 @@ export class FuzzSearch {
     for (const call of calls) {
       for (const list of spots(call.parts)) {
         if (list.isData || !list.part.field.isRepeated || list.path.length === 1) continue;
-        const { cost, rejection } = await this.#send(
-          replaced(call, list, { ...list.part, times: 50 }),
-        );
-        if (!rejection) this.#expanding.offer(call.rpc, { call, list }, cost.addedBytes);
+        await this.#sample(replaced(call, list, { ...list.part, times: sampleLength }));
       }
+    }
+  }
+
+  /** Measures a call with one longer list. It needs a repair if a field is valid in only one element. */
+  async #sample(first: Call): Promise<void> {
+    let call = first;
+    for (let tries = 0; tries < 6; tries += 1) {
+      const list = spots(call.parts).find(({ part }) => part.times === sampleLength);
+      if (list === undefined) return;
+      const { cost, rejection } = await this.#send(call);
+      if (!rejection) return this.#expanding.offer(call.rpc, { call, list }, cost.addedBytes);
+      call = this.#generator.repair(call, rejection.metadata.get('field') ?? '');
     }
   }
 
