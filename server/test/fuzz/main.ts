@@ -17,7 +17,7 @@ import { FuzzSearch } from './search.ts';
 /** How much CPU time a main thread should use at a stretch, in ms. */
 const stretchMsAim = 100;
 /** The search fails above this. It seeks the worst case, and a garbage collection can add to any stretch. */
-const stretchMsMax = 1_000;
+const stretchMsMax = 500;
 /** How much a user with a quota of 2 MB may make a node grow, in MB. */
 const growthMbMax = 100;
 /** How long a write of another user may take meanwhile, in ms. The attackers use the same cores. */
