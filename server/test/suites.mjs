@@ -6,6 +6,7 @@ export const probes = {
   Chromium: 'test -x "$CHROMIUM" || test -x /usr/bin/chromium',
   Go: 'go version',
   grpcurl: 'command -v grpcurl',
+  Linux: 'test -r /proc/self/schedstat -a -r /proc/self/io',
   Maven: 'command -v mvn',
   nginx: 'command -v nginx',
   OpenSSL: 'openssl version',
@@ -81,13 +82,14 @@ export const suites = {
     ],
   },
   cluster: {
-    about: 'real nodes that fail, join and drain: linearizability, torture, random requests',
+    about: 'real nodes that fail, join and drain: linearizability and torture',
     needs: ['OpenSSL', 'Go'],
-    steps: [
-      ava('server/dist/test/{cluster,linearizable}'),
-      `${torture} --nodes 3 --clients 6`,
-      `${fuzz} --minutes 0.5`,
-    ],
+    steps: [ava('server/dist/test/{cluster,linearizable}'), `${torture} --nodes 3 --clients 6`],
+  },
+  fuzz: {
+    about: 'generated calls of every RPC, at their limits, against three real nodes',
+    needs: ['Linux'],
+    steps: [`${fuzz} --minutes 0.6`],
   },
   operators: {
     about: 'backups, TLS, moves, rolling upgrades and a full disk, with real nodes',
@@ -139,7 +141,7 @@ export const suites = {
   },
   long: {
     about: 'mutants, long simulations, long torture, damage and a hostile user. Takes hours',
-    needs: ['Python', 'Maven', 'Go', 'protoc', 'Rust', 'nginx'],
+    needs: ['Linux', 'Python', 'Maven', 'Go', 'protoc', 'Rust', 'nginx'],
     steps: [
       ...['raft', 'storage', 'node', 'partition', 'cluster'].map(
         (world) => `${sim} --world ${world} --minutes 10 ${newSeed}`,
@@ -150,7 +152,7 @@ export const suites = {
       `${torture} --upgrade --nodes 3 --clients 3`,
       `${torture} --splits 20`,
       `${torture} --damage 200`,
-      `${fuzz} --minutes 10`,
+      `${fuzz} --minutes 30`,
       `${fuzz} --hostile`,
       'npm ci --prefix server/test/queries/packages',
       "FULL_LENGTH=on ava --concurrency 1 --timeout 30m $(grep -rl --include '*.test.js' FULL_LENGTH server/dist)",
