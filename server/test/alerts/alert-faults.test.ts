@@ -16,6 +16,7 @@ import { t as m, type Space } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { dataFormat } from '../../src/base/format-error.ts';
 import type { NodeId } from '../../src/base/ids.ts';
+import { memoryBytesMin } from '../../src/cli/serve-options.ts';
 import { encodeHello } from '../../src/node/links/peer-codec.ts';
 import type { Hello } from '../../src/schema/gen/peer.ts';
 import { version as currentVersion } from '../../src/version.ts';
@@ -357,6 +358,22 @@ test.serial('an alert fires for a stopped partition', async (t) => {
   await using client = await connect(`tuplet://${server.address}`);
   await watch.fire(['TupletPartitionStopped'], {
     again: () => write(client.space('default'), 'throws'),
+  });
+});
+
+test.serial('an alert fires for replicas that a new node has no room for', async (t) => {
+  const targets = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
+  const servers = await ServerCluster.start(2, {
+    arguments: ['--large-memory-bytes', '1GB'],
+    argumentsOf: (node) => ['--listen-http', targets[node - 1] ?? ''],
+  });
+  t.teardown(() => servers.dispose());
+  const watch = await Watch.start(t, targets);
+  await using client = await connect(servers.url());
+  for (let bytes = 0; bytes < memoryBytesMin; bytes += large.length)
+    await client.space('default').write(['large', large]);
+  await watch.fire(['TupletNoRoom'], {
+    once: () => servers.join(['--memory-bytes', String(memoryBytesMin)]),
   });
 });
 

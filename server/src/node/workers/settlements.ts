@@ -1,5 +1,5 @@
 /** Sends what a worker reports about its jobs to their partitions, and replies (protocol X5). */
-import { durationMsMax, errorRow, manyMax } from '@tuplet/proto';
+import { durationMsMax, errorRow, limits, manyMax } from '@tuplet/proto';
 import { groupBy } from '../../base/group-by.ts';
 import { originOf } from '../../base/ids.ts';
 import { batchShrinking } from '../../core/partition/jobs/job-life.ts';
@@ -125,7 +125,9 @@ export class Settlements {
   #send(settlements: readonly Settlement[]): void {
     const { options, ports } = this.#context;
     const items = settlements.map(({ report }) => report.item);
-    if (items.length > 1 && items.reduce((sum, item) => sum + tupleCount(item), 0) > manyMax)
+    const tuples = items.reduce((sum, item) => sum + tupleCount(item), 0);
+    const bytes = items.reduce((sum, item) => sum + settledBytes(item), 0);
+    if (items.length > 1 && (tuples > manyMax || bytes > limits.messageBytesMax))
       this.#sendHalves(settlements);
     else
       ports.call(

@@ -7,7 +7,6 @@ import {
   decodeValue,
   FieldOffsets,
   isProblem,
-  limits,
   matchTuple,
   numberOf,
 } from '@tuplet/proto';
@@ -56,12 +55,8 @@ import { canonicalKeys } from './definition-calls.ts';
 import type { Part } from './mutation.ts';
 import { answerWriteMany, planWriteMany } from './write-many.ts';
 
-const { messageBytesMax } = limits;
 const noPartitions: readonly PartitionId[] = [];
-const completedAlone = {
-  settlement: { kind: 'complete', tuples: [], outboxMessages: [] },
-  bytes: 0,
-} as const;
+const completedAlone: Settlement = { kind: 'complete', tuples: [], outboxMessages: [] };
 const offsets = new FieldOffsets();
 const keyAdvice = '; if the tag has split, the template must also have a plain value for its key';
 
@@ -288,21 +283,14 @@ function settleIn(
   partition: PartitionId,
 ): Change | Failure {
   const claims: SettledClaim[] = [];
-  let bytes = 0;
   for (const [position, item] of items.entries()) {
     const { tuple, revision, outcome, joined, returned } = item;
     const field = many ? `items[${position}].` : '';
     const others = joinedHolders(item, space, field);
     if (isFailure(others)) return others;
-    const checked = settlementOf(outcome, { partition, others, space, field });
-    if (isFailure(checked)) return checked;
-    bytes += checked.bytes;
-    claims.push({ tuple, revision, settlement: checked.settlement, joined, returned });
-  }
-  if (bytes > messageBytesMax) {
-    const message = `the encoded results and reasons have ${bytes} bytes, limit ${messageBytesMax}`;
-    const field = many ? 'items' : 'complete.results';
-    return invalid('REQUEST_TOO_LARGE', field, message, messageBytesMax);
+    const settlement = settlementOf(outcome, { partition, others, space, field });
+    if (settlement.kind === undefined) return settlement;
+    claims.push({ tuple, revision, settlement, joined, returned });
   }
   return { kind: 'settle', space: space.id, claims };
 }
@@ -324,7 +312,7 @@ function joinedHolders(
   return all;
 }
 
-/** Checks how a claim ends. `bytes` is the size of its results and reasons. */
+/** Checks how a claim ends. */
 function settlementOf(
   outcome: SettleItem['outcome'],
   at: {
@@ -334,26 +322,20 @@ function settlementOf(
     readonly space: RoutedSpace;
     readonly field: string;
   },
-): { readonly settlement: Settlement; readonly bytes: number } | Failure {
+): Settlement | Failure {
   const { partition, space, field } = at;
   const { layout } = space;
   // Y6: only the router knows where the joined claims are after a split.
   const others = layout === undefined ? noPartitions : at.others;
-  if (outcome.kind === 'fail')
-    return { settlement: outcome, bytes: Buffer.byteLength(outcome.reason) };
-  if (outcome.kind === 'step')
-    return { settlement: outcome, bytes: (outcome.result ?? outcome.wait?.template)?.length ?? 0 };
   if (outcome.kind === 'wait') return waitOf(outcome, space, `${field}wait.template`);
-  if (outcome.kind !== 'complete') return { settlement: outcome, bytes: 0 };
+  if (outcome.kind !== 'complete') return outcome;
   if (outcome.results.length + others.length === 0) return completedAlone;
   const tuples: NewTuple[] = [];
   const parts = new Map(others.map((other): [PartitionId, NewTuple[]] => [other, []]));
   parts.set(partition, tuples);
-  let bytes = 0;
   for (const [position, requested] of outcome.results.entries()) {
     const placed = space.place(requested, `${field}complete.results[${position}].tuple`);
     if (isFailure(placed)) return placed;
-    bytes += placed.tuple.bytes.length;
     const part = parts.get(placed.partition);
     if (part === undefined) parts.set(placed.partition, [placed.tuple]);
     else part.push(placed.tuple);
@@ -363,19 +345,19 @@ function settlementOf(
     partition: to,
     tuples: outboxMessage,
   }));
-  return { settlement: { kind: 'complete', tuples, outboxMessages, layout }, bytes };
+  return { kind: 'complete', tuples, outboxMessages, layout };
 }
 
 function waitOf(
   { kind, name, timeoutMs, untilMs, template, count }: RequestedWait,
   space: RoutedSpace,
   field: string,
-): { readonly settlement: Settlement; readonly bytes: number } | Failure {
+): Settlement | Failure {
   const target = template && space.target(template, field);
   if (target && isFailure(target)) return target;
   if (target && count > 1 && target.slot === undefined) return notPinned(count, field);
   // The job keeps this object. With a spread, V8 would give each one a hidden class of 260 bytes.
-  const settlement = {
+  return {
     kind,
     name,
     timeoutMs,
@@ -385,7 +367,6 @@ function waitOf(
     partitions: target?.partitions ?? noPartitions,
     layout: target && space.layout,
   };
-  return { settlement, bytes: settlement.template.length };
 }
 
 /** Several tuples can be counted or taken at once only in one partition. */
