@@ -171,12 +171,12 @@ export const faultFeatures: Features = {
       worker.send('close');
       await allowMistake();
       f.proxy.cut();
-      t.is(metaOf(await f.space.read(job))?.failures, 0);
+      t.is(metaOf(await f.space.take(job))?.failures, 0);
     },
 
     async 'a job that is on its way to a closing client counts no failure'(t, f) {
       (await loseJob(f)).client.send('close');
-      t.is(metaOf(await f.space.read(job))?.failures, 0);
+      t.is(metaOf(await f.space.take(job))?.failures, 0);
     },
 
     async 'a worker learns of a cancellation that it has missed'(_, f) {
