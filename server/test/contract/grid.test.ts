@@ -389,3 +389,11 @@ test('a sorted take gets an index although other templates have used up the room
   // The node's clock stands still, so no index becomes old.
   t.like(await space.take(users, { orderBy: 1, descending: true }), ['user', 499]);
 });
+
+test('a key can be nested as deep as any value', async (t) => {
+  const { space } = await start(t);
+  const key = JSON.parse(`${'['.repeat(16)}1${']'.repeat(16)}`);
+  await space.put(['user', key]);
+  t.deepEqual(await space.get('user', key), ['user', key]);
+  t.true(await space.delete('user', key));
+});

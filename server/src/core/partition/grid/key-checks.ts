@@ -64,8 +64,15 @@ export function encodeKey(
   const values = length === 1 ? [key] : key;
   if (!Array.isArray(values) || values.length !== length)
     return rejected('key-length', valueText(tag), length, valueText(key));
-  // The key encoding of a list is those of its elements, between two bytes.
-  return { keys: defined.keys, key: keyOf([tag, ...values]).subarray(1, -1) };
+  // Each value is encoded alone: inside a list, the deepest valid one would be nested too deep.
+  const parts = [tag, ...values].map((value) => keyOf(value));
+  const joined = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
+  let offset = 0;
+  for (const part of parts) {
+    joined.set(part, offset);
+    offset += part.length;
+  }
+  return { keys: defined.keys, key: joined };
 }
 
 /** The tuples that a put or a delete changes, or why it is rejected. */
