@@ -55,7 +55,12 @@ export const splitMutants: readonly Mutant[] = [
     'super.hasCommitted',
   ),
   // Y2
-  one('a parent keeps its term after a split', group, 'this.replica.renewTerm();', 'void 0;'),
+  one(
+    'a parent keeps its term after a split',
+    group,
+    'this.#splitTerm === this.replica.term',
+    'false',
+  ),
   // Y3
   one(
     'a child lacks the results of changes in sessions',

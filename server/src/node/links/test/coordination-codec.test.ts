@@ -263,7 +263,7 @@ test('an item that exceeds a whole batch throws an EncodeError', (t) => {
   const writer = new BatchWriter(coordinationBatch, 1 as NodeId, 2 as NodeId);
   t.throws(() => writer.add(change({ kind: 'write', space: 1 as SpaceId, tuples })), {
     instanceOf: EncodeError,
-    message: /every item must fit into an empty batch/,
+    message: /limit 8388608/,
   });
 });
 
