@@ -3,6 +3,7 @@ import {
   equalBytes,
   FieldOffsets,
   type FieldPath,
+  hash32,
   matching,
   NumberMap,
   Writer,
@@ -39,11 +40,12 @@ const prime = 1_073_741_789;
 
 /**
  * The hash of the key encodings in a writer: a polynomial in `salt` (Carter and Wegman 1979). Without the salt,
- * nobody can find keys that collide, unlike with MurmurHash3.
+ * nobody can find keys that collide. The salt 0 selects MurmurHash3, which lacks this property but is much faster.
  */
 export function hashKeys({ bytes, position }: Writer, salt: number): number {
   matching.bytes += position >> 1;
-  const factor = (salt || 0x2545_f491) % prime;
+  if (salt === 0) return hash32(bytes, 0, position) >>> 2;
+  const factor = salt % prime;
   const [high, low] = [factor >>> 15, factor & 0x7fff];
   let hash = position;
   for (let at = 0; at < position; at += 2) {
