@@ -26,7 +26,7 @@ import type { CallEvents } from './grpc/call.ts';
 import { nodeClock, random } from './grpc/clock.ts';
 import type { Connection, WorkChannel } from './grpc/connection.ts';
 import { pause } from './grpc/pause.ts';
-import { retrying } from './grpc/retry-warning.ts';
+import { warnOfRetries } from './grpc/retry-warning.ts';
 import {
   type Security,
   type SecurityOptions,
@@ -293,7 +293,7 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
       clock: this.#clock,
       random,
       connect: connection.exchange,
-      retrying,
+      warnOfRetries,
       learned: connection.learned,
       requestId: () => randomBytes(16),
       leaseLeftMs: this.heartbeatThread.leaseLeftMs,

@@ -19,7 +19,7 @@ log = logging.getLogger("tuplet")
 FULL = {"SPACE_FULL", "DISK_FULL", "MEMORY_FULL"}
 # Far above this size, gRPC rejects a request with an error that looks like a lost connection.
 REQUEST_BYTES_MAX = 3_670_016
-# With their pauses, so many attempts take longer than an election. Then a warning follows.
+# Warn after this many failures in a row, which take longer than an election.
 _FAILURES_MIN = 8
 # A process repeats the warning for a reason after this time.
 _WARNING_SECONDS = 60
@@ -112,7 +112,7 @@ def error_of(call: Any, address: str) -> TupletError:
     return TupletError("CONNECTION_LOST", text, f"Check that a Tuplet server runs at {address}.")
 
 
-def retrying(failures: int, error: TupletError) -> None:
+def warn_of_retries(failures: int, error: TupletError) -> None:
     """Warns if this many failures in a row are more than a short fault (semantics 10.17)."""
     if failures >= _FAILURES_MIN and time.monotonic() >= _next_warnings.get(error.reason, 0):
         _next_warnings[error.reason] = time.monotonic() + _WARNING_SECONDS
@@ -121,7 +121,7 @@ def retrying(failures: int, error: TupletError) -> None:
 
 def pause_after(failures: int, error: TupletError) -> float:
     """How long to wait after this many earlier failures, in seconds: 25 ms, doubled up to 2 s."""
-    retrying(failures + 1, error)
+    warn_of_retries(failures + 1, error)
     pause = min(0.025 * 2 ** min(failures, 16), 2)
     return max(pause * random.uniform(0.5, 1), error.retry_after)
 

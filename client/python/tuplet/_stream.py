@@ -23,8 +23,8 @@ from ._contract import (
     log,
     message,
     pause_after,
-    retrying,
     status_error,
+    warn_of_retries,
 )
 from ._slow_start import SlowStart, undeliverable
 
@@ -205,7 +205,7 @@ class WorkStream:
         return None
 
     def _with_state(self, request: bytes) -> bytes:
-        """Each message has it, because the node fills a slot as soon as it reads a report."""
+        """Adds `busy` and `drain`, because the node fills a slot as soon as it reads a report."""
         state = Request(busy=len(self.busy), drain=self.is_draining or self._is_closed)
         return request + bytes(state.SerializeToString())
 
@@ -266,7 +266,7 @@ class WorkStream:
                 report.has_warned = True
                 log.warning("the results of a job wait for room: %s", error)
             report.delays += 1
-            retrying(report.delays, error)
+            warn_of_retries(report.delays, error)
             pause = reply.resend_in.ToTimedelta().total_seconds()
             self._post(self._loop.call_later, pause, self._resend, reply.id, self._outbox)
             return None

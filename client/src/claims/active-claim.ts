@@ -418,7 +418,7 @@ function inStep(): TupletError {
   return errorFor('REQUEST_INVALID', message);
 }
 
-/** The time that is left until a date is negative in each attempt after that date. */
+/** A negative time counts as 0, because a handler can compute it from a past date. */
 function toTimeout(name: string, ms: number | undefined): WaitInit['timeout'] {
   return toDuration(checkedDuration(name, typeof ms === 'number' ? Math.max(0, ms) : ms));
 }

@@ -26,7 +26,7 @@ export interface WaitForOptions {
    * wins, so 0 or less only looks for one. Default: no limit.
    */
   readonly timeoutMs?: number;
-  /** The same as a date, which can be in the past. With both, the earlier one counts. */
+  /** Like `timeoutMs`, but a date, which can be in the past. With both, the earlier one counts. */
   readonly until?: Date | Timestamp;
 }
 

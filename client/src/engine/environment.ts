@@ -63,7 +63,7 @@ export interface EngineEnvironment {
   readonly random: EngineRandom;
   readonly connect: ConnectChannel;
   /** Called before each retry, with the number of failures in a row. */
-  readonly retrying?: (failures: number, error: TupletError) => void;
+  readonly warnOfRetries?: (failures: number, error: TupletError) => void;
   /**
    * Returns 16 bytes that no other client ever uses. With it, the first writes of the client need no
    * session.

@@ -132,7 +132,7 @@ export class Outcomes {
     operation.mayHaveActed ||= !error.definite || isClosedTake;
     operation.lastError = error;
     operation.failures += 1;
-    if (isRetryable) this.#host.retrying?.(operation.failures, error);
+    if (isRetryable) this.#host.warnOfRetries?.(operation.failures, error);
     const retryAtMs = clock.nowMs() + Math.max(retryAfterMs, backOffMs(operation.failures, random));
     if (session !== undefined && isSessionOver(error)) session.end(error);
     else if (!isRetryable) this.giveUp(operation, error);
@@ -149,7 +149,7 @@ export class Outcomes {
     operation.stage = 'paused';
     operation.lastError = error;
     operation.losses += 1;
-    if (error.retryable) this.#host.retrying?.(operation.losses, error);
+    if (error.retryable) this.#host.warnOfRetries?.(operation.losses, error);
     // Only a definite CONNECTION_LOST proves that the call was never sent.
     operation.mayHaveActed ||= !error.definite || error.reason !== 'CONNECTION_LOST';
     if (!error.retryable) this.giveUp(operation, error);

@@ -18,7 +18,7 @@ import { backOffMs } from '../engine/back-off.ts';
 import type { EngineRandom } from '../engine/environment.ts';
 import { clientClosed } from '../engine/reasons.ts';
 import { TupletError } from '../error.ts';
-import { retrying } from '../grpc/retry-warning.ts';
+import { warnOfRetries } from '../grpc/retry-warning.ts';
 import type { PreparedTemplate } from '../tuples/template.ts';
 import {
   EventDecoder,
@@ -42,7 +42,7 @@ export interface NotifyOptions<Kind extends EventKind = EventKind, From extends 
    * Default: only new events.
    *
    * - `all`: begin with all tuples that are in the space. See SyncKind.
-   * - The `position` of an earlier notification: continue after it.
+   * - The `position` of an earlier notification with the same template and kinds: continue after it.
    * - `oldest`: begin with the oldest events that the server keeps: by default those of the last 10
    *   minutes. On a busy server, they can be removed before they are read. The loop then rejects with
    *   CURSOR_COMPACTED: try again.
@@ -236,7 +236,7 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
           }
           const silentMs = performance.now() - Math.max(this.#heardMs, askedMs);
           if (!failure.retryable || silentMs > this.#silentMsMax) throw this.#error(failure);
-          retrying(failures, failure);
+          warnOfRetries(failures, failure);
         }
         const pauseMs = backOffMs(failures, this.#host.random);
         await this.#host.pause(Math.max(failure?.retryAfterMs ?? 0, pauseMs), stop);

@@ -133,7 +133,7 @@ function idOf(tuple: unknown): number {
   return metaOf(tuple as unknown[])?.id ?? 0;
 }
 
-/** What stands for a key in a Map, which would never find an object again. The quote sets strings apart. */
+/** A Map compares objects by reference, so encode them as strings. Real strings get a quote as a prefix. */
 function identityOf(key: unknown): unknown {
   if (typeof key === 'string') return `"${key}`;
   return typeof key === 'object' ? identityOfValue(toStored(key as Writable)) : key;

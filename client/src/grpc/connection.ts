@@ -13,7 +13,7 @@ import { type DialedClient, handshakeMs } from './dialed-client.ts';
 import type { Dialer } from './dialer.ts';
 import { streamEnded } from './errors.ts';
 import { pause } from './pause.ts';
-import { retrying } from './retry-warning.ts';
+import { warnOfRetries } from './retry-warning.ts';
 
 // `connect` loads everything that needs grpc-js with this file.
 export { Dialer } from './dialer.ts';
@@ -271,7 +271,7 @@ export class Connection {
         const pauseMs = Math.max(failure.retryAfterMs ?? 0, backOffMs(failures, random));
         if (!failure.retryable || performance.now() + pauseMs >= untilMs)
           throw mayHaveActed ? failure.asIndefinite() : failure.asDefinite();
-        retrying(failures, failure);
+        warnOfRetries(failures, failure);
         await pause(pauseMs, signal);
       }
     }

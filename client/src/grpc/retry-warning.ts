@@ -1,14 +1,14 @@
 /** Warns of retries that do not end soon (semantics 10.17). */
 import type { TupletError } from '../error.ts';
 
-/** With their pauses, so many attempts take longer than an election. */
+/** Warn after this many failures in a row, which take longer than an election. */
 const failuresMin = 8;
 /** A process repeats the warning for a reason after this many ms. */
 const repeatMs = 60_000;
 const nextWarningMs = new Map<string, number>();
 
 /** Call it before each retry, with the number of failures in a row. */
-export function retrying(failures: number, { reason, message }: TupletError): void {
+export function warnOfRetries(failures: number, { reason, message }: TupletError): void {
   if (failures < failuresMin || performance.now() < (nextWarningMs.get(reason) ?? 0)) return;
   nextWarningMs.set(reason, performance.now() + repeatMs);
   const text = `still retrying after ${failures} failures: ${reason}: ${message}`;

@@ -20,7 +20,7 @@ import { errorOf } from '../engine/status.ts';
 import { errorFor, TupletError } from '../error.ts';
 import type { CallEvents } from '../grpc/call.ts';
 import type { WorkChannel } from '../grpc/connection.ts';
-import { retrying } from '../grpc/retry-warning.ts';
+import { warnOfRetries } from '../grpc/retry-warning.ts';
 
 /** A node that has missed two pings is silent. These are the bounds of that time, in ms. */
 const silenceMsMin = 2_000;
@@ -303,7 +303,7 @@ export class ResumingStream {
       if (error.definite) report.sendings -= 1;
       report.resend = setTimeout(() => this.#queue(report), msOfDuration(resendIn));
       report.onDelayed?.(error);
-      retrying(++report.delays, error);
+      warnOfRetries(++report.delays, error);
       return;
     }
     this.#reports.delete(id);
@@ -322,7 +322,7 @@ export class ResumingStream {
     else {
       this.#patience = Math.min(2 * this.#patience, patienceMax);
       this.#channel?.close(true);
-      retrying(this.#failures + 1, errorFor('CONNECTION_LOST', 'the server does not answer'));
+      warnOfRetries(this.#failures + 1, errorFor('CONNECTION_LOST', 'the server does not answer'));
       this.#reopen();
     }
   }
@@ -345,7 +345,7 @@ export class ResumingStream {
     else if (error.retryable || isOlder) {
       const culprit = this.#slowStart.blame(error, performance.now());
       if (culprit !== undefined) this.#giveUp(culprit, undeliverable(culprit, error));
-      retrying(this.#failures + 1, error);
+      warnOfRetries(this.#failures + 1, error);
       this.#reopen();
     } else this.#end(error);
   }

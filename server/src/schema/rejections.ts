@@ -123,7 +123,7 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
   ],
   skipped: [
     'INTERNAL',
-    () => 'the call has stopped its partition, and an operator has discarded it',
+    () => 'an operator has discarded this call, because it stopped its partition',
   ],
   unencodable: ['INTERNAL', (detail) => `the server cannot store the request: ${detail}`],
 };

@@ -191,7 +191,7 @@ test('pages have each match of all partitions once, the newest first, from memor
   let from: string | undefined;
   do {
     for await (const page of shop.jobs
-      .history(orders, { max: 97, ...(from && { from }) })
+      .history(orders, { max: 97, since: '7d', ...(from && { from }) })
       .pages()) {
       jobs.push(...page.jobs);
       from = page.cursor;

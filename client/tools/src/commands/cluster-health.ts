@@ -223,7 +223,7 @@ const fullCauses = { DISK_FULL: 'the disk is full', MEMORY_FULL: 'the memory is 
 
 function full({ nodes }: ClusterDescription): readonly Problem[] {
   return Object.entries(fullCauses).flatMap(([reason, cause]) => {
-    // A node at its limit has room for a moment again and again. Its alarm lasts.
+    // A node at its limit flaps between full and not full, so also check its alarm.
     const found = nodes.filter((node) => node.writesRejected === reason || hasAlarm(node, reason));
     if (found.length === 0) return [];
     const verb = unitsOf({ nodes }, found).length === 1 ? 'rejects' : 'reject';

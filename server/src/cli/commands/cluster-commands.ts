@@ -333,7 +333,7 @@ function addAcceptLoss(cluster: Command): void {
         const text =
           skipped.length === 0
             ? 'accepted the loss of tuples; their alarm ends within a minute'
-            : `${skipped.join('\n')}\nnow restart a node that has the alarm PARTITION_STOPPED`;
+            : `${skipped.join('\n')}\nalso accepted any loss of tuples in other partitions\nnow restart a node that has the alarm PARTITION_STOPPED`;
         show({ accepted: true, skipped }, text);
       }),
     );

@@ -41,7 +41,7 @@ type PlacedMap = Pick<ClusterMap, 'nodes' | 'node' | 'placements'>;
 
 /**
  * The room that nodes have left when all moves in the map are complete. It remembers nothing about
- * moves: a node still expects whatever the map places on it, but its own report does not contain.
+ * moves: a replica counts as incoming if the map places it on a node whose report lacks it.
  */
 export class Room {
   readonly #map: PlacedMap;

@@ -80,7 +80,7 @@ export function callWork(state: GridParts, command: Command): number {
 }
 
 /** The work of writing a tuple, and of replacing those with its unique key. */
-export function writeWork({ definitions }: GridParts, space: SpaceId, { bytes }: NewTuple): number {
+function writeWork({ definitions }: GridParts, space: SpaceId, { bytes }: NewTuple): number {
   const keys = definitions.ofTuple(space, bytes)?.keys;
   const key = keys?.keyOf(bytes);
   return tupleWork + bytes.length + (keys && key ? keys.versionsWork(key) : 0);
@@ -90,7 +90,7 @@ function writesWork(state: GridParts, space: SpaceId, tuples: readonly NewTuple[
   return sum(state, tuples, (tuple) => writeWork(state, space, tuple));
 }
 
-/** An imported job can have steps to undo. It then stays as a version, which each later copy with its key meets. */
+/** An imported job can have steps to undo. It is then kept, and each later copy with the same key must compare it. */
 function copiesWork(state: GridParts, space: SpaceId, tuples: readonly NewTuple[]): number {
   const copies = tuples.filter(({ original }) => original !== undefined);
   if (copies.length < 2) return 0;

@@ -175,9 +175,13 @@ export class PartitionState implements PartitionParts {
   prepareFor(command: Command): boolean {
     if (command.kind !== 'define') return true;
     const { misses } = this.files;
-    const isReady = prepareDefine(this, command);
-    if (this.files.misses === misses) return isReady;
-    // The index has the placeholder of a damaged tuple. The entry must notice that itself.
+    try {
+      const isReady = prepareDefine(this, command);
+      // Otherwise the index has the placeholder of a damaged tuple. The entry must notice that itself.
+      if (this.files.misses === misses) return isReady;
+    } catch {
+      // The entry repeats this work. If it fails too, it reports the error, and only this partition stops.
+    }
     this.preparation = undefined;
     return true;
   }

@@ -682,7 +682,7 @@ function checkedWaitCount({ template, count }: contract.Wait, path: string): num
   return template === null ? 1 : count || 1;
 }
 
-function awaitedOf(wait: contract.Wait, path: string): StepWait {
+function decodeStepWait(wait: contract.Wait, path: string): StepWait {
   const count = checkedWaitCount(wait, path);
   if (wait.template === null) return { template: '', count };
   const compiled = compileTemplate(wait.template);
@@ -698,7 +698,7 @@ function stepNameOf(name: string, field: string): string {
 function stepOf({ name, result, wait }: contract.Step, path: string): Step {
   stepNameOf(name, `${path}.name`);
   if (wait !== null)
-    return { kind: 'step', name, result: undefined, wait: awaitedOf(wait, `${path}.wait`) };
+    return { kind: 'step', name, result: undefined, wait: decodeStepWait(wait, `${path}.wait`) };
   // A result that is not a value would fail everybody who reads the job, or a page of the history.
   const value = result === null || result.length === 0 ? undefined : canonicalValue(result);
   if (value !== undefined && isProblem(value))

@@ -226,10 +226,10 @@ function jobOf(job: JobInfo): contract.JobInit {
     crashes,
     steps: steps
       .filter(({ isOpen }) => !isOpen)
-      .map((step) => ({ ...step, wait: step.wait && awaitedOf(step.wait) })),
+      .map((step) => ({ ...step, wait: step.wait && encodeStepWait(step.wait) })),
     begunSteps: steps.filter(({ isOpen }) => isOpen).map(({ name }) => name),
     ending: reason === undefined ? undefined : { cause: causeNumbers[cause], reason },
-    wait: wait && { name: wait.name, ...awaitedOf(wait) },
+    wait: wait && { name: wait.name, ...encodeStepWait(wait) },
     batchMax,
     canEnd: job.canEnd,
     replaced: job.isReplaced,
@@ -237,7 +237,7 @@ function jobOf(job: JobInfo): contract.JobInit {
   };
 }
 
-function awaitedOf({ template, count }: StepWait): contract.WaitInit {
+function encodeStepWait({ template, count }: StepWait): contract.WaitInit {
   return template === '' ? {} : { template: fromByteString(template), count };
 }
 

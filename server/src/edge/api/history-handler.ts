@@ -161,7 +161,8 @@ function pageRequestOf(
     const message = `space ${name} does not keep finished jobs; to keep them from now on, use \`tuplet space set ${name} --keep-done 30d\``;
     throw new RejectedError({ reason: 'NO_HISTORY', message });
   }
-  const { template, values, ...filters } = query;
+  // SDKs compute times such as "7 days ago" again for each search.
+  const { template, values, sinceMs: _since, untilMs: _until, ...filters } = query;
   const fingerprint = queryFingerprint(space, template, {
     ...filters,
     values: values.map(identityOfValue),

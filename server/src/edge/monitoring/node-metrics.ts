@@ -162,7 +162,7 @@ function proposalMetrics({ host, meters }: NodeSources): readonly Metric[] {
     ),
     value(
       'tuplet_entry_work_max_ratio',
-      'Work of the largest log entry since the start, as a share of the limit for a call.',
+      'Work of the largest log entry since its replica was loaded, as a share of the limit for a call.',
       () =>
         Math.max(
           0,

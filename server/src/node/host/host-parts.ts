@@ -131,11 +131,11 @@ export function createHostParts(given: HostOptions, data: OpenedData): HostParts
     map: cluster,
     serving: (partition, epoch) => {
       routers.announce(partition, epoch);
-      starter.partitionServes();
+      starter.checkStarted();
     },
     onBug: (effect, error) => {
       (options.onBug ?? rethrow)(effect, error);
-      starter.partitionServes();
+      starter.checkStarted();
     },
     divide: (group) => splitter.divide(group),
     lost: (tuple, space) => {

@@ -551,7 +551,7 @@ export class PeerTransport implements Peers {
       case 'to-leader': {
         const { router, partition, message } = envelope;
         const epoch = this.directory.leaderOf(partition)?.epoch;
-        // Otherwise the router sends the call to the next leader, and it fails there.
+        // Without a known leader, the router resends the call, and it fails then.
         if (epoch !== undefined) reject(router, { call: message.call, partition, epoch });
         return;
       }

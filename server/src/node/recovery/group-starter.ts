@@ -121,17 +121,17 @@ export class GroupStarter {
 
   /** Call it when group 0 starts to serve on this node. */
   mapServes(): void {
-    if (this.#parts.groups.map.map.bootstrapped) this.partitionServes();
+    if (this.#parts.groups.map.map.bootstrapped) this.checkStarted();
     else this.#foundCluster();
   }
 
   /** Call it when this node has applied the log entry that creates the cluster. */
   clusterBootstrapped(): void {
-    this.#makePartitions(() => this.partitionServes());
+    this.#makePartitions(() => this.checkStarted());
   }
 
   /** Call it when a partition starts to serve on this node, or stops. The start may be waiting for it. */
-  partitionServes(): void {
+  checkStarted(): void {
     const { map, partitions } = this.#parts.groups;
     if (this.#whenServing === undefined || map.epoch === undefined) return;
     if (partitions.length < map.map.partitions) return;

@@ -55,9 +55,9 @@ export function invalid(
  * The matches do not fit into one answer. Returning only some of them would look like a complete
  * answer.
  */
-export function answerTooLarge(max: number): Failure {
-  const message = `the first ${max} matches exceed the 3.5 MiB of an answer; set a lower max, or narrow the template`;
-  return invalid('REQUEST_TOO_LARGE', 'max', message, limits.messageBytesMax);
+export function answerTooLarge(keyCount: number): Failure {
+  const message = `the tuples of ${keyCount} keys exceed the 3.5 MiB of an answer; get fewer keys in one call`;
+  return invalid('REQUEST_TOO_LARGE', 'keys', message, limits.messageBytesMax);
 }
 
 /** A read has more matches than the `fitting` ones that its answer can hold. */

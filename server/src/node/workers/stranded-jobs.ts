@@ -37,7 +37,7 @@ const checkEveryMs = 45_000;
 /** How long a job must stay ready. A waiting worker would take it at once. */
 const confirmMs = 3_000;
 /** Three tuples of the usual maximum size fit into an answer. */
-const readMax = 3;
+const sampledTuplesMax = 3;
 
 /** A longer first field may be personal data, which a log must not have. */
 const tagBytesMax = 66;
@@ -46,7 +46,7 @@ const tagBytesMax = 66;
 const advice = {
   worker:
     'Let a worker match it, for example with a union of templates, or replace or cancel it. If it is not a job, give it another tag.',
-  wait: 'A job keeps the template with which its wait began. Let the handler match the tuple, and then run `tuplet redrive --states delayed` for its jobs.',
+  wait: 'A job keeps the template with which its wait began. Let the handler match the tuple, and then run `tuplet redrive TEMPLATE --states delayed` with the template of the jobs.',
 };
 type Taker = keyof typeof advice;
 const any: MatcherSpec = { kind: 'any' };
@@ -78,10 +78,13 @@ export function watchForStrandedJobs(context: WorkerContext, hasWaited: () => bo
 function checkWaits(context: WorkerContext, warned: Set<string>): void {
   const { space, template } = context.options;
   const search = { space, template, states: ['delayed'] as const };
-  context.ports.call({ kind: 'read', ...search, max: readMax, min: 1, waitMs: 0 }, (answer) => {
-    for (const { job } of answer.kind === 'found' ? answer.tuples : [])
-      if (job?.wait?.template) check(context, 'wait', templateOf(job.wait), warned);
-  });
+  context.ports.call(
+    { kind: 'read', ...search, max: sampledTuplesMax, min: 1, waitMs: 0 },
+    (answer) => {
+      for (const { job } of answer.kind === 'found' ? answer.tuples : [])
+        if (job?.wait?.template) check(context, 'wait', templateOf(job.wait), warned);
+    },
+  );
 }
 
 function check(
@@ -101,10 +104,14 @@ function check(
     found: (tuples: readonly StoredTuple[]) => void,
   ): void => {
     const search = { space, template: encodeTemplate(patterns), states: [state] };
-    context.ports.call({ kind: 'read', ...search, max: readMax, min: 1, waitMs: 0 }, (answer) => {
-      if (answer.kind === 'nothing') found([]);
-      if (answer.kind === 'found') found(answer.tuples.filter((each) => !matches(template, each)));
-    });
+    context.ports.call(
+      { kind: 'read', ...search, max: sampledTuplesMax, min: 1, waitMs: 0 },
+      (answer) => {
+        if (answer.kind === 'nothing') found([]);
+        if (answer.kind === 'found')
+          found(answer.tuples.filter((each) => !matches(template, each)));
+      },
+    );
   };
   const warn = ({ id, bytes }: StoredTuple): void => {
     const tuple = decodeTuple(bytes);

@@ -13,8 +13,8 @@ import {
   type Value,
   valueText,
   Writer,
-  writePathKey,
   writeFieldKey,
+  writePathKey,
 } from '@tuplet/proto';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { toByteString } from '../../../schema/fields.ts';
@@ -168,12 +168,16 @@ export function changesKey(state: GridParts, row: Row, bytes: Uint8Array): boole
   if (before !== after && !haveOnlySameKey(before.definition, after.definition)) return true;
   const { keys, definition } = before;
   if (keys !== undefined) return !keys.versionsOf(bytes)?.includes(row);
-  const old = encodedKey(definition.key, tuples.scanWith(row, definition.key, offsets), offsets);
-  const next = encodedKey(definition.key, bytes, offsets.scan(bytes));
+  const old = encodeKeyFields(
+    definition.key,
+    tuples.scanWith(row, definition.key, offsets),
+    offsets,
+  );
+  const next = encodeKeyFields(definition.key, bytes, offsets.scan(bytes));
   return !equalBytes(old, 0, old.length, next, 0, next.length);
 }
 
-function encodedKey(
+function encodeKeyFields(
   key: readonly FieldPath[],
   tuple: Uint8Array,
   fields: FieldOffsets,

@@ -1,3 +1,4 @@
+/** Applies the entry of a split (protocol Y1). */
 import type { SplitCommand } from '../../../schema/gen/log.ts';
 import { canCut } from './blockers.ts';
 import type { SplitParts } from './split-parts.ts';

@@ -428,7 +428,7 @@ export class TupleStore {
 
   /** Adds the newest tuple of a space. The arguments are copied. */
   add(columns: TupleColumns, bytes: Uint8Array): Row {
-    this.meter.addStep();
+    this.meter.addUpdate();
     const row = this.rows.add(columns, this.slabs.add(bytes), bytes.length);
     this.#countLarge(bytes.length);
     this.#index.add(row);
@@ -489,7 +489,7 @@ export class TupleStore {
    * tuple that becomes ready, it is the current time, which `TupleRows.readySinceMs` needs.
    */
   setState(row: Row, to: TupleState, dueMs: number = Number.POSITIVE_INFINITY): void {
-    this.meter.addStep();
+    this.meter.addUpdate();
     const { rows } = this;
     const from = rows.state(row);
     const tuples = this.#stateOfPartition(row);
@@ -508,7 +508,7 @@ export class TupleStore {
   }
 
   remove(row: Row): void {
-    this.meter.addStep();
+    this.meter.addUpdate();
     const { rows } = this;
     const space = rows.space(row);
     const tuples = this.#stateOfPartition(row);
@@ -528,7 +528,7 @@ export class TupleStore {
 
   /** Replaces the contents of a tuple. Its id, age, state and row do not change. */
   replace(row: Row, form: { revision: LogIndex; bytes: Uint8Array; leaseEndMs: number }): void {
-    this.meter.addStep();
+    this.meter.addUpdate();
     assert(this.rows.state(row) !== 'handed', 'a tuple that was taken cannot be replaced');
     this.tags.replace(row);
     this.deadlines.remove(row);

@@ -26,8 +26,8 @@ export class WorkMeter {
     assert(this.total <= this.totalMax, 'an entry must not need far more work than its limit');
   }
 
-  /** A change of a tuple has up to four steps, such as a new state and its removal. */
-  addStep(): void {
+  /** A change of a tuple has up to four updates, such as a new state and its removal. */
+  addUpdate(): void {
     this.add(tupleWork / 4);
   }
 

@@ -250,3 +250,12 @@ test('a replica that has missed the preparations of a unique key repeats them in
     [false, false, true],
   );
 });
+
+test('a bug in the preparation of an entry is left to the entry, which can stop its partition', (t) => {
+  const { state } = newGroup(1, limits);
+  const definition = { ...plainDefinition(['doc'], 1), isUnique: true };
+  state.dropped.has = () => {
+    throw new Error('a bug');
+  };
+  t.true(state.prepareFor({ kind: 'define', space: testSpace, definition, isPreparation: false }));
+});

@@ -233,7 +233,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
     return steps.await(wait).getTuplesList().stream().map(other::decode).toList();
   }
 
-  /** The time that is left until a date is negative in each attempt after that date. */
+  /** A negative time counts as 0, because a handler can compute it from a past date. */
   private static Wait.Builder lasting(String name, Duration time) {
     var timeout = Values.duration(time.isNegative() ? Duration.ZERO : time);
     return Wait.newBuilder().setName(name).setTimeout(timeout);

@@ -70,7 +70,7 @@ final class Sender {
   private CompletableFuture<Session> session;
   private int current;
 
-  /** That of the newest link. */
+  /** The slow start of the newest link. */
   private SlowStart<Link.Caller> slowStart = new SlowStart<>();
 
   private long nextOpenNanos = System.nanoTime();

@@ -102,7 +102,7 @@ final class Session {
           if (count > 0 || keeping.isCancelled()) confirmed.complete(null);
           else {
             var text = "no server has confirmed a receipt";
-            new TupletException("OUTCOME_UNKNOWN", text).retrying(attempt);
+            new TupletException("OUTCOME_UNKNOWN", text).warnOfRetries(attempt);
             sender.later(RESEND_MS, () -> repeat(call, confirmed, attempt + 1));
           }
         });

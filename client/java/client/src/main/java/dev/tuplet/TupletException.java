@@ -21,7 +21,7 @@ public final class TupletException extends RuntimeException {
   private static final long serialVersionUID = 1;
   private static final Map<String, JsonObject> ROWS = rows();
 
-  /** With their pauses, so many attempts take longer than an election. Then a warning follows. */
+  /** Warn after this many failures in a row, which take longer than an election. */
   private static final int FAILURES_MIN = 8;
 
   /** A process repeats the warning for a reason after this time. */
@@ -97,7 +97,7 @@ public final class TupletException extends RuntimeException {
   }
 
   /** Warns if this many failures in a row are more than a short fault (semantics 10.17). */
-  void retrying(int failures) {
+  void warnOfRetries(int failures) {
     if (failures < FAILURES_MIN) return;
     synchronized (WARNED_NANOS) {
       var last = WARNED_NANOS.get(reason);
@@ -110,7 +110,7 @@ public final class TupletException extends RuntimeException {
 
   /** The pause after this many earlier failures: 25 ms, doubled up to 2 s. */
   long pauseMs(int failures) {
-    retrying(failures + 1);
+    warnOfRetries(failures + 1);
     long pause = Math.min(25L << Math.min(failures, 16), 2_000);
     return Math.max(ThreadLocalRandom.current().nextLong(pause / 2, pause), retryAfterMs);
   }

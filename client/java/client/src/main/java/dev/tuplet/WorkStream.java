@@ -236,7 +236,7 @@ final class WorkStream {
       if (error.isFull() && !own.hasWarned)
         Sender.LOG.log(Level.WARNING, "results wait for room: " + error.getMessage());
       own.hasWarned |= error.isFull();
-      error.retrying(++own.delays);
+      error.warnOfRetries(++own.delays);
       var stream = call;
       sender.later(
           Values.duration(reply.getResendIn()).toMillis(),
