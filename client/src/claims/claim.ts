@@ -89,7 +89,7 @@ export interface Claim<Tuple = unknown[], Result = WritableTuple> {
    *
    * For a worker with `onDead` or `deadlineMs`, it also has the steps that have begun but never
    * returned, because they threw or their process died. They may have had their effect. To find out,
-   * run such a step again with `step`: it gets the same key.
+   * run such a step again with `step`: it gets the same key. The result of a `waitFor` is always a list of tuples.
    */
   readonly steps: ReadonlyMap<string, BegunStep>;
 

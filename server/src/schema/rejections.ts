@@ -99,7 +99,7 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
   'step-changed': [
     'STEP_CHANGED',
     (name, part) =>
-      `the job has stored step ${JSON.stringify(name)} with another ${part} than the handler now uses; restore the old ${part}, or rename the step so that it runs again`,
+      `the job has stored step ${JSON.stringify(name)} with another ${part} than the handler now uses; keep the old step for jobs whose claim.steps has it, and give the new step another name`,
   ],
   'steps-too-large': [
     'REQUEST_TOO_LARGE',

@@ -390,7 +390,7 @@ test('a sorted take succeeds although other templates have used up the room for 
   t.like(await space.take(users, { orderBy: 1, descending: true }), ['user', 499]);
 });
 
-test('a key can be nested as deep as any value', async (t) => {
+test('a key can be nested as deep as any value [7.3]', async (t) => {
   const { space } = await start(t);
   const key = JSON.parse(`${'['.repeat(16)}1${']'.repeat(16)}`);
   await space.put(['user', key]);
