@@ -40,10 +40,15 @@ test('a cursor with a partition that cannot exist is rejected [8.7]', async (t) 
   await first.until(() => first.cursors.length > 0);
   first.stream.cancel();
   const real = present(first.cursors[0] && decodeCursor(first.cursors[0].cursor), 'a cursor');
-  const places = new Map([...real.places].map(([id, at]) => [id, { ...at, knownChild: 257 }]));
-  const value = encodeCursor({ ...real, places });
-  const forged = bare.notify({ space: jobs, from: { kind: 'cursor', value } });
-  t.is((await forged.failed).reason, 'CURSOR_INVALID');
+  const [id, place] = present([...real.places][0], 'a place');
+  for (const places of [
+    new Map([[id, { ...place, knownChild: 257 }]]),
+    new Map(Array.from({ length: 200_000 }, (_, at) => [(id + at) as typeof id, place])),
+  ]) {
+    const value = encodeCursor({ ...real, places });
+    const forged = bare.notify({ space: jobs, from: { kind: 'cursor', value } });
+    t.is((await forged.failed).reason, 'CURSOR_INVALID');
+  }
 });
 
 test('a claim cannot return itself more than a thousand times [1.21]', async (t) => {

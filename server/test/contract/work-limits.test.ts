@@ -1,7 +1,12 @@
 /** Small requests that would cause much work, or a large log entry (semantics 10.15). */
-import { t as m } from '@tuplet/client';
+import { t as m, metaOf } from '@tuplet/client';
+import { encodeTemplate, encodeTuple, matching } from '@tuplet/proto';
+import { SpaceService, TupleState } from '@tuplet/proto/contract';
 import test from 'ava';
-import { startHouse } from './house.ts';
+import { failureOf } from '../gateway/client.ts';
+import { advanceUntil, startHouse } from './house.ts';
+
+const { settleMany, writeMany } = SpaceService.methods;
 
 test('thousands of claimed versions keep a key from becoming unique, and nothing else [7.3]', async (t) => {
   const { space } = await startHouse(t);
@@ -28,4 +33,76 @@ test('small results cannot replace any number of large records in one step [10.1
     message: /would touch at least \d+ bytes .* limit 16777216/,
   });
   t.is(await space.count(['doc', m.int, m.bytes]), 20);
+});
+
+test('a get counts the work of each key, even if the key is repeated [10.15]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.define('doc', { key: 1, unique: true });
+  await space.put(['doc', 1, new Uint8Array(1_000_000)]);
+  await t.throwsAsync(space.getMany('doc', new Array(100).fill(1)), { message: /would touch/ });
+});
+
+test('the last search of a wait pauses between the tuples that other jobs have [5.32]', async (t) => {
+  const { node, space } = await startHouse(t, { partitions: 1 });
+  for (let held = 0; held < 12; held += 1) {
+    await space.writeMany([['job'], ['list', new Array(200_000).fill(1), 0]]);
+    await (await space.claim(['job'])).take(['list', m.rest]);
+  }
+  await space.write(['order']);
+  const comparedByTurn = [];
+  let isDone = false;
+  space.worker(['order'], async (_, claim) => {
+    await claim.waitFor('list', ['list', m.listOf(m.int), m.string], { timeoutMs: 0 });
+    return [['done']];
+  });
+  const done = advanceUntil(node, space.take(['done'])).then(() => (isDone = true));
+  while (!isDone) {
+    const before = matching.bytes;
+    await new Promise(setImmediate);
+    comparedByTurn.push(matching.bytes - before);
+  }
+  await done;
+  t.true(
+    Math.max(...new Set(comparedByTurn)) < comparedByTurn.reduce((sum, each) => sum + each) / 2,
+  );
+});
+
+test('results pay for the dead versions that the same call revives [10.15]', async (t) => {
+  const { space, bare } = await startHouse(t, { partitions: 1 });
+  await space.define('doc', { key: 1, unique: true });
+  const { name } = space;
+  const tuple = encodeTuple(['doc', 'k'.repeat(10_000)]);
+  const job = { canEnd: true, ending: { cause: 2, reason: 'failed' } } as const;
+  const items = new Array(20).fill({
+    tuple,
+    original: { state: TupleState.DEAD, failures: 1, job },
+  });
+  await bare.call(writeMany, { space: { name }, items });
+  const dead = await space.readMany(['doc', m.any], { states: ['dead'] });
+  const revivals = dead.map(metaOf).map((meta) => ({
+    claim: { tupleId: meta?.id, revision: meta?.revision },
+    outcome: { kind: 'release', value: {} } as const,
+  }));
+  await space.write(['job']);
+  const { id, token } = await space.claim(['job']);
+  const outcome = { kind: 'complete', value: { results: new Array(200).fill({ tuple }) } } as const;
+  const completion = { claim: { tupleId: id, revision: token }, outcome };
+  const call = bare.call(settleMany, { space: { name }, items: [...revivals, completion] });
+  t.is((await failureOf(call)).reason, 'REQUEST_TOO_LARGE');
+});
+
+test('one call can compare a large step with a new template once, but not many times [10.15]', async (t) => {
+  const { space, bare } = await startHouse(t, { partitions: 1 });
+  await space.writeMany([['job'], ['list', new Array(250_000).fill(1)]]);
+  const template = encodeTemplate([{ matchers: [{ kind: 'actual', value: 'list' }], rest: true }]);
+  const outcome = { kind: 'step', value: { name: 'list', wait: { template, count: 1 } } } as const;
+  space.worker(['job'], async (_, claim) => {
+    await claim.waitFor('list', ['list', m.any]);
+    const item = { claim: { tupleId: claim.id, revision: claim.token }, outcome };
+    const check = (times: number) =>
+      bare.call(settleMany, { space: { name: space.name }, items: new Array(times).fill(item) });
+    await check(1);
+    return [['done', await check(8).then(() => 'accepted', String)]];
+  });
+  t.regex((await space.take(['done', m.string]))[1], /would touch/);
 });

@@ -2,6 +2,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Client, connect, metaOf, type Space } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
+import { startNode } from '../../src/lifecycle/node.ts';
 import { hostClock } from '../../src/node/system/clock.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import type { TestedServer } from '../../src/testing.ts';
@@ -19,11 +20,13 @@ class Server {
   /** How far the system clock is ahead. */
   wrongMs = 0;
   readonly #t: ExecutionContext;
+  readonly #start: typeof startServer;
   readonly #disk = new MemoryDisk();
   #skippedMs = -hostClock.monotonicMs();
   #life: { readonly node: TestedServer; readonly client: Client } | undefined;
 
-  constructor(t: ExecutionContext) {
+  constructor(t: ExecutionContext, start = startServer) {
+    this.#start = start;
     this.#t = t;
     t.teardown(() => this.#stop());
   }
@@ -50,7 +53,7 @@ class Server {
       monotonicMs: () => this.nowMs - beganMs,
       wallMs: () => this.nowMs + this.wrongMs,
     };
-    const node = await startServer(this.#t, {
+    const node = await this.#start(this.#t, {
       disk: this.#disk,
       clock,
       listen: '127.0.0.1:0',
@@ -75,7 +78,7 @@ class Server {
     for (;;) {
       const { nodes } = await this.#client.admin.describeCluster();
       const alarms = nodes.flatMap((node) => node.alarms);
-      const found = alarms.find(({ message }) => message.includes('partition'));
+      const found = alarms.find(({ message }) => /clock.*partition/.test(message));
       if (found !== undefined) return found.message;
       await pause(pollMs);
     }
@@ -186,7 +189,8 @@ test('a wrong clock that the server has followed loses nothing when it is correc
 });
 
 test('after an outage of a week, new tuples have the right date from the start [4.33]', async (t) => {
-  const server = new Server(t);
+  // In a cluster, the leader already serves while it asks the others for their clocks.
+  const server = new Server(t, (_, options) => startNode(options));
   await server.start(0);
   await server.fill();
   await server.start(7 * dayMs);

@@ -616,7 +616,7 @@ test('a take warns that its tuple may be given back if the receipt was not confi
   t.is(out, 'job,secret\n');
   t.is(code, 4);
   t.regex(
-    said.join('\n'),
+    said.at(-1) ?? '',
     /^tuplet: no server confirmed the receipt, so another client may take these tuples again: \d+$/,
   );
 });

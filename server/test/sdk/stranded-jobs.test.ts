@@ -1,7 +1,10 @@
 /** A worker warns of jobs that it misses because of their shape. The tests end its pauses by hand. */
 import { float, t as m, type Space, type Template } from '@tuplet/client';
+import { Writer } from '@tuplet/proto';
 import test, { type ExecutionContext } from 'ava';
+import { lengthTag } from '../../src/base/wire-fields.ts';
 import { hostClock } from '../../src/node/system/clock.ts';
+import { BareWorker } from '../contract/bare-worker.ts';
 import { startHouse } from '../contract/house.ts';
 
 /** The pauses of the node's checks, the newest first. */
@@ -106,3 +109,23 @@ test.serial(
     ]);
   },
 );
+
+test.serial('a template with a value that no tuple can have is not checked', async (t) => {
+  const { node, space } = await startHouse(t);
+  pauses.length = 0;
+  // The encoder of templates rejects such a value. The fields are: alternatives, matchers, actual, string_value.
+  const field = (number: number, ...parts: Uint8Array[]): Uint8Array => {
+    const [writer, bytes] = [new Writer(), Buffer.concat(parts)];
+    writer.uint32(lengthTag(number));
+    writer.uint32(bytes.length);
+    writer.raw(bytes);
+    return writer.finish();
+  };
+  const actual = (text: string) => field(1, field(3, field(5, Buffer.from(text))));
+  new BareWorker(t, node.address, {
+    template: field(1, actual('job'), actual('x'.repeat(3_200_000))),
+  });
+  while (pauses.length === 0) await space.count();
+  pauses.shift()?.();
+  t.is(pauses.length, 1, 'the stream goes on, and plans its next check');
+});

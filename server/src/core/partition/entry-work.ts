@@ -14,12 +14,17 @@ import type {
   NewTuple,
   OutboxMessage,
   SettledClaim,
+  Step,
 } from '../../schema/gen/log.ts';
 import type { GridParts } from './grid/definitions.ts';
 import { encodeKey } from './grid/key-checks.ts';
+import { isLeftToUndo } from './jobs/job-life.ts';
 import { jobsWork, jobWork } from './jobs/job-work.ts';
 import { isStepCheck } from './jobs/steps.ts';
+import { templateOf } from './jobs/wait-table.ts';
+import { noRow, type Row } from './store/rows.ts';
 import { tupleWork, visitWork } from './store/work-meter.ts';
+import { nestedFactor } from './tuples/write-if-absent.ts';
 
 /** The work of a call that the partition can reject. 0 for other commands. */
 export function callWork(state: GridParts, command: Command): number {
@@ -35,11 +40,13 @@ export function callWork(state: GridParts, command: Command): number {
     case 'keyed': {
       const { change } = command;
       if (change.kind === 'put') return writeWork(state, change.space, change.tuple);
-      const found = encodeKey(state, change.space, change.key);
-      return 'cause' in found ? 0 : found.keys.versionsWork(found.key);
+      return keyWork(state, change.space, change.key);
     }
     case 'settle':
-      return sum(state, command.claims, (claim) => claimWork(state, command.space, claim));
+      return (
+        sum(state, command.claims, (claim) => claimWork(state, command.space, claim)) +
+        revivalsWork(state, command.claims)
+      );
     // These change one tuple, or as many as fit into one answer.
     case 'replace':
     case 'cancel':
@@ -79,6 +86,12 @@ export function callWork(state: GridParts, command: Command): number {
   }
 }
 
+/** The work of reading or changing the tuples with a unique key. */
+export function keyWork(state: GridParts, space: SpaceId, key: Uint8Array): number {
+  const found = encodeKey(state, space, key);
+  return 'cause' in found ? 0 : found.keys.versionsWork(found.key);
+}
+
 /** The work of writing a tuple, and of replacing those with its unique key. */
 function writeWork({ definitions }: GridParts, space: SpaceId, { bytes }: NewTuple): number {
   const keys = definitions.ofTuple(space, bytes)?.keys;
@@ -104,11 +117,30 @@ function copiesWork(state: GridParts, space: SpaceId, tuples: readonly NewTuple[
   });
 }
 
+/** A dead job can get its unique key back. Each later result of the same entry may then have to compare it. */
+function revivalsWork(state: GridParts, claims: readonly SettledClaim[]): number {
+  let revived = 0;
+  return sum(state, claims, ({ tuple, settlement }) => {
+    const row = state.tuples.rowOf(tuple);
+    if (row !== noRow && isLeftToUndo(state, row)) revived += jobWork(state, row);
+    return settlement.kind === 'complete' ? revived * settlement.tuples.length : 0;
+  });
+}
+
+/** A changed template is compared with the tuples of the stored step. One check always fits into an entry. */
+function stepCheckWork(state: GridParts, row: Row, { name, wait }: Step): number {
+  const stored = state.jobs.of(row).steps.find((step) => step.name === name);
+  const isCompared = wait?.template && stored?.tuples && stored.wait?.template !== wait.template;
+  const passes = isCompared ? nestedFactor * templateOf(wait).alternatives.length : 1;
+  return Math.min(passes * jobWork(state, row), state.limits.entryWorkMax);
+}
+
 /** The work of ending or continuing a claim. */
 export function claimWork(state: GridParts, space: SpaceId, claim: SettledClaim): number {
   const { settlement, joined, returned } = claim;
   const row = state.tuples.rowOf(claim.tuple);
-  if (isStepCheck(settlement)) return jobWork(state, row);
+  if (settlement.kind === 'step' && isStepCheck(settlement))
+    return stepCheckWork(state, row, settlement);
   if (settlement.kind === 'step' || settlement.kind === 'begin' || settlement.kind === 'extend')
     return tupleWork + state.jobs.of(row).steps.length * visitWork;
   const ended =

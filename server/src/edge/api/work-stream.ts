@@ -204,7 +204,11 @@ export class WorkStream {
     if (rejection !== undefined) throw new RejectedError(rejection);
     this.#client = clientText(caller, this.#peer, clientName);
     this.#worker = new Worker(options, {
-      clock,
+      clock: {
+        monotonicMs: () => clock.monotonicMs(),
+        wallMs: () => clock.wallMs(),
+        after: (ms, run) => clock.after(ms, () => this.#guard(run)),
+      },
       spaces: router.spaces,
       call: (request, answered) => this.#call(request, answered),
       send: (message) => this.#send(message),

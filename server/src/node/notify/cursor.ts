@@ -70,7 +70,7 @@ function read(reader: Reader): Cursor | undefined {
     const position = reader.uint32();
     const listed = allListed - reader.uint64();
     const knownChild = reader.uint32();
-    if (knownChild > groupMax) return undefined;
+    if (partition > groupMax || knownChild > groupMax) return undefined;
     places.set(partition, { revision, position, listed, knownChild });
   }
   return reader.position === reader.end ? { fingerprint, places } : undefined;

@@ -39,6 +39,8 @@ const confirmMs = 3_000;
 /** Three tuples of the usual maximum size fit into an answer. */
 const sampledTuplesMax = 3;
 
+/** A check decodes and encodes the values of a template, which takes too long for a larger one. */
+const templateBytesMax = 64 * 1_024;
 /** A longer first field may be personal data, which a log must not have. */
 const tagBytesMax = 66;
 
@@ -94,7 +96,7 @@ function check(
   warned: Set<string>,
 ): void {
   const tagged = template.alternatives.filter(hasTag);
-  if (tagged.length === 0) return;
+  if (tagged.length === 0 || template.bytes.length > templateBytesMax) return;
   const { space } = context.options;
   const anyShape = tagged.map((pattern) => ({ matchers: plainValues(pattern), rest: true }));
   /** Reads the oldest tuples, and leaves out those that the worker matches. */

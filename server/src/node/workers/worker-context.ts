@@ -13,7 +13,8 @@ const retryMsDefault = 100;
 
 /** Functions of the gateway that a worker uses. */
 export interface WorkerPorts {
-  readonly clock: Clock;
+  /** An exception in a timer or in `answered` ends only this stream. */
+  readonly clock: Omit<Clock, 'soon'>;
   readonly spaces: SpaceDirectory;
   /**
    * Starts a call with the rights and limits of the worker's user. Calls `answered` once, and never before

@@ -48,6 +48,8 @@ const states = ['working', 'leaving', 'draining', 'quitting', 'disconnected'] as
 type State = (typeof states)[number];
 
 export class Worker {
+  /** The claims that the worker already had when its stream began. They can belong to any session. */
+  #resumed = new WeakSet<ClaimKey>();
   readonly #context: WorkerContext;
   readonly #sessions: WorkerSessions;
   readonly #jobs: AssignedJobs;
@@ -107,6 +109,7 @@ export class Worker {
       yield;
     }
     const distinct = Array.from(this.#jobs.all(), (job) => job.assignment);
+    this.#resumed = new WeakSet(distinct);
     this.#sessions.inherit(lastSession, distinct);
     this.#checkAlive();
     watchForStrandedJobs(this.#context, () => this.#settlements.hasWaited);
@@ -143,7 +146,8 @@ export class Worker {
     if (this.#state === 'quitting') return;
     const crashed = new Set(begun.map((claim) => this.#jobs.get(claim)));
     for (const job of this.#jobs.all()) {
-      if (job.state !== 'running' || crashed.has(job)) continue;
+      if (job.state !== 'running' || crashed.has(job) || this.#resumed.has(job.assignment))
+        continue;
       this.#jobs.remove(job);
       this.#settlements.release([job.assignment]);
     }

@@ -181,44 +181,46 @@ export class WaitingJobs implements RowObserver {
   /** A4: ignores the order and the limits of the matches, because these could hold them back forever. */
   #searchLast(wait: WaitRequest, timedOutAtMs: number): void {
     const { tuples, jobs, timestampMs } = this.#context.state;
-    const { space, count } = wait;
+    const { count } = wait;
     // After an outage, the delay of a match can be over although no entry has ended it yet.
     if (tuples.deadlines.nextMs <= Math.min(timedOutAtMs, timestampMs)) {
       this.#postponed.add(wait);
       return;
     }
     const template = this.#compiled(wait);
-    // The matches that other waits or transactions have at the moment, and may give back.
-    let borrowed = 0;
-    const countBorrowed = (row: Row): void => {
-      matching.bytes += rowBytes;
-      if (tuples.rows.space(row) === space && tuples.matches(row, template)) borrowed += 1;
-    };
+    let hasSkippedLogged = false;
     const filter = (row: Row): boolean => {
-      if (this.#logged.has(tuples.idOf(row))) countBorrowed(row);
+      hasSkippedLogged ||= this.#logged.has(tuples.idOf(row));
       return this.#isFree(row);
     };
     this.#run(wait, { template, filter }, (rows) => {
       const ids = rows.filter(this.#isFree).map((row) => tuples.idOf(row));
-      if (ids.length >= count) {
-        this.#log(wait, ids.slice(0, count));
-        return;
-      }
-      for (const row of jobs.joined) countBorrowed(row);
-      if (rows.length + borrowed >= count) this.#postponed.add(wait);
+      const mayBeBorrowed = hasSkippedLogged || ids.length < rows.length || jobs.joined.size > 0;
+      if (ids.length >= count) this.#log(wait, ids.slice(0, count));
+      else if (mayBeBorrowed) this.#searchBorrowed(wait, template);
       else this.#log(wait, []);
     });
   }
 
-  /** Calls `found` with the ready matches of a wait, unless it ends first. */
+  /** Times a wait out, unless the matches that other waits or transactions may give back would suffice. */
+  #searchBorrowed(wait: WaitRequest, template: Template): void {
+    const { state } = this.#context;
+    const filter = (row: Row): boolean => state.jobs.joined.has(row) || canBeTaken(state, row);
+    this.#run(wait, { template, filter, states: ['ready', 'claimed'] }, (rows) => {
+      if (rows.length >= wait.count) this.#postponed.add(wait);
+      else this.#log(wait, []);
+    });
+  }
+
+  /** Calls `found` with the matches of a wait, unless it ends first. By default, they are the ready ones. */
   #run(
     wait: WaitRequest,
-    wanted: Pick<SearchQuery, 'template' | 'filter'>,
+    wanted: Pick<SearchQuery, 'template'> & Partial<SearchQuery>,
     found: (rows: readonly Row[]) => void,
   ): void {
-    const { state, matcher, searches, limits } = this.#context;
-    const query = { ...wanted, space: wait.space, states: matcher.states, max: wait.count };
-    const search = new Search(state, matcher, query);
+    const { state, matcher, allMatcher, searches, limits } = this.#context;
+    const query = { states: matcher.states, ...wanted, space: wait.space, max: wait.count };
+    const search = new Search(state, wanted.states ? allMatcher : matcher, query, matcher);
     if (search.begin(limits.searchSliceRows * rowBytes)) found(search.rows());
     else {
       this.#searching.add(wait);

@@ -4,6 +4,7 @@ import { answerTupleBytesMax } from '../../../base/limits.ts';
 import type { Answer, Count, Get, Query, Read } from '../../../schema/gen/coordination.ts';
 import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
 import { describeRejection, rejected } from '../../../schema/rejections.ts';
+import { keyWork } from '../../partition/entry-work.ts';
 import { findByKey } from '../../partition/grid/key-checks.ts';
 import { answerBytes, contentBytes, described } from '../../partition/jobs/described.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
@@ -113,11 +114,13 @@ export class Reads implements RowObserver {
     const rows: Row[] = [];
     const missing: number[] = [];
     const { entryWorkMax } = state.limits;
-    const isOver = state.tuples.meter.limit(entryWorkMax);
+    let keysWork = 0;
     for (const [position, key] of keys.entries()) {
-      const found = isOver()
-        ? rejected('too-much-work', entryWorkMax + 1, entryWorkMax)
-        : findByKey(state, space, key);
+      keysWork += keyWork(state, space, key);
+      const found =
+        keysWork > entryWorkMax
+          ? rejected('too-much-work', keysWork, entryWorkMax)
+          : findByKey(state, space, key);
       if ('cause' in found) {
         this.#confirmed(from, call, { kind: 'rejected', ...describeRejection(found) });
         return;

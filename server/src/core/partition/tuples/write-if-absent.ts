@@ -26,7 +26,7 @@ const comparedBytesMax = 4_194_304;
 /** Each comparison with an alternative of the template counts as this many more bytes. */
 const comparisonBytes = 8;
 /** Lists and records count this many times, because they can contain many small values. */
-const nestedFactor = 8;
+export const nestedFactor = 8;
 /**
  * If a field of at most this size differs, in bytes, the fields after it do not count. Otherwise large tuples
  * that have another tag would count.

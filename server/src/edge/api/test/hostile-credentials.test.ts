@@ -83,7 +83,7 @@ test('sessions that cannot exist have no name in the status of the cluster', asy
   const { address } = await start(t);
   const client = new Client(address, credentials.createInsecure());
   t.teardown(() => client.close());
-  const request = contract.DescribeClusterRequest.encode({ sessions: [0, 1, 2 ** 52] });
+  const request = contract.DescribeClusterRequest.encode({ sessions: [1, 2 ** 52] });
   const { describeCluster } = contract.AdminService.methods;
   t.is(await reasonOf(client, `Bearer ${adminToken}`, describeCluster, request), 'OK');
 });

@@ -105,7 +105,7 @@ const years = 3_155_760_000_000;
 bound(
   'a query',
   [asks({}), asks({ waitedMs: years })],
-  [asks({ max: 1_001 }), asks({ max: 999 }), asks({ min: 0 }), asks({ waitedMs: years + 1 })],
+  [asks({ max: 1_002 }), asks({ max: 999 }), asks({ min: 0 }), asks({ waitedMs: years + 1 })],
 );
 bound(
   'a template',
@@ -240,8 +240,8 @@ const written = (count: number): CoordinationItem => {
 };
 bound(
   'tuples of an answer',
-  [found(0), found(1_000), handed(1), handed(1_000), written(1_000)],
-  [found(1_001), handed(0), handed(1_001), written(1_001)],
+  [found(0), found(1_001), handed(1), handed(1_000), written(1_000)],
+  [found(1_002), handed(0), handed(1_001), written(1_001)],
 );
 
 const changesMap = (command: MapCommand): CoordinationItem => ({
@@ -303,5 +303,5 @@ test('a list that is too long is rejected before the rest is decoded', (t) => {
   const many = (count: number): CoordinationItem =>
     answer({ kind: 'found', tuples: [...new Array(count).fill(tuples[0]), invalid] });
   t.throws(() => read(encode(many(999))), { message: /id must be at least 1/ });
-  t.throws(() => read(encode(many(1_000))), { message: /more than 1000 items/ });
+  t.throws(() => read(encode(many(1_001))), { message: /more than 1001 items/ });
 });
