@@ -1,12 +1,11 @@
 /** Small requests that would cause much work, or a large log entry (semantics 10.15). */
 import { t as m, metaOf } from '@tuplet/client';
 import { encodeTemplate, encodeTuple, matching } from '@tuplet/proto';
-import { SpaceService, TupleState } from '@tuplet/proto/contract';
+import { TupleSpaceService, TupleState } from '@tuplet/proto/contract';
 import test from 'ava';
-import { failureOf } from '../gateway/client.ts';
 import { advanceUntil, startHouse } from './house.ts';
 
-const { settleMany, writeMany } = SpaceService.methods;
+const { settleMany, writeMany } = TupleSpaceService.methods;
 
 test('thousands of claimed versions keep a key from becoming unique, and nothing else [7.3]', async (t) => {
   const { space } = await startHouse(t);
@@ -88,7 +87,7 @@ test('results pay for the dead versions that the same call revives [10.15]', asy
   const outcome = { kind: 'complete', value: { results: new Array(200).fill({ tuple }) } } as const;
   const completion = { claim: { tupleId: id, revision: token }, outcome };
   const call = bare.call(settleMany, { space: { name }, items: [...revivals, completion] });
-  t.is((await failureOf(call)).reason, 'REQUEST_TOO_LARGE');
+  await t.throwsAsync(call, { message: /would touch/ });
 });
 
 test('one call can compare a large step with a new template once, but not many times [10.15]', async (t) => {
