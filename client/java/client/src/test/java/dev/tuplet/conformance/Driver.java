@@ -466,7 +466,11 @@ public final class Driver {
     if (value instanceof Optional<?> optional) return plain(optional.orElse(null));
     if (value instanceof Tuple tuple) return plain(tuple.fields());
     if (value instanceof List<?> list) return list.stream().map(Driver::plain).toList();
-    if (value instanceof Map<?, ?>) return value;
+    if (value instanceof Map<?, ?> map) {
+      var object = new JsonObject();
+      map.forEach((key, field) -> object.add((String) key, JSON.toJsonTree(plain(field))));
+      return object;
+    }
     if (value instanceof Enum<?> constant) return constant.name().toLowerCase(Locale.ROOT);
     boolean isJson =
         value instanceof Number || value instanceof Boolean || value instanceof JsonObject;
