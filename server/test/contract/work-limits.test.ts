@@ -90,18 +90,37 @@ test('results pay for the dead versions that the same call revives [10.15]', asy
   await t.throwsAsync(call, { message: /would touch/ });
 });
 
-test('one call can compare a large step with a new template once, but not many times [10.15]', async (t) => {
-  const { space, bare } = await startHouse(t, { partitions: 1 });
-  await space.writeMany([['job'], ['list', new Array(250_000).fill(1)]]);
-  const template = encodeTemplate([{ matchers: [{ kind: 'actual', value: 'list' }], rest: true }]);
-  const outcome = { kind: 'step', value: { name: 'list', wait: { template, count: 1 } } } as const;
-  space.worker(['job'], async (_, claim) => {
-    await claim.waitFor('list', ['list', m.any]);
-    const item = { claim: { tupleId: claim.id, revision: claim.token }, outcome };
-    const check = (times: number) =>
-      bare.call(settleMany, { space: { name: space.name }, items: new Array(times).fill(item) });
-    await check(1);
-    return [['done', await check(8).then(() => 'accepted', String)]];
+for (const kind of ['step', 'wait'] as const)
+  test(`one call cannot compare a large step with the template of a ${kind} many times [10.15]`, async (t) => {
+    const { space, bare } = await startHouse(t, { partitions: 1 });
+    await space.writeMany([['job'], ['list', new Array(250_000).fill(1)]]);
+    const template = encodeTemplate([
+      { matchers: [{ kind: 'actual', value: 'list' }], rest: true },
+    ]);
+    const wait = { name: 'list', template, count: 1 };
+    const outcome =
+      kind === 'step' ? { kind, value: { name: 'list', wait } } : { kind, value: wait };
+    space.worker(['job'], async (_, claim) => {
+      await claim.waitFor('list', ['list', m.any]);
+      const item = { claim: { tupleId: claim.id, revision: claim.token }, outcome };
+      const check = (times: number) =>
+        bare.call(settleMany, { space: { name: space.name }, items: new Array(times).fill(item) });
+      if (kind === 'step') await check(1);
+      return [['done', await check(8).then(() => 'accepted', String)]];
+    });
+    t.regex((await space.take(['done', m.string]))[1], /would touch/);
   });
-  t.regex((await space.take(['done', m.string]))[1], /would touch/);
+
+test('the leader stops looking up the keys of results at the limit of work [10.15]', async (t) => {
+  const { space } = await startHouse(t, { partitions: 1 });
+  await space.define('doc', { key: '1.z', unique: true });
+  const entries = Array.from({ length: 60_000 }, (_, at) => [`${at}`, 1]);
+  await space.put(['doc', { ...Object.fromEntries(entries), z: 1 }]);
+  await space.write(['job']);
+  const claim = await space.claim(['job']);
+  const before = matching.bytes;
+  const results = new Array(5_000).fill(['doc', { z: 1 }]);
+  await t.throwsAsync(claim.complete(results), { message: /would touch/ });
+  // Each look-up hashes its key, and so counts a few bytes.
+  t.true(matching.bytes - before < results.length, `${matching.bytes - before} bytes`);
 });

@@ -20,7 +20,7 @@ import type { GridParts } from './grid/definitions.ts';
 import { encodeKey } from './grid/key-checks.ts';
 import { isLeftToUndo } from './jobs/job-life.ts';
 import { jobsWork, jobWork } from './jobs/job-work.ts';
-import { isStepCheck } from './jobs/steps.ts';
+import { isStepCheck, stepOfWait } from './jobs/steps.ts';
 import { templateOf } from './jobs/wait-table.ts';
 import { noRow, type Row } from './store/rows.ts';
 import { tupleWork, visitWork } from './store/work-meter.ts';
@@ -145,8 +145,10 @@ export function claimWork(state: GridParts, space: SpaceId, claim: SettledClaim)
     return tupleWork + state.jobs.of(row).steps.length * visitWork;
   const ended =
     jobWork(state, row) + joinedWork(state, joined?.claims) + joinedWork(state, returned?.claims);
-  if (settlement.kind === 'wait')
-    return ended + settlement.partitions.length * (tupleWork + settlement.template.length);
+  if (settlement.kind === 'wait') {
+    const requests = settlement.partitions.length * (tupleWork + settlement.template.length);
+    return Math.max(ended + requests, stepCheckWork(state, row, stepOfWait(settlement)));
+  }
   if (settlement.kind !== 'complete') return ended;
   const written = writesWork(state, space, settlement.tuples);
   return ended + written + settlement.outboxMessages.length * tupleWork;

@@ -4,6 +4,7 @@ import type { SpaceId } from '../../../base/ids.ts';
 import type { Change } from '../../../schema/gen/coordination.ts';
 import type { SettledClaim } from '../../../schema/gen/log.ts';
 import { noRow } from '../../partition/store/rows.ts';
+import type { WorkBudget } from '../../partition/store/work-meter.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { Changes, SentChange } from '../tuples/changes.ts';
 import type { Takes } from '../tuples/takes.ts';
@@ -21,9 +22,9 @@ export class ClaimSettlements {
   }
 
   begin(sent: SentChange, change: Extract<Change, { readonly kind: 'settle' }>): void {
-    const { state, limits } = this.#context;
-    const isOver = state.tuples.meter.limit(limits.entryWorkMax);
-    const claims = change.claims.map((claim) => this.#decided(change.space, claim, isOver));
+    const { limits } = this.#context;
+    const budget = { left: limits.entryWorkMax };
+    const claims = change.claims.map((claim) => this.#decided(change.space, claim, budget));
     const results = claims.flatMap(({ settlement }) =>
       settlement.kind === 'complete' ? settlement.tuples : [],
     );
@@ -38,10 +39,10 @@ export class ClaimSettlements {
    * For a completion, decides which tuples its results replace. For a failure, decides the reason and the pause.
    * Semantics 5.8: if the worker sets no pause, it doubles with each error.
    */
-  #decided(space: SpaceId, claim: SettledClaim, isOver: () => boolean): SettledClaim {
+  #decided(space: SpaceId, claim: SettledClaim, budget: WorkBudget): SettledClaim {
     const { tuple, settlement } = claim;
     if (settlement.kind === 'complete' && settlement.tuples.length > 0) {
-      const tuples = this.#takes.withReplaced(space, settlement.tuples, isOver);
+      const tuples = this.#takes.withReplaced(space, settlement.tuples, budget);
       return tuples === settlement.tuples
         ? claim
         : { ...claim, settlement: { ...settlement, tuples } };

@@ -126,10 +126,10 @@ export class OutboxMessages {
     )
       return;
     this.#writing.set(from, (fresh.at(-1) as OutboxMessage).number);
-    const isOver = state.tuples.meter.limit(limits.entryWorkMax);
+    const budget = { left: limits.entryWorkMax };
     const decided = fresh.map((each) => ({
       ...each,
-      tuples: this.#takes.withReplaced(each.space, each.tuples, isOver),
+      tuples: this.#takes.withReplaced(each.space, each.tuples, budget),
     }));
     const tuples = decided.flatMap((outboxMessage) => outboxMessage.tuples);
     this.#takes.logResults({ kind: 'deliver', from, outboxMessages: decided }, tuples, () =>

@@ -35,6 +35,7 @@ import { earlierOf } from '../../partition/apply.ts';
 import type { OperationOutcome } from '../../partition/outcome.ts';
 import { tooMuchJoined } from '../../partition/settle.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
+import type { WorkBudget } from '../../partition/store/work-meter.ts';
 import { rejectionOfTake, tooManyWaiters } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { Settle } from '../context/ports.ts';
@@ -451,13 +452,13 @@ export class Takes {
 
   /**
    * K2: lets results name the tuples that have their unique keys, so that these keep their ids. The entry must
-   * then be logged with `logResults`. Looks up no more keys once the work `isOver`: the entry will not write
+   * then be logged with `logResults`. Looks up no more keys once the budget is spent: the entry will not write
    * these results.
    */
   withReplaced(
     space: SpaceId,
     results: readonly NewTuple[],
-    isOver: () => boolean,
+    budget: WorkBudget,
   ): readonly NewTuple[] {
     const { locks, state } = this.#context;
     const { tuples, definitions } = state;
@@ -466,8 +467,10 @@ export class Takes {
     return results.map((result) => {
       const named = result.replaces === undefined ? noRow : tuples.rowOf(result.replaces);
       if (named !== noRow && tuples.rows.isClaimed(named)) return result;
-      const keys = isOver() ? undefined : definitions.ofTuple(space, result.bytes)?.keys;
-      const [row = noRow] = keys?.versionsOf(result.bytes) ?? [];
+      const keys = budget.left < 0 ? undefined : definitions.ofTuple(space, result.bytes)?.keys;
+      const key = keys?.keyOf(result.bytes);
+      if (keys && key) budget.left -= keys.versionsWork(key);
+      const [row = noRow] = keys && key && budget.left >= 0 ? keys.versionsWith(key) : [];
       const isFree = row !== noRow && tuples.rows.isReady(row) && !locks.isTaken(tuples.idOf(row));
       return { ...result, replaces: isFree ? tuples.idOf(row) : undefined };
     });

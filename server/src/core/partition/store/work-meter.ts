@@ -35,10 +35,9 @@ export class WorkMeter {
   addCopy(bytes: number): void {
     this.add(bytes >> 1);
   }
+}
 
-  /** Returns a function that tells whether more than `workMax` was done since this call. */
-  limit(workMax: number): () => boolean {
-    const end = this.total + workMax;
-    return () => this.total > end;
-  }
+/** The work that a leader may still do to decide on one entry. */
+export interface WorkBudget {
+  left: number;
 }
