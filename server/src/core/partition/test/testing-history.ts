@@ -256,6 +256,8 @@ function stepOf({ a, b, d }: Choice): Settlement {
     result,
     atMs: undefined,
     isOpen: undefined,
+    wait: undefined,
+    untyped: undefined,
     tuples: [],
   };
 }
