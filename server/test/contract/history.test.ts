@@ -190,8 +190,10 @@ test('pages have each match of all partitions once, the newest first, from memor
   const jobs: FinishedJob[] = [];
   let from: string | undefined;
   do {
+    // As with '7d', each search has another time.
+    const since = new Date(jobs.length);
     for await (const page of shop.jobs
-      .history(orders, { max: 97, since: '7d', ...(from && { from }) })
+      .history(orders, { max: 97, since, ...(from && { from }) })
       .pages()) {
       jobs.push(...page.jobs);
       from = page.cursor;
