@@ -71,6 +71,8 @@ test.serial(
     t.not((await command('cluster', 'status')).code, 0);
 
     await first.stop();
+    // For two election timeouts, the leader still trusts that replica's report that it has stopped too.
+    await pause(5_000);
     t.is(
       (await command('cluster', 'accept-loss', '--timeout', '3s')).code,
       4,
