@@ -1,4 +1,4 @@
-import type { GroupId, NodeId } from '../../base/ids.ts';
+import type { NodeId } from '../../base/ids.ts';
 import { peerPollMs } from '../../base/limits.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import { shareMachine } from '../../core/cluster/machines.ts';
@@ -20,7 +20,6 @@ interface CutLinksSources {
   readonly linked: () => ReadonlySet<NodeId>;
   /** Length of a Raft tick, in ms. */
   readonly heartbeatMs: () => number;
-  readonly nodeOf: (group: GroupId, replica: number) => NodeId | undefined;
 }
 
 /** Finds nodes that run, because other nodes reach them, but that this node cannot reach. */
@@ -38,10 +37,10 @@ export class CutLinks {
    * machine if all its nodes are. Call it regularly.
    */
   poll(nowMs: number): readonly string[] {
-    const { self, cluster, linked, heartbeatMs } = this.#sources;
+    const { self, cluster, peers, linked, heartbeatMs } = this.#sources;
     const cutMs = peerPollMs + cutTicks * heartbeatMs();
     const reached = linked();
-    const running = this.#running();
+    const running = new Set([...peers.statuses.values()].flatMap(({ reachable }) => reachable));
     const cut: NodeRecord[] = [];
     for (const node of cluster.nodes()) {
       const { id, state } = node;
@@ -61,18 +60,5 @@ export class CutLinks {
       return isWhole ? `machine ${node.machine}` : node.name;
     };
     return [...new Set(cut.map(nameOf))];
-  }
-
-  /** The nodes that answer the leaders on other nodes. */
-  #running(): ReadonlySet<NodeId> {
-    const { peers, nodeOf } = this.#sources;
-    const running = new Set<NodeId>();
-    for (const { groups } of peers.statuses.values())
-      for (const { group, replicas } of groups)
-        for (const { replica, isActive } of replicas) {
-          const node = isActive ? nodeOf(group, replica) : undefined;
-          if (node !== undefined) running.add(node);
-        }
-    return running;
   }
 }

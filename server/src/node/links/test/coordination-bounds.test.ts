@@ -291,6 +291,7 @@ const leads = (count: number): CoordinationItem => {
     wallMs: 1,
     health: unknownHealth,
     sizes: [],
+    reachable: [],
     dataLevel: 1,
     ...noLoad,
   };

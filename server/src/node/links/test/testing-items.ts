@@ -905,6 +905,7 @@ export const rpcResponses: Makers<RpcResponse> = {
         sharesCapacity: prng.below(2) === 0,
       },
       sizes: [],
+      reachable: [],
       sessions: some(prng, (its) => ({ sessionId: wide<SessionId>(its), name: shortWord(its) })),
       waiting: some(prng, (its) => ({
         ...{ space: shortWord(its), kind: shortWord(its), client: shortWord(its) },

@@ -106,7 +106,7 @@ export function peerHandlers(options: PeerHandlersOptions): AnswerTable {
       answer(undefined);
     },
     'read-status': (details, answer) => {
-      const status = nodeStatus(host, clock, health?.(), load?.(details));
+      const status = nodeStatus(host, clock, reachable(), health?.(), load?.(details));
       answer({ kind: 'read-status', status });
     },
     'read-events': (request, answer) => {

@@ -1,6 +1,6 @@
 /** Describes this node for operators: the groups that it leads, its health and its load. */
 import type { Clock } from '../../../base/environment.ts';
-import type { LogIndex, Term } from '../../../base/ids.ts';
+import type { LogIndex, NodeId, Term } from '../../../base/ids.ts';
 import type { GroupStatus, NodeHealth, NodeStatus } from '../../../schema/gen/coordination.ts';
 import { version } from '../../../version.ts';
 import type { PartitionHost } from '../../host/partition-host.ts';
@@ -19,6 +19,7 @@ export const noLoad: NodeLoad = { spaces: [], waiting: [], sessions: [] };
 export function nodeStatus(
   host: StatusHost,
   clock: Clock,
+  reachable: ReadonlySet<NodeId>,
   health: NodeHealth = unknownHealth,
   load: NodeLoad = noLoad,
 ): NodeStatus {
@@ -30,6 +31,7 @@ export function nodeStatus(
     health,
     dataLevel: host.dataLevel,
     sizes: host.replicaSizes(),
+    reachable: [...reachable],
     ...load,
   };
 }

@@ -16,10 +16,9 @@ test('a replica that answers always counts as active, even right after a quorum 
     copyProgress: () => undefined,
     replicaOf: () => ({ leads: true, status }),
   } as unknown as Parameters<typeof nodeStatus>[0];
+  const clock = { wallMs: () => 0 } as Parameters<typeof nodeStatus>[1];
   const activity = () =>
-    nodeStatus(host, { wallMs: () => 0 } as Parameters<
-      typeof nodeStatus
-    >[1]).groups[0]?.replicas.map(({ isActive }) => isActive);
+    nodeStatus(host, clock, new Set()).groups[0]?.replicas.map(({ isActive }) => isActive);
   tracker.clearActive(1);
   t.deepEqual(activity(), [true, true]);
   // Replica 2 has not answered since the last check.
