@@ -3,7 +3,7 @@ import { t as m, metaOf } from '@tuplet/client';
 import { encodeTemplate, encodeTuple, matching } from '@tuplet/proto';
 import { TupleSpaceService, TupleState } from '@tuplet/proto/contract';
 import test from 'ava';
-import { advanceUntil, startHouse } from './house.ts';
+import { advanceUntil, type House, startHouse } from './house.ts';
 
 const { settleMany, writeMany } = TupleSpaceService.methods;
 
@@ -66,22 +66,48 @@ test('the last search of a wait pauses between the tuples that other jobs have [
   );
 });
 
-test('results pay for the dead versions that the same call revives [10.15]', async (t) => {
-  const { space, bare } = await startHouse(t, { partitions: 1 });
+/** Imports jobs whose `onDead` has failed, all with one unique key. Returns the items that revive them. */
+async function importDeadVersions({ space, bare }: House, tuple: Uint8Array, count: number) {
   await space.define('doc', { key: 1, unique: true });
-  const { name } = space;
-  const tuple = encodeTuple(['doc', 'k'.repeat(10_000)]);
   const job = { canEnd: true, ending: { cause: 2, reason: 'failed' } } as const;
-  const items = new Array(20).fill({
-    tuple,
-    original: { state: TupleState.DEAD, failures: 1, job },
-  });
-  await bare.call(writeMany, { space: { name }, items });
-  const dead = await space.readMany(['doc', m.any], { states: ['dead'] });
-  const revivals = dead.map(metaOf).map((meta) => ({
+  const items = [{ tuple, original: { state: TupleState.DEAD, failures: 1, job } }];
+  for (let at = 0; at < count; at += 1)
+    await bare.call(writeMany, { space: { name: space.name }, items });
+  const dead = [];
+  for await (const each of space.readEach(['doc', m.rest], { states: ['dead'] })) dead.push(each);
+  return dead.map(metaOf).map((meta) => ({
     claim: { tupleId: meta?.id, revision: meta?.revision },
     outcome: { kind: 'release', value: {} } as const,
   }));
+}
+
+test('a key stays usable however many of its dead versions are revived [7.3]', async (t) => {
+  const house = await startHouse(t, { partitions: 1 });
+  const { space, bare } = house;
+  const large = encodeTuple(['doc', 1, new Uint8Array(500_000)]);
+  for (const revival of await importDeadVersions(house, large, 40))
+    await bare.call(settleMany, { space: { name: space.name }, items: [revival] });
+  await space.put(['doc', 1, 'new']);
+  t.deepEqual(await space.get('doc', 1), ['doc', 1, 'new']);
+  t.is(await space.count(['doc', 1, m.bytes], { states: ['ready'] }), 40);
+});
+
+test('a delete removes all revived versions of its key [7.4]', async (t) => {
+  const house = await startHouse(t, { partitions: 1 });
+  const { space, bare } = house;
+  const items = await importDeadVersions(house, encodeTuple(['doc', 1]), 10);
+  await bare.call(settleMany, { space: { name: space.name }, items });
+  await space.write(['doc', 1], { replaces: ['doc', 1] });
+  t.true(await space.delete('doc', 1));
+  t.is(await space.count(['doc', 1], { states: ['ready', 'delayed'] }), 0);
+});
+
+test('results pay for the dead versions that the same call revives [10.15]', async (t) => {
+  const house = await startHouse(t, { partitions: 1 });
+  const { space, bare } = house;
+  const { name } = space;
+  const tuple = encodeTuple(['doc', 'k'.repeat(10_000)]);
+  const revivals = await importDeadVersions(house, tuple, 20);
   await space.write(['job']);
   const { id, token } = await space.claim(['job']);
   const outcome = { kind: 'complete', value: { results: new Array(200).fill({ tuple }) } } as const;

@@ -7,7 +7,6 @@
  */
 import { unreachable } from '../../base/assert.ts';
 import type { SpaceId } from '../../base/ids.ts';
-import { toByteString } from '../../schema/fields.ts';
 import type {
   ClaimKey,
   Command,
@@ -18,6 +17,7 @@ import type {
 } from '../../schema/gen/log.ts';
 import type { GridParts } from './grid/definitions.ts';
 import { encodeKey } from './grid/key-checks.ts';
+import { deletedVersionsMax } from './grid/put.ts';
 import { isLeftToUndo } from './jobs/job-life.ts';
 import { jobsWork, jobWork } from './jobs/job-work.ts';
 import { isStepCheck, stepOfWait } from './jobs/steps.ts';
@@ -31,16 +31,12 @@ export function callWork(state: GridParts, command: Command): number {
   switch (command.kind) {
     case 'write': {
       const replaced = jobsWork(state, command.debounce?.matches ?? []);
-      return (
-        replaced +
-        writesWork(state, command.space, command.tuples) +
-        copiesWork(state, command.space, command.tuples)
-      );
+      return replaced + writesWork(state, command.space, command.tuples);
     }
     case 'keyed': {
       const { change } = command;
       if (change.kind === 'put') return writeWork(state, change.space, change.tuple);
-      return keyWork(state, change.space, change.key);
+      return keyWork(state, change.space, change.key, deletedVersionsMax);
     }
     case 'settle':
       return (
@@ -87,9 +83,14 @@ export function callWork(state: GridParts, command: Command): number {
 }
 
 /** The work of reading or changing the tuples with a unique key. */
-export function keyWork(state: GridParts, space: SpaceId, key: Uint8Array): number {
+export function keyWork(
+  state: GridParts,
+  space: SpaceId,
+  key: Uint8Array,
+  countMax?: number,
+): number {
   const found = encodeKey(state, space, key);
-  return 'cause' in found ? 0 : found.keys.versionsWork(found.key);
+  return 'cause' in found ? 0 : found.keys.versionsWork(found.key, countMax);
 }
 
 /** The work of writing a tuple, and of replacing those with its unique key. */
@@ -101,20 +102,6 @@ function writeWork({ definitions }: GridParts, space: SpaceId, { bytes }: NewTup
 
 function writesWork(state: GridParts, space: SpaceId, tuples: readonly NewTuple[]): number {
   return sum(state, tuples, (tuple) => writeWork(state, space, tuple));
-}
-
-/** An imported job can have steps to undo. It is then kept, and each later copy with the same key must compare it. */
-function copiesWork(state: GridParts, space: SpaceId, tuples: readonly NewTuple[]): number {
-  const copies = tuples.filter(({ original }) => original !== undefined);
-  if (copies.length < 2) return 0;
-  const earlier = new Map<string, number>();
-  return sum(state, copies, ({ bytes }) => {
-    const key = state.definitions.ofTuple(space, bytes)?.keys?.keyOf(bytes);
-    if (key === undefined) return 0;
-    const work = earlier.get(toByteString(key)) ?? 0;
-    earlier.set(toByteString(key), work + tupleWork + key.length);
-    return work;
-  });
 }
 
 /** A dead job can get its unique key back. Each later result of the same entry may then have to compare it. */

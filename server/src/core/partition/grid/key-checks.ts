@@ -53,9 +53,11 @@ export function findByKey(
   state: GridParts,
   space: SpaceId,
   tagAndKey: Uint8Array,
+  countMax?: number,
 ): Versions | StoredRejection {
   const found = encodeKey(state, space, tagAndKey);
-  return 'cause' in found ? found : versionsIn(found.keys, found.keys.versionsWith(found.key));
+  if ('cause' in found) return found;
+  return versionsIn(found.keys, found.keys.versionsWith(found.key, countMax));
 }
 
 /** Encodes `[tag, key]` for the index of its tag, or returns why the tag has no such key. */
@@ -135,14 +137,14 @@ export function crossesKeys(
   older: readonly Row[],
 ): StoredRejection | undefined {
   const { definitions } = state;
-  const versions = definitions.ofTuple(space, tuple)?.keys?.versionsOf(tuple);
-  const own = new Set(versions);
+  const keys = definitions.ofTuple(space, tuple)?.keys;
+  const key = keys?.keyOf(tuple);
   const isOther = (row: Row): boolean =>
-    versions === undefined
+    keys === undefined || key === undefined
       ? definitions.ofRow(row)?.keys !== undefined
-      : !own.has(row) &&
-        !isLeftToUndo(state, row) &&
-        !state.tuples.rows.isExpired(row, state.timestampMs);
+      : !isLeftToUndo(state, row) &&
+        !state.tuples.rows.isExpired(row, state.timestampMs) &&
+        !keys.containsKey(row, key);
   return older.some(isOther) ? rejected('replaces-other-key') : undefined;
 }
 
@@ -167,7 +169,10 @@ export function changesKey(state: GridParts, row: Row, bytes: Uint8Array): boole
   if (before === undefined || after === undefined) return true;
   if (before !== after && !haveOnlySameKey(before.definition, after.definition)) return true;
   const { keys, definition } = before;
-  if (keys !== undefined) return !keys.versionsOf(bytes)?.includes(row);
+  if (keys !== undefined) {
+    const key = keys.keyOf(bytes);
+    return key === undefined || !keys.containsKey(row, key);
+  }
   const old = encodeKeyFields(
     definition.key,
     tuples.scanWith(row, definition.key, offsets),

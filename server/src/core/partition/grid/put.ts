@@ -13,14 +13,19 @@ import { noRow } from '../store/rows.ts';
 import { rewriteTuple } from '../tuples/write.ts';
 import type { GridParts } from './definitions.ts';
 import type { Busy } from './key-checks.ts';
-import { findChanged } from './key-checks.ts';
+import { findByKey, findChanged } from './key-checks.ts';
 
 const noRows: readonly Row[] = [];
+/** A delete removes every tuple with its key. Otherwise an older one would become the present one. */
+export const deletedVersionsMax: number = Number.POSITIVE_INFINITY;
 
 /** K2: puts or deletes a tuple. */
 export function changeByKey(state: GridParts, change: KeyedChange): ChangeResult | Busy {
   const { tuples } = state;
-  const found = findChanged(state, change);
+  const found =
+    change.kind === 'delete'
+      ? findByKey(state, change.space, change.key, deletedVersionsMax)
+      : findChanged(state, change);
   if ('cause' in found) return { kind: 'unchanged', rejection: found };
   const held = found.all.find((row) => tuples.rows.isHeld(row));
   if (held !== undefined) return { busy: tuples.idOf(held) };

@@ -16,6 +16,12 @@ import { noRow, type Row } from '../store/rows.ts';
 import { hashKeys, TupleIndex } from '../store/tuple-index.ts';
 import { visitWork } from '../store/work-meter.ts';
 
+/**
+ * Only so many of the newest tuples with a key count as its versions, so that a write which cannot be rejected
+ * has bounded work. Two are normal: one that is running, and its replacement. Replicas must agree on it.
+ */
+const versionsMax = 4;
+
 const offsets = new FieldOffsets();
 /** The key that is looked up, and that of a row which is compared with it. */
 const wanted = new Writer(1_024);
@@ -44,26 +50,30 @@ export class UniqueKeys {
     );
   }
 
-  /** All versions that have the tag and key of a tuple, the oldest first. Undefined if it has no key. */
+  /** The versions that have the tag and key of a tuple, the oldest first. Undefined if it has no key. */
   versionsOf(tuple: Uint8Array): readonly Row[] | undefined {
-    return this.#write(wanted, tuple, offsets.scan(tuple)) ? this.#lookUp() : undefined;
+    return this.#write(wanted, tuple, offsets.scan(tuple)) ? this.#lookUp(versionsMax) : undefined;
   }
 
   /** Like `versionsOf`, for the key encodings of a tag and the fields of its key. */
-  versionsWith(key: Uint8Array): readonly Row[] {
-    wanted.reset();
-    wanted.raw(key);
-    return this.#lookUp();
+  versionsWith(key: Uint8Array, countMax: number = versionsMax): readonly Row[] {
+    want(key);
+    return this.#lookUp(countMax);
   }
 
   /** The work of replacing the versions of a key. Compares only hashes, so it reads no file. */
-  versionsWork(key: Uint8Array): number {
-    wanted.reset();
-    wanted.raw(key);
-    let work = 0;
-    for (const row of this.#candidates())
-      work += this.#hasKey(row) ? jobWork(this.#state, row) : visitWork;
-    return work;
+  versionsWork(key: Uint8Array, countMax: number = versionsMax): number {
+    want(key);
+    const rows = this.#candidates();
+    const versions = rows.filter((row) => this.#hasKey(row)).slice(-countMax);
+    const visits = (rows.length - versions.length) * visitWork;
+    return versions.reduce((work, row) => work + jobWork(this.#state, row), visits);
+  }
+
+  /** Whether the fields of a row contain this key, even if the row does not count as one of its versions. */
+  containsKey(row: Row, key: Uint8Array): boolean {
+    want(key);
+    return this.#isWanted(row);
   }
 
   /** The encoding that `versionsWith` needs. Undefined if the tuple has no key. */
@@ -102,12 +112,16 @@ export class UniqueKeys {
     return !tuples.rows.isExpired(row, timestampMs) && !isLeftToUndo(this.#state, row);
   }
 
-  #lookUp(): readonly Row[] {
-    return this.#candidates().filter((row) => this.#hasKey(row) && this.#isWanted(row));
+  #lookUp(countMax: number): readonly Row[] {
+    const rows = this.#candidates();
+    const versions: Row[] = [];
+    for (let row = rows.pop(); row !== undefined && versions.length < countMax; row = rows.pop())
+      if (this.#hasKey(row) && this.#isWanted(row)) versions.push(row);
+    return versions.reverse();
   }
 
-  /** The rows that have the hash of `wanted`. */
-  #candidates(): readonly Row[] {
+  /** The rows that have the hash of `wanted`, the oldest first. */
+  #candidates(): Row[] {
     const hash = hashKeys(wanted, this.index.salt);
     const cursor = this.index.seek(hash);
     const rows: Row[] = [];
@@ -134,4 +148,9 @@ export class UniqueKeys {
     writer.reset();
     return this.index.fields.every((path) => writePathKey(writer, path, bytes, fields));
   }
+}
+
+function want(key: Uint8Array): void {
+  wanted.reset();
+  wanted.raw(key);
 }
