@@ -262,7 +262,8 @@ export class Session {
     const done = (outcome: Responses['acknowledge'] | TupletError): void => {
       if (!(outcome instanceof TupletError)) this.#confirm(outcome);
       else if (isSessionOver(outcome)) this.end(outcome);
-      else this.#host.warnOfRetries?.(++this.#failures, outcome);
+      else if (outcome.reason !== 'CLIENT_CLOSED')
+        this.#host.warnOfRetries?.(++this.#failures, outcome);
       const rest = {
         receipts: receipts.filter(({ sequence }) => this.#isOpen(sequence)),
         returned: returned.filter(({ sequence }) => this.#isOpen(sequence)),
