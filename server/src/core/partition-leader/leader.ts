@@ -45,6 +45,7 @@ import { WaitingJobs } from './jobs/waiting-jobs.ts';
 import { Mutations } from './mutations.ts';
 import { beginWork, rowBytes } from './search/comparison-budget.ts';
 import type { Queue } from './search/queues/queue.ts';
+import type { SearchCaller } from './search/searches.ts';
 import { Admission, SessionHome } from './sessions/sessions.ts';
 import { dependsOnLayout, templateForOnePartition } from './splits/layout-checks.ts';
 import { planSplit } from './splits/plan-split.ts';
@@ -304,6 +305,11 @@ export class Leader implements RowObserver {
     if (queues.hasSlices || queues.opened.size + queues.rebuilt.size > 0) return true;
     if (this.#sweeps.hasSlices || this.#waitingJobs.hasSlices) return true;
     return this.#reads.hasAwake || this.#takes.hasAwake || this.#claims.hasChanged;
+  }
+
+  /** After an exception: the call whose search was running, if any. */
+  get searchingCall(): SearchCaller | undefined {
+    return this.#context.searches.current;
   }
 
   /** Whether there are open offers. */

@@ -198,6 +198,8 @@ export abstract class Group<Command, Outcome = unknown> {
   lostCount = 0;
   /** How often a snapshot from the leader has replaced the state. */
   installedCount = 0;
+  /** Set while Raft appends a proposal. If it has thrown, its state is damaged, and the node must exit. */
+  protected isAppending = false;
   readonly #around: GroupSurroundings;
   #appliedTerm: Term | 0;
   #leadership: Leadership | undefined;
@@ -389,7 +391,9 @@ export abstract class Group<Command, Outcome = unknown> {
     const isWhole = level >= levels.levelMax;
     // Only the decoder checks the limits of fields.
     const decoded = this.decode(isWhole ? payload : payload.slice());
+    this.isAppending = true;
     assert(this.replica.propose(payload) === index, 'a leader must accept proposals');
+    this.isAppending = false;
     this.replica.log.entry(index).read = isWhole ? entry : decoded;
     this.#proposals.push({ index, settle });
     this.inFlightBytes += payload.length;

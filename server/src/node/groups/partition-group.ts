@@ -308,32 +308,35 @@ export class PartitionGroup extends Group<Command, Outcome> {
     }
   }
 
-  /** A call that meets a bug fails. Otherwise its router would send it to the next leader. */
   #receive(from: RouterId, message: ToLeader): void {
     try {
       this.#leader?.receive(from, message);
     } catch (error) {
-      const text = `the call has met a bug in the leader of partition ${this.partition}; see the log of its node`;
-      this.#answer(from, message.call, { kind: 'rejected', reason: 'INTERNAL', message: text });
-      this.#replaceLeader(error);
+      this.#replaceLeader(error, { router: from, call: message.call });
     }
   }
 
-  /** Lets the leader work, if there is one. */
+  /** Runs `work` on the leader, and replaces the leader if it throws. */
   #lead(work: (leader: Leader) => void): void {
     try {
       if (this.#leader !== undefined) work(this.#leader);
     } catch (error) {
-      this.#replaceLeader(error);
+      this.#replaceLeader(error, this.#leader?.searchingCall);
     }
   }
 
-  /** A leader only reads the replicated state. So after a bug, a new term is as good as a restart. */
-  #replaceLeader(error: unknown): void {
-    this.#hooks.onBug(
-      `the leader of partition ${this.partition} has failed, and begins a new term`,
-      error,
-    );
+  /**
+   * A leader only reads the replicated state. So after a bug, a new term is as good as a restart. The call that
+   * caused the bug fails. Otherwise its router would send it to the next leader.
+   */
+  #replaceLeader(error: unknown, cause: { router: RouterId; call: CallId } | undefined): void {
+    if (this.isAppending) throw error;
+    const failure = `internal error in the leader of partition ${this.partition}`;
+    if (cause !== undefined) {
+      const message = `${failure}; see the log of its node`;
+      this.#answer(cause.router, cause.call, { kind: 'rejected', reason: 'INTERNAL', message });
+    }
+    this.#hooks.onBug(`${failure}; starting a new term`, error);
     this.replica.renewTerm();
     this.settleRole(this.#nowMs);
   }

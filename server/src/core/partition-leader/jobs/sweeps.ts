@@ -124,7 +124,7 @@ export class Sweeps implements RowObserver {
     this.#sweeps.set(`${from} ${message.call}`, sweep);
     state.tuples.observers.add(this);
     if (search.begin(limits.searchSliceRows * rowBytes)) found();
-    else searches.add(undefined, search, found);
+    else searches.add({ router: from, call: message.call, outlivesRouter: true }, search, found);
   }
 
   changed(row: Row): void {

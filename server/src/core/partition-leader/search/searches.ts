@@ -1,5 +1,5 @@
 import { matching } from '@tuplet/proto';
-import type { RouterId } from '../../../base/ids.ts';
+import type { CallId, RouterId } from '../../../base/ids.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
 import type { Search } from './search.ts';
 
@@ -9,8 +9,16 @@ import type { Search } from './search.ts';
  */
 const searchesAtOnceMax = 8;
 
+/** The call that waits for a search. */
+export interface SearchCaller {
+  readonly router: RouterId;
+  readonly call: CallId;
+  /** Whether the search continues after its router has disconnected. */
+  readonly outlivesRouter?: boolean;
+}
+
 interface Going {
-  readonly router: RouterId | undefined;
+  readonly caller: SearchCaller | undefined;
   readonly search: Search;
   /** Called in the turn in which the search ends. */
   readonly done: () => void;
@@ -30,6 +38,8 @@ export class Searches {
   readonly #costly: Going[] = [];
   /** Contains the searches that are running. */
   readonly #observers: Set<RowObserver>;
+  /** Set during a slice. So after an exception, this is the call whose search has thrown it. */
+  current: SearchCaller | undefined;
 
   constructor(observers: Set<RowObserver>) {
     this.#observers = observers;
@@ -39,9 +49,9 @@ export class Searches {
     return this.#cheap.length + this.#costly.length;
   }
 
-  /** Adds a search. It ends early if its router disconnects, unless `router` is undefined. */
-  add(router: RouterId | undefined, search: Search, done: () => void): void {
-    this.#queueOf(search).push({ router, search, done });
+  /** Adds a search. The searches of waiting jobs have no caller. */
+  add(caller: SearchCaller | undefined, search: Search, done: () => void): void {
+    this.#queueOf(search).push({ caller, search, done });
   }
 
   drop(search: Search): void {
@@ -50,7 +60,7 @@ export class Searches {
 
   /** Drops the searches of a router that has disconnected. */
   dropRouter(router: RouterId): void {
-    this.#dropWhere((going) => going.router === router);
+    this.#dropWhere(({ caller }) => caller?.router === router && !caller.outlivesRouter);
   }
 
   /** Continues the searches of each queue, until they have compared about `bytesMax`. */
@@ -61,6 +71,7 @@ export class Searches {
         const first = queue.shift();
         if (first === undefined) break;
         const { search, done } = first;
+        this.current = first.caller;
         this.#observers.add(search);
         if (search.resume(end - matching.bytes)) {
           this.#observers.delete(search);
@@ -70,6 +81,7 @@ export class Searches {
         } else this.#move(first);
       }
     }
+    this.current = undefined;
   }
 
   /** Moves a running search to the other queue. If that is busy, the search must start again. */

@@ -167,7 +167,8 @@ export class Changes {
       states,
       max: manyMax,
     });
-    searches.add(undefined, search, () => {
+    const caller = { router: sent.from, call: sent.message.call, outlivesRouter: true };
+    searches.add(caller, search, () => {
       this.#context.release(sent.message);
       matcher.withKnown(template, search.rows(), () => this.#decide(sent));
     });

@@ -182,7 +182,7 @@ export class Reads implements RowObserver {
       return;
     }
     const rejection = tooManyWaiters(this.#context, this.#context.searches.count);
-    if (rejection === undefined) this.#context.searches.add(from, search, say);
+    if (rejection === undefined) this.#context.searches.add({ router: from, call }, search, say);
     else this.#context.answer(from, call, rejection);
   }
 
@@ -234,13 +234,13 @@ export class Reads implements RowObserver {
 
   /** Searches for the oldest matches. If that needs more than one turn, the read waits. */
   #poll(waiting: WaitingRead): void {
-    const { states, router, query } = waiting;
+    const { states, query } = waiting;
     const search = this.#searchFor({ ...query, states });
     const decide = (): void => this.#decide(waiting, this.#found(query.max, search.rows()));
     if (search.begin(this.#sliceBytes)) decide();
     else if (this.#wait(waiting)) {
       waiting.search = search;
-      this.#context.searches.add(router, search, () => {
+      this.#context.searches.add(waiting, search, () => {
         waiting.search = undefined;
         decide();
       });

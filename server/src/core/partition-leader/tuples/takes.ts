@@ -538,7 +538,7 @@ export class Takes {
    * prefers earlier ones.
    */
   #search(waiter: Waiter, rank = 0): void {
-    const { query, router } = waiter;
+    const { query } = waiter;
     const { state, matcher, queues } = this.#context;
     this.#enter(waiter, 'paused');
     const template = query.template.ranked?.[rank] ?? query.template;
@@ -553,7 +553,7 @@ export class Takes {
     });
     const { openings } = queues;
     waiter.search = search;
-    this.#context.searches.add(router, search, () => {
+    this.#context.searches.add(waiter, search, () => {
       waiter.search = undefined;
       const rows = search.rows();
       matcher.withKnown(template, rows, () => {

@@ -10,6 +10,7 @@ import type {
   TimestampMs,
 } from '../../../base/ids.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
+import { Search } from '../../../core/partition-leader/search/search.ts';
 import { Entry, EntryKind, Message, MessageKind } from '../../../core/raft/message.ts';
 import { writeMapEntry } from '../../../schema/gen/map.ts';
 import { levels } from '../../../schema/levels.ts';
@@ -113,11 +114,42 @@ test('a bug in the leader fails one call, and the next term applies the entries 
   router.write(p1, ['in flight']);
   const unknown = router.mutate(p1, { kind: 'unknown', space: defaultSpace } as never);
   t.like(await world.answer(router, unknown), { kind: 'rejected', reason: 'INTERNAL' });
-  t.deepEqual(bugs, ['the leader of partition 1 has failed, and begins a new term']);
+  t.deepEqual(bugs, ['internal error in the leader of partition 1; starting a new term']);
   await world.time.run(200);
   t.like(await world.answer(router, router.write(p1, ['later'])), { result: { kind: 'written' } });
   t.is(host.stateOfPartition(p1).tuples.count, 2);
   await world.close(host);
+});
+
+test('a bug in a later slice of a search fails its call', async (t) => {
+  const world = new HostWorld();
+  const stateLimits = { searchSliceRows: 4 };
+  const host = await world.start({ partitions: 1, stateLimits, onBug: () => undefined });
+  const router = world.router(host);
+  for (let at = 0; at < 100; at += 1) await world.answer(router, router.write(p1, [at]));
+  const { observers } = host.stateOfPartition(p1).tuples;
+  const add = observers.add.bind(observers);
+  observers.add = (observer) => {
+    if (observer instanceof Search) throw new Error('a bug');
+    return add(observer);
+  };
+  const template = compileTemplate(encodeTemplate([{ matchers: [], rest: true }])) as Template;
+  const count = { kind: 'count', space: defaultSpace, template, states: ['ready'] } as const;
+  t.like(await world.answer(router, router.send(p1, count)), { reason: 'INTERNAL' });
+  await world.close(host);
+});
+
+test('a bug in Raft is fatal, even if a leader has called it', async (t) => {
+  const world = new HostWorld();
+  const bugs: string[] = [];
+  const host = await world.start({ partitions: 1, onBug: (effect) => bugs.push(effect) });
+  const fails = (): never => {
+    throw new Error('a bug in Raft');
+  };
+  Object.assign(host.replicaOf(p1) ?? {}, { propose: fails });
+  world.router(host).write(p1, ['a']);
+  await t.throwsAsync(world.time.run(10), { message: 'a bug in Raft' });
+  t.deepEqual(bugs, []);
 });
 
 test('a restarted node without events rejects cursors, even those from its previous run [8.9]', async (t) => {
