@@ -275,11 +275,18 @@ export class Admin {
   }
 
   /**
-   * Accepts that tuples were lost in damaged files. Until then, backups fail. Also skips the log entries at
-   * which partitions have stopped, and describes them (semantics 10.16).
+   * Accepts that tuples were lost in damaged files. Until then, backups fail.
    */
-  async acceptLoss(options?: CallOptions): Promise<{ readonly skipped: readonly string[] }> {
-    return await this.#call('acceptLoss', () => ({}), options);
+  async acceptLoss(options?: CallOptions): Promise<void> {
+    await this.#call('acceptLoss', () => ({}), options);
+  }
+
+  /**
+   * Skips the log entries at which partitions have stopped, and describes them (semantics 10.16). This
+   * cannot be undone. A partition continues when one of its nodes has restarted.
+   */
+  async skipFailedEntries(options?: CallOptions): Promise<readonly string[]> {
+    return (await this.#call('acceptLoss', () => ({ skipEntries: true }), options)).skipped;
   }
 
   /**

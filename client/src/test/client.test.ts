@@ -376,6 +376,7 @@ const ofAdmin = (admin: Admin): Calls<Admin> => ({
   openPeerPort: (wrong) => admin.openPeerPort('', wrong),
   splitPartition: (wrong) => admin.splitPartition({ partition: 1 }, wrong),
   acceptLoss: (wrong) => admin.acceptLoss(wrong),
+  skipFailedEntries: (wrong) => admin.skipFailedEntries(wrong),
   setLevel: (wrong) => admin.setLevel(1, wrong),
   transferLeadership: (wrong) => admin.transferLeadership(1, 1, wrong),
   readGroup: (wrong) => admin.readGroup(1, wrong).next(),

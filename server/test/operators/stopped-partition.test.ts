@@ -39,13 +39,21 @@ async function stoppedBy(t: ExecutionContext, count: number, word: string) {
       if (raised.length === wanted && nodes.every(({ reachable }) => reachable)) return;
     }
   };
+  const untilMissed = async (): Promise<void> => {
+    for (; ; await pause(200)) {
+      const { groups } = await client.admin.describeCluster();
+      const active = groups.map(({ replicas }) => replicas.filter(({ active }) => active).length);
+      if (active.every((each) => each === count - 1)) return;
+    }
+  };
   await space.write(['job', 'before']);
   const failed = space.write(['job', word], { timeoutMs: 600_000 }).catch((error) => error.reason);
   await untilAlarms(count);
   t.regex(log.join(''), /partition \d has stopped at entry \d+ \(write in space default\)/);
   const first = present(servers.nodes[0], 'a node runs');
   const command = (...args: string[]) => runCommand([...args, '--server', servers.url()]);
-  return { servers, first, space, failed, untilAlarms, command };
+  const skip = (...args: string[]) => command('cluster', 'accept-loss', '--skip-entries', ...args);
+  return { servers, first, space, failed, untilAlarms, untilMissed, command, skip };
 }
 
 async function restart(node: ServerProcess): Promise<void> {
@@ -65,25 +73,23 @@ function tuplesIn(t: ExecutionContext, node: ServerProcess, ...options: string[]
 test.serial(
   'an entry that throws stops one partition of a cluster, until it is skipped [10.16]',
   async (t) => {
-    const { servers, first, space, failed, untilAlarms, command } = await stoppedBy(t, 3, 'throws');
+    const stopped = await stoppedBy(t, 3, 'throws');
+    const { servers, first, space, failed, untilAlarms, untilMissed, command, skip } = stopped;
     await space.write([otherTag, 1]);
     t.deepEqual(await space.take([otherTag, m.int]), [otherTag, 1]);
-    t.not((await command('cluster', 'status')).code, 0);
+    const status = await command('cluster', 'status');
+    t.is(status.code, 1);
+    t.regex(status.out, /a log entry failed in partition/);
+    const withoutOption = await command('cluster', 'accept-loss', '--timeout', '2s');
+    t.is(withoutOption.code, 4, 'only --skip-entries skips');
 
     await first.stop();
-    // For two election timeouts, the leader still trusts that replica's report that it has stopped too.
-    await pause(5_000);
-    t.is(
-      (await command('cluster', 'accept-loss', '--timeout', '3s')).code,
-      4,
-      'the missing replica may have applied the entry',
-    );
+    // Until a leader misses a replica, it trusts that replica's report that it has stopped too.
+    await untilMissed();
+    t.is((await skip('--timeout', '3s')).code, 4, 'the missing replica may have applied the entry');
     await first.restart();
     await untilAlarms(3);
-    t.regex(
-      (await command('cluster', 'accept-loss')).out,
-      /skips its entries from \d+ on: 1 write in space default/,
-    );
+    t.regex((await skip()).out, /skips its entries from \d+ on: 1 write in space default/);
     await restart(first);
     await untilAlarms(0);
 
@@ -103,15 +109,15 @@ test.serial(
 test.serial(
   'an entry that never ends stops one partition of a single server, which still restarts',
   async (t) => {
-    const { first, space, untilAlarms, command } = await stoppedBy(t, 1, 'loops');
+    const { first, space, untilAlarms, skip } = await stoppedBy(t, 1, 'loops');
     await first.stop();
     t.regex(tuplesIn(t, first), /has stopped at entry .* --accept-loss/);
     t.is(tuplesIn(t, first, '--accept-loss'), 1);
     await first.restart();
     await space.write([otherTag, 1]);
     await untilAlarms(1);
-    const accepted = await command('cluster', 'accept-loss');
-    t.deepEqual(await command('cluster', 'accept-loss'), accepted);
+    const accepted = await skip();
+    t.deepEqual(await skip(), accepted);
     await restart(first);
     t.deepEqual(await space.readMany(['job', m.string]), [['job', 'before']]);
   },

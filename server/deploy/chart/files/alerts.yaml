@@ -66,7 +66,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.name }} has stopped a partition."
-          description: "A bug has made a log entry fail. The node continues with its other partitions. If all replicas have stopped, calls for this partition fail."
+          description: "Applying a log entry failed because of a bug. The node continues with its other partitions. If all replicas have stopped, calls for this partition fail."
           runbook: docs/guides/alerts.md#tupletpartitionstopped
       - alert: TupletOldCopy
         expr: |-

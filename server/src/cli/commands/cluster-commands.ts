@@ -321,20 +321,22 @@ interface SplitOptions {
 }
 
 function addAcceptLoss(cluster: Command): void {
-  clientCommand(
-    cluster,
-    'accept-loss',
-    'accept the loss of tuples in damaged files, and skip the entries that have stopped partitions',
-  )
-    .addHelpText('after', examples('cluster accept-loss'))
+  clientCommand(cluster, 'accept-loss', 'accept the loss of tuples in damaged files')
+    .option('--skip-entries', 'instead, skip the log entries that have stopped partitions')
+    .addHelpText('after', examples('cluster accept-loss', 'cluster accept-loss --skip-entries'))
     .action(
-      withClient(async ({ client, show }) => {
-        const { skipped } = await client.admin.acceptLoss();
-        const text =
-          skipped.length === 0
-            ? 'accepted the loss of tuples; their alarm ends within a minute'
-            : `${skipped.join('\n')}\nalso accepted any loss of tuples in other partitions\nnow restart a node that has the alarm PARTITION_STOPPED`;
-        show({ accepted: true, skipped }, text);
+      withClient(async ({ client, show }, { skipEntries }: { readonly skipEntries?: true }) => {
+        if (skipEntries) {
+          const skipped = await client.admin.skipFailedEntries();
+          const next = 'now restart a node that has the alarm PARTITION_STOPPED';
+          show(
+            { skipped },
+            skipped.length === 0 ? 'no partition is stopped' : [...skipped, next].join('\n'),
+          );
+        } else {
+          await client.admin.acceptLoss();
+          show({ accepted: true }, 'accepted the loss of tuples; their alarm ends within a minute');
+        }
       }),
     );
 }

@@ -184,8 +184,10 @@ export class PartitionGroup extends Group<Command, Outcome> {
   /**
    * Semantics 10.16: logs that the failed entry and all after it are skipped, if this replica is the Raft
    * leader and no voter has got past that entry. Describes them once that is committed: call it until then.
+   * Returns an empty string if the partition serves calls here.
    */
   skipFailedEntry(): string | undefined {
+    if (this.epoch !== undefined) return '';
     const { replica, partition, appliedIndex: from } = this;
     const { failedCommand, level, timestampMs } = this.#state;
     const canPropose = replica.leads && replica.admitsProposals;

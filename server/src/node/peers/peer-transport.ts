@@ -290,9 +290,9 @@ export class PeerTransport implements Peers {
   }
 
   /** Resets a partition's count of lost tuples, or skips the entry that has stopped it. */
-  async acceptLoss(partition: PartitionId): Promise<LossAccepted | Failure> {
+  async acceptLoss(partition: PartitionId, skips: boolean): Promise<LossAccepted | Failure> {
     const { host, rpc } = this.#open;
-    const request = { kind: 'accept-loss', partition } as const;
+    const request = { kind: 'accept-loss', partition, skips } as const;
     const problem = levelProblem(writeRpcRequest, request, host.map.cluster.level);
     if (problem !== undefined) return invalid('NEEDS_UPGRADE', '', problem);
     const leader = this.directory.leaderOf(partition)?.node;
@@ -303,11 +303,10 @@ export class PeerTransport implements Peers {
       );
       if (answer !== undefined) return answer;
     }
-    return invalid(
-      'NO_LEADER',
-      '',
-      `partition ${partition} has no leader: start all its nodes, and try again`,
-    );
+    // The entry may be in the log already, and commit later.
+    const fix = skips ? '' : ', recover it if it has the alarm PARTITION_STOPPED';
+    const message = `partition ${partition} has not confirmed: start all its nodes${fix}, and try again`;
+    return { reason: 'OUTCOME_UNKNOWN', message };
   }
 
   /** Asks the leader of a partition where it should split. Resolves with undefined if none answers. */

@@ -156,16 +156,16 @@ export const clusterMethods: AdminMethods<
     changed(`split partition ${child} off partition ${parent}`);
     return { parent, child };
   },
-  acceptLoss: async (_, { cluster: { map, peerTransport } }, { changed }) => {
+  acceptLoss: async ({ skipEntries }, { cluster: { map, peerTransport } }, { changed }) => {
     const skipped: string[] = [];
     for (const partition of partitionIds(map.partitions)) {
-      const accepted = await peerTransport.acceptLoss(partition);
+      const accepted = await peerTransport.acceptLoss(partition, skipEntries);
       if (isFailure(accepted)) throw new RejectedError(accepted);
       if (accepted.skipped === '') continue;
       changed(accepted.skipped);
       skipped.push(accepted.skipped);
     }
-    changed('accepted the loss of tuples');
+    if (!skipEntries) changed('accepted the loss of tuples');
     return { skipped };
   },
 };

@@ -819,7 +819,7 @@ export const requests: Makers<RpcRequest> = {
     applied: maybe(prng, (its) => wide<LogIndex>(its)),
   }),
   'begin-snapshot': (prng) => ({ kind: 'begin-snapshot', snapshot: wide(prng) }),
-  'accept-loss': () => ({ kind: 'accept-loss', partition: 3 as PartitionId }),
+  'accept-loss': () => ({ kind: 'accept-loss', partition: 3 as PartitionId, skips: true }),
   'keep-snapshot': (prng) => ({
     kind: 'keep-snapshot',
     snapshot: wide(prng),

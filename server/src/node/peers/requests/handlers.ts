@@ -83,10 +83,11 @@ export function peerHandlers(options: PeerHandlersOptions): AnswerTable {
       const copies = host.copiesOf(partition, keys);
       answer(copies && { kind: 'read-copies', copies });
     },
-    'accept-loss': ({ kind, partition }, answer) => {
-      const skipped = host.skipFailedEntry(partition);
-      if (skipped !== undefined) answer({ kind, skipped });
-      else
+    'accept-loss': ({ kind, partition, skips }, answer) => {
+      if (skips) {
+        const skipped = host.skipFailedEntry(partition);
+        answer(skipped === undefined ? undefined : { kind, skipped });
+      } else
         host.logCommand(partition, { kind }, (isDone) =>
           answer(isDone ? { kind, skipped: '' } : undefined),
         );
