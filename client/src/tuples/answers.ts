@@ -5,7 +5,6 @@
 import {
   decodeTuple,
   decodeValue,
-  limits,
   malformed,
   type SecondsAndNanos,
   type Value as StoredValue,
@@ -120,11 +119,8 @@ export interface Step {
   readonly tuples?: Value[][] | undefined;
   /** What it has waited for, if it was `Claim.sleep` or `Claim.waitFor`. */
   readonly wait?: Omit<Wait, 'name'> | undefined;
-  /** Set if it was imported without saying whether it was a wait. */
-  readonly untyped?: boolean;
 }
 
-const bounds = { tupleBytesMax: limits.storedBytesMax };
 const stateNames = new Map(
   Object.entries(stateNumbers).map(([name, number]) => [number as number, name as TupleState]),
 );
@@ -192,7 +188,7 @@ export const asStored: Converter = { convert: () => {} };
 
 /** Decodes the values of a tuple. Accepts any size. */
 export function valuesOf(bytes: Uint8Array, converter: Converter | undefined): Value[] {
-  const stored = decodeTuple(bytes, bounds);
+  const stored = decodeTuple(bytes);
   // Change the array in place. Values that need no conversion stay in it.
   const values = stored as Value[];
   for (let i = 0; i < stored.length; i += 1) {
@@ -214,14 +210,13 @@ function jobOf(message: JobMessage, failures: number, isExact: boolean): Job {
     crashes,
     reasons,
     failedAt: timestampOf(failedAt),
-    steps: steps.map(({ name, result, tuples, wait, untyped }) => ({
+    steps: steps.map(({ name, result, tuples, wait }) => ({
       name,
       result: result === null ? undefined : fromStored(decodeValue(result), isExact),
       ...(tuples.length > 0 && {
         tuples: tuples.map((bytes) => valuesOf(bytes, isExact ? asStored : undefined)),
       }),
       ...(wait && { wait: { template: wait.template?.slice(), count: wait.count } }),
-      ...(untyped && { untyped }),
     })),
     begunSteps: message.begunSteps,
     ending:

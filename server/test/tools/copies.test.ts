@@ -1,6 +1,6 @@
 /** Compares an import with its original, in everything that a worker can see. */
 
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Client, connect, float, t as m, metaOf, type Space } from '@tuplet/client';
@@ -198,7 +198,7 @@ test('the copy of a job with steps to undo still waits for a worker with onDead 
   await target.take(['refunded']);
 });
 
-test('the steps of a copy answer the same waits, and any if the file does not name them [3.38, 5.34]', async (t) => {
+test('the steps of a copy answer the same waits [3.38, 5.34]', async (t) => {
   const { from, to, source, target } = await newClusters(t);
   const work = (space: Space) =>
     space.worker(['job'], async (_, claim) => {
@@ -211,15 +211,11 @@ test('the steps of a copy answer the same waits, and any if the file does not na
   await source.write(['job']);
   work(source);
   await source.read(['job'], { states: ['dead'], waitMs: 60_000 });
-  const file = await exported(t, from);
-  await imported(t, to, file);
+  await imported(t, to, await exported(t, from));
   t.deepEqual(await visible(target), await visible(source));
-  const steps = ['ask', 'pause', 'veto'].map((name) => ({ name }));
-  writeFileSync(file, `${JSON.stringify({ space: 'jobs', tuple: ['job'], steps })}\n`);
-  await imported(t, to, file);
   await target.jobs.redrive(['job']);
   work(target);
-  await target.takeMany(['done'], { min: 2 });
+  await target.take(['done']);
 });
 
 test('the copy of a replaced job does not run beside its newer version [3.35, 3.38]', async (t) => {

@@ -9,7 +9,7 @@ import {
   type Value,
   type Writable,
 } from '@tuplet/client';
-import { decodeTuple, eventTag, limits } from '@tuplet/proto';
+import { decodeTuple, eventTag } from '@tuplet/proto';
 import { type Command, Option } from 'commander';
 import { clientCommand, examples, withClient } from '../client-command.ts';
 import { defined } from '../defined.ts';
@@ -131,7 +131,7 @@ async function followReader(
 
 /** A tuple that is nested too deeply for a list comes as its bytes. */
 function eventFields(tuple: unknown): unknown {
-  if (tuple instanceof Uint8Array) return writable(decodeTuple(tuple, limits) as Writable);
+  if (tuple instanceof Uint8Array) return writable(decodeTuple(tuple) as Writable);
   return tuple ?? undefined;
 }
 

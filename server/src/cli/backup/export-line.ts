@@ -9,7 +9,7 @@ import {
   Timestamp,
   type Writable,
 } from '@tuplet/client';
-import { decodeTuple, decodeValue, limits, type Value } from '@tuplet/proto';
+import { decodeTuple, decodeValue, type Value } from '@tuplet/proto';
 import { togetherToJson, valueFromJson, valueToJson } from '@tuplet/tools/value-json';
 import { optionsOf } from '../../core/partition/grid/definition.ts';
 import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';
@@ -32,9 +32,6 @@ export type ExportLine =
   | { readonly kind: 'space'; readonly space: string; readonly settings: SpaceSettings }
   | { readonly kind: 'definition'; readonly space: string; readonly definition: ExportedDefinition }
   | { readonly kind: 'tuple'; readonly space: string; readonly copy: Copy };
-
-/** Limits that accept every tuple that a space can contain. */
-const bounds = { tupleBytesMax: limits.storedBytesMax };
 
 /** The lines of spaces. A space that was created like another one comes after it. */
 export function spaceLines(spaces: ClusterMapState['spaces']): string[] {
@@ -112,8 +109,7 @@ export function withJob(line: string, job: SnapshotJob): string {
   });
 }
 
-/** A step without a result has `wait: null` if it has run a function, and no `wait` if that is unknown. */
-function stepToJson({ name, result, tuples, wait, untyped }: StoredStep): object {
+function stepToJson({ name, result, tuples, wait }: StoredStep): object {
   if (result !== undefined) return { name, result: valueToJson(decodeValue(result)) };
   const awaited = wait?.template
     ? { template: btoa(wait.template), count: wait.count }
@@ -121,7 +117,7 @@ function stepToJson({ name, result, tuples, wait, untyped }: StoredStep): object
   return {
     name,
     tuples: tuples?.length ? tuples.map(fieldsOf) : undefined,
-    wait: untyped ? undefined : (awaited ?? null),
+    wait: awaited,
   };
 }
 
@@ -135,7 +131,6 @@ function parseStep(json: unknown): Step {
     wait: wait
       ? { template: wait.template && Buffer.from(wait.template, 'base64'), count: wait.count ?? 0 }
       : undefined,
-    untyped: wait === undefined,
   };
 }
 
@@ -156,7 +151,7 @@ export function withResult(line: string, { bytes, leaseMs, delayMs }: NewTuple):
 }
 
 function fieldsOf(stored: Uint8Array): readonly unknown[] {
-  return decodeTuple(stored, bounds).map(valueToJson);
+  return decodeTuple(stored).map(valueToJson);
 }
 
 function timeOf(ms: number = Number.POSITIVE_INFINITY): string | undefined {

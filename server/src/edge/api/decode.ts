@@ -520,7 +520,6 @@ function copiedSteps(job: contract.Job, tupleBytes: number, field: string): read
     return {
       ...stepOf(step, path),
       ...(tuples.length > 0 && { tuples }),
-      ...(step.untyped && { untyped: true }),
     };
   });
   const begun = job.begunSteps.map((name, at): Step => {

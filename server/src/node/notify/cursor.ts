@@ -31,12 +31,9 @@ interface Cursor {
   readonly places: ReadonlyMap<PartitionId, Place>;
 }
 
-const formatVersion = 1;
-
-/** Encodes a cursor: a version, then numbers. Needs about 10 bytes per partition. */
+/** Encodes a cursor: its fingerprint, then numbers. Needs about 10 bytes per partition. */
 export function encodeCursor({ fingerprint, places }: Cursor): Uint8Array {
   const writer = new Writer(64 + 20 * places.size);
-  writer.uint32(formatVersion);
   writer.string(fingerprint);
   writer.uint32(places.size);
   for (const [partition, { revision, position, listed, knownChild }] of places) {
@@ -61,7 +58,6 @@ export function decodeCursor(bytes: Uint8Array): Cursor | undefined {
 }
 
 function read(reader: Reader): Cursor | undefined {
-  if (reader.uint32() !== formatVersion) return undefined;
   const fingerprint = reader.string();
   const places = new Map<PartitionId, Place>();
   for (let left = reader.uint32(); left > 0; left -= 1) {

@@ -103,7 +103,7 @@ export class Schedules {
       cursor = page.cursor;
     }
     for (const { id, bytes } of planned) {
-      const [, name = null, version, when, ...rest] = decodeTuple(bytes, limits);
+      const [, name = null, version, when, ...rest] = decodeTuple(bytes);
       const isPlanned = rest.at(-1) instanceof Timestamp;
       if (typeof version !== 'number' || typeof when !== 'string' || !isPlanned) continue;
       const next = [tag, name, version + 1, when, ...rest];
@@ -182,7 +182,7 @@ export class Schedules {
    */
   async #claimedAtMs(space: SpaceRef, { id, bytes }: StoredTuple): Promise<number | undefined> {
     // Clients can have claimed more schedules than fit into an answer.
-    const template = equalTo(decodeTuple(bytes, limits));
+    const template = equalTo(decodeTuple(bytes));
     const claimed = await this.#call({
       kind: 'read',
       space,

@@ -97,7 +97,6 @@ export function isStepCheck(settlement: Settlement): boolean {
 
 /** Semantics 5.34: returns why a stored step cannot stand for the one that a handler asks for, or undefined. */
 export function changedStep(stored: Step, { name, wait }: Step): StoredRejection | undefined {
-  if (stored.untyped) return undefined;
   if (kindOf(stored.wait) !== kindOf(wait)) return rejected('step-changed', name, 'method');
   if (stored.wait?.count !== wait?.count) return rejected('step-changed', name, 'count');
   if (wait === undefined || stored.wait?.template === wait.template) return undefined;

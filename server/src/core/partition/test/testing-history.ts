@@ -257,7 +257,6 @@ function stepOf({ a, b, d }: Choice): Settlement {
     atMs: undefined,
     isOpen: undefined,
     wait: undefined,
-    untyped: undefined,
     tuples: [],
   };
 }

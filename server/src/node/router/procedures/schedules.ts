@@ -144,7 +144,7 @@ function* read(
   const query = { space: named.space, template: templateOf(named, numbers), min: 1, max: manyMax };
   const answer = yield* ask({ kind: 'read', ...query, ...how });
   const versions = (answer.kind === 'found' ? answer.tuples : []).map((stored): Version => {
-    const [, , number, ...rest] = decodeTuple(stored.bytes, limits);
+    const [, , number, ...rest] = decodeTuple(stored.bytes);
     return { stored, number: Number(number), form: rest.slice(0, 3), next: rest[3] };
   });
   return versions.sort((one, other) => one.number - other.number);
@@ -163,7 +163,7 @@ function fieldsOf(tuple: Uint8Array): readonly Value[] | Failure {
   }
   const bytes = canonicalTuple(tuple, limits);
   if (isProblem(bytes)) return rejectedArgument(bytes, 'tuple');
-  const fields = decodeTuple(bytes, limits);
+  const fields = decodeTuple(bytes);
   try {
     // In the schedule, the fields are nested one level deeper.
     encodeTuple([fields], limits);
