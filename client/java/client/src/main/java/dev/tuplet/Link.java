@@ -155,7 +155,9 @@ final class Link {
   long send(Call.Builder call, Caller caller) {
     unsent.put(++lastId, call.setCallId(lastId).build());
     if (caller != null) callers.put(lastId, caller);
-    if (unsent.size() == 1 || call.hasKeepSession()) thread.execute(this::flush);
+    // While calls are paced, earlier ones can stay unsent, and this one may overtake them.
+    if (unsent.size() == 1 || slowStart.isPaced || call.hasKeepSession())
+      thread.execute(this::flush);
     return lastId;
   }
 
@@ -204,7 +206,7 @@ final class Link {
 
   /**
    * nginx holds the reset of a stream back until the other streams of its connection have traffic.
-   * So health checks follow while a stream has much without an answer.
+   * So this sends health checks while more than 16 KiB are unanswered.
    */
   void watchForReset(SlowStart<?> sent) {
     if (sent.unansweredBytes() <= SlowStart.FIRST_BYTES) return;
