@@ -6,6 +6,7 @@
  * A copy begins with all tuples. The ids of the rows that are already in the table are then in
  * `tuplet_unseen`, until their tuples come. Those that are left at the end have no tuple any more.
  */
+import { isDate } from 'node:util/types';
 import {
   type EventKind,
   type Fitting,
@@ -345,7 +346,7 @@ function jsonOf(value: unknown): string {
 /** The type of a column for this value. */
 function typeOf(value: unknown): string {
   if (value instanceof Uint8Array) return 'bytea';
-  if (value instanceof Timestamp || value instanceof Date) return 'timestamptz';
+  if (value instanceof Timestamp || isDate(value)) return 'timestamptz';
   if (typeof value === 'number' || typeof value === 'bigint') return 'numeric';
   if (typeof value === 'boolean') return 'boolean';
   return typeof value === 'string' ? 'text' : 'jsonb';

@@ -1,4 +1,5 @@
 /** Keeps the state of a claim, and sends its calls. Programs see only the members of `Claim`. */
+import { isDate } from 'node:util/types';
 import { durationOfMs, Timestamp, timestampOfMs } from '@tuplet/proto';
 import type { ClaimReleaseInit, SettleItemInit, WaitInit } from '@tuplet/proto/contract';
 import { failed, type Method, rejected } from '../calls/caller.ts';
@@ -426,7 +427,7 @@ function toTimeout(name: string, ms: number | undefined): WaitInit['timeout'] {
 /** A number is rejected, because it could be seconds, milliseconds or a duration. */
 function toUntil(name: string, date: Date | Timestamp | undefined): WaitInit['until'] {
   if (date === undefined || date instanceof Timestamp) return date;
-  if (!(date instanceof Date) || Number.isNaN(date.getTime()))
+  if (!isDate(date) || Number.isNaN(date.getTime()))
     rejectOption(name, date, 'a valid Date or a Timestamp');
   return timestampOfMs(Math.max(0, date.getTime()));
 }

@@ -1,4 +1,5 @@
 /** `Space.jobs.history`: searches and removes the jobs of a space that have ended (semantics §13). */
+import { isDate } from 'node:util/types';
 import {
   decodeValue,
   encodeTemplate,
@@ -247,7 +248,7 @@ function timeIn(message: SecondsAndNanos | null): Timestamp {
 function timeOf(name: string, time: HistoryTime): SecondsAndNanos {
   if (time instanceof Timestamp) return time;
   const agoMs = typeof time === 'string' ? msOfText(time) : undefined;
-  const ms = time instanceof Date ? time.getTime() : Date.now() - (agoMs ?? Number.NaN);
+  const ms = isDate(time) ? time.getTime() : Date.now() - (agoMs ?? Number.NaN);
   if (Number.isNaN(ms)) rejectOption(name, time, "a Date, or how long ago, such as '12h' or '7d'");
   return timestampOfMs(Math.max(0, Math.floor(ms)));
 }
