@@ -244,14 +244,17 @@ export async function setState(
 ): Promise<Unit> {
   const isRejected = ({ node, reachable }: ClusterNode): number =>
     Number(state === 'gone' ? reachable : !isEmpty(described, node));
-  const drained: number[] = [];
+  const drained: ClusterNode[] = [];
   try {
     for (const each of nodes.toSorted((one, other) => isRejected(other) - isRejected(one))) {
       await client.admin.setNodeState(each.node, state);
-      if (state === 'draining' && each.state === 'member') drained.push(each.node);
+      if (state === 'draining' && each.state === 'member') drained.push(each);
     }
   } catch (error) {
-    for (const node of drained) await client.admin.setNodeState(node, 'member');
+    for (const { node, name } of drained)
+      await client.admin
+        .setNodeState(node, 'member')
+        .catch(() => say(`${name} may still be draining; run \`tuplet cluster undrain ${name}\``));
     throw error;
   }
   const [first, ...others] = nodes;

@@ -285,7 +285,7 @@ async function replay(options: {
   let configuration = snapshot?.configuration ?? emptyConfiguration;
   let tailBytes = 0;
   let applied = 0;
-  const committed = committedEntries(group, configuration, replica);
+  const committed = committedEntries(group, configuration, replica, storage);
   if (partition !== undefined) partition.skips = findSkips(partition, committed);
   slice.begin(turnSliceMs);
   for (const entry of committed) {
@@ -329,15 +329,18 @@ async function replay(options: {
 
 /** While a replica is alone in its group, its whole log is committed, even beyond the saved commit index. */
 function committedEntries(
-  { entries, hardState }: RecoveredGroup,
+  { group, entries, hardState }: RecoveredGroup,
   first: Configuration,
   replica: number,
+  storage: Storage,
 ): readonly Entry[] {
   let configuration = first;
   for (const [at, entry] of entries.entries()) {
     if (entry.index > hardState.commit && !isAlone(configuration, replica))
       return entries.slice(0, at);
-    if (entry.kind === 1) configuration = configurationAfter(configuration, entry);
+    if (entry.kind !== 1) continue;
+    const file = storage.log.fileOf(group, entry.index);
+    configuration = inFile(file, () => configurationAfter(configuration, entry));
   }
   return entries;
 }
