@@ -226,7 +226,7 @@ class Field {
       const level = nextLevel === undefined ? '' : ', writer.level';
       return `${check}writeNumber(writer, ${id}, numberOf${element}(${value}${level}));`;
     }
-    // An empty value must not become a missing one: a leader applies its own entries without decoding them.
+    // An empty value must not become a missing one: a leader applies its own command, not the decoded copy.
     const keepsEmpty =
       (this.isList || this.isOptional) && (this.isNumber || source.type === 'string');
     const present = keepsEmpty ? 'Present' : '';

@@ -28,7 +28,7 @@ class SlowStart:
     """Follows the successive streams of one worker."""
 
     def __init__(self) -> None:
-        # Whether the last stream has left much without a reply.
+        # Whether the previous stream ended with more than 16 KiB unanswered.
         self.is_paced = False
         self._sent_bytes = self._answered_bytes = 0
         self._first_sent_at = 0.0

@@ -23,7 +23,7 @@ export interface PacedRequest {
 
 /** Follows the successive streams of one sender. */
 export class SlowStart<Request extends PacedRequest> {
-  /** Whether the last stream has left much without an answer. */
+  /** Whether the previous stream ended with more than 16 KiB unanswered. */
   isPaced = false;
   #sentBytes = 0;
   #answeredBytes = 0;

@@ -222,7 +222,7 @@ export class GridOperations<
 
   /**
    * Returns up to `limit` matches, and a cursor for the next ones. A page has fewer if they exceed 3.5 MiB, so
-   * continue until the cursor is undefined. The cursor is a text that never expires, so a web page can keep it.
+   * continue until the cursor is undefined. The cursor is a string that never expires, so a web page can keep it.
    * With another template, order or states, the call rejects it with CURSOR_INVALID.
    *
    * ```ts

@@ -25,7 +25,7 @@ export function unreachable(value: never): never {
   throw new InvariantError(`unreachable: ${String(value)}`);
 }
 
-/** Learns of a bug that the node has survived. `effect` tells the operator what has failed. */
+/** Called for a bug that the node has survived. `effect` tells the operator what has failed. */
 export type BugListener = (effect: string, error: unknown) => void;
 
 /** The default `BugListener`, so that tests and the simulator fail at the first bug. */

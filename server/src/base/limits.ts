@@ -107,8 +107,8 @@ assert(frameBytesMax > logPayloadBytesMax, 'an entry must fit into a frame');
 assert(logSegmentBytes >= 2 * frameBytesMax, 'a frame must fit into a segment');
 
 /**
- * The least number of ids and revisions that a restored cluster skips in each partition: see `idsToSkip`. Enough
- * remain for thousands of restores.
+ * The minimum number of ids and revisions that a restore skips in each partition. An older backup skips more
+ * (`idsToSkip`). There are enough for thousands of restores in a row of recent backups, or 8 of one-year-old ones.
  */
 export const restoredIdsSkipped: number = 2 ** 32;
 

@@ -99,7 +99,7 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
   'step-changed': [
     'STEP_CHANGED',
     (name, part) =>
-      `the job has stored step ${JSON.stringify(name)} with another ${part} than the handler now uses; keep the old step for jobs whose claim.steps has it, and give the new step another name`,
+      `step ${JSON.stringify(name)} was stored with a different ${part}; give the changed step a new name, and keep the old one for jobs that have it in claim.steps`,
   ],
   'steps-too-large': [
     'REQUEST_TOO_LARGE',

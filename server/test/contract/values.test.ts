@@ -196,7 +196,7 @@ test('takes return as many tuples as fit in 3.5 MiB, and reads that exceed it fa
     reason: 'REQUEST_TOO_LARGE',
     field: 'max',
     message:
-      'readMany: max: more tuples match than the 3 that fit into one answer (at most 1000 tuples and 3.5 MiB); read them page by page, or set a limit of up to 3',
+      'readMany: max: too many matches: only 3 fit into one answer (limit 1000 tuples or 3.5 MiB); read them page by page, or set a limit of at most 3',
   };
   const reads = ['big', m.int, m.string] as const;
   for (const options of [{ waitMs: 0 }, {}])

@@ -309,7 +309,7 @@ test('a stored step never answers another question, even if the handler catches 
     await space.write(['order', at]);
     t.regex(
       String(await advanceUntil(node, space.take(done))),
-      new RegExp(`"x" with another ${part}`),
+      new RegExp(`"x" was stored with a different ${part}`),
     );
   }
 });

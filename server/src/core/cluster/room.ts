@@ -153,7 +153,7 @@ export class Room {
     };
     for (const { node } of replicas) this.#expect(node, size, sizeOn(node) ?? noSize);
     if (2 * reported.length > voters.length) this.#sizes.set(group, size);
-    // A voter that is only late may be sending a copy. One that is down must not block other moves.
+    // A slow voter may be sending a copy of unknown size. One that is down sends nothing, and blocks no moves.
     else if (voters.some((node) => this.#reports.has(node) && !this.#reports.get(node)))
       for (const { node, role } of replicas) if (role === 'joining') this.#uncertain.add(node);
   }

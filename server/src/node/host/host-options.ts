@@ -81,7 +81,7 @@ export interface HostOptions {
    * process must exit.
    */
   readonly onFatal: (error: Error) => void;
-  /** Learns of bugs that have ended a leadership or stopped a partition. Default: `rethrow`. */
+  /** Called for bugs that have ended a leadership or stopped a partition. Default: `rethrow`. */
   readonly onBug?: BugListener;
   /** Receives warnings for the operator. */
   readonly onWarning?: (message: string) => void;

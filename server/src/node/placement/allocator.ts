@@ -102,7 +102,7 @@ export class Allocator {
     this.#cancelSoon();
   }
 
-  /** `reports`: what the nodes have just said about their room. */
+  /** `reports`: the current memory and disk figures of the nodes. */
   #poll(reports?: RoomReports): void {
     if (this.#isClosed) return;
     const { epoch, clock, cluster } = this.#options;

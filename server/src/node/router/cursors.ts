@@ -19,7 +19,7 @@ export const cursorInvalid: Failure = invalid(
 );
 
 /**
- * Identifies a query. Each cursor contains this text, because a position has no meaning in another query.
+ * Identifies a query. Each cursor contains this string, because a position has no meaning in another query.
  * `options` has everything else that selects or sorts the results, as values of JSON.
  */
 export function queryFingerprint(

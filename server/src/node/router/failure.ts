@@ -62,7 +62,7 @@ export function answerTooLarge(keyCount: number): Failure {
 
 /** A read has more matches than the `fitting` ones that its answer can hold. */
 export function tooManyMatches(fitting: number): Failure {
-  const message = `more tuples match than the ${fitting} that fit into one answer (at most ${manyMax} tuples and 3.5 MiB); read them page by page, or set a limit of up to ${fitting}`;
+  const message = `too many matches: only ${fitting} fit into one answer (limit ${manyMax} tuples or 3.5 MiB); read them page by page, or set a limit of at most ${fitting}`;
   return invalid('REQUEST_TOO_LARGE', 'max', message, fitting);
 }
 

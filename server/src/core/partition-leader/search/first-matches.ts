@@ -3,7 +3,7 @@ import type { Order, Position } from '../../../schema/gen/coordination.ts';
 import { comparePositions } from '../../partition/store/order.ts';
 import type { Row } from '../../partition/store/rows.ts';
 
-/** It keeps this many more than are wanted, because some can be gone when the search ends. */
+/** Extra rows to keep, because some matches can be removed before the search ends. */
 const spareRows = 64;
 
 export class FirstMatches {

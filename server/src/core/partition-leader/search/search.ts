@@ -62,7 +62,7 @@ export class Search implements RowObserver {
   readonly #first: FirstMatches | undefined;
   /** The order in which `resume` reads the candidates. Undefined: by age. */
   #readOrder: Order | undefined;
-  /** Whether it has given up a scan for a new index. It does so only once, so that it surely ends. */
+  /** Whether it has switched from a scan to a new index. It switches only once, so that it terminates. */
   #hasLeftScan = false;
   /** All candidates up to this position were read. */
   #last: Position | undefined;

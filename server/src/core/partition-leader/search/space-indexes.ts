@@ -199,7 +199,7 @@ export class SpaceIndexes {
     while (!this.#fit(this.#built, bytesMax)) this.#drop(this.#built.at(-1) as IndexAccount);
   }
 
-  /** The index must pay for a whole build before it returns. So rebuilding never costs much more than scanning. */
+  /** Drops an index. It is rebuilt only after searches have wasted the cost of a build. */
   #drop(account: IndexAccount): void {
     if (account.live !== undefined) this.#shared.builds.delete(account.live);
     account.live = undefined;

@@ -45,7 +45,7 @@ export interface Wanted {
 }
 
 interface SortedCandidates extends Candidates {
-  /** Whether no other index is worth trying: theirs uses all conditions, or they are few. */
+  /** True if the index covers all conditions or leaves few rows, so no other index is worth trying. */
   readonly isNarrow: boolean;
 }
 

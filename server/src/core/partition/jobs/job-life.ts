@@ -255,7 +255,7 @@ export function releaseJob(
   state.tuples.rows.countReturn(row, false);
   endClaim(state, row);
   if (batchMax !== undefined) change(state, row, { failures: { ...job.failures, batchMax } });
-  // A handler that gives its job back has ended the attempt. In the other cases, the next claim still continues after the wait.
+  // A release by the handler ends the attempt, so the next claim counts towards the rate. Other releases do not.
   const isPostponed = job.claim && !job.claim.anchor && !isUnstarted && batchMax === undefined;
   const isStopped = state.jobs.of(row).ending?.hasBegun === false;
   if (job.isResuming && isPostponed && !isStopped) change(state, row, { isResuming: false });

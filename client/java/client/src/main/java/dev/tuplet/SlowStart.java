@@ -22,7 +22,7 @@ final class SlowStart<R> {
   /** If a stream outlives a request by this time, that request has not broken it. */
   private static final long SUSPECTED_NANOS = 30_000_000_000L;
 
-  /** Whether the last stream has left much without an answer. */
+  /** Whether the previous stream ended with more than 16 KiB unanswered. */
   boolean isPaced;
 
   /** How many streams each request has broken since its last answer. */
