@@ -315,12 +315,11 @@ class Driver {
   async #finish(running: Running, outcome: Outcome): Promise<Affected> {
     const { worker, claim, jobs } = running;
     this.#running = this.#running.filter((other) => other !== running);
-    const aborted = () => jobs.filter((job) => worker.claimOf(job)?.signal.aborted);
-    const before = aborted();
+    const aborted = jobs.filter((job) => worker.claimOf(job)?.signal.aborted);
     await worker.finish(outcome);
-    // A failure does not count if an interruption was on its way to the worker. It arrives before the reply.
-    const hasFailed = outcome === 'retry' || outcome === 'giveUp';
-    this.model.finish(claim, outcome, hasFailed ? aborted() : before);
+    await this.#read();
+    const unfailed = jobs.filter((job) => this.#meta(job)?.failures === job.errors + job.crashes);
+    this.model.finish(claim, outcome, aborted, unfailed);
     return jobs;
   }
 

@@ -219,10 +219,14 @@ export class Model {
   }
 
   /** `aborted`: the jobs whose worker knows that they were stopped. It reports no failure for these. */
-  finish(claim: Claim, outcome: Outcome, aborted: readonly Job[]): void {
+  finish(claim: Claim, outcome: Outcome, aborted: readonly Job[], unfailed: readonly Job[]): void {
     for (const job of this.claimed(claim)) {
       const together = claim.handled.includes(job) ? claim.handled.length : 1;
-      if (aborted.includes(job)) this.#return(job);
+      // The node may have sent an interruption that crossed the failure. It then counts no failure,
+      // although the handler's signal never aborts. Only the server's count shows which came first.
+      const failsAlone = outcome === 'retry' || (outcome === 'giveUp' && together === 1);
+      const wasCrossed = failsAlone && this.#isInterrupted(job) && unfailed.includes(job);
+      if (aborted.includes(job) || wasCrossed) this.#return(job);
       else if (outcome === 'retry') this.#fail(job, 'errors', this.#nowMs + times.retryMs);
       else if (outcome !== 'complete' && together > 1) {
         // The batch fails as a whole, or a job with a wait of its own must run alone (5.25).
