@@ -423,8 +423,7 @@ export function requestWork(request: Request): number {
     case 'get':
       return request.keys.length / readsPerChange;
     case 'read':
-      // While it waits, it causes no work.
-      return request.waitMs > 0 ? 1 : request.max / readsPerChange;
+      return request.max / readsPerChange;
     case 'settle':
       return request.items.reduce(
         (sum, { outcome }) => sum + (outcome.kind === 'complete' ? outcome.results.length : 0),
