@@ -1,6 +1,7 @@
 /** Prints tuples as text or JSON, and tables. */
 import { metaOf, type Timestamp, type TupleState, type Value, type Writable } from '@tuplet/client';
 import { formatTuple } from './language/format.ts';
+import { formatTemplate } from './language/format-template.ts';
 import { valueToJson } from './value-json.ts';
 
 /** The fields of a tuple from the SDK. Its metadata is in `metaOf(tuple)`. */
@@ -34,13 +35,22 @@ export function tupleJson(tuple: Tuple): object {
         claimedAt: instant(job.claimedAt),
         due: instant(job.due),
         failedAt: instant(job.failedAt),
-        steps: job.steps.map(({ result, ...step }) => ({
-          ...step,
+        wait: waitJson(job.wait),
+        steps: job.steps.map(({ name, result, tuples, wait }) => ({
+          name,
           result: result === undefined ? undefined : valueToJson(result),
+          tuples: tuples?.map((each) => (each as readonly Value[]).map(valueToJson)),
+          wait: waitJson(wait),
         })),
       },
     }),
   };
+}
+
+function waitJson(
+  wait: { readonly template: Uint8Array | undefined } | undefined,
+): object | undefined {
+  return wait && { ...wait, template: wait.template && formatTemplate(wait.template) };
 }
 
 /** Formats a tuple as one line. */
