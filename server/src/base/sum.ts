@@ -10,8 +10,10 @@ export class ExactSum {
 
   add(number: number | bigint): void {
     if (typeof number === 'bigint') this.#large += number;
-    else if (!Number.isSafeInteger(number)) this.#others = (this.#others ?? 0) + number;
-    else if (Number.isSafeInteger(this.#small + number)) this.#small += number;
+    else if (!Number.isInteger(number) || Math.abs(number) > 2 ** 63)
+      this.#others = (this.#others ?? 0) + number;
+    else if (Number.isSafeInteger(number) && Number.isSafeInteger(this.#small + number))
+      this.#small += number;
     else this.#large += BigInt(number);
   }
 

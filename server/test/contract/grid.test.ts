@@ -204,7 +204,7 @@ test('unique keys survive a restart, also long ones of 3 MiB tuples [7.3]', asyn
   const space = (await startHouse(t, { disk: first.node.disk })).client.space('large');
   t.like(await t.throwsAsync(space.write(['doc', { id: key }])), { reason: 'KEY_EXISTS' });
   t.is((await space.get('doc', key))?.[2], 2);
-  await t.throwsAsync(space.getMany('doc', [key, key]), { message: /do not fit/ });
+  await t.throwsAsync(space.getMany('doc', [key, key]), { message: /get fewer keys/ });
 });
 
 test('a full space accepts a put that does not make it grow [10.10]', async (t) => {
@@ -361,6 +361,27 @@ test('a job whose `onDead` has failed no longer has its key [7.3]', async (t) =>
   await space.write(['user', 1, 'new']);
   await space.take(['user', 1, 'new']);
   t.is(await space.get('user', 1), undefined);
+});
+
+test('a count leaves out a running tuple only if it finds its replacement [7.5]', async (t) => {
+  const { space } = await start(t);
+  await space.put(['user', 1, 'old']);
+  await space.claim(users);
+  await space.write(['user', 1, 'new'], { replaces: ['user', 1, m.any] });
+  t.is(await space.count(users), 1);
+  t.is(await space.count(['user', 1, 'old']), 1);
+  await space.cancel(['user', 1, 'new']);
+  t.is(await space.count(users), 1);
+  t.is(await space.count(['user', m.rest]), 1);
+});
+
+test('a sum is exact for whole floats beyond 2^53 [3.41]', async (t) => {
+  const { space } = await start(t);
+  await space.writeMany([
+    ['amount', 2 ** 53],
+    ['amount', 1],
+  ]);
+  t.is(await space.sum(['amount', m.any], 1), 2n ** 53n + 1n);
 });
 
 test('a put in place starts the deadline again [7.4]', async (t) => {

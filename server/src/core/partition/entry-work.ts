@@ -7,6 +7,7 @@
  */
 import { unreachable } from '../../base/assert.ts';
 import type { SpaceId } from '../../base/ids.ts';
+import { toByteString } from '../../schema/fields.ts';
 import type {
   ClaimKey,
   Command,
@@ -17,7 +18,7 @@ import type {
 } from '../../schema/gen/log.ts';
 import type { GridParts } from './grid/definitions.ts';
 import { encodeKey } from './grid/key-checks.ts';
-import { deletedVersionsMax } from './grid/put.ts';
+import { comparedVersionsMax } from './grid/unique-keys.ts';
 import { isLeftToUndo } from './jobs/job-life.ts';
 import { jobsWork, jobWork } from './jobs/job-work.ts';
 import { isStepCheck, stepOfWait } from './jobs/steps.ts';
@@ -31,12 +32,14 @@ export function callWork(state: GridParts, command: Command): number {
   switch (command.kind) {
     case 'write': {
       const replaced = jobsWork(state, command.debounce?.matches ?? []);
-      return replaced + writesWork(state, command.space, command.tuples);
+      const { space, tuples } = command;
+      return replaced + writesWork(state, space, tuples) + copiesWork(state, space, tuples);
     }
     case 'keyed': {
       const { change } = command;
-      if (change.kind === 'put') return writeWork(state, change.space, change.tuple);
-      return keyWork(state, change.space, change.key, deletedVersionsMax);
+      if (change.kind === 'put')
+        return writeWork(state, change.space, change.tuple, comparedVersionsMax);
+      return keyWork(state, change.space, change.key);
     }
     case 'settle':
       return (
@@ -94,14 +97,33 @@ export function keyWork(
 }
 
 /** The work of writing a tuple, and of replacing those with its unique key. */
-function writeWork({ definitions }: GridParts, space: SpaceId, { bytes }: NewTuple): number {
+function writeWork(
+  { definitions }: GridParts,
+  space: SpaceId,
+  { bytes }: NewTuple,
+  countMax?: number,
+): number {
   const keys = definitions.ofTuple(space, bytes)?.keys;
   const key = keys?.keyOf(bytes);
-  return tupleWork + bytes.length + (keys && key ? keys.versionsWork(key) : 0);
+  return tupleWork + bytes.length + (keys && key ? keys.versionsWork(key, countMax) : 0);
 }
 
 function writesWork(state: GridParts, space: SpaceId, tuples: readonly NewTuple[]): number {
   return sum(state, tuples, (tuple) => writeWork(state, space, tuple));
+}
+
+/** An imported job can have steps to undo. It is then kept, and each later copy with the same key must read it. */
+function copiesWork(state: GridParts, space: SpaceId, tuples: readonly NewTuple[]): number {
+  const copies = tuples.filter(({ original }) => original !== undefined);
+  if (copies.length < 2) return 0;
+  const earlier = new Map<string, number>();
+  return sum(state, copies, ({ bytes }) => {
+    const key = state.definitions.ofTuple(space, bytes)?.keys?.keyOf(bytes);
+    if (key === undefined) return 0;
+    const work = earlier.get(toByteString(key)) ?? 0;
+    earlier.set(toByteString(key), work + tupleWork + bytes.length);
+    return work;
+  });
 }
 
 /** A dead job can get its unique key back. Each later result of the same entry may then have to compare it. */

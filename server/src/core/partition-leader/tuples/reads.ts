@@ -6,6 +6,7 @@ import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
 import { describeRejection, rejected } from '../../../schema/rejections.ts';
 import { keyWork } from '../../partition/entry-work.ts';
 import { findByKey } from '../../partition/grid/key-checks.ts';
+import { comparedVersionsMax } from '../../partition/grid/unique-keys.ts';
 import { answerBytes, contentBytes, described } from '../../partition/jobs/described.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
@@ -19,7 +20,7 @@ import { WaitingIndex } from './waiting-index.ts';
 const tooLarge = {
   kind: 'rejected',
   reason: 'REQUEST_TOO_LARGE',
-  message: 'the matches do not fit in one answer',
+  message: 'the tuples exceed the 3.5 MiB of an answer; get fewer keys in one call',
 } as const;
 
 /** Reads of the same tuple share a copy if it has at least this many bytes. */
@@ -116,7 +117,7 @@ export class Reads implements RowObserver {
     const { entryWorkMax } = state.limits;
     let keysWork = 0;
     for (const [position, key] of keys.entries()) {
-      keysWork += keyWork(state, space, key);
+      keysWork += keyWork(state, space, key, comparedVersionsMax);
       const found =
         keysWork > entryWorkMax
           ? rejected('too-much-work', keysWork, entryWorkMax)
@@ -146,8 +147,14 @@ export class Reads implements RowObserver {
     const tag = failed || explains || summed ? undefined : onlyTagOf(template);
     const known = tag && tuples.tags.count(space, tag, states, timestampMs);
     // Semantics 7.5: a unique key counts once. Its new tuple is delayed.
-    const isReplaced = (row: Row): boolean =>
-      jobs.of(row).newer !== undefined && definitions.ofRow(row)?.keys !== undefined;
+    const isReplaced = (row: Row): boolean => {
+      const { newer } = jobs.of(row);
+      if (newer === undefined || definitions.ofRow(row)?.keys === undefined) return false;
+      const next = tuples.rowOf(newer);
+      return (
+        next !== noRow && states.includes(tuples.rows.state(next)) && tuples.matches(next, template)
+      );
+    };
     const old = states.includes('delayed') ? jobs.olderVersions().filter(isReplaced) : [];
     if (known !== undefined) {
       const isCounted = (row: Row): boolean =>

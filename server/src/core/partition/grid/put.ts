@@ -16,15 +16,14 @@ import type { Busy } from './key-checks.ts';
 import { findByKey, findChanged } from './key-checks.ts';
 
 const noRows: readonly Row[] = [];
-/** A delete removes every tuple with its key. Otherwise an older one would become the present one. */
-export const deletedVersionsMax: number = Number.POSITIVE_INFINITY;
 
 /** K2: puts or deletes a tuple. */
 export function changeByKey(state: GridParts, change: KeyedChange): ChangeResult | Busy {
   const { tuples } = state;
+  // A delete must find all versions. Otherwise a revived one would become the present tuple.
   const found =
     change.kind === 'delete'
-      ? findByKey(state, change.space, change.key, deletedVersionsMax)
+      ? findByKey(state, change.space, change.key, Number.POSITIVE_INFINITY)
       : findChanged(state, change);
   if ('cause' in found) return { kind: 'unchanged', rejection: found };
   const held = found.all.find((row) => tuples.rows.isHeld(row));

@@ -17,10 +17,10 @@ import { hashKeys, TupleIndex } from '../store/tuple-index.ts';
 import { visitWork } from '../store/work-meter.ts';
 
 /**
- * Only so many of the newest tuples with a key count as its versions, so that a write which cannot be rejected
- * has bounded work. Two are normal: one that is running, and its replacement. Replicas must agree on it.
+ * A look-up stops to compare keys after so many versions, so that a write which cannot be rejected has bounded
+ * work. Two are normal: one that is running, and its replacement. Replicas must agree on it.
  */
-const versionsMax = 4;
+export const comparedVersionsMax = 4;
 
 const offsets = new FieldOffsets();
 /** The key that is looked up, and that of a row which is compared with it. */
@@ -52,17 +52,22 @@ export class UniqueKeys {
 
   /** The versions that have the tag and key of a tuple, the oldest first. Undefined if it has no key. */
   versionsOf(tuple: Uint8Array): readonly Row[] | undefined {
-    return this.#write(wanted, tuple, offsets.scan(tuple)) ? this.#lookUp(versionsMax) : undefined;
+    return this.#write(wanted, tuple, offsets.scan(tuple))
+      ? this.#lookUp(comparedVersionsMax)
+      : undefined;
   }
 
   /** Like `versionsOf`, for the key encodings of a tag and the fields of its key. */
-  versionsWith(key: Uint8Array, countMax: number = versionsMax): readonly Row[] {
+  versionsWith(key: Uint8Array, countMax: number = comparedVersionsMax): readonly Row[] {
     want(key);
     return this.#lookUp(countMax);
   }
 
-  /** The work of replacing the versions of a key. Compares only hashes, so it reads no file. */
-  versionsWork(key: Uint8Array, countMax: number = versionsMax): number {
+  /**
+   * The work of replacing the versions of a key. Compares only hashes, so it reads no file. `countMax` is only
+   * for a single look-up: after an entry has removed some versions, its next look-up compares older ones.
+   */
+  versionsWork(key: Uint8Array, countMax: number = Number.POSITIVE_INFINITY): number {
     want(key);
     const rows = this.#candidates();
     const versions = rows.filter((row) => this.#hasKey(row)).slice(-countMax);
@@ -113,10 +118,14 @@ export class UniqueKeys {
   }
 
   #lookUp(countMax: number): readonly Row[] {
-    const rows = this.#candidates();
     const versions: Row[] = [];
-    for (let row = rows.pop(); row !== undefined && versions.length < countMax; row = rows.pop())
-      if (this.#hasKey(row) && this.#isWanted(row)) versions.push(row);
+    for (const row of this.#candidates().reverse()) {
+      if (!this.#hasKey(row)) continue;
+      // Beyond the limit, the hash is enough for a tuple that is already replaced: a wrong match only makes
+      // the new one wait. The others there are revived jobs, which had lost their key.
+      if (versions.length < countMax ? this.#isWanted(row) : !this.#isPresent(row))
+        versions.push(row);
+    }
     return versions.reverse();
   }
 
