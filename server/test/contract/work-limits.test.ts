@@ -1,4 +1,5 @@
 /** Small requests that would cause much work, or a large log entry (semantics 10.15). */
+import { once } from 'node:events';
 import { t as m, metaOf } from '@tuplet/client';
 import { encodeTemplate, encodeTuple, matching } from '@tuplet/proto';
 import { TupleSpaceService, TupleState } from '@tuplet/proto/contract';
@@ -100,6 +101,59 @@ test('a delete removes all revived versions of its key [7.4]', async (t) => {
   await space.write(['doc', 1], { replaces: ['doc', 1] });
   t.true(await space.delete('doc', 1));
   t.is(await space.count(['doc', 1], { states: ['ready', 'delayed'] }), 0);
+});
+
+test('a new tuple waits for a running version, however many stopped ones came in between [7.5]', async (t) => {
+  const { space } = await startHouse(t, { partitions: 1 });
+  await space.define('doc', { key: 1, unique: true });
+  const doc = ['doc', 1, m.int] as const;
+  await space.write(['doc', 1, 0]);
+  const running = await space.claim(doc);
+  const undo = new AbortController();
+  const onDead = async () => void (await once(undo.signal, 'abort'));
+  const worker = space.worker(doc, () => {}, { onDead, concurrency: 8 });
+  for (let version = 1; version <= 6; version += 1) {
+    await space.write(['doc', 1, version], { replaces: doc });
+    await space.jobs.stop(['doc', 1, version], 'enough');
+    await space.read(['doc', 1, version], { states: ['claimed'], waitMs: 60_000 });
+  }
+  await space.write(['job']);
+  await (await space.claim(['job'])).complete([['doc', 1, 99]]);
+  const closed = worker.close();
+  undo.abort();
+  await closed;
+  t.is(await space.takeIfExists(doc), undefined);
+  await running.complete();
+  t.deepEqual(await space.takeIfExists(doc), ['doc', 1, 99]);
+});
+
+test('a wait cannot take matches whose own steps are too much for one entry [10.15]', async (t) => {
+  const { space } = await startHouse(t, { partitions: 1 });
+  for (let part = 0; part < 80; part += 1) {
+    await space.write(['part', part]);
+    const claim = await space.claim(['part', part]);
+    await claim.step('load', () => new Uint8Array(250_000));
+    await claim.release();
+  }
+  await space.write(['job']);
+  space.worker(
+    ['job'],
+    async (_, claim) => void (await claim.waitFor('parts', ['part', m.int], { count: 80 })),
+  );
+  await space.read(['job'], { states: ['dead'], waitMs: 60_000 });
+  t.is(await space.count(['part', m.int]), 80);
+});
+
+test('imported copies pay for the earlier ones with their key [10.15]', async (t) => {
+  const { space, bare } = await startHouse(t, { partitions: 1 });
+  await space.define('doc', { key: 1, unique: true });
+  const copy = (size: number) => ({
+    tuple: encodeTuple(['doc', 1, new Uint8Array(size)]),
+    original: {},
+  });
+  const items = [copy(500_000), ...new Array(100).fill(copy(1))];
+  const { outcomes } = await bare.call(writeMany, { space: { name: space.name }, items });
+  t.regex(JSON.stringify(outcomes[0]), /would touch/);
 });
 
 test('results pay for the dead versions that the same call revives [10.15]', async (t) => {

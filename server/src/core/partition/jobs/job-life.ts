@@ -716,5 +716,8 @@ function releaseNewer(state: JobParts, row: Row): void {
   const next = state.tuples.rowOf(newer);
   const isWaiting =
     next !== noRow && rows.state(next) === 'delayed' && state.jobs.of(next).wait === undefined;
-  if (isWaiting && rows.dueMs(next) === never) endDelay(state, next);
+  if (!isWaiting || rows.dueMs(next) !== never) return;
+  // One entry can end many small jobs whose new versions are large. EXPIRE entries start the rest.
+  if (state.returns.admits(state.appliedIndex, state.tuples.workOf(next))) endDelay(state, next);
+  else state.tuples.setState(next, 'delayed', state.timestampMs);
 }

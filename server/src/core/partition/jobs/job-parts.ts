@@ -1,5 +1,6 @@
 /** The parts of a partition's state that the life of a job changes. */
 
+import type { StateLimits } from '../../../base/limits.ts';
 import type { Returns } from '../sessions/redelivery.ts';
 import type { Sessions } from '../sessions/sessions.ts';
 import type { Row } from '../store/rows.ts';
@@ -11,6 +12,7 @@ import type { JobTable } from './job-table.ts';
 import type { WaitTable } from './wait-table.ts';
 
 export interface JobParts extends TupleParts {
+  readonly limits: StateLimits;
   readonly jobs: JobTable;
   readonly waits: WaitTable;
   readonly finished: FinishedJobs;

@@ -6,14 +6,11 @@ import type { JobParts } from './job-parts.ts';
 
 type Parts = Pick<JobParts, 'tuples' | 'jobs'>;
 
-/** Includes what the end of a job causes: its history, the end of its wait, and the start of a newer version. */
+/** Includes what the end of a job causes: its history, and the end of its wait. */
 export function jobWork({ tuples, jobs }: Parts, row: Row): number {
   if (row === noRow) return tupleWork;
-  const { wait, newer } = jobs.of(row);
-  const next = newer === undefined ? noRow : tuples.rowOf(newer);
-  const messages = wait?.partitions.length ?? 0;
-  const own = tuples.workOf(row) + jobs.stepBytesOf(row) + messages * tupleWork;
-  return next === noRow ? own : own + tuples.workOf(next);
+  const messages = jobs.of(row).wait?.partitions.length ?? 0;
+  return tuples.workOf(row) + jobs.stepBytesOf(row) + messages * tupleWork;
 }
 
 /** See `jobWork`. */

@@ -54,11 +54,7 @@ export class Returns {
    * its limit.
    */
   next(entry: LogIndex, workOf: (row: Row) => number): Row {
-    if (entry !== this.#entry) {
-      this.#entry = entry;
-      this.#tuples = 0;
-      this.#work = 0;
-    }
+    this.#begin(entry);
     const row = this.#rows.first();
     if (row === undefined || this.#tuples >= this.#limits.batchTuplesMax) return noRow;
     this.#work += workOf(row);
@@ -70,5 +66,20 @@ export class Returns {
     this.#tuples += 1;
     this.#rows.shift();
     return row;
+  }
+
+  /** Counts a tuple that becomes ready as a side effect. Returns false if the entry must leave it to a later one. */
+  admits(entry: LogIndex, work: number): boolean {
+    this.#begin(entry);
+    const hasRoom = this.#work < this.#limits.batchWorkMax;
+    this.#work += work;
+    return hasRoom;
+  }
+
+  #begin(entry: LogIndex): void {
+    if (entry === this.#entry) return;
+    this.#entry = entry;
+    this.#tuples = 0;
+    this.#work = 0;
   }
 }

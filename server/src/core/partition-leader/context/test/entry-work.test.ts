@@ -209,8 +209,8 @@ test('results from another partition are written in order, however much they rep
   t.deepEqual(found, [...new Array(9).fill('older'), 'newer']);
 });
 
-test('small jobs count with the large versions that wait for them [10.15]', (t) => {
-  const group = newGroup(1, { ...limits, entryWorkMax: 35_000 });
+test('the large versions that wait for small jobs become ready in several entries [10.15]', (t) => {
+  const group = newGroup(1, limits);
   const session = withSession(group);
   const keys = [1, 2, 3, 4, 5].flatMap((key) => {
     const replaces = template('doc', key, any);
@@ -232,8 +232,11 @@ test('small jobs count with the large versions that wait for them [10.15]', (t) 
       .flatMap(handed)
       .map(({ id, revision }) => ({ tuple: id, revision }));
   });
-  t.is(settle(group, keys, { kind: 'release', retryMs: 0 }), 'REQUEST_TOO_LARGE');
-  t.is(settle(group, keys.slice(2), { kind: 'release', retryMs: 0 }), 'settled');
+  t.is(settle(group, keys, { kind: 'release', retryMs: 0 }), 'settled');
+  t.is(group.state.tuples.counts().ready, 4);
+  group.pass(1);
+  group.settle();
+  t.is(group.state.tuples.counts().ready, 5);
 });
 
 test('a replica that has missed the preparations of a unique key repeats them in slices', (t) => {
