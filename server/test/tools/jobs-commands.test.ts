@@ -1,5 +1,7 @@
 import { hostname } from 'node:os';
+import { t as m, metaOf } from '@tuplet/client';
 import { jobs } from '@tuplet/tools/commands/jobs-commands';
+import { showTuple } from '@tuplet/tools/output';
 import test from 'ava';
 import { startHouse } from '../contract/house.ts';
 
@@ -29,6 +31,25 @@ test('`jobs` shows the tuples in each state, and which worker has them', async (
     /^STATE +TUPLES +OLDEST\nready +1 +\d+[smhd]\nclaimed +1 +\d+[smhd]\ndelayed +0\n/,
   );
   t.regex(claims, /^CLAIMED FOR .*\n\d+[smhd] +\S+:\d+ +1 +0 +job,1 +no disk left$/);
+});
+
+test('JSON shows the template of a wait as text, and the tuples that it took as values', async (t) => {
+  const { space } = await startHouse(t);
+  await space.writeMany([['job'], ['paid', 2n ** 60n]]);
+  space.worker(['job'], async (_, claim) => {
+    await claim.waitFor('payment', ['paid', m.any]);
+    await claim.waitFor('delivery', ['delivered']);
+  });
+  const waitsForDelivery = async () => {
+    const job = await space.read(['job'], { states: ['delayed'], waitMs: 60_000 });
+    return job && metaOf(job)?.job?.wait?.name === 'delivery' ? job : undefined;
+  };
+  let job = await waitsForDelivery();
+  while (job === undefined) job = await waitsForDelivery();
+  t.like(JSON.parse(showTuple(job, 'json')).job, {
+    wait: { template: 'delivered' },
+    steps: [{ tuples: [['paid', { $int: `${2n ** 60n}` }]] }],
+  });
 });
 
 test('`jobs` lists why tuples have failed, the dead ones first', async (t) => {
