@@ -12,7 +12,7 @@ import type {
   TimestampMs,
   TupleId,
 } from '../../base/ids.ts';
-import { callEntryBytesMax, logPayloadBytesMax } from '../../base/limits.ts';
+import { callEntryBytesMax, logPayloadBytesMax, turnSliceMs } from '../../base/limits.ts';
 import { encodeMessage } from '../../base/wire-fields.ts';
 import { rejectCall } from '../../core/partition/apply.ts';
 import type { Outcome } from '../../core/partition/outcome.ts';
@@ -119,6 +119,8 @@ export class PartitionGroup extends Group<Command, Outcome> {
   #nextSplit: { readonly command: SplitCommand; readonly untilMs: number } | undefined;
   /** The term in which this replica has last proposed a split. */
   #splitTerm = 0;
+  /** Changes with each `drain`, so that slow reads and other calls take turns. */
+  #prefersSlowReads = false;
   #nowMs = 0;
 
   constructor(options: {
@@ -294,17 +296,22 @@ export class PartitionGroup extends Group<Command, Outcome> {
    * pending. Call it only if `wantsDrain` is set.
    */
   drain(slice: Slice, countMax: number): void {
+    this.#prefersSlowReads = !this.#prefersSlowReads;
     for (let count = 0; count < countMax && this.#hasRoom() && !slice.over(); count += 1) {
       if (this.isDamaged || this.#leader === undefined) return;
       this.#nowMs = slice.nowMs;
       const between = this.fromLeaders.shift();
       if (between !== undefined) this.#lead((leader) => leader.receiveLeader(between));
       else {
-        const waiting = this.#nextSplit === undefined ? this.inbox.shift() : undefined;
+        const waiting =
+          this.#nextSplit === undefined ? this.inbox.shift(this.#prefersSlowReads) : undefined;
         if (waiting === undefined) return;
         const { from, message } = waiting;
         if (message === undefined) this.#lead((leader) => leader.routerGone(from));
-        else this.#receive(from, message);
+        else {
+          this.#receive(from, message);
+          if (slice.over() && slice.nowMs - this.#nowMs > turnSliceMs) this.inbox.markSlow(message);
+        }
       }
       this.touched = true;
     }

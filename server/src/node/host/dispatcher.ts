@@ -3,7 +3,7 @@
 import { Fifo } from '@tuplet/proto';
 import { assert } from '../../base/assert.ts';
 import type { Cancel } from '../../base/environment.ts';
-import type { PartitionId, RouterId, Term } from '../../base/ids.ts';
+import type { PartitionId, RouterId, SpaceId, Term } from '../../base/ids.ts';
 import { messageBytes } from '../../core/partition-leader/context/message-bytes.ts';
 import type { BetweenLeaders, KeepSession, ToLeader } from '../../schema/gen/coordination.ts';
 import type { PartitionGroup } from '../groups/partition-group.ts';
@@ -160,11 +160,15 @@ export interface InboxTotal {
 
 /**
  * The messages that wait for a partition's leader, in order of arrival. Session keep-alives have
- * their own queue and are handled first.
+ * their own queue and are handled first. The reads of a space whose reads are slow move to a third
+ * queue, so that other calls can overtake them.
  */
 export class Inbox {
   readonly #waiting = new Fifo<Waiting>();
   readonly #keeps = new Fifo<Waiting>();
+  readonly #slowReads = new Fifo<Waiting>();
+  /** Cleared only when the inbox is empty, so that the messages of one read keep their order. */
+  readonly #slowSpaces = new Set<SpaceId>();
   readonly #total: InboxTotal;
   #bytes = 0;
 
@@ -173,7 +177,7 @@ export class Inbox {
   }
 
   get size(): number {
-    return this.#waiting.size + this.#keeps.size;
+    return this.#waiting.size + this.#keeps.size + this.#slowReads.size;
   }
 
   /** Size of the waiting messages, in bytes. */
@@ -195,8 +199,34 @@ export class Inbox {
     return item && { from: item.from, message: item.message as KeepSession };
   }
 
-  shift(): Waiting | undefined {
-    return this.#taken(this.#keeps.shift() ?? this.#waiting.shift());
+  /** Removes and returns the next message. Slow reads come last, unless `prefersSlow` is set. */
+  shift(prefersSlow = false): Waiting | undefined {
+    const first = this.#keeps.shift() ?? (prefersSlow ? this.#slowReads.shift() : undefined);
+    const next = first ?? this.#shiftFast() ?? this.#slowReads.shift();
+    if (this.size === 0 && this.#slowSpaces.size > 0) this.#slowSpaces.clear();
+    return this.#taken(next);
+  }
+
+  /** Call it when a message alone has used up a slice. Does nothing unless it is a read. */
+  markSlow(message: ToLeader): void {
+    const space = spaceOfRead(message);
+    if (space !== undefined) this.#slowSpaces.add(space);
+  }
+
+  #shiftFast(): Waiting | undefined {
+    for (let item = this.#waiting.shift(); item !== undefined; item = this.#waiting.shift()) {
+      if (item.message === undefined) this.#dropSlowReads(item.from);
+      const space = item.message && spaceOfRead(item.message);
+      if (space === undefined || !this.#slowSpaces.has(space)) return item;
+      this.#slowReads.push(item);
+    }
+    return undefined;
+  }
+
+  /** The leader must get no read of a router after it has learned that the router is gone. */
+  #dropSlowReads(router: RouterId): void {
+    for (const read of this.#slowReads.items()) if (read.from === router) this.#taken(read);
+    this.#slowReads.keep(({ from }) => from !== router);
   }
 
   #taken(item: Waiting | undefined): Waiting | undefined {
@@ -206,6 +236,12 @@ export class Inbox {
     }
     return item;
   }
+}
+
+/** The space of a message that only reads tuples. Undefined for other messages. */
+function spaceOfRead(message: ToLeader): SpaceId | undefined {
+  if (message.kind === 'read') return message.query.space;
+  return message.kind === 'count' || message.kind === 'get' ? message.space : undefined;
 }
 
 /** Whether a message starts new work, so that it can be rejected when the inbox is full. */

@@ -193,6 +193,47 @@ test('a full pipeline pauses the inbox until entries are applied', (t) => {
   t.is(group.waitingCount, 1);
 });
 
+/** A leader whose inbox has five reads and then a write. Returns a slice that each read uses up. */
+function withSlowReads(): { fixture: Fixture; slice: Slice } {
+  const fixture = new Fixture();
+  fixture.lead();
+  fixture.write();
+  fixture.group.applyCommitted(fixture.slice, 10);
+  const count = { kind: 'count', space: defaultSpace, template: undefined } as const;
+  for (const call of [1, 2, 3, 4, 5])
+    fixture.group.inbox.push(2, { ...count, call, states: ['ready'] });
+  fixture.ask(6);
+  return { fixture, slice: new Slice({ ...clock, monotonicMs: () => 100 * fixture.sent.length }) };
+}
+
+test('a write overtakes slow reads, which keep their order', (t) => {
+  const { fixture, slice } = withSlowReads();
+  const { group } = fixture;
+  const proposedByTurn: number[] = [];
+  while (group.waitingCount > 0) {
+    slice.begin(2);
+    group.drain(slice, 10);
+    proposedByTurn.push(group.inFlightEntries);
+  }
+  t.deepEqual(proposedByTurn, [0, 1, 1, 1, 1]);
+  t.deepEqual(
+    fixture.sent.map(({ call }) => call),
+    [1, 2, 3, 4, 5],
+  );
+});
+
+test('slow reads are dropped when their router disconnects', (t) => {
+  const { fixture, slice } = withSlowReads();
+  const { group } = fixture;
+  group.inbox.push(2, undefined);
+  for (const _ of [1, 2]) {
+    slice.begin(2);
+    group.drain(slice, 10);
+  }
+  t.like(group.inbox, { size: 0, bytes: 0 });
+  t.is(fixture.sent.length, 1);
+});
+
 test('clients can open sessions even if the pipeline is full', (t) => {
   const fixture = new Fixture();
   const { group, slice } = fixture;
