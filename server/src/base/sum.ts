@@ -17,6 +17,12 @@ export class ExactSum {
     else this.#large += BigInt(number);
   }
 
+  /** Adds the `value` of another sum. A large float there is rounded, even if it is whole. */
+  addSum(value: number | bigint): void {
+    if (typeof value === 'bigint' || Number.isSafeInteger(value)) this.add(value);
+    else this.#others = (this.#others ?? 0) + value;
+  }
+
   /** An int if all numbers were whole and their sum fits, otherwise a float. */
   get value(): Value {
     const whole = this.#large + BigInt(this.#small);

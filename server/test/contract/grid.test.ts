@@ -384,6 +384,26 @@ test('a sum is exact for whole floats beyond 2^53 [3.41]', async (t) => {
   t.is(await space.sum(['amount', m.any], 1), 2n ** 53n + 1n);
 });
 
+test('a sum that was rounded is a float [3.41]', async (t) => {
+  const { space } = await start(t);
+  await space.writeMany([
+    ['amount', 2n ** 60n + 1n],
+    ['amount', 0.5],
+  ]);
+  t.is(await space.sum(['amount', m.any], 1), 2 ** 60);
+});
+
+test('a redriven copy still waits for the claim of its key [7.5]', async (t) => {
+  const { space } = await start(t);
+  await space.put(['user', 1, 'old']);
+  const claim = await space.claim(users);
+  await space.copies.write([{ tuple: ['user', 1, 'copy'], original: { failures: 1 } }]);
+  t.is(await space.jobs.redrive(users), 1);
+  t.is(await space.takeIfExists(users), undefined);
+  await claim.complete();
+  t.deepEqual(await space.takeIfExists(users), ['user', 1, 'copy']);
+});
+
 test('a put in place starts the deadline again [7.4]', async (t) => {
   const { node, space } = await start(t);
   await space.put(['user', 1, 'old']);

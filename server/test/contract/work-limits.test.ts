@@ -144,6 +144,41 @@ test('a wait cannot take matches whose own steps are too much for one entry [10.
   t.is(await space.count(['part', m.int]), 80);
 });
 
+test('a wait can take thousands of small tuples up to its limit of bytes [5.32]', async (t) => {
+  const { space } = await startHouse(t, { partitions: 1 });
+  for (const _ of [1, 2, 3])
+    await space.writeMany(new Array(1_000).fill(['part', new Uint8Array(1_020)]));
+  await space.write(['job']);
+  space.worker(['job'], async (_, claim) => {
+    await claim.waitFor('parts', ['part', m.bytes], { count: 3_000 });
+    return [['done']];
+  });
+  t.truthy(await space.take(['done'], { waitMs: 60_000 }));
+});
+
+test('a debounced write fails if it would leave a version of its unique key [7.5]', async (t) => {
+  const house = await startHouse(t, { partitions: 1 });
+  const { space, bare } = house;
+  const large = encodeTuple(['doc', 1, new Uint8Array(900_000)]);
+  const items = await importDeadVersions(house, large, 6);
+  await bare.call(settleMany, { space: { name: space.name }, items });
+  await t.throwsAsync(space.write(['doc', 1, 'new'], { replaces: ['doc', 1, m.any] }), {
+    message: /would touch/,
+  });
+});
+
+test('a count does not compare the waiting versions of other spaces [7.5]', async (t) => {
+  const { client, space } = await startHouse(t, { partitions: 1 });
+  await space.define('doc', { key: 1, unique: true });
+  await space.write(['doc', 1, []]);
+  await space.claim(['doc', m.rest]);
+  await space.write(['doc', 1, new Array(100_000).fill(1)], { replaces: ['doc', 1, m.any] });
+  await client.admin.createSpace('other');
+  const before = matching.bytes;
+  t.is(await client.space('other').count(['doc', m.int, m.listOf(m.int)]), 0);
+  t.true(matching.bytes - before < 100_000, `${matching.bytes - before} bytes`);
+});
+
 test('imported copies pay for the earlier ones with their key [10.15]', async (t) => {
   const { space, bare } = await startHouse(t, { partitions: 1 });
   await space.define('doc', { key: 1, unique: true });

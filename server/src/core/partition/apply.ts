@@ -34,7 +34,7 @@ import { rejected } from '../../schema/rejections.ts';
 import { callWork } from './entry-work.ts';
 import { writeCopy } from './grid/copies.ts';
 import { applyDefine } from './grid/define.ts';
-import { crossesKeys, writeBlocker } from './grid/key-checks.ts';
+import { crossesKeys, leavesKeys, writeBlocker } from './grid/key-checks.ts';
 import { changeByKey } from './grid/put.ts';
 import { newContents } from './grid/replace.ts';
 import { cancelOrStop, changeJobs } from './jobs/cancel.ts';
@@ -201,7 +201,8 @@ function applyWrite(state: PartitionParts, command: WriteCommand): Outcome {
       // Only the first tuple replaces others, so nothing has changed yet.
       const older = olderVersions(state, space, debounce);
       if (older === undefined) return { kind: 'miss' };
-      const rejection = crossesKeys(state, space, tuple.bytes, older);
+      const rejection =
+        crossesKeys(state, space, tuple.bytes, older) ?? leavesKeys(state, debounce);
       if (rejection !== undefined) return finish(state, command, { kind: 'unchanged', rejection });
       tuples.push(writeVersion(state, space, tuple, debounce, older));
     } else if (tuple.original !== undefined)

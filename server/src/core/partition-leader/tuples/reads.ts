@@ -155,12 +155,13 @@ export class Reads implements RowObserver {
         next !== noRow && states.includes(tuples.rows.state(next)) && tuples.matches(next, template)
       );
     };
-    const old = states.includes('delayed') ? jobs.olderVersions().filter(isReplaced) : [];
+    const old = states.includes('delayed') ? jobs.olderVersions() : [];
     if (known !== undefined) {
       const isCounted = (row: Row): boolean =>
         tuples.rows.space(row) === space &&
         states.includes(tuples.rows.state(row)) &&
-        tuples.matches(row, template);
+        tuples.matches(row, template) &&
+        isReplaced(row);
       this.#confirmed(from, call, { kind: 'counted', count: known - old.filter(isCounted).length });
       return;
     }

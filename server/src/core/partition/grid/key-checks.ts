@@ -18,10 +18,11 @@ import {
 } from '@tuplet/proto';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { toByteString } from '../../../schema/fields.ts';
-import type { KeyedChange, NewTuple, StoredRejection } from '../../../schema/gen/log.ts';
+import type { Debounce, KeyedChange, NewTuple, StoredRejection } from '../../../schema/gen/log.ts';
 import { rejected } from '../../../schema/rejections.ts';
 import { isLeftToUndo } from '../jobs/job-life.ts';
-import type { Row } from '../store/rows.ts';
+import { jobsWork } from '../jobs/job-work.ts';
+import { noRow, type Row } from '../store/rows.ts';
 import { haveOnlySameKey } from './definition.ts';
 import type { Defined, GridParts } from './definitions.ts';
 import type { UniqueKeys } from './unique-keys.ts';
@@ -146,6 +147,26 @@ export function crossesKeys(
         !state.tuples.rows.isExpired(row, state.timestampMs) &&
         !keys.containsKey(row, key);
   return older.some(isOther) ? rejected('replaces-other-key') : undefined;
+}
+
+/**
+ * Rejects a debounced write that would leave a tuple with a unique key unreplaced, because it has too many
+ * matches. That tuple could then run beside another version.
+ */
+export function leavesKeys(
+  state: GridParts,
+  { matches, surplus }: Debounce,
+): StoredRejection | undefined {
+  const hasKey = (id: TupleId): boolean => {
+    const row = state.tuples.rowOf(id);
+    return row !== noRow && state.definitions.ofRow(row)?.keys !== undefined;
+  };
+  if (!surplus.some(hasKey)) return undefined;
+  const { batchWorkMax } = state.limits;
+  const work = jobsWork(state, matches);
+  return work < batchWorkMax
+    ? rejected('replaces-other-key')
+    : rejected('too-much-work', work, batchWorkMax);
 }
 
 /** The field of its unique key that a tuple lacks. Undefined if there is none. */

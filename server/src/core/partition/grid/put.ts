@@ -14,6 +14,7 @@ import { rewriteTuple } from '../tuples/write.ts';
 import type { GridParts } from './definitions.ts';
 import type { Busy } from './key-checks.ts';
 import { findByKey, findChanged } from './key-checks.ts';
+import { comparedVersionsMax } from './unique-keys.ts';
 
 const noRows: readonly Row[] = [];
 
@@ -59,7 +60,10 @@ function overwrite(
   const { tuples, appliedIndex: revision } = state;
   const [row = noRow] = versions;
   if (versions.length !== 1 || !canOverwrite(state, row, tuple)) {
-    const older = versions.toReversed().filter((each) => replaceJob(state, each));
+    // The oldest ones are already replaced, and have no price. The new tuple only waits for them.
+    const older = versions
+      .toReversed()
+      .filter((each, at) => at >= comparedVersionsMax || replaceJob(state, each));
     return writeJob(state, space, tuple, writtenAtMs, older);
   }
   const leaseEndMs = endOf(state.timestampMs, tuple.leaseMs);

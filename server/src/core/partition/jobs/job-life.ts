@@ -94,13 +94,16 @@ export function writeJob(
 
 /** Makes a delayed tuple ready, unless it must still wait for an older version. */
 export function endDelay(state: JobParts, row: Row): void {
-  const { tuples, jobs, timestampMs } = state;
-  if (jobs.hasOlder(tuples.idOf(row)) && jobs.of(row).ending === undefined)
-    tuples.setState(row, 'delayed', never);
+  const { tuples, timestampMs } = state;
+  if (waitsForOlder(state, row)) tuples.setState(row, 'delayed', never);
   else {
     tuples.setState(row, 'ready', timestampMs);
     state.eventLog.add('ready', state, row);
   }
+}
+
+function waitsForOlder({ tuples, jobs }: JobParts, row: Row): boolean {
+  return jobs.hasOlder(tuples.idOf(row)) && jobs.of(row).ending === undefined;
 }
 
 /** The lease, the delay, the wait or the claim of a tuple has run out. */
@@ -678,7 +681,8 @@ export function reviveJob(state: JobParts, row: Row, retryMs: number): void {
   rows.clearFailures(row);
   rows.setRevision(row, state.appliedIndex);
   change(state, row, { failures: noJob.failures });
-  tuples.setState(row, retryMs === 0 ? 'ready' : 'delayed', endOf(state.timestampMs, retryMs));
+  if (retryMs === 0 && waitsForOlder(state, row)) tuples.setState(row, 'delayed', never);
+  else tuples.setState(row, retryMs === 0 ? 'ready' : 'delayed', endOf(state.timestampMs, retryMs));
   state.eventLog.add('returned', state, row);
 }
 

@@ -21,7 +21,6 @@ import {
   wakeJob,
 } from './job-life.ts';
 import type { JobParts } from './job-parts.ts';
-import { jobsWork } from './job-work.ts';
 import { takenTupleBytes } from './steps.ts';
 import { templateOf } from './wait-table.ts';
 
@@ -81,7 +80,8 @@ export function sendMatches(state: JobParts, { job, tuples: ids }: MatchCommand)
   if (wait === undefined || !rows.every((row) => canBeTaken(state, row))) return false;
   const bytes = rows.reduce((sum, row) => sum + takenTupleBytes + tuples.rows.size(row), 0);
   // One entry must end all matches, including their own steps, and it cannot be rejected.
-  const fits = bytes <= wait.bytesMax && jobsWork(state, ids) <= state.limits.entryWorkMax;
+  const stepBytes = rows.reduce((sum, row) => sum + state.jobs.stepBytesOf(row), 0);
+  const fits = bytes <= wait.bytesMax && stepBytes <= state.limits.entryWorkMax;
   const sent = fits ? rows : [];
   const template = templateOf(wait);
   if (!sent.every((row) => tuples.matches(row, template))) return false;

@@ -245,7 +245,7 @@ export class CountCall extends SearchCall {
     const { partition, count, plan, sum } = message;
     this.#count += count;
     if (sum !== undefined) {
-      this.#sum.add(numberOf(decodeValue(sum)) ?? 0);
+      this.#sum.addSum(numberOf(decodeValue(sum)) ?? 0);
       return { kind: 'aggregated', value: encodeValue(this.#sum.value) };
     }
     if (this.#request.explains !== true) return { kind: 'counted', count: this.#count };
