@@ -128,7 +128,7 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
     poll: ({ stopped }) =>
       stopped.length === 0
         ? undefined
-        : `a log entry failed in ${groupsText(stopped)}; search the node's log for "has stopped at entry"`,
+        : `a log entry failed in ${groupsText(stopped)} (search the node's log for "has stopped at entry")`,
     fix: 'restart the node; if the alarm returns, see "Recover a stopped partition" in docs/guides/repair.md',
     quietMs: 0,
   },
