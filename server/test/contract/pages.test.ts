@@ -79,7 +79,7 @@ for (const isSplit of [false, true]) {
     await space.write(['user', 1_000, '']);
     for (const order of [{}, { orderBy: 1 }]) {
       await t.throwsAsync(space.readMany(users, order), {
-        message: /than the 1000 .* page by page/,
+        message: /only 1000 fit .* page by page/,
       });
       t.is((await space.readMany(users, { ...order, limit: 1_000 })).length, 1_000);
     }

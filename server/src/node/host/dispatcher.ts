@@ -238,18 +238,23 @@ export class Inbox {
   }
 }
 
-/** The space of a message that only reads tuples. Undefined for other messages. */
+/**
+ * The space of a message that only reads tuples. Undefined for other messages, and for a read that waits: it
+ * would miss a tuple that later calls write and take.
+ */
 function spaceOfRead(message: ToLeader): SpaceId | undefined {
-  if (message.kind === 'read') return message.query.space;
+  if (message.kind === 'read') return message.waitEnded ? message.query.space : undefined;
   return message.kind === 'count' || message.kind === 'get' ? message.space : undefined;
 }
 
 /** Whether a message starts new work, so that it can be rejected when the inbox is full. */
 function beginsWork(message: ToLeader): boolean {
   switch (message.kind) {
+    // A router sends a cancellation only once, so the read would wait forever.
+    case 'read':
+      return !message.cancelled;
     case 'take':
     case 'mutate':
-    case 'read':
     case 'count':
     case 'reader-call':
     case 'open-session':

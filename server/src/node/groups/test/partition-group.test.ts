@@ -12,6 +12,7 @@ import type {
   TimestampMs,
 } from '../../../base/ids.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
+import { query, read, template } from '../../../core/partition-leader/test/testing-bed.ts';
 import { Message, MessageKind } from '../../../core/raft/message.ts';
 import type { FromLeader, Full } from '../../../schema/gen/coordination.ts';
 import { levels } from '../../../schema/levels.ts';
@@ -219,6 +220,22 @@ test('a write overtakes slow reads, which keep their order', (t) => {
   t.deepEqual(
     fixture.sent.map(({ call }) => call),
     [1, 2, 3, 4, 5],
+  );
+});
+
+test('a read that waits keeps its place among slow reads', (t) => {
+  const { fixture, slice } = withSlowReads();
+  const { inbox } = fixture.group;
+  inbox.push(
+    2,
+    read(7, template('signal'), { query: { ...query(template('signal')), space: defaultSpace } }),
+  );
+  fixture.ask(8);
+  slice.begin(2);
+  fixture.group.drain(slice, 10);
+  t.deepEqual(
+    [1, 2, 3, 4].map(() => inbox.shift()?.message?.call),
+    [6, 7, 8, 2],
   );
 });
 
