@@ -71,8 +71,12 @@ test('the last search of a wait pauses between the tuples that other jobs have [
 async function importDeadVersions({ space, bare }: House, tuple: Uint8Array, count: number) {
   await space.define('doc', { key: 1, unique: true });
   const job = { canEnd: true, ending: { cause: 2, reason: 'failed' } } as const;
-  const items = [{ tuple, original: { state: TupleState.DEAD, failures: 1, job } }];
-  for (let at = 0; at < count; at += 1)
+  const atOnce = count < 100 ? 1 : 100;
+  const items = new Array(atOnce).fill({
+    tuple,
+    original: { state: TupleState.DEAD, failures: 1, job },
+  });
+  for (let at = 0; at < count; at += atOnce)
     await bare.call(writeMany, { space: { name: space.name }, items });
   const dead = [];
   for await (const each of space.readEach(['doc', m.rest], { states: ['dead'] })) dead.push(each);
@@ -165,6 +169,16 @@ test('a debounced write fails if it would leave a version of its unique key [7.5
   await t.throwsAsync(space.write(['doc', 1, 'new'], { replaces: ['doc', 1, m.any] }), {
     message: /would touch/,
   });
+});
+
+test('a debounced write waits for its running key behind any number of dead jobs [7.5]', async (t) => {
+  const house = await startHouse(t, { partitions: 1 });
+  const { space } = house;
+  await importDeadVersions(house, encodeTuple(['doc', 1, 'dead']), 1_000);
+  await space.write(['doc', 1, 'old']);
+  await space.claim(['doc', m.rest]);
+  await space.write(['doc', 1, 'new'], { replaces: ['doc', 1, m.any] });
+  t.is(await space.takeIfExists(['doc', m.rest]), undefined);
 });
 
 test('a count does not compare the waiting versions of other spaces [7.5]', async (t) => {

@@ -204,7 +204,10 @@ function applyWrite(state: PartitionParts, command: WriteCommand): Outcome {
       const rejection =
         crossesKeys(state, space, tuple.bytes, older) ?? leavesKeys(state, debounce);
       if (rejection !== undefined) return finish(state, command, { kind: 'unchanged', rejection });
-      tuples.push(writeVersion(state, space, tuple, debounce, older));
+      // The leader's search has a limit, and can end before it reaches the versions of a unique key.
+      const versions = state.definitions.ofTuple(space, tuple.bytes)?.keys?.versionsOf(tuple.bytes);
+      const replaced = new Set([...older, ...(versions ?? [])]);
+      tuples.push(writeVersion(state, space, tuple, debounce, [...replaced]));
     } else if (tuple.original !== undefined)
       tuples.push(writeCopy(state, space, tuple, tuple.original));
     else {
