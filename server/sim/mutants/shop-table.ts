@@ -53,8 +53,8 @@ export const shopMutants: readonly Mutant[] = [
   one(
     'a new version waits for an older one that is gone',
     life,
-    'if (isWaiting && rows.dueMs(next) === never)',
-    'if (false)',
+    'if (!isWaiting || rows.dueMs(next) !== never)',
+    'if (true)',
   ),
   one(
     'a write does not replace a job that was written after its search',
