@@ -1,7 +1,7 @@
 import { present } from '../../base/assert.ts';
 import type { GroupId, PartitionId } from '../../base/ids.ts';
 import { mapGroup } from '../../core/cluster/placements.ts';
-import type { InboxTotal } from '../host/dispatcher.ts';
+import type { InboxTotal } from './inbox.ts';
 import type { MapGroup } from './map-group.ts';
 import type { PartitionGroup } from './partition-group.ts';
 

@@ -34,7 +34,6 @@ import { readEntry, writeEntry } from '../../schema/gen/log.ts';
 import { rejected } from '../../schema/rejections.ts';
 import type { FullNode } from '../capacity/full-disk-or-memory.ts';
 import { Proposed, type Quotas } from '../capacity/space-quotas.ts';
-import { Inbox, type InboxTotal } from '../host/dispatcher.ts';
 import { applyOrStop, describeCommands } from './failed-entries.ts';
 import {
   EntryTooLarge,
@@ -45,6 +44,7 @@ import {
   type GroupSurroundings,
   type SettleOf,
 } from './group.ts';
+import { Inbox, type InboxTotal } from './inbox.ts';
 import type { Replica } from './replica.ts';
 import type { Slice } from './slice.ts';
 

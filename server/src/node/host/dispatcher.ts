@@ -1,11 +1,7 @@
-/** Delivers messages to the leaders on this node, and keeps them until a turn handles them. */
-
-import { Fifo } from '@tuplet/proto';
 import { assert } from '../../base/assert.ts';
 import type { Cancel } from '../../base/environment.ts';
-import type { PartitionId, RouterId, SpaceId, Term } from '../../base/ids.ts';
-import { messageBytes } from '../../core/partition-leader/context/message-bytes.ts';
-import type { BetweenLeaders, KeepSession, ToLeader } from '../../schema/gen/coordination.ts';
+import type { PartitionId, RouterId, Term } from '../../base/ids.ts';
+import type { BetweenLeaders, ToLeader } from '../../schema/gen/coordination.ts';
 import type { PartitionGroup } from '../groups/partition-group.ts';
 import type { HostOptions } from './host-options.ts';
 import type { HostParts } from './host-parts.ts';
@@ -56,7 +52,7 @@ export class Dispatcher {
     const group = this.#parts.groups.partition(to);
     if (group === undefined) this.#answerNotLeader(to, from, message);
     else if (this.#parts.life.isServing && group.epoch !== undefined) {
-      if (!beginsWork(message) || this.#hasRoom(group, 1)) group.inbox.push(from, message);
+      if (!beginsWork(message) || this.#hasRoom(group, 1, message)) group.inbox.push(from, message);
       else group.reject(from, message);
     } else if (!this.#parts.life.runs) return;
     else group.sayNotLeader(from, message);
@@ -128,12 +124,13 @@ export class Dispatcher {
     };
   }
 
-  #hasRoom(group: PartitionGroup, share: number): boolean {
-    if (group.inbox.size >= inboxMessagesMax * share) return false;
+  #hasRoom(group: PartitionGroup, share: number, message?: ToLeader): boolean {
+    if (group.inbox.countAhead(message) >= inboxMessagesMax * share) return false;
     // Even if other partitions use up the shared limit, each partition keeps an equal share.
     const { inboxTotal, partitions } = this.#parts.groups;
     const bytesMax = inboxBytesMax * share;
-    return inboxTotal.bytes < bytesMax || group.inbox.bytes < bytesMax / partitions.length;
+    if (inboxTotal.bytes < bytesMax) return true;
+    return group.inbox.bytesAhead(message) < bytesMax / partitions.length;
   }
 
   /**
@@ -146,107 +143,6 @@ export class Dispatcher {
   }
 }
 
-/** A waiting message. If `message` is undefined, the router has disconnected. */
-interface Waiting {
-  readonly from: RouterId;
-  readonly message: ToLeader | undefined;
-  readonly bytes: number;
-}
-
-/** Total size of all inboxes of a host. */
-export interface InboxTotal {
-  bytes: number;
-}
-
-/**
- * The messages that wait for a partition's leader, in order of arrival. Session keep-alives have
- * their own queue and are handled first. The reads of a space whose reads are slow move to a third
- * queue, so that other calls can overtake them.
- */
-export class Inbox {
-  readonly #waiting = new Fifo<Waiting>();
-  readonly #keeps = new Fifo<Waiting>();
-  readonly #slowReads = new Fifo<Waiting>();
-  /** Cleared only when the inbox is empty, so that the messages of one read keep their order. */
-  readonly #slowSpaces = new Set<SpaceId>();
-  readonly #total: InboxTotal;
-  #bytes = 0;
-
-  constructor(total: InboxTotal) {
-    this.#total = total;
-  }
-
-  get size(): number {
-    return this.#waiting.size + this.#keeps.size + this.#slowReads.size;
-  }
-
-  /** Size of the waiting messages, in bytes. */
-  get bytes(): number {
-    return this.#bytes;
-  }
-
-  push(from: RouterId, message: ToLeader | undefined): void {
-    const bytes = message === undefined ? 0 : messageBytes(message);
-    this.#total.bytes += bytes;
-    this.#bytes += bytes;
-    const queue = message?.kind === 'keep-session' ? this.#keeps : this.#waiting;
-    queue.push({ from, message, bytes });
-  }
-
-  /** Removes and returns the oldest keep-alive. */
-  shiftKeep(): { readonly from: RouterId; readonly message: KeepSession } | undefined {
-    const item = this.#taken(this.#keeps.shift());
-    return item && { from: item.from, message: item.message as KeepSession };
-  }
-
-  /** Removes and returns the next message. Slow reads come last, unless `prefersSlow` is set. */
-  shift(prefersSlow = false): Waiting | undefined {
-    const first = this.#keeps.shift() ?? (prefersSlow ? this.#slowReads.shift() : undefined);
-    const next = first ?? this.#shiftFast() ?? this.#slowReads.shift();
-    if (this.size === 0 && this.#slowSpaces.size > 0) this.#slowSpaces.clear();
-    return this.#taken(next);
-  }
-
-  /** Call it when a message alone has used up a slice. Does nothing unless it is a read. */
-  markSlow(message: ToLeader): void {
-    const space = spaceOfRead(message);
-    if (space !== undefined) this.#slowSpaces.add(space);
-  }
-
-  #shiftFast(): Waiting | undefined {
-    for (let item = this.#waiting.shift(); item !== undefined; item = this.#waiting.shift()) {
-      if (item.message === undefined) this.#dropSlowReads(item.from);
-      const space = item.message && spaceOfRead(item.message);
-      if (space === undefined || !this.#slowSpaces.has(space)) return item;
-      this.#slowReads.push(item);
-    }
-    return undefined;
-  }
-
-  /** The leader must get no read of a router after it has learned that the router is gone. */
-  #dropSlowReads(router: RouterId): void {
-    for (const read of this.#slowReads.items()) if (read.from === router) this.#taken(read);
-    this.#slowReads.keep(({ from }) => from !== router);
-  }
-
-  #taken(item: Waiting | undefined): Waiting | undefined {
-    if (item !== undefined) {
-      this.#total.bytes -= item.bytes;
-      this.#bytes -= item.bytes;
-    }
-    return item;
-  }
-}
-
-/**
- * The space of a message that only reads tuples. Undefined for other messages, and for a read that waits: it
- * would miss a tuple that later calls write and take.
- */
-function spaceOfRead(message: ToLeader): SpaceId | undefined {
-  if (message.kind === 'read') return message.waitEnded ? message.query.space : undefined;
-  return message.kind === 'count' || message.kind === 'get' ? message.space : undefined;
-}
-
 /** Whether a message starts new work, so that it can be rejected when the inbox is full. */
 function beginsWork(message: ToLeader): boolean {
   switch (message.kind) {
@@ -256,6 +152,7 @@ function beginsWork(message: ToLeader): boolean {
     case 'take':
     case 'mutate':
     case 'count':
+    case 'get':
     case 'reader-call':
     case 'open-session':
       return true;

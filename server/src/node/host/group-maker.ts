@@ -6,6 +6,7 @@ import { type Message, MessageKind } from '../../core/raft/message.ts';
 import type { Role } from '../../core/raft/state.ts';
 import type { GroupPast, GroupSurroundings } from '../groups/group.ts';
 import type { AnyGroup } from '../groups/groups.ts';
+import type { InboxTotal } from '../groups/inbox.ts';
 import { MapGroup, type MapHooks } from '../groups/map-group.ts';
 import { PartitionGroup, type PartitionHooks } from '../groups/partition-group.ts';
 import type { Payloads } from '../groups/payloads.ts';
@@ -14,7 +15,6 @@ import { Replica, type ReplicaStart } from '../groups/replica.ts';
 import type { RecoveredState } from '../recovery/recovery.ts';
 import { SnapshotSender } from '../snapshots/snapshot-sender.ts';
 import type { Storage } from '../storage/storage.ts';
-import type { InboxTotal } from './dispatcher.ts';
 import type { HostOptions } from './host-options.ts';
 
 /**

@@ -247,7 +247,8 @@ test('slow reads are dropped when their router disconnects', (t) => {
     slice.begin(2);
     group.drain(slice, 10);
   }
-  t.like(group.inbox, { size: 0, bytes: 0 });
+  t.is(group.inbox.size, 0);
+  t.is(group.inbox.bytesAhead(), 0);
   t.is(fixture.sent.length, 1);
 });
 

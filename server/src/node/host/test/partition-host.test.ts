@@ -11,6 +11,7 @@ import type {
 } from '../../../base/ids.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
 import { Search } from '../../../core/partition-leader/search/search.ts';
+import { read, template } from '../../../core/partition-leader/test/testing-bed.ts';
 import { Entry, EntryKind, Message, MessageKind } from '../../../core/raft/message.ts';
 import { writeMapEntry } from '../../../schema/gen/map.ts';
 import { levels } from '../../../schema/levels.ts';
@@ -485,6 +486,18 @@ test('a full inbox rejects new work as definite, and reports that it is busy bef
   t.is(answer?.kind === 'rejected' ? answer.reason : '', 'TOO_MANY_IN_FLIGHT');
   t.is(router.last(other)?.kind, 'counted');
   t.true(host.dispatcher.ready(p1));
+  await world.close(host);
+});
+
+test('a full inbox accepts the cancellation of a read', async (t) => {
+  const world = new HostWorld();
+  const host = await world.start({ partitions: 1 });
+  const router = world.router(host);
+  const calls = Array.from({ length: 16_384 }, () => router.count(p1));
+  const call = calls.length + 1;
+  host.dispatcher.send(p1, router.id, read(call, template('row'), { cancelled: true }));
+  await world.time.run(100);
+  t.deepEqual(router.kinds(call), []);
   await world.close(host);
 });
 
