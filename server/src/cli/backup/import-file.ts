@@ -74,6 +74,9 @@ interface ImportFailure {
 /** The result of one line. */
 type Fate = 'written' | 'ended' | 'event' | 'created' | Error;
 
+/** A tuple to write, and the position of its line in the batch. */
+type PlacedCopy = readonly [place: number, copy: Copy];
+
 /**
  * Imports the file until its end, or until a batch has failed lines. Rejects if the file cannot be
  * read.
@@ -164,16 +167,39 @@ async function importBatch(
     }
   }
   for (const [space, copies] of spaces) {
-    const places = [...copies.keys()];
     try {
-      const outcomes = await client.space(space).copies.write([...copies.values()], { timeoutMs });
-      for (const [at, outcome] of outcomes.entries())
-        fates[places[at] as number] = outcome.kind === 'failed' ? outcome.error : 'written';
+      await writeCopies(client.space(space), [...copies], fates);
     } catch (error) {
-      for (const place of places) fates[place] = TupletError.from(error);
+      for (const place of copies.keys()) fates[place] ??= TupletError.from(error);
     }
   }
   return fates;
+}
+
+/**
+ * Writes copies, and sets the fates at their places. The work of a call also depends on the tuples that it
+ * replaces (semantics 10.15), so copies that are too much together are sent again in halves.
+ */
+async function writeCopies(
+  target: Space,
+  copies: readonly PlacedCopy[],
+  fates: Fate[],
+): Promise<void> {
+  const outcomes = await target.copies.write(
+    copies.map(([, copy]) => copy),
+    { timeoutMs },
+  );
+  const rejected: PlacedCopy[] = [];
+  for (const [at, outcome] of outcomes.entries()) {
+    const [place, copy] = copies[at] as PlacedCopy;
+    if (outcome.kind !== 'failed') fates[place] = 'written';
+    else if (outcome.error.reason === 'REQUEST_TOO_LARGE' && copies.length > 1)
+      rejected.push([place, copy]);
+    else fates[place] = outcome.error;
+  }
+  const half = Math.ceil(rejected.length / 2);
+  for (let at = 0; at < rejected.length; at += half)
+    await writeCopies(target, rejected.slice(at, at + half), fates);
 }
 
 /** A tag that has a definition keeps it, because programs may rely on it. */

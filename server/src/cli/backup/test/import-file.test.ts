@@ -5,6 +5,7 @@ import { dirname, join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import { type Client, type Copy, TupletError, type WriteOptions } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
+import { startHouse } from '../../../../test/contract/house.ts';
 import { type ImportOptions, importFile } from '../import-file.ts';
 
 function fileOf(t: ExecutionContext, text: string): string {
@@ -105,4 +106,14 @@ test('a line that cannot be parsed is reported as failed', async (t) => {
   const done = await importFile(client, optionsOf(fileOf(t, `${numbered(1)}${deep}`)));
   t.is(done.tuples, 1);
   t.like(done.failure, { lines: 1, uncertain: 0, firstLine: 2 });
+});
+
+test('an import divides a batch that is too much work for one call [10.15]', async (t) => {
+  const { client, space } = await startHouse(t, { partitions: 1 });
+  await space.define('doc', { key: 1, unique: true });
+  const line = (_: unknown, at: number): string =>
+    JSON.stringify({ space: space.name, tuple: ['doc', 1, at] });
+  const file = fileOf(t, Array.from({ length: 500 }, line).join('\n'));
+  t.like(await importFile(client, optionsOf(file)), { tuples: 500, failure: undefined });
+  t.deepEqual(await space.get('doc', 1), ['doc', 1, 499]);
 });
