@@ -92,7 +92,7 @@ export class SessionlessTake implements Call {
 
   #begin(operation: OwnOperation | Failure): void {
     if (isFailure(operation)) {
-      this.#answer(operation);
+      this.#gotNoSession(operation);
       return;
     }
     if (this.#cancelled || this.#abandoned) {
@@ -121,6 +121,15 @@ export class SessionlessTake implements Call {
     running.call = this.#ports.begin(this.#number, request, (answer) =>
       this.#ended(operation, answer),
     );
+  }
+
+  /** Opening a session has its own timeout, which can be shorter than the wait of the take. */
+  #gotNoSession(failure: Failure): void {
+    if (this.#cancelled || this.#abandoned) return;
+    const hasTimedOut = failure.reason === 'NO_LEADER' || failure.reason === 'OUTCOME_UNKNOWN';
+    if (!hasTimedOut) this.#answer(failure);
+    else if (this.#ports.nowMs() < this.#endMs) this.start();
+    else this.giveUp();
   }
 
   #restart(): void {

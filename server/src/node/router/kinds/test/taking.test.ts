@@ -312,6 +312,19 @@ test('a take that timed out before the node had a session takes nothing afterwar
   t.deepEqual(bench.sent(), []);
 });
 
+test('a take keeps waiting for a session of the node until its own wait ends', (t) => {
+  const bench = new RouterBench();
+  const { answers } = bench.call(take({ operation: undefined, waitMs: 60_000 }));
+  bench.clock.advance(59_000);
+  t.deepEqual(answers, []);
+  t.true(bench.sent().length > 1, 'the node tries again to open a session');
+  bench.clock.advance(1_100);
+  t.like(answers, [{ reason: 'NO_LEADER' }]);
+  bench.sent();
+  bench.clock.advance(60_000);
+  t.deepEqual(bench.sent(), []);
+});
+
 test('3.20 a take whose wait ends while its session is opened is answered within 50 ms', (t) => {
   const bench = new RouterBench();
   const { answers } = bench.call(take({ operation: undefined, waitMs: 100 }));
