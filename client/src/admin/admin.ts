@@ -7,7 +7,7 @@ import { randomBytes } from 'node:crypto';
 import { encodeValue, type Layout, msOfDuration, type SecondsAndNanos } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { nameOf, numbersByName, required } from '../calls/answer-fields.ts';
-import { rejected } from '../calls/caller.ts';
+import { type Method, rejected } from '../calls/caller.ts';
 import { readStream, type ServerStream, type UnaryCall } from '../calls/grpc-calls.ts';
 import {
   type CallOptions,
@@ -286,7 +286,9 @@ export class Admin {
    * cannot be undone. A partition continues when one of its nodes has restarted.
    */
   async skipFailedEntries(options?: CallOptions): Promise<readonly string[]> {
-    return (await this.#call('acceptLoss', () => ({ skipEntries: true }), options)).skipped;
+    const request = () => ({ skipEntries: true });
+    const method = Admin.prototype.skipFailedEntries;
+    return (await this.#call('acceptLoss', request, options, callChecks, method)).skipped;
   }
 
   /**
@@ -366,6 +368,7 @@ export class Admin {
     message: () => Request<Name>,
     options: CallOptions | undefined,
     checks = callChecks,
+    method: Method = Admin.prototype[name],
   ): Promise<Answer<Name>> {
     const { path, request, response } = contract.AdminService.methods[name];
     let answer: Uint8Array;
@@ -375,7 +378,7 @@ export class Admin {
       const call = { timeoutMs: timeoutOf(options), signal: options?.signal, mutates };
       answer = await this.#unary(path, request.encode(message() as never), call);
     } catch (error) {
-      return rejected(error, Admin.prototype[name]);
+      return rejected(error, method);
     }
     return response.decode(answer) as Answer<Name>;
   }

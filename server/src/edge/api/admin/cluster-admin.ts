@@ -160,7 +160,12 @@ export const clusterMethods: AdminMethods<
     const skipped: string[] = [];
     for (const partition of partitionIds(map.partitions)) {
       const accepted = await peerTransport.acceptLoss(partition, skipEntries);
-      if (isFailure(accepted)) throw new RejectedError(accepted);
+      // Earlier skips cannot be undone, so the operator must learn of them.
+      if (isFailure(accepted))
+        throw new RejectedError({
+          ...accepted,
+          message: [...skipped, accepted.message].join('; '),
+        });
       if (accepted.skipped === '') continue;
       changed(accepted.skipped);
       skipped.push(accepted.skipped);

@@ -173,3 +173,12 @@ test('a leadership is not transferred to a full node', async (t) => {
   const message = 'node 2 cannot become a leader while its disk is full';
   t.like(await t.throwsAsync(transfer), { failure: { reason: 'DISK_FULL', message } });
 });
+
+test('if a partition cannot skip its entries, the error names those that others have skipped', async (t) => {
+  const acceptLoss = async (partition: number) =>
+    partition === 1 ? { skipped: '1 write' } : { reason: 'NO_LEADER', message: 'no answer' };
+  const ports = portsOf({ map: { partitions: 2 }, peerTransport: { acceptLoss } });
+  t.like(await t.throwsAsync(clusterMethods.acceptLoss({ skipEntries: true }, ports, client)), {
+    failure: { reason: 'NO_LEADER', message: '1 write; no answer' },
+  });
+});
