@@ -73,6 +73,11 @@ export class Timestamp {
     return `${seconds}${fraction === '' ? '' : `.${fraction}`}Z`;
   }
 
+  /** Like a Date, a timestamp compares and subtracts as milliseconds. Otherwise `<` would compare strings. */
+  [Symbol.toPrimitive](hint: string): number | string {
+    return hint === 'number' ? this.toMilliseconds() : this.toString();
+  }
+
   /** JSON.stringify calls this. See `toString`. */
   toJSON(): string {
     return this.toString();

@@ -194,6 +194,9 @@ test('plain objects of another realm can be stored, as in Jest tests', async (t)
   t.deepEqual(at, Timestamp.fromMilliseconds(5));
   const error = await t.throwsAsync(jobs.write([runInNewContext('new Map()')]));
   t.regex(error?.message ?? '', /cannot store an instance of Map; use a plain object/);
+  await t.throwsAsync(jobs.write([runInNewContext('new Float32Array(3)')]), {
+    message: /instance of Float32Array; convert it with Array.from/,
+  });
 });
 
 test('an object that contains itself is rejected', async (t) => {

@@ -95,7 +95,9 @@ function rejectInstance(value: object): void {
   if (prototype === null || Object.getPrototypeOf(prototype) === null) return;
   const name: unknown = prototype.constructor?.name;
   if (name === 'Promise') reject('VALUE_WITHOUT_KIND', 'cannot store a Promise; await it first');
-  reject('VALUE_WITHOUT_KIND', `cannot store an instance of ${name}; use a plain object`);
+  const isList = (ArrayBuffer.isView(value) && 'length' in value) || name === 'Set';
+  const fix = isList ? 'convert it with Array.from' : 'use a plain object';
+  reject('VALUE_WITHOUT_KIND', `cannot store an instance of ${name}; ${fix}`);
 }
 
 /** Converts the fields of a tuple for @tuplet/proto. Returns the same array if nothing changes. */

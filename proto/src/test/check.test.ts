@@ -147,6 +147,13 @@ test('§1 a tuple whose canonical form exceeds the limit is rejected', (t) => {
   );
 });
 
+test('timestamps compare with each other and with dates by their time', (t) => {
+  const [earlier, later] = [new Timestamp(40), new Timestamp(40, 500_000_000)];
+  t.true(earlier < later);
+  t.is(Number(later), 40_500);
+  t.is(`${later}`, '1970-01-01T00:00:40.5Z');
+});
+
 test('§1 timestamps range from the first to the last 64-bit nanosecond [1.8]', (t) => {
   for (const nanoseconds of [2n ** 63n - 1n, -(2n ** 63n), -1n, 0n]) {
     const bytes = encodeTuple([Timestamp.fromNanoseconds(nanoseconds)]);
