@@ -97,6 +97,15 @@ test('a key stays usable however many of its dead versions are revived [7.3]', a
   t.is(await space.count(['doc', 1, m.bytes], { states: ['ready'] }), 40);
 });
 
+test('a get pays for the dead jobs that it passes over [10.15]', async (t) => {
+  const house = await startHouse(t, { partitions: 1 });
+  await importDeadVersions(house, encodeTuple(['doc', 1]), 200);
+  t.is(await house.space.get('doc', 1), undefined);
+  await t.throwsAsync(house.space.getMany('doc', new Array(1_000).fill(1)), {
+    message: /would touch/,
+  });
+});
+
 test('a delete removes all revived versions of its key [7.4]', async (t) => {
   const house = await startHouse(t, { partitions: 1 });
   const { space, bare } = house;
@@ -144,7 +153,8 @@ test('a wait cannot take matches whose own steps are too much for one entry [10.
     ['job'],
     async (_, claim) => void (await claim.waitFor('parts', ['part', m.int], { count: 80 })),
   );
-  await space.read(['job'], { states: ['dead'], waitMs: 60_000 });
+  const dead = await space.read(['job'], { states: ['dead'], waitMs: 60_000 });
+  t.regex(String(metaOf(dead)?.job?.reasons), /16 MiB for their own steps/);
   t.is(await space.count(['part', m.int]), 80);
 });
 

@@ -21,6 +21,8 @@ import { visitWork } from '../store/work-meter.ts';
  * work. Two are normal: one that is running, and its replacement. Replicas must agree on it.
  */
 export const comparedVersionsMax = 4;
+/** The work of passing over a tuple that has lost its key. Each look-up and each estimate reads its job. */
+const passedWork = 8 * visitWork;
 
 const offsets = new FieldOffsets();
 /** The key that is looked up, and that of a row which is compared with it. */
@@ -71,7 +73,7 @@ export class UniqueKeys {
     want(key);
     const rows = this.#candidates();
     const versions = rows.filter((row) => this.#hasKey(row)).slice(-countMax);
-    const visits = (rows.length - versions.length) * visitWork;
+    const visits = (rows.length - versions.length) * passedWork;
     return versions.reduce((work, row) => work + jobWork(this.#state, row), visits);
   }
 
