@@ -1,4 +1,5 @@
 /** Jobs that sleep and wait without a worker (semantics 5.32 to 5.34). */
+import { runInNewContext } from 'node:vm';
 import { type Claim, Failure, t as m, metaOf, type Space } from '@tuplet/client';
 import test from 'ava';
 import { advanceUntil, splitTag, startHouse } from './house.ts';
@@ -281,6 +282,51 @@ test('a redrive of delayed jobs gives waits their new template, and keeps their 
   const other = metaOf(await waiting(space, 2));
   t.true(other && (await space.jobs.redrive(other)));
   t.deepEqual(metaOf(await waiting(space, 2))?.job?.due, due);
+});
+
+test('an old worker leaves a job whose wider wait has taken a new kind of signal [5.34]', async (t) => {
+  const { node, space } = await startHouse(t);
+  // As in docs/guides/change-a-job.md.
+  const handler = async (_: unknown, claim: Claim<unknown>) => {
+    const stored = claim.steps.get('answer');
+    const hasTimedOut = stored !== undefined && stored.result === undefined;
+    const answer = hasTimedOut ? undefined : await claim.waitFor('answer', ['answer', m.rest]);
+    return [['done', answer !== undefined]];
+  };
+  const deployed = space.worker(order, handler);
+  await space.write(['order', 1]);
+  await waiting(space, 1);
+  await deployed.close();
+  await space.write(['answer', 'by ann']);
+  await space.write(['order', 2]);
+  const old = space.worker(
+    order,
+    async (_, claim) => {
+      await claim.waitFor('answer', ['answer'], { timeoutMs: 0 });
+      throw new Error('it has timed out');
+    },
+    { onFailure },
+  );
+  for (const id of [1, 2]) {
+    const failed = { states: ['delayed'], failed: true, waitMs: forever } as const;
+    const { job } = metaOf(await advanceUntil(node, space.read(['order', id], failed))) ?? {};
+    t.regex(String(job?.reasons), id === 1 ? /different template/ : /timed out/);
+  }
+  await old.close();
+  space.worker(order, handler);
+  for (const isAnswered of [true, false])
+    t.truthy(await advanceUntil(node, space.take(['done', isAnswered])));
+});
+
+test('a wait accepts a Date from another realm, such as that of Jest [5.32]', async (t) => {
+  const { node, space } = await startHouse(t);
+  const handler = async (_: unknown, claim: Claim<unknown>) => {
+    await claim.sleep('pause', { until: runInNewContext('new Date(0)') });
+    return [['done']];
+  };
+  space.worker(order, handler, { onDead, onFailure, maxErrors: 1 });
+  await space.write(['order', 1]);
+  t.deepEqual(await advanceUntil(node, space.take(done)), ['done']);
 });
 
 test('a stored step never answers another question, even if the handler catches the error [5.34]', async (t) => {
