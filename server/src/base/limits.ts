@@ -108,7 +108,7 @@ assert(logSegmentBytes >= 2 * frameBytesMax, 'a frame must fit into a segment');
 
 /**
  * The minimum number of ids and revisions that a restore skips in each partition. An older backup skips more
- * (`idsToSkip`). There are enough for thousands of restores in a row of recent backups, or 8 of one-year-old ones.
+ * (`idsToSkip`). The ids last for thousands of successive restores, or for 8 if each backup is a year old.
  */
 export const restoredIdsSkipped: number = 2 ** 32;
 

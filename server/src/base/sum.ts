@@ -17,7 +17,7 @@ export class ExactSum {
     else this.#large += BigInt(number);
   }
 
-  /** Adds the `value` of another sum. A large float there is rounded, even if it is whole. */
+  /** Adds the `value` of another sum. A float beyond 2^53 may already be rounded, so the total becomes a float. */
   addSum(value: number | bigint): void {
     if (typeof value === 'bigint' || Number.isSafeInteger(value)) this.add(value);
     else this.#others = (this.#others ?? 0) + value;

@@ -178,7 +178,7 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
   },
   MEMORY_FULL: {
     poll: ({ full }) => (full === 'memory' ? fullText(full) : undefined),
-    fix: 'take tuples that are no longer needed, or raise --memory-bytes; if the node has free memory, one partition is full: give its tag a key, so that it can split',
+    fix: 'take tuples that are no longer needed, or raise --memory-bytes (if only one partition is full, give its tag a key so that it can split)',
     needsNodes: true,
   },
   // The leader of the cluster map raises it.

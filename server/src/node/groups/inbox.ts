@@ -43,7 +43,7 @@ export class Inbox {
     return this.#waiting.size + this.#keeps.size + this.#slowCount;
   }
 
-  /** Number of messages that a new one would wait for. Slow reads count only for their own kind and space. */
+  /** Number of messages ahead of a new one. Slow reads count only for another read of their space. */
   countAhead(message?: ToLeader): number {
     return this.size - this.#slowCount + (this.#slowQueueFor(message)?.size ?? 0);
   }
@@ -144,8 +144,8 @@ function callKey(router: RouterId, call: CallId): string {
 }
 
 /**
- * The space of a message that only reads tuples. Undefined for other messages, and for a read that waits: it
- * would miss a tuple that later calls write and take.
+ * The space of a message that only reads tuples. Undefined for other messages, and for one that begins a wait:
+ * it would miss a tuple that later calls write and take.
  */
 function spaceOfRead(message: ToLeader): SpaceId | undefined {
   if (message.kind === 'read')

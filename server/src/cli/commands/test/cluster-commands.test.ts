@@ -60,6 +60,22 @@ test('if the drain of a machine is rejected for its last node, all its nodes sta
   t.deepEqual(states, ['draining', 'member']);
 });
 
+test('a rejected drain reports its own error, even if its rollback fails', async (t) => {
+  const setNodeState = async (node: number, state: NodeState): Promise<void> => {
+    if (node === 2) throw new Error('no room');
+    if (state === 'member') throw new Error('no leader');
+  };
+  const session = { client: { admin: { setNodeState } } } as unknown as Session;
+  const nodes = [1, 2].map((node) => ({ node, name: `node-${node}`, state: 'member' })) as [
+    ClusterNode,
+    ClusterNode,
+  ];
+  const described = { nodes, groups: [] } as unknown as ClusterDescription;
+  await t.throwsAsync(setState(session, described, { name: 'db-1', nodes }, 'draining'), {
+    message: 'no room',
+  });
+});
+
 /** Runs an upgrade from level 15. `levelsOfLast`: what the map has for node-2, each time it is read. */
 async function upgraded(levelsOfLast: number[]): Promise<[number, string]> {
   let levelMax = 15;

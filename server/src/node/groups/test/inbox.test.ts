@@ -41,7 +41,7 @@ test('spaces with slow reads take turns', (t) => {
   t.deepEqual(shiftAll(inbox), [first, other, second, third]);
 });
 
-test('slow reads use up only the limits of their own space', (t) => {
+test('slow reads leave room for the calls of other spaces', (t) => {
   const { inbox } = slowInbox([readIn(1, 1), readIn(1, 2), readIn(1, 3)]);
   inbox.shift();
   t.deepEqual([inbox.countAhead(readIn(1, 4)), inbox.countAhead(readIn(2, 4))], [2, 0]);
