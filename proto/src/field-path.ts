@@ -2,6 +2,7 @@
 import { compareBytes, equalBytes, type Run } from './bytes.ts';
 import { KEY_END, writeKey } from './key.ts';
 import { limits } from './limits.ts';
+import { matching } from './match.ts';
 import { contentStart, type FieldOffsets, lengthAt, StoredTag } from './stored.ts';
 import type { Writer } from './wire.ts';
 
@@ -17,6 +18,9 @@ export interface FieldPath {
 
 /** Maximum length of the text of a path, in characters. */
 export const fieldPathLengthMax = 200;
+
+/** Passing over an entry of a record costs as much as comparing this many bytes (see `matching`). */
+const entryBytes = 8;
 
 const encoder = new TextEncoder();
 
@@ -80,6 +84,7 @@ function enterAll(keys: FieldPath['keys'], bytes: Uint8Array): boolean {
 function enter(key: Uint8Array, bytes: Uint8Array): boolean {
   if (bytes[located.start] !== StoredTag.RECORD) return false;
   for (let at = contentStart(bytes, located.start); at < located.end; ) {
+    matching.bytes += entryBytes;
     const entry = contentStart(bytes, at);
     at = entry + lengthAt(bytes, at + 1);
     const keyStart = contentStart(bytes, entry);

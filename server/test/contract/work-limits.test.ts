@@ -6,7 +6,11 @@ import { TupleSpaceService, TupleState } from '@tuplet/proto/contract';
 import test from 'ava';
 import { advanceUntil, type House, startHouse } from './house.ts';
 
-const { settleMany, writeMany } = TupleSpaceService.methods;
+const { settleMany, take, writeMany } = TupleSpaceService.methods;
+
+const wideRecord = new Map(Array.from({ length: 60_000 }, (_, at) => [`${at}`, 1])).set('z', 1);
+/** What `matching` counts for finding the key `z` in it. */
+const wideKeyBytes = 8 * wideRecord.size;
 
 test('thousands of claimed versions keep a key from becoming unique, and nothing else [7.3]', async (t) => {
   const { space } = await startHouse(t);
@@ -253,13 +257,35 @@ for (const kind of ['step', 'wait'] as const)
 test('the leader stops looking up the keys of results at the limit of work [10.15]', async (t) => {
   const { space } = await startHouse(t, { partitions: 1 });
   await space.define('doc', { key: '1.z', unique: true });
-  const entries = Array.from({ length: 60_000 }, (_, at) => [`${at}`, 1]);
-  await space.put(['doc', { ...Object.fromEntries(entries), z: 1 }]);
+  await space.put(['doc', Object.fromEntries(wideRecord)]);
   await space.write(['job']);
   const claim = await space.claim(['job']);
   const before = matching.bytes;
   const results = new Array(5_000).fill(['doc', { z: 1 }]);
   await t.throwsAsync(claim.complete(results), { message: /would touch/ });
-  // Each look-up hashes its key, and so counts a few bytes.
-  t.true(matching.bytes - before < results.length, `${matching.bytes - before} bytes`);
+  t.true(matching.bytes - before < 100 * wideKeyBytes, `${matching.bytes - before} bytes`);
+});
+
+test('an entry reads the key of a job once, even if its first result makes that job large [10.15]', async (t) => {
+  const { space, bare } = await startHouse(t, { partitions: 1 });
+  const inSpace = { space: { name: space.name } };
+  await space.define('doc', { key: '1.z', unique: true });
+  await space.write(['doc', { z: 1 }]);
+  const template = encodeTemplate([{ matchers: [{ kind: 'actual', value: 'doc' }], rest: true }]);
+  const options = { timeout: { seconds: 600 }, canEnd: true };
+  const { found } = await bare.call(take, { ...inSpace, template, claim: options });
+  const claim = { tupleId: found?.tupleId, revision: found?.revision };
+  // With a step to undo, the job stays when a result replaces it.
+  const step = { kind: 'step', value: { name: 'charge' } } as const;
+  const large = { tuple: encodeTuple(['doc', wideRecord]), replaces: claim.tupleId };
+  const small = { tuple: encodeTuple(['doc', new Map([['z', 1]])]) };
+  const results = [large, ...new Array(1_000).fill(small)];
+  const end = { kind: 'complete', value: { results } } as const;
+  const before = matching.bytes;
+  await bare.call(settleMany, {
+    ...inSpace,
+    items: [step, end].map((outcome) => ({ claim, outcome })),
+  });
+  t.true(matching.bytes - before < 100 * wideKeyBytes, `${matching.bytes - before} bytes`);
+  t.deepEqual(await space.get('doc', 1), ['doc', { z: 1 }]);
 });

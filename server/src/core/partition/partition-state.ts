@@ -18,6 +18,7 @@ import { NamedReaders } from './events/named-readers.ts';
 import type { Preparation } from './grid/define.ts';
 import { prepareDefine } from './grid/define.ts';
 import { Definitions } from './grid/definitions.ts';
+import { KeyCache } from './grid/unique-keys.ts';
 import { FinishedJobs } from './jobs/history/finished-jobs.ts';
 import { JobTable } from './jobs/job-table.ts';
 import { WaitTable } from './jobs/wait-table.ts';
@@ -94,6 +95,7 @@ export class PartitionState implements PartitionParts {
   readonly jobs: JobTable;
   readonly waits: WaitTable = new WaitTable();
   readonly definitions: Definitions = new Definitions(this);
+  readonly keyCache: KeyCache = new KeyCache();
   /** The index for a key that will become unique. Not part of snapshots. */
   preparation: Preparation | undefined;
   /** Tuples for other partitions. */
@@ -195,7 +197,8 @@ export class PartitionState implements PartitionParts {
     assert(this.division === undefined, 'a split must be complete before the next entry');
     const { meter } = this.tuples;
     const before = meter.total;
-    meter.totalMax = before + runawayFactor * this.limits.entryWorkMax;
+    meter.limit(runawayFactor * this.limits.entryWorkMax);
+    this.keyCache.beginEntry();
     this.appliedIndex = index;
     try {
       return this.#apply(entry);
@@ -204,7 +207,8 @@ export class PartitionState implements PartitionParts {
       this.failedCommand = entry.command;
       throw error;
     } finally {
-      meter.totalMax = Number.POSITIVE_INFINITY;
+      meter.limit(Number.POSITIVE_INFINITY);
+      this.keyCache.endEntry();
       this.entryWork.total += meter.total - before;
       this.entryWork.max = Math.max(this.entryWork.max, meter.total - before);
     }

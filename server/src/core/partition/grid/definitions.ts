@@ -29,7 +29,7 @@ import { UniqueKeys } from './unique-keys.ts';
 type DefinitionParts = KeyParts & { readonly limits: StateLimits };
 
 /** The parts of a partition's state that a change by key needs. It can replace a job. */
-export interface GridParts extends JobParts {
+export interface GridParts extends JobParts, KeyParts {
   readonly definitions: Definitions;
   readonly limits: StateLimits;
 }

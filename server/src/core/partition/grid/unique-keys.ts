@@ -8,6 +8,7 @@ import {
   Writer,
   writePathKey,
 } from '@tuplet/proto';
+import type { TupleId } from '../../../base/ids.ts';
 import type { Definition } from '../../../schema/gen/log.ts';
 import { isLeftToUndo } from '../jobs/job-life.ts';
 import type { JobParts } from '../jobs/job-parts.ts';
@@ -30,7 +31,37 @@ const wanted = new Writer(1_024);
 const other = new Writer(1_024);
 
 /** The parts of a partition's state that decide which tuple has a key. */
-export type KeyParts = Pick<JobParts, 'tuples' | 'jobs' | 'timestampMs'>;
+export interface KeyParts extends Pick<JobParts, 'tuples' | 'jobs' | 'timestampMs'> {
+  readonly keyCache: KeyCache;
+}
+
+/**
+ * The unique keys of the large tuples that the current entry has looked up. A tuple can grow after the work of
+ * an entry was added up, but it keeps its key. So thousands of look-ups need to read it only once.
+ */
+export class KeyCache {
+  readonly #keys = new Map<TupleId, Uint8Array>();
+  /** Reads between entries add nothing, because nothing would remove it. */
+  #isInEntry = false;
+
+  beginEntry(): void {
+    this.#isInEntry = true;
+  }
+
+  endEntry(): void {
+    this.#isInEntry = false;
+    if (this.#keys.size > 0) this.#keys.clear();
+  }
+
+  get(tuple: TupleId): Uint8Array | undefined {
+    return this.#keys.get(tuple);
+  }
+
+  /** Keeps a copy of the key. */
+  set(tuple: TupleId, key: Uint8Array): void {
+    if (this.#isInEntry) this.#keys.set(tuple, key.slice());
+  }
+}
 
 /**
  * A key has one *present* tuple. It can also have older *versions*, which a client still has or a worker must
@@ -125,7 +156,7 @@ export class UniqueKeys {
       if (!this.#hasKey(row)) continue;
       // Beyond the limit, the hash is enough for a tuple that is already replaced: a wrong match only makes
       // the new one wait. The others there are revived jobs, which had lost their key.
-      if (versions.length < countMax ? this.#isWanted(row) : !this.#isPresent(row))
+      if (versions.length < countMax ? this.#isWantedCached(row) : !this.#isPresent(row))
         versions.push(row);
     }
     return versions.reverse();
@@ -145,6 +176,17 @@ export class UniqueKeys {
   #isWanted(row: Row): boolean {
     this.#writeRow(other, row);
     return equalBytes(wanted.bytes, 0, wanted.position, other.bytes, 0, other.position);
+  }
+
+  #isWantedCached(row: Row): boolean {
+    const { tuples, keyCache } = this.#state;
+    if (!tuples.canSpill(row)) return this.#isWanted(row);
+    const known = keyCache.get(tuples.idOf(row));
+    if (known !== undefined)
+      return equalBytes(wanted.bytes, 0, wanted.position, known, 0, known.length);
+    const isWanted = this.#isWanted(row);
+    keyCache.set(tuples.idOf(row), other.view());
+    return isWanted;
   }
 
   #writeRow(writer: Writer, row: Row): boolean {

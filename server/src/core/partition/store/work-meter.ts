@@ -2,6 +2,7 @@
  * The unit of work, and the meter for what the store really does (decision 0017). Work is measured in bytes.
  * Replicas must agree on these prices, so they can only change with a new format.
  */
+import { matching } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 
 /** The work of changing a tuple, besides its size. */
@@ -10,6 +11,8 @@ export const tupleWork = 512;
 export const fileWork = 4_096;
 /** The work of looking at a tuple without changing or copying it. */
 export const visitWork = 16;
+/** The work of comparing a byte (see `matching`). An entry can compare a tuple several times to change it. */
+const comparedByteWork = 1 / 4;
 
 /**
  * Counts the work of one replica. Replicas differ in their files and indexes, so the outcome of an entry
@@ -18,12 +21,23 @@ export const visitWork = 16;
 export class WorkMeter {
   /** All work since the state was loaded. */
   total = 0;
-  /** More work than this throws InvariantError. */
-  totalMax: number = Number.POSITIVE_INFINITY;
+  #end = Number.POSITIVE_INFINITY;
+
+  /** Lets `add` throw InvariantError after this much more work, including comparisons. */
+  limit(work: number): void {
+    this.#end = this.#withComparisons + work;
+  }
+
+  get #withComparisons(): number {
+    return this.total + matching.bytes * comparedByteWork;
+  }
 
   add(work: number): void {
     this.total += work;
-    assert(this.total <= this.totalMax, 'an entry must not need far more work than its limit');
+    assert(
+      this.#withComparisons <= this.#end,
+      'an entry must not need far more work than its limit',
+    );
   }
 
   /** A change of a tuple has up to four updates, such as a new state and its removal. */
