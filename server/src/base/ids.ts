@@ -81,3 +81,8 @@ export function randomId(random: Random): string {
   for (let word = 0; word < 4; word += 1) id += random.uint32().toString(16).padStart(8, '0');
   return id;
 }
+
+/** Identifies a call among those of all routers. */
+export function callKey(router: RouterId, call: CallId): string {
+  return `${router}/${call}`;
+}

@@ -434,8 +434,7 @@ export class Leader implements RowObserver {
         this.#takes.decline(message);
         return;
       case 'read':
-        // A cancel must still reach the read that waits here.
-        if (!message.cancelled && isDropped(this.#context, message.query.space))
+        if (isDropped(this.#context, message.query.space))
           this.#context.answer(from, message.call, spaceDropped);
         else this.#reads.read(from, message);
         return;
@@ -448,6 +447,9 @@ export class Leader implements RowObserver {
         if (isDropped(this.#context, message.space))
           this.#context.answer(from, message.call, spaceDropped);
         else this.#reads.get(from, message);
+        return;
+      case 'cancel-read':
+        this.#reads.cancel(from, message.call);
         return;
       case 'definitions':
         this.#defines.receive(from, message);

@@ -1,7 +1,7 @@
 /** Keeps the messages for a partition's leader until a turn handles them. */
 
 import { Fifo } from '@tuplet/proto';
-import type { CallId, RouterId, SpaceId } from '../../base/ids.ts';
+import { type CallId, callKey, type RouterId, type SpaceId } from '../../base/ids.ts';
 import { messageBytes } from '../../core/partition-leader/context/message-bytes.ts';
 import type { KeepSession, ToLeader } from '../../schema/gen/coordination.ts';
 
@@ -89,12 +89,12 @@ export class Inbox {
     for (let item = this.#waiting.shift(); item !== undefined; item = this.#waiting.shift()) {
       const { from, message } = item;
       if (message === undefined) this.#dropSlowReads(from);
+      else if (message.kind === 'cancel-read') this.#cancelSlowRead(from, message.call);
       const reads = this.#slowQueueFor(message);
       if (message === undefined || reads === undefined) return item;
-      // A later message of a call, such as its cancellation, makes the earlier one useless.
+      // A later message of a call makes the earlier one useless.
       const key = callKey(from, message.call);
       this.#release(this.#removeSlow(reads, key));
-      if (message.kind === 'read' && message.cancelled) return item;
       reads.set(key, item);
       this.#slowCount += 1;
       this.#slowBytes += item.bytes;
@@ -112,6 +112,11 @@ export class Inbox {
       return this.#removeSlow(reads, key);
     }
     return undefined;
+  }
+
+  #cancelSlowRead(router: RouterId, call: CallId): void {
+    for (const reads of this.#slowReads.values())
+      this.#release(this.#removeSlow(reads, callKey(router, call)));
   }
 
   /** The leader must get no read of a router after it has learned that the router is gone. */
@@ -139,16 +144,11 @@ export class Inbox {
   }
 }
 
-function callKey(router: RouterId, call: CallId): string {
-  return `${router}/${call}`;
-}
-
 /**
  * The space of a message that only reads tuples. Undefined for other messages, and for one that begins a wait:
  * it would miss a tuple that later calls write and take.
  */
 function spaceOfRead(message: ToLeader): SpaceId | undefined {
-  if (message.kind === 'read')
-    return message.waitEnded || message.cancelled ? message.query.space : undefined;
+  if (message.kind === 'read') return message.waitEnded ? message.query.space : undefined;
   return message.kind === 'count' || message.kind === 'get' ? message.space : undefined;
 }

@@ -146,9 +146,7 @@ export class Dispatcher {
 /** Whether a message starts new work, so that it can be rejected when the inbox is full. */
 function beginsWork(message: ToLeader): boolean {
   switch (message.kind) {
-    // Never reject a cancellation: the router does not resend it, so the read would stay in the leader.
     case 'read':
-      return !message.cancelled;
     case 'take':
     case 'mutate':
     case 'count':

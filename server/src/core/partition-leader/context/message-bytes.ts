@@ -14,6 +14,10 @@ export function messageBytes(message: ToLeader): number {
     case 'take':
     case 'read':
       return overheadBytes + templateBytes(message.query.template);
+    case 'count':
+      return overheadBytes + (message.template ? templateBytes(message.template) : 0);
+    case 'get':
+      return message.keys.reduce((bytes, key) => bytes + key.length, overheadBytes);
     case 'sweep':
       return overheadBytes + templateBytes(message.selection.template);
     default:

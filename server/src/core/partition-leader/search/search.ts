@@ -10,6 +10,7 @@ import {
   StoredTag,
   type Value,
 } from '@tuplet/proto';
+import type { SpaceId } from '../../../base/ids.ts';
 import { ExactSum } from '../../../base/sum.ts';
 import type { Order, Position, SearchPlan } from '../../../schema/gen/coordination.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
@@ -107,6 +108,10 @@ export class Search implements RowObserver {
     this.#readOrder = query.order;
     if (query.order !== undefined && Number.isFinite(query.max))
       this.#first = new FirstMatches(query.order, query.max);
+  }
+
+  get space(): SpaceId {
+    return this.#query.space;
   }
 
   /** How many tuples were compared, and by which index they were found. */

@@ -1,5 +1,6 @@
 import { matching } from '@tuplet/proto';
-import type { CallId, RouterId } from '../../../base/ids.ts';
+import { present } from '../../../base/assert.ts';
+import { type CallId, callKey, type RouterId, type SpaceId } from '../../../base/ids.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
 import type { Search } from './search.ts';
 
@@ -17,9 +18,10 @@ export interface SearchCaller {
   readonly outlivesRouter?: boolean;
 }
 
-interface Going {
+interface OpenSearch {
   readonly caller: SearchCaller | undefined;
-  readonly search: Search;
+  /** Its key in `#byCall`. */
+  readonly key: string | undefined;
   /** Called in the turn in which the search ends. */
   readonly done: () => void;
 }
@@ -33,9 +35,10 @@ interface Going {
  * for them.
  */
 export class Searches {
-  // Invariant: the first `searchesAtOnceMax` searches of a queue are running or will start next.
-  readonly #cheap: Going[] = [];
-  readonly #costly: Going[] = [];
+  readonly #cheap = new SearchQueue();
+  readonly #costly = new SearchQueue();
+  readonly #open = new Map<Search, OpenSearch>();
+  readonly #byCall = new Map<string, Search>();
   /** Contains the searches that are running. */
   readonly #observers: Set<RowObserver>;
   /** Set during a slice. So after an exception, this is the call whose search has thrown it. */
@@ -46,69 +49,115 @@ export class Searches {
   }
 
   get count(): number {
-    return this.#cheap.length + this.#costly.length;
+    return this.#open.size;
   }
 
   /** Adds a search. The searches of waiting jobs have no caller. */
   add(caller: SearchCaller | undefined, search: Search, done: () => void): void {
-    this.#queueOf(search).push({ caller, search, done });
+    const key = caller && callKey(caller.router, caller.call);
+    this.#open.set(search, { caller, key, done });
+    if (key !== undefined) this.#byCall.set(key, search);
+    this.#queueOf(search).add(search);
   }
 
   drop(search: Search): void {
-    this.#dropWhere((going) => going.search === search);
+    const { key } = this.#open.get(search) ?? {};
+    if (key !== undefined) this.#byCall.delete(key);
+    this.#open.delete(search);
+    this.#observers.delete(search);
+    this.#cheap.delete(search);
+    this.#costly.delete(search);
+  }
+
+  dropCall({ router, call }: SearchCaller): void {
+    const search = this.#byCall.get(callKey(router, call));
+    if (search !== undefined) this.drop(search);
   }
 
   /** Drops the searches of a router that has disconnected. */
   dropRouter(router: RouterId): void {
-    this.#dropWhere(({ caller }) => caller?.router === router && !caller.outlivesRouter);
+    for (const [search, { caller }] of this.#open)
+      if (caller?.router === router && !caller.outlivesRouter) this.drop(search);
   }
 
   /** Continues the searches of each queue, until they have compared about `bytesMax`. */
   resume(bytesMax: number): void {
     for (const queue of [this.#cheap, this.#costly]) {
       const end = matching.bytes + bytesMax;
-      for (let count = queue.length; matching.bytes < end && count > 0; count -= 1) {
-        const first = queue.shift();
-        if (first === undefined) break;
-        const { search, done } = first;
-        this.current = first.caller;
+      for (let count = this.count; matching.bytes < end && count > 0; count -= 1) {
+        const search = queue.next();
+        if (search === undefined) break;
+        const { caller, done } = present(this.#open.get(search), 'a queued search must be open');
+        this.current = caller;
         this.#observers.add(search);
         if (search.resume(end - matching.bytes)) {
-          this.#observers.delete(search);
+          this.drop(search);
           done();
-        } else if (this.#queueOf(search) === queue) {
-          queue.splice(searchesAtOnceMax - 1, 0, first);
-        } else this.#move(first);
+        } else if (this.#queueOf(search) !== queue) this.#move(search, queue);
       }
     }
     this.current = undefined;
   }
 
   /** Moves a running search to the other queue. If that is busy, the search must start again. */
-  #move(going: Going): void {
-    const queue = this.#queueOf(going.search);
-    if (queue.length >= searchesAtOnceMax) {
-      this.#observers.delete(going.search);
-      going.search.restart();
+  #move(search: Search, from: SearchQueue): void {
+    const queue = this.#queueOf(search);
+    from.delete(search);
+    if (queue.isBusy) {
+      this.#observers.delete(search);
+      search.restart();
     }
-    queue.push(going);
+    queue.add(search);
   }
 
-  #queueOf(search: Search): Going[] {
+  #queueOf(search: Search): SearchQueue {
     return search.isCostly ? this.#costly : this.#cheap;
   }
+}
 
-  #dropWhere(isMeant: (going: Going) => boolean): void {
-    for (const queue of [this.#cheap, this.#costly]) {
-      let kept = 0;
-      for (const going of queue) {
-        if (isMeant(going)) this.#observers.delete(going.search);
-        else {
-          queue[kept] = going;
-          kept += 1;
-        }
-      }
-      queue.length = kept;
-    }
+/** The running searches, and those that wait. Spaces take turns to start one, so a backlog delays only its own. */
+class SearchQueue {
+  /** The one that gets the next slice comes first. */
+  readonly #running = new Set<Search>();
+  /** The space whose turn is next comes first. None is empty. */
+  readonly #waiting = new Map<SpaceId, Set<Search>>();
+
+  /** Whether a new search must wait. */
+  get isBusy(): boolean {
+    return this.#running.size >= searchesAtOnceMax;
   }
+
+  add(search: Search): void {
+    const { space } = search;
+    if (this.isBusy) this.#waiting.set(space, (this.#waiting.get(space) ?? new Set()).add(search));
+    else this.#running.add(search);
+  }
+
+  delete(search: Search): void {
+    const waiting = this.#waiting.get(search.space);
+    if (waiting?.delete(search) && waiting.size === 0) this.#waiting.delete(search.space);
+    if (this.#running.delete(search)) this.#startNext();
+  }
+
+  /** Returns the running searches in turn. */
+  next(): Search | undefined {
+    const search = shift(this.#running);
+    if (search !== undefined) this.#running.add(search);
+    return search;
+  }
+
+  #startNext(): void {
+    const [first] = this.#waiting;
+    if (first === undefined) return;
+    const [space, waiting] = first;
+    this.#running.add(present(shift(waiting), 'a waiting space must have a search'));
+    this.#waiting.delete(space);
+    if (waiting.size > 0) this.#waiting.set(space, waiting);
+  }
+}
+
+function shift(searches: Set<Search>): Search | undefined {
+  const [first] = searches;
+  if (first !== undefined) searches.delete(first);
+  return first;
 }

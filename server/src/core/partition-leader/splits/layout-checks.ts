@@ -8,6 +8,7 @@ export function dependsOnLayout(message: ToLeader): boolean {
   switch (message.kind) {
     case 'end-wait':
     case 'withdraw':
+    case 'cancel-read':
     case 'accept':
     case 'decline':
     case 'open-session':

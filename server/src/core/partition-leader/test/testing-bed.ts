@@ -417,7 +417,6 @@ export function read(call: number, matching: Template, more: Partial<Read> = {})
     query: query(matching),
     states: ['ready'],
     waitEnded: false,
-    cancelled: false,
     ...more,
   };
 }

@@ -82,16 +82,19 @@ export class Reads implements RowObserver {
 
   read(from: RouterId, message: Read): void {
     const waiting = this.#calls.get(from)?.get(message.call);
-    if (message.cancelled) {
-      if (waiting !== undefined) this.#remove(waiting);
-      return;
-    }
     if (message.query.tuple !== undefined) this.#readOne(from, message, message.query.tuple);
     else if (waiting === undefined) this.#poll(new WaitingRead(from, message, this.#context));
     else {
       waiting.isWaitEnded ||= message.waitEnded;
       this.#wake(waiting);
     }
+  }
+
+  /** Ends a read or a count without an answer. */
+  cancel(router: RouterId, call: CallId): void {
+    const waiting = this.#calls.get(router)?.get(call);
+    if (waiting === undefined) this.#context.searches.dropCall({ router, call });
+    else this.#remove(waiting);
   }
 
   #readOne(from: RouterId, { call, query, states }: Read, id: TupleId): void {

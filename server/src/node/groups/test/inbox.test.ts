@@ -6,9 +6,9 @@ import { Inbox } from '../inbox.ts';
 
 const router = 1;
 
-function readIn(space: number, call: number, cancelled = false): Read {
+function readIn(space: number, call: number): Read {
   const asked = { ...query(template('row')), space: space as SpaceId };
-  return read(call, template('row'), { query: asked, waitEnded: true, cancelled });
+  return read(call, template('row'), { query: asked, waitEnded: true });
 }
 
 /** An inbox with these reads, all of whose spaces are slow. */
@@ -30,8 +30,10 @@ function shiftAll(inbox: Inbox): unknown[] {
 }
 
 test('a cancellation removes its slow read, and still reaches the leader', (t) => {
-  const { inbox, total } = slowInbox([readIn(1, 1), readIn(1, 2), readIn(1, 1, true)]);
-  t.deepEqual(shiftAll(inbox), [readIn(1, 1, true), readIn(1, 2)]);
+  const { inbox, total } = slowInbox([readIn(1, 1), readIn(1, 2)]);
+  const cancellation = { kind: 'cancel-read', call: 1 } as const;
+  inbox.push(router, cancellation);
+  t.deepEqual(shiftAll(inbox), [cancellation, readIn(1, 2)]);
   t.deepEqual([inbox.size, total.bytes], [0, 0]);
 });
 
@@ -55,4 +57,17 @@ test('the reads of a space keep their place again once none is left', (t) => {
   inbox.push(router, readIn(1, 2));
   inbox.push(router, readIn(2, 3));
   t.deepEqual(shiftAll(inbox), [readIn(1, 2), readIn(2, 3)]);
+});
+
+test('the keys of a get and the template of a count use up the limit of bytes', (t) => {
+  const { inbox, total } = slowInbox([]);
+  const asked = { call: 1, space: 1 as SpaceId };
+  inbox.push(router, { kind: 'get', ...asked, keys: [new Uint8Array(10_000)] });
+  inbox.push(router, {
+    kind: 'count',
+    ...asked,
+    template: template('x'.repeat(10_000)),
+    states: [],
+  });
+  t.true(total.bytes > 20_000);
 });

@@ -11,7 +11,6 @@ import type {
 } from '../../../base/ids.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
 import { Search } from '../../../core/partition-leader/search/search.ts';
-import { read, template } from '../../../core/partition-leader/test/testing-bed.ts';
 import { Entry, EntryKind, Message, MessageKind } from '../../../core/raft/message.ts';
 import { writeMapEntry } from '../../../schema/gen/map.ts';
 import { levels } from '../../../schema/levels.ts';
@@ -495,7 +494,7 @@ test('a full inbox accepts the cancellation of a read', async (t) => {
   const router = world.router(host);
   const calls = Array.from({ length: 16_384 }, () => router.count(p1));
   const call = calls.length + 1;
-  host.dispatcher.send(p1, router.id, read(call, template('row'), { cancelled: true }));
+  host.dispatcher.send(p1, router.id, { kind: 'cancel-read', call });
   await world.time.run(100);
   t.deepEqual(router.kinds(call), []);
   await world.close(host);

@@ -322,10 +322,10 @@ test('calls that can wait with the same template share it, whatever other calls 
   const workers = { ...toLeaders.take(prng), query: queryFor('worker'), waitEnded: false };
   const shared = arrived(workers);
   t.true(shared.bytes.length <= 1_024);
-  const passing = { ...toLeaders.read(prng), waitEnded: true, cancelled: false };
+  const passing = { ...toLeaders.read(prng), waitEnded: true };
   for (let each = 0; each < 2_500; each += 1) arrived({ ...passing, query: queryFor(each) });
   t.is(arrived(workers), shared);
-  const waiting = { query: workers.query, waitEnded: false, cancelled: false };
+  const waiting = { query: workers.query, waitEnded: false };
   t.is(arrived({ ...toLeaders.read(prng), ...waiting }), shared);
   t.is(arrived({ ...toLeaders.read(prng), ...waiting }), shared);
   const large = { ...workers, query: queryFor('x'.repeat(1_000)) };

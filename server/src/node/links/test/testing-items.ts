@@ -404,8 +404,8 @@ export const toLeaders: Makers<ToLeader> = {
     },
     states: states(prng),
     waitEnded: flag(prng),
-    cancelled: flag(prng),
   }),
+  'cancel-read': (prng) => ({ kind: 'cancel-read', call: call(prng) }),
   count: (prng) => ({
     kind: 'count',
     call: call(prng),

@@ -40,6 +40,21 @@ export abstract class SearchCall extends RepeatableCall {
       return;
     }
   }
+
+  /** Ends the searches and waits that this call may have left in partitions. */
+  abandon(): void {
+    for (const partition of this.open.keys()) this.withdrawFrom(partition);
+  }
+
+  protected override end(answer: Answer): void {
+    this.abandon();
+    super.end(answer);
+  }
+
+  protected withdrawFrom(partition: PartitionId): void {
+    if (this.open.get(partition) !== undefined)
+      this.ports.send(partition, { kind: 'cancel-read', call: this.number });
+  }
 }
 
 /**
@@ -108,14 +123,9 @@ export class ReadCall extends SearchCall {
     this.end({ kind: 'cancelled' });
   }
 
-  /** Removes waiters that this call may have left in partitions. */
-  abandon(): void {
-    for (const partition of this.open.keys()) this.#withdrawFrom(partition);
-  }
-
-  protected override messageTo(_: PartitionId, call: CallId, cancelled = false): ToLeader {
+  protected override messageTo(_: PartitionId, call: CallId): ToLeader {
     const [query, states, waitEnded] = [this.query, this.#states, this.#phase !== 'waiting'];
-    return { kind: 'read', call, query, states, waitEnded, cancelled };
+    return { kind: 'read', call, query, states, waitEnded };
   }
 
   protected override gather(message: FromLeader): Answer | undefined {
@@ -123,7 +133,7 @@ export class ReadCall extends SearchCall {
     const isCurrent = message.epoch === this.open.get(partition);
     if (message.kind === 'found') {
       // The next leader may already have this read.
-      if (!isCurrent) this.#withdrawFrom(partition);
+      if (!isCurrent) this.withdrawFrom(partition);
       return this.#add(partition, message);
     }
     if (message.kind !== 'nothing' || !isCurrent) return undefined;
@@ -203,16 +213,6 @@ export class ReadCall extends SearchCall {
     return tuples.length === max && max <= manyMax
       ? found
       : tooManyMatches(Math.min(tuples.length, manyMax));
-  }
-
-  protected override end(answer: Answer): void {
-    this.abandon();
-    super.end(answer);
-  }
-
-  #withdrawFrom(partition: PartitionId): void {
-    if (this.#phase === 'collecting' || this.open.get(partition) === undefined) return;
-    this.ports.send(partition, this.messageTo(partition, this.number, true));
   }
 }
 

@@ -455,7 +455,7 @@ test('an unpinned read asks every partition, returns the first tuple, and cancel
     withdrawn.map(({ to }) => to as number),
     [1, 2, 4],
   );
-  t.true(withdrawn.every(({ message }) => message.kind === 'read' && message.cancelled));
+  t.true(withdrawn.every(({ message }) => message.kind === 'cancel-read'));
 });
 
 test('an unpinned "nothing" needs an answer from every partition [3.29]', (t) => {
@@ -565,8 +565,20 @@ test('a cancelled read is answered at once, and its waiters are removed [3.22]',
   bench.sent();
   bench.router.cancel(number);
   t.deepEqual(answers, [{ kind: 'cancelled' }]);
-  t.true(bench.one('read').cancelled);
+  t.is(bench.one('cancel-read').call, number);
   t.is(bench.router.openCalls, 0);
+});
+
+test('a count ends its search when its client leaves, and when it times out', (t) => {
+  const bench = new RouterBench();
+  const ends = [(call: number) => bench.router.abandon(call), () => bench.clock.advance(30_000)];
+  for (const end of ends) {
+    const asked = { space: jobs, template: template('job', any), states: ['ready'] } as const;
+    bench.call({ kind: 'count', ...asked });
+    const { call, to } = bench.one('count');
+    end(call);
+    t.like(bench.one('cancel-read'), { call, to });
+  }
 });
 
 test('an abandoned call gets no answer, and its waiters are removed', (t) => {
@@ -574,7 +586,7 @@ test('an abandoned call gets no answer, and its waiters are removed', (t) => {
   const { number, answers } = bench.call(read());
   const sent = bench.one('read');
   bench.router.abandon(number);
-  t.true(bench.one('read').cancelled);
+  t.is(bench.one('cancel-read').call, number);
   bench.reply(sent, sent.to, { kind: 'nothing' });
   bench.clock.advance(5_000);
   t.deepEqual(answers, []);
@@ -966,7 +978,7 @@ test('if an earlier leader answers a read, the waiter at the next one is removed
   const found = stored(sent.to, 1, tuple('job', 1));
   bench.reply(sent, sent.to, { kind: 'found', tuples: [found] }, 1 as Term);
   t.is(answers[0]?.kind, 'found');
-  t.like(bench.one('read'), { to: sent.to, cancelled: true });
+  t.like(bench.one('cancel-read'), { to: sent.to });
 });
 
 for (const kind of ['close-session', 'acknowledge'] as const) {

@@ -4,17 +4,19 @@ import {
   fieldPaths,
   matching,
   matchTuple,
+  parseFieldPath,
   type Template,
 } from '@tuplet/proto';
 import test from 'ava';
 import { Prng } from '../../../../../test/prng.ts';
-import type { SessionId, TupleId } from '../../../../base/ids.ts';
+import type { SessionId, SpaceId, TupleId } from '../../../../base/ids.ts';
 import type { StateLimits } from '../../../../base/limits.ts';
 import type { Read } from '../../../../schema/gen/coordination.ts';
 import type { NewTuple } from '../../../../schema/gen/log.ts';
 import { levels } from '../../../../schema/levels.ts';
 import {
   any,
+  applyDirectly,
   mutate,
   newGroup,
   newTuple,
@@ -351,7 +353,9 @@ test('a search ends when its call is cancelled or its router disconnects', (t) =
   const group = newGroup(1, { searchSliceRows: 10 });
   put(group, ...Array.from({ length: 50 }, (_, value) => newTuple('job', value + 1)));
   group.receive(3, read(1, upTo(0)));
-  group.receive(3, read(1, upTo(0), { cancelled: true }));
+  group.receive(3, { kind: 'cancel-read', call: 1 });
+  count(group, 4, upTo(0));
+  group.receive(3, { kind: 'cancel-read', call: 4 });
   t.false(group.leader?.hasSlices);
   group.receive(3, read(2, upTo(0)));
   count(group, 3, upTo(0));
@@ -359,6 +363,30 @@ test('a search ends when its call is cancelled or its router disconnects', (t) =
   for (let turns = 0; turns < 100 && group.leader?.hasSlices === true; turns += 1) group.settle();
   t.deepEqual(group.kinds(), []);
   t.is(group.leader?.stats().waiters, 0);
+});
+
+test('a backlog of searches does not delay the search of another space', (t) => {
+  const group = newGroup(1, { searchSliceRows: 10 });
+  const tuples = Array.from({ length: 50 }, (_, value) => newTuple('job', value + 1));
+  const space = (testSpace + 1) as SpaceId;
+  put(group, ...tuples);
+  const plain = { operation: undefined, absence: undefined, handOvers: [] };
+  applyDirectly(group, { kind: 'write', space, tuples, ...plain });
+  for (let call = 1; call < 100; call += 1) count(group, call, upTo(0));
+  group.receive(3, { kind: 'count', call: 100, space, template: upTo(0), states: ['ready'] });
+  while (group.leader?.hasSlices) group.settle();
+  const calls = group.take('counted').map(({ call }) => call);
+  t.is(calls.length, 100);
+  t.true(calls.indexOf(100) < 20, calls.join());
+});
+
+test('a sum pauses between large records in which it must find its field', (t) => {
+  const group = newGroup(1);
+  const record = new Map(Array.from({ length: 10_000 }, (_, at) => [`a${at}`, 1]));
+  put(group, ...Array.from({ length: 10 }, () => newTuple('row', record)));
+  const asked = { space: testSpace, template: template('row', any), states: ['ready'] } as const;
+  group.receive(3, { kind: 'count', call: 1, ...asked, summed: parseFieldPath('1.z') });
+  t.true(turnsUntil(group, 'counted') > 1);
 });
 
 test('a read that has finished its search waits for new tuples, not for those that came and went', (t) => {

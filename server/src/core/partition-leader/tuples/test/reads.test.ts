@@ -36,7 +36,7 @@ test('calls to a dropped space find nothing: its name may belong to another spac
   const session = withSession(group);
   group.receive(2, read(9, job));
   group.dropped.add(testSpace);
-  group.receive(2, read(9, job, { cancelled: true }));
+  group.receive(2, { kind: 'cancel-read', call: 9 });
   t.is(group.leader?.stats().waiters, 0, 'the waiting read ends');
   group.receive(2, read(1, job, { waitEnded: true }));
   group.receive(2, { kind: 'count', call: 2, space: testSpace, template: job, states: ['ready'] });
@@ -117,7 +117,7 @@ test('the end of a wait gives "nothing", a cancel gives no answer', (t) => {
   group.receive(2, read(1, job));
   group.receive(2, read(1, job, { waitEnded: true }));
   group.receive(2, read(2, job));
-  group.receive(2, read(2, job, { cancelled: true }));
+  group.receive(2, { kind: 'cancel-read', call: 2 });
   t.deepEqual(
     group.said.map(({ message }) => [message.call, message.kind]),
     [[1, 'nothing']],
