@@ -24,9 +24,12 @@ function* build(folder) {
 /** The full names of all that a file, a message or a service declares. */
 function symbolsIn(scope, parent) {
   const kinds = ['messageType', 'nestedType', 'enumType', 'field', 'service', 'method'];
-  return kinds
-    .flatMap((kind) => parent[kind] ?? [])
-    .flatMap((child) => [`${scope}.${child.name}`, ...symbolsIn(`${scope}.${child.name}`, child)]);
+  // The values of an enum are its siblings, not its children.
+  const values = (parent.enumType ?? []).flatMap(({ value }) => value);
+  return [...kinds.flatMap((kind) => parent[kind] ?? []), ...values].flatMap((child) => [
+    `${scope}.${child.name}`,
+    ...symbolsIn(`${scope}.${child.name}`, child),
+  ]);
 }
 
 export function descriptorsText() {

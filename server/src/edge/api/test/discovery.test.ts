@@ -1,7 +1,7 @@
 import { once } from 'node:events';
-import { Client, credentials, status } from '@grpc/grpc-js';
+import { Client, type ClientDuplexStream, credentials, status } from '@grpc/grpc-js';
 import { TupleSpaceService } from '@tuplet/proto/contract';
-import test from 'ava';
+import test, { type ExecutionContext } from 'ava';
 import { healthOf } from '../../../../test/gateway/health.ts';
 import { start } from '../../../../test/gateway/start.ts';
 import { addressOf } from '../../../base/address.ts';
@@ -14,15 +14,27 @@ test('health checks work for the node and for each service', async (t) => {
   await t.throwsAsync(healthOf(node.address, 'tuplet.v1.None'));
 });
 
-test('an invalid request for reflection fails only its stream', async (t) => {
-  const { node } = await start(t);
-  const client = new Client(node.address, credentials.createInsecure());
+function openReflection(t: ExecutionContext, address: string): ClientDuplexStream<Buffer, Buffer> {
+  const client = new Client(address, credentials.createInsecure());
   t.teardown(() => client.close());
-  const stream = client.makeBidiStreamRequest(
+  return client.makeBidiStreamRequest(
     '/grpc.reflection.v1.ServerReflection/ServerReflectionInfo',
     (bytes: Buffer) => bytes,
     (bytes: Buffer) => bytes,
   );
+}
+
+test('reflection finds the file of an enum value', async (t) => {
+  const { node } = await start(t);
+  const stream = openReflection(t, node.address);
+  const symbol = Buffer.from('tuplet.v1.TUPLE_STATE_READY');
+  stream.end(Buffer.from([0x22, symbol.length, ...symbol]));
+  t.true(Buffer.concat(await stream.toArray()).includes('TUPLE_STATE_DEAD'));
+});
+
+test('an invalid request for reflection fails only its stream', async (t) => {
+  const { node } = await start(t);
+  const stream = openReflection(t, node.address);
   // The name of a file, whose 9 bytes are missing.
   stream.resume().write(Buffer.from([0x1a, 9]));
   t.like(await once(stream, 'error'), [{ code: status.INVALID_ARGUMENT }]);
