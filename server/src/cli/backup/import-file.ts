@@ -178,7 +178,8 @@ async function importBatch(
 
 /**
  * Writes copies, and sets the fates at their places. The work of a call also depends on the tuples that it
- * replaces (semantics 10.15), so copies that are too much together are sent again in halves.
+ * replaces (semantics 10.15), so a batch that exceeds the limit is resent in halves. Rejects after a failed
+ * copy, because later ones must not overtake it.
  */
 async function writeCopies(
   target: Space,
@@ -190,13 +191,18 @@ async function writeCopies(
     { timeoutMs },
   );
   const rejected: PlacedCopy[] = [];
+  let failure: TupletError | undefined;
   for (const [at, outcome] of outcomes.entries()) {
     const [place, copy] = copies[at] as PlacedCopy;
     if (outcome.kind !== 'failed') fates[place] = 'written';
     else if (outcome.error.reason === 'REQUEST_TOO_LARGE' && copies.length > 1)
       rejected.push([place, copy]);
-    else fates[place] = outcome.error;
+    else {
+      fates[place] = outcome.error;
+      failure ??= outcome.error;
+    }
   }
+  if (failure !== undefined) throw failure;
   const half = Math.ceil(rejected.length / 2);
   for (let at = 0; at < rejected.length; at += half)
     await writeCopies(target, rejected.slice(at, at + half), fates);

@@ -117,3 +117,15 @@ test('an import divides a batch that is too much work for one call [10.15]', asy
   t.like(await importFile(client, optionsOf(file)), { tuples: 500, failure: undefined });
   t.deepEqual(await space.get('doc', 1), ['doc', 1, 499]);
 });
+
+test('no line of a divided batch overtakes one that has failed', async (t) => {
+  const write = async (copies: readonly Copy[]): Promise<object[]> =>
+    copies.map(({ tuple: [number] }) => {
+      if (copies.length === 1 && number !== 2) return { kind: 'written' };
+      const reason = copies.length > 1 ? 'REQUEST_TOO_LARGE' : 'TUPLE_TOO_LARGE';
+      return { kind: 'failed', error: Object.assign(new Error('too large'), { reason }) };
+    });
+  const client = { space: () => ({ copies: { write } }) } as unknown as Client;
+  const done = await importFile(client, optionsOf(fileOf(t, numbered(4))));
+  t.like(done, { tuples: 1, failure: { firstLine: 2, lines: 3 } });
+});
