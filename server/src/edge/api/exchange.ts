@@ -381,7 +381,7 @@ export class Exchange {
   #endCall(callId: number): void {
     const number = this.#open.get(callId);
     // If the call is already answered, there is nothing to cancel.
-    if (number !== undefined) this.#ports.router.cancel(number);
+    if (number !== undefined) this.#ports.router.abort(number);
   }
 
   #answered(callId: number, kind: RouterCall['kind'], answer: Success, tupleBytes: number): void {

@@ -25,6 +25,7 @@ import { type CallMaker, makeCall } from './calls.ts';
 import { type Failure, isFailure, noLeader, noMapLeader } from './failure.ts';
 import { MapLookupCall } from './kinds/map-lookup-call.ts';
 import { NodeSessions } from './kinds/node-sessions.ts';
+import { SearchCall } from './kinds/reading.ts';
 import type { SessionOwner } from './kinds/session-owner.ts';
 import { LeaderChanges } from './leader-changes.ts';
 import { noWait, type OpenCall, OpenCalls, type WaitingGroup } from './open-calls.ts';
@@ -479,6 +480,13 @@ export class Router {
     open.waitEndMs = undefined;
     open.call.cancel?.();
     this.#schedule();
+  }
+
+  /** Like `cancel`, but also ends a read or a count that does not wait, because its search can take long. */
+  abort(number: CallId): void {
+    const call = this.#calls.get(number)?.call;
+    if (call instanceof SearchCall && !this.waits(number)) call.abort();
+    else this.cancel(number);
   }
 
   /** Drops a call whose client has disconnected. */

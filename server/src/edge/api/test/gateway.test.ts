@@ -488,6 +488,18 @@ test('a blocked call of Exchange is ended by end_call', async (t) => {
   exchange.stream.end();
 });
 
+test('end_call also ends a count, which then has no result', async (t) => {
+  const { client } = await start(t);
+  const exchange = client.exchange();
+  exchange.send(
+    { callId: 1, request: { kind: 'count', value: { space } } },
+    { callId: 2, request: { kind: 'endCall', value: { callId: 1 } } },
+  );
+  const reply = await exchange.reply(1);
+  t.is(reply?.kind === 'error' ? readStatus(reply.value).reason : reply?.kind, 'CANCELLED');
+  exchange.stream.end();
+});
+
 test('the end of an Exchange cancels its blocked calls', async (t) => {
   const { client } = await start(t);
   const exchange = client.exchange();

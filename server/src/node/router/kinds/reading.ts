@@ -41,9 +41,14 @@ export abstract class SearchCall extends RepeatableCall {
     }
   }
 
+  /** An error is the only answer to a count or a get that cannot be mistaken for a result. */
+  abort(): void {
+    this.end({ reason: 'CANCELLED', message: 'the client has ended the call' });
+  }
+
   /** Ends the searches and waits that this call may have left in partitions. */
   abandon(): void {
-    for (const partition of this.open.keys()) this.withdrawFrom(partition);
+    for (const partition of this.open.keys()) this.cancelIn(partition);
   }
 
   protected override end(answer: Answer): void {
@@ -51,7 +56,7 @@ export abstract class SearchCall extends RepeatableCall {
     super.end(answer);
   }
 
-  protected withdrawFrom(partition: PartitionId): void {
+  protected cancelIn(partition: PartitionId): void {
     if (this.open.get(partition) !== undefined)
       this.ports.send(partition, { kind: 'cancel-read', call: this.number });
   }
@@ -133,7 +138,7 @@ export class ReadCall extends SearchCall {
     const isCurrent = message.epoch === this.open.get(partition);
     if (message.kind === 'found') {
       // The next leader may already have this read.
-      if (!isCurrent) this.withdrawFrom(partition);
+      if (!isCurrent) this.cancelIn(partition);
       return this.#add(partition, message);
     }
     if (message.kind !== 'nothing' || !isCurrent) return undefined;

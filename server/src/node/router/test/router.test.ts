@@ -569,9 +569,13 @@ test('a cancelled read is answered at once, and its waiters are removed [3.22]',
   t.is(bench.router.openCalls, 0);
 });
 
-test('a count ends its search when its client leaves, and when it times out', (t) => {
+test('a count ends its search when its client leaves or aborts it, and when it times out', (t) => {
   const bench = new RouterBench();
-  const ends = [(call: number) => bench.router.abandon(call), () => bench.clock.advance(30_000)];
+  const ends = [
+    (call: number) => bench.router.abandon(call),
+    (call: number) => bench.router.abort(call),
+    () => bench.clock.advance(30_000),
+  ];
   for (const end of ends) {
     const asked = { space: jobs, template: template('job', any), states: ['ready'] } as const;
     bench.call({ kind: 'count', ...asked });
