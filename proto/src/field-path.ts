@@ -19,7 +19,7 @@ export interface FieldPath {
 /** Maximum length of the text of a path, in characters. */
 export const fieldPathLengthMax = 200;
 
-/** Passing over an entry of a record costs as much as comparing this many bytes (see `matching`). */
+/** Skipping an entry of a record costs as much as comparing this many bytes (see `matching`). */
 const entryBytes = 8;
 
 const encoder = new TextEncoder();

@@ -99,7 +99,7 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
   'step-changed': [
     'STEP_CHANGED',
     (name, part) =>
-      `step ${JSON.stringify(name)} was stored with a different ${part}; give the changed step a new name, and keep the old one for jobs that have it in claim.steps`,
+      `step ${JSON.stringify(name)} was stored with a different ${part}; keep the old step for jobs that have it in claim.steps, and widen the template of a wait instead of renaming it`,
   ],
   'steps-too-large': [
     'REQUEST_TOO_LARGE',

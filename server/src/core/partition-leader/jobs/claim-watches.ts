@@ -1,7 +1,7 @@
 import { Fifo } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import { DeadlineHeap } from '../../../base/deadline-heap.ts';
-import type { RouterId, SpaceId, TupleId } from '../../../base/ids.ts';
+import { callKey, type RouterId, type SpaceId, type TupleId } from '../../../base/ids.ts';
 import type { WatchClaim } from '../../../schema/gen/coordination.ts';
 import type { Command } from '../../../schema/gen/log.ts';
 import { claimExists, deadlineOf, interruption } from '../../partition/jobs/job-life.ts';
@@ -58,7 +58,7 @@ export class ClaimWatches implements RowObserver {
       return;
     }
     const watches = this.#watches.get(tuple) ?? new Map<string, Watch>();
-    this.#watches.set(tuple, watches.set(`${from} ${call}`, { from, message }));
+    this.#watches.set(tuple, watches.set(callKey(from, call), { from, message }));
     this.#count += 1;
     const { state } = this.#context;
     this.#deadlines.set(tuple, deadlineOf(state, state.tuples.rowOf(tuple)));
@@ -178,7 +178,7 @@ export class ClaimWatches implements RowObserver {
 
   #drop({ from, message: { call, tuple } }: Watch): void {
     const watches = this.#watches.get(tuple);
-    if (watches?.delete(`${from} ${call}`) !== true) return;
+    if (watches?.delete(callKey(from, call)) !== true) return;
     this.#count -= 1;
     if (watches.size > 0) return;
     this.#watches.delete(tuple);

@@ -7,7 +7,7 @@
  */
 
 import { matching } from '@tuplet/proto';
-import type { RouterId, SpaceId, TupleId } from '../../../base/ids.ts';
+import { callKey, type RouterId, type SpaceId, type TupleId } from '../../../base/ids.ts';
 import type { Answer, Sweep as SweepMessage } from '../../../schema/gen/coordination.ts';
 import { namesTupleState } from '../../../schema/gen/results.ts';
 import { isSelectable, selectsWait } from '../../partition/jobs/cancel.ts';
@@ -67,7 +67,7 @@ export class Sweeps implements RowObserver {
 
   receive(from: RouterId, message: SweepMessage): void {
     const { call, round, selection } = message;
-    const known = this.#sweeps.get(`${from} ${call}`);
+    const known = this.#sweeps.get(callKey(from, call));
     const answer = (its: Answer): void => this.#context.answer(from, call, its);
     if (round === 'last' && known !== undefined) {
       known.message = message;
@@ -121,7 +121,7 @@ export class Sweeps implements RowObserver {
       sweep.backlog.reverse();
       this.hasSlices = true;
     };
-    this.#sweeps.set(`${from} ${message.call}`, sweep);
+    this.#sweeps.set(callKey(from, message.call), sweep);
     state.tuples.observers.add(this);
     if (search.begin(limits.searchSliceRows * rowBytes)) found();
     else searches.add({ router: from, call: message.call, outlivesRouter: true }, search, found);
@@ -248,7 +248,7 @@ export class Sweeps implements RowObserver {
   #drop({ from, message, search }: Sweep): void {
     const { state, searches } = this.#context;
     if (search !== undefined) searches.drop(search);
-    this.#sweeps.delete(`${from} ${message.call}`);
+    this.#sweeps.delete(callKey(from, message.call));
     if (this.count === 0) state.tuples.observers.delete(this);
   }
 }

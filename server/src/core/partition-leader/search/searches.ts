@@ -20,7 +20,7 @@ export interface SearchCaller {
 
 interface OpenSearch {
   readonly caller: SearchCaller | undefined;
-  /** Its key in `#byCall`. */
+  /** Its key in `#byCall`. The caller of a take can change meanwhile. */
   readonly key: string | undefined;
   /** Called in the turn in which the search ends. */
   readonly done: () => void;
@@ -115,7 +115,7 @@ export class Searches {
   }
 }
 
-/** The running searches, and those that wait. Spaces take turns to start one, so a backlog delays only its own. */
+/** Running and waiting searches. When one ends, the next space in turn starts one. */
 class SearchQueue {
   /** The one that gets the next slice comes first. */
   readonly #running = new Set<Search>();

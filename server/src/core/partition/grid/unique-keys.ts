@@ -22,8 +22,8 @@ import { visitWork } from '../store/work-meter.ts';
  * work. Two are normal: one that is running, and its replacement. Replicas must agree on it.
  */
 export const comparedVersionsMax = 4;
-/** The work of passing over a tuple that has lost its key. Each look-up and each estimate reads its job. */
-const passedWork = 8 * visitWork;
+/** The work of skipping a tuple that has lost its key. Each look-up and each estimate reads its job. */
+const skippedWork = 8 * visitWork;
 
 const offsets = new FieldOffsets();
 /** The key that is looked up, and that of a row which is compared with it. */
@@ -41,7 +41,7 @@ export interface KeyParts extends Pick<JobParts, 'tuples' | 'jobs' | 'timestampM
  */
 export class KeyCache {
   readonly #keys = new Map<TupleId, Uint8Array>();
-  /** Reads between entries add nothing, because nothing would remove it. */
+  /** Keys are cached only during an entry, whose end clears them. */
   #isInEntry = false;
 
   beginEntry(): void {
@@ -104,7 +104,7 @@ export class UniqueKeys {
     want(key);
     const rows = this.#candidates();
     const versions = rows.filter((row) => this.#hasKey(row)).slice(-countMax);
-    const visits = (rows.length - versions.length) * passedWork;
+    const visits = (rows.length - versions.length) * skippedWork;
     return versions.reduce((work, row) => work + jobWork(this.#state, row), visits);
   }
 

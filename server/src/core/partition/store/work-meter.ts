@@ -23,7 +23,7 @@ export class WorkMeter {
   total = 0;
   #end = Number.POSITIVE_INFINITY;
 
-  /** Lets `add` throw InvariantError after this much more work, including comparisons. */
+  /** Makes `add` throw InvariantError after this much additional work, including comparisons. */
   limit(work: number): void {
     this.#end = this.#withComparisons + work;
   }
