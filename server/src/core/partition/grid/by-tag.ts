@@ -1,8 +1,7 @@
 /** A table whose keys are a space and a tag. A lookup allocates nothing, because every write does one. */
 import {
-  equalBytes,
+  compareBytes,
   type FieldOffsets,
-  hash32,
   keyOf,
   NumberMap,
   type Value,
@@ -20,8 +19,8 @@ interface Tagged<Item> {
 const keys = new Writer(1_024);
 
 export class ByTag<Item> {
-  /** By space, and then by the hash of the tag's key encoding. */
-  readonly #spaces = new NumberMap<NumberMap<readonly Tagged<Item>[]>>();
+  /** Sorted by the tag's key encoding. In a hash table, a client could choose tags that collide. */
+  readonly #spaces = new NumberMap<readonly Tagged<Item>[]>();
 
   hasSpace(space: SpaceId): boolean {
     return this.#spaces.size > 0 && this.#spaces.has(space);
@@ -29,20 +28,27 @@ export class ByTag<Item> {
 
   /** Replaces all items of a space. */
   setSpace(space: SpaceId, items: readonly Item[], tagsOf: (item: Item) => readonly Value[]): void {
-    const tags = new NumberMap<readonly Tagged<Item>[]>();
-    for (const item of items)
-      for (const key of tagsOf(item).map(keyOf))
-        tags.set(hash32(key), [...(tags.get(hash32(key)) ?? []), { key, item }]);
-    if (tags.size === 0) this.#spaces.delete(space);
+    const tags = items
+      .flatMap((item) => tagsOf(item).map((tag) => ({ key: keyOf(tag), item })))
+      .sort(({ key: one }, { key: other }) =>
+        compareBytes(one, 0, one.length, other, 0, other.length),
+      );
+    if (tags.length === 0) this.#spaces.delete(space);
     else this.#spaces.set(space, tags);
   }
 
   /** The item of the tag whose key encoding is at the beginning of `key`. */
   ofKey(space: SpaceId, key: Uint8Array, length: number = key.length): Item | undefined {
-    const candidates = this.#spaces.get(space)?.get(hash32(key, 0, length));
-    if (candidates === undefined) return undefined;
-    for (const each of candidates)
-      if (equalBytes(each.key, 0, each.key.length, key, 0, length)) return each.item;
+    const tags = this.#spaces.get(space);
+    if (tags === undefined) return undefined;
+    for (let low = 0, high = tags.length; low < high; ) {
+      const middle = (low + high) >>> 1;
+      const each = tags[middle] as Tagged<Item>;
+      const order = compareBytes(each.key, 0, each.key.length, key, 0, length);
+      if (order === 0) return each.item;
+      if (order < 0) low = middle + 1;
+      else high = middle;
+    }
     return undefined;
   }
 
