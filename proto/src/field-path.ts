@@ -2,7 +2,7 @@
 import { compareBytes, equalBytes, type Run } from './bytes.ts';
 import { KEY_END, writeKey } from './key.ts';
 import { limits } from './limits.ts';
-import { matching } from './match.ts';
+import { countBytes, matching } from './match.ts';
 import { contentStart, type FieldOffsets, lengthAt, StoredTag } from './stored.ts';
 import type { Writer } from './wire.ts';
 
@@ -104,8 +104,10 @@ export function writePathKey(
   bytes: Uint8Array,
   offsets: FieldOffsets,
 ): boolean {
+  const { position } = writer;
   const isThere = locate(path, bytes, offsets);
   if (isThere) writeKey(writer, bytes, located.start, located.end);
   else writer.byte(KEY_END);
+  countBytes(writer.position - position);
   return isThere;
 }

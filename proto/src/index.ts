@@ -22,6 +22,7 @@ export {
   shortMessage,
   statusOf,
 } from './errors.ts';
+export { FieldHashes, hashOfPattern } from './field-hashes.ts';
 export {
   type FieldPath,
   fieldPathLengthMax,
@@ -85,8 +86,6 @@ export {
   type CompiledMatcher,
   type CompiledPattern,
   fixedValue,
-  hashOfPattern,
-  hashOfTuple,
   shapeOf,
   Template,
 } from './template.ts';

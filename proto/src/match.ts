@@ -142,7 +142,8 @@ export function matchValue(
   }
 }
 
-function countBytes(count: number): void {
+/** Adds to `matching` that this many bytes of a value were read or encoded. */
+export function countBytes(count: number): void {
   if (count >= readBytesMin) matching.bytes += count;
 }
 

@@ -1,11 +1,7 @@
 /** Compiled templates, and the fields for which they accept a single value. */
 import type { Run } from './bytes.ts';
-import { hash32 } from './hash.ts';
-import { KEY_END, writeFieldKey, writeKey } from './key.ts';
-import type { FieldOffsets } from './stored.ts';
 import type { RangeFamily } from './template-spec.ts';
 import type { Kind } from './value.ts';
-import { Writer } from './wire.ts';
 
 /**
  * A matcher that works on stored bytes. Its values stay in the template's bytes, so that a waiting
@@ -95,8 +91,6 @@ export class Template implements Run {
   }
 }
 
-const shared = new Writer(1_024);
-
 /**
  * Returns the single value that a matcher accepts: an actual value, or an `any_of` whose values are
  * all equal.
@@ -116,35 +110,4 @@ export function shapeOf(pattern: CompiledPattern): readonly number[] {
     if (fixedValue(pattern.matchers[i]) !== null) shape.push(i);
   }
   return shape;
-}
-
-/**
- * Returns the hash of some fields of a canonical tuple: the low 32 bits of H of their joined keys.
- * A missing field counts as a 0 byte. Equal values have equal hashes, so the result can be compared
- * with `hashOfPattern`.
- */
-export function hashOfTuple(
-  tuple: Uint8Array,
-  offsets: FieldOffsets,
-  fields: readonly number[],
-): number {
-  shared.reset();
-  for (let i = 0; i < fields.length; i += 1) {
-    writeFieldKey(shared, tuple, offsets, fields[i] as number);
-  }
-  return hash32(shared.bytes, 0, shared.position);
-}
-
-/**
- * Returns the hash over `fields` that every tuple matched by an alternative has. The fields must
- * belong to the alternative's shape.
- */
-export function hashOfPattern(pattern: CompiledPattern, fields: readonly number[]): number {
-  shared.reset();
-  for (let i = 0; i < fields.length; i += 1) {
-    const fixed = fixedValue(pattern.matchers[fields[i] as number]);
-    if (fixed === null) shared.byte(KEY_END);
-    else writeKey(shared, fixed.bytes, fixed.start, fixed.end);
-  }
-  return hash32(shared.bytes, 0, shared.position);
 }

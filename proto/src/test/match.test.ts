@@ -8,9 +8,9 @@ import {
   encodeTemplate,
   encodeTuple,
   encodeValue,
+  FieldHashes,
   FieldOffsets,
   hashOfPattern,
-  hashOfTuple,
   Kind,
   type MatcherSpec,
   matching,
@@ -88,12 +88,20 @@ test("a tuple that matches an alternative has the hash of that alternative's sha
         offsets.scan(bytes);
         if (!matchTuple(template, bytes, offsets)) return true;
         matched += 1;
-        return hashOfTuple(bytes, offsets, shape) === hashOfPattern(alternative, shape);
+        return new FieldHashes(bytes, offsets).of(shape) === hashOfPattern(alternative, shape);
       });
     },
   );
   fc.assert(property, { numRuns: 4_000 });
   t.true(matched > 1_000, `only ${matched} tuples matched`);
+});
+
+test('a large field is hashed once for all shapes, and counts as work', (t) => {
+  const bytes = encodeTuple(['a', 'x'.repeat(10_000), 1]);
+  const hashes = new FieldHashes(bytes, new FieldOffsets().scan(bytes));
+  const before = matching.bytes;
+  for (const shape of [[1], [0, 1], [1, 2]]) hashes.of(shape);
+  t.is(Math.round((matching.bytes - before) / 10_000), 1);
 });
 
 test('`matching` counts the work of each comparison', (t) => {

@@ -289,3 +289,11 @@ test('an entry reads the key of a job once, even if its first result makes that 
   t.true(matching.bytes - before < 100 * wideKeyBytes, `${matching.bytes - before} bytes`);
   t.deepEqual(await space.get('doc', 1), ['doc', { z: 1 }]);
 });
+
+test('a key cannot contain a value several times [10.15]', async (t) => {
+  const { space } = await startHouse(t);
+  await t.throwsAsync(space.define('doc', { key: ['1.a', '1.a.b'] }), {
+    message: /field 1.a.b is inside another field/,
+  });
+  await space.define('doc', { key: ['1.a', '1.ab'] });
+});

@@ -96,6 +96,10 @@ function contradiction(definition: Definition): string | undefined {
   }
   if (key.length > keyFieldsMax) return `the key has ${key.length} fields, limit ${keyFieldsMax}`;
   if (new Set(key.map(({ text }) => text)).size < key.length) return 'the key has a field twice';
+  // The key of a tuple would contain the inner value again for each record around it.
+  const inner = key.find(({ text }) => key.some((outer) => text.startsWith(`${outer.text}.`)));
+  if (inner !== undefined)
+    return `field ${inner.text} is inside another field of the key; remove it`;
   if (priority?.field === 0) return 'field 0 is the tag, so it cannot be the priority';
   if (weights.length > 0 && !isFair) return 'weights need fair: true';
   if (weights.length > manyMax) return `there are ${weights.length} weights, limit ${manyMax}`;

@@ -128,6 +128,7 @@ export class WaitingJobs implements RowObserver {
     matching.bytes += rowBytes;
     if (!this.#isFree(row)) return;
     const bytes = tuples.bytesOf(row);
+    if (tuples.rows.stubBytes(row) > 0) matching.bytes += bytes.length;
     for (const line of waits.linesFor(tuples.rows.space(row), bytes, this.#offsets.scan(bytes)))
       for (const wait of line) {
         yield;

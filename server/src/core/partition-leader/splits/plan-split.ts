@@ -1,5 +1,5 @@
 /** Decides where a partition splits: between its slots if that is good enough, or else between the keys of a tag. */
-import { decodeValue, identityOfValue, valueText } from '@tuplet/proto';
+import { decodeValue, identityOfValue, matching, valueText } from '@tuplet/proto';
 import { groupBy } from '../../../base/group-by.ts';
 import type { Slot, SpaceId } from '../../../base/ids.ts';
 import { tupleOverheadBytes } from '../../../base/limits.ts';
@@ -20,6 +20,10 @@ const slotBonus = 0.1;
 
 /** Fewer samples say nothing about the keys. */
 const samplesMin = 8;
+/** Large keys get fewer samples, so that reading them costs about this many bytes (see `matching`). */
+const sampledBytesMax = 16 * 1_024 * 1_024;
+/** The fractions of its multiples are spread evenly, however few there are (Knuth 6.4, theorem S). */
+const goldenRatio = 1.618_033_988_75;
 
 type Plan = Omit<SplitPlanned, 'kind'>;
 
@@ -150,15 +154,20 @@ function bestBoundary(
 function sampleBytes(state: PartitionState): readonly Sample[] {
   const { rows } = state.tuples;
   const step = (state.dataBytes + state.tuples.count * tupleOverheadBytes) / samplesMax;
-  const samples: Sample[] = [];
+  const chosen: { row: Row; weight: number; rank: number }[] = [];
   let bytes = 0;
   for (let row = 0 as Row; row < rows.rowCount; row++) {
     if (rows.isFree(row)) continue;
     bytes += tupleOverheadBytes + rows.size(row);
     if (bytes < step) continue;
-    samples.push(sampleOf(state, row, bytes));
+    chosen.push({ row, weight: bytes, rank: (chosen.length * goldenRatio) % 1 });
     bytes = 0;
   }
+  const samples: Sample[] = [];
+  const end = matching.bytes + sampledBytesMax;
+  for (const { row, weight } of chosen.sort((one, other) => one.rank - other.rank))
+    if (samples.length < samplesMin || matching.bytes < end)
+      samples.push(sampleOf(state, row, weight));
   return samples;
 }
 

@@ -4,10 +4,10 @@
  */
 import {
   type CompiledPattern,
+  FieldHashes,
   type FieldOffsets,
   hash32,
   hashOfPattern,
-  hashOfTuple,
   MATCHES,
   matching,
   missedBy,
@@ -273,10 +273,13 @@ export class WaitingIndex<W extends Waiting> {
 
   /** The lines of all calls that may match. */
   #linesFor(space: SpaceId, tuple: Uint8Array, offsets: FieldOffsets): readonly WaitingLine[] {
+    const shapes = this.#spaces.get(space);
+    if (shapes === undefined) return [];
+    const hashes = new FieldHashes(tuple, offsets);
     const found: WaitingLine[] = [];
-    for (const { fields, lines } of this.#spaces.get(space)?.values() ?? []) {
+    for (const { fields, lines } of shapes.values()) {
       if ((fields.at(-1) ?? -1) >= offsets.arity) continue;
-      const line = lines.get(fields.length === 0 ? 0 : hashOfTuple(tuple, offsets, fields) >>> 1);
+      const line = lines.get(hashes.of(fields) >>> 1);
       if (line === undefined) continue;
       if (matching.bytes < work.comparedEnd) found.push(line);
       else this.#skip(line);

@@ -1,9 +1,9 @@
 import {
   type CompiledPattern,
   compileTemplate,
+  FieldHashes,
   type FieldOffsets,
   hashOfPattern,
-  hashOfTuple,
   isProblem,
   shapeOf,
   type Template,
@@ -117,9 +117,10 @@ export class WaitTable {
 
   /** The lines of the waits that may match a tuple. The table can change while they are read. */
   linesFor(space: SpaceId, tuple: Uint8Array, offsets: FieldOffsets): Iterable<WaitRequest>[] {
+    const hashes = new FieldHashes(tuple, offsets);
     const found: Iterable<WaitRequest>[] = [];
     for (const { fields, lines } of this.#spaces.get(space)?.shapes.values() ?? []) {
-      const line = lines.get(fields.length === 0 ? 0 : hashOfTuple(tuple, offsets, fields) >>> 2);
+      const line = lines.get(hashes.of(fields) >>> 2);
       if (line !== undefined) found.push(line instanceof Set ? line : [line]);
     }
     return found;
@@ -137,5 +138,5 @@ export class WaitTable {
 
 /** V8 stores hashes of 30 bits without extra memory. */
 function lineOf(pattern: CompiledPattern, fields: readonly number[]): number {
-  return fields.length === 0 ? 0 : hashOfPattern(pattern, fields) >>> 2;
+  return hashOfPattern(pattern, fields) >>> 2;
 }

@@ -35,8 +35,13 @@ export function canCut(state: SplitParts, cut: Cut): boolean {
   if (!hasKeyOf(definition, cut.keys)) return false;
   // Before the tag had this key, a write may have replaced a job with another one. It still waits for that job.
   const moves = sideOf(state, cut);
-  return state.jobs.olderVersions().every((row) => {
-    const waiting = state.tuples.rowOf(state.jobs.of(row).newer as TupleId);
-    return waiting === noRow || moves(waiting) === moves(row);
+  const { tuples, jobs, limits } = state;
+  let work = 0;
+  return jobs.olderVersions().every((row) => {
+    const waiting = tuples.rowOf(jobs.of(row).newer as TupleId);
+    if (waiting === noRow || tuples.rows.space(row) !== space) return true;
+    // If these are too much for one entry, a later attempt can succeed when the jobs have ended.
+    work += tuples.workOf(row) + tuples.workOf(waiting);
+    return work <= limits.entryWorkMax && moves(waiting) === moves(row);
   });
 }

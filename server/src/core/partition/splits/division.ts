@@ -20,6 +20,8 @@ import type { Division, SplitParts } from './split-parts.ts';
 
 /** How many tuples, or stored results, one slice handles. This takes about a millisecond. */
 const sliceItems = 256;
+/** A slice of large tuples ends earlier, after this many bytes. Their keys can be as large. */
+const sliceBytes = 1_024 * 1_024;
 
 const offsets = new FieldOffsets();
 
@@ -62,16 +64,28 @@ export function* divide<State extends SplitParts>(
   const returning = parent.returns.takeAll();
   parent.returns.add(returning.filter((row) => inChild(row) === noRow));
   child.returns.add(returning.map(inChild).filter((row) => row !== noRow));
-  for (const [count, row] of moving.entries()) {
+  const endsSlice = sliceCounter();
+  for (const row of moving) {
+    if (endsSlice(parent.tuples.rows.size(row))) yield;
     const job = parent.jobs.get(row);
     if (job !== undefined) child.jobs.set(inChild(row), job);
     parent.jobs.delete(row);
     parent.tuples.remove(row);
-    if (count % sliceItems === 0) yield;
   }
   parent.division = undefined;
   if (parent.files.misses > misses) parent.isTainted = true;
   return child;
+}
+
+/** Returns a function that counts a tuple of some size, and says whether it fills a slice. */
+function sliceCounter(): (size: number) => boolean {
+  let bytes = 0;
+  return (size) => {
+    bytes += Math.max(size, sliceBytes / sliceItems);
+    if (bytes < sliceBytes) return false;
+    bytes = 0;
+    return true;
+  };
 }
 
 /** Copies what does not belong to single tuples. A child with the keys of one tag needs only its space. */
@@ -112,11 +126,10 @@ function* copyTuples(
   const moves = sideOf(parent, cut);
   const content = new RowContent();
   const moving: Row[] = [];
-  let count = 0;
+  const endsSlice = sliceCounter();
   for (const space of cut.keys === undefined ? tuples.spaces() : [cut.keys.space])
     for (let row = tuples.oldest(space); row !== noRow; row = tuples.rows.next(row)) {
-      count += 1;
-      if (count % sliceItems === 0) yield;
+      if (endsSlice(tuples.rows.size(row))) yield;
       if (!moves(row)) continue;
       moving.push(row);
       tuples.rows.read(row, content);

@@ -71,6 +71,8 @@ export class Queues implements RowObserver {
   readonly #spaces = new Map<SpaceId, readonly Queue[]>();
   /** For each space with unfinished queues, the oldest row that they have not read. */
   readonly #unread = new Map<SpaceId, Row>();
+  /** For each such space, the running and reserved jobs that they must read first. */
+  readonly #uncounted = new Map<SpaceId, TupleId[]>();
   /** The indexes of templates that have not read all tuples. */
   readonly #builds = new Map<TemplateIndex, Queue>();
   #plans = new WeakMap<Template, Plan & { readonly space: SpaceId }>();
@@ -348,10 +350,21 @@ export class Queues implements RowObserver {
     this.#unread.set(space, state.tuples.oldest(space));
     state.tuples.observers.add(this);
     // The limits must know all jobs that have begun before the queues admit one.
+    const begun: TupleId[] = [];
     for (const row of state.heldRows())
-      if (state.tuples.rows.space(row) === space) this.changed(row);
-    for (const tuple of [...locks.taken(), ...this.#matched]) this.lockChanged(tuple);
+      if (state.tuples.rows.space(row) === space) begun.push(state.tuples.idOf(row));
+    this.#uncounted.set(space, [...begun, ...locks.taken(), ...this.#matched].reverse());
     this.resume(0);
+  }
+
+  /** Reads the jobs of a space that have begun, until `matching` reaches `end`. */
+  #countBegun(space: SpaceId, end: number): void {
+    const begun = this.#uncounted.get(space) ?? [];
+    while (begun.length > 0 && matching.bytes < end) {
+      matching.bytes += addBytes;
+      const row = this.#context.state.tuples.rowOf(begun.pop() as TupleId);
+      if (row !== noRow) this.changed(row);
+    }
   }
 
   /** Whether `resume` has work for the next turn. */
@@ -364,6 +377,7 @@ export class Queues implements RowObserver {
     const { rows } = this.#context.state.tuples;
     const end = matching.bytes + bytesMax;
     for (let [space, row] of this.#unread) {
+      this.#countBegun(space, end);
       for (; row !== noRow && matching.bytes < end; row = rows.next(row)) {
         matching.bytes += addBytes;
         this.#unread.set(space, rows.next(row));
@@ -374,6 +388,7 @@ export class Queues implements RowObserver {
       for (const queue of this.of(space)) if (!queue.isBuilt) this.opened.add(queue);
       if (row !== noRow) continue;
       this.#unread.delete(space);
+      this.#uncounted.delete(space);
       for (const queue of this.of(space)) queue.isBuilt = true;
       this.rebuilt.add(space);
     }
@@ -411,6 +426,8 @@ export class Queues implements RowObserver {
     for (const space of this.#spaces.keys())
       for (let row = tuples.oldest(space); row !== noRow; row = tuples.rows.next(row)) {
         const queue = this.queueOf(row);
+        if (queue?.isBuilt === false && this.#uncounted.get(space)?.includes(tuples.idOf(row)))
+          continue;
         const status = queue === undefined ? 'absent' : this.#statusOf(queue, row);
         assert(this.#columns.status(row) === status, 'a queue must know the status of each job');
       }

@@ -1,0 +1,60 @@
+/** Hashes the fields that a template fixes, so that a tuple finds the waiting templates that may match it. */
+import { hash32 } from './hash.ts';
+import { KEY_END, writeFieldKey, writeKey } from './key.ts';
+import { countBytes } from './match.ts';
+import type { FieldOffsets } from './stored.ts';
+import { type CompiledPattern, fixedValue } from './template.ts';
+import { Writer } from './wire.ts';
+
+const keys = new Writer(1_024);
+
+/** The hashes of one canonical tuple. It encodes each field only once, however many shapes contain it. */
+export class FieldHashes {
+  readonly #tuple: Uint8Array;
+  readonly #offsets: FieldOffsets;
+  readonly #hashes: (number | undefined)[] = [];
+
+  constructor(tuple: Uint8Array, offsets: FieldOffsets) {
+    this.#tuple = tuple;
+    this.#offsets = offsets;
+  }
+
+  /**
+   * The hash of some fields, in 32 bits. It is 0 without fields, and `hash32` of the key encoding for one
+   * field. A missing field counts as a 0 byte.
+   */
+  of(fields: readonly number[]): number {
+    let hash = 0;
+    for (const field of fields) hash = combine(hash, this.#hashes[field] ?? this.#hashField(field));
+    return hash;
+  }
+
+  #hashField(field: number): number {
+    keys.reset();
+    writeFieldKey(keys, this.#tuple, this.#offsets, field);
+    countBytes(keys.position);
+    const hash = hash32(keys.bytes, 0, keys.position);
+    this.#hashes[field] = hash;
+    return hash;
+  }
+}
+
+/**
+ * Returns the hash over `fields` that every tuple matched by an alternative has. The fields must
+ * belong to the alternative's shape.
+ */
+export function hashOfPattern(pattern: CompiledPattern, fields: readonly number[]): number {
+  let hash = 0;
+  for (const field of fields) {
+    const fixed = fixedValue(pattern.matchers[field]);
+    keys.reset();
+    if (fixed === null) keys.byte(KEY_END);
+    else writeKey(keys, fixed.bytes, fixed.start, fixed.end);
+    hash = combine(hash, hash32(keys.bytes, 0, keys.position));
+  }
+  return hash;
+}
+
+function combine(hash: number, next: number): number {
+  return (Math.imul(hash, 31) + next) >>> 0;
+}
