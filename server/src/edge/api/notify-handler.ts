@@ -139,11 +139,14 @@ class Subscription implements SendAway {
   #follow(source: NotifyStream): void {
     this.#source = source;
     this.#unwatch = this.#ports.spaces.onChange(() => this.#guard(() => this.#checkSpace()));
-    this.#guard(() => {
-      // The space may have been dropped while the node asked other nodes.
-      this.#checkSpace();
-      this.#pump();
-    });
+    // The space may have been dropped while the node asked other nodes.
+    this.#guard(() => this.#checkSpace());
+    this.#pumpInSlice();
+  }
+
+  /** A connection reports the writes of all its streams in a row, and each may compare a large event next. */
+  #pumpInSlice(): void {
+    this.#slices.now(() => this.#guard(() => this.#pump()));
   }
 
   /**
@@ -205,7 +208,7 @@ class Subscription implements SendAway {
     this.#writing = true;
     this.#stream.write(bytes, () => {
       this.#writing = false;
-      this.#guard(() => this.#pump());
+      this.#pumpInSlice();
     });
   }
 

@@ -249,6 +249,21 @@ function follow(t: ExecutionContext, read: EventReader['read']) {
   return { clock, taken, stream, wake: () => wake() };
 }
 
+test('after a slow read of events, the next one waits for another turn', (t) => {
+  const written = new Driver();
+  for (let each = 0; each < 10; each += 1) written.write('x'.repeat(100_000));
+  const { clock, taken, stream } = follow(t, (after) => {
+    clock.stall(100);
+    return readNext(written.state, after, undefined, [1, 1]);
+  });
+  taken[0]?.();
+  taken[1]?.();
+  t.is(taken.length, 2);
+  clock.turn();
+  t.is(taken.length, 3);
+  stream.emit('cancelled');
+});
+
 test('a consumer that does not read has at most one message in flight [8.10]', (t) => {
   let reads = 0;
   const written = new Driver();

@@ -2,6 +2,7 @@
 import type { Clock } from '../../../base/environment.ts';
 import type { GroupId, NodeId } from '../../../base/ids.ts';
 import { notifyEventsMax, notifyMessageBytes } from '../../../base/limits.ts';
+import { TimeSlices } from '../../../base/time-slices.ts';
 import { reachableProblem } from '../../../core/cluster/nodes.ts';
 import { readNext } from '../../../core/partition/notify-listing.ts';
 import type { NodeHealth, ReadEvents, ReadStatus } from '../../../schema/gen/coordination.ts';
@@ -70,6 +71,7 @@ export function peerHandlers(options: PeerHandlersOptions): AnswerTable {
   const { clock, host, ages, reads, reachable, canLead, health, load } = options;
   const scans = new HistoryScans(host, clock);
   const change = withRoomCheck(host.map, options.askRoom);
+  const listings = new TimeSlices(clock);
   return {
     'change-map': ({ command }, answer) => {
       // The node that asks may be unable to reach another one although this node can.
@@ -113,7 +115,7 @@ export function peerHandlers(options: PeerHandlersOptions): AnswerTable {
     'read-events': (request, answer) => {
       const { partition } = request;
       const answerIf = (isCurrent: boolean): void =>
-        isCurrent ? answerEvents(host, clock, request, answer) : answer(undefined);
+        isCurrent ? answerEvents(host, clock, listings, request, answer) : answer(undefined);
       // A replica that lags would silently return no new events. The age of one that was not read for a
       // while is unknown, but a leader can prove at once that it is current.
       if (host.hasReplica(partition) && ages.keepsUp(partition)) answerIf(true);
@@ -138,6 +140,7 @@ export function peerHandlers(options: PeerHandlersOptions): AnswerTable {
 function answerEvents(
   host: EventHost,
   clock: Clock,
+  listings: TimeSlices,
   { partition, after, bytesMax, listing, knownChild = 0 }: ReadEvents,
   answer: AnswerTo<'read-events'>,
 ): void {
@@ -160,14 +163,22 @@ function answerEvents(
     answer({ kind: 'read-events', outcome: found });
     return true;
   };
-  if (poll(false)) return;
-  const cancelPoll = host.onApplied(partition, () => {
-    if (!poll(false)) return;
-    cancelPoll();
-    cancelLate();
-  });
-  const cancelLate = clock.after(eventWaitMs, () => {
-    cancelPoll();
-    poll(true);
+  // One message can have the requests of many streams, and each listing can compare a large tuple.
+  const run = (work: () => void): void => (listing === undefined ? work() : listings.now(work));
+  run(() => {
+    if (poll(false)) return;
+    const stopWaiting = (): void => {
+      cancelPoll();
+      cancelLate();
+    };
+    const answerNow = (): void => {
+      stopWaiting();
+      run(() => poll(true));
+    };
+    const cancelLate = clock.after(eventWaitMs, answerNow);
+    const cancelPoll = host.onApplied(partition, () => {
+      if (listing !== undefined) answerNow();
+      else if (poll(false)) stopWaiting();
+    });
   });
 }
