@@ -1,5 +1,7 @@
 import { present } from '../../base/assert.ts';
 import type { CallId, PartitionId, RouterId } from '../../base/ids.ts';
+import { definitionBytes } from '../../core/partition/grid/definition.ts';
+import { contentBytes } from '../../core/partition/jobs/described.ts';
 import type {
   CoordinationItem,
   FromLeader,
@@ -82,11 +84,8 @@ function keyOf(router: RouterId, partition: PartitionId, call: CallId): string {
 function tupleBytes(message: FromLeader): number {
   if (message.kind !== 'result') return 0;
   const { result } = message;
-  if (result.kind === 'replaced') return result.old.bytes.length + result.new.bytes.length;
-  if (result.kind !== 'handed') return 0;
-  let size = 0;
-  for (const { bytes } of result.tuples) size += bytes.length;
-  return size;
+  if (result.kind === 'replaced') return contentBytes(result.old) + contentBytes(result.new);
+  return result.kind === 'handed' ? sum(result.tuples, contentBytes) : 0;
 }
 
 /**
@@ -98,29 +97,37 @@ export function rejectLarge(item: CoordinationItem, fullness: number): Coordinat
   if (fullness < (item.kind === 'reply' ? crowdedShare : largeReadsShare)) return item;
   // The receiver then asks the next replica, or retries a little later.
   if (item.kind === 'reply')
-    return isLarge(partsOf(item.answer)) ? { ...item, answer: { kind: 'no-answer' } } : item;
-  if (item.kind !== 'from-leader' || !isLarge(readIn(item.message))) return item;
+    return replyBytes(item.answer) > crowdedAnswerBytesMax
+      ? { ...item, answer: { kind: 'no-answer' } }
+      : item;
+  if (item.kind !== 'from-leader' || readBytes(item.message) <= crowdedAnswerBytesMax) return item;
   const { call, partition, epoch } = item.message;
   const message = `too many answers of partition ${partition} wait to be sent to the node that received the call`;
   const rejection = { kind: 'rejected', reason: 'OVERLOADED', message } as const;
   return { ...item, message: { ...rejection, call, partition, epoch } };
 }
 
-/** What an answer has read. */
-function readIn(message: FromLeader): readonly Uint8Array[] {
-  if (message.kind === 'found') return message.tuples.map(({ bytes }) => bytes);
-  if (message.kind !== 'readers') return [];
-  return message.readers.flatMap(({ options }) => options.template ?? []);
+/** The size of what an answer has read. The steps of a job can be much larger than its fields. */
+function readBytes(message: FromLeader): number {
+  switch (message.kind) {
+    case 'found':
+      return sum(message.tuples, contentBytes);
+    case 'readers':
+      return sum(message.readers, ({ options }) => options.template?.length ?? 0);
+    case 'definitions':
+      return sum(message.definitions, definitionBytes);
+    default:
+      return 0;
+  }
 }
 
-function partsOf(answer: RpcResponse): readonly Uint8Array[] {
-  return answer.kind === 'read-events' && answer.outcome.kind === 'events'
-    ? answer.outcome.records
-    : [];
+function replyBytes(answer: RpcResponse): number {
+  if (answer.kind !== 'read-events') return 0;
+  const { outcome } = answer;
+  if (outcome.kind === 'tuples') return sum(outcome.tuples, contentBytes);
+  return outcome.kind === 'events' ? sum(outcome.records, ({ length }) => length) : 0;
 }
 
-function isLarge(parts: readonly Uint8Array[]): boolean {
-  let size = 0;
-  for (const { length } of parts) size += length;
-  return size > crowdedAnswerBytesMax;
+function sum<Item>(items: readonly Item[], bytesOf: (item: Item) => number): number {
+  return items.reduce((bytes, item) => bytes + bytesOf(item), 0);
 }

@@ -1,6 +1,6 @@
 import test from 'ava';
 import type { CoordinationItem } from '../../../schema/gen/coordination.ts';
-import { rejectLarge } from '../held-results.ts';
+import { HeldResults, rejectLarge } from '../held-results.ts';
 
 const large = new Uint8Array(5_000);
 const small = new Uint8Array(1);
@@ -27,4 +27,16 @@ test('large answers about named readers are rejected before they break a crowded
   t.is(kindOf([template, template]), 'rejected');
   t.is(kindOf([template]), 'readers', 'the answer to a change is always sent');
   t.is(kindOf([template, template], 0.1), 'readers');
+});
+
+test('the steps of a small job make each answer with it large', (t) => {
+  const tuples = [{ bytes: small, job: { steps: [{ name: 'load', result: large }] } }];
+  const [found, handed, listed] = [
+    { kind: 'from-leader', message: { kind: 'found', tuples } },
+    { kind: 'from-leader', message: { kind: 'result', result: { kind: 'handed', tuples } } },
+    { kind: 'reply', answer: { kind: 'read-events', outcome: { kind: 'tuples', tuples } } },
+  ] as unknown as [CoordinationItem, CoordinationItem, CoordinationItem];
+  t.like(rejectLarge(found, 1), { message: { reason: 'OVERLOADED' } });
+  t.true(new HeldResults().hold(handed, 0.1));
+  t.like(rejectLarge(listed, 1), { answer: { kind: 'no-answer' } });
 });
