@@ -129,3 +129,14 @@ test.serial('a template with a value that no tuple can have is not checked', asy
   pauses.shift()?.();
   t.is(pauses.length, 1, 'the stream goes on, and plans its next check');
 });
+
+test.serial('a check skips jobs with long lists, but not those with long strings', async (t) => {
+  const { space } = await startHouse(t);
+  await space.write(['mail', new Array(100_000).fill(0)]);
+  await space.write(['mail', 'x'.repeat(100_000)]);
+  const found = await warningsOf(t, space, ['mail', m.int]);
+  t.deepEqual(
+    found.map((text) => text.split(': ')[1]),
+    ['field 1 has the type string, but this worker asks for int'],
+  );
+});

@@ -11,7 +11,6 @@
 import {
   type CompiledMatcher,
   type CompiledPattern,
-  decodeTuple,
   decodeValue,
   encodeTemplate,
   encodeValue,
@@ -22,8 +21,8 @@ import {
   matchTuple,
   matchValue,
   type PatternSpec,
+  StoredTag,
   type Template,
-  type Value,
 } from '@tuplet/proto';
 import { templateOf } from '../../core/partition/jobs/wait-table.ts';
 import type { StoredTuple, TupleState } from '../../schema/gen/results.ts';
@@ -40,7 +39,9 @@ const confirmMs = 3_000;
 const sampledTuplesMax = 3;
 
 /** A check decodes and encodes the values of a template, which takes too long for a larger one. */
-const templateBytesMax = 64 * 1_024;
+const templateBytesMax = 16 * 1_024;
+/** A check cannot pause, so it skips a tuple whose lists and records have more bytes. */
+const nestedBytesMax = 16 * 1_024;
 /** A longer first field may be personal data, which a log must not have. */
 const tagBytesMax = 66;
 
@@ -111,15 +112,15 @@ function check(
       (answer) => {
         if (answer.kind === 'nothing') found([]);
         if (answer.kind === 'found')
-          found(answer.tuples.filter((each) => !matches(template, each)));
+          found(answer.tuples.filter((each) => isQuickToCompare(each) && !matches(template, each)));
       },
     );
   };
   const warn = ({ id, bytes }: StoredTuple): void => {
-    const tuple = decodeTuple(bytes);
+    const tuple = storedFields(bytes);
     const [difference] = tagged.flatMap((pattern) => shapeDifference(taker, pattern, tuple) ?? []);
     if (difference === undefined) return;
-    const cause = `(${tuple[0]}) in space ${space.name}: ${difference.text}`;
+    const cause = `(${decodeValue(tuple[0] as Uint8Array)}) in space ${space.name}: ${difference.text}`;
     // Another worker may be busy with such jobs.
     readMissed([difference.alike], 'claimed', (claimed) => {
       if (claimed.length > 0 || warned.has(cause)) return;
@@ -148,11 +149,12 @@ function checkReaders(
 ): void {
   const { space } = options;
   const names = target.template.alternatives.flatMap(({ matchers: [tag, name] }) =>
-    tag?.kind === 'actual' && accepts(tag, eventTag) ? [name] : [],
+    tag?.kind === 'actual' && accepts(tag, encodeValue(eventTag)) ? [name] : [],
   );
   if (names.length === 0) return;
   const warn = (reader: string): void => {
-    if (warned.has(reader) || !names.some((name) => !name || accepts(name, reader))) return;
+    if (warned.has(reader) || !names.some((name) => !name || accepts(name, encodeValue(reader))))
+      return;
     warned.add(reader);
     ports.send({ kind: 'warning', text: overflowText(space.name, reader) });
   };
@@ -160,6 +162,20 @@ function checkReaders(
     for (const reader of answer.kind === 'readers' ? answer.byPartition.flat() : [])
       if (reader.overflowed) warn(reader.options.name);
   });
+}
+
+function storedFields(tuple: Uint8Array): readonly Uint8Array[] {
+  const offsets = new FieldOffsets().scan(tuple);
+  return Array.from({ length: offsets.arity }, (_, at) =>
+    tuple.subarray(offsets.start(at), offsets.end(at)),
+  );
+}
+
+function isQuickToCompare({ bytes }: StoredTuple): boolean {
+  const nested = storedFields(bytes).filter(
+    ([kind]) => kind === StoredTag.LIST || kind === StoredTag.RECORD,
+  );
+  return nested.reduce((sum, { length }) => sum + length, 0) <= nestedBytesMax;
 }
 
 function matches(template: Template, { bytes }: StoredTuple): boolean {
@@ -187,7 +203,7 @@ function plainValues({ matchers }: CompiledPattern): MatcherSpec[] {
 function shapeDifference(
   taker: Taker,
   pattern: CompiledPattern,
-  tuple: readonly Value[],
+  tuple: readonly Uint8Array[],
 ): Difference | undefined {
   const { matchers, rest } = pattern;
   const misses = [...matchers.entries()].filter(([at, matcher]) => !accepts(matcher, tuple[at]));
@@ -211,10 +227,8 @@ function shapeDifference(
   };
 }
 
-function accepts(matcher: CompiledMatcher, value: Value | undefined): boolean {
-  if (value === undefined) return false;
-  const bytes = encodeValue(value);
-  return matchValue(matcher, bytes, 0, bytes.length);
+function accepts(matcher: CompiledMatcher, stored: Uint8Array | undefined): boolean {
+  return stored !== undefined && matchValue(matcher, stored, 0, stored.length);
 }
 
 /** Whether a matcher checks only the type. Null counts as a value: it often stands for "no result yet". */
