@@ -297,3 +297,9 @@ test('a key cannot contain a value several times [10.15]', async (t) => {
   });
   await space.define('doc', { key: ['1.a', '1.ab'] });
 });
+
+test('only a tag that always stays in memory can have a definition [7.3]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.define('t'.repeat(128), { key: 1 });
+  await t.throwsAsync(space.define('t'.repeat(129), { key: 1 }), { message: /at most 128 bytes/ });
+});

@@ -7,6 +7,7 @@ import {
   type FieldPath,
   fieldPathLengthMax,
   identityOfValue,
+  keyOf,
   limits,
   manyMax,
   parseFieldPath,
@@ -17,8 +18,9 @@ import {
   valueText,
 } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
-import { tagBytesMax, tagsMax } from '../../base/limits.ts';
+import { tagsMax } from '../../base/limits.ts';
 import { isLimit } from '../../core/partition/grid/definition.ts';
+import { storedTagBytesMax } from '../../core/partition/store/stub.ts';
 import type { Order } from '../../schema/gen/coordination.ts';
 import type { Definition, Limit, Weight } from '../../schema/gen/log.ts';
 import { checkLength, reject } from './rejected.ts';
@@ -44,10 +46,18 @@ export function orderOf(order: contract.Order | null): Order | undefined {
 export function tagsOf(encoded: readonly Uint8Array[], field: string): readonly Value[] {
   const fail = (message: string): never => reject('REQUEST_INVALID', field, message);
   checkLength(field, encoded.length, [1, tagsMax], 'tags');
+  const checkSize = (bytes: number): void => {
+    if (bytes > storedTagBytesMax)
+      fail(
+        `a tag needs ${bytes} bytes, limit ${storedTagBytesMax}; use a string of at most 128 bytes`,
+      );
+  };
   const names = new Set<string>();
   return encoded.map((bytes) => {
-    if (bytes.length > tagBytesMax) fail(`a tag has ${bytes.length} bytes, limit ${tagBytesMax}`);
+    checkSize(bytes.length);
     const tag = decodeValue(bytes.slice());
+    // An equal tag can have floats instead of its ints. That adds less than the size of its key encoding.
+    if (Array.isArray(tag) || tag instanceof Map) checkSize(bytes.length + keyOf(tag).length);
     if (tag === eventTag || tag === scheduleTag)
       fail(`the tag ${tag} belongs to the servers; use another one`);
     if (names.has(identityOfValue(tag))) fail(`has the tag ${valueText(tag)} twice`);

@@ -1,9 +1,10 @@
 /** Counts the work of a leader, and remembers which tuples some of it was for. */
-import { FieldOffsets, fieldPaths } from '@tuplet/proto';
+import { FieldOffsets, fieldPaths, matching } from '@tuplet/proto';
 import type { Slot, SpaceId } from '../../../base/ids.ts';
 import type { Defined } from '../../partition/grid/definitions.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import type { Row } from '../../partition/store/rows.ts';
+import { work } from '../search/comparison-budget.ts';
 
 type Parts = Pick<PartitionState, 'tuples' | 'definitions'>;
 
@@ -50,6 +51,7 @@ export class LoadSample {
   /** The newest samples, in no particular order. */
   readonly samples: Sample[] = [];
   readonly #state: Parts;
+  #sampled = 0;
 
   constructor(state: Parts) {
     this.#state = state;
@@ -59,6 +61,9 @@ export class LoadSample {
   count(row: Row): void {
     this.work += 1;
     if (this.work % sampleEvery !== 0) return;
-    this.samples[(this.work / sampleEvery - 1) % samplesMax] = sampleOf(this.#state, row);
+    // One entry can change thousands of tuples whose keys are in files.
+    if (matching.bytes >= work.comparedEnd && this.#state.tuples.canSpill(row)) return;
+    this.samples[this.#sampled % samplesMax] = sampleOf(this.#state, row);
+    this.#sampled += 1;
   }
 }

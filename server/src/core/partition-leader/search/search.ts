@@ -193,7 +193,10 @@ export class Search implements RowObserver {
       if (tuples.rows.space(row) !== space || !this.#isWanted(row)) continue;
       const missed = tuples.missedBy(template, row, 0, end);
       if (missed !== MATCHES && missed < template.alternatives.length) return undefined;
-      if (missed === MATCHES && this.#isAfter(row, after, order)) rows.push(row);
+      if (missed !== MATCHES) continue;
+      // Even without `after`, this counts the sort key that `#sorted` will read.
+      const position = tuples.positionOf(row, order);
+      if (!after || comparePositions(position, after, order) > 0) rows.push(row);
     }
     return rows.length > length ? this.#sorted(rows) : rows;
   }

@@ -1,19 +1,28 @@
 /** A key can be as large as its tuple, so work on many keys must pause or stop by their size. */
-import { fieldPaths, matching } from '@tuplet/proto';
+import { type FieldPath, fieldPaths, matching } from '@tuplet/proto';
 import test from 'ava';
 import { present } from '../../../base/assert.ts';
+import { addressOf } from '../../../base/file-address.ts';
 import type { LogIndex, PartitionId, TupleId } from '../../../base/ids.ts';
+import type { Cut } from '../../../schema/gen/map.ts';
 import { noLimit } from '../../partition/grid/definition.ts';
+import { findByKey } from '../../partition/grid/key-checks.ts';
+import { SnapshotCut } from '../../partition/snapshot/snapshot.ts';
+import { SnapshotLoader } from '../../partition/snapshot/snapshot-load.ts';
 import { canCut } from '../../partition/splits/blockers.ts';
 import { divide } from '../../partition/splits/division.ts';
+import { noFiles } from '../../partition/store/file-references.ts';
 import {
   any,
   applyDirectly,
   define,
+  handed,
   newGroup,
   newTuple,
   operation,
   put,
+  query,
+  read,
   type TestingPartition,
   take,
   template,
@@ -25,7 +34,10 @@ import {
 const keyBytes = 500_000;
 const jobCount = 80;
 const keys = { space: testSpace, tags: ['job'], key: fieldPaths.slice(1, 2), hash: 0 };
-const cut = { slot: testSlot, keys };
+const keyCut = { slot: testSlot, keys };
+const claim = { timeoutMs: undefined, failuresMax: 0, detached: false };
+const order = { field: fieldPaths[1] as FieldPath, isDescending: false };
+const byKey = query(template('job', any), { order });
 
 function withLargeKeys(): { group: TestingPartition; ids: readonly TupleId[] } {
   const group = newGroup(1);
@@ -44,7 +56,6 @@ function countKeys(run: () => void): number {
 test('a new queue reads the running jobs in slices, and admits no job until it knows all [7.8]', (t) => {
   const { group, ids } = withLargeKeys();
   const session = withSession(group);
-  const claim = { timeoutMs: undefined, failuresMax: 0, detached: false };
   applyDirectly(group, {
     kind: 'hand',
     operation: operation(session, 1),
@@ -63,6 +74,72 @@ test('a new queue reads the running jobs in slices, and admits no job until it k
   t.deepEqual(group.take('result'), []);
 });
 
+test('a job that changes while a queue counts the running ones keeps to the limit, and runs later [7.8]', (t) => {
+  const { group, ids } = withLargeKeys();
+  const [holder, taker] = [withSession(group), withSession(group, 2)];
+  applyDirectly(group, {
+    kind: 'hand',
+    operation: operation(holder, 1),
+    tuples: ids.slice(1),
+    claim,
+  });
+  define(group, 'job', { isFair: true, total: { ...noLimit, atOnce: jobCount - 1 } });
+  const { bytes, slot } = newTuple('job', '0'.padEnd(keyBytes));
+  const target = { kind: 'template', template: template('job', any) } as const;
+  const change = {
+    kind: 'replace',
+    space: testSpace,
+    target,
+    bytes,
+    slot,
+    leaseMs: undefined,
+  } as const;
+  applyDirectly(group, { kind: 'replace', operation: undefined, tuple: ids[0] as TupleId, change });
+  group.receive(1, take(group, operation(taker, 1), template('job', any)));
+  while (group.leader?.hasSlices) group.settle();
+  t.is(group.take('result').length, 0);
+  applyDirectly(group, { kind: 'end', session: holder });
+  t.is(handed(group.take('result')[0])[0]?.id, ids[0]);
+});
+
+test('a sorted read pauses between claimed tuples with large sort keys', (t) => {
+  const { group, ids } = withLargeKeys();
+  applyDirectly(group, {
+    kind: 'hand',
+    operation: operation(withSession(group), 1),
+    tuples: ids,
+    claim,
+  });
+  const sorted = read(1, byKey.template, { query: byKey, states: ['ready', 'claimed'] });
+  t.true(countKeys(() => group.receive(1, sorted)) < 5);
+});
+
+test('sorted reads that large tuples wake continue in slices', (t) => {
+  const group = newGroup(1);
+  for (let call = 1; call <= 200; call += 1)
+    group.receive(1, read(call, byKey.template, { query: byKey }));
+  const large = newTuple('job', 'x'.repeat(keyBytes));
+  const count = countKeys(() => put(group, large, large));
+  t.true(count < 50, `${count} keys`);
+});
+
+test('neither a change of state nor a snapshot reads files to find the definitions of long tags', (t) => {
+  const group = newGroup(1);
+  const [defined, other] = ['t'.repeat(128), 't'.repeat(129)];
+  define(group, defined, { isUnique: true, isFair: true });
+  const ids = put(group, ...[defined, other].map((tag) => newTuple(tag, 1, new Uint8Array(2_000))));
+  const { tuples, level } = group.state;
+  // Each attempt to read this file throws.
+  const address = addressOf({ file: 1, offset: 0, length: 10, checksum: 0 });
+  for (const id of ids) tuples.moveOut(tuples.rowOf(id), address);
+  t.notThrows(() => tuples.setState(tuples.rowOf(ids[1] as TupleId), 'dead'));
+  const snapshot = new SnapshotCut(group.state, level);
+  const loader = new SnapshotLoader({}, noFiles);
+  for (let chunk = snapshot.next(); chunk !== undefined; chunk = snapshot.next()) loader.add(chunk);
+  const found = findByKey(loader.finish(), testSpace, newTuple(defined, 1).bytes);
+  t.is('all' in found && found.all.length, 1);
+});
+
 test('the plan of a split samples fewer keys if they are large', (t) => {
   const { group } = withLargeKeys();
   const request = { kind: 'plan-split', only: undefined, byLoad: false, percent: 50 } as const;
@@ -71,14 +148,22 @@ test('the plan of a split samples fewer keys if they are large', (t) => {
   t.true(count > 0 && count < jobCount / 2, `${count} keys`);
 });
 
-test('a split divides large tuples in small slices', (t) => {
-  const { state } = withLargeKeys().group;
+function countSplitSlices({ state }: TestingPartition, cut: Cut): number {
   const child = 3 as PartitionId;
   const command = { kind: 'split', attempt: 1 as LogIndex, child, cut, voters: [1] } as const;
   const { level, timestampMs, appliedIndex } = state;
   state.apply((appliedIndex + 1) as LogIndex, { level, timestampMs, command });
-  const slices = [...divide(state, present(state.division, 'the partition splits'), new Map())];
-  t.true(slices.length > jobCount / 2, `${slices.length} slices`);
+  return [...divide(state, present(state.division, 'the partition splits'), new Map())].length;
+}
+
+test('a split divides large tuples in small slices', (t) => {
+  t.true(countSplitSlices(withLargeKeys().group, keyCut) > jobCount / 2);
+});
+
+test('a split pauses between the definitions that it copies', (t) => {
+  const group = newGroup(1);
+  for (let tag = 0; tag < 20; tag += 1) define(group, tag, {});
+  t.true(countSplitSlices(group, { slot: testSlot }) >= 20);
 });
 
 test('a split waits while its entry would have to compare too many versions', (t) => {
@@ -88,7 +173,7 @@ test('a split waits while its entry would have to compare too many versions', (t
   const verdicts = [2, jobCount].map((count) => {
     for (const row of older.slice(0, count).map((id) => tuples.rowOf(id)))
       jobs.set(row, { ...jobs.of(row), newer });
-    return canCut(group.state, cut);
+    return canCut(group.state, keyCut);
   });
   t.deepEqual(verdicts, [true, false]);
 });

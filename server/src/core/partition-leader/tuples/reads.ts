@@ -226,8 +226,9 @@ export class Reads implements RowObserver {
   settle(): void {
     let left = this.#context.limits.searchSliceRows;
     const endBytes = this.#answeredBytes + this.#context.limits.batchWorkMax;
+    const comparedEnd = matching.bytes + this.#context.limits.comparedBytesMax;
     for (const waiting of this.#awake) {
-      if (left === 0 || this.#answeredBytes >= endBytes) return;
+      if (left === 0 || this.#answeredBytes >= endBytes || matching.bytes >= comparedEnd) return;
       left -= 1;
       this.#wake(waiting);
     }

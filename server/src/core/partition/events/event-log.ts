@@ -279,7 +279,7 @@ export class EventLog {
 
   /** Gives the newest event to named readers, unless it is about one of their own tuples. */
   #offer(kind: LoggedEventKind, { tuples, readers }: EventParts, row: Row, more?: EventMore): void {
-    const tagged = tuples.scanTag(row, offsets);
+    const tagged = tuples.scan(row, offsets);
     const isOwn = reservedTagOf(tagged, offsets) === eventTag;
     if (isOwn) return;
     const encode = (): Uint8Array => encodeEvent(kind, this.#last, tuples, row, more);

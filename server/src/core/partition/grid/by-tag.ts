@@ -9,7 +9,7 @@ import {
   writeFieldKey,
 } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
-import { tagBytesMax } from '../../../base/limits.ts';
+import { isComplete, storedTagBytesMax } from '../store/stub.ts';
 
 interface Tagged<Item> {
   readonly key: Uint8Array;
@@ -28,13 +28,18 @@ export class ByTag<Item> {
 
   /** Replaces all items of a space. */
   setSpace(space: SpaceId, items: readonly Item[], tagsOf: (item: Item) => readonly Value[]): void {
-    const tags = items
-      .flatMap((item) => tagsOf(item).map((tag) => ({ key: keyOf(tag), item })))
-      .sort(({ key: one }, { key: other }) =>
-        compareBytes(one, 0, one.length, other, 0, other.length),
-      );
-    if (tags.length === 0) this.#spaces.delete(space);
-    else this.#spaces.set(space, tags);
+    this.#spaces.delete(space);
+    this.add(space, items, tagsOf);
+  }
+
+  /** Adds items whose tags the space does not have yet. */
+  add(space: SpaceId, items: readonly Item[], tagsOf: (item: Item) => readonly Value[]): void {
+    const added = items.flatMap((item) => tagsOf(item).map((tag) => ({ key: keyOf(tag), item })));
+    const tags = [...(this.#spaces.get(space) ?? []), ...added];
+    tags.sort(({ key: one }, { key: other }) =>
+      compareBytes(one, 0, one.length, other, 0, other.length),
+    );
+    if (tags.length > 0) this.#spaces.set(space, tags);
   }
 
   /** The item of the tag whose key encoding is at the beginning of `key`. */
@@ -52,10 +57,10 @@ export class ByTag<Item> {
     return undefined;
   }
 
-  /** The item of a tuple's tag. */
+  /** The item of the tag of a tuple or a stub. */
   ofTuple(space: SpaceId, bytes: Uint8Array, offsets: FieldOffsets): Item | undefined {
-    // The first field can have megabytes. No value is this much longer than an equal one.
-    if (offsets.end(0) - offsets.start(0) > 4 * tagBytesMax) return undefined;
+    const start = offsets.start(0);
+    if (offsets.end(0) - start > storedTagBytesMax || !isComplete(bytes, start)) return undefined;
     keys.reset();
     writeFieldKey(keys, bytes, offsets, 0);
     return this.ofKey(space, keys.bytes, keys.position);

@@ -96,7 +96,7 @@ export class Preparation implements ContentObserver {
   #covers(row: Row): boolean {
     const { tuples } = this.#state;
     if (tuples.rows.space(row) !== this.space || tuples.idOf(row) > this.#last) return false;
-    return this.#tags.ofTuple(this.space, tuples.scanTag(row, offsets), offsets) === true;
+    return this.#tags.ofTuple(this.space, tuples.scan(row, offsets), offsets) === true;
   }
 }
 

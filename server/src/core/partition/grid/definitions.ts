@@ -97,7 +97,7 @@ export class Definitions implements ContentObserver, RateCounter {
     const { tuples } = this.#state;
     const space = tuples.rows.space(row);
     if (!this.hasSpace(space)) return undefined;
-    return this.#byTag.ofTuple(space, tuples.scanTag(row, offsets), offsets);
+    return this.#byTag.ofTuple(space, tuples.scan(row, offsets), offsets);
   }
 
   /** The definitions that have one of these tags. */
@@ -117,15 +117,7 @@ export class Definitions implements ContentObserver, RateCounter {
       if (tags.length === each.definition.tags.length) return each;
       return tags.length === 0 ? [] : { ...each, definition: { ...each.definition, tags } };
     });
-    const hashKey = keyHasher(space, definition);
-    const defined = {
-      space,
-      definition,
-      hashKey,
-      keyed: new KeyedTags(definition),
-      keys,
-      takes: this.#takesAfter(before, definition),
-    };
+    const defined = newDefined(space, definition, keys, this.#takesAfter(before, definition));
     // Forget the oldest plain definitions if the space is over its limit.
     let bytes = [...all, defined].reduce((sum, each) => sum + definitionBytes(each.definition), 0);
     const kept = all.filter((each) => {
@@ -149,12 +141,16 @@ export class Definitions implements ContentObserver, RateCounter {
   }
 
   #setSpace(space: SpaceId, all: readonly Defined[]): void {
+    this.#byTag.setSpace(space, all, ({ definition }) => definition.tags);
+    this.#setLists(space, all);
+  }
+
+  #setLists(space: SpaceId, all: readonly Defined[]): void {
     if (all.length === 0) this.#spaces.delete(space);
     else this.#spaces.set(space, all);
     const rated = all.filter(({ definition }) => definition.perKey.max > 0);
     if (rated.length === 0) this.#rated.delete(space);
     else this.#rated.set(space, rated);
-    this.#byTag.setSpace(space, all, ({ definition }) => definition.tags);
     this.changes += 1;
   }
 
@@ -241,6 +237,19 @@ export class Definitions implements ContentObserver, RateCounter {
     }
     const { space, definition } = item;
     const keys = definition.isUnique ? new UniqueKeys(this.#state, definition) : undefined;
-    this.#loaded = this.set(space, definition, keys);
+    this.#loaded = newDefined(space, definition, keys, new RecentTakes());
+    // Saved definitions do not overlap. `set` would encode all earlier tags again to find that out.
+    this.#byTag.add(space, [this.#loaded], () => definition.tags);
+    this.#setLists(space, [...this.ofSpace(space), this.#loaded]);
   }
+}
+
+export function newDefined(
+  space: SpaceId,
+  definition: Definition,
+  keys: UniqueKeys | undefined,
+  takes: RecentTakes,
+): Defined {
+  const hashKey = keyHasher(space, definition);
+  return { space, definition, hashKey, keyed: new KeyedTags(definition), keys, takes };
 }

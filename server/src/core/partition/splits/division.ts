@@ -96,7 +96,10 @@ function* copySettings(parent: SplitParts, child: SplitParts, { keys }: Cut): Ge
   child.tupleCounter = parent.tupleCounter;
   child.dropped.load(parent.dropped.ranges());
   const defined = keys && parent.definitions.ofTag(keys.space, keys.tags[0] ?? null);
-  for (const item of parent.definitions.items(defined && [defined])) child.definitions.load(item);
+  for (const item of parent.definitions.items(defined && [defined])) {
+    child.definitions.load(item);
+    if (item.kind === 'definition') yield;
+  }
   for (const item of parent.readers.items()) child.readers.load(item);
   for (const [space, { options }] of parent.finished.spaces)
     if (isNeeded(space)) child.finished.inherit(options);

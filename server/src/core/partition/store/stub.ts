@@ -24,8 +24,11 @@ import {
 
 /** Values up to this size stay complete, in bytes. Enough for ids, names and addresses. */
 const valueBytesMax = 64;
-/** The same for a tag: a text of 64 bytes with its kind and length. TagCounts needs it. */
-export const storedTagBytesMax = 66;
+/**
+ * The same for a tag: a string of 128 bytes with its kind and length. Only such tags can have a definition, so
+ * finding one never reads a file. A replica cannot read files while it loads a snapshot.
+ */
+export const storedTagBytesMax = 131;
 /** If a stub would be too large, only values up to this size stay complete: all numbers. */
 const tinyBytesMax = 11;
 /** Maximum size of the stub of a list or record that is a field, in bytes. */

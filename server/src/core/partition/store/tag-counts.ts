@@ -8,7 +8,10 @@ import type { SpaceId, TimestampMs } from '../../../base/ids.ts';
 import type { TagLoad } from '../../../schema/gen/coordination.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import { noRow, type Row } from './rows.ts';
-import { storedTagBytesMax } from './stub.ts';
+
+/** Longer tags are not counted by name: a string of 64 bytes with its kind and length. Stubs contain it. */
+const countedTagBytesMax = 66;
+
 import type { TupleStore } from './tuple-store.ts';
 
 /** Number of tags that a partition counts for a space. More are ids rather than kinds of jobs. */
@@ -177,7 +180,7 @@ export class TagCounts {
     const store = this.#store;
     const chunk = store.scan(row, offsets);
     const [start, end] = [offsets.start(0), offsets.end(0)];
-    if (chunk[start] !== StoredTag.STRING || end - start > storedTagBytesMax) return 0;
+    if (chunk[start] !== StoredTag.STRING || end - start > countedTagBytesMax) return 0;
     const space = store.rows.space(row);
     let tags = this.#spaces.get(space);
     if (tags === undefined) {

@@ -6,7 +6,6 @@
 import {
   FieldOffsets,
   type FieldPath,
-  fieldPaths,
   locate,
   located,
   MATCHES,
@@ -111,7 +110,6 @@ export interface TupleUse {
 const nothing: TupleUse = { tuples: 0, bytes: 0 };
 const offsets = new FieldOffsets();
 const positions = new FieldOffsets();
-const onlyTag = fieldPaths.slice(0, 1);
 const content = new RowContent();
 const none: Counts = noTuples();
 
@@ -213,11 +211,6 @@ export class TupleStore {
     const bytes = this.#copyOf(row);
     fields.scan(bytes);
     return bytes;
-  }
-
-  /** Like `scanWith`, for the first field. */
-  scanTag(row: Row, fields: FieldOffsets): Uint8Array {
-    return this.scanWith(row, onlyTag, fields);
   }
 
   /** Where a tuple is in an order, or else by age. */

@@ -68,8 +68,10 @@ export class DefinitionsCall extends RepeatableCall {
 
 /** Sorts definitions by their first tags. */
 function byName(definitions: readonly Definition[]): Definition[] {
-  const nameOf = ({ tags: [first = null] }: Definition): string => valueText(first);
-  return definitions.toSorted((one, other) => (nameOf(one) < nameOf(other) ? -1 : 1));
+  return definitions
+    .map((definition) => ({ definition, name: valueText(definition.tags[0] ?? null) }))
+    .sort((one, other) => (one.name < other.name ? -1 : 1))
+    .map(({ definition }) => definition);
 }
 
 /** Creates the call for a definition, or returns why the space cannot have it. */

@@ -1,18 +1,12 @@
 /** The definitions that need a queue: those in the log, and the one for the events of named readers. */
 
-import {
-  eventTag,
-  type FieldPath,
-  initialPartitionOf,
-  KeyedTags,
-  parseFieldPath,
-} from '@tuplet/proto';
+import { eventTag, type FieldPath, initialPartitionOf, parseFieldPath } from '@tuplet/proto';
 import type { Slot, SpaceId } from '../../../../base/ids.ts';
 import type { Definition } from '../../../../schema/gen/log.ts';
 import type { SpaceRecord } from '../../../../schema/gen/map.ts';
 import { routingOf } from '../../../cluster/space-checks.ts';
-import { keyHasher, needsQueue, plainDefinition } from '../../../partition/grid/definition.ts';
-import type { Defined } from '../../../partition/grid/definitions.ts';
+import { needsQueue, plainDefinition } from '../../../partition/grid/definition.ts';
+import { type Defined, newDefined } from '../../../partition/grid/definitions.ts';
 import { RecentTakes } from '../../../partition/grid/recent-takes.ts';
 import type { PartitionState } from '../../../partition/partition-state.ts';
 
@@ -86,14 +80,9 @@ export class QueuedDefinitions {
       record === undefined ||
       initialPartitionOf(eventSlot(record), ports.map.initialPartitions) === state.family.root;
     if (!hasEvents || !state.readers.spaces.has(space)) return queued;
-    const events = this.of(space).find(({ definition }) => definition === eventDefinition) ?? {
-      space,
-      definition: eventDefinition,
-      hashKey: keyHasher(space, eventDefinition),
-      keyed: new KeyedTags(eventDefinition),
-      keys: undefined,
-      takes: new RecentTakes(),
-    };
+    const events =
+      this.of(space).find(({ definition }) => definition === eventDefinition) ??
+      newDefined(space, eventDefinition, undefined, new RecentTakes());
     return [...queued, events];
   }
 }

@@ -71,7 +71,7 @@ export class Queues implements RowObserver {
   readonly #spaces = new Map<SpaceId, readonly Queue[]>();
   /** For each space with unfinished queues, the oldest row that they have not read. */
   readonly #unread = new Map<SpaceId, Row>();
-  /** For each such space, the running and reserved jobs that they must read first. */
+  /** The running and reserved jobs that they must read first. Until then, they admit no job. */
   readonly #uncounted = new Map<SpaceId, TupleId[]>();
   /** The indexes of templates that have not read all tuples. */
   readonly #builds = new Map<TemplateIndex, Queue>();
@@ -116,7 +116,7 @@ export class Queues implements RowObserver {
     if (!this.#byTag.hasSpace(space)) return undefined;
     return (
       this.#columns.key(row)?.queue ??
-      this.#byTag.ofTuple(space, tuples.scanTag(row, offsets), offsets)
+      this.#byTag.ofTuple(space, tuples.scan(row, offsets), offsets)
     );
   }
 
@@ -286,6 +286,7 @@ export class Queues implements RowObserver {
     const id = state.tuples.idOf(row);
     if (rows.isHeld(row)) return 'running';
     if (rows.isReady(row) && (locks.isTaken(id) || this.#matched.has(id))) return 'reserved';
+    if (!queue.isBuilt && this.#uncounted.has(queue.defined.space)) return 'absent';
     // An older job of its key may not be known yet.
     const unread = queue.isBuilt ? noRow : (this.#unread.get(queue.defined.space) ?? noRow);
     if (unread !== noRow && rows.counter(row) >= rows.counter(unread)) return 'absent';
@@ -357,14 +358,21 @@ export class Queues implements RowObserver {
     this.resume(0);
   }
 
-  /** Reads the jobs of a space that have begun, until `matching` reaches `end`. */
-  #countBegun(space: SpaceId, end: number): void {
-    const begun = this.#uncounted.get(space) ?? [];
-    while (begun.length > 0 && matching.bytes < end) {
+  /** Reads the jobs of a space that have begun, until `matching` reaches `end`. Returns whether it has all. */
+  #countBegun(space: SpaceId, end: number): boolean {
+    const begun = this.#uncounted.get(space);
+    if (begun === undefined) return true;
+    const { tuples } = this.#context.state;
+    while (begun.length > 0) {
+      if (matching.bytes >= end) return false;
       matching.bytes += addBytes;
-      const row = this.#context.state.tuples.rowOf(begun.pop() as TupleId);
+      const row = tuples.rowOf(begun.pop() as TupleId);
       if (row !== noRow) this.changed(row);
     }
+    this.#uncounted.delete(space);
+    // A change of the oldest tuple has moved the position, although no queue could add that tuple.
+    this.#unread.set(space, tuples.oldest(space));
+    return true;
   }
 
   /** Whether `resume` has work for the next turn. */
@@ -376,8 +384,9 @@ export class Queues implements RowObserver {
   resume(bytesMax: number): void {
     const { rows } = this.#context.state.tuples;
     const end = matching.bytes + bytesMax;
-    for (let [space, row] of this.#unread) {
-      this.#countBegun(space, end);
+    for (const space of this.#unread.keys()) {
+      if (!this.#countBegun(space, end)) continue;
+      let row = this.#unread.get(space) ?? noRow;
       for (; row !== noRow && matching.bytes < end; row = rows.next(row)) {
         matching.bytes += addBytes;
         this.#unread.set(space, rows.next(row));
@@ -388,7 +397,6 @@ export class Queues implements RowObserver {
       for (const queue of this.of(space)) if (!queue.isBuilt) this.opened.add(queue);
       if (row !== noRow) continue;
       this.#unread.delete(space);
-      this.#uncounted.delete(space);
       for (const queue of this.of(space)) queue.isBuilt = true;
       this.rebuilt.add(space);
     }

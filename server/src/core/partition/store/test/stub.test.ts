@@ -110,6 +110,6 @@ test('the usual templates of workers need only the stub', (t) => {
   const keys = Array.from({ length: 25 }, (_, at) => [`header-${at}`, 'y'.repeat(40)] as const);
   const wide = encodeTuple(['mail', new Map([...mail, ...keys])]);
   t.true(verdict(record({ to: text, body: text }), wide));
-  const longest = encodeTuple(['t'.repeat(64), ...Array.from({ length: 63 }, () => -(2n ** 63n))]);
+  const longest = encodeTuple(['t'.repeat(128), ...Array.from({ length: 63 }, () => -(2n ** 63n))]);
   t.true(stubOf(longest).length <= stubBytesMax);
 });
