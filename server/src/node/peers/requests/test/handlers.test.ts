@@ -1,0 +1,36 @@
+import test from 'ava';
+import { HandClock } from '../../../../../test/router/bench.ts';
+import type { LogIndex } from '../../../../base/ids.ts';
+import { Driver, home } from '../../../../core/partition/test/testing-driver.ts';
+import { type PeerHandlersOptions, peerHandlers } from '../handlers.ts';
+
+test('slow listings for the streams of another node each get their own turn', (t) => {
+  const clock = new HandClock();
+  const { state } = new Driver();
+  const stateOfPartition = (): unknown => {
+    clock.stall(100);
+    return state;
+  };
+  const host = { hasReplica: () => true, stateOfPartition };
+  const options = { clock, host, ages: { keepsUp: () => true } };
+  const handlers = peerHandlers(options as unknown as PeerHandlersOptions);
+  const request = {
+    kind: 'read-events',
+    partition: state.partition,
+    after: { revision: 0 as LogIndex, position: 0 },
+    bytesMax: 1_000,
+    listing: {
+      space: home,
+      template: undefined,
+      states: ['ready'],
+      after: 0,
+      follows: false,
+      failed: false,
+    },
+  } as const;
+  const answers: unknown[] = [];
+  for (const _ of [1, 2]) handlers['read-events'](request, (answer) => answers.push(answer));
+  t.is(answers.length, 1);
+  clock.turn();
+  t.like(answers[1], { outcome: { kind: 'tuples' } });
+});
