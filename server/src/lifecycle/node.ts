@@ -388,14 +388,7 @@ async function startMonitored(
   if (options.cluster !== undefined) shareGateway(options, parts, gateway);
   tellStart(options, parts, gateway);
   warnOfIgnored(options, host, logger);
-  const watch = new ClusterChangeLog({
-    clock,
-    log,
-    cluster: host.map.cluster,
-    replicaOf: (group) => host.replicaOf(group),
-    isReachable: (node) => membership.peerTransport.reachable().has(node),
-    heartbeatMs: () => membership.heartbeatMs,
-  });
+  const watch = logClusterChanges(parts);
   const monitored = membership.monitored();
   const clocks = new ClockWatch({
     clock,
@@ -405,8 +398,23 @@ async function startMonitored(
     statusOf: monitored.statusOf,
     onSet: schedules.clockSet,
   });
+  closers.push(
+    () => watch.close(),
+    () => clocks.close(),
+  );
   monitor.serves({ host, router, gateway, watch, clocks, ...monitored });
   return runningNode(options, parts, { router, droppedSpaces, schedules, gateway, watch, clocks });
+}
+
+function logClusterChanges({ clock, log, host, membership }: NodeParts): ClusterChangeLog {
+  return new ClusterChangeLog({
+    clock,
+    log,
+    cluster: host.map.cluster,
+    replicaOf: (group) => host.replicaOf(group),
+    isReachable: (node) => membership.peerTransport.reachable().has(node),
+    heartbeatMs: () => membership.heartbeatMs,
+  });
 }
 
 /** Tells the other nodes about the gateway, and the gateway about them. */
