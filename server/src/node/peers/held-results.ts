@@ -122,6 +122,9 @@ function readBytes(message: FromLeader): number {
 }
 
 function replyBytes(answer: RpcResponse): number {
+  if (answer.kind === 'read-status')
+    return sum(answer.status.waiting, ({ template }) => template.length);
+  if (answer.kind === 'find-finished') return sum(answer.jobs, ({ bytes }) => bytes);
   if (answer.kind !== 'read-events') return 0;
   const { outcome } = answer;
   if (outcome.kind === 'tuples') return sum(outcome.tuples, contentBytes);

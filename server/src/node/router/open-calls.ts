@@ -140,6 +140,7 @@ export class OpenCalls {
   /** The waiting calls, grouped by template and client. The oldest group comes first. */
   waiting(): readonly WaitingGroup[] {
     const groups = new Map<string, Map<Template, WaitingGroup>>();
+    let count = 0;
     for (let open = this.#first; open !== undefined; open = open.next) {
       const { call, beganMs, listener, waitEndMs } = open;
       if (waitEndMs === noWait || call.query?.template === undefined) continue;
@@ -152,13 +153,17 @@ export class OpenCalls {
       groups.set(key, ofClient);
       const group = ofClient.get(template);
       if (group !== undefined) group.calls += 1;
-      else if (template.end - template.start <= waitingTemplateBytesMax) {
+      else if (
+        count < waitingGroupsMax &&
+        template.end - template.start <= waitingTemplateBytesMax
+      ) {
+        count += 1;
         const bytes = template.bytes.slice(template.start, template.end);
         ofClient.set(template, { space, kind, template: bytes, client, beganMs, calls: 1 });
       }
     }
     const all = [...groups.values()].flatMap((ofClient) => [...ofClient.values()]);
-    return all.sort((one, other) => one.beganMs - other.beganMs).slice(0, waitingGroupsMax);
+    return all.sort((one, other) => one.beganMs - other.beganMs);
   }
 
   /** The numbers of all open calls, the oldest first. */

@@ -72,6 +72,7 @@ export function peerHandlers(options: PeerHandlersOptions): AnswerTable {
   const scans = new HistoryScans(host, clock);
   const change = withRoomCheck(host.map, options.askRoom);
   const listings = new TimeSlices(clock);
+  const reports = new TimeSlices(clock);
   return {
     'change-map': ({ command }, answer) => {
       // The node that asks may be unable to reach another one although this node can.
@@ -109,8 +110,13 @@ export function peerHandlers(options: PeerHandlersOptions): AnswerTable {
       answer(undefined);
     },
     'read-status': (details, answer) => {
-      const status = nodeStatus(host, clock, reachable(), health?.(), load?.(details));
-      answer({ kind: 'read-status', status });
+      const report = (): void => {
+        const status = nodeStatus(host, clock, reachable(), health?.(), load?.(details));
+        answer({ kind: 'read-status', status });
+      };
+      // These details read all open calls, and one message can have hundreds of requests.
+      if (details.withSpaces || details.withWaiting) reports.now(report);
+      else report();
     },
     'read-events': (request, answer) => {
       const { partition } = request;

@@ -40,3 +40,13 @@ test('the steps of a small job make each answer with it large', (t) => {
   t.true(new HeldResults().hold(handed, 0.1));
   t.like(rejectLarge(listed, 1), { answer: { kind: 'no-answer' } });
 });
+
+test('large reports and pages of the history are dropped before they break a crowded link', (t) => {
+  for (const answer of [
+    { kind: 'read-status', status: { waiting: [{ template: large }] } },
+    { kind: 'find-finished', jobs: [{ bytes: large.length }] },
+  ]) {
+    const item = { kind: 'reply', answer } as unknown as CoordinationItem;
+    t.like(rejectLarge(item, 1), { answer: { kind: 'no-answer' } });
+  }
+});

@@ -2,7 +2,7 @@ import test from 'ava';
 import { HandClock } from '../../../../../test/router/bench.ts';
 import type { LogIndex } from '../../../../base/ids.ts';
 import { Driver, home } from '../../../../core/partition/test/testing-driver.ts';
-import { type PeerHandlersOptions, peerHandlers } from '../handlers.ts';
+import { noDetails, type PeerHandlersOptions, peerHandlers } from '../handlers.ts';
 
 test('slow listings for the streams of another node each get their own turn', (t) => {
   const clock = new HandClock();
@@ -33,4 +33,17 @@ test('slow listings for the streams of another node each get their own turn', (t
   t.is(answers.length, 1);
   clock.turn();
   t.like(answers[1], { outcome: { kind: 'tuples' } });
+});
+
+test('slow reports of waiting calls each get their own turn', (t) => {
+  const clock = new HandClock();
+  const host = { map: { cluster: { placements: () => [] } }, replicaSizes: () => [] };
+  const options = { clock, host, reachable: () => new Set(), load: () => clock.stall(100) };
+  const handlers = peerHandlers(options as unknown as PeerHandlersOptions);
+  const request = { kind: 'read-status', ...noDetails, withWaiting: true } as const;
+  const answers: unknown[] = [];
+  for (const _ of [1, 2]) handlers['read-status'](request, (answer) => answers.push(answer));
+  t.is(answers.length, 1);
+  clock.turn();
+  t.is(answers.length, 2);
 });
