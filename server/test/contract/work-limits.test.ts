@@ -303,3 +303,8 @@ test('only a tag that always stays in memory can have a definition [7.3]', async
   await space.define('t'.repeat(128), { key: 1 });
   await t.throwsAsync(space.define('t'.repeat(129), { key: 1 }), { message: /at most 128 bytes/ });
 });
+
+test('a change of jobs by template limits the template, which each of its entries contains [10.15]', async (t) => {
+  const { space } = await startHouse(t);
+  await t.throwsAsync(space.cancel(['job', 'x'.repeat(70_000)]), { message: /65536/ });
+});

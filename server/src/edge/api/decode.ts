@@ -76,6 +76,8 @@ import {
 const stepNameMax = 200;
 /** Maximum size of the template that a job waits for, in bytes. Up to every partition keeps a copy. */
 const waitTemplateBytesMax = 4_096;
+/** Each log entry of a sweep contains its template, and one turn can log hundreds. In bytes. */
+const sweepTemplateBytesMax = 64 * 1_024;
 /** Maximum number of claims that end together with another one (semantics 5.14). */
 const joinedMax = 100;
 /** Minimum lease of a session, in ms (semantics 4.5). */
@@ -277,10 +279,12 @@ function cancelOf(message: contract.CancelRequest): Request {
 
 function changeJobsOf(message: contract.ChangeJobsRequest): Request {
   const { states, wait } = message;
+  const template = required(message.template, 'template');
+  checkSize('template', template.length, [0, sweepTemplateBytesMax], 'bytes');
   return {
     kind: 'change-jobs',
     space: spaceOf(message.space),
-    template: required(message.template, 'template'),
+    template,
     states: states.length === 0 ? namesTupleState : statesOf(states),
     change: jobChangeOf(message.change),
     waitMs: wait === null ? Infinity : durationMs(wait, 'wait', 1),
