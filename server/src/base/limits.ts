@@ -12,8 +12,11 @@ const mebibyte = 1024 * kibibyte;
 export const nameBytesMax = 128;
 /** Maximum number of tags in a definition, and in all groups of a space. Every router keeps those in memory. */
 export const tagsMax = 64;
-/** Maximum size of a tag in a definition or a group, in bytes. Writes are compared with these tags. */
-export const tagBytesMax = 1_024;
+/**
+ * Maximum size of a tag in a definition or a group: a string of 128 bytes with its kind and length. Such a tag
+ * stays in memory, because a replica cannot read files while it loads a snapshot.
+ */
+export const tagBytesMax = 131;
 /**
  * Maximum size of the definitions of a space in one partition, in bytes: about 250 usual ones. Replicas must
  * agree on it.

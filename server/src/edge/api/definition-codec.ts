@@ -18,9 +18,8 @@ import {
   valueText,
 } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
-import { tagsMax } from '../../base/limits.ts';
+import { tagBytesMax, tagsMax } from '../../base/limits.ts';
 import { isLimit } from '../../core/partition/grid/definition.ts';
-import { storedTagBytesMax } from '../../core/partition/store/stub.ts';
 import type { Order } from '../../schema/gen/coordination.ts';
 import type { Definition, Limit, Weight } from '../../schema/gen/log.ts';
 import { checkLength, reject } from './rejected.ts';
@@ -47,9 +46,9 @@ export function tagsOf(encoded: readonly Uint8Array[], field: string): readonly 
   const fail = (message: string): never => reject('REQUEST_INVALID', field, message);
   checkLength(field, encoded.length, [1, tagsMax], 'tags');
   const checkSize = (bytes: number): void => {
-    if (bytes > storedTagBytesMax)
+    if (bytes > tagBytesMax)
       fail(
-        `a tag needs ${bytes} bytes, limit ${storedTagBytesMax}; use a string of at most 128 bytes`,
+        `an encoded tag needs ${bytes} bytes, limit ${tagBytesMax}; use a string of at most 128 bytes`,
       );
   };
   const names = new Set<string>();

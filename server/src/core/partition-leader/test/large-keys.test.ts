@@ -3,7 +3,7 @@ import { type FieldPath, fieldPaths, matching } from '@tuplet/proto';
 import test from 'ava';
 import { present } from '../../../base/assert.ts';
 import { addressOf } from '../../../base/file-address.ts';
-import type { LogIndex, PartitionId, TupleId } from '../../../base/ids.ts';
+import type { LogIndex, PartitionId, Slot, TupleId } from '../../../base/ids.ts';
 import type { Cut } from '../../../schema/gen/map.ts';
 import { noLimit } from '../../partition/grid/definition.ts';
 import { findByKey } from '../../partition/grid/key-checks.ts';
@@ -102,6 +102,18 @@ test('a job that changes while a queue counts the running ones keeps to the limi
   t.is(handed(group.take('result')[0])[0]?.id, ids[0]);
 });
 
+test('waiting takes are compared with the large heads of ordered keys only up to a limit [7.10]', (t) => {
+  const { group, ids } = withLargeKeys();
+  const session = withSession(group);
+  define(group, 'job', { isOrdered: true });
+  for (let key = 1; key <= 1_000; key += 1)
+    group.receive(1, take(group, operation(session, key), template('job', key)));
+  while (group.leader?.hasSlices) group.settle();
+  const cancel = { kind: 'cancel', operation: undefined, space: testSpace } as const;
+  const count = countKeys(() => applyDirectly(group, { ...cancel, tuple: ids[0] as TupleId }));
+  t.true(count > 0 && count < jobCount / 2, `${count} keys`);
+});
+
 test('a sorted read pauses between claimed tuples with large sort keys', (t) => {
   const { group, ids } = withLargeKeys();
   applyDirectly(group, {
@@ -136,7 +148,9 @@ test('neither a change of state nor a snapshot reads files to find the definitio
   const snapshot = new SnapshotCut(group.state, level);
   const loader = new SnapshotLoader({}, noFiles);
   for (let chunk = snapshot.next(); chunk !== undefined; chunk = snapshot.next()) loader.add(chunk);
-  const found = findByKey(loader.finish(), testSpace, newTuple(defined, 1).bytes);
+  const loaded = loader.finish();
+  t.deepEqual(loaded.tuples.tags.loads(testSpace, 0), [], 'the stub of a long tag is not a tag');
+  const found = findByKey(loaded, testSpace, newTuple(defined, 1).bytes);
   t.is('all' in found && found.all.length, 1);
 });
 
@@ -176,4 +190,8 @@ test('a split waits while its entry would have to compare too many versions', (t
     return canCut(group.state, keyCut);
   });
   t.deepEqual(verdicts, [true, false]);
+  t.true(
+    canCut(group.state, { ...keyCut, slot: (testSlot + 1) as Slot }),
+    'other slots do not count',
+  );
 });

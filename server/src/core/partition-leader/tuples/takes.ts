@@ -273,9 +273,13 @@ export class Takes {
     const row = state.tuples.rowOf(tuple);
     if (row < 0 || !state.tuples.rows.visible(row, state.timestampMs) || !this.#finder.isFree(row))
       return false;
+    const space = state.tuples.rows.space(row);
+    // One entry can free the next job of every key, so large ones must fit into the limit for comparisons.
+    if (state.tuples.canSpill(row) && !this.#line.wantsTuple(space)) return false;
+    if (state.tuples.rows.stubBytes(row) > 0) matching.bytes += state.tuples.rows.size(row);
     const bytes = state.tuples.bytesOf(row);
     const waiter = this.#line.first(
-      state.tuples.rows.space(row),
+      space,
       bytes,
       this.#offsets.scan(bytes),
       (each) =>

@@ -9,7 +9,8 @@ import {
   writeFieldKey,
 } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
-import { isComplete, storedTagBytesMax } from '../store/stub.ts';
+import { tagBytesMax } from '../../../base/limits.ts';
+import { isComplete } from '../store/stub.ts';
 
 interface Tagged<Item> {
   readonly key: Uint8Array;
@@ -60,7 +61,7 @@ export class ByTag<Item> {
   /** The item of the tag of a tuple or a stub. */
   ofTuple(space: SpaceId, bytes: Uint8Array, offsets: FieldOffsets): Item | undefined {
     const start = offsets.start(0);
-    if (offsets.end(0) - start > storedTagBytesMax || !isComplete(bytes, start)) return undefined;
+    if (offsets.end(0) - start > tagBytesMax || !isComplete(bytes, start)) return undefined;
     keys.reset();
     writeFieldKey(keys, bytes, offsets, 0);
     return this.ofKey(space, keys.bytes, keys.position);

@@ -39,8 +39,9 @@ export function canCut(state: SplitParts, cut: Cut): boolean {
   let work = 0;
   return jobs.olderVersions().every((row) => {
     const waiting = tuples.rowOf(jobs.of(row).newer as TupleId);
-    if (waiting === noRow || tuples.rows.space(row) !== space) return true;
-    // If these are too much for one entry, a later attempt can succeed when the jobs have ended.
+    const isInSlot = tuples.rows.space(row) === space && tuples.rows.slot(row) === cut.slot;
+    if (waiting === noRow || !isInSlot) return true;
+    // Reject the cut if the check is too much work for one entry. It can succeed after these jobs finish.
     work += tuples.workOf(row) + tuples.workOf(waiting);
     return work <= limits.entryWorkMax && moves(waiting) === moves(row);
   });

@@ -21,14 +21,10 @@ import {
   type Template,
   Writer,
 } from '@tuplet/proto';
+import { tagBytesMax } from '../../../base/limits.ts';
 
 /** Values up to this size stay complete, in bytes. Enough for ids, names and addresses. */
 const valueBytesMax = 64;
-/**
- * The same for a tag: a string of 128 bytes with its kind and length. Only such tags can have a definition, so
- * finding one never reads a file. A replica cannot read files while it loads a snapshot.
- */
-export const storedTagBytesMax = 131;
 /** If a stub would be too large, only values up to this size stay complete: all numbers. */
 const tinyBytesMax = 11;
 /** Maximum size of the stub of a list or record that is a field, in bytes. */
@@ -69,7 +65,7 @@ function writeFields(
     const end = offsets.end(field);
     writer.byte(elementTag);
     const mark = writer.open();
-    if (end - start <= (field === 0 ? storedTagBytesMax : wholeMax)) copy(tuple, start, end);
+    if (end - start <= (field === 0 ? tagBytesMax : wholeMax)) copy(tuple, start, end);
     else if (!writeValue(tuple, start, end, nestedWholeMax, partMax))
       hasKeys &&= tuple[start] !== StoredTag.RECORD;
     writer.close(mark);

@@ -8,11 +8,11 @@ import type { SpaceId, TimestampMs } from '../../../base/ids.ts';
 import type { TagLoad } from '../../../schema/gen/coordination.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import { noRow, type Row } from './rows.ts';
-
-/** Longer tags are not counted by name: a string of 64 bytes with its kind and length. Stubs contain it. */
-const countedTagBytesMax = 66;
-
+import { isComplete } from './stub.ts';
 import type { TupleStore } from './tuple-store.ts';
+
+/** Maximum size of a tag that is counted by name: a string of 64 bytes with its kind and length. */
+const countedTagBytesMax = 66;
 
 /** Number of tags that a partition counts for a space. More are ids rather than kinds of jobs. */
 export const countedTagsMax = 63;
@@ -181,6 +181,8 @@ export class TagCounts {
     const chunk = store.scan(row, offsets);
     const [start, end] = [offsets.start(0), offsets.end(0)];
     if (chunk[start] !== StoredTag.STRING || end - start > countedTagBytesMax) return 0;
+    // In a stub, a long tag is short, because its content is missing.
+    if (!isComplete(chunk, start)) return 0;
     const space = store.rows.space(row);
     let tags = this.#spaces.get(space);
     if (tags === undefined) {

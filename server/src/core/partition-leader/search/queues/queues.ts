@@ -370,7 +370,7 @@ export class Queues implements RowObserver {
       if (row !== noRow) this.changed(row);
     }
     this.#uncounted.delete(space);
-    // A change of the oldest tuple has moved the position, although no queue could add that tuple.
+    // Restart at the oldest tuple: a change during the count may have moved the position past it.
     this.#unread.set(space, tuples.oldest(space));
     return true;
   }
