@@ -99,7 +99,7 @@ test('tuples whose canonical form exceeds the request limit are rejected, and no
   t.is((await client.call(methods.count, { space: { name: 'default' } })).count, 1);
 });
 
-test('a group with a tag of more than a kilobyte is rejected, because each call would hash it', async (t) => {
+test('a group with a tag of more than 128 bytes is rejected, because each call would hash it', async (t) => {
   const { client } = await start(t);
   const tag = (length: number): Uint8Array => {
     const writer = new Writer();
@@ -110,9 +110,9 @@ test('a group with a tag of more than a kilobyte is rejected, because each call 
   const settings = (length: number): contract.SpaceSettingsInit => ({
     tagGroups: [{ tags: [tag(length), tag(1)] }],
   });
-  const rejected = { name: 'large', settings: settings(1_022) };
+  const rejected = { name: 'large', settings: settings(129) };
   const failure = await client.failure(admin.createSpace, rejected);
   t.is(failure.reason, 'REQUEST_INVALID');
   t.is(failure.metadata.get('field'), 'settings.tag_groups[0]');
-  await client.call(admin.createSpace, { name: 'large', settings: settings(1_021) });
+  await client.call(admin.createSpace, { name: 'large', settings: settings(128) });
 });
