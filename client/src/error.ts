@@ -46,7 +46,7 @@ export type TupletErrorInfo = Pick<
   TupletError,
   'reason' | 'code' | 'definite' | 'retryable' | 'message' | 'cause'
 > & {
-  readonly [Name in 'field' | 'retryAfterMs' | 'operation' | 'outcomes']?:
+  readonly [Name in 'field' | 'retryAfterMs' | 'operation' | 'outcomes' | 'condition']?:
     | TupletError[Name]
     | undefined;
 };
@@ -89,6 +89,8 @@ export class TupletError extends Error {
   declare readonly operation?: string;
   /** The outcome of each tuple, in order, if `writeMany` did not write all of them. */
   declare readonly outcomes?: readonly WriteOutcome[];
+  /** In a transaction: the template or the tuple whose condition has failed, as your program has passed it. */
+  declare readonly condition?: unknown;
 
   constructor(info: TupletErrorInfo) {
     super(shortMessage(info.message), info.cause === undefined ? undefined : { cause: info.cause });
@@ -100,6 +102,7 @@ export class TupletError extends Error {
     if (info.retryAfterMs !== undefined) this.retryAfterMs = info.retryAfterMs;
     if (info.operation !== undefined) this.operation = info.operation;
     if (info.outcomes !== undefined) this.outcomes = info.outcomes;
+    if (info.condition !== undefined) this.condition = info.condition;
   }
 
   /** Returns a TupletError unchanged. Wraps any other error: it is a bug in this client. */
@@ -133,6 +136,11 @@ export class TupletError extends Error {
   /** The same error with another message. */
   saying(message: string): TupletError {
     return this.#with({ message });
+  }
+
+  /** The same error with the condition that has failed. */
+  about(condition: unknown): TupletError {
+    return this.#with({ condition });
   }
 
   #with(changes: Partial<TupletErrorInfo>): TupletError {

@@ -30,16 +30,15 @@ export type {
   Field,
   ManyOptions,
   OrderOptions,
+  PutOptions,
   ReadOneOptions,
   ReadOptions,
   RedriveOptions,
-  ReplaceOptions,
   RetryOptions,
   SelectOptions,
   TakeOptions,
   TupleState,
   WaitOptions,
-  WriteIfAbsentOptions,
   WriteManyOptions,
   WriteOptions,
 } from './calls/options.ts';
@@ -65,7 +64,7 @@ export type {
 export type { KindFrom, NotifyOptions, Subscription } from './events/notify.ts';
 export type { View, ViewOptions } from './events/view.ts';
 export type { Definition, Limits, TagDefinition } from './grid/definition.ts';
-export type { DeleteOptions, Page, PageOptions, PutOptions } from './grid/grid-operations.ts';
+export type { Page, PageOptions } from './grid/grid-operations.ts';
 export type { FileSource, SecurityOptions, TlsOptions } from './grpc/security.ts';
 export type { SpaceJobs } from './jobs/change-jobs.ts';
 export {
@@ -80,12 +79,16 @@ export {
 } from './jobs/history.ts';
 export type { Schedule, ScheduleOptions, SpaceSchedules, When } from './jobs/schedules.ts';
 export type { Space } from './space.ts';
+export type {
+  Transaction,
+  TransactionFunction,
+  TransactOptions,
+} from './transactions/transaction.ts';
 export {
   type Ending,
   type Job,
   metaOf,
   type Renewed,
-  type Replaced,
   type Step,
   type Trace,
   type TupleMeta,

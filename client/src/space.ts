@@ -11,7 +11,6 @@ import {
   countChecks,
   type ReadOptions,
   timeoutOf,
-  type WaitOptions,
   waitChecks,
 } from './calls/options.ts';
 import { prepare } from './calls/request-fields.ts';
@@ -19,7 +18,6 @@ import type { SpaceAddress } from './calls/space-address.ts';
 import { SpaceCalls, type SpaceHost } from './calls/space-calls.ts';
 import type { Claim } from './claims/claim.ts';
 import { ClaimCalls } from './claims/claim-calls.ts';
-import { type Change, transact } from './claims/transact.ts';
 import { clientClosed } from './engine/reasons.ts';
 import type { EventKind, SyncKind } from './events/event.ts';
 import { SpaceReaders } from './events/named-readers.ts';
@@ -28,6 +26,8 @@ import { followedView, type View, type ViewOptions, viewChecks } from './events/
 import { GridOperations } from './grid/grid-operations.ts';
 import { SpaceJobs } from './jobs/change-jobs.ts';
 import { SpaceSchedules } from './jobs/schedules.ts';
+import { transact } from './transactions/transact.ts';
+import type { TransactionFunction, TransactOptions } from './transactions/transaction.ts';
 import type {
   AnyTuple,
   Fitting,
@@ -38,9 +38,6 @@ import type {
 } from './tuples/typed.ts';
 import { type HandlerFor, StreamWorker, type WorkerHost } from './workers/worker.ts';
 import type { BatchOptions, Worker, WorkerOptions } from './workers/worker-options.ts';
-
-/** The states of the tuples that reads find by default. */
-const visible = ['ready', 'claimed'] as const;
 
 /**
  * A tuple space. All methods reject with TupletError. After a method has returned its promise, you
@@ -124,34 +121,28 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> extends GridOper
   }
 
   /**
-   * Changes several tuples in one step, wherever they are. Takes a match of each template and calls
-   * `change` with these tuples. It returns what each of them becomes, in the same order: a tuple,
-   * or null to remove it. Extra tuples are written. Everything happens or nothing: if `change`
-   * throws, or this process dies, all tuples stay unchanged.
-   *
-   * Resolves with what `change` has returned. If a template has no free match for `waitMs` (default:
-   * 5 s), changes nothing and rejects with TUPLE_BUSY or TUPLE_MISSING.
+   * Runs a function as one transaction: all its reads and changes happen at one instant, wherever the tuples are.
+   * If something that it has read changes before the commit, it runs again. So it must have no effects outside of `tx`.
    *
    * ```ts
-   * await space.transact(
-   *   [['account', 'ann', t.int], ['account', 'bob', t.int]],
-   *   ([[, , ann], [, , bob]]) => [['account', 'ann', ann - 10], ['account', 'bob', bob + 10]],
-   * );
+   * await space.transact(async (tx) => {
+   *   if (await tx.get('name', name)) throw new Error('taken');
+   *   tx.put(['name', name, user]);
+   *   tx.increment(['wallet', user, t.atLeast(10)], 2, -10);
+   * });
    * ```
+   *
+   * Resolves with what the function returns. If it throws, nothing changes, and the call rejects with that error.
+   * It rejects with CONDITION_FAILED or KEY_EXISTS if a change is not possible, and with CONFLICT if it still
+   * conflicts at its timeout. By default, that is 30 s after its start or its last wait.
    */
-  transact<const Templates extends readonly TemplateFor<Tuple>[]>(
-    templates: Templates,
-    change: Change<Tuple, Templates>,
-    options?: WaitOptions,
-  ): Promise<readonly (ResultFor<Tuple> | null)[]>;
-  transact(
-    templates: readonly unknown[],
-    change: (tuples: never) => unknown,
-    options?: WaitOptions,
-  ): Promise<unknown> {
+  transact<Result>(
+    run: TransactionFunction<Tuple, Result>,
+    options?: TransactOptions,
+  ): Promise<Result> {
     return this.#calls.run(methods.transact, options, waitChecks, () =>
-      transact(this.#claims, templates, change as never, options),
-    );
+      transact(this.#calls, run, options),
+    ) as Promise<Result>;
   }
 
   /**
@@ -215,7 +206,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> extends GridOper
     } catch (error) {
       throw thrown(error, readEach);
     }
-    const { states = visible, failed, signal } = options ?? {};
+    const { states, failed, signal } = options ?? {};
     const from = { from: 'all', ...(signal && { signal }) } as const;
     const listing = { isOnly: true, states, failed, silentMsMax: timeoutOf(options) };
     for await (const { tuple } of this.#follow(readEach, template, from, listing)) {
@@ -293,7 +284,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> extends GridOper
       checkOptions(options, viewChecks);
       const { signal } = options;
       const from = { from: 'all', ...(signal && { signal }) } as const;
-      const events = this.#follow(method, template, from, { states: visible });
+      const events = this.#follow(method, template, from);
       return await followedView(
         events as Subscription<Found<Tuple, From>, EventKind | SyncKind>,
         options,

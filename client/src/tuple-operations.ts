@@ -1,6 +1,6 @@
 /** The methods of a space that write, read, take and change tuples with a single call. */
-import { encodeValue, type Float } from '@tuplet/proto';
-import type { ReplaceRequestInit } from '@tuplet/proto/contract';
+import { decodeValue, type Float } from '@tuplet/proto';
+import { required } from './calls/answer-fields.ts';
 import {
   type CallOptions,
   type CancelManyOptions,
@@ -17,46 +17,37 @@ import {
   orderChecks,
   type ReadOneOptions,
   type ReadOptions,
-  type ReplaceOptions,
   readChecks,
   readOneChecks,
-  replaceChecks,
   type TakeOptions,
   takeChecks,
-  type WriteIfAbsentOptions,
   type WriteManyOptions,
   type WriteOptions,
   writeChecks,
-  writeIfAbsentChecks,
   writeManyChecks,
 } from './calls/options.ts';
-import { prepare, toDuration, toWriteItems, tupleBytes } from './calls/request-fields.ts';
+import { toDuration, toWriteItems, tupleBytes } from './calls/request-fields.ts';
 import type { SpaceCalls } from './calls/space-calls.ts';
 import { cancel, isTemplate } from './jobs/change-jobs.ts';
+import { toIncrement } from './transactions/changes.ts';
 import {
   idOf,
-  isVersion,
-  metaOf,
   type Renewed,
-  type Replaced,
   type TupleReference,
   timestampOf,
   toWritten,
-  tupleOf,
 } from './tuples/answers.ts';
-import type { IncrementedTuple } from './tuples/matched.ts';
 import type {
   AnyTuple,
   Cancelled,
   Fitting,
   Found,
-  ReplacedBy,
   Single,
   TemplateFor,
   TupleFor,
   TuplesFor,
-  TupleVersion,
 } from './tuples/typed.ts';
+import { fromStored } from './tuples/value.ts';
 import type { Written } from './tuples/written.ts';
 
 const takeIfExistsChecks = { ...callChecks, ...orderChecks };
@@ -80,25 +71,17 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
    * ```
    *
    * If the tag has a unique key that another tuple has, rejects with KEY_EXISTS: see `put`.
-   *
-   * To debounce, let each write replace the older versions:
-   *
-   * ```ts
-   * await space.write(['index', page, text], { replaces: ['index', page, t.any], delayMs: 5_000 });
-   * ```
    */
-  write<
-    const Fields extends readonly unknown[],
-    const From extends TemplateFor<Tuple> = TemplateFor<Tuple>,
-  >(tuple: TupleFor<Tuple, Fields>, options?: WriteOptions<From>): Promise<Written> {
+  write<const Fields extends readonly unknown[]>(
+    tuple: TupleFor<Tuple, Fields>,
+    options?: WriteOptions,
+  ): Promise<Written> {
     return this.#calls.run(methods.write, options, writeChecks, () => {
-      const { leaseMs, delayMs, replaces, maxDelayMs } = options ?? {};
+      const { leaseMs, delayMs } = options ?? {};
       const request = {
         tuple: tupleBytes(tuple),
         lease: toDuration(leaseMs),
         delay: toDuration(delayMs),
-        replaces: replaces === undefined ? undefined : prepare(replaces).encode(),
-        delayMax: toDuration(maxDelayMs),
       };
       return this.#calls.send('write', request, options, ({ written }) => toWritten(written));
     });
@@ -126,34 +109,10 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
   }
 
   /**
-   * Writes a tuple only if no tuple matches `absent`. Tuples in all states count, including claimed
-   * and dead ones. Resolves with undefined if one matches. `absent` must start with the same value
-   * as the new tuple.
-   */
-  writeIfAbsent<const Fields extends readonly unknown[], const From extends TemplateFor<Tuple>>(
-    tuple: TupleFor<Tuple, Fields>,
-    absent: Fitting<Tuple, From>,
-    options?: WriteIfAbsentOptions,
-  ): Promise<Written | undefined> {
-    return this.#calls.run(methods.writeIfAbsent, options, writeIfAbsentChecks, () => {
-      const request = {
-        tuple: tupleBytes(tuple),
-        lease: toDuration(options?.leaseMs),
-        absent: prepare(absent).encode(),
-        delay: toDuration(options?.delayMs),
-      };
-      return this.#calls.send('writeIfAbsent', request, options, ({ written }) =>
-        written ? toWritten(written) : undefined,
-      );
-    });
-  }
-
-  /**
    * Returns a matching tuple without removing it. Resolves with undefined if there is none. To wait
    * for one, set `waitMs`.
    *
-   * It also finds a tuple that a worker or a transaction has. To find a delayed or dead one,
-   * set `states`.
+   * It also finds a tuple that is claimed, delayed or dead. To leave those out, set `states`.
    */
   read<const From extends TemplateFor<Tuple>>(
     template: Fitting<Tuple, From>,
@@ -235,57 +194,30 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
   }
 
   /**
-   * Atomically replaces a tuple. The new tuple must have the same tag and key. It keeps the id and age,
-   * and also the lease unless you set `leaseMs`. Resolves with undefined if nothing matched. If workers
-   * or transactions have all matches for 5 s, rejects with TUPLE_BUSY.
+   * Adds `delta` to the number at position `field` (from 0) of a matching tuple, and resolves with the sum. Resolves
+   * with undefined if nothing matches. The template must have a plain tag. For an int, `delta` must be a whole number,
+   * and a sum beyond ±(2^53−1) is a bigint. If all matches stay claimed for 5 s, rejects with TUPLE_BUSY.
    *
-   * `target` is a template with a plain tag, a tuple that the SDK has returned, or its version from
-   * `metaOf(tuple)`. In the last two cases, the call rejects with REVISION_CHANGED if the tuple has
-   * changed since.
-   */
-  replace<const From extends TemplateFor<Tuple>, const Fields extends readonly unknown[]>(
-    target: Fitting<Tuple, From> | TupleVersion,
-    tuple: TupleFor<Tuple, Fields>,
-    options?: ReplaceOptions,
-  ): Promise<Replaced<ReplacedBy<Tuple, From>> | undefined> {
-    return this.#calls.run(methods.replace, options, replaceChecks, () => {
-      const version = isVersion(target) ? target : metaOf(target as readonly unknown[]);
-      // Of a tuple that was read, the template only says which types the old fields have.
-      const template = isVersion(target) ? undefined : prepare(target);
-      const request: ReplaceRequestInit = {
-        target: version
-          ? { kind: 'version', value: { tupleId: version.id, revision: version.revision } }
-          : template && { kind: 'template', value: template.encode() },
-        tuple: tupleBytes(tuple),
-        lease: toDuration(options?.leaseMs),
-      };
-      return this.#calls.send('replace', request, options, ({ written, replaced }) => {
-        if (written === null) return undefined;
-        const old = tupleOf(replaced, this.#calls.converter(template));
-        return { written: toWritten(written), replaced: old as ReplacedBy<Tuple, From> };
-      });
-    });
-  }
-
-  /**
-   * Adds `delta` to the number at position `field` (from 0) of a matching tuple, and returns the
-   * new tuple. Resolves with undefined if nothing matched. The template must have a plain tag. For an int,
-   * `delta` must be a whole number. Use `t.bigint` in the template for numbers beyond ±(2^53−1). If
-   * workers or transactions have all matches for 5 s, rejects with TUPLE_BUSY.
+   * ```ts
+   * const left = await space.increment(['stock', 'tea', t.atLeast(1)], 2, -1); // undefined: sold out
+   * ```
    */
   increment<const From extends TemplateFor<Tuple>>(
     template: Fitting<Tuple, From>,
     field: number,
     delta: number | bigint | Float = 1,
     options?: CallOptions,
-  ): Promise<IncrementedTuple<From> | undefined> {
+  ): Promise<number | bigint | undefined> {
     return this.#calls.run(methods.increment, options, callChecks, () => {
-      const prepared = prepare(template);
-      const request = { template: prepared.encode(), field, delta: encodeValue(delta) };
-      const converter = this.#calls.converter(prepared.incremented(field));
-      return this.#calls.send('increment', request, options, ({ found }) =>
-        found ? (tupleOf(found, converter) as IncrementedTuple<From>) : undefined,
-      );
+      const transaction = { changes: [toIncrement(template, field, delta)] };
+      return this.#calls
+        .send('commit', { transaction }, options, ({ result }) => {
+          const sum = required(result?.kind === 'sum' ? result.value : null, 'sum');
+          return fromStored(decodeValue(sum)) as number | bigint;
+        })
+        .catch((error) =>
+          error.reason === 'CONDITION_FAILED' ? undefined : Promise.reject(error),
+        );
     });
   }
 
@@ -332,7 +264,7 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
    * ```
    *
    * With a template, the default of `timeoutMs` is 5 minutes. If the call fails, it can have removed some
-   * tuples: repeat it. Rejects with TUPLE_BUSY if a transaction keeps a match for 5 s.
+   * tuples: repeat it.
    */
   cancel<const From extends TemplateFor<Tuple>>(
     template: Fitting<Tuple, From>,

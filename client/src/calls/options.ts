@@ -38,11 +38,6 @@ export interface WaitOptions extends CallOptions {
    */
   readonly waitMs?: number;
 }
-/**
- * How long transactions and changes wait for a tuple that another claim has, in ms. Two claims that wait
- * for each other both end after that.
- */
-export const busyMsMax = 5_000;
 export const waitChecks: Checks<WaitOptions> = { ...callChecks, waitMs: checkedMs };
 
 /** The number of each state in the contract. */
@@ -94,7 +89,7 @@ export const takeChecks: Checks<TakeOptions> = { ...waitChecks, ...orderChecks }
 
 /** Options of reads. */
 export interface ReadOptions extends WaitOptions {
-  /** States of the tuples to search. Default: `ready` and `claimed`. For `count`: all but `handed`. */
+  /** States of the tuples to search. Default: all but `handed`. */
   readonly states?: readonly TupleState[];
   /** True to leave out tuples that have never failed. Needs `states` without `ready`. */
   readonly failed?: boolean;
@@ -116,38 +111,39 @@ export const readOneChecks: Checks<ReadOneOptions> = {
   id: (name, id) => checkedCount(name, id, [1, Number.MAX_SAFE_INTEGER]),
 };
 
-/** Options of `replace`. */
-export interface ReplaceOptions extends CallOptions {
+/** Options of `write`. */
+export interface WriteOptions extends CallOptions {
   /** The tuple expires after this many ms, more than 0 and up to 100 years. Default: never. */
   readonly leaseMs?: number;
+  /** The tuple can be taken only after this many ms, which must be less than its lease. Default: 0. */
+  readonly delayMs?: number;
 }
-export const replaceChecks: Checks<ReplaceOptions> = { ...callChecks, leaseMs: checkedLease };
+export const timeChecks: Checks<Omit<WriteOptions, keyof CallOptions>> = {
+  leaseMs: checkedLease,
+  delayMs: checkedDuration,
+};
+export const writeChecks: Checks<WriteOptions> = { ...callChecks, ...timeChecks };
 
-/** Options of `write`. `Template` is the type of `replaces`. */
-export interface WriteOptions<Template = never> extends ReplaceOptions {
+/** Options of `put`. */
+export interface PutOptions extends CallOptions {
+  /** The tuple expires after this many ms. Default: never, whatever lease the old tuple had. */
+  readonly leaseMs?: number;
   /**
-   * The tuple can be read and taken only after this many ms, which must be less than its lease.
-   * Default: 0.
+   * Debounces: the job starts over after this many ms, which can be 0. If it is running, it can finish first, but is
+   * not retried. Default: the job continues with the new tuple.
    */
   readonly delayMs?: number;
   /**
-   * The tuple is a newer version of the jobs that match this template. In the same step, those that wait are
-   * removed. One that runs can finish first, but is not retried. The template must match the new tuple, and
-   * start with the same value. Needs the right to take.
-   */
-  readonly replaces?: Template;
-  /**
-   * With `replaces`: the job waits at most this many ms after the first of its versions was written, however
-   * often it is replaced. It keeps the `writtenAt` of that version. Default: each write begins a new delay.
+   * With `delayMs`: the job starts at most this many ms after the first put that it has not seen yet. Default: each put
+   * begins a new delay.
    */
   readonly maxDelayMs?: number;
 }
-const timeChecks = { ...replaceChecks, delayMs: checkedDuration };
-export const writeChecks: Checks<WriteOptions<unknown>> = {
+export const putTimeChecks: Checks<Omit<PutOptions, keyof CallOptions>> = {
   ...timeChecks,
-  replaces: unchecked,
   maxDelayMs: checkedDuration,
 };
+export const putChecks: Checks<PutOptions> = { ...callChecks, ...putTimeChecks };
 
 /**
  * Options of calls that write several tuples: one value for all of them, or a list with one value
@@ -159,15 +155,11 @@ export interface WriteManyOptions extends CallOptions {
   /** See WriteOptions. */
   readonly delayMs?: number | readonly number[];
 }
-export const writeManyChecks: Checks<WriteManyOptions> = {
-  ...callChecks,
+export const timeListChecks: Checks<Omit<WriteManyOptions, keyof CallOptions>> = {
   leaseMs: eachWith(checkedLease),
   delayMs: eachWith(checkedDuration),
 };
-
-/** Options of `writeIfAbsent`. */
-export interface WriteIfAbsentOptions extends Omit<WriteOptions, 'replaces' | 'maxDelayMs'> {}
-export const writeIfAbsentChecks: Checks<WriteIfAbsentOptions> = timeChecks;
+export const writeManyChecks: Checks<WriteManyOptions> = { ...callChecks, ...timeListChecks };
 
 /** Options of `claim`. */
 export interface ClaimOptions extends TakeOptions {

@@ -7,7 +7,7 @@ import {
   partitionOfRevision,
   type TupleBytes,
 } from '@tuplet/proto';
-import type { CallRequestInit, TupleVersionInit } from '@tuplet/proto/contract';
+import type { CallRequestInit, ChangeInit, TupleVersionInit } from '@tuplet/proto/contract';
 
 const offsets = new FieldOffsets();
 
@@ -23,8 +23,8 @@ export class Placement {
   }
 
   /**
-   * Returns the partition of a request, or 0 if it can involve several. For a list of tuples, uses
-   * the first one.
+   * Returns the partition of a request, or 0 if it can involve several. For a list of tuples or changes, uses
+   * one of them.
    */
   partitionOf({ kind, value }: CallRequestInit): number {
     switch (kind) {
@@ -33,24 +33,34 @@ export class Placement {
         return partitionOfId(value.tupleId ?? 0);
       case 'watchClaim':
         return ofClaim(value.claim);
-      case 'settleMany':
-        return ofClaim(value.items?.[0]?.claim);
+      case 'settle':
+        return ofClaim(value.claim);
       case 'write':
-      case 'put':
-      case 'writeIfAbsent':
         return this.#ofTuple(value.tuple);
       case 'get':
         return this.#ofKey(value.tag, value.keys?.[0]);
-      case 'delete':
-        return this.#ofKey(value.tag, value.key);
       case 'writeMany':
         return this.#ofTuple(value.items?.[0]?.tuple);
-      case 'replace':
-        return value.target?.kind === 'template'
-          ? this.#ofTemplate(value.target.value)
-          : partitionOfId(value.target?.value.tupleId ?? 0);
+      case 'commit':
+        return this.#ofChange(value.transaction?.changes?.at(-1));
       default:
         return 'template' in value && value.template ? this.#ofTemplate(value.template) : 0;
+    }
+  }
+
+  #ofChange({ kind: change }: ChangeInit = {}): number {
+    switch (change?.kind) {
+      case 'write':
+      case 'put':
+        return this.#ofTuple(change.value.tuple);
+      case 'delete':
+        return this.#ofKey(change.value.tag, change.value.key);
+      case 'increment':
+        return change.value.template ? this.#ofTemplate(change.value.template) : 0;
+      case 'complete':
+        return ofClaim(change.value);
+      default:
+        return 0;
     }
   }
 

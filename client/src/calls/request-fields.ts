@@ -1,10 +1,18 @@
 /** Converts the arguments of calls to the fields of requests. */
 
-import { durationOfMs, limits, type SecondsAndNanos, Writer, writeTuple } from '@tuplet/proto';
+import {
+  durationOfMs,
+  encodeValue,
+  limits,
+  type SecondsAndNanos,
+  Writer,
+  writeTuple,
+} from '@tuplet/proto';
 import type { OrderInit, WriteItemInit } from '@tuplet/proto/contract';
+import { errorFor } from '../error.ts';
 import { PreparedTemplate, type Template } from '../tuples/template.ts';
 import type { WritableTuple } from '../tuples/typed.ts';
-import { invalidArgument, toStoredFields } from '../tuples/value.ts';
+import { invalidArgument, toStored, toStoredFields, type Writable } from '../tuples/value.ts';
 import { type OrderOptions, rejectOption, type WriteManyOptions } from './options.ts';
 
 /** Small tuples share a buffer of this size, because one for each would cost more than encoding them. */
@@ -45,6 +53,19 @@ export function toWriteItems(
     lease: timeAt('leaseMs', at),
     delay: timeAt('delayMs', at),
   }));
+}
+
+/** Encodes a value of the program. Throws EncodeError. */
+export function valueBytes(value: unknown): Uint8Array {
+  return encodeValue(toStored(value as Writable));
+}
+
+/** Like `valueBytes`, but explains a missing key. */
+export function keyBytes(key: unknown): Uint8Array {
+  if (key !== undefined) return valueBytes(key);
+  const message =
+    "the key is missing: pass the tag and the key as two arguments, such as ('user', 42)";
+  throw errorFor('REQUEST_INVALID', message, { field: 'key' });
 }
 
 /** Checks a template of the program. Throws if it is invalid. */

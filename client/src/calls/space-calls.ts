@@ -1,10 +1,11 @@
 /** Runs the public methods of a space, and sends their calls. */
 
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { manyMax } from '@tuplet/proto';
-import type { WriteItemInit } from '@tuplet/proto/contract';
+import type { CommitResponse, TransactionInit, WriteItemInit } from '@tuplet/proto/contract';
 import type { Engine } from '../engine/engine.ts';
 import type { CallName, Operation, Requests } from '../engine/operation.ts';
-import { TupletError } from '../error.ts';
+import { errorFor, TupletError } from '../error.ts';
 import type { NotifyHost } from '../events/notify.ts';
 import type { HeartbeatThread } from '../heartbeat/heartbeat.ts';
 import { Traces } from '../tracing/traces.ts';
@@ -32,6 +33,12 @@ import type { SpaceAddress } from './space-address.ts';
  * calls of a program fail most often, and their promises may not be awaited.
  */
 let rememberedCallers = 100;
+
+/** The run of a transaction whose function has made the current call. */
+export const openTransaction: AsyncLocalStorage<{
+  readonly calls: SpaceCalls;
+  readonly run: { readonly isOpen: boolean };
+}> = new AsyncLocalStorage();
 
 /** Functions of the client that a space uses. */
 export interface SpaceHost {
@@ -71,6 +78,7 @@ export class SpaceCalls {
   ): Promise<Result> {
     try {
       checkOptions(options, checks);
+      this.#checkOutsideTransaction(method);
       const from = !this.#address.isKnown && rememberedCallers-- > 0 ? callerOf(method) : method;
       // Other errors come from a function of the program.
       return body().catch((error) =>
@@ -79,6 +87,25 @@ export class SpaceCalls {
     } catch (error) {
       return rejected(error, method);
     }
+  }
+
+  /** Such a call would be repeated with each run, and would not be protected. */
+  #checkOutsideTransaction({ name }: Method): void {
+    const { calls, run } = openTransaction.getStore() ?? {};
+    if (!run?.isOpen || calls?.host !== this.host || calls.spaceName !== this.spaceName) return;
+    const message = `space.${name} was called inside a transaction, but would not be a part of it; use \`tx\`, or move the call out of the function`;
+    throw errorFor('REQUEST_INVALID', message);
+  }
+
+  /** Commits a transaction. One without changes only confirms its reads, or waits for a conflict. */
+  commit(
+    transaction: TransactionInit,
+    options?: CallOptions,
+    waitMs = 0,
+  ): Promise<CommitResponse | undefined> {
+    if (!transaction.changes?.length && !transaction.checks?.length)
+      return Promise.resolve(undefined);
+    return this.send('commit', { transaction }, options, (response) => response, waitMs);
   }
 
   /** Sends a call that waits for up to `waitMs`. Throws EncodeError. */
@@ -169,6 +196,6 @@ export class SpaceCalls {
     // The signal of a claim reports its loss.
     if (!call.claims) call.onUnconfirmed = this.host.onUnconfirmed;
     const start = (): Promise<Result> => call.startOn(this.host.engineFor(call), signal);
-    return call.effect === 'writes' && this.traces.isOn ? this.traces.write(call, start) : start();
+    return this.traces.isOn && call.needsTrace ? this.traces.write(call, start) : start();
   }
 }

@@ -1,7 +1,12 @@
 /** Keeps the state of a claim, and sends its calls. Programs see only the members of `Claim`. */
 import { isDate } from 'node:util/types';
-import { durationOfMs, Timestamp, timestampOfMs } from '@tuplet/proto';
-import type { ClaimReleaseInit, SettleItemInit, WaitInit } from '@tuplet/proto/contract';
+import { decodeValue, durationOfMs, Timestamp, timestampOfMs } from '@tuplet/proto';
+import type {
+  ClaimReleaseInit,
+  SettleItemInit,
+  TransactionInit,
+  WaitInit,
+} from '@tuplet/proto/contract';
 import { failed, type Method, rejected } from '../calls/caller.ts';
 import {
   type CallOptions,
@@ -16,21 +21,28 @@ import {
   type RetryOptions,
   rejectOption,
   retryChecks,
-  type WaitOptions,
   type WriteManyOptions,
   writeManyChecks,
 } from '../calls/options.ts';
-import { prepare, toDuration, toWriteItems } from '../calls/request-fields.ts';
+import { checked, prepare, toDuration, tupleBytes, valueBytes } from '../calls/request-fields.ts';
+import type { SpaceCalls } from '../calls/space-calls.ts';
 import { cannotWait, claimLost, tooLarge } from '../engine/reasons.ts';
-import { errorFor, TupletError } from '../error.ts';
+import { TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
-import type { Traces } from '../tracing/traces.ts';
+import { toComplete, toWrites } from '../transactions/changes.ts';
+import { type Committer, transact } from '../transactions/transact.ts';
 import { type Ending, metaOf, type Step, valuesOf } from '../tuples/answers.ts';
 import type { PreparedTemplate } from '../tuples/template.ts';
+import { fromStored, type Value } from '../tuples/value.ts';
 import type { Claim, SleepOptions, WaitForOptions } from './claim.ts';
-import { type ClaimKey, type ClaimLink, shortReason, toVersion } from './claim-link.ts';
+import {
+  type ClaimLink,
+  type ClaimWorker,
+  leavesClaim,
+  shortReason,
+  toVersion,
+} from './claim-link.ts';
 import { Failure, Postponement } from './failure.ts';
-import { encoded, JoinedTuples } from './joined-tuples.ts';
 import { type BegunStep, begunStepsOf, Steps, stepKeyOf } from './steps.ts';
 
 /** Pause before the result of a step is sent again, in ms. */
@@ -47,18 +59,8 @@ const waitForChecks: Checks<WaitForOptions> = {
 const sleepChecks: Checks<SleepOptions> = { until: toUntil };
 
 const unawaitedMessage = 'the claim has ended before its step: await each step in the handler';
-const movedMessage =
-  'the new content has another tag or key than the claimed tuple: keep both, or complete the claim with the new tuple as its result';
 
 type SettleOutcome = NonNullable<SettleItemInit['outcome']>;
-
-/** What a claim needs from its space. See ClaimCalls. */
-export interface ClaimSpace {
-  readonly traces: Traces;
-  claim(template: unknown, wait: WaitOptions, anchor: ClaimKey): Promise<ActiveClaim | undefined>;
-  exists(template: unknown, options: CallOptions): Promise<boolean>;
-  replace(claim: ClaimKey, tuple: Uint8Array, options?: CallOptions): Promise<void>;
-}
 
 export class ActiveClaim implements Record<keyof Claim, unknown> {
   readonly tuple: unknown[];
@@ -69,16 +71,17 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   readonly crashes: number;
   readonly reasons: readonly string[];
   readonly ending: Ending | undefined;
-  readonly #space: ClaimSpace;
+  /** Set while the transaction of `complete` runs. */
+  completion: Promise<unknown> | undefined;
+  readonly #calls: SpaceCalls;
   readonly #link: ClaimLink;
   #isSettled = false;
   #interruption: Failure | TupletError | undefined;
   // Most claims need none of these, so they are created when they are first used.
   #controller: AbortController | undefined;
-  #joined: JoinedTuples<ActiveClaim> | undefined;
   #steps: Steps | undefined;
 
-  constructor(tuple: unknown[], space: ClaimSpace, link: ClaimLink) {
+  constructor(tuple: unknown[], calls: SpaceCalls, link: ClaimLink) {
     const { id = 0, revision = 0, failures = 0, job } = metaOf(tuple) ?? {};
     this.tuple = tuple;
     this.id = id;
@@ -88,7 +91,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     this.crashes = job?.crashes ?? 0;
     this.reasons = job?.reasons ?? noReasons;
     this.ending = job?.ending;
-    this.#space = space;
+    this.#calls = calls;
     this.#link = link;
   }
 
@@ -121,16 +124,11 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
       this.#interruption ??= new Failure(why.message, { retry: false });
     else {
       this.#interruption = why.reason === 'SPACE_NOT_FOUND' ? claimLost(why.message) : why;
-      this.#ended(false);
+      this.#link.ended?.(false);
     }
     const reason = this.#interruption;
     // Abort later, because listeners of the signal must not run inside the SDK.
     if (this.#controller !== undefined) queueMicrotask(() => this.#controller?.abort(reason));
-  }
-
-  #ended(isSettled: boolean): void {
-    this.#link.ended?.(isSettled);
-    for (const joined of this.#joined?.joined ?? []) joined.#ended(isSettled);
   }
 
   #checkOpen(): void {
@@ -146,39 +144,6 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     return isCancelled && hasEnded(failure)
       ? claimLost(`the tuple was cancelled: ${cause.message}`, cause)
       : failure;
-  }
-
-  // Joined tuples
-
-  get joinedTuples(): JoinedTuples<ActiveClaim> {
-    this.#joined ??= new JoinedTuples<ActiveClaim>(this, {
-      exists: (template, options) => this.#space.exists(template, options),
-      join: async (template, options) => {
-        const joined = await this.#space.claim(template, options, this);
-        // The claim may have ended meanwhile.
-        if (this.isLost || this.#isSettled) joined?.interrupt(claimLost());
-        return joined;
-      },
-    });
-    return this.#joined;
-  }
-
-  update(
-    template: unknown,
-    change: (tuple: never) => unknown,
-    options?: WaitOptions,
-  ): Promise<unknown> {
-    if (this.#steps?.isCalling) return failed(inStep(), methods.update);
-    return this.joinedTuples.update(methods.update, template, change, options);
-  }
-
-  take(template: unknown, options?: WaitOptions): Promise<unknown> {
-    if (this.#steps?.isCalling) return failed(inStep(), methods.take);
-    return this.joinedTuples.take(methods.take, template, options);
-  }
-
-  undo(): void {
-    this.#joined?.undo();
   }
 
   // Steps
@@ -211,8 +176,8 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     }
     this.#link.watch?.();
     const { worker } = this.#link;
-    const { traces } = this.#space;
-    const call = (): unknown => steps.call(run, stepKeyOf(metaOf(this.tuple), name));
+    const { traces } = this.#calls;
+    const call = (): unknown => run(stepKeyOf(metaOf(this.tuple), name));
     const body = async (): Promise<unknown> => {
       if (worker?.recordsSteps && this.#interruption === undefined)
         await this.#store({ kind: 'begin', value: name });
@@ -222,6 +187,59 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
       return await (traces.isOn ? traces.step(this, name, call) : call());
     };
     return await steps.run(methods.step, name, body);
+  }
+
+  async transact(name: string, run: unknown, ...others: never[]): Promise<unknown> {
+    const steps = this.#ownSteps;
+    this.#checkAlone();
+    try {
+      checkStep(run, others);
+      this.#checkOpen();
+      const stored = steps.begin(name);
+      if (stored?.wait !== undefined) await steps.check(stored);
+      if (stored !== undefined) return stored.result;
+    } catch (error) {
+      return rejected(error, methods.transact);
+    }
+    const step = steps
+      .runTransaction(name, () => this.#transactStep(name, run))
+      .catch((error) => this.#failedIn(methods.transact, error));
+    return await (this.#link.worker?.track(step) ?? step);
+  }
+
+  /** Resolves with the decoded result, so that the first attempt sees the same one as a retry. */
+  async #transactStep(name: string, run: unknown): Promise<Value | undefined> {
+    let result: Uint8Array | undefined;
+    const commit: Committer['commit'] = async (transaction, returned, options) => {
+      result = returned === undefined ? undefined : checked(() => valueBytes(returned));
+      const value = { claim: toVersion(this), step: { name, result } };
+      const changes = [{ kind: { kind: 'step', value } } as const, ...(transaction.changes ?? [])];
+      const send = () => this.#calls.commit(this.#traced({ ...transaction, changes }), options);
+      await (this.#link.worker?.whenRoom(send) ?? send());
+    };
+    const wait = this.#waitWithoutWorker(methods.transact, 1);
+    await transact(this.#calls, run, {}, { commit, wait, firstChange: 1 });
+    return result && fromStored(decodeValue(result));
+  }
+
+  /** How a transaction of this claim waits. `ownSteps` is 1 if the transaction is a step. */
+  #waitWithoutWorker(method: Method, ownSteps: number): Committer['wait'] {
+    const { worker } = this.#link;
+    if (worker === undefined) return undefined;
+    return async (checks) => {
+      this.#checkAlone();
+      if (!this.#ownSteps.canWait(ownSteps))
+        throw cannotWait('another step runs; await one after the other');
+      return await this.#leave(worker, method, () => ({ checks }));
+    };
+  }
+
+  /** Errors of the program's own function stay as they are. */
+  #failedIn(method: Method, error: unknown): Promise<never> {
+    if (!(error instanceof TupletError)) return Promise.reject(error);
+    const failure = this.#isSettled ? error : this.#learn(error);
+    const isStopped = failure.reason === 'TUPLE_STOPPED' && method !== methods.complete;
+    return isStopped ? Promise.reject(this.#interruption) : failed(failure, method);
   }
 
   get #ownSteps(): Steps {
@@ -279,7 +297,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
       timeout: toTimeout('timeoutMs', timeoutMs),
       until: toUntil('until', until),
     }));
-    const found = tuples?.map((tuple) => valuesOf(encoded(tuple), prepared));
+    const found = tuples?.map((tuple) => valuesOf(tupleBytes(tuple), prepared));
     return count === undefined ? found?.[0] : found;
   }
 
@@ -298,29 +316,20 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     } catch (error) {
       return rejected(error, method);
     }
-    const item = () => this.#returning({ kind: 'wait', value: { ...encode(), name } });
-    await this.#end(method, item).catch((error: TupletError) => {
-      if (error.reason !== 'TUPLE_STOPPED' && error.reason !== 'OUTCOME_UNKNOWN') throw error;
-    });
+    return await this.#leave(worker, method, () => ({ ...encode(), name }));
+  }
+
+  /** Ends the claim with a wait. */
+  async #leave(worker: ClaimWorker, method: Method, encode: () => WaitInit): Promise<never> {
+    await this.#endWith(method, () => ({ kind: 'wait', value: encode() })).catch(
+      (error: TupletError) => {
+        if (error.reason !== 'TUPLE_STOPPED' && error.reason !== 'OUTCOME_UNKNOWN') throw error;
+      },
+    );
+    this.completion = undefined;
     worker.leave();
     // An error could be caught, and the handler would continue as if the wait had failed.
     return new Promise(() => {});
-  }
-
-  // Progress
-
-  async save(tuple: unknown, options?: CallOptions): Promise<void> {
-    if (this.#isSettled || this.isLost) return failed(claimLost(), methods.save);
-    try {
-      checkOptions(options, callChecks);
-      const bytes = encoded(tuple);
-      const replace = (): Promise<void> => this.#space.replace(this, bytes, options);
-      await (this.#link.worker?.whenRoom(replace) ?? replace());
-    } catch (error) {
-      const failure = this.#learn(error);
-      const isMoved = failure.reason === 'ROUTE_CHANGES';
-      return failed(isMoved ? failure.saying(movedMessage) : failure, methods.save);
-    }
   }
 
   async extend(ms: number, options?: CallOptions): Promise<void> {
@@ -336,68 +345,94 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
 
   // The end
 
-  complete(results: readonly unknown[] = [], options?: WriteManyOptions): Promise<void> {
-    return this.#end(methods.complete, () => this.#completion(results, options), options);
+  complete(results: unknown = [], options?: WriteManyOptions): Promise<unknown> {
+    if (typeof results === 'function') return this.#completeIn(results, options);
+    return this.#end(methods.complete, () => {
+      const tuples = results as readonly unknown[];
+      checkOptions(options, writeManyChecks);
+      checkTuples('results', tuples);
+      if (tuples.length > tuplesMax) throw tooLarge(tuples.length, tuplesMax, 'results');
+      return this.#complete({ changes: toWrites(tuples, options) }, options);
+    });
+  }
+
+  async #completeIn(run: unknown, options: CallOptions | undefined): Promise<unknown> {
+    const commit: Committer['commit'] = (transaction, _, left) =>
+      // Without a timeout of the program, a worker resends its report for as long as it takes.
+      this.#end(methods.complete, () => this.#complete(transaction, options && left));
+    const wait = this.#waitWithoutWorker(methods.complete, 0);
+    try {
+      checkOptions(options, callChecks);
+      this.#checkOpen();
+      this.completion = transact(this.#calls, run, options, { commit, wait, firstChange: 1 });
+      return await this.completion;
+    } catch (error) {
+      return await this.#failedIn(methods.complete, error);
+    } finally {
+      this.completion = undefined;
+    }
+  }
+
+  #complete(transaction: TransactionInit, options: CallOptions | undefined): Promise<void> {
+    const changes = [toComplete(this), ...(transaction.changes ?? [])];
+    return this.#link.complete(this.#traced({ ...transaction, changes }), options);
+  }
+
+  #traced(transaction: TransactionInit): TransactionInit {
+    const { traces } = this.#calls;
+    const writes = traces.isOn && (transaction.changes?.length ?? 0) > 1;
+    return writes ? { ...transaction, trace: traces.ofResults(this) } : transaction;
+  }
+
+  completedElsewhere(): void {
+    // A worker's node counts the job until it gets a report. That then finds no claim.
+    if (this.#link.worker !== undefined) this.release().catch(() => {});
+    this.#isSettled = true;
+    this.#link.ended?.(true);
   }
 
   fail(reason: string, options?: FailOptions): Promise<void> {
-    const item = (): SettleItemInit => {
+    const outcome = (): SettleOutcome => {
       checkOptions(options, failChecks);
       if (typeof reason !== 'string') rejectOption('reason', reason, 'a string');
       const retryIn = toDuration(options?.retryInMs);
       const value = { reason: shortReason(reason), retryIn, final: options?.retry === false };
-      return this.#returning({ kind: 'fail', value });
+      return { kind: 'fail', value };
     };
-    return this.#end(methods.fail, item, options);
+    return this.#endWith(methods.fail, outcome, options);
   }
 
   /** Only workers pass `details`. */
   release(options?: RetryOptions, details?: ClaimReleaseInit): Promise<void> {
-    const item = (): SettleItemInit => {
+    const outcome = (): SettleOutcome => {
       checkOptions(options, retryChecks);
-      const value = { ...details, retryIn: toDuration(options?.retryInMs) };
-      return this.#returning({ kind: 'release', value });
+      return { kind: 'release', value: { ...details, retryIn: toDuration(options?.retryInMs) } };
     };
-    return this.#end(methods.release, item, options);
+    return this.#endWith(methods.release, outcome, options);
   }
 
-  #completion(tuples: readonly unknown[], options: WriteManyOptions | undefined): SettleItemInit {
-    checkOptions(options, writeManyChecks);
-    checkTuples('results', tuples);
-    if (tuples.length > tuplesMax) throw tooLarge(tuples.length, tuplesMax, 'results');
-    const results = toWriteItems(tuples, options);
-    const { traces } = this.#space;
-    const trace = results.length > 0 && traces.isOn ? traces.ofResults(this) : undefined;
-    const changes = this.#joined?.changes(tuples);
-    for (const [replaces, tuple] of changes?.changed ?? []) results.push({ tuple, replaces });
-    return {
-      claim: toVersion(this),
-      outcome: { kind: 'complete', value: { results, trace } },
-      joined: changes?.joined.map(toVersion),
-      returned: changes?.returned.map(toVersion),
-    };
+  #endWith(method: Method, outcome: () => SettleOutcome, options?: CallOptions): Promise<void> {
+    return this.#end(method, () =>
+      this.#link.settle({ claim: toVersion(this), outcome: outcome() }, options),
+    );
   }
 
-  /** An end after which the joined tuples return unchanged. */
-  #returning(outcome: SettleOutcome): SettleItemInit {
-    return { claim: toVersion(this), outcome, joined: this.#joined?.joined.map(toVersion) };
-  }
-
-  #end(method: Method, item: () => SettleItemInit, options?: CallOptions): Promise<void> {
+  #end(method: Method, send: () => Promise<void>): Promise<void> {
     let answer: Promise<void>;
     try {
-      answer = this.#link.settle(item(), options);
+      answer = send();
     } catch (error) {
-      return error instanceof Postponement ? Promise.reject(error) : rejected(error, method);
+      return rejected(error, method);
     }
     this.#isSettled = true;
     return answer.then(
-      () => this.#ended(true),
+      () => this.#link.ended?.(true),
       (error) => {
         const failure = this.#learn(error);
         const isOver = hasEnded(failure) || failure.reason === 'TUPLE_STOPPED';
         // If the end of a worker's job is rejected, its node fails the job.
-        if (isOver || this.#link.worker !== undefined) this.#ended(false);
+        if (isOver || (this.#link.worker !== undefined && !leavesClaim(failure)))
+          this.#link.ended?.(false);
         else this.#isSettled = false;
         return failed(failure, method);
       },
@@ -411,12 +446,6 @@ const methods: ActiveClaim = ActiveClaim.prototype;
 /** Whether a call failed because the claim has ended. Dropping a space ends all its claims. */
 export function hasEnded({ reason }: TupletError): boolean {
   return reason === 'CLAIM_LOST' || reason === 'TUPLE_CANCELLED' || reason === 'SPACE_NOT_FOUND';
-}
-
-function inStep(): TupletError {
-  const message =
-    'a step cannot take or update tuples, because a retry skips it: call claim.take and claim.update outside of steps';
-  return errorFor('REQUEST_INVALID', message);
 }
 
 /** A negative time counts as 0, because a handler can compute it from a past date. */

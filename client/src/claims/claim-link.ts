@@ -1,6 +1,7 @@
 /** How a claim reaches the servers: over the stream of its worker, or in the session of its client. */
-import type { SettleItemInit, TupleVersionInit } from '@tuplet/proto/contract';
+import type { SettleItemInit, TransactionInit, TupleVersionInit } from '@tuplet/proto/contract';
 import type { CallOptions } from '../calls/options.ts';
+import type { TupletError } from '../error.ts';
 
 /** The server stores only this many characters of a reason. */
 const reasonCharactersMax = 500;
@@ -21,10 +22,22 @@ export interface ClaimLink {
    * TUPLE_CANCELLED if the claim has ended, and with TUPLE_STOPPED if the work must not go on.
    */
   settle(item: SettleItemInit, options?: CallOptions): Promise<void>;
+  /** Like `settle`, for a transaction whose first change completes the claim. */
+  complete(transaction: TransactionInit, options?: CallOptions): Promise<void>;
   /** The program must learn soon if the job is stopped or cancelled. */
   watch?(): void;
   /** The claim has ended. `isSettled`: by a call of this client. */
   ended?(isSettled: boolean): void;
+}
+
+/** After these errors of a completion, its claim continues. */
+export function leavesClaim({ reason }: TupletError): boolean {
+  return (
+    reason === 'CONFLICT' ||
+    reason === 'CONDITION_FAILED' ||
+    reason === 'KEY_EXISTS' ||
+    reason === 'TUPLE_BUSY'
+  );
 }
 
 /** What only the claim of a worker can do. */

@@ -1,17 +1,12 @@
 /**
  * What a program can do with a claimed tuple (semantics §5): complete, fail, release or extend the
- * claim, save progress, and take joined tuples.
+ * claim, and run steps.
  */
 import type { Timestamp } from '@tuplet/proto';
-import type {
-  CallOptions,
-  FailOptions,
-  RetryOptions,
-  WaitOptions,
-  WriteManyOptions,
-} from '../calls/options.ts';
+import type { CallOptions, FailOptions, RetryOptions, WriteManyOptions } from '../calls/options.ts';
+import type { TransactionFunction } from '../transactions/transaction.ts';
 import type { Ending } from '../tuples/answers.ts';
-import type { AnyTuple, Found, TemplateFor, WritableTuple } from '../tuples/typed.ts';
+import type { Fitting, Found, SpaceOf, TemplateFor, WritableTuple } from '../tuples/typed.ts';
 import type { BegunStep, Returned, StepResult } from './steps.ts';
 
 /** Options of `Claim.waitFor`. */
@@ -106,66 +101,6 @@ export interface Claim<Tuple = unknown[], Result = WritableTuple> {
   readonly isSettled: boolean;
 
   /**
-   * Changes another tuple, such as a stock or an account, together with this work. `change` gets
-   * the tuple and returns the new one. No other call can take or change it until the claim ends. It
-   * then has the new content if the work is completed. Otherwise it is unchanged, also if `change`
-   * throws.
-   *
-   * Resolves with the tuple as it was:
-   *
-   * ```ts
-   * const [, , left] = await claim.update(['stock', sku, t.int], ([, , left]) => ['stock', sku, left - 1]);
-   * if (left < 1) claim.undo(); // takes all updates back
-   * await claim.complete([[left < 1 ? 'rejected' : 'accepted', sku]]);
-   * ```
-   *
-   * To read a tuple that must not change meanwhile, return it unchanged.
-   *
-   * Waits for the tuple up to `waitMs` (default: 5 s), and then rejects with TUPLE_BUSY or
-   * TUPLE_MISSING.
-   */
-  update<const From extends TemplateFor<AnyTuple>>(
-    template: From,
-    change: (tuple: Found<AnyTuple, From>) => Result | Promise<Result>,
-    options?: WaitOptions,
-  ): Promise<Readonly<Found<AnyTuple, From>>>;
-
-  /**
-   * Takes back all changes that `update` and `take` have made so far: the tuples return as they were.
-   * Call it before you reject a job after its first change:
-   *
-   * ```ts
-   * if (!(await pays(order))) {
-   *   claim.undo();
-   *   return [['rejected', order]];
-   * }
-   * ```
-   */
-  undo(): void;
-
-  /**
-   * Uses up another tuple for this work, from any partition: `complete` removes it, in one step
-   * with everything else. If the claim ends in another way, the tuple returns unchanged. To change
-   * a tuple instead, use `update`.
-   *
-   * Waits up to 5 s and then rejects with TUPLE_BUSY or TUPLE_MISSING. With `waitMs`, resolves with
-   * undefined instead.
-   *
-   * ```ts
-   * const [, seat] = await claim.take(['free seat', t.string]);
-   * await claim.complete([['booked', seat, customer]]);
-   * ```
-   */
-  take<const From extends TemplateFor<AnyTuple>>(
-    template: From,
-    options?: WaitOptions & { readonly waitMs?: undefined },
-  ): Promise<Found<AnyTuple, From>>;
-  take<const From extends TemplateFor<AnyTuple>>(
-    template: From,
-    options: WaitOptions,
-  ): Promise<Found<AnyTuple, From> | undefined>;
-
-  /**
    * Runs a step of the work, and stores what it returns. If the work is retried, the step is skipped,
    * and the promise resolves with the stored result.
    *
@@ -187,6 +122,22 @@ export interface Claim<Tuple = unknown[], Result = WritableTuple> {
   step<StepReturn extends Returned>(
     name: string,
     run: (key: string) => StepReturn | Promise<StepReturn>,
+  ): Promise<StepResult<StepReturn>>;
+
+  /**
+   * A step that is a transaction: its changes and its result are stored together, exactly once. If the work is retried,
+   * the step is skipped, and the promise resolves with the stored result.
+   *
+   * ```ts
+   * const seat = await claim.transact('hold', async (tx) => (await tx.take(['free seat', t.int]))[1]);
+   * ```
+   *
+   * It can change the claimed tuple, too. If it rejects with CONDITION_FAILED or KEY_EXISTS, nothing is stored, and
+   * the handler can continue. See `Space.transact`.
+   */
+  transact<StepReturn extends Returned>(
+    name: string,
+    run: TransactionFunction<SpaceOf<Result>, StepReturn>,
   ): Promise<StepResult<StepReturn>>;
 
   /**
@@ -219,35 +170,37 @@ export interface Claim<Tuple = unknown[], Result = WritableTuple> {
    * stay in the space, and the job fails for good.
    */
   waitFor<
-    const From extends TemplateFor<AnyTuple>,
+    const From extends TemplateFor<SpaceOf<Result>>,
     const Options extends WaitForOptions = Record<never, never>,
   >(
     name: string,
-    template: From,
+    template: Fitting<SpaceOf<Result>, From>,
     options?: Options,
-  ): Promise<Waited<Found<AnyTuple, From>, Options>>;
+  ): Promise<Waited<Found<SpaceOf<Result>, From>, Options>>;
 
   /**
-   * Saves progress: replaces the content of the claimed tuple. The claim continues, and `tuple` stays
-   * as it is. If the work is retried, the worker gets the new content.
-   *
-   * ```ts
-   * for (let page = first; page < pages; page += 1) {
-   *   await copy(page);
-   *   await claim.save(['copy', file, page + 1]);
-   * }
-   * ```
-   *
-   * The new content must have the same tag and key.
-   */
-  save(tuple: Result, options?: CallOptions): Promise<void>;
-
-  /**
-   * Call it when the work is done. Removes the tuple, and writes up to 10,000 results and updated
-   * tuples, all or nothing. When the promise resolves, all of them are visible. If the job was stopped, it
-   * releases the claim instead, and rejects with TUPLE_STOPPED.
+   * Call it when the work is done. Removes the tuple and writes up to 10,000 results, at one instant. Rejects with
+   * KEY_EXISTS if another record has the key of a result. If the job was stopped, it releases the claim instead, and
+   * rejects with TUPLE_STOPPED.
    */
   complete(results?: readonly Result[], options?: WriteManyOptions): Promise<void>;
+  /**
+   * Completes the job in the commit of a transaction, and resolves with what the function returns. A conflict repeats
+   * only the function. If it throws, or a change is not possible, the claim continues:
+   *
+   * ```ts
+   * await claim.complete((tx) => {
+   *   tx.increment(['stock', item, t.atLeast(1)], 2, -1);
+   *   tx.write(['ship', item]);
+   * });
+   * ```
+   *
+   * The commit removes the claimed tuple, unless the function changes it. See `Space.transact`.
+   */
+  complete<Return>(
+    run: TransactionFunction<SpaceOf<Result>, Return>,
+    options?: CallOptions,
+  ): Promise<Return>;
 
   /**
    * Call it when the work has failed. Returns the tuple to the space and counts a failure.

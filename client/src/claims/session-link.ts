@@ -1,24 +1,19 @@
 /** The link of a claim without a worker. It ends with the session of its take, or with its timeout. */
 import { clearTimeout, setTimeout } from 'node:timers';
 import { msOfDuration, type SecondsAndNanos, timerMsMax } from '@tuplet/proto';
-import type { SettleItemInit, SettleManyResponse } from '@tuplet/proto/contract';
+import type { SettleItemInit, SettleResponse, TransactionInit } from '@tuplet/proto/contract';
 import type { CallOptions } from '../calls/options.ts';
 import { claimLost, jobStopped } from '../engine/reasons.ts';
 import type { Session } from '../engine/session.ts';
 import type { TupletError } from '../error.ts';
-import { ActiveClaim, type ClaimSpace, hasEnded } from './active-claim.ts';
-import type { ClaimKey, ClaimLink } from './claim-link.ts';
+import { ActiveClaim, hasEnded } from './active-claim.ts';
+import type { ClaimCalls } from './claim-calls.ts';
+import { type ClaimLink, toVersion } from './claim-link.ts';
 
 /** Only a claim that lasts longer than this many ms is watched, because that needs a call. */
 const watchAfterMs = 100;
 /** The server answers a watch of a stopped job at once. It is repeated after this many ms. */
 const stoppedWatchMs = 1_000;
-
-/** What such a claim needs from its space. See ClaimCalls. */
-interface SessionSpace extends ClaimSpace {
-  settle(item: SettleItemInit, options?: CallOptions): Promise<SettleManyResponse>;
-  watch(claim: ClaimKey, waitMs: number, options?: CallOptions): Promise<TupletError | undefined>;
-}
 
 /** The take that has claimed a tuple. */
 interface Take {
@@ -31,7 +26,7 @@ export class SessionLink implements ClaimLink {
   readonly claim: ActiveClaim;
   readonly hasTimeout: boolean;
   readonly worker = undefined;
-  readonly #space: SessionSpace;
+  readonly #space: ClaimCalls;
   readonly #take: Take;
   readonly #lose = (): void => this.claim.interrupt(claimLost());
   /** Undefined until the claim is watched. */
@@ -40,8 +35,8 @@ export class SessionLink implements ClaimLink {
   #endMs = Number.POSITIVE_INFINITY;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(tuple: unknown[], space: SessionSpace, take: Take) {
-    this.claim = new ActiveClaim(tuple, space, this);
+  constructor(tuple: unknown[], space: ClaimCalls, take: Take) {
+    this.claim = new ActiveClaim(tuple, space.calls, this);
     this.hasTimeout = take.claimTimeoutMs !== undefined;
     this.#space = space;
     this.#take = take;
@@ -51,9 +46,27 @@ export class SessionLink implements ClaimLink {
 
   settle(item: SettleItemInit, options?: CallOptions): Promise<void> {
     const { outcome } = item;
-    const answer = this.#explained(this.#space.settle(item, options), item);
+    const answer = this.#explained(this.#space.settle(item, options)).then((response) =>
+      this.#noticeStop(response, item),
+    );
     if (outcome?.kind !== 'extend') return answer;
     return this.#extended(answer, msOfDuration(outcome.value as SecondsAndNanos));
+  }
+
+  complete(transaction: TransactionInit, options?: CallOptions): Promise<void> {
+    return this.#explained(this.#space.calls.commit(transaction, options)).then(
+      () => undefined,
+      async (error: TupletError) => {
+        if (error.reason === 'TUPLE_STOPPED') await this.#release();
+        throw error;
+      },
+    );
+  }
+
+  /** If this fails, the claim has ended anyway, or ends with its session. */
+  #release(): Promise<unknown> {
+    const outcome = { kind: 'release', value: {} } as const;
+    return this.#space.settle({ claim: toVersion(this.claim), outcome }).catch(() => undefined);
   }
 
   watch(afterMs: number = watchAfterMs): void {
@@ -87,16 +100,18 @@ export class SessionLink implements ClaimLink {
     return !this.#take.session.claims.has(this.#lose);
   }
 
-  /** The answer only says that the claim has ended or its job is stopped. A watch knows why. */
-  async #explained(answer: Promise<SettleManyResponse>, item: SettleItemInit): Promise<void> {
-    const { lost, stopped } = await answer;
+  /** The error only says that the claim has ended. A watch knows why. */
+  #explained<Response>(answer: Promise<Response>): Promise<Response> {
+    return answer.catch(async (error: TupletError) => {
+      const isNews = error.reason === 'CLAIM_LOST' && !this.claim.isLost;
+      const why = isNews ? await this.#space.watch(this.claim, 0) : undefined;
+      throw why?.reason === 'TUPLE_CANCELLED' ? why : error;
+    });
+  }
+
+  async #noticeStop({ stopped }: SettleResponse, item: SettleItemInit): Promise<void> {
     const { claim } = this;
-    if (lost.length > 0) {
-      if (stopped.length > 0) throw jobStopped();
-      const why = claim.isLost ? undefined : await this.#space.watch(claim, 0);
-      throw why?.reason === 'TUPLE_CANCELLED' ? why : claimLost();
-    }
-    if (stopped.length === 0 || item.outcome?.kind !== 'step' || claim.interruption) return;
+    if (!stopped || item.outcome?.kind !== 'step' || claim.interruption) return;
     const why = await this.#space.watch(claim, 0);
     claim.interrupt(why?.reason === 'TUPLE_STOPPED' ? why : jobStopped());
   }

@@ -7,7 +7,7 @@ import type { StepInit, WaitInit } from '@tuplet/proto/contract';
 import { failed, type Method } from '../calls/caller.ts';
 import { rejectOption } from '../calls/options.ts';
 import { cannotWait } from '../engine/reasons.ts';
-import { errorFor, messageOf } from '../error.ts';
+import { errorFor, messageOf, TupletError } from '../error.ts';
 import type { Step, TupleMeta } from '../tuples/answers.ts';
 import type { ReadBack } from '../tuples/matched.ts';
 import {
@@ -59,8 +59,6 @@ type StoreStep = (step: StepInit) => Promise<void>;
 
 /** The steps of a claimed tuple. */
 export class Steps {
-  /** True during the synchronous part of a step's function. */
-  isCalling = false;
   /** Number of steps that have begun, and have neither stored their result nor failed. */
   #open = 0;
   /** Number of waits that have begun in this turn. */
@@ -128,21 +126,33 @@ export class Steps {
     }
   }
 
-  /** Calls the function of a step. */
-  call(run: (key: string) => unknown, key: string): unknown {
-    this.isCalling = true;
+  /** Runs a step that has begun, and stores its result. `method`: for errors. */
+  run(method: Method, name: string, body: () => unknown): Promise<Value | undefined> {
+    return this.#track(name, async () => this.#finish(method, name, await body()));
+  }
+
+  /** Runs a step that stores its result itself. If it certainly had no effect, other steps can follow. */
+  async runTransaction(
+    name: string,
+    body: () => Promise<Value | undefined>,
+  ): Promise<Value | undefined> {
     try {
-      return run(key);
-    } finally {
-      this.isCalling = false;
+      return await this.#track(name, body);
+    } catch (error) {
+      if (!(error instanceof TupletError) || error.definite) this.#failed.delete(name);
+      throw error;
     }
   }
 
-  /** Runs a step that has begun, and stores its result. `method`: for errors. */
-  async run(method: Method, name: string, body: () => unknown): Promise<Value | undefined> {
+  /** Whether a step can end the claim to wait. */
+  canWait(ownSteps: number): boolean {
+    return this.#open === ownSteps && this.#waits === 0;
+  }
+
+  async #track(name: string, body: () => Promise<Value | undefined>): Promise<Value | undefined> {
     this.#open += 1;
     try {
-      const result = await this.#finish(method, name, await body());
+      const result = await body();
       this.#failed.delete(name);
       return result;
     } catch (error) {

@@ -51,20 +51,23 @@ const effects: Readonly<Record<CallName, Effect>> = {
   keepSession: 'sets',
   closeSession: 'sets',
   acknowledge: 'sets',
-  replace: 'changes',
-  increment: 'changes',
-  delete: 'changes',
   renew: 'changes',
   cancel: 'changes',
   settle: 'changes',
-  settleMany: 'changes',
   write: 'writes',
-  put: 'writes',
+  commit: 'writes',
   writeMany: 'writes',
-  writeIfAbsent: 'writes',
   take: 'takes',
   takeMany: 'takes',
 };
+
+function effectOf({ kind, value }: CallRequestInit): Effect {
+  if (kind !== 'commit') return effects[kind as CallName];
+  const changes = value.transaction?.changes ?? [];
+  if (changes.length === 0) return 'reads';
+  // The end of a claim is also a receipt in its session.
+  return changes.some((change) => change.kind?.kind === 'complete') ? 'changes' : 'writes';
+}
 
 /** The space of an operation. All operations in a space share this object. */
 export interface SpaceReference {
@@ -156,9 +159,9 @@ export abstract class Operation<Name extends CallName = CallName> {
 
   /** Throws EncodeError if the request is invalid. */
   constructor({ name, request, space, waitMs = 0, timeoutMs }: OperationInput<Name>) {
-    this.effect = effects[name];
     this.space = space;
     this.request = { kind: name, value: request } as CallRequestInit;
+    this.effect = effectOf(this.request);
     this.requestBytes = encodedBytes(this.request);
     this.waitMs = waitMs;
     this.timeoutMs = timeoutMs;
@@ -183,9 +186,20 @@ export abstract class Operation<Name extends CallName = CallName> {
     return !this.actedBefore && !this.mayAct;
   }
 
+  /** Whether it writes tuples, and has no trace yet. */
+  get needsTrace(): boolean {
+    const { kind, value } = this.request;
+    if (kind !== 'commit') return this.effect === 'writes';
+    const { changes = [], trace } = value.transaction ?? {};
+    return (
+      !trace && changes.some((each) => each.kind?.kind === 'write' || each.kind?.kind === 'put')
+    );
+  }
+
   /** Adds a trace to a request that writes. Only before the operation starts. */
   addTrace(trace: TraceContextInit): void {
-    Object.assign(this.request.value, { trace });
+    const { kind, value } = this.request;
+    Object.assign(kind === 'commit' ? (value.transaction ?? {}) : value, { trace });
     this.requestBytes = encodedBytes(this.request);
   }
 

@@ -82,7 +82,7 @@ export function followedView<Tuple, Key>(
       byKey.set(key, tuples);
       byId.set(id, tuple);
     }
-    // Compare contents: a claim changes only the revision, and `claim.save` only the content.
+    // Compare contents: a claim changes only the revision.
     if (isComplete && onChange && !isDeepStrictEqual(tuple, old)) onChange(tuple, old);
   }
 
@@ -97,11 +97,10 @@ export function followedView<Tuple, Key>(
         isComplete = true;
         onComplete();
       } else {
-        const { id = 0, state } = metaOf(event.tuple as unknown[]) ?? {};
-        const isVisible = state === 'ready' || state === 'claimed';
+        const id = idOf(event.tuple);
         const isGone = event.kind === 'replaced' ? !event.matches : removals.has(event.kind);
         missing.delete(id);
-        set(id, isVisible && !isGone ? (event.tuple as Tuple) : undefined);
+        set(id, isGone ? undefined : (event.tuple as Tuple));
       }
     }
     if (!isComplete) throw clientClosed(true);

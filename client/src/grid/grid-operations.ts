@@ -1,11 +1,10 @@
 /** The methods of a space that define tags, use their keys, and query many tuples. */
-import { decodeValue, encodeValue } from '@tuplet/proto';
+import { decodeValue } from '@tuplet/proto';
 import { AggregateKind } from '@tuplet/proto/contract';
 import {
   type CallOptions,
   type Checks,
   callChecks,
-  checkedCount,
   checkField,
   checkOptions,
   checkText,
@@ -15,19 +14,19 @@ import {
   manyChecks,
   type OrderOptions,
   orderChecks,
+  type PutOptions,
+  putChecks,
   type ReadOptions,
-  type ReplaceOptions,
   rejectOption,
-  replaceChecks,
   type SelectOptions,
   shown,
   toStates,
 } from '../calls/options.ts';
-import { prepare, toDuration, tupleBytes } from '../calls/request-fields.ts';
+import { keyBytes, prepare, valueBytes } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
-import { errorFor } from '../error.ts';
+import { toDelete, toPut } from '../transactions/changes.ts';
 import { TupleOperations } from '../tuple-operations.ts';
-import { toWritten, tupleOf } from '../tuples/answers.ts';
+import { toWritten, tupleOf, tuplesByKey } from '../tuples/answers.ts';
 import type {
   AnyTuple,
   Fitting,
@@ -37,7 +36,7 @@ import type {
   TupleFor,
   WithTag,
 } from '../tuples/typed.ts';
-import { fromStored, toStored, type Value, type Writable } from '../tuples/value.ts';
+import { fromStored, type Value, type Writable } from '../tuples/value.ts';
 import type { Written } from '../tuples/written.ts';
 import {
   type Definition,
@@ -46,23 +45,6 @@ import {
   toDefinitionMessage,
   toTagDefinition,
 } from './definition.ts';
-
-/** Options of `delete`. */
-export interface DeleteOptions extends CallOptions {
-  /**
-   * Rejects with REVISION_CHANGED unless the present tuple has this revision, as in `metaOf(tuple).revision`.
-   * 0: unless the key has no tuple. Default: no condition.
-   */
-  readonly ifRevision?: number;
-}
-const deleteChecks: Checks<DeleteOptions> = {
-  ...callChecks,
-  ifRevision: (name, revision) => checkedCount(name, revision, [0, Number.MAX_SAFE_INTEGER]),
-};
-
-/** Options of `put`. */
-export interface PutOptions extends DeleteOptions, ReplaceOptions {}
-const putChecks: Checks<PutOptions> = { ...deleteChecks, ...replaceChecks };
 
 /** Options of `readPage`. */
 export interface PageOptions
@@ -145,26 +127,25 @@ export class GridOperations<
   }
 
   /**
-   * Writes a tuple in place of the one with the same key, if any. Without `leaseMs`, it never expires.
+   * Sets the tuple of a key. Without `leaseMs`, it never expires, even if the old one had a lease.
    *
    * ```ts
    * await space.put(['user', 42, { name: 'Ann' }]);
+   * await space.put(['index', page, text], { delayMs: 5_000 }); // debounces a job
    * ```
    *
-   * This and the next three calls reject with NO_UNIQUE_KEY unless `define` has given the tag a unique key. If a
-   * worker or a transaction has the old tuple, the call waits, and rejects with TUPLE_BUSY after 5 s.
+   * This and the next three calls reject with NO_UNIQUE_KEY unless `define` has given the tag a unique key. If the
+   * tuple is claimed, a put without `delayMs` waits, and rejects with TUPLE_BUSY after 5 s.
    */
   put<const Fields extends readonly unknown[]>(
     tuple: TupleFor<Tuple, Fields>,
     options?: PutOptions,
   ): Promise<Written> {
     return this.#calls.run(methods.put, options, putChecks, () => {
-      const request = {
-        tuple: tupleBytes(tuple),
-        lease: toDuration(options?.leaseMs),
-        condition: toCondition(options),
-      };
-      return this.#calls.send('put', request, options, ({ written }) => toWritten(written));
+      const transaction = { changes: [toPut(tuple, options)] };
+      return this.#calls.send('commit', { transaction }, options, ({ result }) =>
+        toWritten(result?.kind === 'written' ? result.value : null),
+      );
     });
   }
 
@@ -180,7 +161,7 @@ export class GridOperations<
     return this.#calls.run(methods.get, options, callChecks, () =>
       this.#calls.send(
         'get',
-        { tag: encode(tag), keys: [encodeKey(key)] },
+        { tag: valueBytes(tag), keys: [keyBytes(key)] },
         options,
         ({ found: [stored] }) =>
           stored && (tupleOf(stored, this.#calls.converter(undefined)) as WithTag<Tuple, Tag>),
@@ -200,23 +181,23 @@ export class GridOperations<
     return this.#calls.run(methods.getMany, options, callChecks, async () => {
       if (!Array.isArray(keys)) rejectOption('keys', keys, 'a list of keys');
       if (keys.length === 0) return [];
-      const request = { tag: encode(tag), keys: keys.map(encode) };
-      return this.#calls.send('get', request, options, ({ found, missing }) => {
-        const converter = this.#calls.converter(undefined);
-        const tuples = found.map(
-          (stored) => tupleOf(stored, converter) as WithTag<Tuple, Tag> | undefined,
-        );
-        for (const position of missing) tuples.splice(position, 0, undefined);
-        return tuples;
-      });
+      const request = { tag: valueBytes(tag), keys: keys.map(valueBytes) };
+      return this.#calls.send('get', request, options, (response) =>
+        tuplesByKey(response, this.#calls.converter(undefined)),
+      ) as Promise<(WithTag<Tuple, Tag> | undefined)[]>;
     });
   }
 
   /** Removes the tuple with a key. Resolves with false if there was none. Waits like `put`. */
-  delete(tag: TagFor<Tuple>, key: Writable, options?: DeleteOptions): Promise<boolean> {
-    return this.#calls.run(methods.delete, options, deleteChecks, () => {
-      const request = { tag: encode(tag), key: encodeKey(key), condition: toCondition(options) };
-      return this.#calls.send('delete', request, options, ({ found }) => found);
+  delete(tag: TagFor<Tuple>, key: Writable, options?: CallOptions): Promise<boolean> {
+    return this.#calls.run(methods.delete, options, callChecks, () => {
+      const transaction = { changes: [toDelete(tag, key)] };
+      return this.#calls.send(
+        'commit',
+        { transaction },
+        options,
+        ({ result }) => result?.value === true,
+      );
     });
   }
 
@@ -291,21 +272,6 @@ export class GridOperations<
 }
 
 const aggregateKinds = { sum: AggregateKind.SUM, min: AggregateKind.MIN, max: AggregateKind.MAX };
-
-function encode(value: unknown): Uint8Array {
-  return encodeValue(toStored(value as Writable));
-}
-
-function encodeKey(key: Writable | undefined): Uint8Array {
-  if (key !== undefined) return encode(key);
-  const message =
-    "the key is missing: pass the tag and the key as two arguments, such as ('user', 42)";
-  throw errorFor('REQUEST_INVALID', message, { field: 'key' });
-}
-
-function toCondition({ ifRevision: value }: DeleteOptions = {}) {
-  return value === undefined ? undefined : ({ kind: 'ifRevision', value } as const);
-}
 
 /** The public methods. Errors contain their names. */
 const methods: GridOperations = GridOperations.prototype;

@@ -119,8 +119,10 @@ export class SpaceJobs<Tuple extends readonly unknown[] = AnyTuple> {
       // A redrive is sent as a release, which would end a worker's claim of the tuple.
       if (target.state !== 'dead' && target.state !== 'delayed') return Promise.resolve(false);
       const claim = { tupleId: target.id, revision: target.revision };
-      const items = [{ claim, outcome: { kind: 'release', value } }] as const;
-      return this.#calls.send('settleMany', { items }, options, ({ lost }) => lost.length === 0);
+      const request = { claim, outcome: { kind: 'release', value } } as const;
+      return this.#calls
+        .send('settle', request, options, () => true)
+        .catch((error) => (error.reason === 'CLAIM_LOST' ? false : Promise.reject(error)));
     });
   }
 

@@ -53,12 +53,6 @@ interface Job {
 
 /** The span `claim` of each job that a worker has begun. */
 const attempts = new WeakMap<Job, SpanContext>();
-const untraced = new WeakSet<Job>();
-
-/** For a claim of data rather than work: its results do not continue the trace of its tuple. */
-export function ignoreTraceOf(job: Job): void {
-  untraced.add(job);
-}
 
 /** Writes the spans of one space. Call its methods only if `isOn`. */
 export class Traces {
@@ -226,7 +220,7 @@ function activeAttempt(): SpanContext | undefined {
 function parentIn(job: Job): SpanContext | undefined {
   const known = attempts.get(job) ?? activeAttempt() ?? trace.getSpanContext(context.active());
   if (known !== undefined && isSpanContextValid(known)) return known;
-  return untraced.has(job) ? undefined : continued(job);
+  return continued(job);
 }
 
 /** The span that has written a job, with a chain that is one job longer. Undefined if it is too long. */
@@ -258,7 +252,11 @@ function tagOfJob({ tuple }: Job): string | undefined {
 
 /** The tags of the tuples in a request that writes. Undefined for a tuple without one. */
 function tagsOf({ value }: CallRequestInit): (string | undefined)[] {
-  const items = 'items' in value ? (value.items ?? []) : [value];
+  const changes = 'transaction' in value ? value.transaction?.changes : undefined;
+  const written = changes?.flatMap(({ kind: change }) =>
+    change?.kind === 'write' || change?.kind === 'put' ? change.value : [],
+  );
+  const items = written ?? ('items' in value ? (value.items ?? []) : [value]);
   return items.map((item) => {
     if (!('tuple' in item && item.tuple)) return undefined;
     // Decode only the first field, because the others can be large.

@@ -11,6 +11,7 @@ import {
   Timestamp,
 } from '@tuplet/proto';
 import type {
+  GetResponse,
   Job as JobMessage,
   StoredTuple,
   Written as WrittenMessage,
@@ -35,7 +36,7 @@ export interface TupleMeta {
   readonly leaseEnd: Timestamp | undefined;
   /** When the tuple was written, by the partition's clock. */
   readonly writtenAt: Timestamp | undefined;
-  /** `claimed` for a claimed tuple. Otherwise `ready`, unless the call requested other states. */
+  /** Its state when it was found. */
   readonly state: TupleState;
   /** How often a claim of the tuple has failed: errors and crashes. */
   readonly failures: number;
@@ -86,7 +87,7 @@ export interface Job {
   readonly wait: Wait | undefined;
   /** Set if its last worker had `onDead`. If the job is stopped, it then waits for such a worker. */
   readonly canEnd?: boolean;
-  /** Set if a newer version has replaced it, and waits until it has ended. */
+  /** Set if a put with a delay has changed it while it ran. The job starts over afterwards. */
   readonly replaced?: boolean;
 }
 
@@ -95,14 +96,14 @@ export const endingCauses = ['stopped', 'failed', 'late'] as const;
 
 /** Why a job ends early. */
 export interface Ending {
-  /** `stopped`: by `Space.jobs.stop` or a newer version. `failed`: too often, or for good. `late`: by its deadline. */
+  /** `stopped`: by `Space.jobs.stop` or a put with a delay. `failed`: too often, or for good. `late`: by its deadline. */
   readonly cause: (typeof endingCauses)[number];
   readonly reason: string;
 }
 
 /** What a job waits for. */
 export interface Wait {
-  /** The name of the step. */
+  /** The name of the step. Empty if the job waits in a transaction. */
   readonly name: string;
   /** The encoded Template message. Undefined for a sleep. */
   readonly template: Uint8Array | undefined;
@@ -238,6 +239,16 @@ export function tupleOf(stored: StoredTuple | null, converter: Converter | undef
   return withMeta(valuesOf(stored.tuple, converter), stored, converter === asStored);
 }
 
+/** The tuples of a get, with undefined for each key that has none. */
+export function tuplesByKey(
+  { found, missing }: GetResponse,
+  converter: Converter | undefined,
+): (Value[] | undefined)[] {
+  const tuples: (Value[] | undefined)[] = found.map((stored) => tupleOf(stored, converter));
+  for (const position of missing) tuples.splice(position, 0, undefined);
+  return tuples;
+}
+
 /** Attaches the metadata of a stored tuple to its values. */
 function withMeta(values: Value[], stored: StoredTuple, isExact = false): Value[] {
   let meta: TupleMeta = {
@@ -261,14 +272,6 @@ export function toWritten(message: WrittenMessage | null): Written {
   if (message === null) throw malformed('the answer does not describe the written tuple');
   const { tupleId, partition, revision, leaseEnd } = message;
   return { id: tupleId, partition, revision, leaseEnd: timestampOf(leaseEnd) };
-}
-
-/** The result of `replace`. */
-export interface Replaced<Tuple> {
-  /** The new tuple. */
-  readonly written: Written;
-  /** The old tuple. */
-  readonly replaced: Tuple;
 }
 
 /** The result of `renew`. */

@@ -93,16 +93,6 @@ export type MatchedTuple<From> =
         ? MatchedFields<From>
         : never;
 
-type Widened<Value> = Value extends number ? number : Value extends bigint ? bigint : Value;
-type WidenedFields<Fields> = { [Index in keyof Fields]: Widened<Fields[Index]> };
-
-/**
- * The type of a matching tuple after `increment`. It is less precise for a union, because the type
- * does not show which alternative has matched.
- */
-export type IncrementedTuple<From> =
-  From extends Union<unknown> ? unknown[] : WidenedFields<MatchedTuple<From>>;
-
 /** Types of values that can limit a range. */
 export type Orderable = number | bigint | Float | string | Uint8Array | Timestamp | Date;
 

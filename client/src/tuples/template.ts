@@ -179,25 +179,6 @@ export class PreparedTemplate implements Converter {
     const alternative = this.#tests?.findIndex((matches) => matches(tuple)) ?? 0;
     this.#patterns[alternative]?.convert?.(values);
   }
-
-  /**
-   * Returns a converter for matching tuples after an increment of the number at `field`: see
-   * IncrementedTuple.
-   */
-  incremented(field: number): Converter {
-    return {
-      convert: (values) => {
-        const [pattern, ...others] = this.#patterns;
-        if (others.length > 0) return;
-        pattern?.convert?.(values);
-        // After the increment, an int can be beyond ±(2^53−1). It is then decoded as a bigint.
-        const kind = pattern?.spec.matchers[field]?.kind ?? 'any';
-        const isConverted = pattern?.parts.some(([index]) => index === field);
-        if (kind === 'any' || kind === 'negation' || isConverted) return;
-        values[field] = toNumber(values[field] as Value);
-      },
-    };
-  }
 }
 
 /** Creates the matchers of templates. A plain value in a template matches fields that equal it. */

@@ -69,13 +69,6 @@ export type TuplesFor<Tuple, Tuples> = unknown[] extends Tuple
   : readonly Readonly<Tuple>[];
 
 /**
- * The old tuple that `replace` returns. If the target is a TupleVersion, `From` is not inferred.
- */
-export type ReplacedBy<Tuple extends readonly unknown[], From> = [TemplateFor<Tuple>] extends [From]
-  ? ReturnedFor<Tuple>
-  : Found<Tuple, From>;
-
-/**
  * What `cancel` returns for a template: a number. A variable can also contain a tuple that the SDK
  * has returned. Then it is a boolean.
  */
@@ -98,6 +91,10 @@ export interface TupleVersion {
 
 /** The tuples that a claim or handler can write to a space of this type. */
 export type ResultFor<Tuple> = unknown[] extends Tuple ? WritableTuple : Readonly<Tuple>;
+
+/** The opposite of `ResultFor`: the type of the space to which a claim writes. */
+export type SpaceOf<Result> = WritableTuple extends Result ? AnyTuple : Writeable<Result>;
+type Writeable<Result> = Result extends readonly [...infer Fields] ? Fields : never;
 
 /** Any tuple that a space of this type returns. */
 export type ReturnedFor<Tuple> = unknown[] extends Tuple

@@ -151,14 +151,15 @@ export class ResumingStream {
    */
   report(report: ReportInit, endsJob = false, onDelayed?: OpenReport['onDelayed']): Promise<void> {
     const id = this.#nextId++;
-    const { settle, batchFailed } = report;
-    const bytes = WorkRequest.encode({ reports: [{ id, settle, batchFailed }] });
+    const { settle, commit, batchFailed } = report;
+    const bytes = WorkRequest.encode({ reports: [{ id, settle, commit, batchFailed }] });
+    const first = commit?.changes?.[0]?.kind;
     if (bytes.length > reportBytesMax) throw tooLarge(bytes.length, reportBytesMax, 'bytes');
     if (typeof this.#state !== 'string') return Promise.reject(this.#state);
     return new Promise((resolve, reject) => {
       const open = {
         id,
-        claim: settle?.claim,
+        claim: first?.kind === 'complete' ? first.value : settle?.claim,
         bytes,
         requestBytes: bytes.length,
         endsJob,

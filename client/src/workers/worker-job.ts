@@ -1,11 +1,16 @@
 /** A job of a worker: links its claim to the stream, and turns the end of its handler into a report. */
-import type { Assignment, SettleItemInit } from '@tuplet/proto/contract';
+import type {
+  Assignment,
+  ReportInit,
+  SettleItemInit,
+  TransactionInit,
+} from '@tuplet/proto/contract';
 import type { CallOptions } from '../calls/options.ts';
 import { timeLeft, withinTimeout } from '../calls/time-left.ts';
 import { ActiveClaim } from '../claims/active-claim.ts';
 import type { Claim } from '../claims/claim.ts';
 import type { ClaimCalls } from '../claims/claim-calls.ts';
-import type { ClaimLink, ClaimWorker } from '../claims/claim-link.ts';
+import { type ClaimLink, type ClaimWorker, leavesClaim } from '../claims/claim-link.ts';
 import { BatchFailure, Failure, Postponement, Requeue } from '../claims/failure.ts';
 import { messageOf, TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
@@ -15,18 +20,18 @@ import type { WorkerOptions } from './worker-options.ts';
 
 /** With these reasons, the server rejects the results of a handler until there is room. */
 const fullReasons: ReadonlySet<string> = new Set(['SPACE_FULL', 'DISK_FULL', 'MEMORY_FULL']);
-/** Pause before a `save` without room is repeated, in ms. */
+/** Pause before a transaction without room is repeated, in ms. */
 const roomPollMs = 1_000;
 /** Pause of a job that has had no room until its worker was closed, in ms. */
 const postponeMs = 5_000;
-/** Longest pause before a job is tried again that could not take its tuples, in ms. */
+/** Longest pause before a job is tried again whose tuples were claimed, in ms. */
 const busyRetryMs = 1_000;
 const endKinds: ReadonlySet<string | undefined> = new Set(['complete', 'fail', 'release', 'wait']);
 /** The methods that store what a handler has done. */
 const storing: ReadonlySet<string | undefined> = new Set([
   'complete',
   'step',
-  'save',
+  'transact',
   'sleep',
   'waitFor',
 ] satisfies (keyof Claim)[]);
@@ -48,6 +53,8 @@ export interface JobOwner {
   failed(error: unknown, claim: ActiveClaim, isOwn: boolean): void;
   /** The end of the job will be sent. */
   reported(job: WorkerJob): void;
+  /** Its completion has failed, and the job continues. */
+  reopened(job: WorkerJob): void;
   /** The end of the job has its reply. */
   ended(job: WorkerJob): void;
 }
@@ -67,7 +74,7 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
 
   constructor(assignment: Assignment, tuple: unknown[], owner: JobOwner) {
     this.assignment = { ...assignment, tuple: null };
-    this.claim = new ActiveClaim(tuple, owner.space, this);
+    this.claim = new ActiveClaim(tuple, owner.space.calls, this);
     this.#owner = owner;
   }
 
@@ -81,12 +88,22 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
   }
 
   settle(item: SettleItemInit, options?: CallOptions): Promise<void> {
-    const isEnd = endKinds.has(item.outcome?.kind);
-    if (options?.signal?.aborted) throw TupletError.cancelled(options.signal.reason);
     const report = { settle: item, batchFailed: this.#hasBatchFailed };
+    return this.#report(report, endKinds.has(item.outcome?.kind), options);
+  }
+
+  complete(commit: TransactionInit, options?: CallOptions): Promise<void> {
+    return this.#report({ commit }, true, options);
+  }
+
+  #report(report: ReportInit, isEnd: boolean, options: CallOptions | undefined): Promise<void> {
+    if (options?.signal?.aborted) throw TupletError.cancelled(options.signal.reason);
     const reply = this.#owner.stream.report(report, isEnd, (error) => this.#warnIfFull(error));
     if (isEnd) this.#owner.reported(this);
-    const replied = isEnd ? () => this.#owner.ended(this) : ignore;
+    const replied = (error?: TupletError | void): void => {
+      if (error && leavesClaim(error)) this.#owner.reopened(this);
+      else if (isEnd) this.#owner.ended(this);
+    };
     const over = reply.then(replied, replied);
     if ((options?.timeoutMs ?? options?.signal) === undefined) return reply;
     // The report continues, although the program no longer waits for it.
@@ -127,7 +144,11 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
   /** Settles like `work`, or resolves when the job begins to wait. */
   run(work: (job: WorkerJob) => unknown): Promise<unknown> {
     return new Promise<unknown>((resolve, reject) => {
-      this.leave = () => resolve(undefined);
+      this.leave = () => {
+        // The step of a transaction that waits never ends.
+        this.#steps?.clear();
+        resolve(undefined);
+      };
       Promise.resolve(work(this)).then(resolve, reject);
     });
   }
@@ -140,6 +161,10 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
 
   /** Reports how the handler has ended, unless it has ended the claim itself. Never rejects. */
   finish(returned: Return): Promise<void> | undefined {
+    // A completion that the handler has not awaited must not be overtaken by one without its changes.
+    const { completion } = this.claim;
+    if (completion !== undefined)
+      return completion.then(ignore, (error) => this.#fail(error, true));
     if (returned.status === 'rejected') return this.#fail(readable(returned.reason), false);
     this.#hasLeftSteps = Boolean(this.#steps?.size);
     // A retry could skip that step, and complete the job without the later ones.
@@ -147,7 +172,7 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
       return this.#fail(new Failure(unawaitedMessage, { retry: false }), false);
     if (this.claim.isSettled) return undefined;
     const results = (returned.value ?? undefined) as unknown[] | undefined;
-    return this.claim.complete(results).catch((error) => this.#fail(error, true));
+    return this.claim.complete(results).then(ignore, (error) => this.#fail(error, true));
   }
 
   async #fail(error: unknown, isOwn: boolean): Promise<void> {
@@ -208,7 +233,7 @@ function isExpected(error: unknown, claim: ActiveClaim): boolean {
  */
 function isContended(error: unknown): boolean {
   if (!(error instanceof TupletError) || error.reason !== 'TUPLE_BUSY') return false;
-  return error.operation === 'update' || error.operation === 'take';
+  return storing.has(error.operation);
 }
 
 /**

@@ -164,6 +164,7 @@ export class StreamWorker implements Worker {
       closing: this.#closing.signal,
       failed: (error, claim, isOwn) => this.#failed(isOwn ? this.#blamed(error) : error, claim),
       reported: (job) => this.#reported(job),
+      reopened: (job) => this.#reopened(job),
       ended: ({ assignment }) => this.#jobs.delete(claimName(assignment.claim)),
     };
     this.done = this.#done.promise;
@@ -281,7 +282,7 @@ export class StreamWorker implements Worker {
   async #work(run: Run): Promise<void> {
     for (const job of run.jobs) if (job.claim.interruption !== undefined) giveBack(job);
     const jobs = run.jobs.filter(({ claim }) => !claim.isSettled);
-    const { traces } = this.#source.space;
+    const { traces } = this.#source.space.calls;
     const isBatch = this.#options.batch !== undefined;
     const handle = (): Promise<Return[]> => currentRun.run(run, () => this.#handle(jobs));
     const returns = await (traces.isOn
@@ -317,6 +318,11 @@ export class StreamWorker implements Worker {
     const [, run] = this.#jobs.get(claimName(job.assignment.claim)) ?? [];
     if (run === undefined || !this.#running.has(run)) return;
     if (run.jobs.every((each) => each === job || each.claim.isSettled)) this.#busy.add(run);
+  }
+
+  #reopened({ assignment }: WorkerJob): void {
+    const [, run] = this.#jobs.get(claimName(assignment.claim)) ?? [];
+    if (run !== undefined) this.#busy.delete(run);
   }
 
   #interrupt(name: string, why: TupletError): void {

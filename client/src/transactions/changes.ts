@@ -1,0 +1,44 @@
+/** Encodes the changes of a transaction. All functions throw if an argument is invalid. */
+import { encodeValue, type Float } from '@tuplet/proto';
+import type { ChangeInit } from '@tuplet/proto/contract';
+import type { PutOptions, WriteManyOptions } from '../calls/options.ts';
+import {
+  keyBytes,
+  prepare,
+  toDuration,
+  toWriteItems,
+  tupleBytes,
+  valueBytes,
+} from '../calls/request-fields.ts';
+import { type ClaimKey, toVersion } from '../claims/claim-link.ts';
+
+export function toWrites(tuples: readonly unknown[], options?: WriteManyOptions): ChangeInit[] {
+  return toWriteItems(tuples, options).map((value) => ({ kind: { kind: 'write', value } }));
+}
+
+export function toPut(tuple: unknown, options?: PutOptions): ChangeInit {
+  const value = {
+    tuple: tupleBytes(tuple),
+    lease: toDuration(options?.leaseMs),
+    delay: toDuration(options?.delayMs),
+    delayMax: toDuration(options?.maxDelayMs),
+  };
+  return { kind: { kind: 'put', value } };
+}
+
+export function toDelete(tag: unknown, key: unknown): ChangeInit {
+  return { kind: { kind: 'delete', value: { tag: valueBytes(tag), key: keyBytes(key) } } };
+}
+
+export function toIncrement(
+  template: unknown,
+  field: number,
+  delta: number | bigint | Float,
+): ChangeInit {
+  const value = { template: prepare(template).encode(), field, delta: encodeValue(delta) };
+  return { kind: { kind: 'increment', value } };
+}
+
+export function toComplete(claim: ClaimKey): ChangeInit {
+  return { kind: { kind: 'complete', value: toVersion(claim) } };
+}

@@ -1,0 +1,293 @@
+/** One run of a transaction's function: sends its reads, and collects their checks and its changes. */
+import { decodeValue, type Float, manyMax } from '@tuplet/proto';
+import { AggregateKind, type ChangeInit, type TransactionInit } from '@tuplet/proto/contract';
+import { failed, type Method, rejected, thrown } from '../calls/caller.ts';
+import {
+  type CallOptions,
+  type Checks,
+  checkedCount,
+  checkField,
+  checkOptions,
+  checkTuples,
+  type Field,
+  type ManyOptions,
+  manyChecks,
+  type OrderOptions,
+  orderChecks,
+  type PutOptions,
+  putTimeChecks,
+  rejectOption,
+  timeChecks,
+  timeListChecks,
+  type WriteManyOptions,
+  type WriteOptions,
+} from '../calls/options.ts';
+import { keyBytes, prepare, toOrder, valueBytes } from '../calls/request-fields.ts';
+import type { SpaceCalls } from '../calls/space-calls.ts';
+import type { ClaimKey } from '../claims/claim-link.ts';
+import type { Requests, Responses } from '../engine/operation.ts';
+import { errorFor, TupletError } from '../error.ts';
+import { tupleOf, tuplesByKey } from '../tuples/answers.ts';
+import { fromStored, type Value } from '../tuples/value.ts';
+import { toComplete, toDelete, toIncrement, toPut, toWrites } from './changes.ts';
+import type { Transaction } from './transaction.ts';
+
+type ReadName = 'get' | 'readMany' | 'count' | 'aggregate';
+type FindOptions = OrderOptions & ManyOptions;
+
+/** A claim that a transaction can complete. See ActiveClaim. */
+export interface CompletedClaim extends ClaimKey {
+  /** A commit that the claim has not sent itself has completed it. */
+  completedElsewhere(): void;
+}
+
+/** Why a run is discarded before its function has ended. `waitsFor` is the template of a take. */
+export type Interruption =
+  | { readonly kind: 'conflict'; readonly error: TupletError }
+  | { readonly kind: 'waits'; readonly waitsFor?: unknown };
+
+/** What a run needs from its transaction. */
+interface RunOwner {
+  readonly calls: SpaceCalls;
+  readonly id: number;
+  readonly conflicts: number;
+  /** The options of the next request. */
+  options(): CallOptions;
+  interrupt(why: Interruption): void;
+}
+
+const readManyChecks = { ...orderChecks, limit: manyChecks.limit };
+const takeManyChecks = { ...orderChecks, ...manyChecks };
+
+export class Run implements Record<keyof Transaction, unknown> {
+  readonly checks: Uint8Array[] = [];
+  readonly changes: ChangeInit[] = [];
+  /** For each change that can fail, the template or the tuple that the program has passed. */
+  readonly conditions: Map<ChangeInit, unknown> = new Map();
+  readonly claims: CompletedClaim[] = [];
+  /** False once the function has ended, or was interrupted. */
+  isOpen = true;
+  /** Number of reads without an answer. */
+  openReads = 0;
+  readonly #owner: RunOwner;
+  /** Reads wait for earlier takes, because they must not find the same tuples. */
+  #lastTake: Promise<unknown> | undefined;
+
+  constructor(owner: RunOwner) {
+    this.#owner = owner;
+  }
+
+  // Reads
+
+  get(tag: unknown, key: unknown): Promise<unknown> {
+    return this.#read(methods.get, async () => (await this.#get(tag, [key]))[0]);
+  }
+
+  getMany(tag: unknown, keys: readonly unknown[]): Promise<unknown> {
+    return this.#read(methods.getMany, async () => {
+      if (!Array.isArray(keys)) rejectOption('keys', keys, 'a list of keys');
+      return keys.length === 0 ? [] : this.#get(tag, keys);
+    });
+  }
+
+  read(template: unknown, options?: OrderOptions): Promise<unknown> {
+    return this.#read(methods.read, async () => {
+      checkOptions(options, orderChecks);
+      return (await this.#find(template, { ...options, limit: 1 }))[0];
+    });
+  }
+
+  readMany(template: unknown, options?: Omit<FindOptions, 'min'>): Promise<unknown> {
+    return this.#read(methods.readMany, () => {
+      checkOptions(options, readManyChecks);
+      return this.#find(template, options);
+    });
+  }
+
+  count(template: unknown): Promise<number> {
+    return this.#read(methods.count, async () => {
+      const { count } = await this.#send('count', { template: prepare(template).encode() });
+      return count;
+    });
+  }
+
+  sum(template: unknown, field: Field): Promise<unknown> {
+    return this.#read(methods.sum, () => this.#aggregate(AggregateKind.SUM, template, field));
+  }
+
+  min(template: unknown, field: Field): Promise<unknown> {
+    return this.#read(methods.min, () => this.#aggregate(AggregateKind.MIN, template, field));
+  }
+
+  max(template: unknown, field: Field): Promise<unknown> {
+    return this.#read(methods.max, () => this.#aggregate(AggregateKind.MAX, template, field));
+  }
+
+  take(template: unknown, options?: OrderOptions): Promise<unknown> {
+    return this.#read(methods.take, async () => {
+      checkOptions(options, orderChecks);
+      return (await this.#take(template, { ...options, limit: 1, min: 1 }))[0];
+    });
+  }
+
+  takeIfExists(template: unknown, options?: OrderOptions): Promise<unknown> {
+    return this.#read(methods.takeIfExists, async () => {
+      checkOptions(options, orderChecks);
+      return (await this.#take(template, { ...options, limit: 1 }))[0];
+    });
+  }
+
+  takeMany(template: unknown, options?: FindOptions): Promise<unknown> {
+    return this.#read(methods.takeMany, () => {
+      checkOptions(options, takeManyChecks);
+      const { limit = manyMax, min } = options ?? {};
+      checkedCount('min', min, [1, limit]);
+      return this.#take(template, { ...options, limit });
+    });
+  }
+
+  retry(): Promise<never> {
+    return this.#read(methods.retry, () => {
+      if (this.checks.length > 0) return this.#interrupt({ kind: 'waits' });
+      const message = 'the transaction has read nothing, so it would wait forever; read first';
+      throw errorFor('REQUEST_INVALID', message);
+    });
+  }
+
+  /** Runs a public method that reads, and adds its name to errors. */
+  async #read<Result>(method: Method, body: () => Promise<Result>): Promise<Result> {
+    if (!this.isOpen) return failed(hasEnded(), method);
+    this.openReads += 1;
+    try {
+      return await body();
+    } catch (error) {
+      const isConflict = error instanceof TupletError && error.reason === 'CONFLICT';
+      return isConflict ? this.#interrupt({ kind: 'conflict', error }) : rejected(error, method);
+    } finally {
+      this.openReads -= 1;
+    }
+  }
+
+  async #get(tag: unknown, keys: readonly unknown[]): Promise<unknown[]> {
+    const response = await this.#send('get', { tag: valueBytes(tag), keys: keys.map(keyBytes) });
+    return tuplesByKey(response, this.#owner.calls.converter(undefined));
+  }
+
+  async #find(template: unknown, options?: FindOptions, take = false): Promise<unknown[]> {
+    const prepared = prepare(template);
+    const request = { template: prepared.encode(), max: options?.limit, order: toOrder(options) };
+    const { found, check } = await this.#send('readMany', { ...request, take });
+    if (take && found.length > 0) this.changes.push({ kind: { kind: 'take', value: check } });
+    return found.map((stored) => tupleOf(stored, this.#owner.calls.converter(prepared)));
+  }
+
+  async #take(template: unknown, options: FindOptions): Promise<unknown[]> {
+    const taking = this.#find(template, options, true);
+    this.#lastTake = Promise.allSettled([this.#lastTake, taking]);
+    const tuples = await taking;
+    if (tuples.length >= (options.min ?? 0)) return tuples;
+    return this.#interrupt({ kind: 'waits', waitsFor: template });
+  }
+
+  async #aggregate(
+    kind: AggregateKind,
+    template: unknown,
+    field: Field,
+  ): Promise<Value | undefined> {
+    checkField('field', field);
+    const request = { template: prepare(template).encode(), kind, field: String(field) };
+    const { value } = await this.#send('aggregate', request);
+    return value === null ? undefined : fromStored(decodeValue(value));
+  }
+
+  async #send<Name extends ReadName>(name: Name, fields: Requests[Name]): Promise<Responses[Name]> {
+    if (this.#lastTake !== undefined) await this.#lastTake;
+    if (!this.isOpen) return never();
+    const { calls, id, conflicts } = this.#owner;
+    const transaction: TransactionInit = { id, conflicts, changes: [...this.changes] };
+    const request = { ...fields, transaction };
+    const response = await calls.send(name, request, this.#owner.options(), (each) => each);
+    if (!this.isOpen) return never();
+    this.checks.push(response.check);
+    return response;
+  }
+
+  /** An error could be caught, and the function would continue as if its read had failed. */
+  #interrupt(why: Interruption): Promise<never> {
+    if (this.isOpen) this.#owner.interrupt(why);
+    this.isOpen = false;
+    return never();
+  }
+
+  // Changes
+
+  write(tuple: unknown, options?: WriteOptions): void {
+    this.#change(methods.write, options, timeChecks, () => this.#write([tuple], options));
+  }
+
+  writeMany(tuples: readonly unknown[], options?: WriteManyOptions): void {
+    this.#change(methods.writeMany, options, timeListChecks, () => {
+      checkTuples('tuples', tuples);
+      this.#write(tuples, options);
+    });
+  }
+
+  put(tuple: unknown, options?: PutOptions): void {
+    this.#change(methods.put, options, putTimeChecks, () => this.#add(toPut(tuple, options)));
+  }
+
+  delete(tag: unknown, key: unknown): void {
+    this.#change(methods.delete, undefined, {}, () => this.#add(toDelete(tag, key)));
+  }
+
+  increment(template: unknown, field: number, delta: number | bigint | Float = 1): void {
+    this.#change(methods.increment, undefined, {}, () =>
+      this.#add(toIncrement(template, field, delta), template),
+    );
+  }
+
+  complete(claim: CompletedClaim): void {
+    this.#change(methods.complete, undefined, {}, () => {
+      if (typeof claim?.completedElsewhere !== 'function') rejectOption('claim', claim, 'a claim');
+      this.#add(toComplete(claim));
+      this.claims.push(claim);
+    });
+  }
+
+  #change<Options extends object>(
+    method: Method,
+    options: Options | undefined,
+    checks: Checks<Options>,
+    body: () => void,
+  ): void {
+    try {
+      if (!this.isOpen) throw hasEnded();
+      checkOptions(options, checks);
+      body();
+    } catch (error) {
+      throw thrown(error, method);
+    }
+  }
+
+  #write(tuples: readonly unknown[], options: WriteManyOptions | undefined): void {
+    for (const [at, change] of toWrites(tuples, options).entries()) this.#add(change, tuples[at]);
+  }
+
+  #add(change: ChangeInit, condition?: unknown): void {
+    this.changes.push(change);
+    if (condition !== undefined) this.conditions.set(change, condition);
+  }
+}
+
+/** The public methods. Errors contain their names. */
+const methods: Run = Run.prototype;
+
+function never(): Promise<never> {
+  return new Promise(() => {});
+}
+
+function hasEnded(): TupletError {
+  const message =
+    'the transaction has ended; use `tx` only in its function, and await everything before that returns';
+  return errorFor('REQUEST_INVALID', message);
+}

@@ -1,0 +1,187 @@
+/** Runs the function of a transaction until it commits. */
+import type { ChangeInit, TransactionInit } from '@tuplet/proto/contract';
+import { rejectOption, shown, timeoutOf } from '../calls/options.ts';
+import { openTransaction, type SpaceCalls } from '../calls/space-calls.ts';
+import { timedOut } from '../engine/reasons.ts';
+import { errorFor, TupletError } from '../error.ts';
+import { type Interruption, Run } from './run.ts';
+import type { TransactOptions } from './transaction.ts';
+
+/** The random part of an id decides between transactions that begin in the same millisecond. */
+const idsPerMs = 4_096;
+
+/** How a transaction commits and waits. Those of a claim also end it, or store its step. */
+export interface Committer {
+  /** Sends the commit of a run whose function has returned `result`. */
+  commit(transaction: TransactionInit, result: unknown, options: TransactOptions): Promise<unknown>;
+  /** The position of the run's first change in that commit. */
+  readonly firstChange: number;
+  /** Waits until a check fails. By default, the transaction waits in this process. */
+  readonly wait?: ((checks: readonly Uint8Array[]) => Promise<never>) | undefined;
+}
+
+type Outcome =
+  | Interruption
+  | { readonly kind: 'returned'; readonly result: unknown }
+  | { readonly kind: 'threw'; readonly error: unknown };
+
+/** Resolves with what the last run has returned. */
+export async function transact(
+  calls: SpaceCalls,
+  body: unknown,
+  options: TransactOptions = {},
+  committer: Committer = committerOf(calls),
+): Promise<unknown> {
+  if (typeof body !== 'function') rejectOption('the transaction', body, 'a function');
+  const id = Date.now() * idsPerMs + Math.floor(Math.random() * idsPerMs);
+  const time = new TimeLimits(options);
+  for (let conflicts = 0; ; ) {
+    const { run, outcome } = await runOnce(body as never, { calls, id, conflicts, time });
+    const transaction = { id, conflicts, checks: run.checks, changes: run.changes };
+    const conflict =
+      outcome.kind === 'conflict'
+        ? outcome.error
+        : await conflictOf(finish({ calls, time, committer }, run, outcome, transaction));
+    if (conflict === undefined) {
+      if (outcome.kind === 'threw') throw outcome.error;
+      return outcome.kind === 'returned' ? outcome.result : undefined;
+    }
+    conflicts = outcome.kind === 'waits' ? 0 : conflicts + 1;
+    if (time.isOver) throw keepsConflicting(conflicts, conflict);
+  }
+}
+
+function committerOf(calls: SpaceCalls): Committer {
+  return {
+    firstChange: 0,
+    commit: (transaction, _, options) => calls.commit(transaction, options),
+  };
+}
+
+function runOnce(
+  body: (tx: Run) => unknown,
+  { time, ...owner }: { calls: SpaceCalls; id: number; conflicts: number; time: TimeLimits },
+): Promise<{ readonly run: Run; readonly outcome: Outcome }> {
+  return new Promise((resolve) => {
+    const end = (outcome: Outcome): void => {
+      run.isOpen = false;
+      resolve({ run, outcome });
+    };
+    const run = new Run({ ...owner, options: () => time.options(), interrupt: end });
+    openTransaction
+      .run({ calls: owner.calls, run }, async () => body(run))
+      .then(
+        (result) =>
+          end(
+            run.openReads > 0
+              ? { kind: 'threw', error: unawaited() }
+              : { kind: 'returned', result },
+          ),
+        (error) => end({ kind: 'threw', error }),
+      );
+  });
+}
+
+/** Commits a run, waits for it, or confirms that its error is not the result of inconsistent reads. */
+async function finish(
+  { calls, time, committer }: { calls: SpaceCalls; time: TimeLimits; committer: Committer },
+  run: Run,
+  outcome: Exclude<Outcome, { readonly kind: 'conflict' }>,
+  transaction: TransactionInit,
+): Promise<void> {
+  const reads = { ...transaction, changes: [] };
+  switch (outcome.kind) {
+    case 'threw':
+      await calls.commit(reads, time.options());
+      return;
+    case 'waits':
+      await committer.wait?.(run.checks);
+      await time.wait((options) => calls.commit(reads, options, options.waitMs));
+      throw stillWaits(outcome.waitsFor, time.waitMs);
+    default:
+      await committer.commit(transaction, outcome.result, time.options()).catch((error) => {
+        throw withCondition(error, run.changes, committer.firstChange, run.conditions);
+      });
+      for (const claim of run.claims) claim.completedElsewhere();
+  }
+}
+
+/** Resolves with the error CONFLICT instead of rejecting with it. */
+function conflictOf(call: Promise<void>): Promise<TupletError | undefined> {
+  return call.then(
+    () => undefined,
+    (error) =>
+      error instanceof TupletError && error.reason === 'CONFLICT' ? error : Promise.reject(error),
+  );
+}
+
+/** Adds to the error of a change the argument that the program has passed for it. */
+function withCondition(
+  error: unknown,
+  changes: readonly ChangeInit[],
+  firstChange: number,
+  conditions: Run['conditions'],
+): unknown {
+  if (!(error instanceof TupletError)) return error;
+  const [, position] = /changes\[(\d+)]/.exec(error.field ?? '') ?? [];
+  const change = changes[Number(position) - firstChange];
+  const condition = change && conditions.get(change);
+  return condition === undefined ? error : error.about(condition);
+}
+
+/** The limits for the runs of a transaction, and for its waits. By default, each wait renews the first one. */
+class TimeLimits {
+  readonly waitMs: number;
+  readonly #options: TransactOptions;
+  readonly #waitEndMs: number;
+  #endMs: number;
+
+  constructor(options: TransactOptions) {
+    this.#options = options;
+    this.waitMs = options.waitMs ?? Number.POSITIVE_INFINITY;
+    this.#waitEndMs = performance.now() + this.waitMs;
+    this.#endMs = performance.now() + timeoutOf(options);
+  }
+
+  get isOver(): boolean {
+    return performance.now() >= this.#endMs;
+  }
+
+  /** The options of the next request. Throws DEADLINE if no time is left. */
+  options(): TransactOptions {
+    const { signal } = this.#options;
+    const timeoutMs = Math.ceil(this.#endMs - performance.now());
+    if (timeoutMs <= 0) throw timedOut(true, timeoutOf(this.#options), undefined);
+    return { timeoutMs, ...(signal && { signal }) };
+  }
+
+  async wait(call: (options: TransactOptions) => Promise<unknown>): Promise<void> {
+    const waitMs = Math.max(0, this.#waitEndMs - performance.now());
+    if (this.#options.timeoutMs !== undefined) await call({ ...this.options(), waitMs });
+    else
+      await call({ ...this.#options, waitMs }).finally(() => {
+        this.#endMs = performance.now() + timeoutOf(undefined);
+      });
+  }
+}
+
+function unawaited(): TupletError {
+  const message = 'the function has returned while a read of `tx` was running; await each read';
+  return errorFor('REQUEST_INVALID', message);
+}
+
+function stillWaits(template: unknown, waitMs: number): TupletError {
+  const what =
+    template === undefined
+      ? 'nothing that it has read has changed'
+      : `too few tuples match ${shown(template)}`;
+  const message = `the transaction has waited for ${waitMs} ms, but ${what}`;
+  return errorFor('TUPLE_MISSING', message, { condition: template });
+}
+
+function keepsConflicting(conflicts: number, last: TupletError): TupletError {
+  const advice = 'read less, make the function faster, or use tx.increment for a busy record';
+  return last.saying(
+    `the transaction has timed out after ${conflicts} conflicts: ${last.message}; ${advice}`,
+  );
+}

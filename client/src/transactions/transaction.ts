@@ -1,0 +1,162 @@
+/** What the function of a transaction can do (semantics §15). */
+import type { Float } from '@tuplet/proto';
+import type {
+  CallOptions,
+  Field,
+  ManyOptions,
+  OrderOptions,
+  PutOptions,
+  WriteManyOptions,
+  WriteOptions,
+} from '../calls/options.ts';
+import type { ClaimKey } from '../claims/claim-link.ts';
+import type {
+  AnyTuple,
+  Fitting,
+  Found,
+  TagFor,
+  TemplateFor,
+  TupleFor,
+  TuplesFor,
+  WithTag,
+} from '../tuples/typed.ts';
+import type { Value, Writable } from '../tuples/value.ts';
+
+/** Options of `Space.transact`. */
+export interface TransactOptions extends CallOptions {
+  /**
+   * How long the transaction can wait in `take` and `retry`, in ms. It then changes nothing, and rejects with
+   * TUPLE_MISSING. Default: no limit.
+   */
+  readonly waitMs?: number;
+}
+
+/** The function of a transaction. It can run more than once, so it must have no effects outside of `tx`. */
+export type TransactionFunction<Tuple extends readonly unknown[], Result> = (
+  tx: Transaction<Tuple>,
+) => Result | Promise<Result>;
+
+/** The timeout and the signal belong to the whole transaction. */
+type Own<Options> = Omit<Options, keyof CallOptions>;
+
+/**
+ * One run of a transaction. Its methods are those of a space. Reads see the earlier changes of the run, and must be
+ * awaited. Changes are only collected, and take effect at the commit.
+ *
+ * A run that will be discarded can read tuples from different instants. Its result or error never reaches the caller.
+ */
+export interface Transaction<Tuple extends readonly unknown[] = AnyTuple> {
+  /** See `Space.get`. */
+  get<const Tag extends TagFor<Tuple>>(
+    tag: Tag,
+    key: Writable,
+  ): Promise<WithTag<Tuple, Tag> | undefined>;
+
+  /** See `Space.getMany`. */
+  getMany<const Tag extends TagFor<Tuple>>(
+    tag: Tag,
+    keys: readonly Writable[],
+  ): Promise<(WithTag<Tuple, Tag> | undefined)[]>;
+
+  /** Returns a matching tuple, or undefined if there is none. To wait for one, call `retry`. */
+  read<const From extends TemplateFor<Tuple>>(
+    template: Fitting<Tuple, From>,
+    options?: OrderOptions,
+  ): Promise<Found<Tuple, From> | undefined>;
+
+  /** See `Space.readMany`. */
+  readMany<const From extends TemplateFor<Tuple>>(
+    template: Fitting<Tuple, From>,
+    options?: OrderOptions & Pick<ManyOptions, 'limit'>,
+  ): Promise<Found<Tuple, From>[]>;
+
+  /** See `Space.count`. */
+  count<const From extends TemplateFor<Tuple>>(template: Fitting<Tuple, From>): Promise<number>;
+
+  /** See `Space.sum`. */
+  sum<const From extends TemplateFor<Tuple>>(
+    template: Fitting<Tuple, From>,
+    field: Field,
+  ): Promise<number | bigint>;
+
+  /** See `Space.min`. */
+  min<const From extends TemplateFor<Tuple>>(
+    template: Fitting<Tuple, From>,
+    field: Field,
+  ): Promise<Value | undefined>;
+
+  /** See `Space.max`. */
+  max<const From extends TemplateFor<Tuple>>(
+    template: Fitting<Tuple, From>,
+    field: Field,
+  ): Promise<Value | undefined>;
+
+  /** Returns a matching tuple, and removes it at the commit. If there is none, waits like `retry`. */
+  take<const From extends TemplateFor<Tuple>>(
+    template: Fitting<Tuple, From>,
+    options?: OrderOptions,
+  ): Promise<Found<Tuple, From>>;
+
+  /** Like `take`, but resolves with undefined instead of waiting. */
+  takeIfExists<const From extends TemplateFor<Tuple>>(
+    template: Fitting<Tuple, From>,
+    options?: OrderOptions,
+  ): Promise<Found<Tuple, From> | undefined>;
+
+  /** Takes up to `limit` matches. With `min`, waits like `retry` until there are that many. */
+  takeMany<const From extends TemplateFor<Tuple>>(
+    template: Fitting<Tuple, From>,
+    options?: OrderOptions & ManyOptions,
+  ): Promise<Found<Tuple, From>[]>;
+
+  /**
+   * Discards this run, and runs the function again when something that it has read changes. The promise never
+   * resolves. In a worker, the job waits without its worker, and its handler later runs again from the start.
+   *
+   * ```ts
+   * if ((await tx.count(['task', batch, t.rest])) > 0) await tx.retry();
+   * ```
+   */
+  retry(): Promise<never>;
+
+  /** Adds a tuple. If another one has its unique key, the transaction rejects with KEY_EXISTS. */
+  write<const Fields extends readonly unknown[]>(
+    tuple: TupleFor<Tuple, Fields>,
+    options?: Own<WriteOptions>,
+  ): void;
+
+  /** Calls `write` for each tuple. */
+  writeMany<const Tuples extends readonly (readonly unknown[])[]>(
+    tuples: TuplesFor<Tuple, Tuples>,
+    options?: Own<WriteManyOptions>,
+  ): void;
+
+  /** See `Space.put`. */
+  put<const Fields extends readonly unknown[]>(
+    tuple: TupleFor<Tuple, Fields>,
+    options?: Own<PutOptions>,
+  ): void;
+
+  /** See `Space.delete`. */
+  delete(tag: TagFor<Tuple>, key: Writable): void;
+
+  /**
+   * Adds `delta` to a field of a matching tuple. It reads nothing, so it causes no conflict. If no tuple matches at
+   * the commit, the transaction rejects with CONDITION_FAILED.
+   *
+   * ```ts
+   * tx.increment(['stock', item, t.atLeast(1)], 2, -1);
+   * ```
+   */
+  increment<const From extends TemplateFor<Tuple>>(
+    template: Fitting<Tuple, From>,
+    field: number,
+    delta?: number | bigint | Float,
+  ): void;
+
+  /**
+   * Completes a claim of this space at the commit, such as that of a resource which was claimed for slow work. Its
+   * tuple is removed, unless the transaction changes it.
+   */
+  complete(claim: ClaimKey): void;
+}
