@@ -100,11 +100,11 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
     if (options?.signal?.aborted) throw TupletError.cancelled(options.signal.reason);
     const reply = this.#owner.stream.report(report, isEnd, (error) => this.#warnIfFull(error));
     if (isEnd) this.#owner.reported(this);
-    const replied = (error?: TupletError | void): void => {
+    const replied = (error?: TupletError): void => {
       if (error && leavesClaim(error)) this.#owner.reopened(this);
       else if (isEnd) this.#owner.ended(this);
     };
-    const over = reply.then(replied, replied);
+    const over = reply.then(() => replied(), replied);
     if ((options?.timeoutMs ?? options?.signal) === undefined) return reply;
     // The report continues, although the program no longer waits for it.
     return withinTimeout(over, timeLeft(options)).then(
