@@ -184,11 +184,6 @@ export const limits = {
   largeBytesMin: 1_024,
   /** A block of a history is closed at this size, in bytes. A search reads it in about 1 ms. */
   doneBlockBytes: 131_072,
-  /**
-   * No more claims can join a claim once its joined tuples in the partition have this size, in bytes
-   * (semantics 5.13). One entry ends all of them, and may have to read them from files.
-   */
-  joinedBytesMax: 8_388_608,
   // Limits that only the leader checks.
 
   /**
@@ -331,3 +326,6 @@ export const idleTimestampMs = 3_600_000;
 
 /** Maximum size of the text that names the client of a claim, in bytes. */
 export const workerBytesMax = 256;
+
+/** The age of a transaction is its start in ms times this, plus a random number. See `id` in tuplet.v1.Transaction. */
+export const agesPerMs = 4_096;

@@ -134,20 +134,22 @@ export function checkOutboxMessages({
 }): void {
   for (const { tuples, wait } of outboxMessages) {
     checkTuples({ tuples });
-    if (wait?.kind === 'request') checkWait(wait);
+    if (wait?.kind === 'request' && !wait.reads?.length) checkWait(wait);
     for (const bytes of wait?.kind === 'matches' ? wait.tuples : []) checkBytes({ bytes });
   }
 }
 
-/** Checks the results of completed claims. See `checkTuple`. */
+/** Checks steps and waits. */
 export function checkClaims({ claims }: { readonly claims: readonly SettledClaim[] }): void {
   for (const { settlement } of claims) {
     if (settlement.kind === 'step') checkStep(settlement);
-    if (settlement.kind === 'wait' && settlement.partitions.length > 0) checkWait(settlement);
-    if (settlement.kind !== 'complete') continue;
-    checkTuples(settlement);
-    checkOutboxMessages(settlement);
+    if (settlement.kind === 'wait' && settlement.template !== '') checkWait(settlement);
   }
+}
+
+/** Checks the step of a transaction. */
+export function checkClaimAction({ step }: { readonly step?: Step | undefined }): void {
+  if (step !== undefined) checkStep(step);
 }
 
 function checkWait({ template, count }: Pick<Wait, 'template' | 'count'>): void {

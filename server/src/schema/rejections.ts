@@ -41,20 +41,24 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
     'TUPLE_TOO_LARGE',
     (field, bytes, max) => `field ${field}: tuple has ${bytes} bytes, limit ${max}`,
   ],
-  'tuple-changed': ['REVISION_CHANGED', () => 'the tuple has changed since this revision'],
-  'not-ready': [
-    'REVISION_CHANGED',
-    (state) => `the tuple is ${state}, and only ready tuples can be replaced`,
+  'claim-ended': [
+    'CLAIM_LOST',
+    () => 'the claim has ended: it was already settled, its tuple was cancelled, it timed out, or its session ended',
   ],
-  'claim-ended': ['CLAIM_LOST', () => 'the claim has ended'],
-  'other-slot': [
-    'ROUTE_CHANGES',
-    (slot, oldSlot) => `the new tuple belongs to slot ${slot}, but the old one to slot ${oldSlot}`,
-  ],
+  'job-stopped': ['TUPLE_STOPPED', () => 'the job was stopped or has missed its deadline, so its work must not go on'],
   'other-key': [
     'ROUTE_CHANGES',
-    () =>
-      'the new tuple has a different key from the old one; take the old tuple and write the new one',
+    () => 'an increment cannot change the key of a tuple; take the old tuple and write the new one',
+  ],
+  'no-match': ['CONDITION_FAILED', () => 'no tuple matches the template of the increment'],
+  conflict: [
+    'CONFLICT',
+    (what) =>
+      what ? `${what} has changed since the transaction read it` : 'the reads of the transaction are no longer valid',
+  ],
+  'step-stored': [
+    'STEP_CHANGED',
+    (name) => `step ${JSON.stringify(name)} already has a result; the next attempt of the job gets it`,
   ],
   'job-too-large': [
     'TUPLE_TOO_LARGE',
@@ -90,12 +94,6 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
     (tag, key) =>
       `no tuple of the batch was written, because the unique key ${key} of tag ${tag} occurs twice in the call`,
   ],
-  'replaces-other-key': [
-    'REQUEST_INVALID',
-    () =>
-      'the option replaces matches a tuple with another unique key; put the tag and the key into its template',
-  ],
-  'other-revision': ['REVISION_CHANGED', otherRevision],
   'step-changed': [
     'STEP_CHANGED',
     (name, part) =>
@@ -105,11 +103,6 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
     'REQUEST_TOO_LARGE',
     (name, bytes, max) =>
       `with the result of step ${JSON.stringify(name)}, the steps of the tuple have ${bytes} bytes, limit ${max}; return less from steps, or continue a long loop in a new job`,
-  ],
-  'result-too-large': [
-    'REQUEST_TOO_LARGE',
-    () =>
-      'with the tuples that its waits have taken, the job would have more than 3 MiB; wait for smaller tuples',
   ],
   'too-much-work': [
     'REQUEST_TOO_LARGE',
@@ -130,11 +123,5 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
 
 function keyExists(tag: string, key: string, state: string): string {
   const where = state === 'dead' ? ' in a dead job' : '';
-  return `the unique key ${key} of tag ${tag} exists${where}; to replace its tuple, use put`;
-}
-
-/** Revision 0 stands for a key without a tuple. */
-function otherRevision(found: string, expected: string): string {
-  const now = found === '0' ? 'the key has no tuple' : `the tuple has revision ${found}`;
-  return `${now}, but the call expects ${expected === '0' ? 'no tuple' : expected}; get it again`;
+  return `the unique key ${key} of tag ${tag} exists${where}; to replace its tuple, use put, or tx.put in a transaction`;
 }

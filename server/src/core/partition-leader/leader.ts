@@ -17,7 +17,11 @@ import type {
   Acknowledge,
   Answer,
   BetweenLeaders,
+  Count,
   DropSpace,
+  Get,
+  Prepare,
+  Read,
   PlanSplit,
   SplitPlanned,
   ToLeader,
@@ -39,7 +43,6 @@ import { DefineCalls } from './grid/define-calls.ts';
 import { Housekeeping } from './housekeeping.ts';
 import { ClaimWatches } from './jobs/claim-watches.ts';
 import { HistoryLimits } from './jobs/history-limits.ts';
-import { JoinedClaims } from './jobs/joined-claims.ts';
 import { Sweeps } from './jobs/sweeps.ts';
 import { WaitingJobs } from './jobs/waiting-jobs.ts';
 import { Mutations } from './mutations.ts';
@@ -47,8 +50,11 @@ import { beginWork, rowBytes } from './search/comparison-budget.ts';
 import type { Queue } from './search/queues/queue.ts';
 import type { SearchCaller } from './search/searches.ts';
 import { Admission, SessionHome } from './sessions/sessions.ts';
-import { dependsOnLayout, templateForOnePartition } from './splits/layout-checks.ts';
+import { dependsOnLayout, templatesForOnePartition } from './splits/layout-checks.ts';
 import { planSplit } from './splits/plan-split.ts';
+import type { SpaceConflicts } from './transactions/conflicts.ts';
+import { TransactionReads } from './transactions/transaction-reads.ts';
+import { Validations } from './transactions/validations.ts';
 import { OutboxMessages } from './tuples/outbox-delivery.ts';
 import { Reads } from './tuples/reads.ts';
 import { Takes } from './tuples/takes.ts';
@@ -82,7 +88,8 @@ export class Leader implements RowObserver {
   readonly #home: SessionHome;
   readonly #housekeeping: Housekeeping;
   readonly #outboxMessages: OutboxMessages;
-  readonly #joined: JoinedClaims;
+  readonly #transactionReads: TransactionReads;
+  readonly #validations: Validations;
   readonly #claims: ClaimWatches;
   readonly #readers: ReaderCalls;
   readonly #defines: DefineCalls;
@@ -102,7 +109,9 @@ export class Leader implements RowObserver {
     );
     this.#home = new SessionHome(context);
     this.#housekeeping = new Housekeeping(context);
-    this.#joined = new JoinedClaims(context);
+    this.#transactionReads = new TransactionReads(context);
+    this.#validations = new Validations(context);
+    context.blocked.wound = (intent) => this.#mutations.coordinator.participant.wound(intent);
     this.#claims = new ClaimWatches(context);
     this.#readers = new ReaderCalls(context, this.#takes, this.#outboxMessages);
     this.#defines = new DefineCalls(context);
@@ -118,14 +127,15 @@ export class Leader implements RowObserver {
     this.#context.state.tuples.observers.add(this);
     this.#home.load();
     this.#waitingJobs.load();
-    this.#outboxMessages.load();
+    this.#context.state.intents.onEnded = (intent) => this.#context.blocked.ended(intent);
   }
 
   /** Call it last, and then discard this leader. */
   stepDown(): void {
     this.#context.state.tuples.observers.clear();
     this.#context.state.waits.onAdded = undefined;
-    this.#context.state.outbox.onAdded = undefined;
+    this.#context.state.waits.onDeleted = undefined;
+    this.#context.state.intents.onEnded = undefined;
   }
 
   /** Handles a message from a router. */
@@ -160,7 +170,8 @@ export class Leader implements RowObserver {
   windDown(): boolean {
     this.#context.proposeWaiting();
     this.#outboxMessages.isPaused = true;
-    return isQuiet(this.#context.state);
+    this.#mutations.coordinator.participant.isPaused = true;
+    return isQuiet(this.#context.state) && this.#mutations.coordinator.count === 0;
   }
 
   /** Logs a command that belongs to no call of a router, such as the removal of finished jobs. */
@@ -185,16 +196,22 @@ export class Leader implements RowObserver {
         this.#admission.deliverEnd(message.session, (session) => this.#takes.end(session));
         return;
       case 'deliver':
+        for (const { resolution } of message.outboxMessages)
+          if (resolution !== undefined) this.#mutations.coordinator.participant.cancel(resolution.attempt);
         this.#outboxMessages.receive(message);
         return;
       case 'delivered':
         this.#outboxMessages.delivered(message);
         return;
-      case 'claims-query':
-        this.#joined.asked(message);
+      case 'prepare':
+        this.#keepWhole(message);
+        this.#mutations.coordinator.prepare(message);
         return;
-      case 'claims-ended':
-        this.#joined.ended(message);
+      case 'vote':
+        this.#mutations.coordinator.vote(message);
+        return;
+      case 'outcome-query':
+        this.#mutations.coordinator.asked(message);
         return;
       default:
         unreachable(message);
@@ -210,6 +227,7 @@ export class Leader implements RowObserver {
     this.#reads.dropRouter(from);
     this.#admission.dropRouter(from);
     this.#claims.dropRouter(from);
+    this.#validations.dropRouter(from);
     this.#sweeps.dropRouter(from);
   }
 
@@ -222,11 +240,14 @@ export class Leader implements RowObserver {
     { command, settle }: { readonly command: Command; readonly settle?: Settle | undefined },
     outcome: Outcome,
   ): void {
+    if (settle !== undefined) this.#context.applied();
     // Serve calls that already wait before calls that this entry lets continue.
     this.#settle();
     settle?.(outcome, index);
     this.#claims.applied(command, outcome);
     if (command.kind === 'set-clock') this.#context.queues.reset();
+    if (command.kind === 'drop-space' || (command.kind === 'define' && !command.isPreparation))
+      this.#context.openReads.invalidateSpace(command.space);
     if (command.kind === 'end') this.#sessionEnded(command.session);
   }
 
@@ -272,11 +293,11 @@ export class Leader implements RowObserver {
    * is then enough. Waiting reads need none, and the one for schedules always waits.
    */
   get rests(): boolean {
-    const { sessions, outbox, jobs } = this.#context.state;
+    const { sessions, outbox } = this.#context.state;
     const { known, home } = sessions.counts;
     const calls = this.#takes.count + this.#admission.parkedCount;
-    const others = this.#sweeps.count + this.#context.busy.count;
-    return known + home + calls + others + jobs.joined.size + outbox.receivers().length === 0;
+    const others = this.#sweeps.count + this.#mutations.coordinator.count + outbox.receivers().length;
+    return known + home + calls + others === 0 && !this.#context.needsTicks;
   }
 
   /**
@@ -291,7 +312,7 @@ export class Leader implements RowObserver {
     this.#admission.tick();
     this.#claims.tick();
     this.#outboxMessages.tick();
-    this.#joined.tick();
+    this.#mutations.coordinator.tick();
     this.#waitingJobs.tick();
     this.#readers.tick();
     this.#context.tick();
@@ -317,9 +338,9 @@ export class Leader implements RowObserver {
     return this.#takes.offers > 0;
   }
 
-  /** Size of the large results that entries in flight will store for a space, in bytes. */
-  reservedFor(space: SpaceId): number {
-    return this.#context.budgets.reservedFor(space);
+  /** For statistics. */
+  conflictsOf(space: SpaceId): SpaceConflicts | undefined {
+    return this.#context.conflicts.of(space);
   }
 
   /** The queues of a space, for statistics. */
@@ -412,8 +433,7 @@ export class Leader implements RowObserver {
   }
 
   #dispatch(from: RouterId, message: ToLeader): void {
-    const whole = templateForOnePartition(message);
-    if (whole !== undefined) this.#defines.keepWhole(whole.space, whole.template);
+    this.#keepWhole(message);
     switch (message.kind) {
       case 'take':
         this.#takes.take(from, message);
@@ -434,22 +454,19 @@ export class Leader implements RowObserver {
         this.#takes.decline(message);
         return;
       case 'read':
-        if (isDropped(this.#context, message.query.space))
-          this.#context.answer(from, message.call, spaceDropped);
-        else this.#reads.read(from, message);
-        return;
       case 'count':
-        if (isDropped(this.#context, message.space))
-          this.#context.answer(from, message.call, spaceDropped);
-        else this.#reads.tally(from, message);
-        return;
       case 'get':
-        if (isDropped(this.#context, message.space))
-          this.#context.answer(from, message.call, spaceDropped);
-        else this.#reads.get(from, message);
+        this.#read(from, message);
+        return;
+      case 'validate':
+        this.#validations.receive(from, message);
+        return;
+      case 'end-reads':
+        this.#context.openReads.closeAll(message.space, message.reads);
         return;
       case 'cancel-read':
         this.#reads.cancel(from, message.call);
+        this.#validations.cancel(from, message.call);
         return;
       case 'definitions':
         this.#defines.receive(from, message);
@@ -481,6 +498,19 @@ export class Leader implements RowObserver {
       default:
         unreachable(message);
     }
+  }
+
+  #read(from: RouterId, message: Read | Count | Get): void {
+    const { space } = message.kind === 'read' ? message.query : message;
+    if (isDropped(this.#context, space)) this.#context.answer(from, message.call, spaceDropped);
+    else if (message.transaction !== undefined) this.#transactionReads.receive(from, message, message.transaction);
+    else if (message.kind === 'read') this.#reads.read(from, message);
+    else if (message.kind === 'count') this.#reads.tally(from, message);
+    else this.#reads.get(from, message);
+  }
+
+  #keepWhole(message: ToLeader | Prepare): void {
+    for (const { space, template } of templatesForOnePartition(message)) this.#defines.keepWhole(space, template);
   }
 
   /** E3. Always logs an entry. If this leader was replaced, its own state may be outdated. */

@@ -1,9 +1,12 @@
 import { unreachable } from '../../base/assert.ts';
+import type { SpaceId } from '../../base/ids.ts';
+import type { SettledClaim } from '../../schema/gen/log.ts';
+import { noRow } from '../partition/store/rows.ts';
 import { rejectionOfChange } from './context/admission.ts';
 import type { LeaderContext } from './context/leader-context.ts';
-import { Puts } from './grid/puts.ts';
-import { Replaces } from './grid/replaces.ts';
-import { ClaimSettlements } from './jobs/claim-settlements.ts';
+import { retryPauseMs } from './jobs/retry-backoff.ts';
+import { Coordinator } from './transactions/coordinator.ts';
+import { Parts } from './transactions/parts.ts';
 import type { SentChange } from './tuples/changes.ts';
 import { Changes } from './tuples/changes.ts';
 import type { OutboxMessages } from './tuples/outbox-delivery.ts';
@@ -15,22 +18,16 @@ import { Writes } from './tuples/writes.ts';
  * it.
  */
 export class Mutations {
+  readonly coordinator: Coordinator;
   readonly #context: LeaderContext;
-  readonly #takes: Takes;
   readonly #changes: Changes;
   readonly #writes: Writes;
-  readonly #puts: Puts;
-  readonly #replaces: Replaces;
-  readonly #settlements: ClaimSettlements;
 
   constructor(context: LeaderContext, takes: Takes, outboxMessages: OutboxMessages) {
     this.#context = context;
-    this.#takes = takes;
-    this.#changes = new Changes(context, takes, outboxMessages, (sent) => this.begin(sent));
+    this.#changes = new Changes(context, outboxMessages, (sent) => this.begin(sent));
     this.#writes = new Writes(context, takes, this.#changes);
-    this.#puts = new Puts(context, takes, this.#changes);
-    this.#replaces = new Replaces(context, takes, this.#changes);
-    this.#settlements = new ClaimSettlements(context, takes, this.#changes);
+    this.coordinator = new Coordinator(context, new Parts(context, takes), this.#changes, takes.stages);
   }
 
   /**
@@ -40,7 +37,6 @@ export class Mutations {
   begin(sent: SentChange): void {
     const { change } = sent.message;
     const { budgets } = this.#context;
-    if (change.kind === 'settle') this.#takes.stages.observe(change.space, change.claims);
     const rejection =
       rejectionOfChange(this.#context, sent.message) ?? budgets.rejection(sent.message);
     if (rejection !== undefined) {
@@ -52,20 +48,14 @@ export class Mutations {
       case 'write':
         this.#writes.write(sent, change);
         return;
-      case 'write-if-absent':
-        this.#writes.writeIfAbsent(sent, change);
+      case 'commit':
+        this.coordinator.begin(sent, change);
         return;
-      case 'replace':
-      case 'increment':
-        this.#replaces.begin(sent, change);
+      case 'settle': {
+        const claims = change.claims.map((claim) => this.#withPause(change.space, claim));
+        this.#changes.log(sent, { ...change, claims, operation: sent.message.operation });
         return;
-      case 'put':
-      case 'delete':
-        this.#puts.begin(sent, change);
-        return;
-      case 'settle':
-        this.#settlements.begin(sent, change);
-        return;
+      }
       case 'cancel': {
         const stop = change.stop && budgets.fittingReason(change.space, change.stop);
         this.#changes.log(sent, { ...change, stop, operation: sent.message.operation });
@@ -77,5 +67,17 @@ export class Mutations {
       default:
         unreachable(change);
     }
+  }
+
+  /** For a failure, decides the reason and the pause. Semantics 5.8: by default, it doubles with each error. */
+  #withPause(space: SpaceId, claim: SettledClaim): SettledClaim {
+    const { tuple, settlement } = claim;
+    if (settlement.kind !== 'fail') return claim;
+    const { state, budgets } = this.#context;
+    const row = state.tuples.rowOf(tuple);
+    const reason = budgets.fittingReason(space, settlement.reason);
+    const errors = row === noRow ? 0 : state.tuples.rows.failures(row) - state.jobs.of(row).failures.crashes;
+    const retryMs = settlement.retryMs ?? retryPauseMs(tuple, errors);
+    return { ...claim, settlement: { ...settlement, reason, retryMs } };
   }
 }

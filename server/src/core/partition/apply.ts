@@ -6,23 +6,22 @@
  */
 
 import { assert, InvariantError, present, unreachable } from '../../base/assert.ts';
-import { idIn, type Sequence, type SessionId, type SpaceId } from '../../base/ids.ts';
+import { idIn, type Sequence, type SessionId, type SpaceId, type TupleId } from '../../base/ids.ts';
 import type {
   CancelCommand,
   ClaimOptions,
   Command,
+  CommitCommand,
   DropSpaceCommand,
   EndCommand,
   ExpireCommand,
   HandCommand,
-  KeyedCommand,
   LeadCommand,
   OpenSessionCommand,
   Operation,
   ReaderCommand,
   ReceiptCommand,
   RenewCommand,
-  ReplaceCommand,
   SessionOperation,
   SettleCommand,
   StoredRejection,
@@ -34,23 +33,20 @@ import { rejected } from '../../schema/rejections.ts';
 import { callWork } from './entry-work.ts';
 import { writeCopy } from './grid/copies.ts';
 import { applyDefine } from './grid/define.ts';
-import { crossesKeys, leavesKeys, writeBlocker } from './grid/key-checks.ts';
-import { changeByKey } from './grid/put.ts';
-import { newContents } from './grid/replace.ts';
+import { writeBlocker } from './grid/key-checks.ts';
 import { cancelOrStop, changeJobs } from './jobs/cancel.ts';
-import { olderVersions, writeVersion } from './jobs/debounce.ts';
 import { handedTuple } from './jobs/described.ts';
 import {
   admitsTake,
   cancelJob,
   claimJob,
   confirmTake,
-  forgetTake,
   giveBack,
   handleTimeout,
   handTuple,
   keepOrigin,
   loseClaims,
+  outlastsClient,
   returnTuples,
   unclaim,
 } from './jobs/job-life.ts';
@@ -60,15 +56,16 @@ import { sendMatches } from './jobs/waits.ts';
 import type { OperationOutcome, Outcome } from './outcome.ts';
 import { allPartitions, type ChangeResult, handedBytes, resultBytes } from './sessions/sessions.ts';
 import { setClock } from './set-clock.ts';
-import { deliver, settle, stepsRejection, tooMuchJoined } from './settle.ts';
+import { deliver, settle, stepsRejection } from './settle.ts';
 import { forward, sendUnmatched } from './splits/forward.ts';
 import { applySplit } from './splits/split.ts';
 import type { SplitParts } from './splits/split-parts.ts';
 import { batches } from './store/batches.ts';
 import { endOf, finite } from './store/deadlines.ts';
 import { noRow, type Row } from './store/rows.ts';
-import { rewriteTuple, writeTuple } from './tuples/write.ts';
-import { newMatches } from './tuples/write-if-absent.ts';
+import { commit, decide, footprintOfWrites, prepare } from './transactions/commit.ts';
+import { resolve } from './transactions/effects.ts';
+import { writeTuple } from './tuples/write.ts';
 
 const noRows: readonly Row[] = [];
 
@@ -95,8 +92,13 @@ export function applyCommand(state: PartitionParts, command: Command): Outcome {
       return applyHand(state, command);
     case 'receipt':
       return applyReceipt(state, command);
-    case 'replace':
-      return applyReplace(state, command);
+    case 'commit':
+      return applyCommit(state, command);
+    case 'prepare':
+      return { kind: !state.dropped.has(command.part.space) && prepare(state, command) ? 'done' : 'miss' };
+    case 'abort':
+      decide(state, command, false);
+      return { kind: 'done' };
     case 'cancel':
       return applyCancel(state, command);
     case 'change-jobs':
@@ -137,8 +139,6 @@ export function applyCommand(state: PartitionParts, command: Command): Outcome {
       return applyDropSpace(state, command);
     case 'define':
       return state.dropped.has(command.space) ? { kind: 'miss' } : applyDefine(state, command);
-    case 'keyed':
-      return applyKeyed(state, command);
     case 'split':
       return { kind: applySplit(state, command) ? 'done' : 'miss' };
     case 'reader':
@@ -174,41 +174,26 @@ export function rejectCall(command: Command, rejection: StoredRejection): Unchan
 
 /** The space that a command names, if any. */
 export function spaceOf(command: Command): SpaceId | undefined {
-  if (command.kind === 'keyed' || command.kind === 'replace') return command.change.space;
+  if (command.kind === 'commit' || command.kind === 'prepare') return command.part.space;
   if (command.kind === 'change-jobs') return command.selection.space;
   return 'space' in command ? command.space : undefined;
 }
 
 /** E2 `WRITE`. */
 function applyWrite(state: PartitionParts, command: WriteCommand): Outcome {
-  const { operation, space, debounce } = command;
+  const { operation, space } = command;
   const early = begin(state, operation);
   if (early !== undefined) return early;
   if (state.dropped.has(space)) return { kind: 'miss' };
-  if (command.absence !== undefined) {
-    const found = newMatches(state, space, command.absence, 1);
-    if (found === undefined) return { kind: 'miss' };
-    if (found.length > 0)
-      return finish(state, command, { kind: 'unchanged', rejection: undefined });
-  }
-  const blocker = writeBlocker(state, space, command.tuples, debounce?.others.template);
+  const intent = state.intents.count > 0 && state.intents.blockerOf(footprintOfWrites(state, space, command.tuples));
+  if (intent) return { kind: 'miss', intent };
+  const blocker = writeBlocker(state, space, command.tuples);
   if (blocker !== undefined && 'busy' in blocker) return { kind: 'miss', ...blocker };
   if (blocker !== undefined)
     return finish(state, command, { kind: 'unchanged', rejection: blocker });
   const tuples: WrittenTuple[] = [];
   for (const tuple of command.tuples) {
-    if (debounce !== undefined && tuples.length === 0) {
-      // Only the first tuple replaces others, so nothing has changed yet.
-      const older = olderVersions(state, space, debounce);
-      if (older === undefined) return { kind: 'miss' };
-      const rejection =
-        crossesKeys(state, space, tuple.bytes, older) ?? leavesKeys(state, debounce);
-      if (rejection !== undefined) return finish(state, command, { kind: 'unchanged', rejection });
-      // The leader's search has a limit, and can end before it reaches the versions of a unique key.
-      const versions = state.definitions.ofTuple(space, tuple.bytes)?.keys?.versionsOf(tuple.bytes);
-      const replaced = new Set([...older, ...(versions ?? [])]);
-      tuples.push(writeVersion(state, space, tuple, debounce, [...replaced]));
-    } else if (tuple.original !== undefined)
+    if (tuple.original !== undefined)
       tuples.push(writeCopy(state, space, tuple, tuple.original));
     else {
       const written = writeTuple(state, space, tuple);
@@ -227,14 +212,26 @@ function applyWrite(state: PartitionParts, command: WriteCommand): Outcome {
   return { ...outcome, handOvers };
 }
 
-/** K2: puts or deletes the tuple with a unique key. */
-function applyKeyed(state: PartitionParts, { operation, change }: KeyedCommand): Outcome {
-  const early = begin(state, operation);
-  if (early !== undefined) return early;
-  if (state.dropped.has(change.space)) return { kind: 'miss' };
-  const result = changeByKey(state, change);
-  if ('busy' in result) return { kind: 'miss', ...result };
-  return finish(state, { operation, space: change.space }, result);
+/** T3 `COMMIT`. T6: it also stores a failure, so that a late copy cannot commit beside the next run. */
+function applyCommit(state: PartitionParts, command: CommitCommand): Outcome {
+  const { operation, part, prepared, veto } = command;
+  const decided = { operation, space: part.space };
+  const failed = begin(state, operation) ?? (veto && finish(state, decided, { kind: 'unchanged', rejection: veto }));
+  if (failed !== undefined) {
+    if (prepared !== undefined) decide(state, prepared, false);
+    return failed;
+  }
+  const result = state.dropped.has(part.space) ? undefined : commit(state, command);
+  return result === undefined ? { kind: 'miss' } : finish(state, decided, result);
+}
+
+/** T4: the outcome of an entry that must wait, because an intent relies on one of these tuples. */
+function lockedBy({ tuples, intents }: PartitionParts, ids: readonly TupleId[]): Outcome | undefined {
+  for (const id of intents.count > 0 ? ids : []) {
+    const intent = intents.protectorOf(tuples.rowOf(id));
+    if (intent !== undefined) return { kind: 'miss', intent };
+  }
+  return undefined;
 }
 
 /** E1 `ACCEPT`, E1 `HAND`: hands over all tuples or none. */
@@ -250,7 +247,7 @@ function applyHand(state: PartitionParts, command: HandCommand): Outcome {
       return { kind: 'miss' };
     rows.push(row);
   }
-  if (tooMuchJoined(state, command.claim)) return { kind: 'miss' };
+  if (lockedBy(state, command.tuples)) return { kind: 'miss' };
   if (!admitsTake(state, rows, command.claim)) return { kind: 'miss' };
   const result = handOver(state, operation, rows, command.claim);
   return { kind: 'result', result };
@@ -275,35 +272,8 @@ function applyReceipt(state: PartitionParts, command: ReceiptCommand): Outcome {
   return { kind: 'received' };
 }
 
-/** Replaces or increments a tuple. See `newContents`. */
-function applyReplace(state: PartitionParts, command: ReplaceCommand): Outcome {
-  const { operation, change } = command;
-  const early = begin(state, operation);
-  if (early !== undefined) return early;
-  const { tuples, timestampMs } = state;
-  const changed = { operation, space: change.space };
-  const row = tuples.rowOf(command.tuple);
-  const contents = newContents(state, row, change);
-  if (contents === undefined) return { kind: 'miss' };
-  if ('cause' in contents)
-    return finish(state, changed, { kind: 'unchanged', rejection: contents });
-  const { bytes, leaseMs } = contents;
-  const isClaimed = tuples.rows.isClaimed(row);
-  // The revision of a claimed tuple identifies the claim.
-  const revision = isClaimed ? tuples.rows.revision(row) : state.appliedIndex;
-  if (isClaimed) {
-    // Count the tuple as received, so that the session's size does not depend on the new content.
-    forgetTake(state, row);
-    confirmTake(state, row);
-  }
-  const leaseEndMs =
-    leaseMs === undefined ? tuples.rows.leaseEndMs(row) : endOf(timestampMs, leaseMs);
-  const old = rewriteTuple(state, row, { revision, bytes, leaseEndMs });
-  return finish(state, changed, { kind: 'replaced', old, new: tuples.kept(row) });
-}
-
 function applyCancel(state: PartitionParts, command: CancelCommand): Outcome {
-  const early = begin(state, command.operation);
+  const early = begin(state, command.operation) ?? lockedBy(state, [command.tuple]);
   return (
     early ?? finish(state, command, { kind: 'cancelled', found: cancelOrStop(state, command) })
   );
@@ -311,7 +281,7 @@ function applyCancel(state: PartitionParts, command: CancelCommand): Outcome {
 
 /** Renews the lease of a tuple in any state. An expired lease cannot be renewed. */
 function applyRenew(state: PartitionParts, command: RenewCommand): Outcome {
-  const early = begin(state, command.operation);
+  const early = begin(state, command.operation) ?? lockedBy(state, [command.tuple]);
   if (early !== undefined) return early;
   const row = state.tuples.rowOf(command.tuple);
   const { rows } = state.tuples;
@@ -324,7 +294,8 @@ function applyRenew(state: PartitionParts, command: RenewCommand): Outcome {
 
 /** E6 `SETTLE`. */
 function applySettle(state: PartitionParts, command: SettleCommand): Outcome {
-  const early = begin(state, command.operation);
+  const claimed = command.claims.map(({ tuple }) => tuple);
+  const early = begin(state, command.operation) ?? lockedBy(state, claimed);
   if (early !== undefined) return early;
   if (state.dropped.has(command.space)) return { kind: 'miss' };
   const rejection = stepsRejection(state, command);
@@ -386,6 +357,8 @@ function applyDropSpace(state: PartitionParts, command: DropSpaceCommand): Outco
   if (state.preparation?.space === command.space) state.preparation = undefined;
   state.readers.drop(command.space);
   state.waits.drop(command.space);
+  for (const { attempt, wait } of state.intents.inSpace(command.space))
+    resolve(state, present(attempt ?? wait, 'an intent must have a name'), false);
   state.finished.drop(command.space);
   const [batch = []] = batches(limits, droppedRows(state, command.space), (row) =>
     jobWork(state, row),
@@ -407,17 +380,6 @@ function* droppedRows(state: PartitionParts, space: SpaceId): Generator<Row> {
   for (let row = list.oldest; row !== noRow; row = rows.next(row)) {
     if (!rows.isReady(row) && rows.state(row) !== 'handed') yield row;
   }
-}
-
-/** Adds the content of a large tuple that was changed, if the tuple still has this revision. */
-function withContent(
-  { tuples }: Pick<PartitionParts, 'tuples'>,
-  result: Result | undefined,
-): Result | undefined {
-  if (result?.kind !== 'replaced' || result.new.bytes.length > 0) return result;
-  const row = tuples.rowOf(result.new.id);
-  if (row === noRow || tuples.rows.revision(row) !== result.new.revision) return result;
-  return { ...result, new: { ...result.new, bytes: tuples.kept(row).bytes } };
 }
 
 /**
@@ -450,8 +412,9 @@ function raiseLowWatermark(
 
 /** If such a tuple is claimed, its worker never got it, so this does not count as a failure. */
 function returnUnreceived(state: PartitionParts, held: readonly (readonly Row[])[]): void {
-  if (state.jobs.count > 0) for (const rows of held) for (const row of rows) unclaim(state, row);
-  returnTuples(state, held);
+  const returning = held.map((rows) => rows.filter((row) => !outlastsClient(state, row)));
+  for (const row of returning.flat()) unclaim(state, row);
+  returnTuples(state, returning);
 }
 
 /**
@@ -464,7 +427,7 @@ export function earlierOf(
   operation: Operation,
 ): OperationOutcome | undefined {
   if (operation.kind === 'request') {
-    const result = withContent(state, state.requests.get(operation));
+    const result = state.requests.get(operation);
     return result && { kind: 'result', result };
   }
   const { session, sequence } = operation;
@@ -503,9 +466,7 @@ function finish(
   result: ChangeResult,
 ): OperationOutcome & { readonly kind: 'result' } {
   if (operation?.kind === 'session') {
-    const hasTuples = result.kind === 'replaced';
-    const atMs = hasTuples ? state.timestampMs : undefined;
-    const record = { handed: noRows, change: result, bytes: resultBytes(result), space, atMs };
+    const record = { handed: noRows, change: result, bytes: resultBytes(result), space };
     state.sessions.add(operation, record);
   } else if (operation !== undefined) state.requests.add(operation, state, result);
   return { kind: 'result', result };

@@ -3,6 +3,7 @@
  */
 
 import type { SessionId, TupleId } from '../../base/ids.ts';
+import type { Intent } from '../../schema/gen/log.ts';
 import type { Rejection, Result } from '../../schema/gen/results.ts';
 import type { DefineOutcome } from './grid/define.ts';
 
@@ -23,9 +24,9 @@ export type Outcome =
   | { readonly kind: 'stop'; readonly why: Rejection }
   /**
    * The entry had no effect, because the state had changed since the leader's decision. The leader
-   * must decide again, and first wait if a client has the tuple `busy`.
+   * must decide again, and first wait if a client has the tuple `busy`, or an `intent` is in the way.
    */
-  | { readonly kind: 'miss'; readonly busy?: TupleId }
+  | { readonly kind: 'miss'; readonly busy?: TupleId; readonly intent?: Intent }
   | DefineOutcome
   | { readonly kind: 'received' }
   /** The jobs that were cancelled, stopped or retried. */

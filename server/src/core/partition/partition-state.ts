@@ -18,20 +18,20 @@ import { NamedReaders } from './events/named-readers.ts';
 import type { Preparation } from './grid/define.ts';
 import { prepareDefine } from './grid/define.ts';
 import { Definitions } from './grid/definitions.ts';
-import { KeyCache } from './grid/unique-keys.ts';
 import { FinishedJobs } from './jobs/history/finished-jobs.ts';
 import { JobTable } from './jobs/job-table.ts';
 import { WaitTable } from './jobs/wait-table.ts';
 import type { Outcome } from './outcome.ts';
 import { Returns } from './sessions/redelivery.ts';
 import { RequestResults } from './sessions/request-results.ts';
-import { contentsForgetMs, forgetOldContents } from './sessions/result-contents.ts';
 import { handedBytes, Sessions } from './sessions/sessions.ts';
 import { Family } from './splits/family.ts';
 import type { Division } from './splits/split-parts.ts';
 import { PartitionFiles, type ReadRecord } from './store/file-references.ts';
 import { noRow, type Row } from './store/rows.ts';
 import { TupleStore, type TupleUse } from './store/tuple-store.ts';
+import { postponeDeadlines } from './transactions/commit.ts';
+import { Intents } from './transactions/intents.ts';
 import { DroppedSpaceIds } from './tuples/dropped-space-ids.ts';
 import { Outbox } from './tuples/outbox.ts';
 
@@ -95,10 +95,11 @@ export class PartitionState implements PartitionParts {
   readonly jobs: JobTable;
   readonly waits: WaitTable = new WaitTable();
   readonly definitions: Definitions = new Definitions(this);
-  readonly keyCache: KeyCache = new KeyCache();
+  /** The prepared parts of transactions. */
+  readonly intents: Intents;
   /** The index for a key that will become unique. Not part of snapshots. */
   preparation: Preparation | undefined;
-  /** Tuples for other partitions. */
+  /** Messages for other partitions. */
   readonly outbox: Outbox = new Outbox();
   /** Dropped spaces. Writes to them have no effect, and tuples that return are removed. */
   readonly dropped: DroppedSpaceIds = new DroppedSpaceIds();
@@ -147,6 +148,7 @@ export class PartitionState implements PartitionParts {
     this.requests = new RequestResults(this.limits);
     this.eventLog = new EventLog(this.limits);
     this.returns = new Returns(this.limits);
+    this.intents = new Intents(this.tuples);
     this.jobs = new JobTable(this.tuples.rows);
     this.tuples.contents = {
       added: (row, isLoaded) => {
@@ -198,7 +200,7 @@ export class PartitionState implements PartitionParts {
     const { meter } = this.tuples;
     const before = meter.total;
     meter.limit(runawayFactor * this.limits.entryWorkMax);
-    this.keyCache.beginEntry();
+    this.intents.beginEntry();
     this.appliedIndex = index;
     try {
       return this.#apply(entry);
@@ -208,7 +210,7 @@ export class PartitionState implements PartitionParts {
       throw error;
     } finally {
       meter.limit(Number.POSITIVE_INFINITY);
-      this.keyCache.endEntry();
+      this.intents.endEntry();
       this.entryWork.total += meter.total - before;
       this.entryWork.max = Math.max(this.entryWork.max, meter.total - before);
     }
@@ -220,9 +222,9 @@ export class PartitionState implements PartitionParts {
     if (entry.timestampMs > this.timestampMs) this.timestampMs = entry.timestampMs;
     this.level = entry.level;
     this.finished.beginEntry();
+    postponeDeadlines(this, lastMs);
     const outcome = applyCommand(this, this.#unlessSkipped(entry.command));
     this.sessions.endEntry(this.timestampMs);
-    forgetOldContents(this, lastMs);
     this.requests.endEntry(this.timestampMs);
     this.eventLog.endEntry(this.timestampMs);
     if (this.files.misses > misses) this.isTainted = true;
@@ -253,7 +255,6 @@ export class PartitionState implements PartitionParts {
     return Math.min(
       this.eventLog.forgetMs(this.timestampMs),
       this.requests.forgetMs,
-      contentsForgetMs(this),
       this.finished.dueMs,
     );
   }
@@ -350,7 +351,7 @@ export class PartitionState implements PartitionParts {
     const { known, home, ended } = sessions.counts;
     const items = (known + home + ended) * snapshotItemBytes;
     const parts = requests.bytes + jobs.bytes + outbox.bytes + readers.bytes + this.finished.bytes;
-    return snapshotHeadBytes + parts + this.waits.bytes + items;
+    return snapshotHeadBytes + parts + this.waits.bytes + this.intents.bytes + items;
   }
 
   /** Checks the whole state. Expensive, for tests and the simulator. */
@@ -367,6 +368,8 @@ export class PartitionState implements PartitionParts {
     requests.verify();
     eventLog.verify(timestampMs);
     dropped.verify();
+    const inserts = this.intents.all().flatMap(({ effects }) => effects.filter(({ kind }) => kind === 'insert'));
+    assert(tuples.counts().prepared <= inserts.length, 'a prepared tuple must belong to an intent');
     const handed = new Set<Row>();
     for (const session of sessions.allKnown()) {
       for (const sequence of session.operations.keys()) {

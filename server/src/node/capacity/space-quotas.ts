@@ -4,6 +4,7 @@ import { type PartitionId, partitionOf, type SpaceId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import type { TupleUse } from '../../core/partition/store/tuple-store.ts';
 import type { Change, SpaceUse } from '../../schema/gen/coordination.ts';
+import type { Growth as ChangeGrowth } from '../../core/partition-leader/context/growth.ts';
 import type { Command, NewTuple, SettledClaim } from '../../schema/gen/log.ts';
 import type { SpaceQuotas, SpaceRecord } from '../../schema/gen/map.ts';
 import type { RequestRejection } from '../../schema/rejections.ts';
@@ -68,25 +69,20 @@ export class Quotas {
     this.#options = options;
   }
 
-  /**
-   * Returns the reason if a change would exceed a quota, otherwise undefined. `replacedBytes` is the
-   * size of the tuples that it replaces.
-   */
-  rejectionOf(change: Change, replacedBytes: number): RequestRejection | undefined {
+  /** Returns the reason if a change would exceed a quota, otherwise undefined. */
+  rejectionOf(growth: ChangeGrowth): RequestRejection | undefined {
     const { cluster } = this.#options;
-    const quotas = cluster.quotas.get(change.space);
-    const growth = quotas === undefined ? undefined : growthOf(change, replacedBytes);
-    const record = cluster.spaceById(change.space);
-    if (record === undefined || quotas === undefined || growth === undefined) return undefined;
+    const quotas = cluster.quotas.get(growth.space);
+    // The original of a copy can exceed the quotas: through results, or because they were lowered.
+    if (quotas === undefined || growth.writes === 0 || growth.isCopy) return undefined;
+    const record = cluster.spaceById(growth.space);
+    if (record === undefined) return undefined;
     const { name, id } = record;
     const { writeRateMax } = quotas;
-    const isWrite =
-      change.kind === 'write' || change.kind === 'write-if-absent' || change.kind === 'put';
-    const full = this.#fullness(record, quotas, growth, isWrite ? 1 : workShare);
+    const full = this.#fullness(record, quotas, growth, growth.isWork ? workShare : 1);
     if (full !== undefined) return full;
     // The results of workers count, but are always accepted: otherwise finished work would be lost.
-    const isSave = change.kind === 'replace' && change.target.kind === 'claim';
-    if (change.kind === 'settle' || isSave || writeRateMax === 0) return undefined;
+    if (growth.isWork || writeRateMax === 0) return undefined;
     if (this.#leftOf(id, writeRateMax).count >= 1) return undefined;
     const message = `space ${name} has reached its quota of ${writeRateMax} writes per second; write more slowly, or raise the quota with \`tuplet space set ${name} --max-write-rate NUMBER\``;
     return { reason: 'WRITE_RATE', message };
@@ -103,8 +99,7 @@ export class Quotas {
   /** The memory of all replicas on this node that counts towards the budget of a space, in bytes. */
   heldFor(id: SpaceId): number {
     let bytes = 0;
-    for (const { state, leader } of this.#options.groups())
-      bytes += state.heldFor(id) + (leader?.reservedFor(id) ?? 0);
+    for (const { state } of this.#options.groups()) bytes += state.heldFor(id);
     return bytes;
   }
 
@@ -281,72 +276,25 @@ function useIn({ state, proposed }: QuotaGroup, id: SpaceId): TupleUse {
   return { tuples: kept.tuples + tuples, bytes: kept.bytes + bytes };
 }
 
-/**
- * The growth of a space through a change or an entry. Undefined if there is none. `replacedBytes` is
- * the size of the tuples that it replaces. For entries in flight it is unknown: they count as if
- * the new tuples were not larger.
- */
-function growthOf(
-  change: Change | Command,
-  replacedBytes: number = Number.POSITIVE_INFINITY,
-): Growth | undefined {
-  switch (change.kind) {
-    case 'write':
-      // The original of a copy can exceed the quotas: through results, or because they were lowered.
-      if (change.tuples[0]?.original !== undefined) return undefined;
-      return {
-        tuples: change.tuples.length,
-        bytes: sizeOf(change.tuples),
-        writes: change.tuples.length,
-      };
-    case 'write-if-absent':
-      return { tuples: 1, bytes: change.tuple.bytes.length, writes: 1 };
-    case 'keyed':
-      return growthOf(change.change, replacedBytes);
-    case 'put': {
-      const { bytes, replaces } = change.tuple;
-      if (replaces === undefined) return { tuples: 1, bytes: bytes.length, writes: 1 };
-      return { tuples: 0, bytes: Math.max(0, bytes.length - replacedBytes), writes: 1 };
-    }
-    case 'replace':
-      if ('change' in change) return growthOf(change.change, replacedBytes);
-      return { tuples: 0, bytes: Math.max(0, change.bytes.length - replacedBytes), writes: 1 };
-    case 'increment':
-      return { tuples: 0, bytes: 0, writes: 1 };
-    case 'settle': {
-      const sum = { ...nothing };
-      for (const claim of change.claims) {
-        const { settlement } = claim;
-        if (settlement.kind !== 'complete') continue;
-        const results = [settlement, ...settlement.outboxMessages].flatMap(({ tuples }) => tuples);
-        // Each claim counts for itself: another one in the same request may have ended already.
-        sum.tuples += Math.max(0, results.length - countRemoved(claim));
-        sum.bytes += sizeOf(results);
-        sum.writes += results.length;
-      }
-      sum.bytes = Math.max(0, sum.bytes - replacedBytes);
-      return sum.writes === 0 ? undefined : sum;
-    }
-    default:
-      return undefined;
+/** The growth of a space through an entry in flight. One that changes stored tuples counts as if they did not grow. */
+function growthOf(command: Command): Growth | undefined {
+  if (command.kind === 'write') {
+    const { tuples } = command;
+    if (tuples[0]?.original !== undefined) return undefined;
+    return { tuples: tuples.length, bytes: sizeOf(tuples), writes: tuples.length };
   }
-}
-
-/**
- * Number of tuples that a completed claim removes. Those of other partitions do not count, because a
- * client could invent their claims.
- */
-function countRemoved({ tuple, joined, returned }: SettledClaim): number {
-  const ended = [tuple, ...(joined?.claims.map((each) => each.tuple) ?? [])];
-  const here = new Set(ended.filter((each) => partitionOf(each) === partitionOf(tuple)));
-  for (const each of returned?.claims ?? []) here.delete(each.tuple);
-  return here.size;
+  if (command.kind !== 'commit' && command.kind !== 'prepare') return undefined;
+  const { changes, locked } = command.part;
+  const tuples = changes.flatMap(({ action }) => ('tuple' in action ? action.tuple : []));
+  const added = tuples.slice(locked.length);
+  const increments = changes.filter(({ action }) => action.kind === 'increment');
+  return { tuples: added.length, bytes: sizeOf(added), writes: tuples.length + increments.length };
 }
 
 /** The space in which a command writes tuples. */
 function spaceOf(command: Command): SpaceId | undefined {
-  if (command.kind === 'write' || command.kind === 'settle') return command.space;
-  return command.kind === 'replace' || command.kind === 'keyed' ? command.change.space : undefined;
+  if (command.kind === 'write') return command.space;
+  return command.kind === 'commit' || command.kind === 'prepare' ? command.part.space : undefined;
 }
 
 function sizeOf(tuples: readonly NewTuple[]): number {

@@ -35,7 +35,7 @@ export function describeCommands(commands: readonly Command[], map: SpaceNames):
 }
 
 function describeCommand(command: Command, map: SpaceNames): string {
-  const { kind } = command.kind === 'keyed' ? command.change : command;
+  const { kind } = command;
   const space = spaceOf(command);
   return space === undefined ? kind : `${kind} in space ${map.spaceById(space)?.name ?? space}`;
 }

@@ -649,7 +649,9 @@ function tuplesNamedBy(command: Command): readonly TupleId[] {
     case 'change-jobs':
     case 'match':
       return command.tuples;
-    case 'replace':
+    case 'commit':
+    case 'prepare':
+      return command.part.locked;
     case 'cancel':
       return [command.tuple];
     default:

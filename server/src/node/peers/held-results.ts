@@ -84,7 +84,6 @@ function keyOf(router: RouterId, partition: PartitionId, call: CallId): string {
 function tupleBytes(message: FromLeader): number {
   if (message.kind !== 'result') return 0;
   const { result } = message;
-  if (result.kind === 'replaced') return contentBytes(result.old) + contentBytes(result.new);
   return result.kind === 'handed' ? sum(result.tuples, contentBytes) : 0;
 }
 

@@ -1,14 +1,11 @@
 /** Rejects calls when a session, a partition or the memory has reached its limits. */
 
 import type { SpaceId } from '../../../base/ids.ts';
-import { tupleOverheadBytes } from '../../../base/limits.ts';
-import type { Change, Mutate, Take } from '../../../schema/gen/coordination.ts';
-import type { ClaimKey, SessionOperation, SettledClaim } from '../../../schema/gen/log.ts';
+import type { Mutate, Take } from '../../../schema/gen/coordination.ts';
+import type { SessionOperation } from '../../../schema/gen/log.ts';
 import type { RequestRejection } from '../../../schema/rejections.ts';
 import { claimExists } from '../../partition/jobs/job-life.ts';
-import type { PartitionState } from '../../partition/partition-state.ts';
-import { tooMuchJoined } from '../../partition/settle.ts';
-import type { Row } from '../../partition/store/rows.ts';
+import { type Growth, growthOfSettlements, growthOfWrites, memoryBytes } from './growth.ts';
 import type { LeaderContext } from './leader-context.ts';
 
 /** A rejection without the number of the rejected message, which the caller adds. */
@@ -16,12 +13,25 @@ interface BusyRejection extends RequestRejection {
   readonly kind: 'rejected';
 }
 
-/** The claims have ended, but the answer cannot wait until the results have arrived. */
+/** A transaction has committed, but the answer cannot wait until the other partitions know that. */
 export const tooManyDeliveries: BusyRejection = {
   kind: 'rejected',
   reason: 'WAITERS_EXHAUSTED',
   message:
-    'too many calls wait in this partition until other partitions have written their results',
+    'too many calls wait in this partition until other partitions have made their changes',
+};
+
+/** T4: an intent has lasted so long that its home must be unavailable. */
+export const lockedTooLong: BusyRejection = {
+  kind: 'rejected',
+  reason: 'NO_LEADER',
+  message: 'a transaction has locked a tuple, and the partition that decides it does not answer',
+};
+
+export const answerTooLarge: BusyRejection = {
+  kind: 'rejected',
+  reason: 'REQUEST_TOO_LARGE',
+  message: 'the tuples exceed the 3.5 MiB of an answer; get fewer keys in one call',
 };
 
 /**
@@ -57,42 +67,14 @@ export function lackOfRoom({ ports }: LeaderContext): RequestRejection | undefin
 }
 
 /** Semantics 10.4: returns why a change does not fit into a full node, or undefined. */
-function lackOfRoomFor(
-  context: LeaderContext,
-  change: Change,
-  replaced: readonly Row[],
-): RequestRejection | undefined {
+function lackOfRoomFor(context: LeaderContext, growth: Growth): RequestRejection | undefined {
   const { ports, state, limits } = context;
   const full = ports.full();
-  if (full === undefined) return undefined;
-  let growth = addedBytes(change);
-  if (growth === 0) return undefined;
-  const { rows } = state.tuples;
-  // A file is only removed after all its tuples, so a full disk gains nothing from one of them.
-  for (const row of replaced)
-    growth -= tupleOverheadBytes + ((full === 'disk' && rows.stubBytes(row)) || rows.size(row));
-  const usedBytes = ports.usedReserveBytes() + state.outbox.bytes;
-  const leftBytes = settledOf(change).length > 0 ? limits.workReserveBytes - usedBytes : 0;
-  const fits = Number.isFinite(usedBytes) && growth <= Math.max(0, leftBytes);
-  return fits ? undefined : lackOfRoom(context);
-}
-
-/** Memory for the tuples and steps that a change writes, in bytes. Infinity for new work. */
-function addedBytes(change: Change): number {
-  if (change.kind === 'increment') return 0;
-  if (change.kind === 'replace') return tupleOverheadBytes + change.bytes.length;
-  if (change.kind === 'put') return tupleOverheadBytes + change.tuple.bytes.length;
-  if (change.kind !== 'settle') return Number.POSITIVE_INFINITY;
-  let bytes = 0;
-  for (const { settlement } of change.claims) {
-    if (settlement.kind === 'step') bytes += settlement.result?.length ?? 0;
-    if (settlement.kind === 'wait')
-      bytes += settlement.template.length * (1 + settlement.partitions.length);
-    if (settlement.kind !== 'complete') continue;
-    for (const { tuples } of [settlement, ...settlement.outboxMessages])
-      for (const tuple of tuples) bytes += tupleOverheadBytes + tuple.bytes.length;
-  }
-  return bytes;
+  if (full === undefined || growth.addedBytes === 0) return undefined;
+  const bytes = memoryBytes(growth) + (full === 'disk' ? growth.fileBytes : 0);
+  const usedBytes = ports.usedReserveBytes() + state.outbox.bytes + state.intents.bytes;
+  const leftBytes = growth.isWork ? limits.workReserveBytes - usedBytes : 0;
+  return Number.isFinite(usedBytes) && bytes <= Math.max(0, leftBytes) ? undefined : lackOfRoom(context);
 }
 
 /**
@@ -117,75 +99,30 @@ function readersBehind({ state }: LeaderContext, space: SpaceId): BusyRejection 
   return { kind: 'rejected', reason: 'OVERLOADED', message };
 }
 
-/** Returns why a change cannot be logged now, or undefined. */
+/** Returns why the tuples of a space cannot change now, or undefined. */
+export function rejectionOfSpace(context: LeaderContext, space: SpaceId): BusyRejection | undefined {
+  return isDropped(context, space) ? spaceDropped : readersBehind(context, space);
+}
+
+/** Returns why a change cannot be logged now, or undefined. The growth of a commit is known only later. */
 export function rejectionOfChange(
   context: LeaderContext,
   { operation, change }: Mutate,
 ): RequestRejection | undefined {
-  const { ports, state } = context;
-  if (change.kind !== 'cancel' && change.kind !== 'renew') {
-    // Claims in a dropped space cannot be settled.
-    if (isDropped(context, change.space)) return spaceDropped;
-    const joined = settledOf(change).find((claimed) => hasJoined(state, claimed));
-    if (joined !== undefined) return endsOnlyWithOther(joined);
-    const behind = readersBehind(context, change.space);
-    if (behind !== undefined) return behind;
+  const { space } = change;
+  let rejection = change.kind === 'cancel' || change.kind === 'renew' ? undefined : rejectionOfSpace(context, space) as RequestRejection | undefined;
+  if (change.kind === 'write') rejection ??= rejectionOfGrowth(context, growthOfWrites(space, change.tuples));
+  if (change.kind === 'settle') {
+    // The steps of lost claims are not stored, and their worker must not wait for room.
+    const open = change.claims.filter((each) => claimExists(context.state, each));
+    rejection ??= rejectionOfGrowth(context, growthOfSettlements(space, open));
   }
-  // The others may find nothing to do. Then they need no room.
-  const mustFit = change.kind === 'write' || change.kind === 'settle';
-  if (mustFit && (ports.full() !== undefined || ports.map.quotas.has(change.space))) {
-    const replaced = change.kind === 'settle' ? completedRows(state, change.claims) : [];
-    const rejection = rejectionOfGrowth(context, change, replaced);
-    if (rejection !== undefined) return rejection;
-  }
-  return operation?.kind === 'session' ? sessionBusy(context, operation) : undefined;
+  return rejection ?? (operation?.kind === 'session' ? sessionBusy(context, operation) : undefined);
 }
 
-/**
- * Returns why the node or the space has no room for a change, or undefined. `replaced` are the
- * tuples that it removes or changes.
- */
-export function rejectionOfGrowth(
-  context: LeaderContext,
-  change: Change,
-  replaced: readonly Row[],
-): RequestRejection | undefined {
-  const { ports, state } = context;
-  // The results of lost claims are not written, and their worker must not wait for room.
-  const isLost =
-    change.kind === 'settle' && !change.claims.some((each) => claimExists(state, each));
-  if (isLost && Number.isFinite(ports.usedReserveBytes())) return undefined;
-  const replacedBytes = replaced.reduce((sum, row) => sum + state.tuples.rows.size(row), 0);
-  return lackOfRoomFor(context, change, replaced) ?? ports.overQuota(change, replacedBytes);
-}
-
-/** The claims that a change settles, or whose tuples it replaces. */
-function settledOf(change: Change): readonly ClaimKey[] {
-  if (change.kind === 'settle') return change.claims;
-  return change.kind === 'replace' && change.target.kind === 'claim' ? [change.target] : [];
-}
-
-function hasJoined(state: PartitionState, claimed: ClaimKey): boolean {
-  return claimExists(state, claimed) && state.jobs.joined.has(state.tuples.rowOf(claimed.tuple));
-}
-
-/** J1. */
-function endsOnlyWithOther({ tuple }: ClaimKey): RequestRejection {
-  const message = `the claim of tuple ${tuple} has joined another one and ends only with it; settle that one, and name this one in its \`joined\``;
-  return { reason: 'REQUEST_INVALID', message };
-}
-
-/** The tuples of this partition that completed claims remove. A request can name a claim repeatedly. */
-function completedRows(state: PartitionState, claims: readonly SettledClaim[]): readonly Row[] {
-  const removed = new Set<Row>();
-  for (const { tuple, revision, settlement, joined, returned } of claims) {
-    if (settlement.kind !== 'complete') continue;
-    const kept = new Set(returned?.claims.map((each) => each.tuple));
-    for (const claimed of [{ tuple, revision }, ...(joined?.claims ?? [])])
-      if (!kept.has(claimed.tuple) && claimExists(state, claimed))
-        removed.add(state.tuples.rowOf(claimed.tuple));
-  }
-  return [...removed];
+/** Returns why the node or the space has no room for a change, or undefined. */
+export function rejectionOfGrowth(context: LeaderContext, growth: Growth): RequestRejection | undefined {
+  return lackOfRoomFor(context, growth) ?? context.ports.overQuota(growth);
 }
 
 /** Returns why a take cannot get tuples here, or undefined. */
@@ -196,8 +133,6 @@ export function rejectionOfTake(
   const { state, limits } = context;
   // "Nothing found" would be wrong, because a new space may have the name.
   if (isDropped(context, query.space)) return spaceDropped;
-  const tooMuch = tooMuchJoined(state, query.claim);
-  if (tooMuch !== undefined) return { kind: 'rejected', ...tooMuch };
   const behind = readersBehind(context, query.space);
   if (behind !== undefined) return behind;
   // Semantics 4.17.

@@ -1,6 +1,6 @@
 import { Fifo } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
-import type { CallId, PartitionId, RouterId, Term, TupleId } from '../../../base/ids.ts';
+import type { CallId, LogIndex, PartitionId, RouterId, Term, TupleId } from '../../../base/ids.ts';
 import type { StateLimits } from '../../../base/limits.ts';
 import type { Answer, FromLeader, ToLeader } from '../../../schema/gen/coordination.ts';
 import type { Command } from '../../../schema/gen/log.ts';
@@ -10,6 +10,10 @@ import { Indexes } from '../search/indexes.ts';
 import { Queues } from '../search/queues/queues.ts';
 import { Searches } from '../search/searches.ts';
 import { TupleMatcher } from '../search/tuple-matcher.ts';
+import { Search, type SearchQuery } from '../search/search.ts';
+import { Conflicts } from '../transactions/conflicts.ts';
+import { OpenReads } from '../transactions/open-reads.ts';
+import { BlockedCalls } from './blocked-calls.ts';
 import { BusyTuples } from './busy-tuples.ts';
 import { LoadSample } from './load-sample.ts';
 import { Locks } from './locks.ts';
@@ -29,11 +33,16 @@ const waitingProposalsMax = 16;
 export class LeaderContext {
   readonly partition: PartitionId;
   readonly epoch: Term;
+  /** The applied index at which this leader began. See AttemptId. */
+  readonly leadership: LogIndex;
   readonly state: PartitionState;
   readonly ports: LeaderPorts;
   readonly limits: StateLimits;
   readonly locks: Locks;
   readonly busy: BusyTuples = new BusyTuples(this);
+  readonly blocked: BlockedCalls = new BlockedCalls(this);
+  readonly openReads: OpenReads = new OpenReads(this);
+  readonly conflicts: Conflicts = new Conflicts(this);
   readonly indexes: Indexes;
   /** Finds ready tuples. */
   readonly matcher: TupleMatcher;
@@ -57,10 +66,17 @@ export class LeaderContext {
   /** Size of the requests that wait, in bytes. See `keep`. */
   #keptBytes = 0;
   #serials = 0;
+  /** Numbers of entries since this leader began. */
+  #proposed = 0;
+  #applied = 0;
+  /** Calls that wait until a number of entries are applied. */
+  readonly #afterEntries = new Fifo<readonly [count: number, run: () => void]>();
+  #paused: (readonly [untilMs: number, run: () => void])[] = [];
 
   constructor({ partition, epoch, state, ports }: LeaderOptions) {
     this.partition = partition;
     this.epoch = epoch;
+    this.leadership = state.appliedIndex;
     this.state = state;
     this.ports = ports;
     this.limits = state.limits;
@@ -87,7 +103,54 @@ export class LeaderContext {
   /** Appends an entry to the log. `settle` receives its outcome if this leader still leads. */
   propose(command: Command, settle: Settle): void {
     if (this.#waiting.length > 0) this.proposeWaiting();
+    this.#proposed += 1;
     this.ports.propose(command, settle);
+  }
+
+  /** Call it when an entry of `propose` was applied. */
+  applied(): void {
+    this.#applied += 1;
+    for (let next = this.#afterEntries.first(); next && next[0] <= this.#applied; next = this.#afterEntries.first()) {
+      this.#afterEntries.shift();
+      this.busy.woken.push(next[1]);
+    }
+  }
+
+  /** Whether an entry would not be the next one that is applied. */
+  get hasEntriesInFlight(): boolean {
+    return this.#applied < this.#proposed || this.#waiting.length > 0;
+  }
+
+  /** Calls `run` when the entries that are proposed so far are applied. That can be now. */
+  afterEntriesInFlight(run: () => void): void {
+    if (this.#applied >= this.#proposed) run();
+    else this.#afterEntries.push([this.#proposed, run]);
+  }
+
+  /** Calls `run` in the first tick after a pause. */
+  later(pauseMs: number, run: () => void): void {
+    this.#paused.push([this.nowMs + pauseMs, run]);
+  }
+
+  /** Whether any call waits for a tick. */
+  get needsTicks(): boolean {
+    return this.#paused.length + this.busy.count + this.blocked.count > 0 || this.openReads.needsTicks;
+  }
+
+  /** A search with the cheapest index for its states. */
+  searchFor(query: SearchQuery): Search {
+    const { state, matcher, allMatcher, limits } = this;
+    const counts = state.tuples.counts(query.space);
+    const others = query.states.filter((each) => each !== 'ready');
+    const hasFewClaims =
+      query.states.includes('ready') && state.jobs.claimed.size < limits.searchSliceRows / 2;
+    // An index of all tuples costs more, for example if millions are delayed. So it is only used if the
+    // space has tuples in other states. The search compares a few claimed ones without an index.
+    const isReadyEnough = others.every(
+      (state) => counts[state] === 0 || (state === 'claimed' && hasFewClaims),
+    );
+    const now = isReadyEnough ? matcher : allMatcher;
+    return new Search(state, others.length === 0 ? matcher : allMatcher, query, now);
   }
 
   /**
@@ -102,7 +165,13 @@ export class LeaderContext {
 
   /** Proposes the entries of `proposeLater` that have waited long enough, and ends waits for busy tuples. */
   tick(): void {
+    const { nowMs } = this;
+    for (const [untilMs, run] of this.#paused) if (untilMs <= nowMs) this.awake.push(run);
+    this.#paused = this.#paused.filter(([untilMs]) => untilMs > nowMs);
     this.busy.tick();
+    this.blocked.tick();
+    this.openReads.tick();
+    this.conflicts.tick();
     this.queues.tick();
     this.indexes.tick();
     if (this.nowMs >= this.waitEndMs) this.proposeWaiting();
@@ -111,6 +180,7 @@ export class LeaderContext {
   /** Proposes the entries of `proposeLater` now. */
   proposeWaiting(): void {
     this.waitEndMs = Number.POSITIVE_INFINITY;
+    this.#proposed += this.#waiting.length;
     for (const [command, settle] of this.#waiting.splice(0)) this.ports.propose(command, settle);
   }
 
@@ -146,6 +216,7 @@ export class LeaderContext {
       parked +
       this.locks.blockedCount +
       this.busy.count +
+      this.blocked.count +
       this.busy.woken.size +
       this.searches.count +
       this.awake.size;
@@ -170,7 +241,7 @@ export class LeaderContext {
       case 'result':
         return { kind: 'result', call, partition, epoch, result: answer.result };
       case 'found':
-        if (answer.missing !== undefined || answer.isCut) break;
+        if (answer.missing !== undefined || answer.isCut || answer.read) break;
         return { kind: 'found', call, partition, epoch, tuples: answer.tuples };
       case 'offer': {
         const { operation, offer } = answer;

@@ -3,7 +3,7 @@ import { assert, present } from '../../../base/assert.ts';
 import type { TupleId } from '../../../base/ids.ts';
 import type { Queues } from '../search/queues/queues.ts';
 
-/** A waiting take. */
+/** A waiting take, or the take of a transaction. */
 type Take = { readonly state: string };
 
 /** The parts of the leader that must learn when a lock ends. */
@@ -11,13 +11,6 @@ interface Woken {
   readonly freed: TupleId[];
   readonly awake: Fifo<() => void>;
   readonly queues: Queues;
-}
-
-/** The changes of one tuple that are in flight. */
-interface Changes {
-  readonly count: number;
-  /** The contents that the last one writes. Undefined if they depend on the earlier ones. */
-  readonly bytes: Uint8Array | undefined;
 }
 
 /** A call that waits for a tuple, and the queue that it joins when the tuple is unlocked. */
@@ -33,7 +26,8 @@ interface Blocked {
 export class Locks {
   /** The takes that have an offer of a tuple, or a hand-over in flight. */
   readonly #takes = new NumberMap<Take>();
-  readonly #changes = new NumberMap<Changes>();
+  /** The number of changes in flight for each tuple. */
+  readonly #changes = new NumberMap<number>();
   readonly #blocked = new NumberMap<Blocked[]>();
   #blockedCount = 0;
   readonly #woken: Woken;
@@ -54,6 +48,10 @@ export class Locks {
   /** Whether a take has an offer of the tuple, or a hand-over in flight. */
   isTaken(tuple: TupleId): boolean {
     return this.#takes.has(tuple);
+  }
+
+  takerOf(tuple: TupleId): Take | undefined {
+    return this.#takes.get(tuple);
   }
 
   /** All such tuples. */
@@ -81,26 +79,20 @@ export class Locks {
     }
   }
 
-  /** The changes of the tuple that are in flight. Undefined if there are none. */
-  changesOf(tuple: TupleId): Changes | undefined {
-    return this.#changes.get(tuple);
+  /** Whether a change of the tuple is in flight. */
+  isChanging(tuple: TupleId): boolean {
+    return this.#changes.has(tuple);
   }
 
-  /** The tuples that changes in flight name. */
-  changing(): readonly TupleId[] {
-    return this.#changes.keys() as TupleId[];
-  }
-
-  /** Call it when a change of the tuple was proposed. See `Changes` for `bytes`. */
-  enterChange(tuple: TupleId, bytes: Uint8Array | undefined): void {
-    const count = (this.#changes.get(tuple)?.count ?? 0) + 1;
-    this.#changes.set(tuple, { count, bytes });
+  /** Call it when a change of the tuple was proposed. */
+  enterChange(tuple: TupleId): void {
+    this.#changes.set(tuple, (this.#changes.get(tuple) ?? 0) + 1);
   }
 
   /** Call it when that change was applied. */
   leaveChange(tuple: TupleId): void {
-    const { count, bytes } = present(this.#changes.get(tuple), 'only a logged change can end');
-    if (count > 1) this.#changes.set(tuple, { count: count - 1, bytes });
+    const count = present(this.#changes.get(tuple), 'only a logged change can end');
+    if (count > 1) this.#changes.set(tuple, count - 1);
     else {
       this.#changes.delete(tuple);
       this.release(tuple);

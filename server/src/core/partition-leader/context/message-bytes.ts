@@ -2,12 +2,16 @@
 
 import type { Template } from '@tuplet/proto';
 import type { Change, ToLeader } from '../../../schema/gen/coordination.ts';
-import type { ReplaceTarget, SettledClaim } from '../../../schema/gen/log.ts';
+import type { PartChange, SettledClaim } from '../../../schema/gen/log.ts';
 
 /** Fixed overhead of a message, in bytes. */
 const overheadBytes = 512;
 
 export function messageBytes(message: ToLeader): number {
+  return ownBytes(message) + ('transaction' in message ? partBytes(message.transaction?.changes) : 0);
+}
+
+function ownBytes(message: ToLeader): number {
   switch (message.kind) {
     case 'mutate':
       return changeBytes(message.change);
@@ -27,15 +31,8 @@ export function messageBytes(message: ToLeader): number {
 
 function changeBytes(change: Change): number {
   let bytes = overheadBytes;
-  if (change.kind === 'write') {
-    for (const tuple of change.tuples) bytes += tuple.bytes.length;
-    if (change.replaces !== undefined) bytes += templateBytes(change.replaces);
-  } else if (change.kind === 'write-if-absent')
-    bytes += change.tuple.bytes.length + templateBytes(change.absent);
-  else if (change.kind === 'replace') bytes += change.bytes.length + targetBytes(change.target);
-  else if (change.kind === 'put') bytes += change.tuple.bytes.length;
-  else if (change.kind === 'delete') bytes += change.key.length;
-  else if (change.kind === 'increment') bytes += templateBytes(change.template);
+  if (change.kind === 'write') for (const tuple of change.tuples) bytes += tuple.bytes.length;
+  else if (change.kind === 'commit') for (const part of change.parts) bytes += partBytes(part.changes);
   else if (change.kind === 'settle') for (const claim of change.claims) bytes += claimBytes(claim);
   return bytes;
 }
@@ -45,15 +42,18 @@ function claimBytes({ settlement }: SettledClaim): number {
   if (settlement.kind === 'step')
     bytes += (settlement.result ?? settlement.wait?.template)?.length ?? 0;
   if (settlement.kind === 'wait') bytes += settlement.template.length;
-  if (settlement.kind !== 'complete') return bytes;
-  for (const tuple of settlement.tuples) bytes += tuple.bytes.length;
-  for (const { tuples } of settlement.outboxMessages)
-    for (const tuple of tuples) bytes += tuple.bytes.length;
   return bytes;
 }
 
-function targetBytes(target: ReplaceTarget): number {
-  return target.kind === 'template' ? templateBytes(target.template) : 0;
+function partBytes(changes: readonly PartChange[] = []): number {
+  let bytes = 0;
+  for (const { action } of changes) {
+    if ('tuple' in action) bytes += action.tuple.bytes.length;
+    else if (action.kind === 'delete') bytes += action.key.length;
+    else if (action.kind === 'increment') bytes += templateBytes(action.template);
+    else if (action.kind === 'claim') bytes += overheadBytes + (action.step?.result?.length ?? 0);
+  }
+  return bytes;
 }
 
 function templateBytes({ start, end }: Template): number {

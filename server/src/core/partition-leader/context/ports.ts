@@ -8,12 +8,13 @@ import type {
   Term,
   TimestampMs,
 } from '../../../base/ids.ts';
-import type { BetweenLeaders, Change, FromLeader, Full } from '../../../schema/gen/coordination.ts';
+import type { BetweenLeaders, FromLeader, Full } from '../../../schema/gen/coordination.ts';
 import type { Command } from '../../../schema/gen/log.ts';
 import type { SpaceQuotas, SpaceRecord } from '../../../schema/gen/map.ts';
 import type { RequestRejection } from '../../../schema/rejections.ts';
 import type { Outcome } from '../../partition/outcome.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
+import type { Growth } from './growth.ts';
 
 /** Receives the outcome of a proposal and its log index. */
 export type Settle = (outcome: Outcome, index: LogIndex) => void;
@@ -64,11 +65,8 @@ export interface LeaderPorts {
   doneBytesMax(): number;
   /** Whether the partition may have room again soon, so that callers should retry. */
   mayGetRoom(): boolean;
-  /**
-   * Returns the reason if a change would exceed a quota of its space, otherwise undefined.
-   * `replacedBytes` is the size of the tuples that it replaces.
-   */
-  overQuota(change: Change, replacedBytes: number): RequestRejection | undefined;
+  /** Returns the reason if a change would exceed a quota of its space, otherwise undefined. */
+  overQuota(growth: Growth): RequestRejection | undefined;
   /** Whether a space has more tuples or bytes than its quota, so that results use its reserve. */
   exceedsQuota(space: SpaceId): boolean;
   /** The memory of this node that counts towards the budget of a space, in bytes. */

@@ -6,7 +6,6 @@
 import type { SpaceId } from '../../../base/ids.ts';
 import { budgetBytesMin } from '../../../base/limits.ts';
 import type { Change, Mutate } from '../../../schema/gen/coordination.ts';
-import type { SettledClaim } from '../../../schema/gen/log.ts';
 import type { RequestRejection } from '../../../schema/rejections.ts';
 import { claimExists } from '../../partition/jobs/job-life.ts';
 import { writtenTupleBytes } from '../../partition/sessions/sessions.ts';
@@ -22,8 +21,6 @@ const shortReasonLength = 16;
 /** The budgets of the spaces that have a quota of bytes. Other spaces have no limit. */
 export class Budgets {
   readonly #context: LeaderContext;
-  /** Size of the results that entries in flight will store, in bytes, by space. */
-  readonly #reserved = new Map<SpaceId, number>();
   /** The spaces with a `forget-requests` entry in flight. */
   readonly #forgetting = new Set<SpaceId>();
 
@@ -36,22 +33,8 @@ export class Budgets {
     return Math.floor(this.budgetBytes(space) / this.#context.ports.map.partitions);
   }
 
-  reservedFor(space: SpaceId): number {
-    return this.#reserved.get(space) ?? 0;
-  }
-
-  /** Counts a large result until its entry is applied. Then call it with the negative size. */
-  reserve(space: SpaceId, bytes: number): void {
-    const sum = this.reservedFor(space) + bytes;
-    if (sum === 0) this.#reserved.delete(space);
-    else this.#reserved.set(space, sum);
-  }
-
-  /**
-   * Returns why a change does not fit into the budget of its space, or undefined. `tupleBytes` is the
-   * size of the tuples in its result, if known.
-   */
-  rejection({ operation, change }: Mutate, tupleBytes = 0): RequestRejection | undefined {
+  /** Returns why a change does not fit into the budget of its space, or undefined. */
+  rejection({ operation, change }: Mutate): RequestRejection | undefined {
     const { state, ports } = this.#context;
     const { space } = change;
     const budget = this.budgetBytes(space);
@@ -59,7 +42,7 @@ export class Budgets {
     if (held < budget) return undefined;
     const full = `the node holds ${held} bytes of results, steps and failures for the space, limit`;
     const fix = 'or raise the quota with `tuplet space set NAME --max-bytes NUMBER`';
-    if (held >= workShare * budget && change.kind === 'settle' && change.claims.some(isStep)) {
+    if (held >= workShare * budget && hasStep(change)) {
       const message = `${full} ${workShare * budget}; finish or remove jobs that have steps, ${fix}`;
       return { reason: 'SPACE_FULL', message };
     }
@@ -68,10 +51,10 @@ export class Budgets {
     // must not be rejected because of them, nor because of its results in other partitions, which
     // learn of the new low watermark later.
     const isOldest = operation.sequence === operation.lowWatermark;
-    if (isOldest && tupleBytes + this.#resultBytes(change) <= smallResultBytes) return undefined;
+    if (isOldest && this.#resultBytes(change) <= smallResultBytes) return undefined;
     const own = isOldest ? state.sessions.heldBy(operation.session, space) : 0;
     // Only results count here, because no session can free the steps and failures of other jobs.
-    const here = state.sessions.heldFor(space) + this.reservedFor(space);
+    const here = state.sessions.heldFor(space);
     if (held - own < budget || here - own < this.shareBytes(space)) return undefined;
     const message = `${full} ${budget}; send fewer changes at a time, close idle clients, ${fix}`;
     return { reason: 'SESSION_BUSY', message };
@@ -114,6 +97,8 @@ export class Budgets {
   }
 }
 
-function isStep({ settlement }: SettledClaim): boolean {
-  return 'name' in settlement;
+function hasStep(change: Change): boolean {
+  if (change.kind === 'settle') return change.claims.some(({ settlement }) => 'name' in settlement);
+  if (change.kind !== 'commit') return false;
+  return change.parts.some(({ changes }) => changes.some(({ action }) => action.kind === 'claim' && action.step));
 }

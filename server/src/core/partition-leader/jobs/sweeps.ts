@@ -9,6 +9,7 @@
 import { matching } from '@tuplet/proto';
 import { callKey, type RouterId, type SpaceId, type TupleId } from '../../../base/ids.ts';
 import type { Answer, Sweep as SweepMessage } from '../../../schema/gen/coordination.ts';
+import type { Intent } from '../../../schema/gen/log.ts';
 import { namesTupleState } from '../../../schema/gen/results.ts';
 import { isSelectable, selectsWait } from '../../partition/jobs/cancel.ts';
 import { jobsWork } from '../../partition/jobs/job-work.ts';
@@ -16,7 +17,6 @@ import { batches } from '../../partition/store/batches.ts';
 import { noRow, type Row, stateNumbers } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
 import { isDropped, spaceDropped } from '../context/admission.ts';
-import { busyMsMax } from '../context/busy-tuples.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { rowBytes, work } from '../search/comparison-budget.ts';
 import { Search } from '../search/search.ts';
@@ -37,9 +37,8 @@ interface Sweep {
   /** The tuples that it has changed, and how many of them it has reported. */
   readonly done: Set<TupleId>;
   reported: number;
-  /** Matches that cannot be cancelled yet, because their claims have joined others. */
-  readonly busy: Set<TupleId>;
-  busyEndMs: number;
+  /** How often it waits for intents, which lock its matches or may add some. */
+  blocked: number;
   /** Numbers of its entries: the last one, the last one that is applied, and the last one of the backlog. */
   proposed: number;
   applied: number;
@@ -72,6 +71,7 @@ export class Sweeps implements RowObserver {
     if (round === 'last' && known !== undefined) {
       known.message = message;
       known.answerAt = undefined;
+      this.#awaitChangers(known);
       return;
     }
     if (known !== undefined) this.#drop(known);
@@ -108,8 +108,7 @@ export class Sweeps implements RowObserver {
       arrived: new Set(),
       done: new Set(),
       reported: 0,
-      busy: new Set(),
-      busyEndMs: Number.POSITIVE_INFINITY,
+      blocked: 0,
       proposed: 0,
       applied: 0,
       lastOfBacklog: 0,
@@ -122,6 +121,7 @@ export class Sweeps implements RowObserver {
       this.hasSlices = true;
     };
     this.#sweeps.set(callKey(from, message.call), sweep);
+    this.#awaitChangers(sweep);
     state.tuples.observers.add(this);
     if (search.begin(limits.searchSliceRows * rowBytes)) found();
     else searches.add({ router: from, call: message.call, outlivesRouter: true }, search, found);
@@ -147,7 +147,7 @@ export class Sweeps implements RowObserver {
       if (sweep.backlog.length > 0) {
         this.#propose(sweep, sweep.backlog);
         sweep.lastOfBacklog = sweep.proposed;
-      } else if (sweep.arrived.size === 0 && !this.#isBusy(sweep) && !areReturning) {
+      } else if (sweep.arrived.size === 0 && sweep.blocked === 0 && !areReturning) {
         // Later entries are for tuples that other clients write meanwhile. That may never end.
         sweep.answerAt ??= sweep.proposed;
         if (sweep.applied >= sweep.answerAt) this.#answer(sweep);
@@ -198,31 +198,28 @@ export class Sweeps implements RowObserver {
       // a transaction, needs another entry.
       const hasEscaped = (id: TupleId): boolean =>
         !sweep.done.has(id) &&
-        (state.tuples.rowOf(id) === noRow || state.returns.count > 0 || this.#hasJoined(id));
+        (state.tuples.rowOf(id) === noRow || state.returns.count > 0 || state.intents.protectorOf(state.tuples.rowOf(id)) !== undefined);
       if (Number.isFinite(sweep.answerAt) && tuples.some(hasEscaped)) sweep.answerAt = undefined;
-      if (change.kind !== 'cancel') return;
-      for (const id of tuples) if (this.#hasJoined(id)) sweep.busy.add(id);
+      for (const id of tuples) {
+        const intent = sweep.done.has(id) ? undefined : state.intents.protectorOf(state.tuples.rowOf(id));
+        if (intent !== undefined) this.#awaitIntents(sweep, [intent], id);
+      }
     });
   }
 
-  #hasJoined(id: TupleId): boolean {
-    const { tuples, jobs } = this.#context.state;
-    return jobs.joined.has(tuples.rowOf(id));
+  /** T4: their transactions may have committed already. */
+  #awaitChangers(sweep: Sweep): void {
+    const { space, template } = sweep.message.selection;
+    this.#awaitIntents(sweep, this.#context.state.intents.changersOf(space, template));
   }
 
-  /** Whether the sweep must still wait for a transaction. Ends it if that takes too long. */
-  #isBusy(sweep: Sweep): boolean {
-    const { nowMs } = this.#context;
-    for (const id of sweep.busy) if (!this.#hasJoined(id)) sweep.busy.delete(id);
-    if (sweep.busy.size === 0 || sweep.answerAt === Number.POSITIVE_INFINITY) return false;
-    sweep.answerAt = undefined;
-    sweep.busyEndMs = Math.min(sweep.busyEndMs, nowMs + busyMsMax);
-    if (nowMs < sweep.busyEndMs) return true;
-    this.#drop(sweep);
-    const message = `a transaction has had tuple ${[...sweep.busy][0]} for ${busyMsMax} ms, so it is not cancelled; repeat the call`;
-    const busy = { kind: 'rejected', reason: 'TUPLE_BUSY', message } as const;
-    this.#context.answer(sweep.from, sweep.message.call, busy);
-    return true;
+  /** Afterwards, the sweep looks at `tuple` again. */
+  #awaitIntents(sweep: Sweep, intents: readonly Intent[], tuple?: TupleId): void {
+    sweep.blocked += 1;
+    this.#context.blocked.afterIntents(intents, Number.POSITIVE_INFINITY, () => {
+      sweep.blocked -= 1;
+      if (tuple !== undefined) sweep.arrived.add(tuple);
+    });
   }
 
   #answer(sweep: Sweep): void {

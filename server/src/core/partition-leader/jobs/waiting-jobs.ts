@@ -40,6 +40,8 @@ export class WaitingJobs implements RowObserver {
   readonly #postponed = new Set<WaitRequest>();
   /** The waits and tuples that entries in flight name. */
   readonly #logged = new Set<WaitRequest | TupleId>();
+  /** Ends the watch of a job that waits in a transaction. */
+  readonly #watches = new WeakMap<WaitRequest, () => void>();
   readonly #keepWhole: (space: SpaceId, template: Template) => void;
 
   /** `keepWhole` keeps the matches of a template in this partition. */
@@ -55,6 +57,7 @@ export class WaitingJobs implements RowObserver {
       tuples.observers.add(this);
       this.#due.push(wait);
     };
+    waits.onDeleted = (wait) => this.#watches.get(wait)?.();
     if (waits.count === 0) return;
     tuples.observers.add(this);
     let hasOlderTuples = false;
@@ -71,7 +74,7 @@ export class WaitingJobs implements RowObserver {
     // A million searches take seconds. They can find nothing if the waits see every ready tuple anyway.
     const all = waits.all();
     if (hasOlderTuples) this.#inherited = all;
-    for (const wait of all) if (wait.timedOutAtMs !== undefined) this.#due.push(wait);
+    for (const wait of all) if (wait.timedOutAtMs !== undefined || wait.template === '') this.#due.push(wait);
   }
 
   tick(): void {
@@ -110,7 +113,8 @@ export class WaitingJobs implements RowObserver {
       const wait = this.#due.shift() ?? this.#inherited.pop();
       if (wait === undefined) break;
       if (!this.#isOpen(wait) || this.#searching.has(wait)) continue;
-      if (wait.timedOutAtMs === undefined) this.#search(wait);
+      if (wait.template === '') this.#watch(wait);
+      else if (wait.timedOutAtMs === undefined) this.#search(wait);
       else this.#searchLast(wait, wait.timedOutAtMs);
     }
     for (const end = matching.bytes + bytesMax; matching.bytes < end && ports.hasRoom(); ) {
@@ -148,6 +152,16 @@ export class WaitingJobs implements RowObserver {
       }
   }
 
+  /** T9: wakes a job when a read of its transaction changes. The reads of an earlier leader count as changed. */
+  #watch(wait: WaitRequest): void {
+    if (this.#watches.has(wait)) return;
+    const wake = (): void => {
+      // An entry is being applied, so the next one must wait.
+      this.#context.awake.push(() => this.#isOpen(wait) && this.#log(wait, []));
+    };
+    this.#watches.set(wait, this.#context.openReads.watch(wait.space, wait.reads ?? [], wake));
+  }
+
   #search(wait: WaitRequest): void {
     const { state, queues } = this.#context;
     const { space, count } = wait;
@@ -181,7 +195,7 @@ export class WaitingJobs implements RowObserver {
 
   /** A4: ignores the order and the limits of the matches, because these could hold them back forever. */
   #searchLast(wait: WaitRequest, timedOutAtMs: number): void {
-    const { tuples, jobs, timestampMs } = this.#context.state;
+    const { tuples, intents, timestampMs } = this.#context.state;
     const { count } = wait;
     // After an outage, the delay of a match can be over although no entry has ended it yet.
     if (tuples.deadlines.nextMs <= Math.min(timedOutAtMs, timestampMs)) {
@@ -196,32 +210,32 @@ export class WaitingJobs implements RowObserver {
     };
     this.#run(wait, { template, filter }, (rows) => {
       const ids = rows.filter(this.#isFree).map((row) => tuples.idOf(row));
-      const mayBeBorrowed = hasSkippedLogged || ids.length < rows.length || jobs.joined.size > 0;
+      const mayBeLocked = hasSkippedLogged || ids.length < rows.length || intents.count > 0;
       if (ids.length >= count) this.#log(wait, ids.slice(0, count));
-      else if (mayBeBorrowed) this.#searchBorrowed(wait, template);
+      else if (mayBeLocked) this.#searchLocked(wait, template);
       else this.#log(wait, []);
     });
   }
 
-  /** Times a wait out, unless the matches that other waits or transactions may give back would suffice. */
-  #searchBorrowed(wait: WaitRequest, template: Template): void {
+  /** Times a wait out, unless the matches that other waits or transactions may give back or add would suffice. */
+  #searchLocked(wait: WaitRequest, template: Template): void {
     const { state } = this.#context;
-    const filter = (row: Row): boolean => state.jobs.joined.has(row) || canBeTaken(state, row);
-    this.#run(wait, { template, filter, states: ['ready', 'claimed'] }, (rows) => {
-      if (rows.length >= wait.count) this.#postponed.add(wait);
+    this.#run(wait, { template, filter: (row) => canBeTaken(state, row) }, (rows) => {
+      const isUndecided = state.intents.changersOf(wait.space, template).length > 0;
+      if (rows.length >= wait.count || isUndecided) this.#postponed.add(wait);
       else this.#log(wait, []);
     });
   }
 
-  /** Calls `found` with the matches of a wait, unless it ends first. By default, they are the ready ones. */
+  /** Calls `found` with the matches of a wait, unless it ends first. */
   #run(
     wait: WaitRequest,
-    wanted: Pick<SearchQuery, 'template'> & Partial<SearchQuery>,
+    wanted: Pick<SearchQuery, 'template' | 'filter'>,
     found: (rows: readonly Row[]) => void,
   ): void {
-    const { state, matcher, allMatcher, searches, limits } = this.#context;
+    const { state, matcher, searches, limits } = this.#context;
     const query = { states: matcher.states, ...wanted, space: wait.space, max: wait.count };
-    const search = new Search(state, wanted.states ? allMatcher : matcher, query, matcher);
+    const search = new Search(state, matcher, query);
     if (search.begin(limits.searchSliceRows * rowBytes)) found(search.rows());
     else {
       this.#searching.add(wait);
@@ -255,7 +269,11 @@ export class WaitingJobs implements RowObserver {
 
   readonly #isFree = (row: Row): boolean => {
     const { state } = this.#context;
-    return canBeTaken(state, row) && !this.#logged.has(state.tuples.idOf(row));
+    if (!canBeTaken(state, row) || this.#logged.has(state.tuples.idOf(row))) return false;
+    const intent = state.intents.protectorOf(row);
+    const tuple = state.tuples.idOf(row);
+    if (intent !== undefined) this.#context.blocked.wait(intent, Number.POSITIVE_INFINITY, () => this.#tuples.push(tuple));
+    return intent === undefined;
   };
 
   #compiled(wait: WaitRequest): Template {

@@ -134,9 +134,11 @@ export class Search implements RowObserver {
     return this.#sorted(rows);
   }
 
-  /** The sum of the field `summed` in the matches. Call it like `rows`. */
-  sum(): Value {
+  /** The sum of the field `summed` in the matches. Call it like `rows`. `added` are tuples that are not stored. */
+  sum(added: readonly Uint8Array[] = []): Value {
+    const { summed } = this.#query;
     const sum = new ExactSum();
+    for (const tuple of added) sum.add((summed && numberAt(tuple, offsets.scan(tuple), summed)) ?? 0);
     for (const row of this.#rows ?? []) sum.add(this.#numberIn(row));
     const found = this.#found;
     for (let row = 0; row < found.length; row += 1)

@@ -1,7 +1,6 @@
 /** Which messages of routers a split can affect. */
-import type { Template } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
-import type { Change, ToLeader } from '../../../schema/gen/coordination.ts';
+import type { Prepare, Query, RequestedPart, ToLeader } from '../../../schema/gen/coordination.ts';
 
 /** Y4: whether the layout has decided the receiver of a message. The others continue a call, or go to a session's home. */
 export function dependsOnLayout(message: ToLeader): boolean {
@@ -9,6 +8,8 @@ export function dependsOnLayout(message: ToLeader): boolean {
     case 'end-wait':
     case 'withdraw':
     case 'cancel-read':
+    case 'end-reads':
+    case 'validate':
     case 'accept':
     case 'decline':
     case 'open-session':
@@ -20,28 +21,14 @@ export function dependsOnLayout(message: ToLeader): boolean {
   }
 }
 
-/** The template of a message, if the call is only correct with all matches in one partition. */
-export function templateForOnePartition(
-  message: ToLeader,
-): { readonly space: SpaceId; readonly template: Template } | undefined {
-  if (message.kind === 'take' || message.kind === 'read')
-    return message.query.min > 1 ? message.query : undefined;
-  if (message.kind !== 'mutate') return undefined;
-  const template = templateOf(message.change);
-  return template && { space: message.change.space, template };
+/** The templates of a message, if the call is only correct with all their matches in one partition. */
+export function templatesForOnePartition(message: ToLeader | Prepare): readonly Pick<Query, 'space' | 'template'>[] {
+  if (message.kind === 'take' || message.kind === 'read') return message.query.min > 1 ? [message.query] : [];
+  if (message.kind === 'prepare') return incrementsIn(message.space, message.part);
+  if (message.kind !== 'mutate' || message.change.kind !== 'commit') return [];
+  return incrementsIn(message.change.space, message.change.parts[0]);
 }
 
-function templateOf(change: Change): Template | undefined {
-  switch (change.kind) {
-    case 'write':
-      return change.replaces;
-    case 'write-if-absent':
-      return change.absent;
-    case 'increment':
-      return change.template;
-    case 'replace':
-      return change.target.kind === 'template' ? change.target.template : undefined;
-    default:
-      return undefined;
-  }
+function incrementsIn(space: SpaceId, part: RequestedPart | undefined): Pick<Query, 'space' | 'template'>[] {
+  return part?.changes.flatMap(({ action }) => (action.kind === 'increment' ? { space, template: action.template } : [])) ?? [];
 }

@@ -4,70 +4,44 @@
  * effect.
  */
 
-import { FieldOffsets, manyMax, matchTuple, type Template } from '@tuplet/proto';
-import type { RouterId, SpaceId, TupleId } from '../../../base/ids.ts';
-import type { Change, Mutate } from '../../../schema/gen/coordination.ts';
-import type { Command, StoredRejection } from '../../../schema/gen/log.ts';
-import type { SettledResult } from '../../../schema/gen/results.ts';
+import type { RouterId, TupleId } from '../../../base/ids.ts';
+import { agesPerMs } from '../../../base/limits.ts';
+import type { Answer, Mutate, ToLeader } from '../../../schema/gen/coordination.ts';
+import type { Command } from '../../../schema/gen/log.ts';
+import type { CommittedResult } from '../../../schema/gen/results.ts';
 import type { RequestRejection } from '../../../schema/rejections.ts';
 import { earlierOf } from '../../partition/apply.ts';
 import type { Outcome } from '../../partition/outcome.ts';
-import type { Row } from '../../partition/store/rows.ts';
-import { rejectionOfGrowth, tooManyDeliveries } from '../context/admission.ts';
+import { lockedTooLong, tooManyDeliveries } from '../context/admission.ts';
 import { busyMsMax } from '../context/busy-tuples.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { Search } from '../search/search.ts';
-import type { TupleMatcher } from '../search/tuple-matcher.ts';
 import type { OutboxMessages } from './outbox-delivery.ts';
-import type { Takes } from './takes.ts';
 
 /** A change that a client has requested, and the router that gets the answer. */
 export interface SentChange {
   readonly from: RouterId;
-  readonly message: Mutate;
-  /** Set once it has found no ready match: until when it waits for claimed or handed ones, in monotonic ms. */
+  readonly message: Mutate & Pick<ToLeader, 'layout'>;
+  /** For a change that is no transaction: its place among those that wait. See `id` in tuplet.v1.Transaction. */
+  readonly age?: number;
+  /** Set once it has met a tuple that a client has: until when it waits for such tuples, in monotonic ms. */
   readonly busyEndMs?: number;
+}
+
+/** The age of a call that arrives now. */
+export function ageOfNow({ ports }: LeaderContext): number {
+  return ports.timestampMs() * agesPerMs;
 }
 
 export class Changes {
   readonly #context: LeaderContext;
-  readonly #takes: Takes;
   readonly #outboxMessages: OutboxMessages;
   readonly #decide: (sent: SentChange) => void;
-  readonly #offsets = new FieldOffsets();
 
   /** `decide` is called for a change that has waited, or whose entry had no effect. */
-  constructor(
-    context: LeaderContext,
-    takes: Takes,
-    outboxMessages: OutboxMessages,
-    decide: (sent: SentChange) => void,
-  ) {
+  constructor(context: LeaderContext, outboxMessages: OutboxMessages, decide: (sent: SentChange) => void) {
     this.#context = context;
-    this.#takes = takes;
     this.#outboxMessages = outboxMessages;
     this.#decide = decide;
-  }
-
-  /**
-   * Whether another change of the tuple can be logged now: no take has it, and the last change in
-   * flight will not make it miss the template.
-   *
-   * While a call waits for the tuple, no other change is logged. Otherwise clients that keep
-   * changing it would keep it locked, and the call would wait forever.
-   */
-  isFree(row: Row, template?: Template): boolean {
-    const { locks, state } = this.#context;
-    const tuple = state.tuples.idOf(row);
-    const changes = locks.changesOf(tuple);
-    if (changes === undefined) return !locks.isLocked(tuple);
-    if (locks.isAwaited(tuple)) return false;
-    const now = state.tuples.bytesOf(row);
-    if (this.#takes.isWanted(state.tuples.rows.space(row), now, this.#offsets.scan(now)))
-      return false;
-    const { bytes } = changes;
-    if (bytes === undefined || template === undefined) return true;
-    return matchTuple(template, bytes, this.#offsets.scan(bytes));
   }
 
   /** Logs the entry of a change, and answers with its result. */
@@ -75,116 +49,68 @@ export class Changes {
     this.#context.propose(command, (outcome) => this.settle(sent, outcome));
   }
 
-  /** Logs that a change found nothing to do, or why it was rejected. */
-  logUnchanged(sent: SentChange, rejection?: StoredRejection): void {
-    const { operation, change } = sent.message;
-    this.log(sent, { kind: 'unchanged', operation, rejection, space: change.space });
-  }
-
   /** Answers a change whose entry was applied. If the entry had no effect, tries again. */
   settle(sent: SentChange, outcome: Outcome): void {
     const result = outcome.kind === 'result' ? outcome.result : undefined;
-    if (result?.kind === 'settled' && result.outboxMessages.length > 0)
-      this.#answerWhenDelivered(sent, result);
-    else if (outcome.kind === 'result' || outcome.kind === 'stop')
-      this.#context.answer(sent.from, sent.message.call, outcome);
-    else if (outcome.kind === 'miss' && outcome.busy !== undefined)
-      this.awaitHolder(sent, outcome.busy);
-    else this.#decide(sent);
+    const { busy, intent } = outcome.kind === 'miss' ? outcome : {};
+    if (result?.kind === 'committed' && result.outboxMessages.length > 0) this.#answerWhenDelivered(sent, result);
+    else if (outcome.kind === 'result' || outcome.kind === 'stop') this.answer(sent, outcome);
+    else if (busy !== undefined) this.awaitHolder(sent, busy);
+    else if (intent !== undefined) {
+      const { age = ageOfNow(this.#context) } = sent;
+      const giveUp = (): void => this.reject(sent, lockedTooLong);
+      this.#context.blocked.afterIntents([intent], age, () => this.#decide({ ...sent, age }), giveUp);
+    } else this.retry(sent);
   }
 
-  /** Waits until a client no longer has a tuple. Rejects the change if that takes too long. */
-  awaitHolder(sent: SentChange, tuple: TupleId): void {
-    const { nowMs } = this.#context;
-    const { busyEndMs = nowMs + busyMsMax } = sent;
-    if (nowMs < busyEndMs) this.block({ ...sent, busyEndMs }, tuple, busyEndMs);
-    else {
-      const message = `workers or transactions have had all matches for ${busyMsMax} ms, such as tuple ${tuple}; to change its own job, a worker returns the new tuple`;
-      this.reject(sent, { reason: 'TUPLE_BUSY', message });
-    }
+  answer({ from, message }: SentChange, answer: Answer): void {
+    this.#context.answer(from, message.call, answer);
   }
 
-  /** Rejects a change before it is logged. If it already has a result, answers with that. */
-  reject(sent: SentChange, { reason, message }: RequestRejection): void {
-    const { operation, call } = sent.message;
-    const earlier = operation && earlierOf(this.#context.state, operation);
-    if (earlier !== undefined) this.settle(sent, earlier);
-    else this.#context.answer(sent.from, call, { kind: 'rejected', reason, message });
+  /** Decides a change again, when the log has room. */
+  retry(sent: SentChange): void {
+    this.#context.awake.push(() => this.#decide(sent));
   }
 
   /**
-   * Rejects a change for which the node or its space has no room, and returns true. `replaced` are
-   * the tuples that it changes.
+   * Waits until a client no longer has a tuple. Rejects the change if that takes too long. For a tuple of another
+   * partition, it only pauses.
    */
-  rejectsGrowth(
-    sent: SentChange,
-    replaced: readonly Row[],
-    change: Change = sent.message.change,
-  ): boolean {
-    const why = rejectionOfGrowth(this.#context, change, replaced);
-    if (why !== undefined) this.reject(sent, why);
-    return why !== undefined;
-  }
-
-  /** Waits until the tuple is unlocked, or with `endMs` until it changes. Then decides the change again. */
-  block(sent: SentChange, tuple: TupleId, endMs?: number): void {
-    const rejection = this.#context.keep(sent.message);
+  awaitHolder(sent: SentChange, tuple: TupleId, pauseMs?: number): void {
+    const { nowMs, busy } = this.#context;
+    const { busyEndMs: endMs = nowMs + busyMsMax } = sent;
+    const rejection = nowMs < endMs ? this.#context.keep(sent.message) : stillBusy(tuple);
     if (rejection !== undefined) {
       this.reject(sent, rejection);
       return;
     }
     const resume = (): void => {
       this.#context.release(sent.message);
-      this.#decide(sent);
+      this.#decide({ ...sent, busyEndMs: endMs });
     };
-    const { locks, busy } = this.#context;
-    if (endMs !== undefined) busy.wait(tuple, { endMs, resume });
-    // A change that has waited for a worker stays ahead of takes while the worker's result is applied.
-    else locks.block(tuple, resume, sent.busyEndMs === undefined ? undefined : busy.woken);
+    if (pauseMs === undefined) busy.wait(tuple, { endMs, resume });
+    else this.#context.later(pauseMs, resume);
   }
 
-  /**
-   * Searches in slices, because too much data must be compared for one turn. Then decides the change
-   * with the matches.
-   */
-  searchFirst(
-    sent: SentChange,
-    matcher: TupleMatcher,
-    space: SpaceId,
-    template: Template,
-    states: TupleMatcher['states'] = matcher.states,
-  ): void {
-    const { searches, limits, state } = this.#context;
-    // Searches can take long, so they leave room for changes that wait for a tuple.
-    const rejection = this.#context.keep(sent.message, limits.parkedBytesMax / 2);
-    if (rejection !== undefined) {
-      this.reject(sent, rejection);
-      return;
-    }
-    const search = new Search(state, matcher, {
-      space,
-      template,
-      states,
-      max: manyMax,
-    });
-    const caller = { router: sent.from, call: sent.message.call, outlivesRouter: true };
-    searches.add(caller, search, () => {
-      this.#context.release(sent.message);
-      matcher.withKnown(template, search.rows(), () => this.#decide(sent));
-    });
+  /** Rejects a change before it is logged. If it already has a result, answers with that. */
+  reject(sent: SentChange, { reason, message }: RequestRejection): void {
+    const { operation } = sent.message;
+    const earlier = operation && earlierOf(this.#context.state, operation);
+    if (earlier !== undefined) this.settle(sent, earlier);
+    else this.answer(sent, { kind: 'rejected', reason, message });
   }
 
-  /** Answers with a result when its tuples for other partitions have arrived there. */
-  #answerWhenDelivered({ from, message: { call } }: SentChange, result: SettledResult): void {
+  /** Answers when all partitions have made their changes, so that listings and statistics have them too. */
+  #answerWhenDelivered({ from, message: { call } }: SentChange, result: CommittedResult): void {
     // Keep only the data that the answer needs. If another partition has no leader, clients repeat
-    // their calls, and the results of each copy can have 3.5 MiB.
-    const { outboxMessages } = result;
-    const answer = (): void =>
-      this.#context.answer(from, call, {
-        kind: 'result',
-        result: { ...result, outboxMessages: [] },
-      });
-    if (!this.#outboxMessages.whenDelivered(outboxMessages, answer))
+    // their calls, and each copy can have 3.5 MiB.
+    const answer = (): void => this.#context.answer(from, call, { kind: 'result', result: { ...result, outboxMessages: [] } });
+    if (!this.#outboxMessages.whenDelivered(result.outboxMessages, answer))
       this.#context.answer(from, call, { ...tooManyDeliveries, inDoubt: true });
   }
+}
+
+function stillBusy(tuple: TupleId): RequestRejection {
+  const message = `tuple ${tuple} has been claimed or handed over for ${busyMsMax} ms; to change its own job, a worker uses claim.complete or claim.transact`;
+  return { reason: 'TUPLE_BUSY', message };
 }

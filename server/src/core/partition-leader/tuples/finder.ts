@@ -8,7 +8,7 @@ import { isReserved } from '../../partition/jobs/job-life.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { QueueWalk } from '../search/queues/queue-walk.ts';
-import { Walk } from '../search/walk.ts';
+import { type RowFilter, Walk } from '../search/walk.ts';
 
 /** `newest` looks at so many tuples, because no index helps it. About as many as a worker can claim. */
 const newestRowsMax = 4_096;
@@ -46,10 +46,9 @@ export class Finder {
 
   /** A tuple that would expire before a new entry is applied counts as locked. */
   #isUnlocked(row: Row, timestampMs: number): boolean {
-    const { state, locks } = this.#context;
-    return (
-      state.tuples.rows.leaseEndMs(row) > timestampMs && !locks.isLocked(state.tuples.idOf(row))
-    );
+    const { state, locks, blocked } = this.#context;
+    if (state.tuples.rows.leaseEndMs(row) <= timestampMs) return false;
+    return !locks.isLocked(state.tuples.idOf(row)) && !blocked.keepsFromTakes(row);
   }
 
   /** Whether a take must leave a tuple to workers that can end its job. */
@@ -60,39 +59,39 @@ export class Finder {
 
   /**
    * Finds the next matches. If the template prefers its first alternatives, returns the matches of the first one
-   * that has enough. Undefined if the search needs more than one turn.
+   * that has enough. Undefined if the search needs more than one turn. `filter` leaves out tuples altogether.
    */
-  free(query: Query): Found | undefined {
+  free(query: Query, filter?: RowFilter): Found | undefined {
     // Most takes that wait for work find no ready tuple in the space.
     if (this.#context.state.tuples.counts(query.space).ready === 0) return nothing;
     for (const rank of query.template.ranked?.keys() ?? []) {
-      const found = this.#next(query, rank);
+      const found = this.#next(query, rank, filter);
       if (found === undefined || found.isEnough || found.isPending) return found;
     }
-    return this.#next(query, -1);
+    return this.#next(query, -1, filter);
   }
 
   /** `rank` is the position of the only alternative to use, or -1. */
-  #next(query: Query, rank: number): Found | undefined {
+  #next(query: Query, rank: number, filter: RowFilter | undefined): Found | undefined {
     const { queues } = this.#context;
     const template = query.template.ranked?.[rank] ?? query.template;
     const plan = query.order === undefined ? queues.plan(query.space, template) : undefined;
     const walk = plan && new QueueWalk(this.#context, query, rank, plan);
-    return (walk && this.#collect(query, walk)) ?? this.first({ ...query, template });
+    return (walk && this.#collect(query, walk, filter)) ?? this.first({ ...query, template }, filter);
   }
 
   /** Finds the matches by age or in the query's order, without priorities, fairness and preferred alternatives. */
-  first(query: Query): Found | undefined {
+  first(query: Query, filter?: RowFilter): Found | undefined {
     const { queues, matcher } = this.#context;
     const plan = queues.plan(query.space, query.template);
     const isPending = plan?.queues.some(({ isBuilt }) => !isBuilt) ?? false;
     // A partial queue admits only its oldest jobs, and the first one in the order can be any.
     if (isPending && query.order !== undefined) return { ...nothing, isPending };
-    const found = this.#collect(query, matcher.walk(query));
+    const found = this.#collect(query, matcher.walk(query), filter);
     return isPending && found?.isEnough === false ? { ...found, isPending } : found;
   }
 
-  #collect(query: Query, walk: Walk | QueueWalk): Found | undefined {
+  #collect(query: Query, walk: Walk | QueueWalk, filter: RowFilter | undefined): Found | undefined {
     const { min, max } = query;
     const { state, ports, queues } = this.#context;
     const timestampMs = ports.timestampMs();
@@ -101,6 +100,7 @@ export class Finder {
     // Skip locked tuples without comparing them. Takes in flight lock the oldest matches, and every
     // search would compare them again.
     const passes = (row: Row): boolean => {
+      if (filter?.(row) === false) return false;
       if (this.#isUnlocked(row, timestampMs))
         return !this.isReserved(row, query) && queues.admits(row);
       locked.push(row);
@@ -121,7 +121,7 @@ export class Finder {
     const usesQueues = walk instanceof QueueWalk;
     const hidden = this.#hidden(
       walk,
-      usesQueues ? [...locked, ...walk.reserved()] : locked,
+      usesQueues ? [...locked, ...walk.reserved()].filter((row) => filter?.(row) ?? true) : locked,
       min - tuples.length,
     );
     return hidden === undefined

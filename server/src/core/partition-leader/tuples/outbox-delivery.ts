@@ -3,7 +3,6 @@ import type { Deliver, Delivered } from '../../../schema/gen/coordination.ts';
 import type { OutboxMessage } from '../../../schema/gen/log.ts';
 import type { OutboxMessagePlace } from '../../../schema/gen/results.ts';
 import { messageWork } from '../../partition/entry-work.ts';
-import { claimExists } from '../../partition/jobs/job-life.ts';
 import { batches } from '../../partition/store/batches.ts';
 import { bytesOf } from '../../partition/tuples/outbox.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
@@ -23,9 +22,9 @@ interface Delivery {
 }
 
 /**
- * Sends tuples from this partition's outbox to other partitions, and writes those that arrive from
+ * Sends the messages of this partition's outbox to other partitions, and applies those that arrive from
  * them (protocol D1). Each receiver gets one message at a time. It is repeated until the
- * receiver has written the tuples.
+ * receiver has applied it.
  */
 export class OutboxMessages {
   /** Whether to ignore the messages of other partitions, which they will resend. */
@@ -43,16 +42,6 @@ export class OutboxMessages {
     this.#takes = takes;
     for (const partition of context.state.outbox.receivers())
       this.#delivery(partition).flushed = this.#lastTo(partition);
-  }
-
-  /** Call it when the leader begins to serve. */
-  load(): void {
-    const {
-      state: { outbox },
-      queues,
-    } = this.#context;
-    outbox.onAdded = (added) => queues.countUndelivered(added, 1);
-    for (const partition of outbox.receivers()) outbox.to(partition).forEach(outbox.onAdded);
   }
 
   /**
@@ -109,7 +98,8 @@ export class OutboxMessages {
   /** D1: writes outbox messages from another partition, then confirms them. */
   receive({ from, outboxMessages }: Deliver): void {
     const { state, ports, partition, limits } = this.#context;
-    if (this.isPaused && from !== partition) return;
+    // Intents must end before a split.
+    if (this.isPaused && from !== partition && state.intents.count === 0) return;
     const received = state.outbox.receivedFrom(from);
     const writing = Math.max(received, this.#writing.get(from) ?? 0);
     const unwritten = outboxMessages.filter(({ number }) => number > writing);
@@ -122,29 +112,18 @@ export class OutboxMessages {
     // There is no room. The sender keeps the outbox messages and resends them.
     if (
       !ports.hasRoom() ||
-      (this.#isFull && fresh.some((outboxMessage) => this.#addsTuples(outboxMessage)))
+      (this.#isFull && fresh.some(({ tuples }) => tuples.length > 0))
     )
       return;
     this.#writing.set(from, (fresh.at(-1) as OutboxMessage).number);
-    const budget = { left: limits.entryWorkMax };
-    const decided = fresh.map((each) => ({
-      ...each,
-      tuples: this.#takes.withReplaced(each.space, each.tuples, budget),
-    }));
-    const tuples = decided.flatMap((outboxMessage) => outboxMessage.tuples);
-    this.#takes.logResults({ kind: 'deliver', from, outboxMessages: decided }, tuples, () =>
-      this.#confirm(from),
-    );
+    const slots = fresh.flatMap(({ tuples }) => tuples.map(({ slot }) => slot));
+    this.#takes.logWrites({ kind: 'deliver', from, outboxMessages: fresh }, slots, () => this.#confirm(from));
   }
 
   /** D1: removes outbox messages that their receiver has written, and sends the next ones. */
   delivered({ from, number }: Delivered): void {
     const delivery = this.#delivery(from);
     if (number <= delivery.written) return;
-    const { state, queues } = this.#context;
-    for (const each of state.outbox.to(from))
-      if (each.number > delivery.written && each.number <= number)
-        queues.countUndelivered(each, -1);
     delivery.written = number;
     delivery.againAtMs = 0;
     const { waiting } = delivery;
@@ -159,12 +138,12 @@ export class OutboxMessages {
     return this.#context.state.outbox.to(partition).at(-1)?.number ?? 0;
   }
 
-  /** Y6: a message only counts as written when the parts that were forwarded or deferred are, too. */
+  /** Y6: a message only counts as written when the parts that were forwarded are, too. */
   #confirm(to: PartitionId): void {
     const { state, partition: from, ports } = this.#context;
     const number = state.outbox.receivedFrom(to);
     const children = state.family.children.map(({ child }) => child);
-    const forwarded = (to === from ? children : [...children, from]).flatMap((partition) => {
+    const forwarded = children.flatMap((partition) => {
       const last = state.outbox.to(partition).findLast(({ isForwarded }) => isForwarded);
       return last === undefined ? [] : { partition, number: last.number };
     });
@@ -181,8 +160,7 @@ export class OutboxMessages {
     let bytes = 0;
     for (const outboxMessage of state.outbox.to(partition)) {
       if (outboxMessage.number <= delivery.written) continue;
-      tuples += outboxMessage.tuples.length + (outboxMessage.completed?.claims.length ?? 0);
-      if (outboxMessage.wait !== undefined) tuples += 1;
+      tuples += Math.max(1, outboxMessage.tuples.length);
       bytes += bytesOf(outboxMessage);
       const isFull = tuples > limits.batchTuplesMax || bytes > limits.batchBytesMax;
       if (isFull && outboxMessages.length > 0) break;
@@ -201,20 +179,12 @@ export class OutboxMessages {
   }
 
   /**
-   * Results that another partition has accepted get twice the reserve. Otherwise workers that fill the
-   * reserve could keep out the results of those that empty it.
+   * Events that another partition has sent get twice the reserve. Otherwise workers that fill the
+   * reserve could keep them out.
    */
   get #isFull(): boolean {
     const { ports, limits } = this.#context;
     return ports.full() !== undefined && ports.usedReserveBytes() >= 2 * limits.workReserveBytes;
-  }
-
-  /** Whether an outbox message writes more tuples than it removes. */
-  #addsTuples({ tuples, completed }: OutboxMessage): boolean {
-    const removed = completed?.claims.filter((claimed) =>
-      claimExists(this.#context.state, claimed),
-    );
-    return tuples.length > (removed?.length ?? 0);
   }
 
   #delivery(partition: PartitionId): Delivery {

@@ -5,8 +5,7 @@
 
 import { FieldOffsets } from '@tuplet/proto';
 import type { Slot, SpaceId, TupleId } from '../../../base/ids.ts';
-import type { Query } from '../../../schema/gen/coordination.ts';
-import type { SettledClaim } from '../../../schema/gen/log.ts';
+import type { CommitChange, Query, Stage } from '../../../schema/gen/coordination.ts';
 import { claimExists } from '../../partition/jobs/job-life.ts';
 import { matchStub, stubOf } from '../../partition/store/stub.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
@@ -42,28 +41,31 @@ export class LaterStages {
     this.#finder = finder;
   }
 
-  /** Call it for each request that settles claims, even if it is then rejected. */
-  observe(id: SpaceId, claims: readonly SettledClaim[]): void {
-    if (!this.#isLimited(id)) return;
+  /** The first job that a transaction completes, with samples of its results. Undefined if there is enough room. */
+  stageOf({ space, parts }: CommitChange): Stage | undefined {
+    if (!this.#isLimited(space)) return undefined;
+    const actions = parts.flatMap(({ changes }) => changes).sort((a, b) => a.position - b.position).map(({ action }) => action);
+    const [first, ...others] = actions;
+    if (first?.kind !== 'claim' || first.step !== undefined) return undefined;
+    const end = others.findIndex(({ kind }) => kind === 'claim');
+    const all = (end < 0 ? others : others.slice(0, end)).flatMap((action) => ('tuple' in action ? action.tuple : []));
+    const samples = all.filter((_, at) => at % Math.ceil(all.length / resultsMax) === 0);
+    const resultBytes = all.reduce((sum, { bytes }) => sum + bytes.length, 0);
+    return { job: first.claim, resultBytes, stubs: samples.map(({ bytes }) => stubOf(bytes).slice()) };
+  }
+
+  /** Remembers a job of this partition whose results need more room than it frees. */
+  observe(id: SpaceId, { job, resultBytes, stubs }: Stage): void {
     const { state } = this.#context;
     const { rows } = state.tuples;
-    for (const claim of claims) {
-      const { settlement } = claim;
-      if (settlement.kind !== 'complete' || !claimExists(state, claim)) continue;
-      const row = state.tuples.rowOf(claim.tuple);
-      const all = [settlement, ...settlement.outboxMessages].flatMap(({ tuples }) => tuples);
-      if (all.length < 2 && (all[0]?.bytes.length ?? 0) <= rows.size(row)) continue;
-      const pipelines = this.#spaces.get(id) ?? { stages: new Map(), counter: state.tupleCounter };
-      this.#spaces.set(id, pipelines);
-      const { stages } = pipelines;
-      const samples = all.filter((_, at) => at % Math.ceil(all.length / resultsMax) === 0);
-      stages.delete(rows.slot(row));
-      stages.set(rows.slot(row), {
-        job: state.tuples.stub(row).slice(),
-        results: samples.map(({ bytes }) => stubOf(bytes).slice()),
-      });
-      if (stages.size > stagesMax) stages.delete(stages.keys().next().value);
-    }
+    const row = state.tuples.rowOf(job.tuple);
+    if (!claimExists(state, job) || (stubs.length < 2 && resultBytes <= rows.size(row))) return;
+    const pipelines = this.#spaces.get(id) ?? { stages: new Map(), counter: state.tupleCounter };
+    this.#spaces.set(id, pipelines);
+    const { stages } = pipelines;
+    stages.delete(rows.slot(row));
+    stages.set(rows.slot(row), { job: state.tuples.stub(row).slice(), results: stubs.map((stub) => stub.slice()) });
+    if (stages.size > stagesMax) stages.delete(stages.keys().next().value);
   }
 
   /**

@@ -1,27 +1,20 @@
-import { encodeValue, FieldOffsets, matching, type Run, type Template } from '@tuplet/proto';
+import { encodeValue, FieldOffsets, hash32, matching, type Run, type Template } from '@tuplet/proto';
 import type { CallId, RouterId, TupleId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
 import type { Answer, Count, Get, Query, Read } from '../../../schema/gen/coordination.ts';
+import type { Intent } from '../../../schema/gen/log.ts';
 import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
 import { describeRejection, rejected } from '../../../schema/rejections.ts';
 import { keyWork } from '../../partition/entry-work.ts';
-import { findByKey } from '../../partition/grid/key-checks.ts';
-import { comparedVersionsMax } from '../../partition/grid/unique-keys.ts';
+import { encodeKey } from '../../partition/grid/key-checks.ts';
 import { answerBytes, contentBytes, described } from '../../partition/jobs/described.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
-import { tooManyWaiters } from '../context/admission.ts';
+import { answerTooLarge, lockedTooLong, tooManyWaiters } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { rowBytes } from '../search/comparison-budget.ts';
-import { Search, type SearchQuery } from '../search/search.ts';
 import { WaitingCall } from './waiter.ts';
 import { WaitingIndex } from './waiting-index.ts';
-
-const tooLarge = {
-  kind: 'rejected',
-  reason: 'REQUEST_TOO_LARGE',
-  message: 'the tuples exceed the 3.5 MiB of an answer; get fewer keys in one call',
-} as const;
 
 /** Reads of the same tuple share a copy if it has at least this many bytes. */
 const sharedBytesMin = 16 * 1_024;
@@ -31,6 +24,7 @@ class WaitingRead extends WaitingCall {
   readonly states: readonly TupleState[];
   /** A copy of the tuple that has woken this read. Undefined if it still waits. */
   woken: StoredTuple | undefined = undefined;
+  hasAwaitedIntents = false;
 
   constructor(from: RouterId, read: Read, context: LeaderContext) {
     super(from, read, context);
@@ -82,8 +76,12 @@ export class Reads implements RowObserver {
 
   read(from: RouterId, message: Read): void {
     const waiting = this.#calls.get(from)?.get(message.call);
-    if (message.query.tuple !== undefined) this.#readOne(from, message, message.query.tuple);
-    else if (waiting === undefined) this.#poll(new WaitingRead(from, message, this.#context));
+    const { tuple } = message.query;
+    if (tuple !== undefined) {
+      const { intents, tuples } = this.#context.state;
+      const intent = intents.changerOf(tuples.rowOf(tuple));
+      this.#afterIntents(from, message.call, intent ? [intent] : [], () => this.#readOne(from, message, tuple));
+    } else if (waiting === undefined) this.#poll(new WaitingRead(from, message, this.#context));
     else {
       waiting.isWaitEnded ||= message.waitEnded;
       this.#wake(waiting);
@@ -112,34 +110,50 @@ export class Reads implements RowObserver {
     this.#confirmed(from, call, tuples ? { kind: 'found', tuples } : { kind: 'nothing' });
   }
 
-  /** Reads by unique keys. */
-  get(from: RouterId, { call, space, keys }: Get): void {
-    const { state } = this.#context;
+  /** T4: a call waits for the intents that it meets when it arrives. Later ones are concurrent with it. */
+  #afterIntents(from: RouterId, call: CallId, intents: readonly Intent[], run: () => void): void {
+    const giveUp = (): void => this.#context.answer(from, call, lockedTooLong);
+    this.#context.blocked.afterIntents(intents, Number.POSITIVE_INFINITY, run, giveUp);
+  }
+
+  /** Reads by unique keys, all at one instant. If intents keep preventing that, the router needs a transaction. */
+  get(from: RouterId, message: Get, hasWaited = false): void {
+    const { call, space, keys } = message;
+    const { state, limits } = this.#context;
     const rows: Row[] = [];
     const missing: number[] = [];
-    const { entryWorkMax } = state.limits;
-    let keysWork = 0;
-    for (const [position, key] of keys.entries()) {
-      keysWork += keyWork(state, space, key, comparedVersionsMax);
-      const found =
-        keysWork > entryWorkMax
-          ? rejected('too-much-work', keysWork, entryWorkMax)
-          : findByKey(state, space, key);
-      if ('cause' in found) {
-        this.#confirmed(from, call, { kind: 'rejected', ...describeRejection(found) });
+    const intents: Intent[] = [];
+    let work = 0;
+    for (const [position, each] of keys.entries()) {
+      work += keyWork(state, space, each);
+      const key = work > limits.entryWorkMax ? rejected('too-much-work', work, limits.entryWorkMax) : encodeKey(state, space, each);
+      if ('cause' in key) {
+        this.#confirmed(from, call, { kind: 'rejected', ...describeRejection(key) });
         return;
       }
-      if (found.present === noRow || state.tuples.rows.state(found.present) === 'handed')
-        missing.push(position);
-      else rows.push(found.present);
+      const row = key.keys.rowWith(key.bytes);
+      const intent = state.intents.count > 0 && (state.intents.changerOf(row) ?? state.intents.changerOfKey(space, hash32(key.bytes)));
+      if (intent) intents.push(intent);
+      if (row !== noRow && state.tuples.rows.isPresent(row)) rows.push(row);
+      else missing.push(position);
     }
-    const { tuples, isTooLarge } = this.#found(keys.length, rows);
-    this.#confirmed(from, call, isTooLarge ? tooLarge : { kind: 'found', tuples, missing });
+    if (intents.length > 0 && !hasWaited) this.#afterIntents(from, call, intents, () => this.get(from, message, true));
+    else if (intents.length > 0 && keys.length > 1)
+      this.#context.answer(from, call, { kind: 'rejected', ...describeRejection(rejected('conflict')) });
+    else {
+      const { tuples, isTooLarge } = this.#found(keys.length, rows);
+      this.#confirmed(from, call, isTooLarge ? answerTooLarge : { kind: 'found', tuples, missing });
+    }
   }
 
   tally(from: RouterId, message: Count): void {
+    const intents = this.#context.state.intents.changersOf(message.space, message.template);
+    this.#afterIntents(from, message.call, intents, () => this.#tally(from, message));
+  }
+
+  #tally(from: RouterId, message: Count): void {
     const { call, space, template, states, failed, summed, order, explains = false } = message;
-    const { tuples, jobs, definitions, timestampMs } = this.#context.state;
+    const { tuples, timestampMs } = this.#context.state;
     if (template === undefined) {
       const counts = tuples.counts(space);
       let count = -tuples.expiredIn(space, states, timestampMs);
@@ -149,33 +163,17 @@ export class Reads implements RowObserver {
     }
     const tag = failed || explains || summed ? undefined : onlyTagOf(template);
     const known = tag && tuples.tags.count(space, tag, states, timestampMs);
-    // Semantics 7.5: a unique key counts once. Its new tuple is delayed.
-    const isReplaced = (row: Row): boolean => {
-      const { newer } = jobs.of(row);
-      if (newer === undefined || definitions.ofRow(row)?.keys === undefined) return false;
-      const next = tuples.rowOf(newer);
-      return (
-        next !== noRow && states.includes(tuples.rows.state(next)) && tuples.matches(next, template)
-      );
-    };
-    const old = states.includes('delayed') ? jobs.olderVersions() : [];
     if (known !== undefined) {
-      const isCounted = (row: Row): boolean =>
-        tuples.rows.space(row) === space &&
-        states.includes(tuples.rows.state(row)) &&
-        tuples.matches(row, template) &&
-        isReplaced(row);
-      this.#confirmed(from, call, { kind: 'counted', count: known - old.filter(isCounted).length });
+      this.#confirmed(from, call, { kind: 'counted', count: known });
       return;
     }
-    const search = this.#searchFor({
+    const search = this.#context.searchFor({
       space,
       template,
       order,
       summed,
       states,
       failed,
-      ...(old.length > 0 && { filter: (row) => !isReplaced(row) }),
       max: Number.POSITIVE_INFINITY,
     });
     const say = (): void => {
@@ -247,7 +245,7 @@ export class Reads implements RowObserver {
   /** Searches for the oldest matches. If that needs more than one turn, the read waits. */
   #poll(waiting: WaitingRead): void {
     const { states, query } = waiting;
-    const search = this.#searchFor({ ...query, states });
+    const search = this.#context.searchFor({ ...query, states });
     const decide = (): void => this.#decide(waiting, this.#found(query.max, search.rows()));
     if (search.begin(this.#sliceBytes)) decide();
     else if (this.#wait(waiting)) {
@@ -268,6 +266,7 @@ export class Reads implements RowObserver {
     const isGone = found.tuples.length === 0 && woken !== undefined && enoughFor(query) === 1;
     const { tuples, isTooLarge } = isGone ? { tuples: [woken], isTooLarge: false } : found;
     const isEnough = isTooLarge || tuples.length >= enoughFor(query);
+    if (woken === undefined && (isEnough || waiting.isWaitEnded) && this.#awaitsIntents(waiting, isEnough)) return;
     if (!isEnough && !waiting.isWaitEnded) {
       waiting.lacking = query.min - tuples.length;
       this.#wait(waiting);
@@ -277,6 +276,17 @@ export class Reads implements RowObserver {
     for (const tuple of tuples) this.#answeredBytes += contentBytes(tuple);
     if (isTooLarge) this.#confirmed(router, call, { kind: 'found', tuples, isCut: true });
     else this.#confirmed(router, call, isEnough ? { kind: 'found', tuples } : { kind: 'nothing' });
+  }
+
+  /** T4. Too few matches are no answer while any intent may have more. Returns whether the read waits. */
+  #awaitsIntents(waiting: WaitingRead, isEnough: boolean): boolean {
+    const { state, blocked } = this.#context;
+    const { space, template } = waiting.query;
+    const intents = isEnough && waiting.hasAwaitedIntents ? [] : state.intents.changersOf(space, template);
+    if (intents.length === 0) return false;
+    waiting.hasAwaitedIntents = true;
+    if (this.#wait(waiting)) blocked.afterIntents(intents, Number.POSITIVE_INFINITY, () => this.#awake.add(waiting));
+    return true;
   }
 
   /** Removes the reads of a router that has disconnected. */
@@ -311,21 +321,6 @@ export class Reads implements RowObserver {
     const calls = this.#calls.get(waiting.router);
     calls?.delete(waiting.call);
     if (calls?.size === 0) this.#calls.delete(waiting.router);
-  }
-
-  #searchFor(query: SearchQuery): Search {
-    const { state, matcher, allMatcher, limits } = this.#context;
-    const counts = state.tuples.counts(query.space);
-    const others = query.states.filter((each) => each !== 'ready');
-    const hasFewClaims =
-      query.states.includes('ready') && state.jobs.claimed.size < limits.searchSliceRows / 2;
-    // An index of all tuples costs more, for example if millions are delayed. So it is only used if the
-    // space has tuples in other states. The search compares a few claimed ones without an index.
-    const isReadyEnough = others.every(
-      (state) => counts[state] === 0 || (state === 'claimed' && hasFewClaims),
-    );
-    const now = isReadyEnough ? matcher : allMatcher;
-    return new Search(state, others.length === 0 ? matcher : allMatcher, query, now);
   }
 
   /** How much a search compares in the turn of its call. */

@@ -33,9 +33,7 @@ import type {
 import type { Command, NewTuple } from '../../../schema/gen/log.ts';
 import { earlierOf } from '../../partition/apply.ts';
 import type { OperationOutcome } from '../../partition/outcome.ts';
-import { tooMuchJoined } from '../../partition/settle.ts';
-import { noRow, type Row } from '../../partition/store/rows.ts';
-import type { WorkBudget } from '../../partition/store/work-meter.ts';
+import type { Row } from '../../partition/store/rows.ts';
 import { rejectionOfTake, tooManyWaiters } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { Settle } from '../context/ports.ts';
@@ -421,8 +419,6 @@ export class Takes {
     const waiter = this.#line.first(space, bytes, this.#offsets.scan(bytes));
     if (waiter?.isDirect !== true || waiter.query.min > 1 || this.#awake.has(waiter))
       return undefined;
-    // A claim that joins another needs its own entry, which checks the limit for joined claims.
-    if (waiter.query.claim?.anchor !== undefined) return undefined;
     // It may also match an older tuple in flight, and must get the oldest match.
     if (this.#writes[slot] !== 0) return undefined;
     this.#enter(waiter, 'logged');
@@ -436,53 +432,22 @@ export class Takes {
     this.#writes[slot] = count;
   }
 
-  /**
-   * Logs an entry that writes results of claims, or puts a tuple. Until it is applied, no take gets a newer tuple of
-   * the same slot together with its write, and the tuples that it replaces are locked.
-   */
-  logResults(command: Command, tuples: readonly NewTuple[], settle: Settle): void {
-    const { locks, state } = this.#context;
-    const replaced = tuples.flatMap(({ replaces }) =>
-      replaces === undefined || state.tuples.rowOf(replaces) === noRow ? [] : [replaces],
-    );
-    for (const { slot } of tuples) this.countWrite(slot, 1);
-    for (const tuple of replaced) locks.enterChange(tuple, undefined);
+  /** Logs an entry that writes tuples. Until it is applied, no take gets a newer one of their slots with its write. */
+  logWrites(command: Command, slots: readonly Slot[], settle: Settle): void {
+    for (const slot of slots) this.countWrite(slot, 1);
     this.#context.propose(command, (outcome, index) => {
-      for (const { slot } of tuples) this.countWrite(slot, -1);
-      for (const tuple of replaced) locks.leaveChange(tuple);
+      for (const slot of slots) this.countWrite(slot, -1);
       settle(outcome, index);
     });
   }
 
-  /**
-   * K2: lets results name the tuples that have their unique keys, so that these keep their ids. The entry must
-   * then be logged with `logResults`. Looks up no more keys once the budget is spent: the entry will not write
-   * these results.
-   */
-  withReplaced(
-    space: SpaceId,
-    results: readonly NewTuple[],
-    budget: WorkBudget,
-  ): readonly NewTuple[] {
-    const { locks, state } = this.#context;
-    const { tuples, definitions } = state;
-    if (!definitions.hasSpace(space) && results.every(({ replaces }) => replaces === undefined))
-      return results;
-    return results.map((result) => {
-      const named = result.replaces === undefined ? noRow : tuples.rowOf(result.replaces);
-      if (named !== noRow && tuples.rows.isClaimed(named)) return result;
-      const keys = budget.left < 0 ? undefined : definitions.ofTuple(space, result.bytes)?.keys;
-      const key = keys?.keyOf(result.bytes);
-      if (keys && key) budget.left -= keys.versionsWork(key);
-      const [row = noRow] = keys && key && budget.left >= 0 ? keys.versionsWith(key) : [];
-      const isFree = row !== noRow && tuples.rows.isReady(row) && !locks.isTaken(tuples.idOf(row));
-      return { ...result, replaces: isFree ? tuples.idOf(row) : undefined };
-    });
-  }
-
-  /** Whether a waiting take would get such a tuple when it is unlocked. */
-  isWanted(space: SpaceId, bytes: Uint8Array, offsets: FieldOffsets): boolean {
-    return this.#line.first(space, bytes, offsets, ({ query }) => query.min <= 1) !== undefined;
+  /** Whether a waiting take would get a tuple when it is unlocked. */
+  isWanted(row: Row): boolean {
+    const { tuples } = this.#context.state;
+    if (!this.isWaiting || !tuples.rows.isReady(row)) return false;
+    const bytes = tuples.bytesOf(row);
+    const offsets = this.#offsets.scan(bytes);
+    return this.#line.first(tuples.rows.space(row), bytes, offsets, ({ query }) => query.min <= 1) !== undefined;
   }
 
   /** E2: the outcome of that hand-over. Undefined if the write had no effect. */
@@ -625,10 +590,7 @@ export class Takes {
   #searchAgain(waiter: Waiter): void {
     this.#enter(waiter, 'paused');
     this.#context.awake.push(() => {
-      if (waiter.state !== 'paused') return;
-      const tooMuch = tooMuchJoined(this.#context.state, waiter.query.claim);
-      if (tooMuch === undefined) this.#match(waiter);
-      else this.#end(waiter, { kind: 'rejected', ...tooMuch });
+      if (waiter.state === 'paused') this.#match(waiter);
     });
   }
 
@@ -638,7 +600,11 @@ export class Takes {
    */
   #sayEmpty(waiter: Waiter, found: Found): void {
     if (!waiter.isWaitEnded || waiter.isTold || found.isPending) return;
+    const { state, blocked } = this.#context;
+    // T4: a match may belong to a transaction that has already committed.
+    const intents = state.intents.changersOf(waiter.query.space, waiter.query.template);
     if (found.hidden !== 0) this.#block(waiter, found.hidden);
+    else if (intents.length > 0) blocked.afterIntents(intents, Number.POSITIVE_INFINITY, () => this.#wake(waiter));
     else if (this.#awaitsReceipt(waiter)) return;
     else if (waiter.isDirect) this.#sayNothing(waiter);
     else {

@@ -7,9 +7,12 @@ import type { SpaceId } from '../../../base/ids.ts';
 import type { NewTuple, Original } from '../../../schema/gen/log.ts';
 import type { WrittenTuple } from '../../../schema/gen/results.ts';
 import { type Job, noJob } from '../jobs/job.ts';
-import { endDelay, makeDead } from '../jobs/job-life.ts';
+import { cancelJob, debounceJob, keepOrigin, makeDead } from '../jobs/job-life.ts';
+import { jobReasons } from '../jobs/reasons.ts';
+import { noRow } from '../store/rows.ts';
+import { writeTuple } from '../tuples/write.ts';
 import type { GridParts } from './definitions.ts';
-import { upsert } from './put.ts';
+import { keyOfTuple } from './key-checks.ts';
 
 const never = Number.POSITIVE_INFINITY;
 
@@ -24,12 +27,16 @@ export function writeCopy(
   const delayMs = Math.max(0, dueMs - timestampMs);
   const leaseMs = leaseEndMs === never ? undefined : leaseEndMs - timestampMs;
   const timed = { ...tuple, leaseMs, delayMs: delayMs || undefined };
-  const written = upsert(state, space, timed, original.writtenAtMs);
+  const key = keyOfTuple(state, space, tuple.bytes, false);
+  const old = key === undefined || 'cause' in key ? noRow : key.keys.rowWith(key.bytes);
+  if (old !== noRow) cancelJob(state, old, jobReasons.replaced);
+  const written = writeTuple(state, space, timed, original.writtenAtMs);
+  keepOrigin(state, written.id, tuple);
   const row = tuples.rowOf(written.id);
-  jobs.set(row, { ...jobOf(original), origin: jobs.of(row).origin });
+  const restart = original.isReplaced ? { sinceMs: timestampMs, dueMs: timestampMs } : undefined;
+  jobs.set(row, { ...jobOf(original), restart, origin: jobs.of(row).origin });
   if (original.isDead) makeDead(state, row);
-  // A job that is ending does not wait for an older version with its key.
-  else if (delayMs === 0 && tuples.rows.state(row) === 'delayed') endDelay(state, row);
+  else if (restart !== undefined) debounceJob(state, row, timestampMs, undefined);
   return written;
 }
 

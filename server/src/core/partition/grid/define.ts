@@ -93,10 +93,24 @@ export class Preparation implements ContentObserver {
     this.#suspects.delete(row);
   }
 
+  /** Whether an intent changes or adds one of its tuples. */
+  awaitsIntent(): boolean {
+    const { tuples, intents } = this.#state;
+    const effects = intents.inSpace(this.space).flatMap((intent) => intent.effects);
+    return effects.some(({ tuple, contents }) => {
+      const row = tuple && contents ? tuples.rowOf(tuple) : noRow;
+      return row !== noRow && this.#hasTag(row);
+    });
+  }
+
+  #hasTag(row: Row): boolean {
+    return this.#tags.ofTuple(this.space, this.#state.tuples.scan(row, offsets), offsets) === true;
+  }
+
   #covers(row: Row): boolean {
     const { tuples } = this.#state;
     if (tuples.rows.space(row) !== this.space || tuples.idOf(row) > this.#last) return false;
-    return this.#tags.ofTuple(this.space, tuples.scan(row, offsets), offsets) === true;
+    return this.#hasTag(row);
   }
 }
 
@@ -131,6 +145,9 @@ export function applyDefine(state: DefineParts, command: DefineCommand): DefineO
       isComplete = preparation.resume();
       conflict = preparation.conflict();
     } while (!isPreparation && !isComplete && conflict === undefined);
+    // A prepared change can still give its tuple another key. The leader tries again.
+    const isEarly = !isPreparation && preparation.awaitsIntent();
+    if (isEarly) return { kind: 'prepared', isComplete: true };
     if (isPreparation && conflict === undefined) return { kind: 'prepared', isComplete };
     state.preparation = undefined;
     if (conflict !== undefined) return { kind: 'conflict', conflict };

@@ -170,15 +170,6 @@ export class Definitions implements ContentObserver, RateCounter {
     this.ofRow(row)?.keys?.index.remove(row);
   }
 
-  /** The hash of a job's key, if the next job of that key must see its results (semantics 7.10). */
-  orderedKeyOf(row: Row): number | undefined {
-    const defined = this.ofRow(row);
-    if (defined === undefined) return undefined;
-    const { isOrdered, perKey, key } = defined.definition;
-    if (!isOrdered && perKey.atOnce !== 1) return undefined;
-    return defined.hashKey(this.#state.tuples.scanWith(row, key, offsets), offsets);
-  }
-
   // Rate limits.
 
   /** Counts that a client gets a tuple now. */

@@ -9,7 +9,6 @@ import {
   locate,
   located,
   StoredTag,
-  type Template,
   type Value,
   valueText,
   Writer,
@@ -18,12 +17,10 @@ import {
 } from '@tuplet/proto';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { toByteString } from '../../../schema/fields.ts';
-import type { Debounce, KeyedChange, NewTuple, StoredRejection } from '../../../schema/gen/log.ts';
+import type { NewTuple, StoredRejection } from '../../../schema/gen/log.ts';
+import type { TupleState } from '../../../schema/gen/results.ts';
 import { rejected } from '../../../schema/rejections.ts';
-import { isLeftToUndo } from '../jobs/job-life.ts';
-import { jobsWork } from '../jobs/job-work.ts';
-import { noRow, type Row } from '../store/rows.ts';
-import { haveOnlySameKey } from './definition.ts';
+import { noRow } from '../store/rows.ts';
 import type { Defined, GridParts } from './definitions.ts';
 import type { UniqueKeys } from './unique-keys.ts';
 
@@ -37,28 +34,12 @@ export interface Busy {
   readonly busy: TupleId;
 }
 
-/** The tuples that have a unique key. */
-export interface Versions {
-  /** The oldest first. */
-  readonly all: readonly Row[];
-  /** `noRow` if there is none. */
-  readonly present: Row;
-}
-
-function versionsIn(keys: UniqueKeys, all: readonly Row[]): Versions {
-  return { all, present: keys.presentOf(all) };
-}
-
-/** The tuples with the key in `[tag, key]`, or why there can be none. */
-export function findByKey(
-  state: GridParts,
-  space: SpaceId,
-  tagAndKey: Uint8Array,
-  countMax?: number,
-): Versions | StoredRejection {
-  const found = encodeKey(state, space, tagAndKey);
-  if ('cause' in found) return found;
-  return versionsIn(found.keys, found.keys.versionsWith(found.key, countMax));
+/** A unique key of a tag. */
+export interface UniqueKey {
+  readonly defined: Defined;
+  readonly keys: UniqueKeys;
+  /** The key encodings of the tag and of the fields. */
+  readonly bytes: Uint8Array;
 }
 
 /** Encodes `[tag, key]` for the index of its tag, or returns why the tag has no such key. */
@@ -66,7 +47,7 @@ export function encodeKey(
   state: GridParts,
   space: SpaceId,
   tagAndKey: Uint8Array,
-): { readonly keys: UniqueKeys; readonly key: Uint8Array } | StoredRejection {
+): UniqueKey | StoredRejection {
   const defined = state.definitions.ofTuple(space, tagAndKey);
   if (defined?.keys === undefined) return noUniqueKey(tagOf(tagAndKey), defined);
   const { length } = defined.definition.key;
@@ -85,122 +66,86 @@ export function encodeKey(
       );
     for (let at = 0; at < length; at += 1) writeFieldKey(keyWriter, key, offsets, at);
   }
-  return { keys: defined.keys, key: keyWriter.finish() };
+  return { defined, keys: defined.keys, bytes: keyWriter.finish() };
 }
 
-/** The tuples that a put or a delete changes, or why it is rejected. */
-export function findChanged(state: GridParts, change: KeyedChange): Versions | StoredRejection {
-  if (change.kind === 'delete') return findByKey(state, change.space, change.key);
-  const { bytes } = change.tuple;
-  const defined = state.definitions.ofTuple(change.space, bytes);
-  if (defined?.keys === undefined) return noUniqueKey(tagOf(bytes), defined);
-  const all = defined.keys.versionsOf(bytes);
-  return all === undefined ? lacksKey(defined, bytes) : versionsIn(defined.keys, all);
+/** The unique key of a tuple, or why it must have one and has none. `isNeeded`: whatever its tag. */
+export function keyOfTuple(state: GridParts, space: SpaceId, tuple: Uint8Array, isNeeded: true): UniqueKey | StoredRejection;
+export function keyOfTuple(
+  state: GridParts,
+  space: SpaceId,
+  tuple: Uint8Array,
+  isNeeded: boolean,
+): UniqueKey | StoredRejection | undefined;
+export function keyOfTuple(
+  { definitions }: GridParts,
+  space: SpaceId,
+  tuple: Uint8Array,
+  isNeeded: boolean,
+): UniqueKey | StoredRejection | undefined {
+  const defined = definitions.ofTuple(space, tuple);
+  if (defined?.keys === undefined) return isNeeded ? noUniqueKey(tagOf(tuple), defined) : undefined;
+  const bytes = defined.keys.keyOf(tuple);
+  return bytes === undefined ? lacksKey(defined, tuple) : { defined, keys: defined.keys, bytes };
 }
 
-/**
- * Returns why plain writes of these tuples would break a unique key, or undefined. The first one can have the
- * key of tuples that match `replaces`.
- */
+/** Returns why plain writes of these tuples would break a unique key, or undefined. Copies replace a tuple. */
 export function writeBlocker(
   state: GridParts,
   space: SpaceId,
   tuples: readonly NewTuple[],
-  replaces: Template | undefined,
 ): StoredRejection | Busy | undefined {
   if (!state.definitions.hasSpace(space)) return undefined;
+  const { rows } = state.tuples;
   const written = tuples.length > 1 ? new Set<string>() : undefined;
   for (const { bytes, original } of tuples) {
-    const defined = state.definitions.ofTuple(space, bytes);
-    if (defined?.keys === undefined || original !== undefined) continue;
-    const key = defined.keys.keyOf(bytes);
-    if (key === undefined) return lacksKey(defined, bytes);
-    if (written?.has(toByteString(key)))
-      return rejected('batch-repeats-key', ...tagAndKeyTexts(defined, bytes));
-    written?.add(toByteString(key));
-    for (const row of defined.keys.versionsWith(key)) {
-      if (replaces !== undefined && state.tuples.matches(row, replaces)) continue;
-      // Its take may have returned already, and then the receipt is on its way.
-      if (state.tuples.rows.state(row) === 'handed') return { busy: state.tuples.idOf(row) };
-      // Programs ignore KEY_EXISTS to skip a duplicate. With a batch, they would lose its other tuples.
-      const cause = tuples.length > 1 ? 'batch-key-exists' : 'key-exists';
-      return rejected(cause, ...tagAndKeyTexts(defined, bytes), state.tuples.rows.state(row));
-    }
+    const key = keyOfTuple(state, space, bytes, false);
+    if (key === undefined) continue;
+    if ('cause' in key) return key;
+    if (original === undefined && written?.has(toByteString(key.bytes)))
+      return rejected('batch-repeats-key', ...tagAndKeyTexts(key.defined, bytes));
+    written?.add(toByteString(key.bytes));
+    const row = key.keys.rowWith(key.bytes);
+    if (row === noRow) continue;
+    // Its take may have returned already, and then the receipt is on its way.
+    if (!rows.isPresent(row) || (original !== undefined && rows.isClaimed(row)))
+      return { busy: state.tuples.idOf(row) };
+    // Programs ignore KEY_EXISTS to skip a duplicate. With a batch, they would lose its other tuples.
+    if (original === undefined)
+      return keyExists(key, bytes, rows.state(row), tuples.length > 1 ? 'batch-key-exists' : 'key-exists');
   }
   return undefined;
 }
 
-/** Rejects a debounced write if it or one of the `older` tuples has a unique key that the other does not have. */
-export function crossesKeys(
-  state: GridParts,
-  space: SpaceId,
+/** Rejects a tuple, because another one in this state has its key. */
+export function keyExists(
+  { defined }: UniqueKey,
   tuple: Uint8Array,
-  older: readonly Row[],
-): StoredRejection | undefined {
-  const { definitions } = state;
-  const keys = definitions.ofTuple(space, tuple)?.keys;
-  const key = keys?.keyOf(tuple);
-  const isOther = (row: Row): boolean =>
-    keys === undefined || key === undefined
-      ? definitions.ofRow(row)?.keys !== undefined
-      : !isLeftToUndo(state, row) &&
-        !state.tuples.rows.isExpired(row, state.timestampMs) &&
-        !keys.containsKey(row, key);
-  return older.some(isOther) ? rejected('replaces-other-key') : undefined;
+  state: TupleState,
+  cause: 'key-exists' | 'batch-key-exists',
+): StoredRejection {
+  return rejected(cause, ...tagAndKeyTexts(defined, tuple), state);
 }
 
-/**
- * Rejects a debounced write that would leave a tuple with a unique key unreplaced, because it has too many
- * matches. That tuple could then run beside another version.
- */
-export function leavesKeys(
-  state: GridParts,
-  { matches, surplus }: Debounce,
-): StoredRejection | undefined {
-  const hasKey = (id: TupleId): boolean => {
-    const row = state.tuples.rowOf(id);
-    return row !== noRow && state.definitions.ofRow(row)?.keys !== undefined;
-  };
-  if (!surplus.some(hasKey)) return undefined;
-  const { batchWorkMax } = state.limits;
-  const work = jobsWork(state, matches);
-  return work < batchWorkMax
-    ? rejected('replaces-other-key')
-    : rejected('too-much-work', work, batchWorkMax);
-}
-
-/** The field of its unique key that a tuple lacks. Undefined if there is none. */
-export function missingKey(
-  state: GridParts,
+/** Whether new contents with the same tag have another key. */
+export function changesKey(
+  { definitions }: GridParts,
   space: SpaceId,
-  tuple: Uint8Array,
-): string | undefined {
-  const defined = state.definitions.ofTuple(space, tuple);
-  const isMissing = defined?.keys !== undefined && defined.keys.keyOf(tuple) === undefined;
-  return isMissing ? missingField(defined, tuple) : undefined;
+  old: Uint8Array,
+  next: Uint8Array,
+): boolean {
+  const key = definitions.ofTuple(space, old)?.definition.key ?? [];
+  if (key.length === 0) return false;
+  const before = encodeKeyFields(key, old, offsets.scan(old));
+  const after = encodeKeyFields(key, next, offsets.scan(next));
+  return !equalBytes(before, 0, before.length, after, 0, after.length);
 }
 
-/** Whether new contents would give a tuple another key, or the tag of a definition with another one. */
-export function changesKey(state: GridParts, row: Row, bytes: Uint8Array): boolean {
-  const { definitions, tuples } = state;
-  const space = tuples.rows.space(row);
-  if (!definitions.hasSpace(space)) return false;
-  const [before, after] = [definitions.ofRow(row), definitions.ofTuple(space, bytes)];
-  if (!before?.definition.key.length && !after?.definition.key.length) return false;
-  if (before === undefined || after === undefined) return true;
-  if (before !== after && !haveOnlySameKey(before.definition, after.definition)) return true;
-  const { keys, definition } = before;
-  if (keys !== undefined) {
-    const key = keys.keyOf(bytes);
-    return key === undefined || !keys.containsKey(row, key);
-  }
-  const old = encodeKeyFields(
-    definition.key,
-    tuples.scanWith(row, definition.key, offsets),
-    offsets,
-  );
-  const next = encodeKeyFields(definition.key, bytes, offsets.scan(bytes));
-  return !equalBytes(old, 0, old.length, next, 0, next.length);
+/** Such as `"stock" "tea"`, for messages: the tag, and the key if there is one. */
+export function recordText({ definitions }: GridParts, space: SpaceId, tuple: Uint8Array): string {
+  const key = definitions.ofTuple(space, tuple)?.definition.key ?? [];
+  const tag = valueText(tagOf(tuple));
+  return key.length === 0 ? tag : `${tag} ${keyText(key, tuple)}`;
 }
 
 function encodeKeyFields(

@@ -8,8 +8,8 @@ import { awaitsTuples, cancelJob, canRevive, redriveWait, reviveJob, stopJob } f
 import type { JobParts } from './job-parts.ts';
 
 /**
- * Removes a tuple, unless a client has taken it. A claimed tuple needs a reason, and a joined claim
- * must not end alone (J1). Or stops its job. Returns whether it has done so.
+ * Removes a tuple, unless a client has taken it. A claimed tuple needs a reason.
+ * Or stops its job. Returns whether it has done so.
  */
 export function cancelOrStop(state: JobParts, command: CancelCommand): boolean {
   const row = state.tuples.rowOf(command.tuple);
@@ -21,13 +21,9 @@ export function cancelOrStop(state: JobParts, command: CancelCommand): boolean {
     return exists;
   }
   const found =
-    exists && canCancel(state, row) && (command.reason !== undefined || !rows.isClaimed(row));
+    exists && rows.isPresent(row) && (command.reason !== undefined || !rows.isClaimed(row));
   if (found) cancelJob(state, row, command.reason ?? '');
   return found;
-}
-
-function canCancel({ tuples, jobs }: Pick<JobParts, 'tuples' | 'jobs'>, row: Row): boolean {
-  return tuples.rows.state(row) !== 'handed' && !jobs.joined.has(row);
 }
 
 /** Whether a tuple exists, and has the space and one of the states of a selection. */
@@ -48,13 +44,14 @@ export function changeJobs(state: JobParts, command: ChangeJobsCommand): TupleId
   const { selection, change } = command;
   return command.tuples.filter((id) => {
     const row = state.tuples.rowOf(id);
-    if (!isSelectable(state, row, selection) || !state.tuples.matches(row, selection.template))
+    if (!isSelectable(state, row, selection) || state.intents.protectorOf(row)) return false;
+    if (!state.tuples.matches(row, selection.template))
       return false;
     if (change.kind === 'stop') stopJob(state, row, change.reason);
     else if (change.kind === 'retry' && canRevive(state, row))
       reviveJob(state, row, change.retryMs);
     else if (change.kind === 'retry' && selectsWait(state, row, selection)) redriveWait(state, row);
-    else if (change.kind === 'cancel' && canCancel(state, row))
+    else if (change.kind === 'cancel' && state.tuples.rows.isPresent(row))
       cancelJob(state, row, change.reason);
     else return false;
     return true;

@@ -35,12 +35,12 @@ export function described(
   job: Job = jobs.get(row) ?? noJob,
 ): StoredTuple {
   const stored = tuples.stored(row);
-  const { claim, rules, failures, steps, wait, ending, newer, origin } = job;
+  const { claim, rules, failures, steps, wait, ending, restart, origin } = job;
   const tuple = origin.trace === undefined ? stored : { ...stored, trace: origin.trace };
   const dueMs = tuples.rows.isReady(row) ? undefined : finite(tuples.rows.dueMs(row));
   const { crashes, reasons, lastMs, batchMax } = failures;
   const hasDetails =
-    (claim ?? dueMs ?? wait ?? ending ?? newer ?? batchMax ?? origin.schedule) !== undefined;
+    (claim ?? dueMs ?? wait ?? ending ?? restart ?? batchMax ?? origin.schedule) !== undefined;
   if (!hasDetails && reasons.length + steps.length === 0) return tuple;
   return {
     ...tuple,
@@ -56,7 +56,7 @@ export function described(
       ...(wait && { wait }),
       ...(batchMax && { batchMax }),
       ...(rules.canEnd && { canEnd: true }),
-      ...(newer && { isReplaced: true }),
+      ...(restart && { isReplaced: true }),
     },
   };
 }

@@ -14,7 +14,6 @@ import { crashReason } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
 import {
   type LogIndex,
-  originOf,
   type PartitionId,
   type SessionId,
   type SpaceId,
@@ -32,12 +31,12 @@ import type {
   Wait,
   WaitMessage,
 } from '../../../schema/gen/log.ts';
-import type { Attempt, WrittenTuple } from '../../../schema/gen/results.ts';
+import type { Attempt } from '../../../schema/gen/results.ts';
+import type { Restart } from '../../../schema/gen/snapshot.ts';
 import { endedAs, reasonFor } from '../events/event-codec.ts';
 import { handedBytes } from '../sessions/sessions.ts';
 import { endOf } from '../store/deadlines.ts';
 import { failuresCounted, noRow, type Row } from '../store/rows.ts';
-import { writeTuple } from '../tuples/write.ts';
 import { type Claim, type Ending, type Job, lostClaim, noJob, type Rules } from './job.ts';
 import type { JobParts } from './job-parts.ts';
 import { jobWork } from './job-work.ts';
@@ -58,8 +57,6 @@ export const batchShrinking = 4;
 const shrinkingCrashes = 6;
 
 const never = Number.POSITIVE_INFINITY;
-/** No claim has this revision, because the first entry of a partition claims nothing. */
-const noClaimsRevision = 1 as LogIndex;
 
 function change({ jobs }: Pick<JobParts, 'jobs'>, row: Row, parts: Partial<Job>): void {
   jobs.set(row, { ...jobs.of(row), ...parts });
@@ -74,36 +71,9 @@ export function keepOrigin(state: JobParts, id: TupleId, { schedule, trace }: Ne
     change(state, state.tuples.rowOf(id), { origin: { trace } });
 }
 
-/** Writes a job that waits until `older`, which are versions that `replaceJob` has left, are gone or dead. */
-export function writeJob(
-  state: JobParts,
-  space: SpaceId,
-  tuple: NewTuple,
-  writtenAtMs: TimestampMs | undefined,
-  older: readonly Row[],
-): WrittenTuple {
-  const written = writeTuple(state, space, tuple, writtenAtMs, older.length > 0);
-  keepOrigin(state, written.id, tuple);
-  for (const row of older) {
-    // A job wakes only one newer version. With different templates, an earlier one can still exist.
-    releaseNewer(state, row);
-    change(state, row, { newer: written.id });
-  }
-  return written;
-}
-
-/** Makes a delayed tuple ready, unless it must still wait for an older version. */
-export function endDelay(state: JobParts, row: Row): void {
-  const { tuples, timestampMs } = state;
-  if (waitsForOlder(state, row)) tuples.setState(row, 'delayed', never);
-  else {
-    tuples.setState(row, 'ready', timestampMs);
-    state.eventLog.add('ready', state, row);
-  }
-}
-
-function waitsForOlder({ tuples, jobs }: JobParts, row: Row): boolean {
-  return jobs.hasOlder(tuples.idOf(row)) && jobs.of(row).ending === undefined;
+function endDelay(state: JobParts, row: Row): void {
+  state.tuples.setState(row, 'ready', state.timestampMs);
+  state.eventLog.add('ready', state, row);
 }
 
 /** The lease, the delay, the wait or the claim of a tuple has run out. */
@@ -182,26 +152,26 @@ export function claimJob(
   options: ClaimOptions,
 ): void {
   const { tuples, jobs, timestampMs: claimedAtMs } = state;
-  const { timeoutMs, detached, anchor: joins, worker = '' } = options;
+  const { timeoutMs, detached: isDetached, worker = '' } = options;
   const job = jobs.of(row);
-  // A client can guess the token of a later claim. Two that join each other would never end.
-  const isLater =
-    joins && originOf(joins) === state.partition && joins.revision >= state.appliedIndex;
-  const anchor = isLater ? { ...joins, revision: noClaimsRevision } : joins;
-  const { canEnd, deadlineMs } = job.rules;
-  const isDetached = detached || anchor !== undefined;
   state.definitions.countTake(row);
   tuples.rows.setRevision(row, state.appliedIndex);
-  tuples.setState(row, 'claimed', endOf(claimedAtMs, anchor ? undefined : timeoutMs));
+  tuples.setState(row, 'claimed', endOf(claimedAtMs, timeoutMs));
   jobs.set(row, {
     ...job,
-    claim: { session, sequence, claimedAtMs, isDetached, anchor },
-    // A transaction or a wait only borrows a job, so the rules of its own worker stay.
-    rules: anchor && (canEnd ?? deadlineMs) ? { ...options, canEnd, deadlineMs } : options,
+    claim: { session, sequence, claimedAtMs, isDetached },
+    rules: options,
     ending: job.ending && { ...job.ending, hasBegun: true },
     attempts: state.finished.keeps(row) ? withAttempt(job, claimedAtMs, worker) : job.attempts,
   });
   state.eventLog.add('claimed', state, row);
+}
+
+/** Removes a ready tuple that a transaction or a wait has taken. */
+export function takeTuple(state: JobParts, row: Row): void {
+  state.eventLog.add('taken', state, row);
+  state.finished.add(row, 'taken');
+  removeTuple(state, row);
 }
 
 /** E3: the client has confirmed the tuple. A detached claim no longer needs the session. */
@@ -231,19 +201,30 @@ export function keepStep(state: JobParts, row: Row, step: Step): void {
   change(state, row, { steps: withStep(steps, timed) });
 }
 
-/** Removes a claimed tuple. If its worker has only ended it, its work does not count as done. */
-export function completeJob(state: JobParts, row: Row): void {
+/** Removes a claimed tuple. After a debounced put, it starts over instead, unless it `isDeleted`. */
+export function completeJob(state: JobParts, row: Row, isDeleted: boolean): void {
+  const { restart } = state.jobs.of(row);
+  const outcome = finishJob(state, row);
+  if (restart !== undefined && !isDeleted) {
+    restartJob(state, row, restart);
+    return;
+  }
+  if (outcome === 'completed') state.eventLog.add('completed', state, row);
+  else state.eventLog.add('cancelled', state, row, endedAs(outcome));
+  removeTuple(state, row);
+}
+
+/** Records the end of a claimed job. If its worker has only ended it, its work does not count as done. */
+export function finishJob(state: JobParts, row: Row): 'completed' | 'stopped' | 'failed' {
   const { ending } = state.jobs.of(row);
   forgetTake(state, row);
-  if (ending?.hasBegun) {
-    const outcome = ending.cause === 'stopped' ? 'stopped' : 'failed';
-    state.eventLog.add('cancelled', state, row, endedAs(outcome));
-    state.finished.add(row, outcome, ending.reason);
-  } else {
-    state.eventLog.add('completed', state, row);
+  if (!ending?.hasBegun) {
     state.finished.add(row, 'completed');
+    return 'completed';
   }
-  removeTuple(state, row);
+  const outcome = ending.cause === 'stopped' ? 'stopped' : 'failed';
+  state.finished.add(row, outcome, ending.reason);
+  return outcome;
 }
 
 /** Returns a tuple that a client or worker had to its old place, without a failure. */
@@ -259,7 +240,7 @@ export function releaseJob(
   endClaim(state, row);
   if (batchMax !== undefined) change(state, row, { failures: { ...job.failures, batchMax } });
   // A release by the handler ends the attempt, so the next claim counts towards the rate. Other releases do not.
-  const isPostponed = job.claim && !job.claim.anchor && !isUnstarted && batchMax === undefined;
+  const isPostponed = job.claim && !isUnstarted && batchMax === undefined;
   const isStopped = state.jobs.of(row).ending?.hasBegun === false;
   if (job.isResuming && isPostponed && !isStopped) change(state, row, { isResuming: false });
   retry(state, row, retryMs);
@@ -345,13 +326,25 @@ export function loseClaims(state: JobParts, session: SessionId): Row[] {
   for (const row of claims.sort((a, b) => rows.counter(a) - rows.counter(b))) {
     const { claim } = jobs.of(row);
     if (claim?.isDetached) change(state, row, { claim: { ...claim, session: 0, sequence: 0 } });
-    else {
+    else if (!outlastsClient(state, row)) {
       tuples.setState(row, 'handed');
       change(state, row, { claim: lostClaim });
       lost.push(row);
     }
   }
   return lost;
+}
+
+/**
+ * T4: a claim cannot end while an intent relies on its tuple. Instead, it times out as soon as that has ended.
+ * Returns whether that is the case.
+ */
+export function outlastsClient(state: JobParts, row: Row): boolean {
+  const { claim } = state.jobs.of(row);
+  if (!state.tuples.rows.isClaimed(row) || !claim || !state.intents.protectorOf(row)) return false;
+  change(state, row, { claim: { ...claim, session: 0, sequence: 0 } });
+  state.tuples.extend(row, state.timestampMs + 1);
+  return true;
 }
 
 /** The client has closed the take before it got the tuple, so returning it is not a failure. */
@@ -382,19 +375,18 @@ export function giveBack(state: JobParts): void {
 }
 
 /**
- * Call it when a tuple is about to return to the space. Returns false, and removes it, if it has expired, a
- * newer version has replaced it, or its space was dropped.
+ * Call it when a tuple is about to return to the space. Returns false if it is removed instead, because it has
+ * expired or its space was dropped, or if it starts over.
  */
 function returns(state: JobParts, row: Row): boolean {
   const { rows } = state.tuples;
   noticeDeadline(state, row);
+  const job = state.jobs.of(row);
   if (rows.leaseEndMs(row) <= state.timestampMs) expire(state, row);
   else if (state.dropped.has(rows.space(row))) cancelJob(state, row, undefined);
-  else if (state.jobs.of(row).newer !== undefined && !mustBeEnded(state.jobs.of(row)))
-    cancelJob(state, row, jobReasons.replaced);
+  else if (job.restart !== undefined && !mustBeEnded(job)) restartJob(state, row, job.restart);
   else {
-    if (state.jobs.of(row).newer !== undefined)
-      beginEnding(state, row, 'stopped', jobReasons.replaced);
+    if (job.restart !== undefined) beginEnding(state, row, 'stopped', jobReasons.replaced);
     return true;
   }
   return false;
@@ -444,13 +436,12 @@ function failedAttempts({ attempts }: Job): Job['attempts'] {
 
 // Waits. waits.ts has the side of the partitions with the matches.
 
-/** Whether a job still waits in the wait that gave it this revision. */
+/** Whether a job still waits in the wait that began with this revision. */
 export function waitExists(
   { tuples, jobs }: Pick<JobParts, 'tuples' | 'jobs'>,
   { tuple, revision }: ClaimKey,
 ): boolean {
-  const row = tuples.rowOf(tuple);
-  return jobs.of(row).wait !== undefined && tuples.rows.revision(row) === revision;
+  return jobs.of(tuples.rowOf(tuple)).wait?.revision === revision;
 }
 
 /**
@@ -465,20 +456,34 @@ export function beginWait(state: JobParts, row: Row, wait: Wait): void {
     return;
   }
   const { template, count, layout } = wait;
-  if (template === '') keepStep(state, row, stepOfWait(wait));
+  if (wait.partitions.length === 0) keepStep(state, row, stepOfWait(wait));
   rows.setReturns(row, rows.deliveries(row) + 1, 0);
   rows.setRevision(row, state.appliedIndex);
   const job = unclaimed(state.jobs.of(row));
   const { failures } = noJob;
-  state.jobs.set(row, { ...job, failures, wait, redrivenWait: undefined, isResuming: true });
+  const begun = withRevision(wait, state.appliedIndex);
+  state.jobs.set(row, { ...job, failures, wait: begun, redrivenWait: undefined, isResuming: true });
   delayUntil(state, row, dueMsOf(wait, job, state.timestampMs));
   state.eventLog.add('returned', state, row);
   const key = { tuple: state.tuples.idOf(row), revision: state.appliedIndex };
   const space = rows.space(row);
   const bytesMax = Math.max(0, roomBytes(rows.size(row), job.steps));
   const request = { kind: 'request', job: key, space, template, count, bytesMax, layout } as const;
-  for (const partition of wait.partitions)
-    sendWaitMessage(state, partition, space, request, layout);
+  for (const partition of wait.partitions) {
+    const reads = wait.reads?.filter((read) => read.partition === partition);
+    sendWaitMessage(state, partition, space, reads?.length ? { ...request, reads } : request, layout);
+  }
+}
+
+/** The job keeps this object. With a spread, V8 would give each one a hidden class of 260 bytes. */
+function withRevision(wait: Wait, revision: LogIndex): Wait {
+  const { kind, name, timeoutMs, untilMs, template, count, partitions, layout } = wait;
+  return { kind, name, timeoutMs, untilMs, template, count, partitions, layout, revision };
+}
+
+/** What identifies the wait of a job. */
+function keyOfWait({ tuples }: JobParts, row: Row, { revision }: Wait): ClaimKey {
+  return { tuple: tuples.idOf(row), revision: present(revision, 'a wait must have begun') };
 }
 
 /** When a wait that begins now times out. A redrive must not prolong its timeout. */
@@ -492,7 +497,7 @@ function dueMsOf(wait: Wait, { redrivenWait }: Job, nowMs: TimestampMs): number 
 /** A4: only the partitions with the matches know whether one has come in time, so the job asks them. */
 function timeOutWait(state: JobParts, row: Row, wait: Wait): void {
   const { rows } = state.tuples;
-  const job = { tuple: state.tuples.idOf(row), revision: rows.revision(row) };
+  const job = keyOfWait(state, row, wait);
   for (const partition of wait.partitions)
     sendWaitMessage(state, partition, rows.space(row), { kind: 'timeout', job }, wait.layout);
   toggleUndecided(state, row, wait.partitions);
@@ -506,16 +511,17 @@ export function toggleUndecided(state: JobParts, row: Row, named: readonly Parti
   const wait = present(state.jobs.of(row).wait, 'only a job that waits can time out');
   const undecided = new Set(wait.undecided);
   for (const partition of named) if (!undecided.delete(partition)) undecided.add(partition);
-  if (undecided.size === 0) finishWait(state, row);
+  // A transaction runs again as soon as one of its reads has changed.
+  if (undecided.size === 0 || wait.template === '') finishWait(state, row);
   else {
     change(state, row, { wait: { ...wait, undecided: [...undecided] } });
     delayUntil(state, row, never);
   }
 }
 
-/** Whether a job waits for tuples. */
+/** Whether a job waits for tuples, or in a transaction. */
 export function awaitsTuples({ jobs }: Pick<JobParts, 'jobs'>, row: Row): boolean {
-  return Boolean(jobs.of(row).wait?.template);
+  return Boolean(jobs.of(row).wait?.partitions.length);
 }
 
 /** Semantics 5.34: ends a wait for tuples without its step, so that the present handler begins it again. */
@@ -534,8 +540,11 @@ export function wakeJob(
   from: PartitionId,
   tuples: readonly Uint8Array[],
 ): void {
-  if (tuples.length === 0) {
-    const { name = '' } = state.jobs.of(row).wait ?? {};
+  const { wait, steps } = state.jobs.of(row);
+  // A put can have made the job larger since the wait began.
+  const size = tuples.reduce((sum, { length }) => sum + length, state.tuples.rows.size(row));
+  if (tuples.length === 0 || roomBytes(size, steps) < 0) {
+    const { name = '' } = wait ?? {};
     endWait(state, row);
     failJob(state, row, { reason: jobReasons.matchesTooLarge(name), isFinal: true });
   } else finishWait(state, row, from, tuples);
@@ -556,11 +565,11 @@ function finishWait(
 }
 
 /** Ends the wait of a job, if it has one. It has taken the matches of the partition `from`. */
-function endWait(state: JobParts, row: Row, from?: PartitionId): void {
+export function endWait(state: JobParts, row: Row, from?: PartitionId): void {
   const { wait } = state.jobs.of(row);
   if (wait === undefined) return;
   const { rows } = state.tuples;
-  const job = { tuple: state.tuples.idOf(row), revision: rows.revision(row) };
+  const job = keyOfWait(state, row, wait);
   // Y8: the matches can come from a child that has inherited the wait.
   const takenFrom = from !== undefined && wait.partitions.includes(from) ? undefined : from;
   for (const partition of wait.partitions) {
@@ -619,6 +628,11 @@ function beginEnding(state: JobParts, row: Row, cause: EndingCause, reason: stri
 
 /** Makes a job ending, and ends its delay or its wait. A claim continues. */
 export function stopJob(state: JobParts, row: Row, reason: string): void {
+  if (state.jobs.of(row).restart !== undefined) change(state, row, { restart: undefined });
+  interruptJob(state, row, reason);
+}
+
+function interruptJob(state: JobParts, row: Row, reason: string): void {
   if (state.jobs.of(row).ending !== undefined) return;
   noticeDeadline(state, row);
   beginEnding(state, row, 'stopped', reason);
@@ -631,37 +645,70 @@ function mustBeEnded({ rules, steps, ending }: Job): boolean {
   return rules.canEnd === true && (steps.length > 0 || ending !== undefined);
 }
 
-/** Whether a job is dead because its `onDead` has failed. No newer version removes it or waits for it. */
-export function isLeftToUndo(
-  { tuples, jobs }: Pick<JobParts, 'tuples' | 'jobs'>,
-  row: Row,
-): boolean {
-  const { rules, ending } = jobs.of(row);
-  return tuples.rows.state(row) === 'dead' && rules.canEnd === true && ending !== undefined;
+// Puts. The caller adds the event.
+
+/** Semantics 15.6: a put has given a job new contents, so it forgets its failures. */
+export function continueJob(state: JobParts, row: Row): void {
+  const { rows } = state.tuples;
+  if (rows.isClaimed(row)) return;
+  noticeDeadline(state, row);
+  const { steps, wait, ending } = state.jobs.of(row);
+  if (ending !== undefined) debounceJob(state, row, state.timestampMs, undefined);
+  else if (wait !== undefined) return;
+  else if (steps.length === 0) startOver(state, row, state.timestampMs);
+  else forgetFailures(state, row, state.timestampMs);
 }
 
-/**
- * Semantics 3.35: a newer version replaces a job. Returns whether that version must wait, because this one
- * is running, or has steps to undo.
- */
-export function replaceJob(state: JobParts, row: Row): boolean {
+/** Semantics 15.7: a job starts over at `dueMs`, but not while it runs or has steps to undo. */
+export function debounceJob(state: JobParts, row: Row, dueMs: number, delayMsMax: number | undefined): void {
   const { rows } = state.tuples;
-  if (rows.isHeld(row)) return true;
-  noticeDeadline(state, row);
-  if (!mustBeEnded(state.jobs.of(row))) {
-    cancelJob(state, row, jobReasons.replaced);
-    return false;
+  const job = state.jobs.of(row);
+  const isUnstarted = !rows.isClaimed(row) && rows.deliveries(row) === 0 && job.ending === undefined;
+  const firstMs = job.restart?.sinceMs ?? (isUnstarted ? rows.writtenAtMs(row) : state.timestampMs);
+  const sinceMs = delayMsMax === undefined ? state.timestampMs : firstMs;
+  const restart = { sinceMs, dueMs: Math.min(dueMs, sinceMs + (delayMsMax ?? never)) };
+  if (!rows.isClaimed(row) && !mustBeEnded(job)) {
+    startOver(state, row, restart.dueMs, sinceMs);
+    return;
   }
-  stopJob(state, row, jobReasons.replaced);
-  return rows.state(row) !== 'dead';
+  change(state, row, { restart });
+  if (rows.isClaimed(row)) return;
+  interruptJob(state, row, jobReasons.replaced);
+  if (rows.state(row) === 'dead') forgetFailures(state, row, state.timestampMs);
 }
+
+/** Makes a tuple a new job. It keeps its id and its place. */
+export function startOver(
+  state: JobParts,
+  row: Row,
+  dueMs: number,
+  sinceMs: TimestampMs = state.timestampMs,
+): void {
+  const { tuples, jobs } = state;
+  const { rows } = tuples;
+  // The keys of steps contain this time, so it must differ from that of an earlier run.
+  const hasRun = rows.isClaimed(row) || rows.deliveries(row) > 0;
+  rows.setWrittenAt(row, Math.max(sinceMs, hasRun ? rows.writtenAtMs(row) + 1 : 0) as TimestampMs);
+  rows.setRevision(row, state.appliedIndex);
+  rows.setReturns(row, 0, 0);
+  endWait(state, row);
+  jobs.set(row, { ...noJob, origin: jobs.of(row).origin });
+  if (dueMs > state.timestampMs) tuples.setState(row, 'delayed', dueMs);
+  else if (!rows.isReady(row)) tuples.setState(row, 'ready', state.timestampMs);
+}
+
+function restartJob(state: JobParts, row: Row, { dueMs, sinceMs }: Restart): void {
+  startOver(state, row, dueMs, sinceMs);
+  state.eventLog.add('returned', state, row);
+}
+
+// Dead jobs.
 
 /** Makes a tuple dead. The reason is for the history. */
 export function makeDead(state: JobParts, row: Row, reason?: string): void {
   state.tuples.setState(row, 'dead');
   state.eventLog.add('dead', state, row, reason === undefined ? undefined : reasonFor(reason));
   if (reason !== undefined) state.finished.add(row, 'dead', reason);
-  releaseNewer(state, row);
 }
 
 /** Whether a tuple has failed, and is dead or waits for its next attempt. */
@@ -676,14 +723,16 @@ export function canRevive(
 
 /** Gives a failed tuple new attempts, after a pause if `retryMs` is not 0. */
 export function reviveJob(state: JobParts, row: Row, retryMs: number): void {
-  const { tuples } = state;
-  const { rows } = tuples;
-  rows.clearFailures(row);
-  rows.setRevision(row, state.appliedIndex);
-  change(state, row, { failures: noJob.failures });
-  if (retryMs === 0 && waitsForOlder(state, row)) tuples.setState(row, 'delayed', never);
-  else tuples.setState(row, retryMs === 0 ? 'ready' : 'delayed', endOf(state.timestampMs, retryMs));
+  forgetFailures(state, row, endOf(state.timestampMs, retryMs));
   state.eventLog.add('returned', state, row);
+}
+
+function forgetFailures(state: JobParts, row: Row, dueMs: number): void {
+  const { tuples, timestampMs } = state;
+  tuples.rows.clearFailures(row);
+  tuples.rows.setRevision(row, state.appliedIndex);
+  change(state, row, { failures: noJob.failures });
+  tuples.setState(row, dueMs > timestampMs ? 'delayed' : 'ready', dueMs);
 }
 
 // Removal.
@@ -705,23 +754,6 @@ function expire(state: JobParts, row: Row): void {
 /** Removes a tuple permanently. */
 export function removeTuple(state: JobParts, row: Row): void {
   endWait(state, row);
-  releaseNewer(state, row);
   state.jobs.delete(row);
   state.tuples.remove(row);
-}
-
-/** Lets the version that has replaced a job continue, if that job was the last one. */
-function releaseNewer(state: JobParts, row: Row): void {
-  const { newer } = state.jobs.of(row);
-  if (newer === undefined) return;
-  change(state, row, { newer: undefined });
-  if (state.jobs.hasOlder(newer)) return;
-  const { rows } = state.tuples;
-  const next = state.tuples.rowOf(newer);
-  const isWaiting =
-    next !== noRow && rows.state(next) === 'delayed' && state.jobs.of(next).wait === undefined;
-  if (!isWaiting || rows.dueMs(next) !== never) return;
-  // One entry can end many small jobs whose new versions are large. EXPIRE entries start the rest.
-  if (state.returns.admits(state.appliedIndex, state.tuples.workOf(next))) endDelay(state, next);
-  else state.tuples.setState(next, 'delayed', state.timestampMs);
 }

@@ -4,6 +4,7 @@ import type { StateLimits } from '../../../base/limits.ts';
 import type { Returns } from '../sessions/redelivery.ts';
 import type { Sessions } from '../sessions/sessions.ts';
 import type { Row } from '../store/rows.ts';
+import type { Intents } from '../transactions/intents.ts';
 import type { DroppedSpaceIds } from '../tuples/dropped-space-ids.ts';
 import type { Outbox } from '../tuples/outbox.ts';
 import type { TupleParts } from '../tuples/write.ts';
@@ -14,6 +15,7 @@ import type { WaitTable } from './wait-table.ts';
 export interface JobParts extends TupleParts {
   readonly limits: StateLimits;
   readonly jobs: JobTable;
+  readonly intents: Intents;
   readonly waits: WaitTable;
   readonly finished: FinishedJobs;
   readonly sessions: Sessions;

@@ -1,7 +1,6 @@
 import { NumberMap } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
-import type { SessionId, SpaceId, TupleId } from '../../../base/ids.ts';
-import type { ClaimKey } from '../../../schema/gen/log.ts';
+import type { SessionId, SpaceId } from '../../../base/ids.ts';
 import type { Row, TupleRows } from '../store/rows.ts';
 import { isEmpty, type Job, lostClaim, noJob } from './job.ts';
 import { bytesOfSteps } from './steps.ts';
@@ -36,13 +35,8 @@ export class JobTable {
   readonly #details = new NumberMap<number>();
   readonly #claims = new NumberMap<Set<Row>>();
   readonly #claimed = new Set<Row>();
-  readonly #joined = new Set<Row>();
-  /** The same rows, by the claim that they have joined. */
-  readonly #joinedTo = new Map<string, Set<Row>>();
   /** The tuples that each schedule has written, by its space and name. */
   readonly #scheduled = new Map<string, Set<Row>>();
-  /** The older versions that each tuple waits for. */
-  readonly #older = new Map<TupleId, Set<Row>>();
   #traceCount = 0;
   #bytes = 0;
 
@@ -107,29 +101,9 @@ export class JobTable {
     return this.#claimed;
   }
 
-  /** The rows whose claims have joined others, in no particular order. */
-  get joined(): ReadonlySet<Row> {
-    return this.#joined;
-  }
-
-  /** The rows whose claims have joined this one, in no particular order. */
-  joinedTo(anchor: ClaimKey): Iterable<Row> {
-    return this.#joinedTo.get(textOf(anchor)) ?? noRows;
-  }
-
   /** The rows that a schedule has written, in no particular order. */
   scheduledBy(space: SpaceId, schedule: string): Iterable<Row> {
     return this.#scheduled.get(`${space}/${schedule}`) ?? noRows;
-  }
-
-  /** The rows that a newer version waits for. */
-  olderVersions(): Row[] {
-    return this.#older.size === 0 ? [] : [...this.#older.values()].flatMap((rows) => [...rows]);
-  }
-
-  /** Whether a tuple still waits for an older version. */
-  hasOlder(tuple: TupleId): boolean {
-    return this.#older.has(tuple);
   }
 
   /** The rows that a session has claimed, in no particular order. */
@@ -145,32 +119,24 @@ export class JobTable {
   set(row: Row, job: Job): void {
     this.delete(row);
     if (isEmpty(job)) return;
-    const { claimedAtMs, anchor, session } = job.claim ?? lostClaim;
+    const { claimedAtMs, session } = job.claim ?? lostClaim;
     const { schedule } = job.origin;
     this.#jobs.set(row, job);
     this.#countBytes(row, job, 1);
     if (claimedAtMs > 0) this.#claimed.add(row);
-    if (anchor !== undefined) {
-      this.#joined.add(row);
-      addTo(this.#joinedTo, textOf(anchor), row);
-    }
     if (schedule !== undefined) addTo(this.#scheduled, this.#keyOf(row, schedule), row);
-    if (job.newer !== undefined) addTo(this.#older, job.newer, row);
     if (session !== 0) addTo(this.#claims, session, row);
   }
 
   delete(row: Row): void {
     const job = this.#jobs.get(row);
     if (job === undefined) return;
-    const { anchor, session } = job.claim ?? lostClaim;
+    const { session } = job.claim ?? lostClaim;
     const { schedule } = job.origin;
     this.#jobs.delete(row);
     this.#countBytes(row, job, -1);
     this.#claimed.delete(row);
-    this.#joined.delete(row);
-    if (anchor !== undefined) removeFrom(this.#joinedTo, textOf(anchor), row);
     if (schedule !== undefined) removeFrom(this.#scheduled, this.#keyOf(row, schedule), row);
-    if (job.newer !== undefined) removeFrom(this.#older, job.newer, row);
     if (session !== 0) removeFrom(this.#claims, session, row);
   }
 
@@ -200,36 +166,28 @@ export class JobTable {
   verify(): void {
     let claims = 0;
     let bytes = 0;
-    let joined = 0;
     let steps = 0;
     for (const row of this.rows()) {
       const job = this.#jobs.get(row) as Job;
       bytes += bytesOf(job);
       steps += bytesOfSteps(job.steps) + (job.origin.trace?.length ?? 0);
       const state = this.#rows.state(row);
-      const { claimedAtMs, anchor, session } = job.claim ?? lostClaim;
+      const { claimedAtMs, session } = job.claim ?? lostClaim;
       assert((state === 'claimed') === claimedAtMs > 0, 'only a claimed tuple can have a claim');
       assert((state === 'claimed') === this.#claimed.has(row), 'claims must be listed');
       assert(job.claim !== lostClaim || state === 'handed', 'a lost claim must return its tuple');
       assert(job.wait === undefined || state === 'delayed', 'a job that waits must be delayed');
-      assert(job.newer === undefined || state !== 'dead', 'no job must wait for a dead one');
-      if (anchor !== undefined) joined += 1;
       if (session === 0) continue;
       claims += 1;
       assert(this.#claims.get(session)?.has(row) === true, 'a session must list its claims');
     }
     for (const rows of this.#claims.values()) claims -= rows.size;
     assert(claims === 0, 'a session must list only its own claims');
-    assert(joined === this.#joined.size, 'joined claims must be listed');
     assert(bytes === this.#bytes, 'wrong memory size of jobs');
     for (const space of this.#steps.keys()) steps -= this.stepBytesIn(space as SpaceId);
     for (const space of this.#traces.keys()) steps -= this.traceBytesIn(space as SpaceId);
     assert(steps === 0, 'wrong size of steps or traces');
   }
-}
-
-function textOf({ tuple, revision }: ClaimKey): string {
-  return `${tuple}/${revision}`;
 }
 
 interface RowSets<Key> {

@@ -1,8 +1,8 @@
 /** What a partition knows about the work on a tuple. Only job-life.ts decides how it changes. */
 import type { Sequence, SessionId, TimestampMs, TupleId } from '../../../base/ids.ts';
-import type { ClaimKey, ClaimOptions, EndingCause, Step, Wait } from '../../../schema/gen/log.ts';
+import type { ClaimOptions, EndingCause, Step, Wait } from '../../../schema/gen/log.ts';
 import type { Attempt } from '../../../schema/gen/results.ts';
-import type { RedrivenWait, SnapshotJob } from '../../../schema/gen/snapshot.ts';
+import type { RedrivenWait, Restart, SnapshotJob } from '../../../schema/gen/snapshot.ts';
 
 /** Never changed, only replaced, because snapshots share it. */
 export interface Job {
@@ -23,8 +23,8 @@ export interface Job {
   readonly isResuming: boolean;
   /** Set if the work must not continue. Nothing undoes that. */
   readonly ending: Ending | undefined;
-  /** The version that has replaced this one. It waits until this one is gone or dead. */
-  readonly newer: TupleId | undefined;
+  /** Set if a debounced put has changed the tuple during this run. The job starts over afterwards. */
+  readonly restart: Restart | undefined;
   readonly origin: Origin;
 }
 
@@ -37,8 +37,6 @@ export interface Claim {
   readonly claimedAtMs: TimestampMs | 0;
   /** Whether the claim continues when the session ends. */
   readonly isDetached: boolean;
-  /** The claim or wait that this claim has joined. It ends only with that one (protocol J1). */
-  readonly anchor: ClaimKey | undefined;
 }
 
 /** When a job is dead or ending. */
@@ -80,7 +78,6 @@ export const lostClaim: Claim = {
   sequence: 0,
   claimedAtMs: 0,
   isDetached: false,
-  anchor: undefined,
 };
 
 /** The job of a tuple that has none. */
@@ -94,17 +91,17 @@ export const noJob: Job = {
   redrivenWait: undefined,
   isResuming: false,
   ending: undefined,
-  newer: undefined,
+  restart: undefined,
   origin: {},
 };
 
 /** Whether a job says nothing that `noJob` does not say. */
 export function isEmpty(job: Job): boolean {
-  const { claim, rules, failures, attempts, steps, wait, ending, newer, origin } = job;
+  const { claim, rules, failures, attempts, steps, wait, ending, restart, origin } = job;
   if (failures.reasons.length + attempts.length + steps.length > 0) return false;
   if (job.isResuming || job.redrivenWait !== undefined) return false;
   const others = claim ?? rules.canEnd ?? rules.deadlineMs ?? failures.batchMax ?? wait;
-  return (others ?? ending ?? newer ?? origin.schedule ?? origin.trace) === undefined;
+  return (others ?? ending ?? restart ?? origin.schedule ?? origin.trace) === undefined;
 }
 
 /** Converts a job to the format of snapshots. */
@@ -117,7 +114,6 @@ export function savedJob(tuple: TupleId, job: Job): SnapshotJob {
     claimedAtMs: claim?.claimedAtMs || undefined,
     detached: claim?.isDetached ?? false,
     lost: claim === lostClaim,
-    anchor: claim?.anchor,
     failuresMax: rules.failuresMax,
     crashesMax: rules.crashesMax,
     canEnd: rules.canEnd,
@@ -133,7 +129,7 @@ export function savedJob(tuple: TupleId, job: Job): SnapshotJob {
     redrivenWait: job.redrivenWait,
     isResuming: job.isResuming || undefined,
     stop: ending && { reason: ending.reason, isEnding: ending.hasBegun, cause: ending.cause },
-    newer: job.newer,
+    restart: job.restart,
     schedule: job.origin.schedule,
     trace: job.origin.trace,
   };
@@ -141,7 +137,7 @@ export function savedJob(tuple: TupleId, job: Job): SnapshotJob {
 
 /** The opposite of `savedJob`. Shares the empty parts, because a million jobs can wait. */
 export function loadedJob(saved: SnapshotJob): Job {
-  const { session, sequence, claimedAtMs, detached: isDetached, anchor } = saved;
+  const { session, sequence, claimedAtMs, detached: isDetached } = saved;
   const { failuresMax, crashesMax, canEnd, deadlineMs, batch } = saved;
   const { crashes, reasons, failedAtMs: lastMs, batchMax, stop, schedule, trace } = saved;
   const claim: Claim | undefined = claimedAtMs && {
@@ -149,7 +145,6 @@ export function loadedJob(saved: SnapshotJob): Job {
     sequence: sequence ?? 0,
     claimedAtMs,
     isDetached,
-    anchor,
   };
   const hasRules = failuresMax > 0 || (crashesMax ?? canEnd ?? deadlineMs ?? batch) !== undefined;
   const hasFailures = crashes + reasons.length > 0 || (lastMs ?? batchMax) !== undefined;
@@ -167,7 +162,7 @@ export function loadedJob(saved: SnapshotJob): Job {
       reason: stop.reason,
       hasBegun: stop.isEnding,
     },
-    newer: saved.newer,
+    restart: saved.restart,
     origin: (schedule ?? trace) === undefined ? noJob.origin : { schedule, trace },
   };
 }

@@ -41,6 +41,7 @@ export function templateOf({ template }: Pick<WaitRequest, 'template'>): Templat
 export class WaitTable {
   /** Called for each new wait, and again after its timeout. */
   onAdded: ((wait: WaitRequest) => void) | undefined;
+  onDeleted: ((wait: WaitRequest) => void) | undefined;
   /** By their jobs, the oldest first. */
   readonly #waits = new Map<TupleId, WaitRequest>();
   readonly #spaces = new Map<SpaceId, { readonly shapes: Map<string, Shape>; bytes: number }>();
@@ -78,7 +79,7 @@ export class WaitTable {
     if (last !== undefined) this.delete(last.job);
     this.#waits.set(wait.job.tuple, wait);
     const { shapes } = this.#count(wait, 1);
-    for (const pattern of templateOf(wait).alternatives) {
+    for (const pattern of patternsOf(wait)) {
       const own = shapeOf(pattern);
       const fields = shapes.size < shapesMax || shapes.has(own.join()) ? own : [];
       const shape = shapes.get(fields.join()) ?? { fields, lines: new Map() };
@@ -95,8 +96,9 @@ export class WaitTable {
     const wait = this.get(job);
     if (wait === undefined) return;
     this.#waits.delete(job.tuple);
+    this.onDeleted?.(wait);
     const { shapes } = this.#count(wait, -1);
-    for (const pattern of templateOf(wait).alternatives)
+    for (const pattern of patternsOf(wait))
       for (const fields of [shapeOf(pattern), []]) {
         const lines = shapes.get(fields.join())?.lines;
         const hash = lineOf(pattern, fields);
@@ -134,6 +136,11 @@ export class WaitTable {
     else this.#spaces.delete(space);
     return waits;
   }
+}
+
+/** A job that waits in a transaction has no template. Its leader watches its reads instead. */
+function patternsOf(wait: WaitRequest): readonly CompiledPattern[] {
+  return wait.template === '' ? [] : templateOf(wait).alternatives;
 }
 
 /** V8 stores hashes of 30 bits without extra memory. */

@@ -1,20 +1,17 @@
 /**
  * Gives waiting jobs their matches (protocol A1 to A4). The matches can be in another partition than the job.
- * That partition claims them and sends copies. The job's partition then decides whether it still waits. So a
+ * That partition locks them with an intent, and sends copies. The job's partition then decides whether it still waits. So a
  * match is taken exactly once, or returns unchanged to its place.
  */
 
 import { unreachable } from '../../../base/assert.ts';
-import { originOf, type PartitionId, type SpaceId } from '../../../base/ids.ts';
+import { originOf, type PartitionId } from '../../../base/ids.ts';
 import type { MatchCommand, WaitEnd, WaitMessage } from '../../../schema/gen/log.ts';
 import { noRow, type Row } from '../store/rows.ts';
+import { resolve } from '../transactions/effects.ts';
 import {
-  claimJob,
-  completeJob,
   deadlineOf,
-  forgetTake,
   handleTimeout,
-  releaseJob,
   sendWaitMessage,
   toggleUndecided,
   waitExists,
@@ -28,7 +25,6 @@ import { templateOf } from './wait-table.ts';
 export function receiveWaitMessage(
   state: JobParts,
   from: PartitionId,
-  space: SpaceId,
   message: WaitMessage,
 ): void {
   switch (message.kind) {
@@ -58,7 +54,7 @@ export function receiveWaitMessage(
       return;
     }
     case 'end':
-      endMatches(state, space, message);
+      endMatches(state, message);
       return;
     default:
       unreachable(message);
@@ -72,12 +68,13 @@ export function canBeTaken(state: JobParts, row: Row): boolean {
   return jobs.of(row).ending === undefined && deadlineOf(state, row) > timestampMs;
 }
 
-/** A2: claims the matches of a wait, and sends them. Returns false if the leader must search again. */
+/** A2: locks the matches of a wait, and sends them. Returns false if the leader must search again. */
 export function sendMatches(state: JobParts, { job, tuples: ids }: MatchCommand): boolean {
   const { tuples, waits } = state;
   const wait = waits.get(job);
   const rows = ids.map((id) => tuples.rowOf(id));
   if (wait === undefined || !rows.every((row) => canBeTaken(state, row))) return false;
+  if (rows.some((row) => state.intents.protectorOf(row))) return false;
   const bytes = rows.reduce((sum, row) => sum + takenTupleBytes + tuples.rows.size(row), 0);
   // One entry must end all matches, including their own steps, and it cannot be rejected.
   const stepBytes = rows.reduce((sum, row) => sum + state.jobs.stepBytesOf(row), 0);
@@ -86,8 +83,12 @@ export function sendMatches(state: JobParts, { job, tuples: ids }: MatchCommand)
   const template = templateOf(wait);
   if (!sent.every((row) => tuples.matches(row, template))) return false;
   waits.delete(job);
-  const options = { timeoutMs: undefined, failuresMax: 0, detached: true, anchor: job };
-  for (const row of sent) claimJob(state, row, { session: 0, sequence: 0 }, options);
+  for (const row of sent) state.definitions.countTake(row);
+  const effects = sent.map(
+    (row) => ({ kind: 'remove', tuple: tuples.idOf(row), contents: undefined, isTaken: true }) as const,
+  );
+  const noLocks = { changedKeys: [], readTuples: [], readKeys: [], templates: [] };
+  state.intents.add({ attempt: undefined, wait: job, age: 0, space: wait.space, effects, ...noLocks });
   const copies = sent.map((row) => tuples.kept(row).bytes);
   sendWaitMessage(state, originOf(job), wait.space, {
     kind: 'matches',
@@ -97,17 +98,8 @@ export function sendMatches(state: JobParts, { job, tuples: ids }: MatchCommand)
   return true;
 }
 
-/** A3: forgets a wait, and removes or returns the matches that it has here. */
-function endMatches(state: JobParts, space: SpaceId, end: WaitEnd): void {
-  const { rows } = state.tuples;
-  const { job, takenFrom = end.hasTaken ? state.partition : undefined } = end;
+/** A3: forgets a wait, and removes or unlocks the matches that it has here. */
+function endMatches(state: JobParts, { job, hasTaken, takenFrom }: WaitEnd): void {
   state.waits.delete(job);
-  // A client can let a claim of another space join any tuple.
-  const matches = [...state.jobs.joinedTo(job)].filter((row) => rows.space(row) === space);
-  for (const row of matches.sort((a, b) => rows.counter(a) - rows.counter(b))) {
-    forgetTake(state, row);
-    const claimedIn = originOf({ tuple: state.tuples.idOf(row), revision: rows.revision(row) });
-    if (claimedIn === takenFrom) completeJob(state, row);
-    else releaseJob(state, row);
-  }
+  resolve(state, job, hasTaken || takenFrom === state.partition);
 }

@@ -68,14 +68,6 @@ export class Returns {
     return row;
   }
 
-  /** Counts a tuple that becomes ready as a side effect. Returns false if the entry must leave it to a later one. */
-  admits(entry: LogIndex, work: number): boolean {
-    this.#begin(entry);
-    const hasRoom = this.#work < this.#limits.batchWorkMax;
-    this.#work += work;
-    return hasRoom;
-  }
-
   #begin(entry: LogIndex): void {
     if (entry === this.#entry) return;
     this.#entry = entry;

@@ -11,7 +11,7 @@ import type { SpaceId, TimestampMs } from '../../../base/ids.ts';
 import type { StateLimits } from '../../../base/limits.ts';
 import { decodeMessage, enter, leave } from '../../../base/wire-fields.ts';
 import { type RequestOperation, readRequestOperation } from '../../../schema/gen/log.ts';
-import type { Result, StoredTuple } from '../../../schema/gen/results.ts';
+import type { Result } from '../../../schema/gen/results.ts';
 import {
   type RequestResult,
   readRequestResult,
@@ -37,11 +37,6 @@ const forgottenMax = 256;
  * use the same share.
  */
 const sharesMax = 1_024;
-/**
- * Larger tuples are stored without content, in bytes. Counters and locks are smaller, and a retry
- * needs their values.
- */
-const contentBytesMax = 256;
 
 /** Memory of a result in the table that finds it, in bytes. */
 const indexBytes = 64;
@@ -113,7 +108,7 @@ export class RequestResults {
     const writer = this.#writer;
     writer.reset();
     writer.level = level;
-    writeRequestResult(writer, { request, timestampMs, result: withoutLarge(result) });
+    writeRequestResult(writer, { request, timestampMs, result });
     this.#append(writer.view(), request, timestampMs);
   }
 
@@ -296,15 +291,6 @@ function hashOf({ requestId, space, user = '' }: RequestOperation): number {
   keys.uint32(space);
   hashInto(keys.bytes, 0, keys.position, hash);
   return (hash.high % 2 ** 21) * 2 ** 32 + hash.low;
-}
-
-function withoutLarge(result: Result): Result {
-  if (result.kind !== 'replaced') return result;
-  return { ...result, old: withoutContent(result.old), new: withoutContent(result.new) };
-}
-
-function withoutContent(tuple: StoredTuple): StoredTuple {
-  return tuple.bytes.length <= contentBytesMax ? tuple : { ...tuple, bytes: new Uint8Array() };
 }
 
 function decodeHead(record: Uint8Array): Omit<RequestResult, 'result'> {

@@ -47,8 +47,6 @@ interface OperationRecord {
   readonly bytes: number;
   /** The space whose budget `change` counts towards, if known. Snapshots do not contain it. */
   readonly space?: SpaceId | undefined;
-  /** When the change was made, if its result contains tuples. */
-  readonly atMs?: TimestampMs | undefined;
 }
 
 /**
@@ -114,17 +112,13 @@ export function resultBytes(result: ChangeResult): number {
   switch (result.kind) {
     case 'written':
       return result.tuples.length * writtenTupleBytes;
-    case 'replaced':
-      return result.old.bytes.length + result.new.bytes.length + 64;
+    case 'committed':
+      return writtenTupleBytes + result.outboxMessages.length * 16;
     case 'cancelled':
     case 'renewed':
       return 16;
     case 'settled':
-      return (
-        16 +
-        (result.lost.length + (result.stopped?.length ?? 0)) * 8 +
-        result.outboxMessages.length * 16
-      );
+      return 16 + (result.lost.length + (result.stopped?.length ?? 0)) * 8;
     case 'unchanged':
       return 16 + (result.rejection?.values.join().length ?? 0);
     default:
@@ -147,8 +141,6 @@ export class Sessions {
   readonly #markMs: number;
   readonly #operationsMax: number;
   #oldestEndMs = Number.POSITIVE_INFINITY;
-  /** No result has an earlier `atMs`. Replicas can differ in this number. */
-  oldestResultMs: number = Number.POSITIVE_INFINITY;
   /** Called before a session of `allKnown` changes or ends, while a snapshot is written. */
   beforeChange: ((known: KnownSession) => void) | undefined;
   /** The last session that was looked up, because one entry needs its session about five times. */
@@ -290,24 +282,6 @@ export class Sessions {
     known.operations.set(sequence, record);
     known.bytes += record.bytes;
     this.#hold(record, 1);
-    if (record.atMs !== undefined) this.oldestResultMs = Math.min(this.oldestResultMs, record.atMs);
-  }
-
-  /** Replaces each result that has `atMs`. */
-  changeTimedResults(change: (record: OperationRecord) => OperationRecord): void {
-    this.oldestResultMs = Number.POSITIVE_INFINITY;
-    for (const known of this.#known.values())
-      for (const sequence of known.operations.keys()) {
-        const record = known.operations.get(sequence);
-        if (record?.atMs === undefined) continue;
-        const changed = change(record);
-        this.beforeChange?.(known);
-        known.operations.set(sequence, changed);
-        known.bytes += changed.bytes - record.bytes;
-        this.#hold(record, -1);
-        this.#hold(changed, 1);
-        this.oldestResultMs = Math.min(this.oldestResultMs, changed.atMs ?? this.oldestResultMs);
-      }
   }
 
   /**
@@ -396,10 +370,6 @@ export class Sessions {
     for (const [session, endedMs] of this.#ended)
       this.#ended.set(session, moved(endedMs) as TimestampMs);
     this.#oldestEndMs = moved(this.#oldestEndMs);
-    this.changeTimedResults((record) => ({
-      ...record,
-      atMs: moved(record.atMs ?? 0) as TimestampMs,
-    }));
   }
 
   /** Opens a session at its home. */

@@ -12,7 +12,7 @@ import { counterOf, type LogIndex, type SpaceId } from '../../../base/ids.ts';
 import { restoredIdsSkipped, type StateLimits } from '../../../base/limits.ts';
 import type { SnapshotJob } from '../../../schema/gen/snapshot.ts';
 import { loadedJob } from '../jobs/job.ts';
-import { unclaimed } from '../jobs/job-life.ts';
+import { awaitsTuples, endWait, unclaimed } from '../jobs/job-life.ts';
 import type { PartitionState } from '../partition-state.ts';
 import type { ReadRecord } from '../store/file-references.ts';
 import { noRow } from '../store/rows.ts';
@@ -51,6 +51,9 @@ export class RestoredState {
         reader: (item) => this.#state?.readers.load(item),
         definition: (item) => this.#state?.definitions.load(item),
         history: (saved) => this.#state?.finished.load(saved),
+        intent: (intent) => {
+          if (this.#spaces.has(intent.space)) this.#state?.intents.add(intent);
+        },
         job: (job) => void this.#jobs.push(job),
       },
       limits,
@@ -74,7 +77,6 @@ export class RestoredState {
     for (const { space } of state.definitions.all())
       if (!this.#spaces.has(space)) state.definitions.drop(space);
     for (const _ of state.tuples.finishLoad());
-    for (const job of this.#jobs) restoreJob(state, job);
     state.readers.restored(this.#spaces);
     for (const space of [...state.finished.spaces.keys()])
       if (!this.#spaces.has(space)) state.finished.drop(space);
@@ -99,6 +101,7 @@ export class RestoredState {
     // The snapshots of receivers may be newer than this one, and contain numbers that this one has
     // not assigned yet.
     state.outbox.skipNumbers(idsSkipped);
+    for (const job of this.#jobs) restoreJob(state, job);
     assert(state.tupleCounter < countersPerPartition, 'no ids are left for tuples');
     assert(state.sessionCounter < countersPerPartition, 'no ids are left for sessions');
     return state;
@@ -117,16 +120,13 @@ export class RestoredState {
   }
 }
 
-function restoreJob({ tuples, jobs, timestampMs }: PartitionState, saved: SnapshotJob): void {
+function restoreJob(state: PartitionState, saved: SnapshotJob): void {
+  const { tuples, jobs, timestampMs } = state;
   const row = tuples.rowOf(saved.tuple);
   if (row === noRow) return;
-  const { claim, wait, ...others } = loadedJob(saved);
-  const isSleep = wait?.template === '';
-  if (wait !== undefined && !isSleep) tuples.setState(row, 'delayed', timestampMs);
-  const job = unclaimed({ ...others, claim: undefined, wait: isSleep ? wait : undefined });
-  if (claim?.anchor === undefined) jobs.set(row, job);
-  else {
-    tuples.setState(row, 'claimed');
-    jobs.set(row, { ...job, claim: { ...claim, session: 0, sequence: 0 } });
-  }
+  jobs.set(row, unclaimed(loadedJob(saved)));
+  if (!awaitsTuples(state, row)) return;
+  // This also unlocks the matches that were on their way to the job.
+  endWait(state, row);
+  tuples.setState(row, 'delayed', timestampMs);
 }

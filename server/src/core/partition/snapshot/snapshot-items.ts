@@ -11,7 +11,7 @@ import {
   openField,
   putNumber,
 } from '../../../base/wire-fields.ts';
-import { type WaitRequest, writeWaitRequest } from '../../../schema/gen/log.ts';
+import { type Intent, writeIntent, type WaitRequest, writeWaitRequest } from '../../../schema/gen/log.ts';
 import {
   type DefinitionItem,
   type EndedSession,
@@ -74,6 +74,7 @@ export const ItemField = {
   history: 16,
   wait: 17,
   definition: 18,
+  intent: 19,
 } as const;
 
 /** Counts the items of a snapshot. Of events and returning tuples, it counts those in the items. */
@@ -102,6 +103,7 @@ export class ItemCounts {
       histories: counts[ItemField.history] ?? 0,
       waits: counts[ItemField.wait] ?? 0,
       definitions: counts[ItemField.definition] ?? 0,
+      intents: counts[ItemField.intent] ?? 0,
     };
   }
 }
@@ -122,6 +124,7 @@ export interface ItemContents {
   history: HistoryItem;
   wait: WaitRequest;
   definition: DefinitionItem;
+  intent: Intent;
 }
 export type ItemKind = keyof ItemContents;
 
@@ -140,6 +143,7 @@ const writers: { [Kind in ItemKind]: (writer: Writer, content: ItemContents[Kind
   history: writeHistoryItem,
   wait: writeWaitRequest,
   definition: writeDefinitionItem,
+  intent: writeIntent,
 };
 
 /** Writes an item without its length. */

@@ -8,7 +8,7 @@ import type { FileAddress } from '../../../base/file-address.ts';
 import type { TupleId } from '../../../base/ids.ts';
 import type { StateLimits } from '../../../base/limits.ts';
 import { required } from '../../../base/wire-fields.ts';
-import { readWaitRequest } from '../../../schema/gen/log.ts';
+import { readIntent, readWaitRequest } from '../../../schema/gen/log.ts';
 import {
   readDefinitionItem,
   readEndedSession,
@@ -141,6 +141,7 @@ export class SnapshotLoader {
     } else if (field === ItemField.reader) state.readers.load(readReaderItem(reader));
     else if (field === ItemField.history)
       state.finished.load({ item: readHistoryItem(reader), address: this.#takeAddress() });
+    else if (field === ItemField.intent) state.intents.add(readIntent(copied(reader)));
     else if (field === ItemField.wait) state.waits.add(readWaitRequest(reader));
     else if (field === ItemField.definition)
       state.definitions.load(readDefinitionItem(copied(reader)));
@@ -187,17 +188,14 @@ export class SnapshotLoader {
   #loadOperation(reader: Reader, state: PartitionState): void {
     const known = required(this.#known);
     const record = readOperationRecord(copied(reader));
-    const { sequence, handed: ids, change, atMs } = record;
+    const { sequence, handed: ids, change } = record;
     if (change?.kind === 'handed')
       throw malformed('the result of an operation contains handed-over tuples');
     const handed = ids.map((id) => heldRow(state, id));
     let bytes = change === undefined ? 0 : resultBytes(change);
     for (const row of handed) bytes += handedBytes(state.tuples.rows.size(row));
     if (known.operations.has(sequence)) throw malformed('an operation appears twice');
-    // Only these results can be large. Their tuple tells which budget they count towards.
-    const row = change?.kind === 'replaced' ? state.tuples.rowOf(change.new.id) : noRow;
-    const space = row === noRow ? undefined : state.tuples.rows.space(row);
-    state.sessions.add({ session: known.id, sequence }, { handed, change, bytes, space, atMs });
+    state.sessions.add({ session: known.id, sequence }, { handed, change, bytes });
     this.#handed += handed.filter((row) => !state.tuples.rows.isClaimed(row)).length;
   }
 }

@@ -8,7 +8,7 @@
 import { type NumberMap, Writer } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import type { Sequence, SessionId, TimestampMs, TupleId } from '../../../base/ids.ts';
-import type { WaitRequest } from '../../../schema/gen/log.ts';
+import type { Intent, WaitRequest } from '../../../schema/gen/log.ts';
 import type {
   DefinitionItem,
   ReaderItem,
@@ -75,6 +75,7 @@ export class SnapshotCut {
   readonly #outboxMessages: readonly SnapshotOutboxMessage[];
   readonly #readers: Iterable<ReaderItem>;
   readonly #histories: Iterable<SavedItem>;
+  readonly #intents: readonly Intent[];
   readonly #waits: readonly WaitRequest[];
   readonly #definitions: readonly DefinitionItem[];
   readonly #items: Generator<void>;
@@ -91,6 +92,7 @@ export class SnapshotCut {
     this.#state = state;
     this.#jobsByRow = state.jobs.cut();
     this.#outboxMessages = [...outboxMessageItems(state)];
+    this.#intents = state.intents.all();
     this.#waits = state.waits.all();
     this.#definitions = state.definitions.items();
     if (level < levels.levelMax) checkWritable(level, state, this.#outboxMessages, this.#waits);
@@ -204,6 +206,7 @@ export class SnapshotCut {
       if (address !== undefined) writeRawItem(this.#writer, ItemField.address, address);
       yield* this.#put('history', item);
     }
+    for (const intent of this.#intents) yield* this.#put('intent', intent);
     for (const wait of this.#waits) yield* this.#put('wait', wait);
     for (const item of this.#definitions) yield* this.#put('definition', item);
     this.#item((writer) => writeItem(writer, 'end', counts.end()));
@@ -235,9 +238,9 @@ export function saveKnown(
   const closed: Sequence[] = [];
   const saved: SavedOperation[] = [];
   for (const sequence of operations.keys() as Sequence[]) {
-    const { handed, change, atMs } = operations.get(sequence) ?? closedOperation;
+    const { handed, change } = operations.get(sequence) ?? closedOperation;
     if (handed.length === 0 && change === undefined) closed.push(sequence);
-    else saved.push({ sequence, change, atMs, handed: handed.map((row) => tuples.idOf(row)) });
+    else saved.push({ sequence, change, handed: handed.map((row) => tuples.idOf(row)) });
   }
   return { id, lowWatermark, dividedTake: dividedTake || undefined, closed, operations: saved };
 }

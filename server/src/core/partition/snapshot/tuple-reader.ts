@@ -5,6 +5,7 @@
 import { malformed, Reader } from '@tuplet/proto';
 import type { StateLimits } from '../../../base/limits.ts';
 import { required } from '../../../base/wire-fields.ts';
+import { type Intent, readIntent } from '../../../schema/gen/log.ts';
 import {
   type DefinitionItem,
   type ReaderItem,
@@ -42,6 +43,8 @@ interface TupleListener {
   job?(job: SnapshotJob): void;
   /** Called for named readers and their events. The item is valid only during the call. */
   reader?(item: ReaderItem): void;
+  /** Called after all tuples, for each prepared part of a transaction. */
+  intent?(intent: Intent): void;
   /** Called for definitions and their recent takes. */
   definition?(item: DefinitionItem): void;
   /** Called for the parts of histories, with their address or record. Valid only during the call. */
@@ -93,6 +96,7 @@ export class TupleReader {
   #content(field: number, reader: Reader): void {
     if (field === ItemField.header) this.#begin(reader);
     else if (field === ItemField.tuple) this.#see(reader, required(this.#state));
+    else if (field === ItemField.intent) this.#listener.intent?.(readIntent(this.#copied(reader)));
     else if (field === ItemField.outboxMessage)
       this.#listener.outboxMessage?.(readSnapshotOutboxMessage(this.#copied(reader)));
     else if (field === ItemField.job) this.#listener.job?.(readSnapshotJob(this.#copied(reader)));

@@ -4,7 +4,6 @@ import { FieldOffsets, KeyedTags } from '@tuplet/proto';
 import { unreachable } from '../../../base/assert.ts';
 import { originOf, type PartitionId } from '../../../base/ids.ts';
 import type {
-  JoinedClaims,
   MatchCommand,
   NewTuple,
   OutboxMessage,
@@ -29,26 +28,24 @@ export function forward(
   for (const { child, cut } of state.family.unknownChildren(message)) {
     const tuples = movedBy(cut, staying);
     staying = staying.filter((tuple) => !tuples.has(tuple));
-    const ifInherited = (named: JoinedClaims | undefined): JoinedClaims | undefined =>
-      named?.claims.some((claim) => state.family.heirsOf(claim).includes(child))
-        ? named
-        : undefined;
-    const [completed, returned] = [ifInherited(message.completed), ifInherited(message.returned)];
     const wait = message.wait && forwardedWait(state, from, message.wait);
-    if (tuples.size === 0 && (completed ?? returned ?? wait) === undefined) continue;
-    const parts = { tuples: [...tuples], completed, returned, wait };
+    if (tuples.size === 0 && wait === undefined) continue;
+    const parts = { tuples: [...tuples], wait };
     state.outbox.add(child, { space, ...parts, layout, isForwarded: true });
   }
   return staying;
 }
 
-/** A4: forgets a wait whose last search has found too few matches, and tells its job which children have it too. */
+/**
+ * A4, T9: forgets a wait whose last search has found too few matches, or whose reads have changed. Tells its job which
+ * children have it too.
+ */
 export function sendUnmatched(
   state: ForwardParts & Pick<SplitParts, 'waits' | 'dropped'>,
   { job }: MatchCommand,
 ): boolean {
   const wait = state.waits.get(job);
-  if (wait?.timedOutAtMs === undefined) return false;
+  if (wait === undefined || (wait.timedOutAtMs === undefined && !wait.reads?.length)) return false;
   state.waits.delete(job);
   const children = state.family.unknownChildren(wait).map(({ child }) => child);
   const partitions = [state.partition, ...children];

@@ -97,6 +97,7 @@ export const tupleStates: readonly (TupleState | undefined)[] = [
   'claimed',
   'delayed',
   'dead',
+  'prepared',
 ];
 /** The stored number of each state. */
 export const stateNumbers: Readonly<Record<TupleState, number>> = {
@@ -105,12 +106,13 @@ export const stateNumbers: Readonly<Record<TupleState, number>> = {
   claimed: 3,
   delayed: 4,
   dead: 5,
+  prepared: 6,
 };
 /** The states of a tuple that no client has taken. */
 export const untakenStates: readonly TupleState[] = ['ready', 'claimed', 'delayed', 'dead'];
 const windowShift = 10;
 const free = 0;
-const { ready, claimed, delayed, handed } = stateNumbers;
+const { ready, claimed, delayed, handed, prepared } = stateNumbers;
 const stateMask = 7;
 const failuresShift = 3;
 /** A tuple counts up to this many failures. */
@@ -234,6 +236,12 @@ export class TupleRows {
   isHeld(row: Row): boolean {
     const state = this.#word(row, stateColumn) & stateMask;
     return state === handed || state === claimed;
+  }
+
+  /** Whether reads see the tuple, unless it has expired. */
+  isPresent(row: Row): boolean {
+    const state = this.#word(row, stateColumn) & stateMask;
+    return state !== handed && state !== prepared;
   }
 
   isClaimed(row: Row): boolean {

@@ -26,7 +26,7 @@ const offsets = new FieldOffsets();
 class Tag {
   /** The stored value. */
   readonly bytes: Uint8Array;
-  readonly counts = { ready: 0, handed: 0, claimed: 0, delayed: 0, dead: 0 };
+  readonly counts = { ready: 0, handed: 0, claimed: 0, delayed: 0, dead: 0, prepared: 0 };
   tuples = 0;
   retrying = 0;
   done = 0;

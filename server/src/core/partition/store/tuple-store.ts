@@ -58,8 +58,8 @@ const heldCopiesBytesMax = 8 * 1_024 * 1_024;
  * When the contents of a tuple are replaced, it is `removed` and then `changed`.
  */
 export interface RowObserver {
-  /** The tuple is new, or has a new state or new contents. */
-  changed(row: Row): void;
+  /** The tuple is new, or has new contents. Or, with `from`, it has left that state. */
+  changed(row: Row, from?: TupleState): void;
   /** A ready row has a new lease. */
   renewed?(row: Row): void;
   /**
@@ -89,7 +89,7 @@ type Counts = Readonly<Record<TupleState, number>>;
 type MutableCounts = { -readonly [State in TupleState]: number };
 
 function noTuples(): MutableCounts {
-  return { ready: 0, handed: 0, claimed: 0, delayed: 0, dead: 0 };
+  return { ready: 0, handed: 0, claimed: 0, delayed: 0, dead: 0, prepared: 0 };
 }
 
 interface SpaceTuples {
@@ -115,8 +115,8 @@ const none: Counts = noTuples();
 
 /** Number of tuples in all states. */
 export function totalOf(counts: Counts): number {
-  const { ready, handed, claimed, delayed, dead } = counts;
-  return ready + handed + claimed + delayed + dead;
+  const { ready, handed, claimed, delayed, dead, prepared } = counts;
+  return ready + handed + claimed + delayed + dead + prepared;
 }
 
 /** What the slabs have of a tuple in a file: its address, then its stub. */
@@ -497,7 +497,7 @@ export class TupleStore {
     this.#count(tuples, to, row, 1);
     this.tags.change(row, from, to);
     this.#watchDeadline(row);
-    for (const observer of this.observers) observer.changed(row);
+    for (const observer of this.observers) observer.changed(row, from);
   }
 
   remove(row: Row): void {

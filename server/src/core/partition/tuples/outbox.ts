@@ -1,21 +1,19 @@
 import { NumberMap } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
-import type { PartitionId, TupleId } from '../../../base/ids.ts';
+import type { PartitionId } from '../../../base/ids.ts';
 import { groupMax } from '../../../base/limits.ts';
 import type { OutboxMessage } from '../../../schema/gen/log.ts';
 import type { OutboxMessagePlace } from '../../../schema/gen/results.ts';
 
-/** Approximate memory of a tuple in an outbox message without its bytes, and of a claim. */
+/** Approximate memory of a tuple in an outbox message without its bytes, and of any other part. */
 const tupleBytes = 200;
 
 /**
- * Tuples for other partitions, and joined claims that end there, that are not delivered yet
+ * The messages for other partitions that are not delivered yet
  * (protocol D1). The outbox messages to each receiver are numbered from 1 without gaps, and written
  * in this order. So the receiver must only store the last number.
  */
 export class Outbox {
-  /** For the leader. */
-  onAdded: ((outboxMessage: OutboxMessage) => void) | undefined;
   readonly #outboxMessages = new NumberMap<OutboxMessage[]>();
   readonly #sent = new NumberMap<number>();
   readonly #received = new NumberMap<number>();
@@ -41,24 +39,12 @@ export class Outbox {
     return this.#outboxMessages.get(partition) ?? [];
   }
 
-  /** The tuples whose claims or waits the outbox messages end. */
-  namedTuples(): ReadonlySet<TupleId> {
-    const named = new Set<TupleId>();
-    for (const { completed, wait } of this.#outboxMessages.values().flat()) {
-      for (const { tuple } of completed?.claims ?? []) named.add(tuple);
-      if (wait?.kind === 'end') named.add(wait.job.tuple);
-    }
-    return named;
-  }
-
   /** Adds an outbox message and returns its number. The tuples are copied. */
   add(partition: PartitionId, contents: Omit<OutboxMessage, 'number'>): OutboxMessagePlace {
     const number = (this.#sent.get(partition) ?? 0) + 1;
     this.#sent.set(partition, number);
     const tuples = contents.tuples.map((tuple) => ({ ...tuple, bytes: tuple.bytes.slice() }));
-    const added = { ...contents, number, tuples };
-    this.load(partition, added);
-    this.onAdded?.(added);
+    this.load(partition, { ...contents, number, tuples });
     return { partition, number };
   }
 
@@ -136,9 +122,8 @@ function placesOf(numbers: NumberMap<number>): OutboxMessagePlace[] {
 }
 
 /** Approximate size of an outbox message, in bytes. */
-export function bytesOf({ tuples, completed, returned, wait }: OutboxMessage): number {
-  const claims = (completed?.claims.length ?? 0) + (returned?.claims.length ?? 0);
-  let bytes = (claims + (wait === undefined ? 0 : 1)) * tupleBytes;
+export function bytesOf({ tuples, resolution, wait }: OutboxMessage): number {
+  let bytes = (resolution ?? wait) === undefined ? 0 : tupleBytes;
   if (wait?.kind === 'request') bytes += wait.template.length;
   for (const match of wait?.kind === 'matches' ? wait.tuples : []) bytes += match.length;
   for (const tuple of tuples) bytes += tupleBytes + tuple.bytes.length + (tuple.trace?.length ?? 0);

@@ -1,4 +1,4 @@
-/** Writes a tuple, or new contents of one, together with its event. */
+/** Writes a tuple together with its event. */
 
 import type {
   LogIndex,
@@ -10,7 +10,7 @@ import type {
 } from '../../../base/ids.ts';
 import { idIn } from '../../../base/ids.ts';
 import type { NewTuple } from '../../../schema/gen/log.ts';
-import type { StoredTuple, TupleState, WrittenTuple } from '../../../schema/gen/results.ts';
+import type { TupleState, WrittenTuple } from '../../../schema/gen/results.ts';
 import { dueAt } from '../events/event-codec.ts';
 import type { EventLog, EventParts } from '../events/event-log.ts';
 import { endOf, finite } from '../store/deadlines.ts';
@@ -42,48 +42,54 @@ const newColumns = {
   originalId: 0,
 };
 
-/** Writes a new tuple. It is ready, unless it has a delay or `mustWait` is set. */
+/** Writes a new tuple. It is ready, unless it has a delay. */
 export function writeTuple(
   state: TupleParts,
   space: SpaceId,
   tuple: NewTuple,
   writtenAtMs: TimestampMs = state.timestampMs,
-  mustWait = false,
 ): WrittenTuple {
   const { appliedIndex: revision, timestampMs } = state;
-  const { original } = tuple;
   const leaseEndMs = endOf(timestampMs, tuple.leaseMs);
   const dueMs = endOf(timestampMs, tuple.delayMs);
-  state.tupleCounter += 1;
-  newColumns.counter = state.tupleCounter;
-  newColumns.revision = revision;
   newColumns.writtenAtMs = writtenAtMs;
-  newColumns.originalId = original?.id ?? 0;
-  newColumns.space = space;
-  newColumns.slot = tuple.slot;
   newColumns.leaseEndMs = leaseEndMs;
   newColumns.dueMs = dueMs;
-  newColumns.state = dueMs < never || mustWait ? 'delayed' : 'ready';
-  newColumns.deliveries = Math.min(original?.deliveries ?? 0, deliveriesMax);
-  newColumns.failures = Math.min(original?.failures ?? 0, failuresCounted);
-  const row = state.tuples.add(newColumns, tuple.bytes);
+  newColumns.state = dueMs < never ? 'delayed' : 'ready';
+  const row = addRow(state, space, tuple);
   state.eventLog.add('written', state, row, dueMs < never ? dueAt(dueMs) : undefined);
   const id = idIn(state.partition, state.tupleCounter) as TupleId;
   return { id, revision, leaseEndMs: finite(leaseEndMs) };
 }
 
-/** Gives a tuple new contents. It keeps its id and its state. Returns it as it was. */
-export function rewriteTuple(
-  state: TupleParts,
-  row: Row,
-  contents: {
-    readonly revision: LogIndex;
-    readonly bytes: Uint8Array;
-    readonly leaseEndMs: number;
-  },
-): StoredTuple {
-  const old = state.tuples.kept(row);
-  state.tuples.replace(row, contents);
-  state.eventLog.add('replaced', state, row, old);
-  return old;
+/** Adds a tuple that no call sees until `revealTuple`. */
+export function prepareTuple(state: TupleParts, space: SpaceId, tuple: NewTuple): TupleId {
+  newColumns.writtenAtMs = state.timestampMs;
+  newColumns.leaseEndMs = never;
+  newColumns.dueMs = never;
+  newColumns.state = 'prepared';
+  return state.tuples.idOf(addRow(state, space, tuple));
+}
+
+/** The lease and the delay of a prepared tuple begin now. */
+export function revealTuple(state: TupleParts, row: Row, { leaseMs, delayMs }: NewTuple): void {
+  const { tuples, timestampMs } = state;
+  const dueMs = endOf(timestampMs, delayMs);
+  tuples.rows.setRevision(row, state.appliedIndex);
+  if (leaseMs !== undefined) tuples.renew(row, endOf(timestampMs, leaseMs));
+  tuples.setState(row, dueMs < never ? 'delayed' : 'ready', dueMs < never ? dueMs : timestampMs);
+  state.eventLog.add('written', state, row, dueMs < never ? dueAt(dueMs) : undefined);
+}
+
+/** The caller has set the times and the state in `newColumns`. */
+function addRow(state: TupleParts, space: SpaceId, { slot, bytes, original }: NewTuple): Row {
+  state.tupleCounter += 1;
+  newColumns.counter = state.tupleCounter;
+  newColumns.revision = state.appliedIndex;
+  newColumns.originalId = original?.id ?? 0;
+  newColumns.space = space;
+  newColumns.slot = slot;
+  newColumns.deliveries = Math.min(original?.deliveries ?? 0, deliveriesMax);
+  newColumns.failures = Math.min(original?.failures ?? 0, failuresCounted);
+  return state.tuples.add(newColumns, bytes);
 }

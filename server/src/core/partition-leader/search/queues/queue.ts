@@ -69,8 +69,6 @@ export interface QueueHost {
   isResuming(row: Row): boolean;
   /** The timestamp of an entry that is proposed now. */
   timestampMs(): number;
-  /** Whether results of a key's last job are still on their way to other partitions. */
-  hasUndelivered(hash: number): boolean;
   /** Calls `refresh` for this key at a time when its rate limit has room again. */
   refreshAt(queue: Queue, hash: number, timeMs: number): void;
 }
@@ -174,7 +172,7 @@ export class Queue {
     index.offer(key, this.#oldestOf(key));
   }
 
-  /** Call it when a key's rate limit or undelivered results have changed. Returns whether it has jobs. */
+  /** Call it when a key's rate limit has changed. Returns whether it has jobs. */
   refresh(hash: number): boolean {
     const key = this.#keys.get(hash);
     if (key === undefined) return false;
@@ -255,8 +253,7 @@ export class Queue {
     const oldest = this.#oldestOf(key);
     const isFree =
       key.reserved + key.running === 0 && this.#host.columns.status(oldest) === 'waiting';
-    const isStuck = key.waiting === 0 || this.#host.hasUndelivered(key.hash);
-    const starts = isStuck ? 0 : this.#starts(perKey, key.hash, key.starting);
+    const starts = key.waiting === 0 ? 0 : this.#starts(perKey, key.hash, key.starting);
     const resuming = isOrdered ? Number(this.#host.columns.resuming.has(oldest)) : key.resuming;
     const room = isStuck
       ? 0

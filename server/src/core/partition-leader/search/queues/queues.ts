@@ -78,8 +78,6 @@ export class Queues implements RowObserver {
   #plans = new WeakMap<Template, Plan & { readonly space: SpaceId }>();
   /** The tuples that entries in flight give to waiting jobs. Unlike those of takes, they are not locked. */
   readonly #matched = new Set<TupleId>();
-  /** For each hash of a key, the number of its messages in the outbox that their receivers have not confirmed. */
-  readonly #undelivered = new NumberMap<number>();
   readonly #supposed: Row[] = [];
   readonly #temporary: [Queue, TemplateIndex][] = [];
   /** When rate limits have room again, by the hash of the key or the number of the queue. */
@@ -94,7 +92,6 @@ export class Queues implements RowObserver {
       columns: this.#columns,
       isResuming: (row) => context.state.jobs.of(row).isResuming,
       timestampMs: () => context.ports.timestampMs(),
-      hasUndelivered: (hash) => this.#undelivered.size > 0 && this.#undelivered.has(hash),
       refreshAt: (queue, hash, timeMs) => {
         if (timeMs === Number.POSITIVE_INFINITY) return;
         // The hashes of keys are much higher than the numbers of queues.
@@ -268,16 +265,6 @@ export class Queues implements RowObserver {
     if (isMatched) this.#matched.add(tuple);
     else this.#matched.delete(tuple);
     this.lockChanged(tuple);
-  }
-
-  /** K3: call it when a message enters the outbox (1), and when its receiver has written it (-1). */
-  countUndelivered({ space, keyHash }: OutboxMessage, by: 1 | -1): void {
-    if (keyHash === undefined) return;
-    const count = (this.#undelivered.get(keyHash) ?? 0) + by;
-    if (count > 0) this.#undelivered.set(keyHash, count);
-    else this.#undelivered.delete(keyHash);
-    for (const queue of this.of(space))
-      if (queue.refresh(keyHash) && count === 0) this.opened.add(queue);
   }
 
   #statusOf(queue: Queue, row: Row): Status {

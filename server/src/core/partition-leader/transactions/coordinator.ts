@@ -1,0 +1,282 @@
+/**
+ * Commits the transactions whose home is this partition (protocol T3, T5, T6):
+ *
+ *     own part is ready ──▶ others prepare ──▶ own part is ready again ──▶ COMMIT
+ *            │                    │ a veto: COMMIT stores it, and aborts the intents
+ *            │                    │ busy, moved, no room, silent or wounded: ABORT, and perhaps another attempt
+ *            └─ no others: COMMIT at once
+ */
+import type { PartitionId } from '../../../base/ids.ts';
+import type { CommitChange, OutcomeQuery, Prepare, RequestedPart, Stage, Verdict, Vote } from '../../../schema/gen/coordination.ts';
+import type { AbortCommand, AttemptId, Command, StoredRejection } from '../../../schema/gen/log.ts';
+import { rejected } from '../../../schema/rejections.ts';
+import { earlierOf } from '../../partition/apply.ts';
+import type { Outcome } from '../../partition/outcome.ts';
+import { nameOf } from '../../partition/transactions/intents.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import { askAgainMs } from '../context/ports.ts';
+import type { Changes, SentChange } from '../tuples/changes.ts';
+import type { LaterStages } from '../tuples/pipeline-stages.ts';
+import { Participant, withoutMovedClaims } from './participant.ts';
+import type { PartRequest, Parts, ReadyPart, Refusal } from './parts.ts';
+
+/**
+ * An attempt ends if a partition has not voted for this long, in ms, because its intents keep other calls waiting. It
+ * is longer than a hold.
+ */
+const voteMsMax = 3_000;
+/** Pause before the next attempt if a tuple of another partition is busy, in ms. */
+const busyPauseMs = 50;
+
+/** One attempt to commit a transaction. */
+interface Attempt {
+  readonly sent: SentChange;
+  readonly change: CommitChange;
+  /** The part of this partition. Empty once that is prepared like the others. */
+  own: PartRequest;
+  readonly stage: Stage | undefined;
+  /** Y5: the positions of claims, once for each partition that does not have them. */
+  readonly missing: number[];
+  /** Set once other partitions are asked. */
+  prepared: AbortCommand | undefined;
+  /** The requests without a vote. */
+  readonly open: Map<PartitionId, Prepare>;
+  askAgainAtMs: number;
+  endMs: number;
+  /** Whether its COMMIT entry is in flight. */
+  isLogged: boolean;
+  isWounded: boolean;
+}
+
+export class Coordinator {
+  readonly participant: Participant;
+  readonly #context: LeaderContext;
+  readonly #parts: Parts;
+  readonly #changes: Changes;
+  readonly #stages: LaterStages;
+  /** T5: the attempts that have asked partitions to prepare, and can still commit. By their counters. */
+  readonly #open = new Map<number, Attempt>();
+  /** The aborts on request that are in flight. */
+  readonly #aborting = new Set<string>();
+  #counter = 0;
+
+  constructor(context: LeaderContext, parts: Parts, changes: Changes, stages: LaterStages) {
+    this.#context = context;
+    this.#parts = parts;
+    this.#changes = changes;
+    this.#stages = stages;
+    this.participant = new Participant(context, parts, (verdict, { attempt }) => {
+      const vote = { kind: 'vote', attempt, from: context.partition, verdict } as const;
+      if (attempt.home === context.partition) this.vote(vote);
+      else context.ports.sendLeader(attempt.home, vote);
+    });
+  }
+
+  get count(): number {
+    return this.#open.size + this.participant.count;
+  }
+
+  begin(sent: SentChange, change: CommitChange): void {
+    const { space, age, parts } = change;
+    const { operation } = sent.message;
+    // T6: its reads are gone by now, and must not count as a conflict.
+    const earlier = operation && earlierOf(this.#context.state, operation);
+    if (earlier?.kind === 'result') {
+      this.#changes.settle(sent, earlier);
+      return;
+    }
+    const stage = this.#stages.stageOf(change);
+    if (stage !== undefined) this.#stages.observe(space, stage);
+    const { changes: requested = [], reads = [] } = parts[0] ?? {};
+    const { changes, missing } = withoutMovedClaims(this.#context, requested);
+    const isWork = parts.some((part) => part.changes.some(({ action }) => action.kind === 'claim'));
+    const own = { space, age, changes, reads, isWork, isCancelled: false };
+    const attempt: Attempt = {
+      sent,
+      change,
+      own,
+      stage,
+      missing: [...missing],
+      prepared: undefined,
+      open: new Map(),
+      askAgainAtMs: 0,
+      endMs: 0,
+      isLogged: false,
+      isWounded: false,
+    };
+    this.#decideOwn(attempt);
+  }
+
+  #decideOwn(attempt: Attempt): void {
+    this.#parts.decide(attempt.own, (verdict) => {
+      if (verdict.kind !== 'ready') {
+        this.#refuse(attempt, verdict, this.#context.partition);
+        return;
+      }
+      // T2: without an intent, templates are only safe if no other entry can come between.
+      const needsIntent = Boolean(verdict.part.checks?.templates.length) && this.#context.hasEntriesInFlight;
+      if (attempt.prepared === undefined && attempt.change.parts.length > 1) this.#askOthers(attempt, verdict);
+      else if (needsIntent) this.#prepareOwn(attempt);
+      else this.#commit(attempt, verdict);
+    });
+  }
+
+  #askOthers(attempt: Attempt, own: ReadyPart): void {
+    const others = attempt.change.parts.slice(1);
+    this.#ask(attempt, others);
+    if (own.part.checks?.templates.length && attempt.open.size > 0) this.#prepareOwn(attempt);
+  }
+
+  #prepareOwn(attempt: Attempt): void {
+    const { changes, reads } = attempt.own;
+    attempt.own = { ...attempt.own, changes: [], reads: [] };
+    this.#ask(attempt, [{ partition: this.#context.partition, changes, reads }]);
+  }
+
+  #ask(attempt: Attempt, parts: readonly RequestedPart[]): void {
+    const { partition: home, leadership, nowMs } = this.#context;
+    const { space, age, isWork } = attempt.own;
+    if (attempt.prepared === undefined) {
+      this.#counter += 1;
+      this.#open.set(this.#counter, attempt);
+    }
+    const { attempt: id = { home, leadership, counter: this.#counter }, partitions = [] } = attempt.prepared ?? {};
+    attempt.prepared = { kind: 'abort', attempt: id, space, partitions: [...partitions, ...parts.map((part) => part.partition)] };
+    attempt.askAgainAtMs = nowMs + askAgainMs;
+    attempt.endMs = nowMs + voteMsMax;
+    const { stage, sent } = attempt;
+    const { layout } = sent.message;
+    const requests = parts.map((part): Prepare => ({ kind: 'prepare', attempt: id, age, space, part, isWork, layout, stage }));
+    for (const request of requests) attempt.open.set(request.part.partition, request);
+    for (const request of requests) this.#send(request);
+  }
+
+  #send(request: Prepare): void {
+    const { partition, ports } = this.#context;
+    if (request.part.partition === partition) this.participant.prepare(request);
+    else ports.sendLeader(request.part.partition, request);
+  }
+
+  prepare(message: Prepare): void {
+    if (message.stage !== undefined) this.#stages.observe(message.space, message.stage);
+    this.participant.prepare(message);
+  }
+
+  vote({ attempt: id, from, verdict }: Vote): void {
+    const attempt = this.#attemptOf(id);
+    if (attempt === undefined || !attempt.open.delete(from)) return;
+    if (verdict.kind !== 'prepared') this.#refuse(attempt, verdict, from);
+    else {
+      attempt.missing.push(...verdict.missing);
+      if (attempt.open.size === 0) this.#decideOwn(attempt);
+    }
+  }
+
+  #commit(attempt: Attempt, ready: ReadyPart): void {
+    const lost = this.#lostClaim(attempt);
+    if (lost !== undefined) {
+      this.#veto(attempt, lost);
+      return;
+    }
+    const { sent, prepared } = attempt;
+    const command: Command = { kind: 'commit', operation: sent.message.operation, part: ready.part, prepared };
+    attempt.isLogged = true;
+    this.#parts.log(ready, command, (outcome) => {
+      attempt.isLogged = false;
+      if (outcome.kind !== 'miss') this.#answer(attempt, outcome);
+      else if (prepared === undefined || attempt.isWounded) this.#retry(attempt);
+      else this.#context.awake.push(() => this.#decideOwn(attempt));
+    });
+  }
+
+  /** Y5: a claim has ended if none of the partitions has it. */
+  #lostClaim({ change, missing }: Attempt): StoredRejection | undefined {
+    for (const { position, action } of missing.length > 0 ? change.parts.flatMap(({ changes }) => changes) : [])
+      if (action.kind === 'claim' && missing.filter((each) => each === position).length === action.holders)
+        return { ...rejected('claim-ended'), position };
+    return undefined;
+  }
+
+  #refuse(attempt: Attempt, verdict: Refusal | Extract<Verdict, { kind: 'moved' }>, from: PartitionId): void {
+    const { sent } = attempt;
+    if (verdict.kind === 'veto') {
+      this.#veto(attempt, verdict.rejection);
+      return;
+    }
+    this.#abort(attempt);
+    if (verdict.kind === 'rejected') this.#changes.reject(sent, verdict);
+    else if (verdict.kind === 'moved') this.#changes.answer(sent, verdict);
+    else this.#changes.awaitHolder(sent, verdict.tuple, from === this.#context.partition ? undefined : busyPauseMs);
+  }
+
+  /** T6. */
+  #veto(attempt: Attempt, veto: StoredRejection): void {
+    const { sent, own, prepared } = attempt;
+    this.#stopAsking(attempt);
+    attempt.isLogged = true;
+    const part = { space: own.space, changes: [], locked: [] };
+    const command: Command = { kind: 'commit', operation: sent.message.operation, part, prepared, veto };
+    this.#context.propose(command, (outcome) => this.#answer(attempt, outcome));
+  }
+
+  #answer(attempt: Attempt, outcome: Outcome): void {
+    const { space, parts } = attempt.change;
+    this.#open.delete(attempt.prepared?.attempt.counter ?? 0);
+    this.#context.openReads.closeAll(space, parts[0]?.reads ?? []);
+    this.#changes.settle(attempt.sent, outcome);
+  }
+
+  #retry(attempt: Attempt): void {
+    this.#abort(attempt);
+    this.#changes.retry(attempt.sent);
+  }
+
+  #abort(attempt: Attempt): void {
+    const { prepared } = attempt;
+    this.#stopAsking(attempt);
+    if (prepared === undefined) return;
+    this.#open.delete(prepared.attempt.counter);
+    this.#context.propose(prepared, () => undefined);
+  }
+
+  #stopAsking(attempt: Attempt): void {
+    attempt.own.isCancelled = true;
+    attempt.open.clear();
+    if (attempt.prepared !== undefined) this.participant.cancel(attempt.prepared.attempt);
+  }
+
+  /** T5: an attempt that is not open can no longer commit. If it has, that message is ahead in the outbox. */
+  asked({ attempt: id, space, from, wounds }: OutcomeQuery): void {
+    const attempt = this.#attemptOf(id);
+    if (attempt !== undefined) {
+      attempt.isWounded ||= wounds;
+      if (wounds && !attempt.isLogged) this.#retry(attempt);
+      return;
+    }
+    const name = `${nameOf(id)}/${from}`;
+    const isOnItsWay = this.#context.state.outbox.to(from).some(({ resolution }) => nameOf(resolution?.attempt) === nameOf(id));
+    // A newer leader may still commit its own attempts.
+    if (isOnItsWay || this.#aborting.has(name) || id.leadership > this.#context.leadership) return;
+    this.#aborting.add(name);
+    this.#context.propose({ kind: 'abort', attempt: id, space, partitions: [from] }, () => this.#aborting.delete(name));
+  }
+
+  tick(): void {
+    const { nowMs } = this.#context;
+    this.participant.tick();
+    for (const attempt of [...this.#open.values()]) {
+      if (attempt.isLogged || nowMs < attempt.askAgainAtMs) continue;
+      attempt.askAgainAtMs = nowMs + askAgainMs;
+      if (nowMs < attempt.endMs) for (const request of [...attempt.open.values()]) this.#send(request);
+      else {
+        const [silent = this.#context.partition] = attempt.open.keys();
+        const message = `partition ${silent} has not prepared the transaction within ${voteMsMax} ms`;
+        this.#refuse(attempt, { kind: 'rejected', reason: 'NO_LEADER', message }, silent);
+      }
+    }
+  }
+
+  #attemptOf({ leadership, counter }: AttemptId): Attempt | undefined {
+    return leadership === this.#context.leadership ? this.#open.get(counter) : undefined;
+  }
+}

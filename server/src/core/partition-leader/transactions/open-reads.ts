@@ -1,0 +1,427 @@
+/**
+ * The reads of transactions that have not committed yet (protocol T1, T9, T11). The leader forgets a read as soon as
+ * its answer changes. So a check is valid exactly while its read is here.
+ */
+import { equalBytes, FieldOffsets, hash32, matching, type Template } from '@tuplet/proto';
+import { DeadlineHeap } from '../../../base/deadline-heap.ts';
+import type { SpaceId, TupleId } from '../../../base/ids.ts';
+import { SetMap } from '../../../base/set-map.ts';
+import type { Query } from '../../../schema/gen/coordination.ts';
+import type { ReadId } from '../../../schema/gen/log.ts';
+import type { TupleState } from '../../../schema/gen/results.ts';
+import { noRow, type Row } from '../../partition/store/rows.ts';
+import type { RowObserver } from '../../partition/store/tuple-store.ts';
+import type { Footprint } from '../../partition/transactions/intents.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import { type Place, type Waiting, WaitingIndex } from '../tuples/waiting-index.ts';
+
+/** A read is valid for this long, in ms, unless its transaction waits. */
+const readMsMax = 30_000;
+/** A transaction whose matches are held back by an order or a limit looks again after this time, in ms. */
+const heldBackMs = 500;
+/** If a new tuple is still there this long after it has woken a transaction, it wakes twice as many more. In ms. */
+const wakeMoreMs = 50;
+/** The open reads of a space can use this much memory in a partition, in bytes. Beyond that, the oldest ones go. */
+const spaceBytesMax = 64 * 1_024 * 1_024;
+/** Approximate memory of a read, and of each tuple or key in it, in bytes. */
+const readBytes = 600;
+const itemBytes = 100;
+/** `allOf` looks at this many tuples whose lease is over. With more, it assumes a conflict. */
+const expiredRowsMax = 4_096;
+
+const offsets = new FieldOffsets();
+
+/** What a read depends on. */
+export interface ReadSet {
+  /** The tuples that it has found, unless a template covers them. */
+  readonly tuples: readonly TupleId[];
+  /** The keys without a tuple: `[tag, key]` by the hash of the key. */
+  readonly absent: ReadonlyMap<number, Uint8Array>;
+  /** No match must come, change or go. */
+  readonly templates: readonly Template[];
+  /** For a take: its tuples in order. A tuple that the transaction has added is the position of that change. */
+  readonly taken?: readonly (TupleId | { readonly addedBy: number })[];
+  /** For a take that has found too few: its template. A match that becomes ready counts, too. */
+  readonly lacks?: Template | undefined;
+  /** Whether an order or a limit may hold matches back from that take. */
+  readonly isHeldBack?: boolean;
+}
+
+export class OpenRead {
+  readonly space: SpaceId;
+  readonly age: number;
+  readonly counter: number;
+  readonly set: ReadSet;
+  /** The partition's clock when it got its answer. */
+  readAtMs = 0;
+  /** `offered` while it holds, like a take with an offer. */
+  state: 'offered' | 'open' | 'closed' = 'open';
+  /** Number of entries in flight that rely on its hold. */
+  pins = 0;
+  holdEndMs = 0;
+  /** Set while its transaction waits. It can then no longer commit. */
+  onChanged: (() => void) | undefined;
+  listeners: readonly Listener[] = [];
+
+  constructor(space: SpaceId, age: number, counter: number, set: ReadSet) {
+    this.space = space;
+    this.age = age;
+    this.counter = counter;
+    this.set = set;
+  }
+
+  /** The stored tuples of a take. */
+  get locked(): TupleId[] {
+    return this.set.taken?.filter((each) => typeof each === 'number') ?? [];
+  }
+}
+
+/** The place of a read among those that watch a template. */
+interface Listener extends Waiting {
+  readonly read: OpenRead;
+  readonly index: WaitingIndex<Listener>;
+  place: Place | undefined;
+}
+
+/** A tuple that has woken waiting takes. */
+interface Waking {
+  atMs: number;
+  count: number;
+  /** Newer reads have seen the tuple. */
+  readonly counterMax: number;
+}
+
+export class OpenReads implements RowObserver {
+  readonly #context: LeaderContext;
+  readonly #all = new Map<number, OpenRead>();
+  /** The oldest first. */
+  readonly #bySpace = new SetMap<SpaceId, OpenRead>();
+  readonly #spaceBytes = new Map<SpaceId, number>();
+  readonly #byTuple = new SetMap<TupleId, OpenRead>();
+  readonly #byKey = new SetMap<number, OpenRead>();
+  // If an entry changes too much to compare it all, these reads count as changed.
+  readonly #byTemplate = new WaitingIndex<Listener>(({ read }) => this.#skipped.add(read));
+  /** The takes of waiting transactions. A new match wakes only the first one. */
+  readonly #waitingTakes = new WaitingIndex<Listener>(({ read }) => this.#skipped.add(read));
+  readonly #skipped = new Set<OpenRead>();
+  readonly #waking = new Map<TupleId, Waking>();
+  readonly #holds = new Set<OpenRead>();
+  /** When each read is forgotten, by its counter. */
+  readonly #ends = new DeadlineHeap<number>();
+  #counter = 0;
+
+  constructor(context: LeaderContext) {
+    this.#context = context;
+  }
+
+  get count(): number {
+    return this.#all.size;
+  }
+
+  get hasHolds(): boolean {
+    return this.#holds.size > 0;
+  }
+
+  /** Undefined if the read is no longer valid, or belongs to another leader or space. */
+  get(space: SpaceId, { leadership, counter }: ReadId): OpenRead | undefined {
+    const read = leadership === this.#context.leadership ? this.#all.get(counter) : undefined;
+    return read?.space === space && read.onChanged === undefined ? read : undefined;
+  }
+
+  /** Like `get`, for all reads of a part. Also notices the leases that have ended without an entry. */
+  allOf(space: SpaceId, ids: readonly ReadId[]): OpenRead[] | undefined {
+    const reads = ids.flatMap((id) => this.get(space, id) ?? []);
+    if (reads.length < ids.length) return undefined;
+    return reads.length > 0 && this.#hasLostTuple(reads) ? undefined : reads;
+  }
+
+  idOf({ counter }: OpenRead): ReadId {
+    const { partition, leadership } = this.#context;
+    return { partition, leadership, counter, taken: 0 };
+  }
+
+  /** With `holdMs`, newer transactions and takes must not change the read for that long. */
+  open(space: SpaceId, age: number, set: ReadSet, holdMs: number): OpenRead {
+    const { state, nowMs } = this.#context;
+    this.#counter += 1;
+    const read = new OpenRead(space, age, this.#counter, set);
+    read.readAtMs = state.timestampMs;
+    this.#all.set(read.counter, read);
+    this.#ends.set(read.counter, nowMs + readMsMax);
+    this.#bySpace.add(space, read);
+    for (const tuple of set.tuples) this.#byTuple.add(tuple, read);
+    for (const key of set.absent.keys()) this.#byKey.add(key, read);
+    this.#listen(read, set.templates, this.#byTemplate);
+    state.tuples.observers.add(this);
+    if (holdMs > 0) this.#hold(read, holdMs);
+    this.#countBytes(read, 1);
+    for (const oldest of this.#bySpace.get(space)) {
+      if ((this.#spaceBytes.get(space) ?? 0) <= spaceBytesMax) break;
+      this.#invalidate(oldest);
+    }
+    return read;
+  }
+
+  /** A hold for a read that has no answer yet. Changes do not end it. */
+  reserve(space: SpaceId, age: number, set: ReadSet, holdMs: number): OpenRead {
+    const reservation = new OpenRead(space, age, 0, set);
+    this.#hold(reservation, holdMs);
+    return reservation;
+  }
+
+  close(read: OpenRead): void {
+    if (read.pins === 0) this.endHold(read);
+    if (!this.#all.delete(read.counter)) return;
+    const { space, set } = read;
+    this.#ends.delete(read.counter);
+    this.#bySpace.delete(space, read);
+    this.#countBytes(read, -1);
+    for (const tuple of set.tuples) this.#byTuple.delete(tuple, read);
+    for (const key of set.absent.keys()) this.#byKey.delete(key, read);
+    this.#unlisten(read);
+    read.state = 'closed';
+  }
+
+  closeAll(space: SpaceId, ids: readonly ReadId[]): void {
+    for (const read of ids.flatMap((id) => this.get(space, id) ?? [])) this.close(read);
+  }
+
+  /** Call it when keys of the space mean something else, or it is dropped. */
+  invalidateSpace(space: SpaceId): void {
+    for (const read of this.#bySpace.get(space)) this.#invalidate(read);
+  }
+
+  /** T9: ends the holds of these reads, and calls `onChanged` once, when one has changed. Returns a way to stop. */
+  watch(space: SpaceId, ids: readonly ReadId[], onChanged: () => void): () => void {
+    const reads = this.allOf(space, ids);
+    const stop = (): void => {
+      for (const read of reads ?? []) this.close(read);
+    };
+    const changed = (): void => {
+      stop();
+      onChanged();
+    };
+    if (reads === undefined) this.closeAll(space, ids);
+    if (reads === undefined) onChanged();
+    for (const read of reads ?? []) {
+      const { lacks, templates, isHeldBack } = read.set;
+      read.onChanged = changed;
+      this.endHold(read);
+      if (isHeldBack) this.#ends.set(read.counter, this.#context.nowMs + heldBackMs);
+      else this.#ends.delete(read.counter);
+      if (lacks === undefined) continue;
+      this.#unlisten(read);
+      this.#listen(read, templates.filter((each) => each !== lacks), this.#byTemplate);
+      this.#listen(read, [lacks], this.#waitingTakes);
+    }
+    return stop;
+  }
+
+  // Holds
+
+  #hold(read: OpenRead, holdMs: number): void {
+    const { nowMs, locks } = this.#context;
+    read.state = 'offered';
+    read.holdEndMs = nowMs + holdMs;
+    this.#holds.add(read);
+    // Another call can have a tuple that the transaction has changed before it took it.
+    locks.take(read, read.locked.filter((tuple) => !locks.isLocked(tuple)));
+  }
+
+  endHold(read: OpenRead): void {
+    if (!this.#holds.delete(read)) return;
+    if (read.state === 'offered') read.state = 'open';
+    this.#context.locks.leave(read, read.locked);
+    this.#context.blocked.ended(read);
+  }
+
+  /** T11: the hold of an older transaction that these changes would break, if any. */
+  holdAgainst(part: Footprint, age: number): OpenRead | undefined {
+    if (this.#holds.size === 0) return undefined;
+    const tuples = new Set(part.effects.map(({ tuple }) => tuple));
+    const { intents } = this.#context.state;
+    return this.#olderHold(
+      part.space,
+      age,
+      (set) =>
+        set.tuples.some((tuple) => tuples.has(tuple)) ||
+        part.changedKeys.some((key) => set.absent.has(key)) ||
+        // A take that has found too few would be glad of more.
+        set.templates.some((template) => template !== set.lacks && intents.changesMatch(part, template)),
+    );
+  }
+
+  /** T11: the hold of an older transaction on the same tuple, key or template. Both probably want to change it. */
+  holdOnSame(space: SpaceId, age: number, wanted: ReadSet): OpenRead | undefined {
+    if (this.#holds.size === 0) return undefined;
+    const tuples = new Set(wanted.tuples);
+    return this.#olderHold(
+      space,
+      age,
+      (set) =>
+        set.tuples.some((tuple) => tuples.has(tuple)) ||
+        [...set.absent.keys()].some((key) => wanted.absent.has(key)) ||
+        set.templates.some((one) => wanted.templates.some((other) => areEqual(one, other))),
+    );
+  }
+
+  /** A hold that keeps takes from a tuple. Those of takes are in `Locks`. */
+  holderOf(row: Row): OpenRead | undefined {
+    if (this.#holds.size === 0) return undefined;
+    const { tuples } = this.#context.state;
+    const tuple = tuples.idOf(row);
+    return this.#olderHold(
+      tuples.rows.space(row),
+      Number.POSITIVE_INFINITY,
+      (set) => set.taken === undefined && (set.tuples.includes(tuple) || set.templates.some((each) => tuples.matches(row, each))),
+    );
+  }
+
+  isHold(taker: object): taker is OpenRead {
+    return this.#holds.has(taker as OpenRead);
+  }
+
+  #olderHold(space: SpaceId, age: number, collides: (set: ReadSet) => boolean): OpenRead | undefined {
+    for (const read of this.#holds) if (read.space === space && read.age < age && collides(read.set)) return read;
+    return undefined;
+  }
+
+  // Time
+
+  tick(): void {
+    const { nowMs, state } = this.#context;
+    for (const read of this.#holds) if (read.holdEndMs <= nowMs && read.pins === 0) this.endHold(read);
+    for (let counter = this.#ends.takeDue(nowMs); counter !== undefined; counter = this.#ends.takeDue(nowMs)) {
+      const read = this.#all.get(counter);
+      if (read !== undefined) this.#invalidate(read);
+    }
+    for (const [tuple, waking] of this.#waking)
+      if (waking.atMs <= nowMs && !this.#wakeMore(state.tuples.rowOf(tuple), waking)) this.#waking.delete(tuple);
+    if (this.#all.size === 0) state.tuples.observers.delete(this);
+  }
+
+  /** Whether ticks have work. A transaction that only waits needs none. */
+  get needsTicks(): boolean {
+    return this.#ends.size + this.#holds.size + this.#waking.size > 0;
+  }
+
+  #hasLostTuple(reads: readonly OpenRead[]): boolean {
+    const { tuples, timestampMs } = this.#context.state;
+    const { rows } = tuples;
+    let hasLost = false;
+    let left = expiredRowsMax;
+    if (tuples.deadlines.nextMs > timestampMs) return false;
+    const queries = reads.filter(({ set }) => set.templates.length > 0);
+    if (queries.length > 0)
+      tuples.deadlines.visit(timestampMs, (row) => {
+        const wasSeen = ({ space, readAtMs, set }: OpenRead): boolean =>
+          rows.space(row) === space &&
+          rows.leaseEndMs(row) > readAtMs &&
+          set.templates.some((template) => tuples.matches(row, template));
+        left -= 1;
+        hasLost = left === 0 || (rows.isExpired(row, timestampMs) && queries.some(wasSeen));
+        return !hasLost;
+      });
+    return hasLost || reads.some(({ set }) => set.tuples.some((id) => rows.isExpired(tuples.rowOf(id), timestampMs)));
+  }
+
+  // The state calls the following methods from `apply`.
+
+  changed(row: Row, from?: TupleState): void {
+    const { rows } = this.#context.state.tuples;
+    const wasPresent = from !== undefined && from !== 'handed' && from !== 'prepared';
+    if (wasPresent !== rows.isPresent(row)) this.#notice(row, true);
+    else if (rows.isReady(row)) this.#notice(row, false);
+  }
+
+  removed(row: Row): void {
+    if (this.#context.state.tuples.rows.isPresent(row)) this.#notice(row, true, true);
+  }
+
+  /** `isEdit`: the tuple has come or gone. Otherwise it has only become ready. */
+  #notice(row: Row, isEdit: boolean, isLeaving = false): void {
+    const { tuples, definitions } = this.#context.state;
+    const space = tuples.rows.space(row);
+    if (this.#bySpace.get(space).size === 0) return;
+    const changed = new Set(isEdit ? this.#byTuple.get(tuples.idOf(row)) : []);
+    const key = isEdit && !isLeaving && this.#byKey.size > 0 ? definitions.ofRow(row)?.keys?.keyOfRow(row) : undefined;
+    for (const read of key ? this.#byKey.get(hash32(key)) : []) if (read.space === space) changed.add(read);
+    for (const { read, query } of this.#listenersOf(row, this.#byTemplate))
+      if (isEdit || query.template === read.set.lacks) changed.add(read);
+    for (const read of changed) {
+      if (read.onChanged === undefined && read.pins === 0) this.#context.conflicts.blame(read.counter, row);
+      this.#invalidate(read);
+    }
+    if (!isLeaving && tuples.rows.isReady(row) && this.#waitingTakes.count > 0) {
+      const waking = { atMs: 0, count: 1, counterMax: this.#counter };
+      if (this.#wakeMore(row, waking)) this.#waking.set(tuples.idOf(row), waking);
+    }
+    for (const read of this.#skipped) this.#invalidate(read);
+    this.#skipped.clear();
+  }
+
+  /** T9: wakes the next transactions that wait for a tuple. Returns false if there are none. */
+  #wakeMore(row: Row, waking: Waking): boolean {
+    const { state, nowMs } = this.#context;
+    if (row === noRow || !state.tuples.rows.isReady(row)) return false;
+    const space = state.tuples.rows.space(row);
+    for (let woken = 0; woken < waking.count; woken += 1) {
+      const bytes = this.#bytesFor(row, this.#waitingTakes);
+      const first = bytes && this.#waitingTakes.first(space, bytes, offsets.scan(bytes));
+      if (first === undefined || first.read.counter > waking.counterMax) return false;
+      this.#invalidate(first.read);
+    }
+    waking.atMs = nowMs + wakeMoreMs;
+    waking.count *= 2;
+    return true;
+  }
+
+  #listenersOf(row: Row, index: WaitingIndex<Listener>): readonly Listener[] {
+    const bytes = this.#bytesFor(row, index);
+    return bytes ? index.all(this.#context.state.tuples.rows.space(row), bytes, offsets.scan(bytes)) : [];
+  }
+
+  /** Reads a tuple from its file only if a template may match: one entry can change very many. */
+  #bytesFor(row: Row, index: WaitingIndex<Listener>): Uint8Array | undefined {
+    const { tuples } = this.#context.state;
+    if (index.count === 0) return undefined;
+    if (tuples.rows.stubBytes(row) > 0) {
+      if (!index.wantsTuple(tuples.rows.space(row))) return undefined;
+      matching.bytes += tuples.rows.size(row);
+    }
+    return tuples.bytesOf(row);
+  }
+
+  #invalidate(read: OpenRead): void {
+    if (read.state === 'closed') return;
+    this.close(read);
+    read.onChanged?.();
+  }
+
+  #listen(read: OpenRead, templates: readonly Template[], index: WaitingIndex<Listener>): void {
+    for (const template of templates) {
+      const query: Query = { space: read.space, template, max: 1, min: 1 };
+      const listener: Listener = { read, index, query, arrivalMs: 0, serial: read.counter, place: undefined };
+      index.add(listener);
+      read.listeners = [...read.listeners, listener];
+    }
+  }
+
+  #unlisten(read: OpenRead): void {
+    for (const listener of read.listeners) listener.index.remove(listener);
+    read.listeners = [];
+  }
+
+  #countBytes({ space, set }: OpenRead, by: 1 | -1): void {
+    let bytes = readBytes + set.tuples.length * itemBytes;
+    for (const key of set.absent.values()) bytes += itemBytes + key.length;
+    for (const { start, end } of set.templates) bytes += readBytes + end - start;
+    const total = (this.#spaceBytes.get(space) ?? 0) + by * bytes;
+    if (total > 0) this.#spaceBytes.set(space, total);
+    else this.#spaceBytes.delete(space);
+  }
+}
+
+function areEqual(one: Template, other: Template): boolean {
+  return equalBytes(one.bytes, one.start, one.end, other.bytes, other.start, other.end);
+}

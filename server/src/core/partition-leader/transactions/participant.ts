@@ -1,0 +1,168 @@
+/** Prepares parts of transactions for their homes, and asks about intents that last (protocol T3, T5, T10). */
+import type { PartitionId } from '../../../base/ids.ts';
+import type { Prepare, Verdict } from '../../../schema/gen/coordination.ts';
+import type { Intent, PartChange } from '../../../schema/gen/log.ts';
+import { noRow } from '../../partition/store/rows.ts';
+import { nameOf } from '../../partition/transactions/intents.ts';
+import { rejectionOfSpace } from '../context/admission.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import { askAgainMs } from '../context/ports.ts';
+import type { PartRequest, Parts, ReadyPart } from './parts.ts';
+
+/** A part stops to wait if its home has not repeated the request for this long, in ms. */
+const silenceMsMax = 5 * askAgainMs;
+
+interface Preparing extends PartRequest {
+  readonly message: Prepare;
+  readonly missing: readonly number[];
+  heardAtMs: number;
+}
+
+export class Participant {
+  /** Whether the partition is about to split, and so takes no new intents. */
+  isPaused = false;
+  readonly #context: LeaderContext;
+  readonly #parts: Parts;
+  readonly #send: (verdict: Verdict, message: Prepare) => void;
+  /** The parts without a vote, by the name of their attempt. */
+  readonly #preparing = new Map<string, Preparing>();
+  /** When to ask about each intent that a tick has seen. */
+  readonly #askAtMs = new WeakMap<Intent, number>();
+  readonly #wounded = new WeakSet<Intent>();
+
+  /** `send` passes a vote to its home. */
+  constructor(context: LeaderContext, parts: Parts, send: (verdict: Verdict, message: Prepare) => void) {
+    this.#context = context;
+    this.#parts = parts;
+    this.#send = send;
+  }
+
+  get count(): number {
+    return this.#preparing.size + this.#context.state.intents.count;
+  }
+
+  prepare(message: Prepare): void {
+    const { state, nowMs, ports } = this.#context;
+    const { attempt, age, space, part, isWork, layout = 0 } = message;
+    const known = this.#preparing.get(nameOf(attempt));
+    if (known !== undefined) known.heardAtMs = nowMs;
+    // The home repeats its request.
+    if (known !== undefined || this.isPaused || !ports.hasRoom()) return;
+    const { newestChild } = state.family;
+    const rejection = rejectionOfSpace(this.#context, space);
+    if (newestChild > layout) this.#send({ kind: 'moved', child: newestChild as PartitionId }, message);
+    else if (rejection !== undefined) this.#send({ kind: 'rejected', ...rejection }, message);
+    else {
+      const { changes, missing } = withoutMovedClaims(this.#context, part.changes);
+      const { reads } = part;
+      const request = { message, space, age, changes, reads, isWork, missing, heardAtMs: nowMs, isCancelled: false };
+      this.#preparing.set(nameOf(attempt), request);
+      if (state.intents.get(attempt) === undefined) this.#decide(request);
+      else this.#confirm(request);
+    }
+  }
+
+  /** The attempt has failed, so its part need not wait any longer. */
+  cancel(attempt: Prepare['attempt']): void {
+    const request = this.#preparing.get(nameOf(attempt));
+    if (request !== undefined) request.isCancelled = true;
+    this.#preparing.delete(nameOf(attempt));
+  }
+
+  #decide(request: Preparing): void {
+    this.#parts.decide(request, (verdict) => {
+      if (verdict.kind === 'ready') this.#log(request, verdict);
+      // L2: an outdated leader may have missed a tuple.
+      else this.#context.ports.confirm(() => this.#vote(request, verdict));
+    });
+  }
+
+  #log(request: Preparing, ready: ReadyPart): void {
+    if (this.isPaused) {
+      this.cancel(request.message.attempt);
+      return;
+    }
+    const { attempt, age } = request.message;
+    this.#parts.log(ready, { kind: 'prepare', attempt, age, part: ready.part }, (outcome) => {
+      const result = outcome.kind === 'result' ? outcome.result : undefined;
+      if (outcome.kind === 'done') this.#confirm(request);
+      else if (result?.kind === 'unchanged' && result.rejection !== undefined)
+        this.#vote(request, { kind: 'veto', rejection: result.rejection });
+      else this.#context.awake.push(() => this.#decide(request));
+    });
+  }
+
+  /**
+   * T2: the intent now locks the templates that the transaction has read. Only the leader knows whether their matches
+   * have changed before that.
+   */
+  #confirm(request: Preparing): void {
+    const { state, openReads } = this.#context;
+    const intent = state.intents.get(request.message.attempt);
+    const hasTemplates = intent !== undefined && intent.templates.length > 0;
+    const handed = hasTemplates ? this.#handedMatch(intent) : undefined;
+    if (hasTemplates && openReads.allOf(request.space, request.reads) === undefined)
+      this.#vote(request, this.#parts.conflict(request));
+    else if (handed !== undefined) this.#vote(request, { kind: 'busy', tuple: handed });
+    else this.#vote(request, { kind: 'prepared', missing: request.missing });
+  }
+
+  /** Such a tuple could return to the space, and no intent can prevent that. */
+  #handedMatch({ space, templates }: Intent): Extract<Verdict, { kind: 'busy' }>['tuple'] | undefined {
+    const { state } = this.#context;
+    const { tuples } = state;
+    for (const row of tuples.counts(space).handed > 0 ? state.heldRows() : []) {
+      if (tuples.rows.isPresent(row) || tuples.rows.space(row) !== space) continue;
+      if (templates.some((template) => tuples.matches(row, template))) return tuples.idOf(row);
+    }
+    return undefined;
+  }
+
+  #vote(request: Preparing, verdict: Verdict): void {
+    if (request.isCancelled) return;
+    this.#preparing.delete(nameOf(request.message.attempt));
+    this.#send(verdict, request.message);
+  }
+
+  /** T10. */
+  wound(intent: Intent): void {
+    if (this.#wounded.has(intent)) return;
+    this.#wounded.add(intent);
+    this.#ask(intent);
+  }
+
+  /** T5: intents never time out. Their homes are asked instead. */
+  tick(): void {
+    const { state, nowMs } = this.#context;
+    for (const { message, heardAtMs } of this.#preparing.values())
+      if (nowMs > heardAtMs + silenceMsMax) this.cancel(message.attempt);
+    for (const intent of state.intents.all()) {
+      const askAtMs = this.#askAtMs.get(intent);
+      if (askAtMs !== undefined && askAtMs > nowMs) continue;
+      this.#askAtMs.set(intent, nowMs + askAgainMs);
+      if (askAtMs !== undefined) this.#ask(intent);
+    }
+  }
+
+  #ask(intent: Intent): void {
+    const { ports, partition: from } = this.#context;
+    const { attempt, space } = intent;
+    // The job of a wait always reports its end (A3).
+    if (attempt === undefined) return;
+    ports.sendLeader(attempt.home, { kind: 'outcome-query', attempt, space, from, wounds: this.#wounded.has(intent) });
+  }
+}
+
+/** Y5: leaves out the claims that were sent to several partitions, and are not in this one. */
+export function withoutMovedClaims(
+  { state }: LeaderContext,
+  all: readonly PartChange[],
+): { readonly changes: readonly PartChange[]; readonly missing: readonly number[] } {
+  const isMissing = ({ action }: PartChange): boolean =>
+    action.kind === 'claim' && action.holders > 1 && state.tuples.rowOf(action.claim.tuple) === noRow;
+  if (!all.some(isMissing)) return { changes: all, missing: [] };
+  return {
+    changes: all.filter((change) => !isMissing(change)),
+    missing: all.filter(isMissing).map(({ position }) => position),
+  };
+}

@@ -1,0 +1,227 @@
+/**
+ * Brings the part of a transaction in this partition to the point where it can be logged: its reads are valid, its
+ * changes are possible, and nothing is in its way (protocol T2, T4, T10, T11).
+ */
+import type { SpaceId, TupleId } from '../../../base/ids.ts';
+import type { RequestedPart, Verdict } from '../../../schema/gen/coordination.ts';
+import type { Checks, Command, Intent, Part, StoredRejection } from '../../../schema/gen/log.ts';
+import { encodeKey } from '../../partition/grid/key-checks.ts';
+import type { Outcome } from '../../partition/outcome.ts';
+import { noRow, type Row } from '../../partition/store/rows.ts';
+import { footprintOf } from '../../partition/transactions/commit.ts';
+import type { Footprint } from '../../partition/transactions/intents.ts';
+import { lockedTooLong, rejectionOfGrowth } from '../context/admission.ts';
+import type { Blocker } from '../context/blocked-calls.ts';
+import { growthOfEffects } from '../context/growth.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import type { Takes } from '../tuples/takes.ts';
+import type { OpenRead } from './open-reads.ts';
+import { type Planned, planChanges } from './planner.ts';
+
+/** Why a part cannot commit now. */
+export type Refusal = Extract<Verdict, { readonly kind: 'veto' | 'busy' | 'rejected' }>;
+
+export interface PartRequest extends Pick<RequestedPart, 'changes' | 'reads'> {
+  readonly space: SpaceId;
+  readonly age: number;
+  /** See Prepare. */
+  readonly isWork: boolean;
+  /** Set by the owner when it no longer wants an answer. */
+  isCancelled: boolean;
+}
+
+/** A part that can be logged in this turn. */
+export interface ReadyPart {
+  readonly kind: 'ready';
+  readonly part: Part;
+  readonly footprint: Footprint;
+  readonly reads: readonly OpenRead[];
+}
+
+/** How a part continues after a wait. */
+interface Next {
+  readonly again: () => void;
+  readonly giveUp: () => void;
+}
+
+export class Parts {
+  readonly #context: LeaderContext;
+  readonly #takes: Takes;
+  /** The entries in flight that will lock a tuple with an intent. */
+  readonly #preparing = new Map<TupleId, Blocker>();
+  /** T10: the oldest part that waits for an intent. No newer part that collides with it can overtake it. */
+  #first: { readonly request: PartRequest; readonly footprint: Footprint } | undefined;
+
+  constructor(context: LeaderContext, takes: Takes) {
+    this.#context = context;
+    this.#takes = takes;
+  }
+
+  /** Calls `done` once, unless the request is cancelled first. */
+  decide(request: PartRequest, done: (verdict: ReadyPart | Refusal) => void): void {
+    if (request.isCancelled) {
+      this.#leaveLine(request);
+      return;
+    }
+    const { space, changes } = request;
+    const end = (verdict: ReadyPart | Refusal): void => {
+      this.#leaveLine(request);
+      if (!request.isCancelled) done(verdict);
+    };
+    const next = { again: () => this.decide(request, done), giveUp: () => end(lockedTooLong) };
+    planChanges(this.#context, { space, changes, isForRead: false }, (planned) => {
+      const verdict = request.isCancelled ? lockedTooLong : this.#verdict(request, planned, next);
+      if (verdict !== undefined) end(verdict);
+    });
+  }
+
+  /** Logs the entry of a part that is ready. Until it is applied, no take gets the tuples that it changes. */
+  log({ part, footprint, reads }: ReadyPart, command: Command, done: (outcome: Outcome) => void): void {
+    const { locks, blocked, openReads } = this.#context;
+    const slots = footprint.effects.flatMap(({ contents }) => contents?.slot ?? []);
+    const prepared = command.kind === 'prepare' ? part.locked : [];
+    for (const read of reads) read.pins += 1;
+    for (const tuple of part.locked) locks.enterChange(tuple);
+    for (const tuple of prepared) this.#preparing.set(tuple, command);
+    this.#takes.logWrites(command, slots, (outcome) => {
+      for (const tuple of part.locked) locks.leaveChange(tuple);
+      for (const tuple of prepared) this.#preparing.delete(tuple);
+      if (prepared.length > 0) blocked.ended(command);
+      for (const read of reads) {
+        read.pins -= 1;
+        if (read.state === 'closed' && read.pins === 0) openReads.endHold(read);
+      }
+      done(outcome);
+    });
+  }
+
+  conflict({ space, reads }: Pick<PartRequest, 'space' | 'reads'>): { kind: 'veto'; rejection: StoredRejection } {
+    return { kind: 'veto', rejection: this.#context.conflicts.count(space, reads) };
+  }
+
+  /** Undefined if the part waits. */
+  #verdict(request: PartRequest, planned: Planned, next: Next): ReadyPart | Refusal | undefined {
+    const { state, openReads } = this.#context;
+    const { space } = request;
+    const reads = openReads.allOf(space, request.reads);
+    if (reads === undefined || planned.kind === 'stale') return this.conflict(request);
+    if (planned.kind === 'locked') return this.#awaitIntent(request, planned.intent, undefined, next);
+    if (planned.kind !== 'planned') return planned;
+    const checks = checksOf(reads, state.appliedIndex);
+    const footprint = footprintOf(state, space, planned.plan, checks);
+    const intent = state.intents.blockerOf(footprint);
+    if (intent !== undefined) return this.#awaitIntent(request, intent, footprint, next);
+    const handed = checks && this.#handedWithKey(space, checks);
+    if (handed !== undefined) return { kind: 'busy', tuple: handed };
+    if (this.#awaitsOthers(request, footprint, reads, next.again)) return undefined;
+    if (!this.#canStillTake(footprint, reads)) return this.conflict(request);
+    const rejection = rejectionOfGrowth(this.#context, growthOfEffects(state, footprint, request.isWork));
+    if (rejection !== undefined) return { kind: 'rejected', ...rejection };
+    const locked = footprint.effects.flatMap(({ tuple }) => tuple ?? []);
+    return { kind: 'ready', part: { space, changes: planned.changes, checks, locked }, footprint, reads };
+  }
+
+  #awaitIntent(request: PartRequest, intent: Intent, known: Footprint | undefined, { again, giveUp }: Next): undefined {
+    const { space, age, changes } = request;
+    const wait = (footprint: Footprint | undefined): void => {
+      const first = this.#first;
+      if (footprint !== undefined && (first === undefined || age < first.request.age)) {
+        this.#first = { request, footprint };
+        if (first !== undefined) this.#context.blocked.ended(first);
+      }
+      this.#context.blocked.afterIntents([intent], age, again, giveUp);
+    };
+    if (known !== undefined || (this.#first?.request.age ?? Number.POSITIVE_INFINITY) <= age) wait(known);
+    else
+      planChanges(this.#context, { space, changes, isForRead: true }, (planned) =>
+        wait(planned.kind === 'planned' ? footprintOf(this.#context.state, space, planned.plan, undefined) : undefined),
+      );
+  }
+
+  #leaveLine(request: PartRequest): void {
+    const first = this.#first;
+    if (first?.request !== request) return;
+    this.#first = undefined;
+    this.#context.blocked.ended(first);
+  }
+
+  /** Lets the part wait for an older one, a hold, an entry in flight or a take. Returns false if it need not. */
+  #awaitsOthers({ age }: PartRequest, footprint: Footprint, reads: readonly OpenRead[], again: () => void): boolean {
+    const { openReads, blocked, locks } = this.#context;
+    const changed = footprint.effects.flatMap(({ tuple }) => tuple ?? []);
+    const first = this.#first;
+    const blocker =
+      (first && first.request.age < age && collide(first.footprint, footprint) ? first : undefined) ??
+      openReads.holdAgainst(footprint, age) ??
+      changed.map((tuple) => this.#preparing.get(tuple)).find(Boolean);
+    if (blocker !== undefined) {
+      blocked.wait(blocker, age, again);
+      return true;
+    }
+    // T2: a change of a claimed tuple keeps its revision, so the entry would not notice one in flight.
+    const locked =
+      footprint.readTuples.find((tuple) => locks.isChanging(tuple)) ??
+      changed.find((tuple) => !this.#isFree(tuple, reads));
+    if (locked !== undefined) locks.block(locked, again, this.#context.busy.woken);
+    return locked !== undefined;
+  }
+
+  /**
+   * Whether a change of the tuple can be logged now. While a take waits for it, no other change joins those in flight.
+   * Otherwise clients that keep changing it would keep it locked.
+   */
+  #isFree(tuple: TupleId, reads: readonly OpenRead[]): boolean {
+    const { locks, state, openReads } = this.#context;
+    const taker = locks.takerOf(tuple);
+    if (taker !== undefined && !reads.includes(taker as OpenRead)) {
+      // An older hold was noticed before, so this one is newer and must give way.
+      if (!openReads.isHold(taker) || taker.pins > 0) return false;
+      openReads.endHold(taker);
+    }
+    return !locks.isChanging(tuple) || !(locks.isAwaited(tuple) || this.#takes.isWanted(state.tuples.rowOf(tuple)));
+  }
+
+  /** After its hold has lapsed, an order or a limit can keep a tuple from the transaction. */
+  #canStillTake({ effects }: Footprint, reads: readonly OpenRead[]): boolean {
+    const { state, locks, queues } = this.#context;
+    const isHeld = (tuple: TupleId): boolean => reads.includes(locks.takerOf(tuple) as OpenRead);
+    const rows = effects.flatMap(({ tuple, isTaken }) => (isTaken && tuple && !isHeld(tuple) ? state.tuples.rowOf(tuple) : []));
+    const ready = rows.filter((row: Row) => state.tuples.rows.isReady(row));
+    return ready.length === 0 || queues.admitted(ready).length === ready.length;
+  }
+
+  /** A key is absent for good only when the receipt of its last tuple has arrived. */
+  #handedWithKey(space: SpaceId, { absent }: Checks): TupleId | undefined {
+    const { state } = this.#context;
+    for (const each of state.tuples.counts(space).handed > 0 ? absent : []) {
+      const key = encodeKey(state, space, each);
+      const row = 'cause' in key ? noRow : key.keys.rowWith(key.bytes);
+      if (row !== noRow) return state.tuples.idOf(row);
+    }
+    return undefined;
+  }
+}
+
+/** Undefined without reads. */
+export function checksOf(reads: readonly OpenRead[], since: Checks['since']): Checks | undefined {
+  if (reads.length === 0) return undefined;
+  return {
+    since,
+    tuples: [...new Set(reads.flatMap(({ set }) => set.tuples))],
+    absent: reads.flatMap(({ set }) => [...set.absent.values()]),
+    templates: [...new Set(reads.flatMap(({ set }) => set.templates))],
+  };
+}
+
+/** Whether a part would lock a tuple or a key that another one waits to change, or has a template that may. */
+function collide(waiting: Footprint, part: Footprint): boolean {
+  if (waiting.space !== part.space) return false;
+  const tuples = new Set(waiting.effects.map(({ tuple }) => tuple));
+  const keys = new Set(waiting.changedKeys);
+  return (
+    part.templates.length > 0 ||
+    part.effects.some(({ tuple }) => tuple !== undefined && tuples.has(tuple)) ||
+    part.readTuples.some((tuple) => tuples.has(tuple)) ||
+    [...part.changedKeys, ...part.readKeys].some((key) => keys.has(key))
+  );
+}

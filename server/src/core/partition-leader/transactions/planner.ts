@@ -1,0 +1,153 @@
+/** Chooses the tuples for the changes of a transaction, and plans them on the applied state. */
+import { manyMax, matching, type Template } from '@tuplet/proto';
+import type { SpaceId, TupleId } from '../../../base/ids.ts';
+import type { PartChange } from '../../../schema/gen/log.ts';
+import { rejected } from '../../../schema/rejections.ts';
+import { partWork } from '../../partition/entry-work.ts';
+import { noRow, type Row, untakenStates } from '../../partition/store/rows.ts';
+import { type Obstacle, Plan } from '../../partition/transactions/plan.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import { rowBytes } from '../search/comparison-budget.ts';
+import type { SearchCaller } from '../search/searches.ts';
+
+export type Planned =
+  /** In `changes`, each increment and each take names its tuple. */
+  | { readonly kind: 'planned'; readonly plan: Plan; readonly changes: readonly PartChange[] }
+  | Obstacle;
+
+/** The matches that a search has found for an increment. */
+interface Candidates {
+  readonly tuples: readonly TupleId[];
+  /** Whether there may be more. */
+  readonly isCut: boolean;
+  /** The applied index at the end of the search. */
+  readonly index: number;
+}
+
+/** What to plan. `isForRead`: see Plan. */
+export interface Planning {
+  readonly space: SpaceId;
+  readonly changes: readonly PartChange[];
+  readonly isForRead: boolean;
+  readonly caller?: SearchCaller | undefined;
+}
+
+/**
+ * Calls `done` in the turn for which the plan is right. That is now, unless a search for an increment needs slices.
+ * `stale` means that the read of a take is no longer valid.
+ */
+export function planChanges(context: LeaderContext, planning: Planning, done: (planned: Planned) => void): void {
+  new Planner(context, planning, done).run();
+}
+
+class Planner {
+  readonly #context: LeaderContext;
+  readonly #planning: Planning;
+  readonly #done: (planned: Planned) => void;
+  readonly #candidates = new Map<Template, Candidates>();
+  #comparedEnd = 0;
+
+  constructor(context: LeaderContext, planning: Planning, done: (planned: Planned) => void) {
+    this.#context = context;
+    this.#planning = planning;
+    this.#done = done;
+  }
+
+  run(): void {
+    const planned = this.#plan();
+    if (planned !== 'searches') this.#done(planned);
+  }
+
+  #plan(): Planned | 'searches' {
+    const { state, limits } = this.#context;
+    const { space, isForRead } = this.#planning;
+    const requested = this.#withTakes();
+    if (requested === undefined) return { kind: 'stale' };
+    let work = partWork(state, { space, changes: requested });
+    const plan = new Plan(state, space, isForRead);
+    const changes: PartChange[] = [];
+    this.#comparedEnd = matching.bytes + limits.entryWorkMax;
+    for (const each of requested) {
+      const change = each.action.kind === 'increment' ? this.#withTarget(plan, each, each.action.template) : each;
+      if (change === 'searches') return change;
+      if (change !== each && change !== undefined) work += partWork(state, { space, changes: [change] });
+      if (work > limits.entryWorkMax || matching.bytes > this.#comparedEnd)
+        return { kind: 'veto', rejection: rejected('too-much-work', Math.max(work, limits.entryWorkMax + 1), limits.entryWorkMax) };
+      const obstacle = change === undefined ? this.#noMatch(each) : plan.add(change);
+      // The commit will report that. The read depends on whether it can happen.
+      if (obstacle !== undefined && !isForRead) return obstacle;
+      if (change !== undefined) changes.push(change);
+    }
+    return { kind: 'planned', plan, changes };
+  }
+
+  /** Replaces each take by a change for each of its tuples. Undefined if its read is no longer valid. */
+  #withTakes(): readonly PartChange[] | undefined {
+    const { space, changes } = this.#planning;
+    if (!changes.some(({ action }) => action.kind === 'take')) return changes;
+    const all: PartChange[] = [];
+    for (const change of changes) {
+      const { action, position } = change;
+      if (action.kind !== 'take') {
+        all.push(change);
+        continue;
+      }
+      const taken = action.read && this.#context.openReads.get(space, action.read)?.set.taken;
+      if (taken === undefined || all.length > changes.length + 10 * manyMax) return undefined;
+      for (const each of taken.slice(0, action.read?.taken)) {
+        const chosen = typeof each === 'number' ? { target: each } : each;
+        all.push({ position, ...chosen, action: { kind: 'take' } });
+      }
+    }
+    return all;
+  }
+
+  /** Prefers the oldest match that is not claimed. Undefined if nothing matches. */
+  #withTarget(plan: Plan, change: PartChange, template: Template): PartChange | undefined | 'searches' {
+    const { tuples, appliedIndex } = this.#context.state;
+    const candidates = this.#candidates.get(template) ?? this.#search(template, 1);
+    if (candidates === undefined) return 'searches';
+    const rows = candidates.tuples.map((id) => tuples.rowOf(id));
+    matching.bytes += rows.length * rowBytes;
+    const isMatch = (row: Row): boolean =>
+      row !== noRow && !tuples.rows.isExpired(row, this.#context.state.timestampMs) && plan.matches(row, template);
+    const isFree = (row: Row): boolean =>
+      isMatch(row) && (!tuples.rows.isClaimed(row) || plan.draftOf(row) !== undefined);
+    const free = rows.find(isFree);
+    if (free !== undefined) return { ...change, target: tuples.idOf(free) };
+    // "No match" must be true now, and not only when an earlier search ended.
+    if (candidates.index !== appliedIndex || (candidates.isCut && rows.length < manyMax))
+      return this.#search(template, manyMax) ? this.#withTarget(plan, change, template) : 'searches';
+    matching.bytes += plan.drafts.length * rowBytes;
+    const own = plan.drafts.find((draft) => draft.contents && plan.matches(draft, template));
+    if (own !== undefined) return own.tuple ? { ...change, target: own.tuple } : { ...change, addedBy: own.position };
+    const claimed = rows.find(isMatch);
+    return claimed === undefined ? undefined : { ...change, target: tuples.idOf(claimed) };
+  }
+
+  /** Undefined if the search needs more turns. The whole plan then begins again. */
+  #search(template: Template, max: number): Candidates | undefined {
+    const { state, searches, limits } = this.#context;
+    const { space, caller } = this.#planning;
+    const search = this.#context.searchFor({ space, template, states: untakenStates, max });
+    const keep = (): Candidates => {
+      const tuples = search.rows().slice(0, max).map((row) => state.tuples.idOf(row));
+      const candidates = { tuples, isCut: tuples.length === max, index: state.appliedIndex };
+      this.#candidates.set(template, candidates);
+      return candidates;
+    };
+    if (search.begin(limits.searchSliceRows * rowBytes)) return keep();
+    searches.add(caller, search, () => {
+      keep();
+      this.run();
+    });
+    return undefined;
+  }
+
+  /** T4: an intent may be about to add a match. */
+  #noMatch({ action, position }: PartChange): Obstacle {
+    const template = action.kind === 'increment' ? action.template : undefined;
+    const [intent] = this.#context.state.intents.changersOf(this.#planning.space, template);
+    return intent ? { kind: 'locked', intent } : { kind: 'veto', rejection: { ...rejected('no-match'), position } };
+  }
+}

@@ -1,0 +1,365 @@
+/** Answers the reads of a transaction as if its changes were made, and remembers what each one depends on. */
+import { countersPerPartition, encodeValue, FieldOffsets, hash32, manyMax, type Template } from '@tuplet/proto';
+import { present } from '../../../base/assert.ts';
+import { idIn, type RouterId, type SpaceId, type TupleId } from '../../../base/ids.ts';
+import { answerTupleBytesMax } from '../../../base/limits.ts';
+import type { Count, Counted, Found, Get, Query, Read, Reading } from '../../../schema/gen/coordination.ts';
+import type { Intent, StoredRejection } from '../../../schema/gen/log.ts';
+import type { StoredTuple } from '../../../schema/gen/results.ts';
+import { describeRejection, type RequestRejection, rejected } from '../../../schema/rejections.ts';
+import { keyWork } from '../../partition/entry-work.ts';
+import { holdsBack } from '../../partition/grid/definition.ts';
+import { encodeKey, type UniqueKey } from '../../partition/grid/key-checks.ts';
+import { contentBytes, described } from '../../partition/jobs/described.ts';
+import { canBeTaken } from '../../partition/jobs/waits.ts';
+import { comparePositions, noKey, sortKey } from '../../partition/store/order.ts';
+import { noRow, type Row, untakenStates } from '../../partition/store/rows.ts';
+import { type Draft, exists, type Plan } from '../../partition/transactions/plan.ts';
+import { answerTooLarge, lockedTooLong, tooManyWaiters } from '../context/admission.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import { rowBytes } from '../search/comparison-budget.ts';
+import type { Search, SearchQuery } from '../search/search.ts';
+import { Finder } from '../tuples/finder.ts';
+import type { OpenRead, ReadSet } from './open-reads.ts';
+import { planChanges } from './planner.ts';
+
+/** A hold lasts this long, in ms. It doubles with each conflict after the first one, up to the maximum. */
+const holdMs = 200;
+const holdMsMax = 2_000;
+/** Pause before a take looks again in a queue that is being built, in ms. */
+const buildPauseMs = 20;
+/** A tuple that the transaction has added gets an id above this counter, so that it is the newest. */
+const addedCounter = countersPerPartition - 2 ** 20;
+
+const offsets = new FieldOffsets();
+const noKeys: ReadonlyMap<number, Uint8Array> = new Map();
+
+/** A read on its way to an answer. */
+interface Call {
+  readonly from: RouterId;
+  readonly message: Read | Count | Get;
+  readonly space: SpaceId;
+  readonly transaction: Reading;
+  /** Keeps newer transactions away until the read has its answer. */
+  reservation: OpenRead | undefined;
+}
+
+/** A tuple as the transaction sees it: unchanged, or with new contents. */
+type Seen = Row | Draft;
+
+export class TransactionReads {
+  readonly #context: LeaderContext;
+  readonly #finder: Finder;
+
+  constructor(context: LeaderContext) {
+    this.#context = context;
+    this.#finder = new Finder(context);
+  }
+
+  receive(from: RouterId, message: Read | Count | Get, transaction: Reading): void {
+    const space = message.kind === 'read' ? message.query.space : message.space;
+    const call = { from, message, space, transaction, reservation: undefined };
+    if (transaction.takes) this.#plan(call);
+    else this.#awaitTurn(call);
+  }
+
+  /** T11: after a conflict, a read waits for older holds, and then for all that could still change its answer. */
+  #awaitTurn(call: Call): void {
+    const { openReads, blocked } = this.#context;
+    const { space, message } = call;
+    const { age, conflicts } = call.transaction;
+    const wanted = message.kind === 'get' ? this.#keysOf(message) : matchesOf(templateOf(message));
+    if ('cause' in wanted) {
+      this.#fail(call, describeRejection(wanted));
+      return;
+    }
+    const read = (): void => this.#afterIntents(call, this.#intentsChanging(space, wanted));
+    const older = conflicts > 0 ? openReads.holdOnSame(space, age, wanted) : undefined;
+    if (older !== undefined) blocked.wait(older, age, () => this.#awaitTurn(call));
+    else if (conflicts === 0) read();
+    else {
+      call.reservation = openReads.reserve(space, age, wanted, holdMsMax);
+      this.#context.afterEntriesInFlight(read);
+    }
+  }
+
+  #afterIntents(call: Call, intents: readonly Intent[]): void {
+    const giveUp = (): void => this.#fail(call, lockedTooLong);
+    this.#context.blocked.afterIntents(intents, call.transaction.age, () => this.#plan(call), giveUp);
+  }
+
+  #intentsChanging(space: SpaceId, { tuples, absent, templates }: ReadSet): Intent[] {
+    const { intents, tuples: store } = this.#context.state;
+    if (intents.count === 0) return [];
+    return [
+      ...tuples.flatMap((tuple) => intents.changerOf(store.rowOf(tuple)) ?? []),
+      ...[...absent.keys()].flatMap((key) => intents.changerOfKey(space, key) ?? []),
+      ...templates.flatMap((template) => intents.changersOf(space, template)),
+    ];
+  }
+
+  #plan(call: Call): void {
+    const { space, transaction, message } = call;
+    planChanges(this.#context, { space, changes: transaction.changes, isForRead: true }, (planned) => {
+      if (planned.kind !== 'planned')
+        this.#fail(call, describeRejection(planned.kind === 'veto' ? planned.rejection : rejected('conflict')));
+      else if (message.kind === 'get') this.#get(call, message, planned.plan);
+      else if (message.kind === 'count') this.#count(call, message, planned.plan);
+      else if (transaction.takes) this.#take(call, message.query, planned.plan);
+      else this.#read(call, message.query, planned.plan);
+    });
+  }
+
+  // Keys
+
+  /** What a get depends on, with the row of each key. */
+  #keysOf({ space, keys }: Get): (ReadSet & { readonly found: readonly [UniqueKey, Row][] }) | StoredRejection {
+    const { state, limits } = this.#context;
+    const tuples: TupleId[] = [];
+    const absent = new Map<number, Uint8Array>();
+    const found: [UniqueKey, Row][] = [];
+    let work = 0;
+    for (const each of keys) {
+      work += keyWork(state, space, each);
+      if (work > limits.entryWorkMax) return rejected('too-much-work', work, limits.entryWorkMax);
+      const key = encodeKey(state, space, each);
+      if ('cause' in key) return key;
+      const row = key.keys.rowWith(key.bytes);
+      const isPresent = row !== noRow && state.tuples.rows.isPresent(row);
+      if (isPresent) tuples.push(state.tuples.idOf(row));
+      else absent.set(hash32(key.bytes), each.slice());
+      found.push([key, isPresent ? row : noRow]);
+    }
+    return { tuples, absent, templates: [], found };
+  }
+
+  #get(call: Call, message: Get, plan: Plan): void {
+    const keys = this.#keysOf(message);
+    if ('cause' in keys) {
+      this.#fail(call, describeRejection(keys));
+      return;
+    }
+    const { found, ...set } = keys;
+    const seen: Seen[] = [];
+    const missing: number[] = [];
+    for (const [position, [key, row]] of found.entries()) {
+      const draft = plan.draftOfKey(key) ?? plan.draftOf(row);
+      if (draft ? exists(draft) : row !== noRow) seen.push(draft?.contents ? draft : row);
+      else missing.push(position);
+    }
+    const tuples = this.#described(seen);
+    if (tuples.length < seen.length) this.#fail(call, answerTooLarge);
+    else this.#answer(call, set, { kind: 'found', tuples, missing });
+  }
+
+  // Templates
+
+  #read(call: Call, query: Query, plan: Plan): void {
+    const { template, max, order } = query;
+    this.#search(call, plan, { ...query, states: untakenStates }, (search) => {
+      const found = this.#first(query, [...search.rows(), ...changedMatches(plan, template)]);
+      const tuples = this.#described(found);
+      // Without an order, any matches will do. So if there are enough, others can come and go.
+      const set = found.length === max && order === undefined ? this.#tuplesOf(found) : matchesOf(template);
+      this.#answer(call, set, { kind: 'found', tuples, isCut: tuples.length < found.length || undefined });
+    });
+  }
+
+  #count(call: Call, message: Count, plan: Plan): void {
+    const { space, summed } = message;
+    const template = templateOf(message);
+    const query = { space, template, summed, states: untakenStates, max: Number.POSITIVE_INFINITY };
+    this.#search(call, plan, query, (search) => {
+      const own = changedMatches(plan, template).map(bytesOf);
+      const sum = summed && encodeValue(search.sum(own));
+      this.#answer(call, matchesOf(template), { kind: 'counted', count: search.count + own.length, sum });
+    });
+  }
+
+  /** Searches the tuples that the transaction has not changed. */
+  #search(call: Call, plan: Plan, query: SearchQuery, done: (search: Search) => void): void {
+    const { searches, limits, state, openReads } = this.#context;
+    const changed = new Set(plan.drafts.map(({ tuple }) => tuple));
+    const filter = (row: Row): boolean => !changed.has(state.tuples.idOf(row)) && (query.filter?.(row) ?? true);
+    const search = this.#context.searchFor({ ...query, filter });
+    if (search.begin(limits.searchSliceRows * rowBytes)) {
+      done(search);
+      return;
+    }
+    const rejection = tooManyWaiters(this.#context, searches.count);
+    if (rejection !== undefined) {
+      this.#fail(call, rejection);
+      return;
+    }
+    // The plan has rows, and these are only valid while their tuples stay.
+    const planned = openReads.open(call.space, call.transaction.age, this.#tuplesOf(plan.drafts), 0);
+    searches.add({ router: call.from, call: call.message.call }, search, () => {
+      if (planned.state === 'closed') this.#fail(call, describeRejection(rejected('conflict')));
+      else done(search);
+      openReads.close(planned);
+    });
+  }
+
+  // Takes
+
+  #take(call: Call, query: Query, plan: Plan): void {
+    const { state, matcher, queues } = this.#context;
+    const isUnchanged = (row: Row): boolean => plan.draftOf(row) === undefined && canBeTaken(state, row);
+    const free = this.#finder.free(query, isUnchanged);
+    if (free !== undefined) {
+      this.#choose(call, query, plan, free.tuples, () => this.#finder.free({ ...query, min: free.tuples.length + 1 }, isUnchanged));
+      return;
+    }
+    const filter = (row: Row): boolean => canBeTaken(state, row) && !queues.isHeldBack(row);
+    this.#search(call, plan, { ...query, states: matcher.states, max: manyMax, filter }, (search) =>
+      matcher.withKnown(query.template, search.rows(), () => {
+        const { tuples = [] } = this.#finder.first(query, isUnchanged) ?? {};
+        this.#choose(call, query, plan, tuples, () => this.#finder.first({ ...query, min: tuples.length + 1 }, isUnchanged));
+      }),
+    );
+  }
+
+  /** Holds the tuples of a take. It finds too few only if `findMore` knows of none that another call may give back. */
+  #choose(
+    call: Call,
+    query: Query,
+    plan: Plan,
+    free: readonly TupleId[],
+    findMore: () => ReturnType<Finder['free']>,
+  ): void {
+    const { state } = this.#context;
+    const { space, template, max } = query;
+    const own = changedMatches(plan, template).filter((draft) => this.#isReady(draft));
+    const all = [...free.map((tuple) => state.tuples.rowOf(tuple)), ...own];
+    const found = query.order ? this.#first(query, all) : all.slice(0, max);
+    const more = found.length < max ? findMore() : undefined;
+    const isShort = found.length < max && !more?.isEnough;
+    if (isShort && this.#awaitsMore(call, more, state.intents.changersOf(space, template))) return;
+    const tuples = this.#described(found);
+    const taken = found.slice(0, tuples.length).map((seen) =>
+      typeof seen === 'number' ? state.tuples.idOf(seen) : (seen.tuple ?? { addedBy: seen.position }),
+    );
+    const lacking = isShort && { templates: [template], lacks: template, isHeldBack: this.#mayHoldBack(query) };
+    this.#answer(call, { ...this.#tuplesOf(found), taken, ...lacking }, { kind: 'found', tuples });
+  }
+
+  /** Lets a take look again when a match may have become free. Returns false if none will. */
+  #awaitsMore(call: Call, more: ReturnType<Finder['free']>, intents: readonly Intent[]): boolean {
+    const { locks, openReads, busy } = this.#context;
+    const again = (): void => this.#plan(call);
+    const taker = more?.hidden ? locks.takerOf(more.hidden) : undefined;
+    if (intents.length > 0) this.#afterIntents(call, intents);
+    else if (more === undefined || more.isPending) this.#context.later(buildPauseMs, again);
+    else if (more.hidden === 0) return false;
+    else {
+      locks.block(more.hidden, again, busy.woken);
+      // T10: otherwise two transactions could each hold what the other one needs.
+      if (taker && openReads.isHold(taker) && taker.age >= call.transaction.age && taker.pins === 0) openReads.endHold(taker);
+    }
+    return true;
+  }
+
+  #isReady({ row, kind, contents }: Draft): boolean {
+    const { rows } = this.#context.state.tuples;
+    return contents?.delayMs === undefined && (row === noRow || kind === 'rewrite' || rows.isReady(row));
+  }
+
+  #mayHoldBack({ space, template }: Query): boolean {
+    const { queues, matcher } = this.#context;
+    if (!queues.plan(space, template)?.queues.some(({ definition }) => holdsBack(definition))) return false;
+    const walk = matcher.walk({ space, template });
+    return walk.next() !== noRow || !walk.isOver;
+  }
+
+  // Answers
+
+  /** The first tuples in the order of a query. */
+  #first({ order, max }: Query, all: readonly Seen[]): readonly Seen[] {
+    const { tuples } = this.#context.state;
+    if (all.every((seen) => typeof seen === 'number') && order === undefined) return all.slice(0, max);
+    const positionOf = (seen: Seen) => {
+      if (typeof seen === 'number') return tuples.positionOf(seen, order);
+      const bytes = bytesOf(seen);
+      return { id: this.#idOf(seen), key: order ? sortKey(order, bytes, offsets.scan(bytes)) : noKey };
+    };
+    return all
+      .map((seen) => ({ seen, position: positionOf(seen) }))
+      .sort((one, other) => comparePositions(one.position, other.position, order))
+      .slice(0, max)
+      .map(({ seen }) => seen);
+  }
+
+  #idOf({ tuple, position }: Draft): TupleId {
+    return tuple ?? (idIn(this.#context.partition, addedCounter + position) as TupleId);
+  }
+
+  /** As many as fit into an answer. */
+  #described(all: readonly Seen[]): StoredTuple[] {
+    const tuples: StoredTuple[] = [];
+    let bytes = 0;
+    for (const seen of all) {
+      const tuple = this.#describe(seen);
+      bytes += contentBytes(tuple);
+      if (bytes > answerTupleBytesMax && tuples.length > 0) break;
+      tuples.push(tuple);
+    }
+    return tuples;
+  }
+
+  #describe(seen: Seen): StoredTuple {
+    const { state, load } = this.#context;
+    if (typeof seen === 'number') {
+      load.count(seen);
+      return described(state, seen);
+    }
+    const bytes = bytesOf(seen);
+    if (seen.row !== noRow) return { ...described(state, seen.row), bytes };
+    const { appliedIndex: revision, timestampMs: writtenAtMs } = state;
+    return { id: this.#idOf(seen), revision, bytes, deliveries: 0, writtenAtMs, leaseEndMs: undefined, state: 'ready' };
+  }
+
+  #tuplesOf(all: readonly Seen[]): ReadSet {
+    const { tuples } = this.#context.state;
+    const ids = all.flatMap((seen) => (typeof seen === 'number' ? tuples.idOf(seen) : (seen.tuple ?? [])));
+    return { tuples: ids, absent: noKeys, templates: [] };
+  }
+
+  /**
+   * Needs no confirmation of the leadership (L2), because the commit gets one. An answer that depends on an increment
+   * of the transaction also depends on the tuples that this can change.
+   */
+  #answer(call: Call, found: ReadSet, answer: Found | Counted): void {
+    const { openReads } = this.#context;
+    const { space, from, message } = call;
+    const { age, conflicts, takes, changes } = call.transaction;
+    const guards = changes.flatMap(({ action }) => (action.kind === 'increment' ? action.template : []));
+    const set = { ...found, templates: [...found.templates, ...guards] };
+    const ms = conflicts > 0 || takes ? Math.min(holdMsMax, holdMs * 2 ** Math.max(0, conflicts - 1)) : 0;
+    if (call.reservation !== undefined) openReads.close(call.reservation);
+    const read = openReads.idOf(openReads.open(space, age, set, ms));
+    this.#context.answer(from, message.call, { ...answer, read });
+  }
+
+  #fail({ from, message, reservation }: Call, rejection: RequestRejection): void {
+    const { openReads, ports } = this.#context;
+    if (reservation !== undefined) openReads.close(reservation);
+    ports.confirm(() => this.#context.answer(from, message.call, { kind: 'rejected', ...rejection }));
+  }
+}
+
+function templateOf(message: Read | Count): Template {
+  return message.kind === 'read' ? message.query.template : present(message.template, 'a transaction must name a template');
+}
+
+function matchesOf(template: Template): ReadSet {
+  return { tuples: [], absent: noKeys, templates: [template] };
+}
+
+/** The matches among the tuples that a transaction has added or changed. */
+function changedMatches(plan: Plan, template: Template): Draft[] {
+  return plan.drafts.filter((draft) => draft.contents !== undefined && plan.matches(draft, template));
+}
+
+function bytesOf({ contents }: Draft): Uint8Array {
+  return present(contents, 'a draft that is seen must have contents').bytes;
+}

@@ -1,0 +1,71 @@
+/** Confirms the reads of a transaction without changes, or waits until they change (protocol T7, T9). */
+import { type CallId, callKey, type RouterId } from '../../../base/ids.ts';
+import type { Answer, Validate } from '../../../schema/gen/coordination.ts';
+import { describeRejection, rejected } from '../../../schema/rejections.ts';
+import { footprintOf } from '../../partition/transactions/commit.ts';
+import { lockedTooLong, tooManyWaiters } from '../context/admission.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import { checksOf } from './parts.ts';
+
+const changed: Answer = { kind: 'rejected', ...describeRejection(rejected('conflict')) };
+
+export class Validations {
+  readonly #context: LeaderContext;
+  /** The calls that wait for a change. */
+  readonly #waiting = new Map<string, { readonly from: RouterId; readonly stop: () => void }>();
+
+  constructor(context: LeaderContext) {
+    this.#context = context;
+  }
+
+  receive(from: RouterId, message: Validate): void {
+    if (message.waits) this.#wait(from, message);
+    else this.#validate(from, message);
+  }
+
+  /** An intent that would change a read may already have committed, so the call waits for it. */
+  #validate(from: RouterId, message: Validate): void {
+    const { state, openReads, conflicts, blocked, ports } = this.#context;
+    const { call, space, age } = message;
+    const reads = openReads.allOf(space, message.reads);
+    const checks = reads && checksOf(reads, state.appliedIndex);
+    const intent = checks && state.intents.blockerOf(footprintOf(state, space, { effects: [], changedKeys: [] }, checks));
+    if (intent !== undefined) {
+      const giveUp = (): void => this.#context.answer(from, call, lockedTooLong);
+      blocked.afterIntents([intent], age, () => this.#validate(from, message), giveUp);
+      return;
+    }
+    openReads.closeAll(space, message.reads);
+    if (reads !== undefined) ports.confirm(() => this.#context.answer(from, call, { kind: 'done' }));
+    else this.#context.answer(from, call, { kind: 'rejected', ...describeRejection(conflicts.count(space, message.reads)) });
+  }
+
+  #wait(from: RouterId, { call, space, reads }: Validate): void {
+    const key = callKey(from, call);
+    const rejection = tooManyWaiters(this.#context, this.#waiting.size);
+    if (rejection !== undefined) {
+      this.#context.answer(from, call, rejection);
+      return;
+    }
+    let isOver = false;
+    const stop = this.#context.openReads.watch(space, reads, () => {
+      isOver = true;
+      this.#waiting.delete(key);
+      this.#context.answer(from, call, changed);
+    });
+    if (!isOver) this.#waiting.set(key, { from, stop });
+  }
+
+  cancel(from: RouterId, call: CallId): void {
+    this.#waiting.get(callKey(from, call))?.stop();
+    this.#waiting.delete(callKey(from, call));
+  }
+
+  dropRouter(router: RouterId): void {
+    for (const [key, { from, stop }] of this.#waiting) {
+      if (from !== router) continue;
+      stop();
+      this.#waiting.delete(key);
+    }
+  }
+}

@@ -1,0 +1,79 @@
+/** Makes the changes that a transaction has planned. Nothing here can fail. */
+import { present } from '../../../base/assert.ts';
+import type { SpaceId } from '../../../base/ids.ts';
+import type { AttemptId, ClaimKey, Effect, NewTuple } from '../../../schema/gen/log.ts';
+import {
+  cancelJob,
+  completeJob,
+  continueJob,
+  debounceJob,
+  finishJob,
+  keepOrigin,
+  keepStep,
+  startOver,
+  takeTuple,
+} from '../jobs/job-life.ts';
+import type { JobParts } from '../jobs/job-parts.ts';
+import { jobReasons } from '../jobs/reasons.ts';
+import { endOf } from '../store/deadlines.ts';
+import { noRow, type Row } from '../store/rows.ts';
+import { revealTuple, writeTuple } from '../tuples/write.ts';
+
+/** Ends an intent, if it exists. */
+export function resolve(state: JobParts, name: AttemptId | ClaimKey, commits: boolean): void {
+  const { intents, tuples } = state;
+  const intent = intents.get(name);
+  if (intent === undefined) return;
+  intents.delete(intent);
+  for (const effect of intent.effects) {
+    const row = tuples.rowOf(present(effect.tuple, 'a prepared effect must have a tuple'));
+    // Only a tuple that is damaged on all replicas can be gone.
+    if (row === noRow) continue;
+    if (commits) carryOut(state, intent.space, effect);
+    else if (effect.kind === 'insert') tuples.remove(row);
+  }
+  intents.onEnded?.(intent);
+}
+
+/** Returns the row of the tuple, unless it was removed. */
+export function carryOut(state: JobParts, space: SpaceId, effect: Effect): Row {
+  const { kind, tuple, contents, step } = effect;
+  if (kind === 'insert' && contents !== undefined) {
+    const id = tuple ?? writeTuple(state, space, contents).id;
+    if (tuple !== undefined) revealTuple(state, state.tuples.rowOf(id), contents);
+    keepOrigin(state, id, contents);
+    return state.tuples.rowOf(id);
+  }
+  const row = state.tuples.rowOf(present(tuple, 'only a new tuple can have no id'));
+  // Copy the result, because the memory of the entry is reused.
+  if (step !== undefined) keepStep(state, row, { ...step, result: step.result?.slice() });
+  if (contents !== undefined) {
+    replace(state, row, effect, contents);
+    return row;
+  }
+  if (effect.completes) completeJob(state, row, kind === 'remove');
+  else if (effect.isTaken) takeTuple(state, row);
+  else if (kind === 'remove') cancelJob(state, row, jobReasons.deleted);
+  return noRow;
+}
+
+/** Semantics 15.5: however a record is changed, it keeps its id and its age, and has one event. */
+function replace(state: JobParts, row: Row, effect: Effect, contents: NewTuple): void {
+  const { tuples, timestampMs, appliedIndex } = state;
+  const { rows } = tuples;
+  const { kind, completes, delayMsMax } = effect;
+  const old = tuples.kept(row);
+  if (completes) finishJob(state, row);
+  tuples.replace(row, {
+    // The revision of a claimed tuple identifies the claim.
+    revision: rows.isClaimed(row) && !completes ? rows.revision(row) : appliedIndex,
+    bytes: contents.bytes,
+    leaseEndMs: kind === 'increment' ? rows.leaseEndMs(row) : endOf(timestampMs, contents.leaseMs),
+  });
+  const dueMs = timestampMs + (contents.delayMs ?? 0);
+  if (completes || (kind === 'rewrite' && !rows.isClaimed(row))) startOver(state, row, dueMs);
+  else if (kind === 'debounce') debounceJob(state, row, dueMs, delayMsMax);
+  else if (kind === 'put') continueJob(state, row);
+  keepOrigin(state, old.id, contents);
+  state.eventLog.add('replaced', state, row, old);
+}
