@@ -26,8 +26,7 @@ const leaseMs = 10_000;
 
 function written(fields: readonly Value[]): Command {
   const tuples = [newTuple(...fields)];
-  const [operation, absence] = [undefined, undefined];
-  return { kind: 'write', operation, space: testSpace, tuples, absence, handOvers: [] };
+  return { kind: 'write', operation: undefined, space: testSpace, tuples, handOvers: [] };
 }
 
 /** A take of `['job', any]`, or a write. */

@@ -43,9 +43,13 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
   ],
   'claim-ended': [
     'CLAIM_LOST',
-    () => 'the claim has ended: it was already settled, its tuple was cancelled, it timed out, or its session ended',
+    () =>
+      'the claim has ended: it was already settled, its tuple was cancelled, it timed out, or its session ended',
   ],
-  'job-stopped': ['TUPLE_STOPPED', () => 'the job was stopped or has missed its deadline, so its work must not go on'],
+  'job-stopped': [
+    'TUPLE_STOPPED',
+    () => 'the job was stopped or has missed its deadline, so its work must not go on',
+  ],
   'other-key': [
     'ROUTE_CHANGES',
     () => 'an increment cannot change the key of a tuple; take the old tuple and write the new one',
@@ -54,11 +58,14 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
   conflict: [
     'CONFLICT',
     (what) =>
-      what ? `${what} has changed since the transaction read it` : 'the reads of the transaction are no longer valid',
+      what
+        ? `${what} has changed since the transaction read it`
+        : 'the reads of the transaction are no longer valid',
   ],
   'step-stored': [
     'STEP_CHANGED',
-    (name) => `step ${JSON.stringify(name)} already has a result; the next attempt of the job gets it`,
+    (name) =>
+      `step ${JSON.stringify(name)} already has a result; the next attempt of the job gets it`,
   ],
   'job-too-large': [
     'TUPLE_TOO_LARGE',

@@ -3,18 +3,12 @@
 import { existsSync } from 'node:fs';
 import { type FileHandle, open, rm } from 'node:fs/promises';
 import type { Client } from '@tuplet/client';
-import {
-  compileTemplate,
-  FieldOffsets,
-  isProblem,
-  Layout,
-  matchTuple,
-  partitionOfRevision,
-} from '@tuplet/proto';
+import { compileTemplate, FieldOffsets, isProblem, Layout, matchTuple } from '@tuplet/proto';
 import type { SpaceId } from '../../base/ids.ts';
 import { routingOf } from '../../core/cluster/space-checks.ts';
+import { removesTuple } from '../../core/partition/transactions/effects.ts';
 import { fileMode } from '../../node/system/make-folders.ts';
-import type { NewTuple, SpaceDefinition } from '../../schema/gen/log.ts';
+import type { Effect, SpaceDefinition } from '../../schema/gen/log.ts';
 import type { ClusterMapState, SpaceRecord } from '../../schema/gen/map.ts';
 import type { SnapshotJob } from '../../schema/gen/snapshot.ts';
 import { BackupError } from './backup-error.ts';
@@ -23,12 +17,18 @@ import {
   newLine,
   spaceLines,
   tupleLine,
+  withEffect,
   withJob,
-  withResult,
 } from './export-line.ts';
 import { createFile } from './new-file.ts';
 import { OrderedLines } from './ordered-lines.ts';
-import { type GroupRead, readCluster, readMap, undelivered } from './read-cluster.ts';
+import {
+  committedIntents,
+  type GroupRead,
+  readCluster,
+  readMap,
+  undelivered,
+} from './read-cluster.ts';
 
 interface ExportOptions {
   /** The file to create. It must not exist yet. */
@@ -87,6 +87,8 @@ async function writeTuples(
 ): Promise<number> {
   const names = new Map<SpaceId, string>(spaces.map(({ id, name }) => [id, name]));
   const isWanted = matcherOf(template);
+  const staysWanted = ({ kind, contents }: Effect): boolean =>
+    kind === 'insert' || !contents || isWanted(contents.bytes);
   const lines = new OrderedLines(scratch);
   const jobs = new Map<number, SnapshotJob>();
   /** Those of the present partition. */
@@ -94,25 +96,21 @@ async function writeTuples(
   /** The lines that wait from earlier partitions. */
   let waiting = 0;
   let waitingJobs = new Set<number>();
-  /** For each claimed tuple, the partition in which that has happened. */
-  const claimers = new Map<number, number>();
-  let hasJoined = false;
+  /** The tuples that intents would add. */
+  const prepared = new Set<number>();
+  let hasIntents = false;
   const { size: start } = await out.stat();
   let tuples = 0;
-  /**
-   * `completed`: claims that end through outbox messages, with the results that take their places.
-   */
-  const writeLines = async (completed = new Map<number, NewTuple | undefined>()): Promise<void> => {
+  const writeLines = async (effects = new Map<number | undefined, Effect>()): Promise<void> => {
     const edit = (id: number, line: string): string => {
-      const job = jobs.get(id) as SnapshotJob;
-      const result = completed.get(id);
-      if (!completed.has(id)) return `${withJob(line, job)}\n`;
-      if (result !== undefined && isWanted(result.bytes))
-        return `${withJob(withResult(line, result), job)}\n`;
-      tuples -= 1;
-      return '';
+      const [job, effect] = [jobs.get(id), effects.get(id)];
+      const isLeftOut = effect ? removesTuple(effect) || !staysWanted(effect) : prepared.has(id);
+      if (isLeftOut) tuples -= 1;
+      if (isLeftOut) return '';
+      return `${effect ? withEffect(line, job, effect) : withJob(line, job)}\n`;
     };
-    for (const chunk of lines.inOrder(jobs, edit)) await out.writeFile(chunk);
+    const edited = { has: (id: number) => jobs.has(id) || effects.has(id) || prepared.has(id) };
+    for (const chunk of lines.inOrder(edited, edit)) await out.writeFile(chunk);
     tuples += lines.count;
     lines.truncate(0);
     jobs.clear();
@@ -124,7 +122,8 @@ async function writeTuples(
     restart: async () => {
       await out.truncate(start);
       jobs.clear();
-      [tuples, waiting, waitingJobs, hasJoined] = [0, 0, new Set(), false];
+      prepared.clear();
+      [tuples, waiting, waitingJobs, hasIntents] = [0, 0, new Set(), false];
     },
     // A partition can begin again after an error.
     begin: async () => {
@@ -136,40 +135,39 @@ async function writeTuples(
       const name = names.get(tuple.space);
       const { from, to } = tuple;
       if (name === undefined || !isWanted(bytes, from, to)) return;
-      if (tuple.state === 'claimed')
-        claimers.set(tuple.id, partitionOfRevision(tuple.id, tuple.revision));
+      if (tuple.state === 'prepared') prepared.add(tuple.id);
       lines.add(tuple.id, tupleLine(name, bytes.subarray(from, to), tuple));
     },
-    job: (job) => {
-      jobs.set(job.tuple, job);
-      hasJoined ||= job.anchor !== undefined;
-    },
+    job: (job) => void jobs.set(job.tuple, job),
     definition: (item) => definitions.push(item),
     add: () => lines.flush(),
     end: async (read, partitions) => {
       await out.writeFile(definitionLines(map, spaces, definitions, read.group));
-      // An outbox message of any partition can complete a joined claim. Until that is known, later
-      // lines wait too, because they must not overtake it.
-      if (!hasJoined) await writeLines();
+      // Any partition can have the outcome of an intent. Later lines wait too, because they must not overtake it.
+      hasIntents ||= read.intents.length > 0;
+      if (!hasIntents) await writeLines();
       waiting = lines.count;
       waitingJobs = new Set(jobs.keys());
       if (read.group > 0) onGroup(read, partitions);
     },
   });
-  const completed = new Map<number, NewTuple | undefined>();
-  const last: string[] = [];
-  for (const outboxMessage of undelivered({ groups })) {
-    for (const { tuple } of outboxMessage.completed?.claims ?? []) completed.set(tuple, undefined);
-    for (const tuple of takenMatches(outboxMessage, jobs, claimers))
-      completed.set(tuple, undefined);
-    const name = names.get(outboxMessage.space);
-    for (const tuple of outboxMessage.tuples) {
-      const { replaces = 0 } = tuple;
-      if (completed.has(replaces) && lines.has(replaces)) completed.set(replaces, tuple);
-      else if (name !== undefined && isWanted(tuple.bytes)) last.push(`${newLine(name, tuple)}\n`);
-    }
-  }
-  await writeLines(completed);
+  const intents = committedIntents(groups);
+  // Tuples that only match the template after their change have no line yet.
+  const unlisted = intents.map(({ space, effects }) => ({
+    space,
+    tuples: effects.flatMap(({ kind, tuple = 0, contents }) =>
+      kind === 'insert' || lines.has(tuple) ? [] : (contents ?? []),
+    ),
+  }));
+  const last = [...unlisted, ...undelivered(groups)].flatMap(({ space, tuples: added }) => {
+    const name = names.get(space);
+    return added.flatMap((tuple) =>
+      name !== undefined && isWanted(tuple.bytes) ? `${newLine(name, tuple)}\n` : [],
+    );
+  });
+  await writeLines(
+    new Map(intents.flatMap(({ effects }) => effects.map((effect) => [effect.tuple, effect]))),
+  );
   await out.writeFile(last.join(''));
   return tuples + last.length;
 }
@@ -183,21 +181,6 @@ function matcherOf(
   const offsets = new FieldOffsets();
   return (bytes, from = 0, to = bytes.length) =>
     wanted === undefined || matchTuple(wanted, bytes, offsets.scan(bytes, from, to));
-}
-
-/** The matches that a job has taken, if the message ends its wait (protocol Y8). */
-function takenMatches(
-  { wait, to }: ReturnType<typeof undelivered>[number],
-  jobs: ReadonlyMap<number, SnapshotJob>,
-  claimers: ReadonlyMap<number, number>,
-): readonly number[] {
-  if (wait?.kind !== 'end') return [];
-  const takenFrom = wait.hasTaken ? to : wait.takenFrom;
-  const isTaken = ({ tuple, anchor }: SnapshotJob): boolean =>
-    anchor?.tuple === wait.job.tuple &&
-    anchor.revision === wait.job.revision &&
-    claimers.get(tuple) === takenFrom;
-  return [...jobs.values()].filter(isTaken).map(({ tuple }) => tuple);
 }
 
 /** `found`: the definitions in a partition. */

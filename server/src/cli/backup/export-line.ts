@@ -15,6 +15,7 @@ import { optionsOf } from '../../core/partition/grid/definition.ts';
 import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';
 import { traceOf } from '../../edge/api/encode.ts';
 import type {
+  Effect,
   NewTuple,
   Definition as StoredDefinition,
   Step as StoredStep,
@@ -81,14 +82,15 @@ export function tupleLine(space: string, stored: Uint8Array, tuple: LoadedTuple)
     writtenAt: timeOf(tuple.writtenAtMs),
     leaseEnd: timeOf(tuple.leaseEndMs),
     delayEnd: state === 'delayed' ? timeOf(tuple.dueMs) : undefined,
-    ...(state === 'dead' ? { dead: true } : state !== 'ready' && { state }),
+    ...(state === 'dead' ? { dead: true } : state !== 'ready' && state !== 'prepared' && { state }),
     deliveries: deliveries || undefined,
     failures: failures || undefined,
   });
 }
 
 /** Adds the job to the line of its tuple. */
-export function withJob(line: string, job: SnapshotJob): string {
+export function withJob(line: string, job: SnapshotJob | undefined): string {
+  if (job === undefined) return line;
   const { crashes, reasons, failedAtMs, stop, trace } = job;
   const begun = job.steps.filter(({ isOpen }) => isOpen).map(({ name }) => name);
   const steps = job.steps.filter(({ isOpen }) => !isOpen).map(stepToJson);
@@ -102,7 +104,7 @@ export function withJob(line: string, job: SnapshotJob): string {
     stopReason: stop?.reason,
     endingCause: stop?.cause,
     canEnd: job.canEnd,
-    replaced: job.newer && true,
+    replaced: job.restart && true,
     // After an import, the handler begins the wait again.
     ...(job.wait?.template && { state: undefined, delayEnd: undefined }),
     trace: trace && traceOf(trace),
@@ -134,20 +136,41 @@ function parseStep(json: unknown): Step {
   };
 }
 
-/** The line of a result that is written now. */
-export function newLine(space: string, result: NewTuple): string {
-  const { trace } = result;
-  return withResult(lineOf({ space, trace: trace && traceOf(trace) }), result);
+/** The line of a tuple that is written now. */
+export function newLine(space: string, tuple: NewTuple): string {
+  return lineOf({ space, tuple: fieldsOf(tuple.bytes), ...originOf(tuple) });
 }
 
-/** Changes a line, because a result takes the place of its tuple now. */
-export function withResult(line: string, { bytes, leaseMs, delayMs }: NewTuple): string {
+/** Like `withJob`, for a tuple that a committed transaction changes now (semantics 15.5). */
+export function withEffect(line: string, job: SnapshotJob | undefined, effect: Effect): string {
+  const { kind, contents, completes, step } = effect;
+  const startsOver = completes || kind === 'rewrite';
+  const fresh = {
+    state: undefined,
+    dead: undefined,
+    delayEnd: undefined,
+    failures: undefined,
+    deliveries: undefined,
+  };
+  const old = JSON.parse(startsOver ? line : withJob(line, job));
   return lineOf({
-    ...JSON.parse(line),
-    tuple: fieldsOf(bytes),
-    ...(leaseMs !== undefined && { leaseEnd: timeOf(Date.now() + leaseMs) }),
-    ...(delayMs !== undefined && { delayEnd: timeOf(Date.now() + delayMs), state: 'delayed' }),
+    ...old,
+    ...(startsOver ? fresh : kind === 'put' && { dead: undefined, failures: undefined }),
+    ...(kind === 'debounce' && { replaced: true }),
+    ...(step && !startsOver && { steps: [...(old.steps ?? []), stepToJson(step)] }),
+    // A prepared tuple already has its fields.
+    ...(contents && kind !== 'insert' && { tuple: fieldsOf(contents.bytes) }),
+    ...(contents && kind !== 'increment' && originOf(contents)),
   });
+}
+
+/** The lease, the delay and the trace of a tuple that is written now. */
+function originOf({ leaseMs, delayMs, trace }: NewTuple): object {
+  return {
+    leaseEnd: leaseMs === undefined ? undefined : timeOf(Date.now() + leaseMs),
+    ...(delayMs !== undefined && { delayEnd: timeOf(Date.now() + delayMs), state: 'delayed' }),
+    ...(trace !== undefined && { trace: traceOf(trace) }),
+  };
 }
 
 function fieldsOf(stored: Uint8Array): readonly unknown[] {

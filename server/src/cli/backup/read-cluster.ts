@@ -9,12 +9,13 @@ import { type Client, type ClusterSnapshot, TupletError } from '@tuplet/client';
 import { malformed } from '@tuplet/proto';
 import { present } from '../../base/assert.ts';
 import { dataFormat, FormatError } from '../../base/format-error.ts';
-import type { SpaceId, TupleId } from '../../base/ids.ts';
+import type { SpaceId } from '../../base/ids.ts';
 import { decodeMessage } from '../../base/wire-fields.ts';
 import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';
 import { TupleReader } from '../../core/partition/snapshot/tuple-reader.ts';
+import { nameOf } from '../../core/partition/transactions/intents.ts';
 import { unpackRecord } from '../../node/storage/file-store.ts';
-import type { OutboxMessage, SpaceDefinition } from '../../schema/gen/log.ts';
+import type { Intent, OutboxMessage, SpaceDefinition } from '../../schema/gen/log.ts';
 import { type ClusterMapState, readClusterMapState } from '../../schema/gen/map.ts';
 import type { SnapshotJob, SnapshotOutboxMessage } from '../../schema/gen/snapshot.ts';
 
@@ -37,8 +38,8 @@ export interface GroupRead {
   /** Number of tuples. 0 for the map. */
   readonly tuples: number;
   readonly bySpace: ReadonlyMap<SpaceId, number>;
-  /** The tuples whose claims have joined another one. */
-  readonly joined: ReadonlySet<TupleId>;
+  /** The parts of transactions that are prepared here. Their new tuples are not counted above. */
+  readonly intents: readonly Intent[];
   /** What the partition has sent to others, without a confirmation yet. */
   readonly outbox: readonly SnapshotOutboxMessage[];
   /** Number of the last outbox message from each partition that was written here. */
@@ -52,26 +53,30 @@ export interface ClusterRead {
   readonly groups: readonly GroupRead[];
 }
 
-/**
- * What is on its way between the partitions. A restored cluster delivers it at once. `completed` contains
- * only the joined claims that still exist. Several messages can name the same one.
- */
-export function undelivered({
-  groups,
-}: {
-  readonly groups: readonly Pick<GroupRead, 'group' | 'outbox' | 'received' | 'joined'>[];
-}): readonly (OutboxMessage & { readonly to: number })[] {
+/** What is on its way between the partitions. A restored cluster delivers it at once. */
+export function undelivered(
+  groups: readonly GroupRead[],
+): readonly (OutboxMessage & { readonly to: number })[] {
   return groups.flatMap(({ group, outbox }) =>
     outbox
       .filter(
         ({ to, outboxMessage }) => outboxMessage.number > (groups[to]?.received.get(group) ?? 0),
       )
-      .map(({ to, outboxMessage }) => {
-        const claims = outboxMessage.completed?.claims.filter(({ tuple }) =>
-          groups.some(({ joined }) => joined.has(tuple)),
-        );
-        return { ...outboxMessage, to, completed: claims && { claims } };
-      }),
+      .map(({ to, outboxMessage }) => ({ ...outboxMessage, to })),
+  );
+}
+
+/** The intents whose transactions have committed. In a restored cluster, all others are aborted (protocol T5). */
+export function committedIntents(groups: readonly GroupRead[]): readonly Intent[] {
+  const committed = new Set(
+    undelivered(groups).flatMap(({ resolution, wait, to }) => {
+      if (resolution?.commits) return `${nameOf(resolution.attempt)} in ${to}`;
+      const takenFrom = wait?.kind === 'end' && (wait.hasTaken ? to : wait.takenFrom);
+      return takenFrom ? `${nameOf(wait.job)} in ${takenFrom}` : [];
+    }),
+  );
+  return groups.flatMap(({ group, intents }) =>
+    intents.filter(({ attempt, wait }) => committed.has(`${nameOf(attempt ?? wait)} in ${group}`)),
   );
 }
 
@@ -192,7 +197,7 @@ export async function readMap(
   return await readGroup(client, { group: 0 }, reader, (chunks) => readMapState(chunks, reader));
 }
 
-const nothing = { bySpace: new Map(), joined: new Set<TupleId>(), outbox: [], received: new Map() };
+const nothing = { bySpace: new Map(), intents: [], outbox: [], received: new Map() };
 
 /** Reads the cluster map from its snapshot. */
 export async function readMapState(
@@ -223,7 +228,7 @@ export async function readPartition(
   const bySpace = new Map<SpaceId, number>();
   const received = new Map<number, number>();
   const sent: SnapshotOutboxMessage[] = [];
-  const joined = new Set<TupleId>();
+  const intents: Intent[] = [];
   const parser = new TupleReader({
     begun: ({ appliedIndex, timestampMs, outbox, lostTuples }) => {
       head = { index: appliedIndex, timestampMs };
@@ -232,18 +237,17 @@ export async function readPartition(
         received.set(partition, number);
     },
     tuple: (tuple, bytes) => {
-      tuples += 1;
-      bySpace.set(tuple.space, (bySpace.get(tuple.space) ?? 0) + 1);
+      const count = Number(tuple.state !== 'prepared');
+      tuples += count;
+      bySpace.set(tuple.space, (bySpace.get(tuple.space) ?? 0) + count);
       if (tuple.address !== undefined) throw malformed('a snapshot has an address of a node');
       if (reader.tuple === undefined) return;
       const whole = tuple.record && unpackRecord(tuple.record);
       if (whole !== undefined) Object.assign(tuple, { from: 0, to: whole.length });
       reader.tuple(tuple, whole ?? bytes);
     },
-    job: (job) => {
-      if (job.anchor !== undefined) joined.add(job.tuple);
-      reader.job?.(job);
-    },
+    job: (job) => reader.job?.(job),
+    intent: (intent) => intents.push(intent),
     definition: (item) => {
       if (item.kind === 'definition') reader.definition?.(item);
     },
@@ -264,7 +268,7 @@ export async function readPartition(
       `the history of partition ${group} lacks ${lost.jobs} finished jobs, because their file is damaged`,
     );
   const start = present(head, 'a snapshot must begin with a header');
-  return { group, bytes, sha256, tuples, bySpace, joined, outbox: sent, received, ...start };
+  return { group, bytes, sha256, tuples, bySpace, intents, outbox: sent, received, ...start };
 }
 
 type Chunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;

@@ -1,6 +1,7 @@
 /** Writes a backup to a folder: a file for each group, and then the manifest. */
 import { type FileHandle, open, readdir, rm, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
+import { removesTuple } from '../../core/partition/transactions/effects.ts';
 import { fileMode, makeFolders } from '../../node/system/make-folders.ts';
 import { version } from '../../version.ts';
 import { BackupError } from './backup-error.ts';
@@ -9,6 +10,7 @@ import { createFile } from './new-file.ts';
 import {
   type ClusterRead,
   type ClusterReader,
+  committedIntents,
   type GroupRead,
   undelivered,
 } from './read-cluster.ts';
@@ -82,15 +84,16 @@ async function writeGroups(
     });
     // Check now that the map can be restored, rather than when the backup is needed.
     restoredMapOf(map, '0'.repeat(64));
-    const outboxMessages = undelivered({ groups });
+    const outboxMessages = undelivered(groups);
+    const intents = committedIntents(groups);
     const spaces = map.spaces.map(({ name, id }) => {
       let tuples = groups.reduce((sum, { bySpace }) => sum + (bySpace.get(id) ?? 0), 0);
       const own = outboxMessages.filter(({ space }) => space === id);
       for (const { tuples: added } of own) tuples += added.length;
-      const ended = own.flatMap(
-        ({ completed }) => completed?.claims.map(({ tuple }) => tuple) ?? [],
-      );
-      return { name, id: Number(id), tuples: tuples - new Set(ended).size };
+      const effects = intents.flatMap((intent) => (intent.space === id ? intent.effects : []));
+      for (const effect of effects)
+        tuples += Number(effect.kind === 'insert') - Number(removesTuple(effect));
+      return { name, id: Number(id), tuples };
     });
     return {
       clusterId: map.clusterId,

@@ -20,9 +20,9 @@ import type {
   Count,
   DropSpace,
   Get,
+  PlanSplit,
   Prepare,
   Read,
-  PlanSplit,
   SplitPlanned,
   ToLeader,
 } from '../../schema/gen/coordination.ts';
@@ -197,7 +197,8 @@ export class Leader implements RowObserver {
         return;
       case 'deliver':
         for (const { resolution } of message.outboxMessages)
-          if (resolution !== undefined) this.#mutations.coordinator.participant.cancel(resolution.attempt);
+          if (resolution !== undefined)
+            this.#mutations.coordinator.participant.cancel(resolution.attempt);
         this.#outboxMessages.receive(message);
         return;
       case 'delivered':
@@ -248,6 +249,7 @@ export class Leader implements RowObserver {
     if (command.kind === 'set-clock') this.#context.queues.reset();
     if (command.kind === 'drop-space' || (command.kind === 'define' && !command.isPreparation))
       this.#context.openReads.invalidateSpace(command.space);
+    if (command.kind === 'split') this.#context.openReads.invalidateAll();
     if (command.kind === 'end') this.#sessionEnded(command.session);
   }
 
@@ -296,7 +298,8 @@ export class Leader implements RowObserver {
     const { sessions, outbox } = this.#context.state;
     const { known, home } = sessions.counts;
     const calls = this.#takes.count + this.#admission.parkedCount;
-    const others = this.#sweeps.count + this.#mutations.coordinator.count + outbox.receivers().length;
+    const others =
+      this.#sweeps.count + this.#mutations.coordinator.count + outbox.receivers().length;
     return known + home + calls + others === 0 && !this.#context.needsTicks;
   }
 
@@ -503,14 +506,16 @@ export class Leader implements RowObserver {
   #read(from: RouterId, message: Read | Count | Get): void {
     const { space } = message.kind === 'read' ? message.query : message;
     if (isDropped(this.#context, space)) this.#context.answer(from, message.call, spaceDropped);
-    else if (message.transaction !== undefined) this.#transactionReads.receive(from, message, message.transaction);
+    else if (message.transaction !== undefined)
+      this.#transactionReads.receive(from, message, message.transaction);
     else if (message.kind === 'read') this.#reads.read(from, message);
     else if (message.kind === 'count') this.#reads.tally(from, message);
     else this.#reads.get(from, message);
   }
 
   #keepWhole(message: ToLeader | Prepare): void {
-    for (const { space, template } of templatesForOnePartition(message)) this.#defines.keepWhole(space, template);
+    for (const { space, template } of templatesForOnePartition(message))
+      this.#defines.keepWhole(space, template);
   }
 
   /** E3. Always logs an entry. If this leader was replaced, its own state may be outdated. */

@@ -27,7 +27,12 @@ export class Mutations {
     this.#context = context;
     this.#changes = new Changes(context, outboxMessages, (sent) => this.begin(sent));
     this.#writes = new Writes(context, takes, this.#changes);
-    this.coordinator = new Coordinator(context, new Parts(context, takes), this.#changes, takes.stages);
+    this.coordinator = new Coordinator(
+      context,
+      new Parts(context, takes),
+      this.#changes,
+      takes.stages,
+    );
   }
 
   /**
@@ -76,7 +81,8 @@ export class Mutations {
     const { state, budgets } = this.#context;
     const row = state.tuples.rowOf(tuple);
     const reason = budgets.fittingReason(space, settlement.reason);
-    const errors = row === noRow ? 0 : state.tuples.rows.failures(row) - state.jobs.of(row).failures.crashes;
+    const errors =
+      row === noRow ? 0 : state.tuples.rows.failures(row) - state.jobs.of(row).failures.crashes;
     const retryMs = settlement.retryMs ?? retryPauseMs(tuple, errors);
     return { ...claim, settlement: { ...settlement, reason, retryMs } };
   }

@@ -95,7 +95,9 @@ export function applyCommand(state: PartitionParts, command: Command): Outcome {
     case 'commit':
       return applyCommit(state, command);
     case 'prepare':
-      return { kind: !state.dropped.has(command.part.space) && prepare(state, command) ? 'done' : 'miss' };
+      return {
+        kind: !state.dropped.has(command.part.space) && prepare(state, command) ? 'done' : 'miss',
+      };
     case 'abort':
       decide(state, command, false);
       return { kind: 'done' };
@@ -185,7 +187,9 @@ function applyWrite(state: PartitionParts, command: WriteCommand): Outcome {
   const early = begin(state, operation);
   if (early !== undefined) return early;
   if (state.dropped.has(space)) return { kind: 'miss' };
-  const intent = state.intents.count > 0 && state.intents.blockerOf(footprintOfWrites(state, space, command.tuples));
+  const intent =
+    state.intents.count > 0 &&
+    state.intents.blockerOf(footprintOfWrites(state, space, command.tuples));
   if (intent) return { kind: 'miss', intent };
   const blocker = writeBlocker(state, space, command.tuples);
   if (blocker !== undefined && 'busy' in blocker) return { kind: 'miss', ...blocker };
@@ -193,8 +197,7 @@ function applyWrite(state: PartitionParts, command: WriteCommand): Outcome {
     return finish(state, command, { kind: 'unchanged', rejection: blocker });
   const tuples: WrittenTuple[] = [];
   for (const tuple of command.tuples) {
-    if (tuple.original !== undefined)
-      tuples.push(writeCopy(state, space, tuple, tuple.original));
+    if (tuple.original !== undefined) tuples.push(writeCopy(state, space, tuple, tuple.original));
     else {
       const written = writeTuple(state, space, tuple);
       keepOrigin(state, written.id, tuple);
@@ -216,7 +219,9 @@ function applyWrite(state: PartitionParts, command: WriteCommand): Outcome {
 function applyCommit(state: PartitionParts, command: CommitCommand): Outcome {
   const { operation, part, prepared, veto } = command;
   const decided = { operation, space: part.space };
-  const failed = begin(state, operation) ?? (veto && finish(state, decided, { kind: 'unchanged', rejection: veto }));
+  const failed =
+    begin(state, operation) ??
+    (veto && finish(state, decided, { kind: 'unchanged', rejection: veto }));
   if (failed !== undefined) {
     if (prepared !== undefined) decide(state, prepared, false);
     return failed;
@@ -226,7 +231,10 @@ function applyCommit(state: PartitionParts, command: CommitCommand): Outcome {
 }
 
 /** T4: the outcome of an entry that must wait, because an intent relies on one of these tuples. */
-function lockedBy({ tuples, intents }: PartitionParts, ids: readonly TupleId[]): Outcome | undefined {
+function lockedBy(
+  { tuples, intents }: PartitionParts,
+  ids: readonly TupleId[],
+): Outcome | undefined {
   for (const id of intents.count > 0 ? ids : []) {
     const intent = intents.protectorOf(tuples.rowOf(id));
     if (intent !== undefined) return { kind: 'miss', intent };

@@ -7,7 +7,15 @@
  */
 import { unreachable } from '../../base/assert.ts';
 import type { SpaceId } from '../../base/ids.ts';
-import type { Command, NewTuple, OutboxMessage, Part, PartChange, SettledClaim, Step } from '../../schema/gen/log.ts';
+import type {
+  Command,
+  NewTuple,
+  OutboxMessage,
+  Part,
+  PartChange,
+  SettledClaim,
+  Step,
+} from '../../schema/gen/log.ts';
 import type { GridParts } from './grid/definitions.ts';
 import { encodeKey } from './grid/key-checks.ts';
 import { jobsWork, jobWork } from './jobs/job-work.ts';
@@ -82,7 +90,10 @@ function writeWork({ definitions }: GridParts, space: SpaceId, { bytes }: NewTup
 }
 
 /** The work of checking and making the part of a transaction. */
-export function partWork(state: GridParts, { space, changes, checks }: Omit<Part, 'locked'>): number {
+export function partWork(
+  state: GridParts,
+  { space, changes, checks }: Omit<Part, 'locked'>,
+): number {
   // An increment copies a tuple, which can be as large as any that an earlier change has passed.
   let largest = 0;
   const changed = sum(state, changes, (change) => {
@@ -90,7 +101,11 @@ export function partWork(state: GridParts, { space, changes, checks }: Omit<Part
     return changeWork(state, space, change) + (change.action.kind === 'increment' ? largest : 0);
   });
   if (checks === undefined) return changed;
-  return changed + checks.tuples.length * visitWork + sum(state, checks.absent, (key) => keyWork(state, space, key));
+  return (
+    changed +
+    checks.tuples.length * visitWork +
+    sum(state, checks.absent, (key) => keyWork(state, space, key))
+  );
 }
 
 function changeWork(state: GridParts, space: SpaceId, { action, target }: PartChange): number {
@@ -136,12 +151,17 @@ function claimWork(state: GridParts, claim: SettledClaim): number {
 
 /** The work of a message from another partition. */
 export function messageWork(state: GridParts, { tuples, resolution, wait }: OutboxMessage): number {
-  if (wait?.kind === 'matches' || wait?.kind === 'unmatched') return jobsWork(state, [wait.job.tuple]);
+  if (wait?.kind === 'matches' || wait?.kind === 'unmatched')
+    return jobsWork(state, [wait.job.tuple]);
   const name = resolution?.attempt ?? (wait?.kind === 'end' ? wait.job : undefined);
   const effects = (name && state.intents.get(name)?.effects) ?? [];
   return (
-    sum(state, effects, ({ tuple, contents }) => jobsWork(state, tuple ? [tuple] : []) + (contents?.bytes.length ?? 0)) +
-    sum(state, tuples, ({ bytes }) => tupleWork + bytes.length)
+    sum(
+      state,
+      effects,
+      ({ tuple, contents }) =>
+        jobsWork(state, tuple ? [tuple] : []) + (contents?.bytes.length ?? 0),
+    ) + sum(state, tuples, ({ bytes }) => tupleWork + bytes.length)
   );
 }
 

@@ -368,7 +368,9 @@ export class PartitionState implements PartitionParts {
     requests.verify();
     eventLog.verify(timestampMs);
     dropped.verify();
-    const inserts = this.intents.all().flatMap(({ effects }) => effects.filter(({ kind }) => kind === 'insert'));
+    const inserts = this.intents
+      .all()
+      .flatMap(({ effects }) => effects.filter(({ kind }) => kind === 'insert'));
     assert(tuples.counts().prepared <= inserts.length, 'a prepared tuple must belong to an intent');
     const handed = new Set<Row>();
     for (const session of sessions.allKnown()) {

@@ -82,7 +82,11 @@ export function settle(state: SettleParts, { space, claims }: SettleCommand): Se
     if (isStopped && kind === 'begin') continue;
     // Semantics 5.26: the work must not go on.
     const isRejected = isStopped && kind === 'wait';
-    const hasSettled = settleOne(state, space, isRejected ? { ...claimed, settlement: release } : claimed);
+    const hasSettled = settleOne(
+      state,
+      space,
+      isRejected ? { ...claimed, settlement: release } : claimed,
+    );
     if (!hasSettled || isRejected) lost.push(position);
   }
   return { kind: 'settled', lost, stopped };
@@ -130,7 +134,8 @@ function settleClaimed(state: SettleParts, row: Row, settlement: Settlement): vo
       return;
     case 'step':
       // Copy the result, because the memory of the entry is reused.
-      if (!isStepCheck(settlement)) keepStep(state, row, { ...settlement, result: settlement.result?.slice() });
+      if (!isStepCheck(settlement))
+        keepStep(state, row, { ...settlement, result: settlement.result?.slice() });
       return;
     default:
       unreachable(settlement);

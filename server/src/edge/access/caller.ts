@@ -7,7 +7,7 @@ import type { SpaceId } from '../../base/ids.ts';
 import { requestUserBytes } from '../../base/limits.ts';
 import type { Failure } from '../../node/router/failure.ts';
 import { SessionOwner } from '../../node/router/kinds/session-owner.ts';
-import type { Request, SpaceRef } from '../../node/router/request.ts';
+import type { Request, RequestedChange, SpaceRef } from '../../node/router/request.ts';
 import type { Account } from '../../node/router/user-account.ts';
 import { hashOf } from './admin-tokens.ts';
 import { type MethodName, rules } from './method-rights.ts';
@@ -24,6 +24,15 @@ const bitsOf = (names: readonly Right[]): Bits =>
 
 const writes = bitsOf(['write']);
 const takes = bitsOf(['take']);
+
+const needsOfChange: Readonly<Record<RequestedChange['kind'], Bits>> = {
+  write: writes,
+  put: writes | takes,
+  increment: writes | takes,
+  delete: takes,
+  take: takes,
+  claim: takes,
+};
 
 /** The rights that a method needs, for methods with a fixed list. */
 const needs = new Map<string, Bits>(
@@ -92,22 +101,21 @@ export class Caller {
       return denied(
         `user ${this.permissions.user} is not an administrator, and so cannot copy tuples`,
       );
-    const hasResults =
-      request.kind === 'settle' &&
-      request.items.some(
-        ({ outcome }) => outcome.kind === 'complete' && outcome.results.length > 0,
-      );
-    const needed = needs.get(method);
-    if (needed === undefined) return this.rejectionOf(method, request.space);
-    return this.#rejection(
-      needed | (hasResults ? writes : 0) | (replacesTuples(request) ? takes : 0),
-      request.space,
-    );
+    const needed = request.kind === 'read' && request.takes ? takes : needs.get(method);
+    const { changes = [] } = ('transaction' in request && request.transaction) || {};
+    const forChanges = changes.reduce((bits, { kind }) => bits | needsOfChange[kind], 0);
+    if (needed === undefined && forChanges === 0) return this.rejectionOf(method, request.space);
+    return this.#rejection((needed ?? 0) | forChanges, request.space);
   }
 
   /** Whether the client can change definitions in a space. Other users of the space can only repeat them. */
   canChangeDefinitions(space: SpaceRef): boolean {
     return this.permissions.isAdmin || this.#rejection(writes | takes, space) === undefined;
+  }
+
+  /** Whether the client can change tuples in a space. */
+  canChangeTuples(space: SpaceRef): boolean {
+    return this.permissions.isAdmin || (this.#bitsIn(space) & (writes | takes)) !== 0;
   }
 
   #rejection(needed: Bits, space: SpaceRef): Failure | undefined {
@@ -154,10 +162,6 @@ export class Caller {
 /** Copies ignore quotas. */
 function isCopy(request: Request): boolean {
   return request.kind === 'write-many' && request.tuples.some(({ original }) => original);
-}
-
-function replacesTuples(request: Request): boolean {
-  return request.kind === 'write' && request.replaces !== undefined;
 }
 
 function denied(message: string): Failure {

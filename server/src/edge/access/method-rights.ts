@@ -29,6 +29,7 @@ export type Rule = readonly Right[] | 'any' | 'user' | 'observer' | 'admin';
 /** A method without a rule is a compile error. */
 export const rules: Readonly<Record<MethodName, Rule>> = {
   read: ['read'],
+  // With `take`, it needs that right instead.
   readMany: ['read'],
   count: ['read'],
   aggregate: ['read'],
@@ -36,31 +37,22 @@ export const rules: Readonly<Record<MethodName, Rule>> = {
   // The names of workers also need `observe`.
   searchHistory: ['read'],
   removeHistory: ['read', 'take'],
-  // A write that replaces a tuple also needs `take`.
   write: ['write'],
   // Only administrators can write and cancel copies.
   writeMany: ['write'],
-  // This operation shows whether a tuple exists, so it needs `read`. A schedule also needs `take`.
-  writeIfAbsent: ['read', 'write'],
+  // New tuples need `write`, removals and claims need `take`, and `put` and `increment` need both.
+  commit: 'any',
   renew: ['write'],
   take: ['take'],
   takeMany: ['take'],
   cancel: ['take'],
   changeJobs: ['take'],
-  // Writing results also needs `write`.
   settle: ['take'],
-  settleMany: ['take'],
   watchClaim: ['take'],
   // Results also need `write`.
   work: ['take'],
   setSchedule: ['read', 'take', 'write'],
   deleteSchedule: ['take'],
-  // These return the old tuple.
-  replace: ['take', 'write'],
-  increment: ['take', 'write'],
-  // This removes the old tuple.
-  put: ['take', 'write'],
-  delete: ['take'],
   // A change also needs `take` and `write`.
   define: 'any',
   listDefinitions: 'any',

@@ -62,8 +62,17 @@ export function permittedRequestOf(call: RouterCall, caller: Caller | undefined)
   const request = requestOf(call);
   const rejection = caller?.rejectionOfCall(call.kind, request);
   if (rejection !== undefined) throw new RejectedError(rejection);
-  if (request.kind !== 'define' || caller === undefined) return request;
-  return { ...request, canChange: caller.canChangeDefinitions(request.space) };
+  if (caller === undefined) return request;
+  if (request.kind === 'define')
+    return { ...request, canChange: caller.canChangeDefinitions(request.space) };
+  if (
+    !('transaction' in request) ||
+    !request.transaction?.conflicts ||
+    caller.canChangeTuples(request.space)
+  )
+    return request;
+  // T11: a user who can only read must not keep writers waiting.
+  return { ...request, transaction: { ...request.transaction, conflicts: 0 } };
 }
 
 /** Health checks need no credentials, because load balancers and Kubernetes send none. */

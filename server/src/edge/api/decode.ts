@@ -40,16 +40,16 @@ import {
 } from '../../base/limits.ts';
 import { loggedEventKinds } from '../../core/partition/events/event-codec.ts';
 import { reasonsMax } from '../../core/partition/jobs/job-life.ts';
-import { jobReasons } from '../../core/partition/jobs/reasons.ts';
 import { roomBytes, stepsProblem } from '../../core/partition/jobs/steps.ts';
 import { timeMsMax } from '../../core/partition/store/deadlines.ts';
-import { failuresCounted } from '../../core/partition/store/rows.ts';
+import { failuresCounted, untakenStates } from '../../core/partition/store/rows.ts';
 import { electionTicks } from '../../core/raft/options.ts';
 import type {
   ClaimRequest,
   Identity,
-  ReplaceRequest,
   Request,
+  RequestedChange,
+  RequestedTransaction,
   RequestedTuple,
   RequestedWait,
   SettleItem,
@@ -60,8 +60,8 @@ import { shortened } from '../../node/router/request.ts';
 import { textLengthMax } from '../../node/schedules/schedule.ts';
 import { toByteString } from '../../schema/fields.ts';
 import type { ClaimKey, JobChange, Original, Step, StepWait } from '../../schema/gen/log.ts';
-import { namesTupleState } from '../../schema/gen/results.ts';
 import { describeRejection } from '../../schema/rejections.ts';
+import { decodeChecks } from './check-codec.ts';
 import { definitionOf, fieldPathOf, orderOf } from './definition-codec.ts';
 import {
   checkCount,
@@ -78,8 +78,8 @@ const stepNameMax = 200;
 const waitTemplateBytesMax = 4_096;
 /** Each log entry of a sweep contains its template, and one turn can log hundreds. In bytes. */
 const sweepTemplateBytesMax = 64 * 1_024;
-/** Maximum number of claims that end together with another one (semantics 5.14). */
-const joinedMax = 100;
+/** A leader compares the template of a transaction's read with each change in its space. In bytes. */
+const transactionTemplateBytesMax = 64 * 1_024;
 /** Minimum lease of a session, in ms (semantics 4.5). */
 const sessionLeaseMsMin = 1_000;
 assert(
@@ -102,47 +102,18 @@ export type RouterCall = Exclude<contract.CallRequest, { readonly kind: 'endCall
 export function requestOf(call: RouterCall): Request {
   switch (call.kind) {
     case 'write': {
-      const { space, operation, tuple, lease, delay, replaces, delayMax, trace } = call.value;
-      if (delayMax !== null && replaces === null)
-        reject(
-          'REQUEST_INVALID',
-          'delay_max',
-          'needs `replaces`: it limits the delay of all versions',
-        );
+      const { space, operation, tuple, lease, delay, trace } = call.value;
       return {
         kind: 'write',
         space: spaceOf(space),
         operation: operationOf(operation),
         tuple: tupleOf(tuple, lease, delay, '', traceOf(trace, '')),
-        replaces: replaces ?? undefined,
-        delayMsMax: delayMax === null ? undefined : durationMs(delayMax, 'delay_max', 0),
       };
     }
     case 'writeMany':
       return { kind: 'write-many', ...head(call.value), tuples: itemsOf(call.value) };
-    case 'writeIfAbsent':
-      return {
-        kind: 'write-if-absent',
-        ...head(call.value),
-        tuple: tupleOf(
-          call.value.tuple,
-          call.value.lease,
-          call.value.delay,
-          '',
-          traceOf(call.value.trace, ''),
-        ),
-        absent: required(call.value.absent, 'absent'),
-      };
-    case 'put': {
-      const { space, operation, tuple, lease, condition, trace } = call.value;
-      return {
-        kind: 'put',
-        space: spaceOf(space),
-        operation: operationOf(operation),
-        tuple: tupleOf(tuple, lease, null, '', traceOf(trace, '')),
-        revision: condition?.value,
-      };
-    }
+    case 'commit':
+      return commitOf(call.value);
     case 'get':
       return getOf(call.value);
     case 'read':
@@ -151,31 +122,10 @@ export function requestOf(call: RouterCall): Request {
     case 'take':
     case 'takeMany':
       return takeOf(call);
-    case 'replace':
-      return replaceOf(call.value);
-    case 'increment':
-      return {
-        kind: 'increment',
-        ...head(call.value),
-        template: required(call.value.template, 'template'),
-        field: call.value.field,
-        delta: required(call.value.delta, 'delta'),
-      };
     case 'count':
-      return {
-        kind: 'count',
-        space: spaceOf(call.value.space),
-        template: call.value.template ?? undefined,
-        states: statesOf(call.value.states, unfinished),
-        failed: hasFailedOnly(call.value, call.value.template),
-      };
+      return countOf(call.value);
     case 'aggregate':
       return aggregateOf(call.value);
-    case 'delete': {
-      const { tag, key, condition } = call.value;
-      const named = { tag: required(tag, 'tag'), keys: [required(key, 'key')] };
-      return { kind: 'delete', ...head(call.value), ...named, revision: condition?.value };
-    }
     case 'define': {
       const definition = definitionOf(call.value.definition);
       return { kind: 'define', space: spaceOf(call.value.space), definition, canChange: true };
@@ -219,11 +169,9 @@ export function requestOf(call: RouterCall): Request {
         name: readerNameOf(call.value.name),
       };
     case 'settle': {
-      const items = [settleItemOf(call.value, '')];
+      const items = [settleItemOf(call.value)];
       return { kind: 'settle', ...head(call.value), items, many: false };
     }
-    case 'settleMany':
-      return settleManyOf(call.value);
     case 'acknowledge':
       return acknowledgeOf(call.value);
     case 'openSession':
@@ -242,9 +190,149 @@ function head(message: {
   return { space: spaceOf(message.space), operation: operationOf(message.operation) };
 }
 
-function getOf({ space, tag, keys }: contract.GetRequest): Request {
+function commitOf(message: contract.CommitRequest): Request {
+  const { space, operation, wait } = message;
+  if (message.transaction === null) reject('REQUEST_INVALID', 'transaction', 'missing');
+  const transaction = transactionOf(message.transaction);
+  const canWait = transaction.changes.length === 0 && transaction.reads.length > 0;
+  const waitMs = wait === null ? (canWait ? Infinity : 0) : durationMs(wait, 'wait', 0);
+  if (waitMs > 0 && !canWait)
+    reject('REQUEST_INVALID', 'wait', 'needs a transaction with checks, and without changes');
+  return {
+    kind: 'commit',
+    space: spaceOf(space),
+    operation: operationOf(operation),
+    transaction,
+    waitMs,
+  };
+}
+
+export function transactionOf({
+  id,
+  conflicts,
+  changes,
+  checks,
+  trace,
+}: contract.Transaction): RequestedTransaction {
+  checkSize('transaction.changes', changes.length, [0, resultsMax + 1], 'changes');
+  const shared = traceOf(trace, 'transaction.');
+  return {
+    age: id || undefined,
+    conflicts,
+    changes: changes.map((change, position) =>
+      changeOf(change, `transaction.changes[${position}]`, shared),
+    ),
+    reads: decodeChecks(checks, 'transaction.checks'),
+  };
+}
+
+function changeOf(
+  { kind: change }: contract.Change,
+  path: string,
+  trace: string | undefined,
+): RequestedChange {
+  if (change === null)
+    reject(
+      'REQUEST_INVALID',
+      path,
+      'missing; set one of write, put, delete, increment, take, complete and step',
+    );
+  const at = `${path}.${change.kind}`;
+  switch (change.kind) {
+    case 'write': {
+      const { tuple, lease, delay, original } = change.value;
+      if (original !== null)
+        reject('REQUEST_INVALID', `${at}.original`, 'only WriteMany can write copies');
+      return { kind: 'write', tuple: tupleOf(tuple, lease, delay, `${at}.`, trace) };
+    }
+    case 'put': {
+      const { tuple, lease, delay, delayMax } = change.value;
+      if (delayMax !== null && delay === null)
+        reject('REQUEST_INVALID', `${at}.delay_max`, 'needs `delay`');
+      const delayMsMax = delayMax === null ? undefined : durationMs(delayMax, `${at}.delay_max`, 0);
+      return {
+        kind: 'put',
+        tuple: tupleOf(tuple, lease, delay, `${at}.`, trace),
+        restarts: delay !== null,
+        delayMsMax,
+      };
+    }
+    case 'delete':
+      return {
+        kind: 'delete',
+        tag: required(change.value.tag, `${at}.tag`),
+        key: required(change.value.key, `${at}.key`),
+      };
+    case 'increment': {
+      const { template, field, delta } = change.value;
+      return {
+        kind: 'increment',
+        template: required(template, `${at}.template`),
+        field,
+        delta: required(delta, `${at}.delta`),
+      };
+    }
+    case 'take': {
+      const reads = decodeChecks([change.value], at).filter(({ taken }) => taken > 0);
+      if (reads.length === 0)
+        reject(
+          'REQUEST_INVALID',
+          at,
+          'must be the check of a ReadMany with `take` that has found tuples',
+        );
+      return { kind: 'take', reads };
+    }
+    case 'complete':
+      return { kind: 'claim', claim: claimKeyOf(change.value, at) };
+    default: {
+      const { claim, step } = change.value;
+      if (step === null) reject('REQUEST_INVALID', `${at}.step`, 'missing');
+      return {
+        kind: 'claim',
+        claim: claimKeyOf(claim, `${at}.claim`),
+        step: stepOf(step, `${at}.step`),
+      };
+    }
+  }
+}
+
+/** The transaction of a search, if it has one. Such a search finds the tuples in all states. */
+function searchingTransaction(message: {
+  readonly transaction: contract.Transaction | null;
+  readonly template: Uint8Array | null;
+  readonly states: readonly TupleState[];
+}): RequestedTransaction | undefined {
+  const { transaction, template, states } = message;
+  if (transaction === null) return undefined;
+  if (states.length > 0) reject('REQUEST_INVALID', 'states', 'must be empty in a transaction');
+  checkSize(
+    'template',
+    required(template, 'template').length,
+    [0, transactionTemplateBytesMax],
+    'bytes',
+  );
+  return transactionOf({ ...transaction, checks: [] });
+}
+
+function getOf(message: contract.GetRequest): Request {
+  const { space, tag, keys } = message;
   checkLength('keys', keys.length, [1, manyMax], 'keys');
-  return { kind: 'get', space: spaceOf(space), tag: required(tag, 'tag'), keys };
+  const transaction = message.transaction
+    ? transactionOf({ ...message.transaction, checks: [] })
+    : undefined;
+  return { kind: 'get', space: spaceOf(space), tag: required(tag, 'tag'), keys, transaction };
+}
+
+function countOf(message: contract.CountRequest): Request {
+  const { space, template, states } = message;
+  return {
+    kind: 'count',
+    space: spaceOf(space),
+    template: template ?? undefined,
+    states: statesOf(states),
+    failed: hasFailedOnly(message, template),
+    transaction: searchingTransaction(message),
+  };
 }
 
 /** A sum is a count that also adds, and the others are reads of the first match. */
@@ -254,7 +342,8 @@ function aggregateOf(message: contract.AggregateRequest): Request {
   const asked = {
     space: spaceOf(message.space),
     template: required(message.template, 'template'),
-    states: statesOf(message.states, unfinished),
+    states: statesOf(message.states),
+    transaction: searchingTransaction(message),
   };
   if (kind === AggregateKind.SUM) return { kind: 'count', ...asked, summed: field };
   if (kind !== AggregateKind.MIN && kind !== AggregateKind.MAX)
@@ -285,7 +374,7 @@ function changeJobsOf(message: contract.ChangeJobsRequest): Request {
     kind: 'change-jobs',
     space: spaceOf(message.space),
     template,
-    states: states.length === 0 ? namesTupleState : statesOf(states),
+    states: states.length === 0 ? [...untakenStates, 'handed'] : statesOf(states),
     change: jobChangeOf(message.change),
     waitMs: wait === null ? Infinity : durationMs(wait, 'wait', 1),
   };
@@ -368,6 +457,20 @@ function readOf(call: Extract<RouterCall, { readonly kind: 'read' | 'readMany' }
   const failed = hasFailedOnly(value, template);
   const order = orderOf(value.order);
   const read = { kind: 'read', space, states, failed, template, waitMs, max, min, order } as const;
+  if (many?.take && many.transaction === null)
+    reject('REQUEST_INVALID', 'take', 'needs `transaction`; or call TakeMany');
+  if (many?.transaction) {
+    if (many.page || min > 1)
+      reject('REQUEST_INVALID', 'transaction', 'cannot have a cursor or `min`');
+    const transaction = searchingTransaction(many);
+    return {
+      ...read,
+      max: many.max || (many.take ? manyMax : readMax),
+      waitMs: 0,
+      transaction,
+      takes: many.take,
+    };
+  }
   if (many?.page) {
     if (waitMs > 0 || min > 1)
       reject('REQUEST_INVALID', 'cursor', 'needs a wait of zero, and no `min`');
@@ -400,13 +503,8 @@ function takeOf(call: Extract<RouterCall, { readonly kind: 'take' | 'takeMany' }
 }
 
 export function claimOf(options: contract.ClaimOptions): ClaimRequest {
-  const { timeout, errorsMax, crashesMax, joins, canEnd, deadline, batch } = options;
-  if (joins !== null && timeout !== null) {
-    const message = 'must not be set with `joins`: such a claim ends with the one that it joins';
-    reject('REQUEST_INVALID', 'claim.timeout', message);
-  }
+  const { timeout, errorsMax, crashesMax, canEnd, deadline, batch } = options;
   return {
-    anchor: joins === null ? undefined : claimKeyOf(joins, 'claim.joins'),
     detached: false,
     timeoutMs: timeout === null ? undefined : durationMs(timeout, 'claim.timeout', 1),
     failuresMax: failureLimitOf(errorsMax, 'claim.errors_max'),
@@ -460,12 +558,6 @@ function itemsOf({ items, trace }: contract.WriteManyRequest): readonly Requeste
   const shared = traceOf(trace, '');
   return items.map((item, position) => {
     const path = `items[${position}].`;
-    if (item.replaces !== 0)
-      reject(
-        'REQUEST_INVALID',
-        `${path}replaces`,
-        'only the results of a claim can replace a tuple',
-      );
     if (item.original !== null) return copyOf(item, item.original, path);
     return tupleOf(item.tuple, item.lease, item.delay, path, shared);
   });
@@ -485,8 +577,6 @@ function copyOf(
   // A copy does not wait for tuples: its handler begins the wait again.
   const due = job?.wait?.template ? null : (job?.due ?? null);
   const isHeld = state === TupleState.CLAIMED || state === TupleState.HANDED;
-  // A copy is not claimed, so it would run beside the newer version.
-  const replaced = job?.replaced ? jobReasons.replaced : undefined;
   const original: Original = {
     id: stored.originalId || stored.tupleId,
     writtenAtMs: instantMs(writtenAt, `${field}.written_at`),
@@ -500,7 +590,8 @@ function copyOf(
     reasons: job?.reasons.slice(-reasonsMax).map(shortened) ?? [],
     failedAtMs: instantMs(job?.failedAt ?? null, `${field}.job.failed_at`),
     steps,
-    stop: job?.ending ? stopReasonOf(job.ending) : replaced,
+    stop: job?.ending ? stopReasonOf(job.ending) : undefined,
+    isReplaced: job?.replaced || undefined,
     cause: causeOf.get(job?.ending?.cause),
     canEnd: job?.canEnd || undefined,
   };
@@ -549,65 +640,15 @@ function instantMs(time: contract.TimestampMessage | null, field: string): Times
   return reject('REQUEST_INVALID', field, `must be in the years 1970 to 9999, got ${ms} ms`);
 }
 
-function settleManyOf(message: contract.SettleManyRequest): Request {
-  const { items } = message;
-  checkSize('items', items.length, [1, manyMax], 'claims');
-  let results = 0;
-  // Each joined or returned claim can become a message to another partition.
-  let others = 0;
-  for (const { outcome, joined, returned } of items) {
-    if (outcome?.kind === 'complete') results += outcome.value.results.length;
-    others += joined.length + returned.length;
-  }
-  checkSize('items', results, [0, resultsMax], 'results in total');
-  checkSize('items', others, [0, manyMax], 'joined and returned claims in total');
-  const settled = items.map((item, position) => settleItemOf(item, `items[${position}].`));
-  return { kind: 'settle', ...head(message), items: settled, many: true };
-}
-
-export function settleItemOf(
-  item: Pick<contract.SettleItem, 'claim' | 'outcome' | 'joined' | 'returned'>,
-  path: string,
-): SettleItem {
-  const { claim, outcome } = item;
-  const key = claimKeyOf(claim, `${path}claim`);
-  if (outcome === null) {
-    const text = 'missing; set one of complete, fail, release, extend, step, begin and wait';
-    reject('REQUEST_INVALID', `${path}outcome`, text);
-  }
-  const joined = claimsOf(item.joined, `${path}joined`);
-  const returned = claimsOf(item.returned, `${path}returned`);
-  checkSize(`${path}returned`, returned.length, [0, manyMax], 'claims');
-  const others = returned.filter(({ tuple }) => tuple !== key.tuple);
-  const count = joined.length + others.length;
-  checkSize(`${path}joined`, count, [0, joinedMax], 'joined and returned claims');
-  const settled = outcomeOf(outcome, path);
-  const hasResults = settled.kind === 'complete' && settled.results.length > 0;
-  // The usual item needs none of the checks and copies below.
-  if (joined.length + returned.length === 0 && !hasResults)
-    return { tuple: key.tuple, revision: key.revision, outcome: settled };
-  if (settled.kind !== 'complete') {
-    // Unless the claim is completed, all joined tuples return to the space.
-    const claims = [...joined, ...others];
-    return { ...key, outcome: settled, ...(claims.length > 0 && { joined: { claims } }) };
-  }
-  const ended = new Set([key, ...joined].map(({ tuple }) => tuple));
-  for (const { tuple } of returned) ended.delete(tuple);
-  for (const [position, { replaces }] of settled.results.entries()) {
-    if (replaces === undefined || ended.delete(replaces)) continue;
-    const text = `must be the claimed tuple or one in joined, and only once, got ${replaces}`;
-    reject('REQUEST_INVALID', `${path}complete.results[${position}].replaces`, text);
-  }
-  return {
-    ...key,
-    outcome: settled,
-    ...(joined.length > 0 && { joined: { claims: joined } }),
-    ...(returned.length > 0 && { returned: { claims: returned } }),
-  };
-}
-
-function claimsOf(claims: readonly contract.TupleVersion[], path: string): readonly ClaimKey[] {
-  return claims.map((each, position) => claimKeyOf(each, `${path}[${position}]`));
+export function settleItemOf({ claim, outcome }: contract.SettleItem): SettleItem {
+  const { tuple, revision } = claimKeyOf(claim, 'claim');
+  if (outcome === null)
+    reject(
+      'REQUEST_INVALID',
+      'outcome',
+      'missing; set one of fail, release, extend, step, begin and wait',
+    );
+  return { tuple, revision, outcome: outcomeOf(outcome) };
 }
 
 export function claimKeyOf(claim: contract.TupleVersion | null, path: string): ClaimKey {
@@ -619,50 +660,40 @@ export function claimKeyOf(claim: contract.TupleVersion | null, path: string): C
   };
 }
 
-function outcomeOf(
-  outcome: NonNullable<contract.SettleItem['outcome']>,
-  path: string,
-): SettleItem['outcome'] {
+function outcomeOf(outcome: NonNullable<contract.SettleItem['outcome']>): SettleItem['outcome'] {
   switch (outcome.kind) {
-    case 'complete': {
-      const { results } = outcome.value;
-      checkSize(`${path}complete.results`, results.length, [0, resultsMax], 'tuples');
-      const trace = traceOf(outcome.value.trace, `${path}complete.`);
-      if (results.some(({ original }) => original !== null))
-        reject('REQUEST_INVALID', `${path}complete.results`, 'a result cannot be a copy');
-      const tuples = results.map(({ tuple, lease, delay, replaces }, position) => {
-        const its = replaces === 0 ? trace : undefined;
-        const result = tupleOf(tuple, lease, delay, `${path}complete.results[${position}].`, its);
-        return replaces === 0 ? result : { ...result, replaces: replaces as TupleId };
-      });
-      return { kind: 'complete', results: tuples };
-    }
     case 'fail': {
       const { reason, retryIn, final: isFinal } = outcome.value;
-      const retryMs = retryIn === null ? undefined : durationMs(retryIn, `${path}fail.retry_in`, 0);
+      const retryMs = retryIn === null ? undefined : durationMs(retryIn, 'fail.retry_in', 0);
       return { kind: 'fail', reason: shortened(reason), retryMs, isFinal };
     }
     case 'release': {
       const { retryIn, unstarted } = outcome.value;
-      const retryMs = retryIn === null ? 0 : durationMs(retryIn, `${path}release.retry_in`, 0);
-      const batchMax = batchSizeOf(outcome.value.batchMax, `${path}release.batch_max`);
+      const retryMs = retryIn === null ? 0 : durationMs(retryIn, 'release.retry_in', 0);
+      const batchMax = batchSizeOf(outcome.value.batchMax, 'release.batch_max');
       return { kind: 'release', retryMs, batchMax, isUnstarted: unstarted || undefined };
     }
     case 'step':
-      return stepOf(outcome.value, `${path}step`);
+      return stepOf(outcome.value, 'step');
     case 'begin':
-      return { kind: 'begin', name: stepNameOf(outcome.value, `${path}begin`) };
+      return { kind: 'begin', name: stepNameOf(outcome.value, 'begin') };
     case 'wait':
-      return waitOf(outcome.value, `${path}wait`);
+      return waitOf(outcome.value, 'wait');
     default:
-      return { kind: 'extend', timeoutMs: durationMs(outcome.value, `${path}extend`, 1) };
+      return { kind: 'extend', timeoutMs: durationMs(outcome.value, 'extend', 1) };
   }
 }
 
 function waitOf(wait: contract.Wait, path: string): RequestedWait {
-  const { name, template, timeout, until } = wait;
+  const { name, template, timeout, until, checks } = wait;
+  if (checks.length > 0) {
+    if (name !== '' || (template ?? timeout ?? until) !== null)
+      reject('REQUEST_INVALID', `${path}.checks`, 'must be the only field');
+    const reads = decodeChecks(checks, `${path}.checks`);
+    return { kind: 'wait', name, template: undefined, count: 0, timeoutMs: undefined, reads };
+  }
   if ((template ?? timeout ?? until) === null)
-    reject('REQUEST_INVALID', path, 'needs `template`, `timeout` or `until`');
+    reject('REQUEST_INVALID', path, 'needs `template`, `timeout`, `until` or `checks`');
   // A program that computes the time until a date gets a negative one if it is late.
   const isOver =
     (timeout !== null && Math.min(timeout.seconds, timeout.nanos) < 0) ||
@@ -707,22 +738,6 @@ function stepOf({ name, result, wait }: contract.Step, path: string): Step {
   if (value !== undefined && isProblem(value))
     reject(value.reason, `${path}.result`, value.message);
   return { kind: 'step', name, result: value };
-}
-
-function replaceOf(message: contract.ReplaceRequest): ReplaceRequest {
-  const { target, lease } = message;
-  if (target === null)
-    reject('REQUEST_INVALID', 'target', 'missing; set a template, a version or a claim');
-  return {
-    kind: 'replace',
-    ...head(message),
-    target:
-      target.kind === 'template'
-        ? target.value
-        : { kind: target.kind, ...claimKeyOf(target.value, target.kind) },
-    bytes: required(message.tuple, 'tuple'),
-    leaseMs: lease === null ? undefined : durationMs(lease, 'lease', 1),
-  };
 }
 
 function acknowledgeOf(message: contract.AcknowledgeRequest): Request {
@@ -828,9 +843,9 @@ function traceOf(trace: contract.TraceContext | null, path: string): string | un
   return [traceparent, tracestate].join('');
 }
 
-/** The states that a call names, or `usual` if it names none (semantics 3.16). */
-export function statesOf(states: readonly contract.TupleState[], usual: States = visible): States {
-  if (states.length === 0) return usual;
+/** The states that a call names, or the default (semantics 3.16). */
+export function statesOf(states: readonly contract.TupleState[]): States {
+  if (states.length === 0) return untakenStates;
   return [...new Set(states.map((state) => stateOf.get(state) ?? 'ready'))];
 }
 
@@ -850,9 +865,6 @@ const stateOf: ReadonlyMap<contract.TupleState, States[number]> = new Map([
   [TupleState.DELAYED, 'delayed'],
   [TupleState.DEAD, 'dead'],
 ]);
-
-const visible: States = ['ready', 'claimed'];
-const unfinished: States = [...visible, 'delayed', 'dead'];
 
 /** Returns an id, sequence number or revision. Throws RejectedError if it is missing. */
 export function positive<Id extends LogIndex | Sequence | SessionId | TupleId>(

@@ -10,6 +10,7 @@ import type { ReaderSummary, Success } from '../../node/router/request.ts';
 import { fromByteString } from '../../schema/fields.ts';
 import type { StepWait } from '../../schema/gen/log.ts';
 import type { JobInfo, StoredTuple, WrittenTuple } from '../../schema/gen/results.ts';
+import { encodeCheck } from './check-codec.ts';
 import { type RouterCall, readerKindBits } from './decode.ts';
 import { definitionMessage } from './definition-codec.ts';
 import { statusOf } from './status.ts';
@@ -47,21 +48,22 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
     case 'readMany': {
       const cursor = answer.kind === 'found' ? answer.cursor : undefined;
       const { outcome, found } = searched(answer);
-      return { kind, value: { outcome, found, cursor } };
+      return { kind, value: { outcome, found, cursor, check: checkOf(answer) } };
     }
     case 'takeMany':
       return { kind, value: searched(answer) };
     case 'count':
-      return { kind, value: { count: only(answer, 'counted').count } };
+      return { kind, value: { count: only(answer, 'counted').count, check: checkOf(answer) } };
     case 'get': {
       const { tuples, missing } = only(answer, 'found');
-      return { kind, value: { found: tuples.map(stored), missing } };
+      return { kind, value: { found: tuples.map(stored), missing, check: checkOf(answer) } };
     }
     case 'aggregate':
       return {
         kind,
         value: {
           value: answer.kind === 'cancelled' ? undefined : only(answer, 'aggregated').value,
+          check: checkOf(answer),
         },
       };
     case 'define':
@@ -75,22 +77,14 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
         value: { definitions: only(answer, 'definitions').definitions.map(definitionMessage) },
       };
     case 'write':
-    case 'put':
-    case 'writeIfAbsent': {
-      const { tuple } = only(answer, 'written');
-      return { kind, value: { written: tuple === undefined ? undefined : written(tuple) } };
-    }
+      return { kind, value: { written: written(only(answer, 'written').tuple) } };
+    case 'commit':
+      return {
+        kind,
+        value: answer.kind === 'cancelled' ? {} : committed(only(answer, 'committed')),
+      };
     case 'writeMany':
       return { kind, value: { outcomes: only(answer, 'outcomes').outcomes.map(outcomeOf) } };
-    case 'replace': {
-      const { change } = only(answer, 'replaced');
-      if (change === undefined) return { kind, value: {} };
-      return { kind, value: { written: written(change.new), replaced: stored(change.old) } };
-    }
-    case 'increment': {
-      const { change } = only(answer, 'replaced');
-      return { kind, value: { found: change === undefined ? undefined : stored(change.new) } };
-    }
     case 'renew': {
       const { found, leaseEndMs } = only(answer, 'renewed');
       return { kind, value: { renewed: found, leaseEnd: instant(leaseEndMs) } };
@@ -98,14 +92,12 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
     case 'cancel':
       return { kind, value: { cancelled: only(answer, 'removed').found } };
     case 'settle':
-      only(answer, 'settled');
-      return { kind, value: {} };
+      return { kind, value: { stopped: Boolean(only(answer, 'settled').stopped?.length) } };
     case 'watchClaim':
       if (answer.kind !== 'cancelled') only(answer, 'claimed');
       return { kind, value: {} };
     case 'setSchedule':
       return { kind, value: { next: only(answer, 'scheduled').next } };
-    case 'delete':
     case 'deleteSchedule':
     case 'removeReader':
       return { kind, value: { found: only(answer, 'removed').found } };
@@ -117,10 +109,6 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
         kind,
         value: { readers: only(answer, 'readers-listed').readers.map(readerDescription) },
       };
-    case 'settleMany': {
-      const { lost, stopped } = only(answer, 'settled');
-      return { kind, value: { lost, stopped } };
-    }
     case 'changeJobs':
       // Only the caller cancels it, and then it no longer waits for the answer.
       if (answer.kind === 'cancelled') return { kind, value: {} };
@@ -140,6 +128,20 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
       only(answer, 'session-closed');
       return { kind, value: {} };
   }
+}
+
+function checkOf(answer: Success): Uint8Array | undefined {
+  return 'reads' in answer ? encodeCheck(answer.reads) : undefined;
+}
+
+function committed({
+  written: tuple,
+  found,
+  sum,
+}: Extract<Success, { kind: 'committed' }>): contract.CommitResponseInit {
+  if (tuple !== undefined) return { result: { kind: 'written', value: written(tuple) } };
+  if (found !== undefined) return { result: { kind: 'found', value: found } };
+  return sum === undefined ? {} : { result: { kind: 'sum', value: sum } };
 }
 
 function searched(answer: Success): {
@@ -207,6 +209,7 @@ const stateNumbers: Readonly<Record<StoredTuple['state'], TupleState>> = {
   claimed: TupleState.CLAIMED,
   delayed: TupleState.DELAYED,
   dead: TupleState.DEAD,
+  prepared: TupleState.UNSPECIFIED,
 };
 
 const causeNumbers = {

@@ -19,6 +19,7 @@ import {
   sessionLeaseOf,
   settleItemOf,
   textOf,
+  transactionOf,
 } from './decode.ts';
 import { stored } from './encode.ts';
 import { checkCount, durationMs, RejectedError, reject } from './rejected.ts';
@@ -39,8 +40,6 @@ export function decodeOptions(start: contract.WorkStart, name: string): WorkerOp
   const { concurrency, batchWait } = start;
   checkCount('concurrency', concurrency, concurrencyMax);
   const claim = claimOf(start.claim ?? defaultClaim);
-  if (claim.anchor !== undefined)
-    reject('REQUEST_INVALID', 'claim.joins', 'must not be set for a worker');
   if (batchWait !== null && claim.batch === undefined)
     reject('REQUEST_INVALID', 'batch_wait', 'needs `claim.batch`');
   const batchWaitMs = batchWait === null ? 0 : durationMs(batchWait, 'batch_wait', 0);
@@ -85,21 +84,32 @@ export function decodeBegun(begun: contract.WorkRequest['begun']): readonly Clai
 }
 
 /** Throws RejectedError, unless the report can still end its job. */
-export function decodeReport({ id, settle, batchFailed }: contract.Report): Report {
-  if (settle === null) reject('REQUEST_INVALID', 'settle', 'missing');
+export function decodeReport(report: contract.Report): Report {
+  const { id, settle, commit, batchFailed } = report.id === 0 ? withOwnMemory(report) : report;
+  const first = commit?.changes[0]?.kind;
+  if ((settle === null) === (commit === null))
+    reject('REQUEST_INVALID', 'settle', 'set either this or `commit`');
+  if (settle === null && first?.kind !== 'complete')
+    reject('REQUEST_INVALID', 'commit.changes[0]', 'must be `complete` with the claim of the job');
+  const claim = claimKeyOf(
+    first?.kind === 'complete' ? first.value : (settle?.claim ?? null),
+    'claim',
+  );
   try {
-    const item = settleItemOf(id === 0 ? withOwnMemory(settle) : settle, '');
-    return { id, item, hasBatchFailed: batchFailed };
+    if (settle !== null) return { id, item: settleItemOf(settle), hasBatchFailed: batchFailed };
+    const { age, conflicts, changes, reads } = transactionOf(commit as contract.Transaction);
+    const outcome = { kind: 'complete', age, conflicts, changes, reads } as const;
+    return { id, item: { tuple: claim.tuple, revision: claim.revision, outcome } };
   } catch (error) {
-    const { claim, outcome } = settle;
-    if (!(error instanceof RejectedError) || outcome === null || !endsClaim(outcome)) throw error;
-    return rejectedEnd({ id, item: claimKeyOf(claim, 'claim') }, error.failure);
+    const isEnd = settle === null || (settle.outcome !== null && endsClaim(settle.outcome));
+    if (!(error instanceof RejectedError) || !isEnd) throw error;
+    return rejectedEnd({ id, item: claim }, error.failure);
   }
 }
 
 /** A report without an id can wait for room for hours, and must not keep its whole message in memory. */
-function withOwnMemory(item: contract.SettleItem): contract.SettleItem {
-  return contract.SettleItem.decode(contract.SettleItem.encode(item).slice());
+function withOwnMemory(report: contract.Report): contract.Report {
+  return contract.Report.decode(contract.Report.encode(report).slice());
 }
 
 export function encodeResponse(messages: readonly ToWorker[]): Buffer {

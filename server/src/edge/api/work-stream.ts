@@ -55,7 +55,8 @@ const leaveMsMax = 1_000;
 /** The method whose rights and metrics apply to each call of a worker. For all others, it is `work`. */
 const methods: Partial<Record<Request['kind'], MethodName>> = {
   take: 'takeMany',
-  settle: 'settleMany',
+  settle: 'settle',
+  commit: 'commit',
   read: 'readMany',
   'open-session': 'openSession',
   'keep-session': 'keepSession',

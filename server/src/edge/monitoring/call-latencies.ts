@@ -9,12 +9,8 @@ const bounds = Array.from({ length: 16 }, (_, at) => 0.000_25 * 2 ** at);
 const names: Partial<Readonly<Record<Request['kind'], string>>> = {
   write: 'write',
   'write-many': 'write',
-  'write-if-absent': 'write',
-  put: 'write',
-  delete: 'write',
+  commit: 'commit',
   get: 'read',
-  replace: 'write',
-  increment: 'write',
   take: 'take',
   read: 'read',
   count: 'read',

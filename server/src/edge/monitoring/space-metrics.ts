@@ -204,7 +204,7 @@ export function summedTags(loads: readonly TagLoad[]): TagLoad[] {
       sum[name] += other?.[name] ?? 0;
     sums.set(key, sum);
   }
-  const countOf = (load: TagLoad): number => totalOf(load) + load.queued;
+  const countOf = (load: TagLoad): number => totalOf({ ...load, prepared: 0 }) + load.queued;
   return [...sums.values()]
     .sort((one, other) => countOf(other) - countOf(one) || other.done - one.done)
     .slice(0, countedTagsMax);

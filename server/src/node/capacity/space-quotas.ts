@@ -1,11 +1,11 @@
 /** Enforces the quotas of spaces, whose use is spread over partitions and nodes. */
 
-import { type PartitionId, partitionOf, type SpaceId } from '../../base/ids.ts';
+import type { PartitionId, SpaceId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import type { TupleUse } from '../../core/partition/store/tuple-store.ts';
-import type { Change, SpaceUse } from '../../schema/gen/coordination.ts';
 import type { Growth as ChangeGrowth } from '../../core/partition-leader/context/growth.ts';
-import type { Command, NewTuple, SettledClaim } from '../../schema/gen/log.ts';
+import type { SpaceUse } from '../../schema/gen/coordination.ts';
+import type { Command, NewTuple } from '../../schema/gen/log.ts';
 import type { SpaceQuotas, SpaceRecord } from '../../schema/gen/map.ts';
 import type { RequestRejection } from '../../schema/rejections.ts';
 import type { Peers } from '../groups/peers.ts';
@@ -40,7 +40,6 @@ interface QuotaGroup {
     readonly tuples: { handedIn(space: SpaceId): TupleUse };
   };
   readonly proposed: Proposed | undefined;
-  readonly leader: { reservedFor(space: SpaceId): number } | undefined;
 }
 
 export interface QuotasOptions {

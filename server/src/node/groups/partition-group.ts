@@ -476,10 +476,11 @@ export class PartitionGroup extends Group<Command, Outcome> {
   /** Whether the next entry removes nothing, not even old events or results. */
   #isIdleTimestamp({ command, timestampMs }: GroupEntry<Command, Outcome>): boolean {
     if (command.kind !== 'expire' || command.tuples.length > 0) return false;
-    const { eventLog, requests, sessions, finished } = this.#state;
-    const dueMs = Math.min(requests.forgetMs, sessions.oldestResultMs);
+    const { eventLog, requests, finished } = this.#state;
     return (
-      eventLog.bytes === 0 && dueMs === Number.POSITIVE_INFINITY && finished.dueMs > timestampMs
+      eventLog.bytes === 0 &&
+      requests.forgetMs === Number.POSITIVE_INFINITY &&
+      finished.dueMs > timestampMs
     );
   }
 
@@ -629,7 +630,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
         slabs.hasRoom ? room.usedReserveBytes : this.#state.limits.workReserveBytes,
       doneBytesMax: () =>
         room.fullFor(this) === 'disk' ? room.doneBytesMax : Number.POSITIVE_INFINITY,
-      overQuota: (change, replacedBytes) => this.#hooks.quotas?.rejectionOf(change, replacedBytes),
+      overQuota: (growth) => this.#hooks.quotas?.rejectionOf(growth),
       exceedsQuota: (space) => this.#hooks.quotas?.isExceeded(space) === true,
       heldFor: (space) => this.#hooks.quotas?.heldFor(space) ?? 0,
       requestBytesFor: (space) => this.#hooks.quotas?.requestBytesFor(space) ?? 0,

@@ -21,6 +21,8 @@ export interface CallPorts {
   afterSplit(child: PartitionId, run: () => void): void;
   /** Monotonic clock in ms. The router reads it once per event. */
   nowMs(): number;
+  /** The age of a transaction that begins now. See `id` in tuplet.v1.Transaction. */
+  ageOfNow(): number;
 }
 
 /**

@@ -7,8 +7,8 @@ import { failuresMaxOf } from '../../core/cluster/space-checks.ts';
 import { stateNumbers } from '../../core/partition/store/rows.ts';
 import type { Call, CallPorts } from './call.ts';
 import { cursorInvalid, decodePageCursor, queryFingerprint } from './cursors.ts';
-import { type Failure, invalid, isFailure, stopped } from './failure.ts';
-import { changeCall, notPinned } from './kinds/change-plans.ts';
+import { type Failure, invalid, isFailure, notPinned, stopped } from './failure.ts';
+import { changeCall } from './kinds/change-plans.ts';
 import { canonicalKeys, DefinitionsCall, defineCall, GetCall } from './kinds/definition-calls.ts';
 import { DirectTake, type Taking } from './kinds/direct-take.ts';
 import type { NodeSessions } from './kinds/node-sessions.ts';
@@ -26,11 +26,15 @@ import type {
   AcknowledgeRequest,
   ChangeJobsRequest,
   CountRequest,
+  GetRequest,
   ReadRequest,
   Request,
   TakeRequest,
 } from './request.ts';
 import { noSuchId, type RoutedSpace, type SpaceDirectory, type Target } from './routing.ts';
+import { AtomicGet } from './transactions/atomic-get.ts';
+import { commitCall } from './transactions/commit.ts';
+import { TransactionRead } from './transactions/transaction-read.ts';
 
 /** Everything that is needed to create a call. */
 export interface CallMaker {
@@ -62,10 +66,10 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
       return take(making, request);
     case 'count':
       return count(making, request);
-    case 'get': {
-      const keys = canonicalKeys(space, request);
-      return isFailure(keys) ? keys : new GetCall(ports, number, space, keys);
-    }
+    case 'get':
+      return get(making, request);
+    case 'commit':
+      return commitCall({ ports, spaces, number, space, operation }, request);
     case 'define':
       return defineCall(ports, number, space, request);
     case 'list-definitions':
@@ -142,6 +146,20 @@ interface Making {
   readonly space: RoutedSpace;
 }
 
+function get({ maker: { ports }, number, space }: Making, request: GetRequest): Call | Failure {
+  const keys = canonicalKeys(space, request);
+  if (isFailure(keys)) return keys;
+  if (request.transaction === undefined)
+    return keys.length > 1
+      ? new AtomicGet(ports, number, space, keys, request)
+      : new GetCall(ports, number, space, keys);
+  const slots = keys.slice(0, 1).map((key) => space.slotOfKey(key));
+  const transaction = TransactionRead.of(ports, space, request.transaction, { slots });
+  return isFailure(transaction)
+    ? transaction
+    : new GetCall(ports, number, space, keys, transaction);
+}
+
 function read({ maker, number, space }: Making, request: ReadRequest): Call | Failure {
   const target = blockingTarget(space, request);
   if (isFailure(target)) return target;
@@ -168,6 +186,15 @@ function read({ maker, number, space }: Making, request: ReadRequest): Call | Fa
     ...(after && { after }),
   };
   const query = { space: space.id, template: target.template, max, min, ...only };
+  const { takes } = request;
+  const transaction =
+    request.transaction &&
+    TransactionRead.of(maker.ports, space, request.transaction, {
+      slots: space.slotsOf(target.template),
+      takes,
+      enough: takes || order === undefined ? max : undefined,
+    });
+  if (transaction && isFailure(transaction)) return transaction;
   const waits = request.waitMs > 0;
   return new ReadCall(maker.ports, number, {
     partitions,
@@ -176,6 +203,7 @@ function read({ maker, number, space }: Making, request: ReadRequest): Call | Fa
     waits,
     returns,
     fingerprint,
+    transaction,
   });
 }
 
@@ -187,12 +215,8 @@ function take({ maker, number, space }: Making, request: TakeRequest): Call | Fa
   }
   const target = blockingTarget(space, request);
   if (isFailure(target)) return target;
-  const joins =
-    request.claim?.anchor && space.holdersOfClaim(request.claim.anchor, 'claim.joins.tuple_id');
-  if (joins !== undefined && isFailure(joins)) return joins;
   if (operation === undefined) {
-    const { timeoutMs, anchor } = request.claim ?? { timeoutMs: 0 };
-    if (timeoutMs === undefined && anchor === undefined) {
+    if (request.claim !== undefined && request.claim.timeoutMs === undefined) {
       const message = 'missing; a claim without a session needs a timeout';
       return invalid('REQUEST_INVALID', 'claim.timeout', message);
     }
@@ -247,7 +271,11 @@ function count({ maker, number, space }: Making, request: CountRequest): Call | 
     ...(explains && { explains }),
     ...(failed && { failed }),
   };
-  return new CountCall(maker.ports, number, partitions, what);
+  const transaction =
+    request.transaction &&
+    TransactionRead.of(maker.ports, space, request.transaction, { slots: space.slotsOf(template) });
+  if (transaction && isFailure(transaction)) return transaction;
+  return new CountCall(maker.ports, number, partitions, what, transaction);
 }
 
 function listDefinitions({ maker, number, space }: Making): Call {
@@ -270,7 +298,9 @@ function changeJobs({ maker, number, space }: Making, request: ChangeJobsRequest
 function blockingTarget(space: RoutedSpace, request: ReadRequest | TakeRequest): Target | Failure {
   const target = space.target(request.template, 'template', request.waitMs > 0);
   if (isFailure(target)) return target;
-  return request.min > 1 && target.slot === undefined ? notPinned(request.min, 'template') : target;
+  return request.min > 1 && target.slot === undefined
+    ? notPinned('template', `to wait for ${request.min} tuples`)
+    : target;
 }
 
 function acknowledge(

@@ -51,6 +51,12 @@ export function invalid(
   return limit === undefined ? { reason, field, message } : { reason, field, message, limit };
 }
 
+/** A call needs all matches of its template in one partition. */
+export function notPinned(field: string, purpose: string): Failure {
+  const message = `${purpose}, the first field of the template must be a plain value; if the tag has split, the template must also have a plain value for its key`;
+  return invalid('NOT_PINNED', field, message);
+}
+
 /**
  * The matches do not fit into one answer. Returning only some of them would look like a complete
  * answer.

@@ -22,20 +22,21 @@ import type {
   SearchPlan,
 } from '../../schema/gen/coordination.ts';
 import type {
+  ClaimAction,
   ClaimOptions,
-  ClaimTarget,
   Definition,
   JobChange,
-  JoinedClaims,
   Original,
+  PutAction,
   ReaderOptions,
+  ReadId,
   RequestOperation,
   SessionOperation,
   Settlement,
-  VersionTarget,
   Wait,
 } from '../../schema/gen/log.ts';
 import type {
+  CommittedResult,
   SettledResult,
   StoredTuple,
   TupleState,
@@ -64,8 +65,6 @@ export interface RequestedTuple {
   /** Whether the tuple can be a schedule. Only the calls that create and run schedules allow it. */
   readonly isSchedule?: boolean;
   /** See NewTuple. */
-  readonly replaces?: TupleId;
-  /** See NewTuple. */
   readonly trace?: string | undefined;
   /** See NewTuple. */
   readonly original?: Original;
@@ -79,10 +78,6 @@ export interface WriteRequest {
   readonly space: SpaceRef;
   readonly operation: Identity | undefined;
   readonly tuple: RequestedTuple;
-  /** A template for the older versions that the write replaces (semantics 3.35). */
-  readonly replaces?: Uint8Array | undefined;
-  /** See Debounce. */
-  readonly delayMsMax?: number | undefined;
 }
 export interface WriteManyRequest {
   readonly kind: 'write-many';
@@ -90,20 +85,50 @@ export interface WriteManyRequest {
   readonly operation: Identity | undefined;
   readonly tuples: readonly RequestedTuple[];
 }
-export interface WriteIfAbsentRequest {
-  readonly kind: 'write-if-absent';
-  readonly space: SpaceRef;
-  readonly operation: Identity | undefined;
-  readonly tuple: RequestedTuple;
-  readonly absent: Uint8Array;
+
+/** See tuplet.v1.Change. Tags, keys and deltas are encoded `Value` messages. */
+export type RequestedChange =
+  | { readonly kind: 'write'; readonly tuple: RequestedTuple }
+  | (Omit<PutAction, 'tuple'> & { readonly tuple: RequestedTuple })
+  | { readonly kind: 'delete'; readonly tag: Uint8Array; readonly key: Uint8Array }
+  | {
+      readonly kind: 'increment';
+      readonly template: Uint8Array;
+      readonly field: number;
+      readonly delta: Uint8Array;
+    }
+  | { readonly kind: 'take'; readonly reads: readonly ReadId[] }
+  | Omit<ClaimAction, 'holders'>;
+
+/** See tuplet.v1.Transaction. */
+export interface RequestedTransaction {
+  /** Undefined: now. */
+  readonly age: number | undefined;
+  readonly conflicts: number;
+  readonly changes: readonly RequestedChange[];
+  /** The contents of its checks. */
+  readonly reads: readonly ReadId[];
 }
-export interface PutRequest {
-  readonly kind: 'put';
+
+export interface CommitRequest {
+  readonly kind: 'commit';
   readonly space: SpaceRef;
   readonly operation: Identity | undefined;
-  readonly tuple: RequestedTuple;
-  /** See PutChange. */
-  readonly revision: number | undefined;
+  readonly transaction: RequestedTransaction;
+  /** Only without changes: how long to wait for a conflict. 0 to return at once, Infinity to wait without a limit. */
+  readonly waitMs: number;
+}
+
+/** A transaction that begins now. */
+export function transactionOf(
+  changes: readonly RequestedChange[],
+  reads: readonly ReadId[] = [],
+): RequestedTransaction {
+  return { age: undefined, conflicts: 0, changes, reads };
+}
+
+export function commitOf(space: SpaceRef, transaction: RequestedTransaction): CommitRequest {
+  return { kind: 'commit', space, operation: undefined, transaction, waitMs: 0 };
 }
 
 /** The tag and the keys are encoded `Value` messages. */
@@ -112,13 +137,7 @@ export interface GetRequest {
   readonly space: SpaceRef;
   readonly tag: Uint8Array;
   readonly keys: readonly Uint8Array[];
-}
-
-/** Has one key. */
-export interface DeleteRequest
-  extends Omit<GetRequest, 'kind'>,
-    Pick<PutRequest, 'operation' | 'revision'> {
-  readonly kind: 'delete';
+  readonly transaction?: RequestedTransaction | undefined;
 }
 
 export interface DefineRequest {
@@ -151,6 +170,10 @@ export interface ReadRequest {
   readonly returns?: 'value';
   /** Asks for the page after this cursor. Empty: the first page. Such a read must not wait. */
   readonly cursor?: string;
+  /** Such a read must not wait. */
+  readonly transaction?: RequestedTransaction | undefined;
+  /** For a transaction: whether it finds the tuples that a take would get. */
+  readonly takes?: boolean;
 }
 export interface TakeRequest {
   readonly kind: 'take';
@@ -173,23 +196,6 @@ export interface ClaimRequest extends Omit<ClaimOptions, 'failuresMax'> {
   /** The tuple is dead after this many errors. 0: no limit. Undefined: the limit of the space. */
   readonly failuresMax: number | undefined;
 }
-export interface ReplaceRequest {
-  readonly kind: 'replace';
-  readonly space: SpaceRef;
-  readonly operation: Identity | undefined;
-  readonly target: Uint8Array | VersionTarget | ClaimTarget;
-  readonly bytes: Uint8Array;
-  readonly leaseMs: number | undefined;
-}
-export interface IncrementRequest {
-  readonly kind: 'increment';
-  readonly space: SpaceRef;
-  readonly operation: Identity | undefined;
-  readonly template: Uint8Array;
-  readonly field: number;
-  /** An encoded `Value` message. */
-  readonly delta: Uint8Array;
-}
 export interface CountRequest {
   readonly kind: 'count';
   readonly space: SpaceRef;
@@ -204,6 +210,8 @@ export interface CountRequest {
   readonly order?: Order | undefined;
   /** Set to get the sum of this field instead of the count. Needs a template. */
   readonly summed?: FieldPath;
+  /** Needs a template. */
+  readonly transaction?: RequestedTransaction | undefined;
 }
 export interface RenewRequest {
   readonly kind: 'renew';
@@ -273,7 +281,7 @@ interface ReaderRequest {
   readonly partitions: 'first' | 'all';
   readonly request: ReaderOperation;
 }
-/** Ends or extends claims. */
+/** Returns or continues claims. */
 export interface SettleRequest {
   readonly kind: 'settle';
   readonly space: SpaceRef;
@@ -286,21 +294,14 @@ export interface SettleRequest {
   readonly many: boolean;
 }
 export interface RequestedWait
-  extends Pick<Wait, 'kind' | 'name' | 'timeoutMs' | 'untilMs' | 'count'> {
-  /** Undefined for a sleep. */
+  extends Pick<Wait, 'kind' | 'name' | 'timeoutMs' | 'untilMs' | 'count' | 'reads'> {
+  /** Undefined for a sleep, and with `reads`. */
   readonly template: Uint8Array | undefined;
 }
 export interface SettleItem {
   readonly tuple: TupleId;
   readonly revision: LogIndex;
-  readonly outcome:
-    | { readonly kind: 'complete'; readonly results: readonly RequestedTuple[] }
-    | RequestedWait
-    | Exclude<Settlement, { readonly kind: 'complete' | 'wait' }>;
-  /** The claims that have joined this one. */
-  readonly joined?: JoinedClaims;
-  /** See SettledClaim. */
-  readonly returned?: JoinedClaims;
+  readonly outcome: RequestedWait | Exclude<Settlement, { readonly kind: 'wait' }>;
 }
 /** K2: confirms that the client has received a tuple. */
 export interface Receipt {
@@ -348,11 +349,9 @@ export interface CloseSessionRequest {
 export type Request =
   | WriteRequest
   | WriteManyRequest
-  | WriteIfAbsentRequest
+  | CommitRequest
   | ReadRequest
   | TakeRequest
-  | ReplaceRequest
-  | IncrementRequest
   | CountRequest
   | RenewRequest
   | CancelRequest
@@ -362,9 +361,7 @@ export type Request =
   | SetScheduleRequest
   | CreateReaderRequest
   | ListRequest
-  | PutRequest
   | GetRequest
-  | DeleteRequest
   | DefineRequest
   | RemoveNamedRequest
   | ReaderRequest
@@ -379,26 +376,24 @@ export type Request =
 export function requestBytes(request: Request): number {
   switch (request.kind) {
     case 'write':
-      return request.tuple.bytes.length + (request.replaces?.length ?? 0);
+      return request.tuple.bytes.length;
     case 'write-many':
       return request.tuples.reduce((sum, { bytes }) => sum + bytes.length, 0);
-    case 'write-if-absent':
-      return request.tuple.bytes.length + request.absent.length;
-    case 'replace':
-      return request.bytes.length + ('tuple' in request.target ? 0 : request.target.length);
+    case 'commit':
+      return transactionBytes(request.transaction);
     case 'read':
+    case 'count':
+      return (request.template?.length ?? 0) + transactionBytes(request.transaction);
     case 'take':
-    case 'increment':
     case 'change-jobs':
       return request.template.length;
-    case 'put':
-      return request.tuple.bytes.length;
     case 'get':
-    case 'delete':
-      return request.keys.reduce((sum, key) => sum + request.tag.length + key.length + idBytes, 0);
+      return request.keys.reduce(
+        (sum, key) => sum + request.tag.length + key.length + idBytes,
+        transactionBytes(request.transaction),
+      );
     case 'set-schedule':
       return request.tuple.length;
-    case 'count':
     case 'create-reader':
       return request.template?.length ?? 0;
     case 'settle':
@@ -418,21 +413,22 @@ export function requestWork(request: Request): number {
   switch (request.kind) {
     case 'write-many':
       return request.tuples.length;
-    case 'delete':
-      return request.keys.length;
+    case 'commit':
+      return request.transaction.changes.length;
     case 'get':
-      return request.keys.length / readsPerChange;
+      return (request.keys.length + changeCount(request)) / readsPerChange;
     case 'read':
-      return request.max / readsPerChange;
-    case 'settle':
-      return request.items.reduce(
-        (sum, { outcome }) => sum + (outcome.kind === 'complete' ? outcome.results.length : 0),
-        0,
-      );
+      return (request.max + changeCount(request)) / readsPerChange;
+    case 'count':
+      return changeCount(request) / readsPerChange;
     default:
       // Takes cannot change more tuples than the quota admits, however many are open.
       return 1;
   }
+}
+
+function changeCount({ transaction }: GetRequest | ReadRequest | CountRequest): number {
+  return transaction?.changes.length ?? 0;
 }
 
 /** Approximate size of a receipt, or of the name of a claim, in bytes. */
@@ -441,9 +437,29 @@ const idBytes = 16;
 export function settledBytes({ outcome }: SettleItem): number {
   if (outcome.kind === 'step')
     return idBytes + ((outcome.result ?? outcome.wait?.template)?.length ?? 0);
-  if (outcome.kind === 'wait') return idBytes + (outcome.template?.length ?? 0);
-  if (outcome.kind !== 'complete') return idBytes;
-  return outcome.results.reduce((sum, { bytes }) => sum + bytes.length, idBytes);
+  if (outcome.kind !== 'wait') return idBytes;
+  return idBytes * (1 + (outcome.reads?.length ?? 0)) + (outcome.template?.length ?? 0);
+}
+
+export function transactionBytes(transaction: RequestedTransaction | undefined): number {
+  if (transaction === undefined) return 0;
+  const { changes, reads } = transaction;
+  return changes.reduce((sum, change) => sum + changeBytes(change), reads.length * idBytes);
+}
+
+function changeBytes(change: RequestedChange): number {
+  switch (change.kind) {
+    case 'delete':
+      return change.tag.length + change.key.length;
+    case 'increment':
+      return change.template.length + change.delta.length;
+    case 'take':
+      return change.reads.length * idBytes;
+    case 'claim':
+      return idBytes + (change.step?.result?.length ?? 0);
+    default:
+      return change.tuple.bytes.length;
+  }
 }
 
 /** Maximum length of the reason for a failure, stop or cancellation. Longer ones are cut. */
@@ -480,12 +496,12 @@ export type ReaderSummary = Pick<ReaderState, 'options' | 'events' | 'overflowed
 
 /** The answer to a request. The comments name the requests that can have it. */
 export type Answer =
-  /** write, put, write-if-absent. Undefined: another tuple matched, so nothing was written. */
-  | { readonly kind: 'written'; readonly tuple: WrittenTuple | undefined }
+  | { readonly kind: 'written'; readonly tuple: WrittenTuple }
+  | Omit<CommittedResult, 'outboxMessages'>
   /** write-many: one outcome per tuple, in the order of the request. */
   | { readonly kind: 'outcomes'; readonly outcomes: readonly (WrittenTuple | Failure)[] }
   /**
-   * read, take. `delivery` is set if the take ran in one of the node's own sessions.
+   * read, take, get. `delivery` is set if the take ran in one of the node's own sessions.
    */
   | {
       readonly kind: 'found';
@@ -497,14 +513,20 @@ export type Answer =
       readonly missing?: readonly number[] | undefined;
       /** For a full page: where the next one begins. */
       readonly cursor?: string;
+      /** In a transaction: the contents of its check. */
+      readonly reads?: readonly ReadId[];
     }
   /** A sum, a minimum or a maximum, as an encoded `Value` message. Undefined if there is none. */
-  | { readonly kind: 'aggregated'; readonly value: Uint8Array | undefined }
+  | {
+      readonly kind: 'aggregated';
+      readonly value: Uint8Array | undefined;
+      readonly reads?: readonly ReadId[];
+    }
   /** define, list-definitions. */
   | DefinitionsAnswer
   /** read, take. */
   | { readonly kind: 'nothing' }
-  /** read, take, watch-claim, change-jobs. */
+  /** read, take, watch-claim, change-jobs, commit. */
   | { readonly kind: 'cancelled' }
   /** watch-claim: the claim has not ended. */
   | { readonly kind: 'claimed' }
@@ -514,23 +536,19 @@ export type Answer =
   | { readonly kind: 'readers-listed'; readonly readers: readonly ReaderSummary[] }
   /** set-schedule. Undefined: it is paused. */
   | { readonly kind: 'scheduled'; readonly next: Timestamp | undefined }
-  /** replace, increment. Undefined: no tuple matched. */
-  | {
-      readonly kind: 'replaced';
-      readonly change: { readonly old: StoredTuple; readonly new: StoredTuple } | undefined;
-    }
   | {
       readonly kind: 'counted';
       readonly count: number;
       /** For a count that `explains`: the searches of all partitions. */
       readonly searches?: readonly PartitionSearch[];
+      readonly reads?: readonly ReadId[];
     }
   | {
       readonly kind: 'renewed';
       readonly found: boolean;
       readonly leaseEndMs: TimestampMs | undefined;
     }
-  /** cancel, delete, delete-schedule, remove-reader. */
+  /** cancel, delete-schedule, remove-reader. */
   | { readonly kind: 'removed'; readonly found: boolean }
   | Pick<SettledResult, 'kind' | 'lost' | 'stopped'>
   /** acknowledge: what is confirmed. */

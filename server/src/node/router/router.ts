@@ -12,6 +12,7 @@ import {
   type Term,
 } from '../../base/ids.ts';
 import {
+  agesPerMs,
   holdMsMax,
   holdPollMs,
   openBytesMax,
@@ -290,7 +291,7 @@ export class Router {
 
   /** How many partitions get the template of a request. All, if that is not known yet. */
   #partitionsAsked(request: Request): number {
-    if (!('template' in request) || request.kind === 'increment') return 1;
+    if (!('template' in request)) return 1;
     const { spaces } = this.#maker;
     const space = spaces.resolve(request.space);
     if (isFailure(space) || request.template === undefined) return spaces.partitions;
@@ -575,6 +576,7 @@ export class Router {
         send: this.#send.bind(this),
         epochOf: (partition) => this.#partitions.epochOf(partition),
         nowMs: () => this.#nowMs,
+        ageOfNow: () => Math.floor(this.#clock.wallMs()) * agesPerMs + (this.#nextCall % agesPerMs),
         answer: this.#answer.bind(this),
         afterSplit: (child, run) => spaces.afterSplit(child, run),
         begin: (call, request, answer) => {
@@ -779,9 +781,10 @@ function useOf(request: Request): Use {
   return 'waitMs' in request && request.waitMs > 0 ? 'waits' : 'requests';
 }
 
-function priorityOf({ kind }: Request): Priority {
-  if (kind === 'settle') return 'high';
-  return heavyKinds.has(kind) ? 'low' : 'normal';
+function priorityOf(request: Request): Priority {
+  const isWork = request.kind === 'commit' && request.transaction.changes[0]?.kind === 'claim';
+  if (isWork || request.kind === 'settle') return 'high';
+  return heavyKinds.has(request.kind) ? 'low' : 'normal';
 }
 
 /** The template of a waiting read or take would keep the memory of its whole request. The call has a shared copy. */

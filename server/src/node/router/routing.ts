@@ -33,7 +33,7 @@ import { holdersOfClaim, holdersOfTuple } from '../../core/cluster/lineage.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import { routingOf, spaceNameProblem } from '../../core/cluster/space-checks.ts';
 import { templates } from '../../schema/fields.ts';
-import type { ClaimKey, NewTuple } from '../../schema/gen/log.ts';
+import type { ClaimKey, NewTuple, ReadId } from '../../schema/gen/log.ts';
 import type { Cut, SpaceRecord, Split } from '../../schema/gen/map.ts';
 import { scheduleProblem } from '../schedules/schedule.ts';
 import { type Failure, invalid, isFailure, noMapLeader, noSpace } from './failure.ts';
@@ -135,13 +135,7 @@ export class RoutedSpace {
     }
     const slot = this.#routing.slotOfTuple(bytes, offsets) as Slot;
     const partition = this.#layout.partitionOfTuple(slot, bytes, offsets) as PartitionId;
-    const isHere =
-      tuple.replaces && holdersOfTuple(this.splits, tuple.replaces).includes(partition);
-    const replaces = isHere ? tuple.replaces : undefined;
-    return {
-      partition,
-      tuple: { slot, bytes, leaseMs, delayMs, replaces, schedule, trace, original },
-    };
+    return { partition, tuple: { slot, bytes, leaseMs, delayMs, schedule, trace, original } };
   }
 
   /**
@@ -193,6 +187,11 @@ export class RoutedSpace {
     return this.#layout.partitionOfKey(tag, key) as PartitionId;
   }
 
+  /** The slot of the canonical tuple `[tag, key]`. */
+  slotOfKey(tagAndKey: Uint8Array): Slot {
+    return this.#routing.slotOfTuple(tagAndKey, this.#offsets.scan(tagAndKey)) as Slot;
+  }
+
   /** See `Layout.partitionsOfTag`. */
   partitionsOfTag(tag: Value): readonly PartitionId[] {
     return this.#layout.partitionsOfTag(tag) as readonly PartitionId[];
@@ -220,6 +219,14 @@ export class RoutedSpace {
     if (this.#has(originOf(claim))) return holdersOfClaim(this.splits, claim);
     const message = `no claim of tuple ${claim.tuple} can have the revision ${claim.revision}`;
     return { ...invalid('REQUEST_INVALID', field, message), unknownPartition: originOf(claim) };
+  }
+
+  /** Returns an error if one of these reads names no partition. */
+  rejectionOfReads(reads: readonly ReadId[], field: string): Failure | undefined {
+    const { partition } = reads.find((read) => !this.#has(read.partition)) ?? {};
+    if (partition === undefined) return undefined;
+    const message = `a check names partition ${partition}, which does not exist; pass the checks of this cluster unchanged`;
+    return { ...invalid('REQUEST_INVALID', field, message), unknownPartition: partition };
   }
 
   #has(partition: PartitionId): boolean {

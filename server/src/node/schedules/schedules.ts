@@ -24,16 +24,19 @@ import {
 } from '@tuplet/proto';
 import type { Cancel, Clock } from '../../base/environment.ts';
 import type { SpaceId } from '../../base/ids.ts';
+import type { ClaimKey } from '../../schema/gen/log.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import type { MapPort } from '../groups/map-port.ts';
 import { isFailure } from '../router/failure.ts';
-import type {
-  Answer,
-  AnswerListener,
-  Request,
-  RequestedTuple,
-  SettleItem,
-  SpaceRef,
+import {
+  type Answer,
+  type AnswerListener,
+  commitOf,
+  type Request,
+  type RequestedChange,
+  type RequestedTuple,
+  type SpaceRef,
+  transactionOf,
 } from '../router/request.ts';
 import type { Router } from '../router/router.ts';
 import { nextRunMs, problemIn, scheduleOf } from './schedule.ts';
@@ -106,18 +109,24 @@ export class Schedules {
       const [, name = null, version, when, ...rest] = decodeTuple(bytes);
       const isPlanned = rest.at(-1) instanceof Timestamp;
       if (typeof version !== 'number' || typeof when !== 'string' || !isPlanned) continue;
-      const next = [tag, name, version + 1, when, ...rest];
-      const written = await this.#call({
-        kind: 'write-if-absent',
+      const template = encodeTemplate([
+        { matchers: [actual(tag), actual(name), above(version)], rest: true },
+      ]);
+      const newer = await this.#call({
+        kind: 'count',
         space,
-        operation: undefined,
-        tuple: { bytes: encodeTuple(next, limits), leaseMs: undefined, isSchedule: true },
-        absent: encodeTemplate([
-          { matchers: [actual(tag), actual(name), above(version)], rest: true },
-        ]),
+        template,
+        states: live,
+        transaction: transactionOf([]),
       });
+      if (newer.kind !== 'counted' || newer.count > 0) continue;
+      const next = encodeTuple([tag, name, version + 1, when, ...rest], limits);
+      const tuple = { bytes: next, leaseMs: undefined, isSchedule: true };
+      const { kind } = await this.#call(
+        commitOf(space, transactionOf([{ kind: 'write', tuple }], newer.reads)),
+      );
       // Otherwise the old version would end at its next run.
-      if (written.kind === 'written' && written.tuple !== undefined)
+      if (kind === 'committed')
         await this.#call({ kind: 'cancel', space, operation: undefined, tuple: id });
     }
   }
@@ -199,33 +208,42 @@ export class Schedules {
   /** If a call fails here, the claim times out, and the run is repeated. */
   async #run(space: SpaceRef, schedule: StoredTuple, nowMs: number): Promise<void> {
     const due = dueOf(schedule.bytes, nowMs);
-    const outcome = 'problem' in due ? failed(due.problem) : await this.#outcome(space, due);
-    if (outcome === undefined) return;
-    const answer = await this.#settle(space, schedule, outcome);
-    // No repetition of this run could succeed.
-    if (isFailure(answer) && errorRow(answer.reason).code === 'INVALID_ARGUMENT')
-      await this.#settle(space, schedule, failed(answer.message));
+    const claim = { tuple: schedule.id, revision: schedule.revision };
+    const problem = 'problem' in due ? due.problem : await this.#complete(space, claim, due);
+    if (problem === undefined) return;
+    const outcome = { kind: 'fail', reason: problem, retryMs: 0, isFinal: true } as const;
+    await this.#call({
+      kind: 'settle',
+      space,
+      operation: undefined,
+      items: [{ ...claim, outcome }],
+      many: false,
+    });
   }
 
-  #settle(
-    space: SpaceRef,
-    { id: tuple, revision }: StoredTuple,
-    outcome: SettleItem['outcome'],
-  ): Promise<Answer> {
-    const items = [{ tuple, revision, outcome }];
-    return this.#call({ kind: 'settle', space, operation: undefined, items, many: false });
+  /** Returns why no repetition of this run could succeed, if that is so. */
+  async #complete(space: SpaceRef, claim: ClaimKey, due: Due): Promise<string | undefined> {
+    const results = await this.#resultsOf(space, due);
+    if (results === undefined) return undefined;
+    const writes = results.map((tuple): RequestedChange => ({ kind: 'write', tuple }));
+    const answer = await this.#call(
+      commitOf(space, transactionOf([{ kind: 'claim', claim }, ...writes])),
+    );
+    return isFailure(answer) && errorRow(answer.reason).code === 'INVALID_ARGUMENT'
+      ? answer.message
+      : undefined;
   }
 
-  async #outcome(space: SpaceRef, due: Due): Promise<SettleItem['outcome'] | undefined> {
+  async #resultsOf(space: SpaceRef, due: Due): Promise<readonly RequestedTuple[] | undefined> {
     const { isStarted, isEarly, newer, same, tuple, next } = due;
-    if (!isStarted) return { kind: 'complete', results: [next] };
+    if (!isStarted) return [next];
     const [changes, unfinished] = await Promise.all([
       this.#count(space, newer),
       this.#count(space, same),
     ]);
     if (changes === undefined || unfinished === undefined) return undefined;
-    if (changes > 0) return { kind: 'complete', results: [] };
-    return { kind: 'complete', results: isEarly || unfinished > 0 ? [next] : [tuple, next] };
+    if (changes > 0) return [];
+    return isEarly || unfinished > 0 ? [next] : [tuple, next];
   }
 
   /** Counts the tuples that are not dead. Undefined if that fails. */
@@ -258,10 +276,6 @@ interface Due {
   readonly tuple: RequestedTuple;
   /** The schedule with its next run. */
   readonly next: RequestedTuple;
-}
-
-function failed(reason: string): SettleItem['outcome'] {
-  return { kind: 'fail', reason, retryMs: 0, isFinal: true };
 }
 
 /**

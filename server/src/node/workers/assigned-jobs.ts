@@ -145,6 +145,14 @@ export class AssignedJobs {
     this.#count(job, 1);
   }
 
+  /** The end of a job has had no effect, and its handler continues. */
+  reopen(job: AssignedJob): void {
+    const { assignment: claim, interruption: why } = job;
+    this.setState(job, 'running');
+    job.roomDueMs = 0;
+    if (why !== undefined) this.#context.ports.send({ kind: 'interruption', claim, why });
+  }
+
   /** Returns false if the job was already removed. */
   remove(job: AssignedJob): boolean {
     if (job.state === 'removed') return false;

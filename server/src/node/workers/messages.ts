@@ -3,7 +3,7 @@ import type { Sequence, SessionId } from '../../base/ids.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import type { Failure } from '../router/failure.ts';
-import type { ClaimRequest, SettleItem } from '../router/request.ts';
+import type { ClaimRequest, RequestedTransaction, SettleItem } from '../router/request.ts';
 
 /**
  * Maximum number of jobs of a worker. All of them must fit into one `start`, where each
@@ -35,9 +35,18 @@ export interface Assignment extends TakenClaim {
   readonly batchId: number;
 }
 
+/** Completes a job. The first change is its claim. */
+export interface Completion extends RequestedTransaction {
+  readonly kind: 'complete';
+}
+
+export interface ReportedItem extends ClaimKey {
+  readonly outcome: SettleItem['outcome'] | Completion;
+}
+
 export interface Report {
   readonly id: number;
-  readonly item: SettleItem;
+  readonly item: ReportedItem;
   readonly hasBatchFailed?: boolean;
   /** Why the worker's own end of the job was rejected. `item` then ends the job instead. */
   readonly rejection?: Failure;

@@ -5,15 +5,34 @@ import { originOf } from '../../base/ids.ts';
 import { batchShrinking } from '../../core/partition/jobs/job-life.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
 import { claimLost, type Failure, isFailure } from '../router/failure.ts';
-import { type Answer, type SettleItem, settledBytes, shortened } from '../router/request.ts';
+import {
+  type Answer,
+  commitOf,
+  type Request,
+  type RequestedTransaction,
+  type SettleItem,
+  type SpaceRef,
+  settledBytes,
+  shortened,
+  transactionBytes,
+  transactionOf,
+} from '../router/request.ts';
+import { fieldOf } from '../router/transactions/commit.ts';
 import { type AssignedJob, type AssignedJobs, interruptionIn } from './assigned-jobs.ts';
 import type { BatchSizes } from './batch-sizes.ts';
-import type { Report, TakenClaim } from './messages.ts';
+import type { Report, ReportedItem, TakenClaim } from './messages.ts';
 import { retryPauseMs, type WorkerContext } from './worker-context.ts';
 import type { WorkerSessions } from './worker-sessions.ts';
 
 /** With these reasons, a partition rejects results until there is room. */
 const fullReasons: ReadonlySet<string> = new Set(['SPACE_FULL', 'DISK_FULL', 'MEMORY_FULL']);
+/** After these errors, a worker can try another completion. */
+const openReasons: ReadonlySet<string> = new Set([
+  'CONFLICT',
+  'CONDITION_FAILED',
+  'KEY_EXISTS',
+  'TUPLE_BUSY',
+]);
 /** Pause before such results are sent again, in ms. */
 const fullPauseMs = 1_000;
 /** How long a job is delayed if its worker ends before there is room for its results, in ms. */
@@ -102,12 +121,19 @@ export class Settlements {
     }
   }
 
-  /** Sends the new reports. Those of a partition share a request, which costs little more than a single one. */
+  /**
+   * Sends the new reports. Those of a partition share a request, which costs little more than a single one. Completions
+   * share a commit if they only write.
+   */
   flush(): void {
     if (this.#unsent.length === 0) return;
-    const byPartition = groupBy(this.#unsent, ({ report }) => originOf(report.item));
+    const requests = groupBy(this.#unsent, ({ report: { item } }) => {
+      const { outcome } = item;
+      if (outcome.kind !== 'complete') return originOf(item);
+      return onlyWrites(outcome) ? -originOf(item) : item;
+    });
     this.#unsent = [];
-    for (const settlements of byPartition.values()) this.#send(settlements);
+    for (const settlements of requests.values()) this.#send(settlements);
   }
 
   #add(settlement: Settlement): void {
@@ -116,7 +142,7 @@ export class Settlements {
   }
 
   #count({ id, item }: Report, by: 1 | -1): void {
-    const [content, overhead] = [settledBytes(item), tupleCount(item) * itemBytes];
+    const [content, overhead] = [bytesOf(item), tupleCount(item) * itemBytes];
     this.bytes += by * (content + overhead);
     // The node keeps a report without an id for retries.
     this.keptBytes += by * (id === 0 ? content + overhead : overhead);
@@ -126,14 +152,11 @@ export class Settlements {
     const { options, ports } = this.#context;
     const items = settlements.map(({ report }) => report.item);
     const tuples = items.reduce((sum, item) => sum + tupleCount(item), 0);
-    const bytes = items.reduce((sum, item) => sum + settledBytes(item), 0);
+    const bytes = items.reduce((sum, item) => sum + bytesOf(item), 0);
     if (items.length > 1 && (tuples > manyMax || bytes > limits.messageBytesMax))
       this.#sendHalves(settlements);
     else
-      ports.call(
-        { kind: 'settle', space: options.space, operation: undefined, items, many: true },
-        (answer) => this.#answered(settlements, answer),
-      );
+      ports.call(requestFor(options.space, items), (answer) => this.#answered(settlements, answer));
   }
 
   #sendHalves(settlements: readonly Settlement[]): void {
@@ -143,7 +166,8 @@ export class Settlements {
   }
 
   #answered(settlements: readonly Settlement[], answer: Answer): void {
-    if (answer.kind === 'settled') {
+    if (answer.kind === 'committed') for (const each of settlements) this.#finish(each, undefined);
+    else if (answer.kind === 'settled') {
       const [lost, stopped] = [new Set(answer.lost), new Set(answer.stopped)];
       for (const [at, settlement] of settlements.entries()) {
         if (lost.has(at) || stopped.has(at))
@@ -154,9 +178,26 @@ export class Settlements {
       if (errorRow(answer.reason).code === 'RESOURCE_EXHAUSTED')
         for (const each of settlements) this.#block(each);
       // One item that is invalid, or has no room, makes the partition reject them all.
-      if (settlements.length > 1 && retryPauseMs(answer) === undefined)
+      if (
+        settlements.length > 1 &&
+        (retryPauseMs(answer) === undefined || openReasons.has(answer.reason))
+      )
         this.#sendHalves(settlements);
-      else for (const each of settlements) this.#rejected(each, answer);
+      else for (const each of settlements) this.#failed(each, answer);
+    }
+  }
+
+  #failed(settlement: Settlement, failure: Failure): void {
+    const { report, job } = settlement;
+    const { reason, field } = failure;
+    if (report.item.outcome.kind !== 'complete') this.#rejected(settlement, failure);
+    else if (reason === 'CLAIM_LOST' && field === fieldOf(0))
+      this.#explain(settlement, true, false);
+    else if (report.id === 0 || !openReasons.has(reason)) this.#rejected(settlement, failure);
+    else {
+      this.#count(report, -1);
+      if (job !== undefined) this.#jobs.reopen(job);
+      this.#context.ports.send({ kind: 'reply', id: report.id, error: failure });
     }
   }
 
@@ -226,17 +267,18 @@ export function endsClaim({ kind }: { readonly kind: string }): boolean {
 
 /** Ends a job whose own end was rejected. Otherwise it would stay claimed for as long as its worker lives. */
 export function rejectedEnd(
-  { id, item }: { readonly id: number; readonly item: Omit<SettleItem, 'outcome'> },
+  { id, item }: { readonly id: number; readonly item: ClaimKey },
   rejection: Failure,
 ): Report {
   const { reason, message, field } = rejection;
   // A retry would only repeat the work, and get the same results.
   const isFinal = errorRow(reason).code === 'INVALID_ARGUMENT';
   const text = isFinal && field ? `${field}: ${message}` : message;
-  const outcome: SettleItem['outcome'] = fullReasons.has(reason)
-    ? { kind: 'release', retryMs: fullDelayMs }
-    : { kind: 'fail', reason: shortened(text), retryMs: undefined, isFinal };
-  // Joined claims may be the invalid part. They return by themselves (J2).
+  const isStopped = reason === 'TUPLE_STOPPED' && field === fieldOf(0);
+  const outcome: SettleItem['outcome'] =
+    isStopped || fullReasons.has(reason)
+      ? { kind: 'release', retryMs: isStopped ? 0 : fullDelayMs }
+      : { kind: 'fail', reason: shortened(text), retryMs: undefined, isFinal };
   return { ...ownReport(item, outcome), id, rejection };
 }
 
@@ -257,8 +299,35 @@ function ownReport({ tuple, revision }: ClaimKey, outcome: SettleItem['outcome']
   return { id: 0, item: { tuple, revision, outcome } };
 }
 
+function onlyWrites({ changes, reads }: RequestedTransaction): boolean {
+  return reads.length === 0 && changes.every(({ kind }, at) => at === 0 || kind === 'write');
+}
+
+/** The items are all completions, or none is. */
+function requestFor(space: SpaceRef, items: readonly ReportedItem[]): Request {
+  const completions = items.flatMap(({ outcome }) => (outcome.kind === 'complete' ? outcome : []));
+  const [first] = completions;
+  if (first === undefined)
+    return {
+      kind: 'settle',
+      space,
+      operation: undefined,
+      items: items as SettleItem[],
+      many: true,
+    };
+  return commitOf(
+    space,
+    items.length === 1 ? first : transactionOf(completions.flatMap(({ changes }) => changes)),
+  );
+}
+
+function bytesOf(item: ReportedItem): number {
+  return item.outcome.kind === 'complete'
+    ? transactionBytes(item.outcome)
+    : settledBytes(item as SettleItem);
+}
+
 /** How many tuples an item names or writes. */
-function tupleCount({ outcome, joined, returned }: SettleItem): number {
-  const results = outcome.kind === 'complete' ? outcome.results.length : 0;
-  return 1 + results + (joined?.claims.length ?? 0) + (returned?.claims.length ?? 0);
+function tupleCount({ outcome }: ReportedItem): number {
+  return outcome.kind === 'complete' ? outcome.changes.length : 1;
 }

@@ -17,8 +17,7 @@ interface BusyRejection extends RequestRejection {
 export const tooManyDeliveries: BusyRejection = {
   kind: 'rejected',
   reason: 'WAITERS_EXHAUSTED',
-  message:
-    'too many calls wait in this partition until other partitions have made their changes',
+  message: 'too many calls wait in this partition until other partitions have made their changes',
 };
 
 /** T4: an intent has lasted so long that its home must be unavailable. */
@@ -74,7 +73,9 @@ function lackOfRoomFor(context: LeaderContext, growth: Growth): RequestRejection
   const bytes = memoryBytes(growth) + (full === 'disk' ? growth.fileBytes : 0);
   const usedBytes = ports.usedReserveBytes() + state.outbox.bytes + state.intents.bytes;
   const leftBytes = growth.isWork ? limits.workReserveBytes - usedBytes : 0;
-  return Number.isFinite(usedBytes) && bytes <= Math.max(0, leftBytes) ? undefined : lackOfRoom(context);
+  return Number.isFinite(usedBytes) && bytes <= Math.max(0, leftBytes)
+    ? undefined
+    : lackOfRoom(context);
 }
 
 /**
@@ -100,7 +101,10 @@ function readersBehind({ state }: LeaderContext, space: SpaceId): BusyRejection 
 }
 
 /** Returns why the tuples of a space cannot change now, or undefined. */
-export function rejectionOfSpace(context: LeaderContext, space: SpaceId): BusyRejection | undefined {
+export function rejectionOfSpace(
+  context: LeaderContext,
+  space: SpaceId,
+): BusyRejection | undefined {
   return isDropped(context, space) ? spaceDropped : readersBehind(context, space);
 }
 
@@ -110,8 +114,12 @@ export function rejectionOfChange(
   { operation, change }: Mutate,
 ): RequestRejection | undefined {
   const { space } = change;
-  let rejection = change.kind === 'cancel' || change.kind === 'renew' ? undefined : rejectionOfSpace(context, space) as RequestRejection | undefined;
-  if (change.kind === 'write') rejection ??= rejectionOfGrowth(context, growthOfWrites(space, change.tuples));
+  let rejection =
+    change.kind === 'cancel' || change.kind === 'renew'
+      ? undefined
+      : (rejectionOfSpace(context, space) as RequestRejection | undefined);
+  if (change.kind === 'write')
+    rejection ??= rejectionOfGrowth(context, growthOfWrites(space, change.tuples));
   if (change.kind === 'settle') {
     // The steps of lost claims are not stored, and their worker must not wait for room.
     const open = change.claims.filter((each) => claimExists(context.state, each));
@@ -121,7 +129,10 @@ export function rejectionOfChange(
 }
 
 /** Returns why the node or the space has no room for a change, or undefined. */
-export function rejectionOfGrowth(context: LeaderContext, growth: Growth): RequestRejection | undefined {
+export function rejectionOfGrowth(
+  context: LeaderContext,
+  growth: Growth,
+): RequestRejection | undefined {
   return lackOfRoomFor(context, growth) ?? context.ports.overQuota(growth);
 }
 

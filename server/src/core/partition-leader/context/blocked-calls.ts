@@ -1,6 +1,7 @@
 /** Lets calls wait until an intent, a hold or another part of a transaction is out of their way (protocol T4). */
-import { SetMap } from '../../../base/set-map.ts';
+
 import type { TupleId } from '../../../base/ids.ts';
+import { SetMap } from '../../../base/set-map.ts';
 import type { Intent } from '../../../schema/gen/log.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from './leader-context.ts';
@@ -44,7 +45,12 @@ export class BlockedCalls {
    * Calls `resume` when these intents have ended, which can be now. Newer transactions must give way. If an intent
    * lasts too long, calls `giveUp` instead.
    */
-  afterIntents(intents: readonly Intent[], age: number, resume: () => void, giveUp?: () => void): void {
+  afterIntents(
+    intents: readonly Intent[],
+    age: number,
+    resume: () => void,
+    giveUp?: () => void,
+  ): void {
     const open = intents.filter((intent) => this.#context.state.intents.has(intent));
     const last = open.at(-1);
     for (const intent of open) if (age <= intent.age) this.wound(intent);

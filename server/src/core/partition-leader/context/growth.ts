@@ -32,14 +32,24 @@ export function memoryBytes({ tuples, bytes }: Growth): number {
 export function growthOfWrites(space: SpaceId, tuples: readonly NewTuple[]): Growth {
   const bytes = tuples.reduce((sum, tuple) => sum + tuple.bytes.length, 0);
   const isCopy = tuples.some(({ original }) => original !== undefined);
-  return { space, tuples: tuples.length, bytes, addedBytes: bytes, fileBytes: 0, writes: tuples.length, isWork: false, isCopy };
+  return {
+    space,
+    tuples: tuples.length,
+    bytes,
+    addedBytes: bytes,
+    fileBytes: 0,
+    writes: tuples.length,
+    isWork: false,
+    isCopy,
+  };
 }
 
 export function growthOfSettlements(space: SpaceId, claims: readonly SettledClaim[]): Growth {
   let bytes = 0;
   for (const { settlement } of claims) {
     if (settlement.kind === 'step') bytes += settlement.result?.length ?? 0;
-    if (settlement.kind === 'wait') bytes += settlement.template.length * (1 + settlement.partitions.length);
+    if (settlement.kind === 'wait')
+      bytes += settlement.template.length * (1 + settlement.partitions.length);
   }
   return { space, tuples: 0, bytes, addedBytes: bytes, fileBytes: 0, writes: 0, isWork: true };
 }
@@ -62,7 +72,8 @@ export function growthOfEffects(
     if (row === noRow || kind === 'increment' || (kind === 'none' && !completes)) continue;
     growth.tuples -= 1;
     growth.bytes -= store.rows.size(row);
-    if (store.rows.stubBytes(row) > 0) growth.fileBytes += store.rows.size(row) - store.rows.stubBytes(row);
+    if (store.rows.stubBytes(row) > 0)
+      growth.fileBytes += store.rows.size(row) - store.rows.stubBytes(row);
   }
   return growth;
 }

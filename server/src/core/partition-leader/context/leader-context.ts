@@ -8,9 +8,9 @@ import type { RequestRejection } from '../../../schema/rejections.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { Indexes } from '../search/indexes.ts';
 import { Queues } from '../search/queues/queues.ts';
+import { Search, type SearchQuery } from '../search/search.ts';
 import { Searches } from '../search/searches.ts';
 import { TupleMatcher } from '../search/tuple-matcher.ts';
-import { Search, type SearchQuery } from '../search/search.ts';
 import { Conflicts } from '../transactions/conflicts.ts';
 import { OpenReads } from '../transactions/open-reads.ts';
 import { BlockedCalls } from './blocked-calls.ts';
@@ -110,7 +110,11 @@ export class LeaderContext {
   /** Call it when an entry of `propose` was applied. */
   applied(): void {
     this.#applied += 1;
-    for (let next = this.#afterEntries.first(); next && next[0] <= this.#applied; next = this.#afterEntries.first()) {
+    for (
+      let next = this.#afterEntries.first();
+      next && next[0] <= this.#applied;
+      next = this.#afterEntries.first()
+    ) {
       this.#afterEntries.shift();
       this.busy.woken.push(next[1]);
     }
@@ -134,7 +138,9 @@ export class LeaderContext {
 
   /** Whether any call waits for a tick. */
   get needsTicks(): boolean {
-    return this.#paused.length + this.busy.count + this.blocked.count > 0 || this.openReads.needsTicks;
+    return (
+      this.#paused.length + this.busy.count + this.blocked.count > 0 || this.openReads.needsTicks
+    );
   }
 
   /** A search with the cheapest index for its states. */

@@ -8,7 +8,9 @@ import type { PartChange, SettledClaim } from '../../../schema/gen/log.ts';
 const overheadBytes = 512;
 
 export function messageBytes(message: ToLeader): number {
-  return ownBytes(message) + ('transaction' in message ? partBytes(message.transaction?.changes) : 0);
+  return (
+    ownBytes(message) + ('transaction' in message ? partBytes(message.transaction?.changes) : 0)
+  );
 }
 
 function ownBytes(message: ToLeader): number {
@@ -32,7 +34,8 @@ function ownBytes(message: ToLeader): number {
 function changeBytes(change: Change): number {
   let bytes = overheadBytes;
   if (change.kind === 'write') for (const tuple of change.tuples) bytes += tuple.bytes.length;
-  else if (change.kind === 'commit') for (const part of change.parts) bytes += partBytes(part.changes);
+  else if (change.kind === 'commit')
+    for (const part of change.parts) bytes += partBytes(part.changes);
   else if (change.kind === 'settle') for (const claim of change.claims) bytes += claimBytes(claim);
   return bytes;
 }

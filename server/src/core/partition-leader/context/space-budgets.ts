@@ -100,5 +100,7 @@ export class Budgets {
 function hasStep(change: Change): boolean {
   if (change.kind === 'settle') return change.claims.some(({ settlement }) => 'name' in settlement);
   if (change.kind !== 'commit') return false;
-  return change.parts.some(({ changes }) => changes.some(({ action }) => action.kind === 'claim' && action.step));
+  return change.parts.some(({ changes }) =>
+    changes.some(({ action }) => action.kind === 'claim' && action.step),
+  );
 }

@@ -129,11 +129,8 @@ export class ReaderCalls {
   ): void {
     const { timestampMs: mapTimestampMs } = this.#context.ports.map;
     const bytesMax = this.#bytesMax(space);
-    this.#takes.logResults(
-      { kind: 'reader', space, bytesMax, mapTimestampMs, change },
-      tuples,
-      done,
-    );
+    const slots = tuples.map(({ slot }) => slot);
+    this.#takes.logWrites({ kind: 'reader', space, bytesMax, mapTimestampMs, change }, slots, done);
   }
 
   #bytesMax(space: SpaceId): number {

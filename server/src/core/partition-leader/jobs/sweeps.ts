@@ -198,10 +198,14 @@ export class Sweeps implements RowObserver {
       // a transaction, needs another entry.
       const hasEscaped = (id: TupleId): boolean =>
         !sweep.done.has(id) &&
-        (state.tuples.rowOf(id) === noRow || state.returns.count > 0 || state.intents.protectorOf(state.tuples.rowOf(id)) !== undefined);
+        (state.tuples.rowOf(id) === noRow ||
+          state.returns.count > 0 ||
+          state.intents.protectorOf(state.tuples.rowOf(id)) !== undefined);
       if (Number.isFinite(sweep.answerAt) && tuples.some(hasEscaped)) sweep.answerAt = undefined;
       for (const id of tuples) {
-        const intent = sweep.done.has(id) ? undefined : state.intents.protectorOf(state.tuples.rowOf(id));
+        const intent = sweep.done.has(id)
+          ? undefined
+          : state.intents.protectorOf(state.tuples.rowOf(id));
         if (intent !== undefined) this.#awaitIntents(sweep, [intent], id);
       }
     });

@@ -74,7 +74,8 @@ export class WaitingJobs implements RowObserver {
     // A million searches take seconds. They can find nothing if the waits see every ready tuple anyway.
     const all = waits.all();
     if (hasOlderTuples) this.#inherited = all;
-    for (const wait of all) if (wait.timedOutAtMs !== undefined || wait.template === '') this.#due.push(wait);
+    for (const wait of all)
+      if (wait.timedOutAtMs !== undefined || wait.template === '') this.#due.push(wait);
   }
 
   tick(): void {
@@ -272,7 +273,8 @@ export class WaitingJobs implements RowObserver {
     if (!canBeTaken(state, row) || this.#logged.has(state.tuples.idOf(row))) return false;
     const intent = state.intents.protectorOf(row);
     const tuple = state.tuples.idOf(row);
-    if (intent !== undefined) this.#context.blocked.wait(intent, Number.POSITIVE_INFINITY, () => this.#tuples.push(tuple));
+    if (intent !== undefined)
+      this.#context.blocked.wait(intent, Number.POSITIVE_INFINITY, () => this.#tuples.push(tuple));
     return intent === undefined;
   };
 

@@ -138,7 +138,8 @@ export class Search implements RowObserver {
   sum(added: readonly Uint8Array[] = []): Value {
     const { summed } = this.#query;
     const sum = new ExactSum();
-    for (const tuple of added) sum.add((summed && numberAt(tuple, offsets.scan(tuple), summed)) ?? 0);
+    for (const tuple of added)
+      sum.add((summed && numberInScanned(tuple, offsets.scan(tuple), summed)) ?? 0);
     for (const row of this.#rows ?? []) sum.add(this.#numberIn(row));
     const found = this.#found;
     for (let row = 0; row < found.length; row += 1)
@@ -424,8 +425,15 @@ export function numberIn(
   row: Row,
   path: FieldPath,
 ): number | bigint | undefined {
-  const bytes = tuples.scanWith(row, [path], offsets);
-  if (!locate(path, bytes, offsets)) return undefined;
+  return numberInScanned(tuples.scanWith(row, [path], offsets), offsets, path);
+}
+
+function numberInScanned(
+  bytes: Uint8Array,
+  scanned: FieldOffsets,
+  path: FieldPath,
+): number | bigint | undefined {
+  if (!locate(path, bytes, scanned)) return undefined;
   const kind = bytes[located.start];
   return kind === StoredTag.INT || kind === StoredTag.FLOAT
     ? numberAt(bytes, located.start)

@@ -22,13 +22,23 @@ export function dependsOnLayout(message: ToLeader): boolean {
 }
 
 /** The templates of a message, if the call is only correct with all their matches in one partition. */
-export function templatesForOnePartition(message: ToLeader | Prepare): readonly Pick<Query, 'space' | 'template'>[] {
-  if (message.kind === 'take' || message.kind === 'read') return message.query.min > 1 ? [message.query] : [];
+export function templatesForOnePartition(
+  message: ToLeader | Prepare,
+): readonly Pick<Query, 'space' | 'template'>[] {
+  if (message.kind === 'take' || message.kind === 'read')
+    return message.query.min > 1 ? [message.query] : [];
   if (message.kind === 'prepare') return incrementsIn(message.space, message.part);
   if (message.kind !== 'mutate' || message.change.kind !== 'commit') return [];
   return incrementsIn(message.change.space, message.change.parts[0]);
 }
 
-function incrementsIn(space: SpaceId, part: RequestedPart | undefined): Pick<Query, 'space' | 'template'>[] {
-  return part?.changes.flatMap(({ action }) => (action.kind === 'increment' ? { space, template: action.template } : [])) ?? [];
+function incrementsIn(
+  space: SpaceId,
+  part: RequestedPart | undefined,
+): Pick<Query, 'space' | 'template'>[] {
+  return (
+    part?.changes.flatMap(({ action }) =>
+      action.kind === 'increment' ? { space, template: action.template } : [],
+    ) ?? []
+  );
 }

@@ -7,7 +7,15 @@
  *            └─ no others: COMMIT at once
  */
 import type { PartitionId } from '../../../base/ids.ts';
-import type { CommitChange, OutcomeQuery, Prepare, RequestedPart, Stage, Verdict, Vote } from '../../../schema/gen/coordination.ts';
+import type {
+  CommitChange,
+  OutcomeQuery,
+  Prepare,
+  RequestedPart,
+  Stage,
+  Verdict,
+  Vote,
+} from '../../../schema/gen/coordination.ts';
 import type { AbortCommand, AttemptId, Command, StoredRejection } from '../../../schema/gen/log.ts';
 import { rejected } from '../../../schema/rejections.ts';
 import { earlierOf } from '../../partition/apply.ts';
@@ -114,8 +122,10 @@ export class Coordinator {
         return;
       }
       // T2: without an intent, templates are only safe if no other entry can come between.
-      const needsIntent = Boolean(verdict.part.checks?.templates.length) && this.#context.hasEntriesInFlight;
-      if (attempt.prepared === undefined && attempt.change.parts.length > 1) this.#askOthers(attempt, verdict);
+      const needsIntent =
+        Boolean(verdict.part.checks?.templates.length) && this.#context.hasEntriesInFlight;
+      if (attempt.prepared === undefined && attempt.change.parts.length > 1)
+        this.#askOthers(attempt, verdict);
       else if (needsIntent) this.#prepareOwn(attempt);
       else this.#commit(attempt, verdict);
     });
@@ -140,13 +150,30 @@ export class Coordinator {
       this.#counter += 1;
       this.#open.set(this.#counter, attempt);
     }
-    const { attempt: id = { home, leadership, counter: this.#counter }, partitions = [] } = attempt.prepared ?? {};
-    attempt.prepared = { kind: 'abort', attempt: id, space, partitions: [...partitions, ...parts.map((part) => part.partition)] };
+    const { attempt: id = { home, leadership, counter: this.#counter }, partitions = [] } =
+      attempt.prepared ?? {};
+    attempt.prepared = {
+      kind: 'abort',
+      attempt: id,
+      space,
+      partitions: [...partitions, ...parts.map((part) => part.partition)],
+    };
     attempt.askAgainAtMs = nowMs + askAgainMs;
     attempt.endMs = nowMs + voteMsMax;
     const { stage, sent } = attempt;
     const { layout } = sent.message;
-    const requests = parts.map((part): Prepare => ({ kind: 'prepare', attempt: id, age, space, part, isWork, layout, stage }));
+    const requests = parts.map(
+      (part): Prepare => ({
+        kind: 'prepare',
+        attempt: id,
+        age,
+        space,
+        part,
+        isWork,
+        layout,
+        stage,
+      }),
+    );
     for (const request of requests) attempt.open.set(request.part.partition, request);
     for (const request of requests) this.#send(request);
   }
@@ -179,7 +206,12 @@ export class Coordinator {
       return;
     }
     const { sent, prepared } = attempt;
-    const command: Command = { kind: 'commit', operation: sent.message.operation, part: ready.part, prepared };
+    const command: Command = {
+      kind: 'commit',
+      operation: sent.message.operation,
+      part: ready.part,
+      prepared,
+    };
     attempt.isLogged = true;
     this.#parts.log(ready, command, (outcome) => {
       attempt.isLogged = false;
@@ -191,13 +223,22 @@ export class Coordinator {
 
   /** Y5: a claim has ended if none of the partitions has it. */
   #lostClaim({ change, missing }: Attempt): StoredRejection | undefined {
-    for (const { position, action } of missing.length > 0 ? change.parts.flatMap(({ changes }) => changes) : [])
-      if (action.kind === 'claim' && missing.filter((each) => each === position).length === action.holders)
+    for (const { position, action } of missing.length > 0
+      ? change.parts.flatMap(({ changes }) => changes)
+      : [])
+      if (
+        action.kind === 'claim' &&
+        missing.filter((each) => each === position).length === action.holders
+      )
         return { ...rejected('claim-ended'), position };
     return undefined;
   }
 
-  #refuse(attempt: Attempt, verdict: Refusal | Extract<Verdict, { kind: 'moved' }>, from: PartitionId): void {
+  #refuse(
+    attempt: Attempt,
+    verdict: Refusal | Extract<Verdict, { kind: 'moved' }>,
+    from: PartitionId,
+  ): void {
     const { sent } = attempt;
     if (verdict.kind === 'veto') {
       this.#veto(attempt, verdict.rejection);
@@ -206,7 +247,12 @@ export class Coordinator {
     this.#abort(attempt);
     if (verdict.kind === 'rejected') this.#changes.reject(sent, verdict);
     else if (verdict.kind === 'moved') this.#changes.answer(sent, verdict);
-    else this.#changes.awaitHolder(sent, verdict.tuple, from === this.#context.partition ? undefined : busyPauseMs);
+    else
+      this.#changes.awaitHolder(
+        sent,
+        verdict.tuple,
+        from === this.#context.partition ? undefined : busyPauseMs,
+      );
   }
 
   /** T6. */
@@ -215,14 +261,22 @@ export class Coordinator {
     this.#stopAsking(attempt);
     attempt.isLogged = true;
     const part = { space: own.space, changes: [], locked: [] };
-    const command: Command = { kind: 'commit', operation: sent.message.operation, part, prepared, veto };
+    const command: Command = {
+      kind: 'commit',
+      operation: sent.message.operation,
+      part,
+      prepared,
+      veto,
+    };
     this.#context.propose(command, (outcome) => this.#answer(attempt, outcome));
   }
 
   #answer(attempt: Attempt, outcome: Outcome): void {
     const { space, parts } = attempt.change;
     this.#open.delete(attempt.prepared?.attempt.counter ?? 0);
-    this.#context.openReads.closeAll(space, parts[0]?.reads ?? []);
+    // T7: after a veto, the router still needs them.
+    if (outcome.kind === 'result' && outcome.result.kind === 'committed')
+      this.#context.openReads.closeAll(space, parts[0]?.reads ?? []);
     this.#changes.settle(attempt.sent, outcome);
   }
 
@@ -254,11 +308,15 @@ export class Coordinator {
       return;
     }
     const name = `${nameOf(id)}/${from}`;
-    const isOnItsWay = this.#context.state.outbox.to(from).some(({ resolution }) => nameOf(resolution?.attempt) === nameOf(id));
+    const isOnItsWay = this.#context.state.outbox
+      .to(from)
+      .some(({ resolution }) => nameOf(resolution?.attempt) === nameOf(id));
     // A newer leader may still commit its own attempts.
     if (isOnItsWay || this.#aborting.has(name) || id.leadership > this.#context.leadership) return;
     this.#aborting.add(name);
-    this.#context.propose({ kind: 'abort', attempt: id, space, partitions: [from] }, () => this.#aborting.delete(name));
+    this.#context.propose({ kind: 'abort', attempt: id, space, partitions: [from] }, () =>
+      this.#aborting.delete(name),
+    );
   }
 
   tick(): void {
@@ -267,7 +325,8 @@ export class Coordinator {
     for (const attempt of [...this.#open.values()]) {
       if (attempt.isLogged || nowMs < attempt.askAgainAtMs) continue;
       attempt.askAgainAtMs = nowMs + askAgainMs;
-      if (nowMs < attempt.endMs) for (const request of [...attempt.open.values()]) this.#send(request);
+      if (nowMs < attempt.endMs)
+        for (const request of [...attempt.open.values()]) this.#send(request);
       else {
         const [silent = this.#context.partition] = attempt.open.keys();
         const message = `partition ${silent} has not prepared the transaction within ${voteMsMax} ms`;

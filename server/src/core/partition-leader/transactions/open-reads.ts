@@ -191,6 +191,11 @@ export class OpenReads implements RowObserver {
     for (const read of this.#bySpace.get(space)) this.#invalidate(read);
   }
 
+  /** Call it after a split, because this leader no longer sees all changes of what was read. */
+  invalidateAll(): void {
+    for (const read of this.#all.values()) this.#invalidate(read);
+  }
+
   /** T9: ends the holds of these reads, and calls `onChanged` once, when one has changed. Returns a way to stop. */
   watch(space: SpaceId, ids: readonly ReadId[], onChanged: () => void): () => void {
     const reads = this.allOf(space, ids);
@@ -211,7 +216,11 @@ export class OpenReads implements RowObserver {
       else this.#ends.delete(read.counter);
       if (lacks === undefined) continue;
       this.#unlisten(read);
-      this.#listen(read, templates.filter((each) => each !== lacks), this.#byTemplate);
+      this.#listen(
+        read,
+        templates.filter((each) => each !== lacks),
+        this.#byTemplate,
+      );
       this.#listen(read, [lacks], this.#waitingTakes);
     }
     return stop;
@@ -225,7 +234,10 @@ export class OpenReads implements RowObserver {
     read.holdEndMs = nowMs + holdMs;
     this.#holds.add(read);
     // Another call can have a tuple that the transaction has changed before it took it.
-    locks.take(read, read.locked.filter((tuple) => !locks.isLocked(tuple)));
+    locks.take(
+      read,
+      read.locked.filter((tuple) => !locks.isLocked(tuple)),
+    );
   }
 
   endHold(read: OpenRead): void {
@@ -247,7 +259,9 @@ export class OpenReads implements RowObserver {
         set.tuples.some((tuple) => tuples.has(tuple)) ||
         part.changedKeys.some((key) => set.absent.has(key)) ||
         // A take that has found too few would be glad of more.
-        set.templates.some((template) => template !== set.lacks && intents.changesMatch(part, template)),
+        set.templates.some(
+          (template) => template !== set.lacks && intents.changesMatch(part, template),
+        ),
     );
   }
 
@@ -273,7 +287,9 @@ export class OpenReads implements RowObserver {
     return this.#olderHold(
       tuples.rows.space(row),
       Number.POSITIVE_INFINITY,
-      (set) => set.taken === undefined && (set.tuples.includes(tuple) || set.templates.some((each) => tuples.matches(row, each))),
+      (set) =>
+        set.taken === undefined &&
+        (set.tuples.includes(tuple) || set.templates.some((each) => tuples.matches(row, each))),
     );
   }
 
@@ -281,8 +297,13 @@ export class OpenReads implements RowObserver {
     return this.#holds.has(taker as OpenRead);
   }
 
-  #olderHold(space: SpaceId, age: number, collides: (set: ReadSet) => boolean): OpenRead | undefined {
-    for (const read of this.#holds) if (read.space === space && read.age < age && collides(read.set)) return read;
+  #olderHold(
+    space: SpaceId,
+    age: number,
+    collides: (set: ReadSet) => boolean,
+  ): OpenRead | undefined {
+    for (const read of this.#holds)
+      if (read.space === space && read.age < age && collides(read.set)) return read;
     return undefined;
   }
 
@@ -290,13 +311,19 @@ export class OpenReads implements RowObserver {
 
   tick(): void {
     const { nowMs, state } = this.#context;
-    for (const read of this.#holds) if (read.holdEndMs <= nowMs && read.pins === 0) this.endHold(read);
-    for (let counter = this.#ends.takeDue(nowMs); counter !== undefined; counter = this.#ends.takeDue(nowMs)) {
+    for (const read of this.#holds)
+      if (read.holdEndMs <= nowMs && read.pins === 0) this.endHold(read);
+    for (
+      let counter = this.#ends.takeDue(nowMs);
+      counter !== undefined;
+      counter = this.#ends.takeDue(nowMs)
+    ) {
       const read = this.#all.get(counter);
       if (read !== undefined) this.#invalidate(read);
     }
     for (const [tuple, waking] of this.#waking)
-      if (waking.atMs <= nowMs && !this.#wakeMore(state.tuples.rowOf(tuple), waking)) this.#waking.delete(tuple);
+      if (waking.atMs <= nowMs && !this.#wakeMore(state.tuples.rowOf(tuple), waking))
+        this.#waking.delete(tuple);
     if (this.#all.size === 0) state.tuples.observers.delete(this);
   }
 
@@ -322,7 +349,12 @@ export class OpenReads implements RowObserver {
         hasLost = left === 0 || (rows.isExpired(row, timestampMs) && queries.some(wasSeen));
         return !hasLost;
       });
-    return hasLost || reads.some(({ set }) => set.tuples.some((id) => rows.isExpired(tuples.rowOf(id), timestampMs)));
+    return (
+      hasLost ||
+      reads.some(({ set }) =>
+        set.tuples.some((id) => rows.isExpired(tuples.rowOf(id), timestampMs)),
+      )
+    );
   }
 
   // The state calls the following methods from `apply`.
@@ -344,12 +376,17 @@ export class OpenReads implements RowObserver {
     const space = tuples.rows.space(row);
     if (this.#bySpace.get(space).size === 0) return;
     const changed = new Set(isEdit ? this.#byTuple.get(tuples.idOf(row)) : []);
-    const key = isEdit && !isLeaving && this.#byKey.size > 0 ? definitions.ofRow(row)?.keys?.keyOfRow(row) : undefined;
-    for (const read of key ? this.#byKey.get(hash32(key)) : []) if (read.space === space) changed.add(read);
+    const key =
+      isEdit && !isLeaving && this.#byKey.size > 0
+        ? definitions.ofRow(row)?.keys?.keyOfRow(row)
+        : undefined;
+    for (const read of key ? this.#byKey.get(hash32(key)) : [])
+      if (read.space === space) changed.add(read);
     for (const { read, query } of this.#listenersOf(row, this.#byTemplate))
       if (isEdit || query.template === read.set.lacks) changed.add(read);
     for (const read of changed) {
-      if (read.onChanged === undefined && read.pins === 0) this.#context.conflicts.blame(read.counter, row);
+      if (read.onChanged === undefined && read.pins === 0)
+        this.#context.conflicts.blame(read.counter, row);
       this.#invalidate(read);
     }
     if (!isLeaving && tuples.rows.isReady(row) && this.#waitingTakes.count > 0) {
@@ -378,7 +415,9 @@ export class OpenReads implements RowObserver {
 
   #listenersOf(row: Row, index: WaitingIndex<Listener>): readonly Listener[] {
     const bytes = this.#bytesFor(row, index);
-    return bytes ? index.all(this.#context.state.tuples.rows.space(row), bytes, offsets.scan(bytes)) : [];
+    return bytes
+      ? index.all(this.#context.state.tuples.rows.space(row), bytes, offsets.scan(bytes))
+      : [];
   }
 
   /** Reads a tuple from its file only if a template may match: one entry can change very many. */
@@ -401,7 +440,14 @@ export class OpenReads implements RowObserver {
   #listen(read: OpenRead, templates: readonly Template[], index: WaitingIndex<Listener>): void {
     for (const template of templates) {
       const query: Query = { space: read.space, template, max: 1, min: 1 };
-      const listener: Listener = { read, index, query, arrivalMs: 0, serial: read.counter, place: undefined };
+      const listener: Listener = {
+        read,
+        index,
+        query,
+        arrivalMs: 0,
+        serial: read.counter,
+        place: undefined,
+      };
       index.add(listener);
       read.listeners = [...read.listeners, listener];
     }

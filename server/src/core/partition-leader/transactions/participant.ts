@@ -31,7 +31,11 @@ export class Participant {
   readonly #wounded = new WeakSet<Intent>();
 
   /** `send` passes a vote to its home. */
-  constructor(context: LeaderContext, parts: Parts, send: (verdict: Verdict, message: Prepare) => void) {
+  constructor(
+    context: LeaderContext,
+    parts: Parts,
+    send: (verdict: Verdict, message: Prepare) => void,
+  ) {
     this.#context = context;
     this.#parts = parts;
     this.#send = send;
@@ -50,12 +54,23 @@ export class Participant {
     if (known !== undefined || this.isPaused || !ports.hasRoom()) return;
     const { newestChild } = state.family;
     const rejection = rejectionOfSpace(this.#context, space);
-    if (newestChild > layout) this.#send({ kind: 'moved', child: newestChild as PartitionId }, message);
-    else if (rejection !== undefined) this.#send({ kind: 'rejected', ...rejection }, message);
+    if (newestChild > layout)
+      this.#send({ kind: 'moved', child: newestChild as PartitionId }, message);
+    else if (rejection !== undefined) this.#send({ ...rejection, kind: 'rejected' }, message);
     else {
       const { changes, missing } = withoutMovedClaims(this.#context, part.changes);
       const { reads } = part;
-      const request = { message, space, age, changes, reads, isWork, missing, heardAtMs: nowMs, isCancelled: false };
+      const request = {
+        message,
+        space,
+        age,
+        changes,
+        reads,
+        isWork,
+        missing,
+        heardAtMs: nowMs,
+        isCancelled: false,
+      };
       this.#preparing.set(nameOf(attempt), request);
       if (state.intents.get(attempt) === undefined) this.#decide(request);
       else this.#confirm(request);
@@ -108,7 +123,10 @@ export class Participant {
   }
 
   /** Such a tuple could return to the space, and no intent can prevent that. */
-  #handedMatch({ space, templates }: Intent): Extract<Verdict, { kind: 'busy' }>['tuple'] | undefined {
+  #handedMatch({
+    space,
+    templates,
+  }: Intent): Extract<Verdict, { kind: 'busy' }>['tuple'] | undefined {
     const { state } = this.#context;
     const { tuples } = state;
     for (const row of tuples.counts(space).handed > 0 ? state.heldRows() : []) {
@@ -149,7 +167,13 @@ export class Participant {
     const { attempt, space } = intent;
     // The job of a wait always reports its end (A3).
     if (attempt === undefined) return;
-    ports.sendLeader(attempt.home, { kind: 'outcome-query', attempt, space, from, wounds: this.#wounded.has(intent) });
+    ports.sendLeader(attempt.home, {
+      kind: 'outcome-query',
+      attempt,
+      space,
+      from,
+      wounds: this.#wounded.has(intent),
+    });
   }
 }
 
@@ -159,7 +183,9 @@ export function withoutMovedClaims(
   all: readonly PartChange[],
 ): { readonly changes: readonly PartChange[]; readonly missing: readonly number[] } {
   const isMissing = ({ action }: PartChange): boolean =>
-    action.kind === 'claim' && action.holders > 1 && state.tuples.rowOf(action.claim.tuple) === noRow;
+    action.kind === 'claim' &&
+    action.holders > 1 &&
+    state.tuples.rowOf(action.claim.tuple) === noRow;
   if (!all.some(isMissing)) return { changes: all, missing: [] };
   return {
     changes: all.filter((change) => !isMissing(change)),

@@ -76,7 +76,11 @@ export class Parts {
   }
 
   /** Logs the entry of a part that is ready. Until it is applied, no take gets the tuples that it changes. */
-  log({ part, footprint, reads }: ReadyPart, command: Command, done: (outcome: Outcome) => void): void {
+  log(
+    { part, footprint, reads }: ReadyPart,
+    command: Command,
+    done: (outcome: Outcome) => void,
+  ): void {
     const { locks, blocked, openReads } = this.#context;
     const slots = footprint.effects.flatMap(({ contents }) => contents?.slot ?? []);
     const prepared = command.kind === 'prepare' ? part.locked : [];
@@ -95,7 +99,10 @@ export class Parts {
     });
   }
 
-  conflict({ space, reads }: Pick<PartRequest, 'space' | 'reads'>): { kind: 'veto'; rejection: StoredRejection } {
+  conflict({ space, reads }: Pick<PartRequest, 'space' | 'reads'>): {
+    kind: 'veto';
+    rejection: StoredRejection;
+  } {
     return { kind: 'veto', rejection: this.#context.conflicts.count(space, reads) };
   }
 
@@ -105,7 +112,8 @@ export class Parts {
     const { space } = request;
     const reads = openReads.allOf(space, request.reads);
     if (reads === undefined || planned.kind === 'stale') return this.conflict(request);
-    if (planned.kind === 'locked') return this.#awaitIntent(request, planned.intent, undefined, next);
+    if (planned.kind === 'locked')
+      return this.#awaitIntent(request, planned.intent, undefined, next);
     if (planned.kind !== 'planned') return planned;
     const checks = checksOf(reads, state.appliedIndex);
     const footprint = footprintOf(state, space, planned.plan, checks);
@@ -115,13 +123,26 @@ export class Parts {
     if (handed !== undefined) return { kind: 'busy', tuple: handed };
     if (this.#awaitsOthers(request, footprint, reads, next.again)) return undefined;
     if (!this.#canStillTake(footprint, reads)) return this.conflict(request);
-    const rejection = rejectionOfGrowth(this.#context, growthOfEffects(state, footprint, request.isWork));
+    const rejection = rejectionOfGrowth(
+      this.#context,
+      growthOfEffects(state, footprint, request.isWork),
+    );
     if (rejection !== undefined) return { kind: 'rejected', ...rejection };
     const locked = footprint.effects.flatMap(({ tuple }) => tuple ?? []);
-    return { kind: 'ready', part: { space, changes: planned.changes, checks, locked }, footprint, reads };
+    return {
+      kind: 'ready',
+      part: { space, changes: planned.changes, checks, locked },
+      footprint,
+      reads,
+    };
   }
 
-  #awaitIntent(request: PartRequest, intent: Intent, known: Footprint | undefined, { again, giveUp }: Next): undefined {
+  #awaitIntent(
+    request: PartRequest,
+    intent: Intent,
+    known: Footprint | undefined,
+    { again, giveUp }: Next,
+  ): undefined {
     const { space, age, changes } = request;
     const wait = (footprint: Footprint | undefined): void => {
       const first = this.#first;
@@ -131,10 +152,15 @@ export class Parts {
       }
       this.#context.blocked.afterIntents([intent], age, again, giveUp);
     };
-    if (known !== undefined || (this.#first?.request.age ?? Number.POSITIVE_INFINITY) <= age) wait(known);
+    if (known !== undefined || (this.#first?.request.age ?? Number.POSITIVE_INFINITY) <= age)
+      wait(known);
     else
       planChanges(this.#context, { space, changes, isForRead: true }, (planned) =>
-        wait(planned.kind === 'planned' ? footprintOf(this.#context.state, space, planned.plan, undefined) : undefined),
+        wait(
+          planned.kind === 'planned'
+            ? footprintOf(this.#context.state, space, planned.plan, undefined)
+            : undefined,
+        ),
       );
   }
 
@@ -146,12 +172,19 @@ export class Parts {
   }
 
   /** Lets the part wait for an older one, a hold, an entry in flight or a take. Returns false if it need not. */
-  #awaitsOthers({ age }: PartRequest, footprint: Footprint, reads: readonly OpenRead[], again: () => void): boolean {
+  #awaitsOthers(
+    { age }: PartRequest,
+    footprint: Footprint,
+    reads: readonly OpenRead[],
+    again: () => void,
+  ): boolean {
     const { openReads, blocked, locks } = this.#context;
     const changed = footprint.effects.flatMap(({ tuple }) => tuple ?? []);
     const first = this.#first;
     const blocker =
-      (first && first.request.age < age && collide(first.footprint, footprint) ? first : undefined) ??
+      (first && first.request.age < age && collide(first.footprint, footprint)
+        ? first
+        : undefined) ??
       openReads.holdAgainst(footprint, age) ??
       changed.map((tuple) => this.#preparing.get(tuple)).find(Boolean);
     if (blocker !== undefined) {
@@ -178,14 +211,19 @@ export class Parts {
       if (!openReads.isHold(taker) || taker.pins > 0) return false;
       openReads.endHold(taker);
     }
-    return !locks.isChanging(tuple) || !(locks.isAwaited(tuple) || this.#takes.isWanted(state.tuples.rowOf(tuple)));
+    return (
+      !locks.isChanging(tuple) ||
+      !(locks.isAwaited(tuple) || this.#takes.isWanted(state.tuples.rowOf(tuple)))
+    );
   }
 
   /** After its hold has lapsed, an order or a limit can keep a tuple from the transaction. */
   #canStillTake({ effects }: Footprint, reads: readonly OpenRead[]): boolean {
     const { state, locks, queues } = this.#context;
     const isHeld = (tuple: TupleId): boolean => reads.includes(locks.takerOf(tuple) as OpenRead);
-    const rows = effects.flatMap(({ tuple, isTaken }) => (isTaken && tuple && !isHeld(tuple) ? state.tuples.rowOf(tuple) : []));
+    const rows = effects.flatMap(({ tuple, isTaken }) =>
+      isTaken && tuple && !isHeld(tuple) ? state.tuples.rowOf(tuple) : [],
+    );
     const ready = rows.filter((row: Row) => state.tuples.rows.isReady(row));
     return ready.length === 0 || queues.admitted(ready).length === ready.length;
   }

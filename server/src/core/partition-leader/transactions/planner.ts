@@ -36,7 +36,11 @@ export interface Planning {
  * Calls `done` in the turn for which the plan is right. That is now, unless a search for an increment needs slices.
  * `stale` means that the read of a take is no longer valid.
  */
-export function planChanges(context: LeaderContext, planning: Planning, done: (planned: Planned) => void): void {
+export function planChanges(
+  context: LeaderContext,
+  planning: Planning,
+  done: (planned: Planned) => void,
+): void {
   new Planner(context, planning, done).run();
 }
 
@@ -68,11 +72,22 @@ class Planner {
     const changes: PartChange[] = [];
     this.#comparedEnd = matching.bytes + limits.entryWorkMax;
     for (const each of requested) {
-      const change = each.action.kind === 'increment' ? this.#withTarget(plan, each, each.action.template) : each;
+      const change =
+        each.action.kind === 'increment'
+          ? this.#withTarget(plan, each, each.action.template)
+          : each;
       if (change === 'searches') return change;
-      if (change !== each && change !== undefined) work += partWork(state, { space, changes: [change] });
+      if (change !== each && change !== undefined)
+        work += partWork(state, { space, changes: [change] });
       if (work > limits.entryWorkMax || matching.bytes > this.#comparedEnd)
-        return { kind: 'veto', rejection: rejected('too-much-work', Math.max(work, limits.entryWorkMax + 1), limits.entryWorkMax) };
+        return {
+          kind: 'veto',
+          rejection: rejected(
+            'too-much-work',
+            Math.max(work, limits.entryWorkMax + 1),
+            limits.entryWorkMax,
+          ),
+        };
       const obstacle = change === undefined ? this.#noMatch(each) : plan.add(change);
       // The commit will report that. The read depends on whether it can happen.
       if (obstacle !== undefined && !isForRead) return obstacle;
@@ -103,24 +118,33 @@ class Planner {
   }
 
   /** Prefers the oldest match that is not claimed. Undefined if nothing matches. */
-  #withTarget(plan: Plan, change: PartChange, template: Template): PartChange | undefined | 'searches' {
+  #withTarget(
+    plan: Plan,
+    change: PartChange,
+    template: Template,
+  ): PartChange | undefined | 'searches' {
     const { tuples, appliedIndex } = this.#context.state;
     const candidates = this.#candidates.get(template) ?? this.#search(template, 1);
     if (candidates === undefined) return 'searches';
     const rows = candidates.tuples.map((id) => tuples.rowOf(id));
     matching.bytes += rows.length * rowBytes;
     const isMatch = (row: Row): boolean =>
-      row !== noRow && !tuples.rows.isExpired(row, this.#context.state.timestampMs) && plan.matches(row, template);
+      row !== noRow &&
+      !tuples.rows.isExpired(row, this.#context.state.timestampMs) &&
+      plan.matches(row, template);
     const isFree = (row: Row): boolean =>
       isMatch(row) && (!tuples.rows.isClaimed(row) || plan.draftOf(row) !== undefined);
     const free = rows.find(isFree);
     if (free !== undefined) return { ...change, target: tuples.idOf(free) };
     // "No match" must be true now, and not only when an earlier search ended.
     if (candidates.index !== appliedIndex || (candidates.isCut && rows.length < manyMax))
-      return this.#search(template, manyMax) ? this.#withTarget(plan, change, template) : 'searches';
+      return this.#search(template, manyMax)
+        ? this.#withTarget(plan, change, template)
+        : 'searches';
     matching.bytes += plan.drafts.length * rowBytes;
     const own = plan.drafts.find((draft) => draft.contents && plan.matches(draft, template));
-    if (own !== undefined) return own.tuple ? { ...change, target: own.tuple } : { ...change, addedBy: own.position };
+    if (own !== undefined)
+      return own.tuple ? { ...change, target: own.tuple } : { ...change, addedBy: own.position };
     const claimed = rows.find(isMatch);
     return claimed === undefined ? undefined : { ...change, target: tuples.idOf(claimed) };
   }
@@ -131,7 +155,10 @@ class Planner {
     const { space, caller } = this.#planning;
     const search = this.#context.searchFor({ space, template, states: untakenStates, max });
     const keep = (): Candidates => {
-      const tuples = search.rows().slice(0, max).map((row) => state.tuples.idOf(row));
+      const tuples = search
+        .rows()
+        .slice(0, max)
+        .map((row) => state.tuples.idOf(row));
       const candidates = { tuples, isCut: tuples.length === max, index: state.appliedIndex };
       this.#candidates.set(template, candidates);
       return candidates;
@@ -148,6 +175,8 @@ class Planner {
   #noMatch({ action, position }: PartChange): Obstacle {
     const template = action.kind === 'increment' ? action.template : undefined;
     const [intent] = this.#context.state.intents.changersOf(this.#planning.space, template);
-    return intent ? { kind: 'locked', intent } : { kind: 'veto', rejection: { ...rejected('no-match'), position } };
+    return intent
+      ? { kind: 'locked', intent }
+      : { kind: 'veto', rejection: { ...rejected('no-match'), position } };
   }
 }

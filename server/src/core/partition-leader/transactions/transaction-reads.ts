@@ -1,9 +1,24 @@
 /** Answers the reads of a transaction as if its changes were made, and remembers what each one depends on. */
-import { countersPerPartition, encodeValue, FieldOffsets, hash32, manyMax, type Template } from '@tuplet/proto';
+import {
+  countersPerPartition,
+  encodeValue,
+  FieldOffsets,
+  hash32,
+  manyMax,
+  type Template,
+} from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import { idIn, type RouterId, type SpaceId, type TupleId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
-import type { Count, Counted, Found, Get, Query, Read, Reading } from '../../../schema/gen/coordination.ts';
+import type {
+  Count,
+  Counted,
+  Found,
+  Get,
+  Query,
+  Read,
+  Reading,
+} from '../../../schema/gen/coordination.ts';
 import type { Intent, StoredRejection } from '../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import { describeRejection, type RequestRejection, rejected } from '../../../schema/rejections.ts';
@@ -85,7 +100,12 @@ export class TransactionReads {
 
   #afterIntents(call: Call, intents: readonly Intent[]): void {
     const giveUp = (): void => this.#fail(call, lockedTooLong);
-    this.#context.blocked.afterIntents(intents, call.transaction.age, () => this.#plan(call), giveUp);
+    this.#context.blocked.afterIntents(
+      intents,
+      call.transaction.age,
+      () => this.#plan(call),
+      giveUp,
+    );
   }
 
   #intentsChanging(space: SpaceId, { tuples, absent, templates }: ReadSet): Intent[] {
@@ -100,20 +120,30 @@ export class TransactionReads {
 
   #plan(call: Call): void {
     const { space, transaction, message } = call;
-    planChanges(this.#context, { space, changes: transaction.changes, isForRead: true }, (planned) => {
-      if (planned.kind !== 'planned')
-        this.#fail(call, describeRejection(planned.kind === 'veto' ? planned.rejection : rejected('conflict')));
-      else if (message.kind === 'get') this.#get(call, message, planned.plan);
-      else if (message.kind === 'count') this.#count(call, message, planned.plan);
-      else if (transaction.takes) this.#take(call, message.query, planned.plan);
-      else this.#read(call, message.query, planned.plan);
-    });
+    planChanges(
+      this.#context,
+      { space, changes: transaction.changes, isForRead: true },
+      (planned) => {
+        if (planned.kind !== 'planned')
+          this.#fail(
+            call,
+            describeRejection(planned.kind === 'veto' ? planned.rejection : rejected('conflict')),
+          );
+        else if (message.kind === 'get') this.#get(call, message, planned.plan);
+        else if (message.kind === 'count') this.#count(call, message, planned.plan);
+        else if (transaction.takes) this.#take(call, message.query, planned.plan);
+        else this.#read(call, message.query, planned.plan);
+      },
+    );
   }
 
   // Keys
 
   /** What a get depends on, with the row of each key. */
-  #keysOf({ space, keys }: Get): (ReadSet & { readonly found: readonly [UniqueKey, Row][] }) | StoredRejection {
+  #keysOf({
+    space,
+    keys,
+  }: Get): (ReadSet & { readonly found: readonly [UniqueKey, Row][] }) | StoredRejection {
     const { state, limits } = this.#context;
     const tuples: TupleId[] = [];
     const absent = new Map<number, Uint8Array>();
@@ -160,8 +190,13 @@ export class TransactionReads {
       const found = this.#first(query, [...search.rows(), ...changedMatches(plan, template)]);
       const tuples = this.#described(found);
       // Without an order, any matches will do. So if there are enough, others can come and go.
-      const set = found.length === max && order === undefined ? this.#tuplesOf(found) : matchesOf(template);
-      this.#answer(call, set, { kind: 'found', tuples, isCut: tuples.length < found.length || undefined });
+      const set =
+        found.length === max && order === undefined ? this.#tuplesOf(found) : matchesOf(template);
+      this.#answer(call, set, {
+        kind: 'found',
+        tuples,
+        isCut: tuples.length < found.length || undefined,
+      });
     });
   }
 
@@ -172,7 +207,11 @@ export class TransactionReads {
     this.#search(call, plan, query, (search) => {
       const own = changedMatches(plan, template).map(bytesOf);
       const sum = summed && encodeValue(search.sum(own));
-      this.#answer(call, matchesOf(template), { kind: 'counted', count: search.count + own.length, sum });
+      this.#answer(call, matchesOf(template), {
+        kind: 'counted',
+        count: search.count + own.length,
+        sum,
+      });
     });
   }
 
@@ -180,7 +219,8 @@ export class TransactionReads {
   #search(call: Call, plan: Plan, query: SearchQuery, done: (search: Search) => void): void {
     const { searches, limits, state, openReads } = this.#context;
     const changed = new Set(plan.drafts.map(({ tuple }) => tuple));
-    const filter = (row: Row): boolean => !changed.has(state.tuples.idOf(row)) && (query.filter?.(row) ?? true);
+    const filter = (row: Row): boolean =>
+      !changed.has(state.tuples.idOf(row)) && (query.filter?.(row) ?? true);
     const search = this.#context.searchFor({ ...query, filter });
     if (search.begin(limits.searchSliceRows * rowBytes)) {
       done(search);
@@ -192,7 +232,12 @@ export class TransactionReads {
       return;
     }
     // The plan has rows, and these are only valid while their tuples stay.
-    const planned = openReads.open(call.space, call.transaction.age, this.#tuplesOf(plan.drafts), 0);
+    const planned = openReads.open(
+      call.space,
+      call.transaction.age,
+      this.#tuplesOf(plan.drafts),
+      0,
+    );
     searches.add({ router: call.from, call: call.message.call }, search, () => {
       if (planned.state === 'closed') this.#fail(call, describeRejection(rejected('conflict')));
       else done(search);
@@ -204,17 +249,22 @@ export class TransactionReads {
 
   #take(call: Call, query: Query, plan: Plan): void {
     const { state, matcher, queues } = this.#context;
-    const isUnchanged = (row: Row): boolean => plan.draftOf(row) === undefined && canBeTaken(state, row);
+    const isUnchanged = (row: Row): boolean =>
+      plan.draftOf(row) === undefined && canBeTaken(state, row);
     const free = this.#finder.free(query, isUnchanged);
     if (free !== undefined) {
-      this.#choose(call, query, plan, free.tuples, () => this.#finder.free({ ...query, min: free.tuples.length + 1 }, isUnchanged));
+      this.#choose(call, query, plan, free.tuples, () =>
+        this.#finder.free({ ...query, min: free.tuples.length + 1 }, isUnchanged),
+      );
       return;
     }
     const filter = (row: Row): boolean => canBeTaken(state, row) && !queues.isHeldBack(row);
     this.#search(call, plan, { ...query, states: matcher.states, max: manyMax, filter }, (search) =>
       matcher.withKnown(query.template, search.rows(), () => {
         const { tuples = [] } = this.#finder.first(query, isUnchanged) ?? {};
-        this.#choose(call, query, plan, tuples, () => this.#finder.first({ ...query, min: tuples.length + 1 }, isUnchanged));
+        this.#choose(call, query, plan, tuples, () =>
+          this.#finder.first({ ...query, min: tuples.length + 1 }, isUnchanged),
+        );
       }),
     );
   }
@@ -236,10 +286,18 @@ export class TransactionReads {
     const isShort = found.length < max && !more?.isEnough;
     if (isShort && this.#awaitsMore(call, more, state.intents.changersOf(space, template))) return;
     const tuples = this.#described(found);
-    const taken = found.slice(0, tuples.length).map((seen) =>
-      typeof seen === 'number' ? state.tuples.idOf(seen) : (seen.tuple ?? { addedBy: seen.position }),
-    );
-    const lacking = isShort && { templates: [template], lacks: template, isHeldBack: this.#mayHoldBack(query) };
+    const taken = found
+      .slice(0, tuples.length)
+      .map((seen) =>
+        typeof seen === 'number'
+          ? state.tuples.idOf(seen)
+          : (seen.tuple ?? { addedBy: seen.position }),
+      );
+    const lacking = isShort && {
+      templates: [template],
+      lacks: template,
+      isHeldBack: this.#mayHoldBack(query),
+    };
     this.#answer(call, { ...this.#tuplesOf(found), taken, ...lacking }, { kind: 'found', tuples });
   }
 
@@ -254,19 +312,23 @@ export class TransactionReads {
     else {
       locks.block(more.hidden, again, busy.woken);
       // T10: otherwise two transactions could each hold what the other one needs.
-      if (taker && openReads.isHold(taker) && taker.age >= call.transaction.age && taker.pins === 0) openReads.endHold(taker);
+      if (taker && openReads.isHold(taker) && taker.age >= call.transaction.age && taker.pins === 0)
+        openReads.endHold(taker);
     }
     return true;
   }
 
   #isReady({ row, kind, contents }: Draft): boolean {
     const { rows } = this.#context.state.tuples;
-    return contents?.delayMs === undefined && (row === noRow || kind === 'rewrite' || rows.isReady(row));
+    return (
+      contents?.delayMs === undefined && (row === noRow || kind === 'rewrite' || rows.isReady(row))
+    );
   }
 
   #mayHoldBack({ space, template }: Query): boolean {
     const { queues, matcher } = this.#context;
-    if (!queues.plan(space, template)?.queues.some(({ definition }) => holdsBack(definition))) return false;
+    if (!queues.plan(space, template)?.queues.some(({ definition }) => holdsBack(definition)))
+      return false;
     const walk = matcher.walk({ space, template });
     return walk.next() !== noRow || !walk.isOver;
   }
@@ -276,11 +338,15 @@ export class TransactionReads {
   /** The first tuples in the order of a query. */
   #first({ order, max }: Query, all: readonly Seen[]): readonly Seen[] {
     const { tuples } = this.#context.state;
-    if (all.every((seen) => typeof seen === 'number') && order === undefined) return all.slice(0, max);
+    if (all.every((seen) => typeof seen === 'number') && order === undefined)
+      return all.slice(0, max);
     const positionOf = (seen: Seen) => {
       if (typeof seen === 'number') return tuples.positionOf(seen, order);
       const bytes = bytesOf(seen);
-      return { id: this.#idOf(seen), key: order ? sortKey(order, bytes, offsets.scan(bytes)) : noKey };
+      return {
+        id: this.#idOf(seen),
+        key: order ? sortKey(order, bytes, offsets.scan(bytes)) : noKey,
+      };
     };
     return all
       .map((seen) => ({ seen, position: positionOf(seen) }))
@@ -315,12 +381,22 @@ export class TransactionReads {
     const bytes = bytesOf(seen);
     if (seen.row !== noRow) return { ...described(state, seen.row), bytes };
     const { appliedIndex: revision, timestampMs: writtenAtMs } = state;
-    return { id: this.#idOf(seen), revision, bytes, deliveries: 0, writtenAtMs, leaseEndMs: undefined, state: 'ready' };
+    return {
+      id: this.#idOf(seen),
+      revision,
+      bytes,
+      deliveries: 0,
+      writtenAtMs,
+      leaseEndMs: undefined,
+      state: 'ready',
+    };
   }
 
   #tuplesOf(all: readonly Seen[]): ReadSet {
     const { tuples } = this.#context.state;
-    const ids = all.flatMap((seen) => (typeof seen === 'number' ? tuples.idOf(seen) : (seen.tuple ?? [])));
+    const ids = all.flatMap((seen) =>
+      typeof seen === 'number' ? tuples.idOf(seen) : (seen.tuple ?? []),
+    );
     return { tuples: ids, absent: noKeys, templates: [] };
   }
 
@@ -332,9 +408,12 @@ export class TransactionReads {
     const { openReads } = this.#context;
     const { space, from, message } = call;
     const { age, conflicts, takes, changes } = call.transaction;
-    const guards = changes.flatMap(({ action }) => (action.kind === 'increment' ? action.template : []));
+    const guards = changes.flatMap(({ action }) =>
+      action.kind === 'increment' ? action.template : [],
+    );
     const set = { ...found, templates: [...found.templates, ...guards] };
-    const ms = conflicts > 0 || takes ? Math.min(holdMsMax, holdMs * 2 ** Math.max(0, conflicts - 1)) : 0;
+    const ms =
+      conflicts > 0 || takes ? Math.min(holdMsMax, holdMs * 2 ** Math.max(0, conflicts - 1)) : 0;
     if (call.reservation !== undefined) openReads.close(call.reservation);
     const read = openReads.idOf(openReads.open(space, age, set, ms));
     this.#context.answer(from, message.call, { ...answer, read });
@@ -343,12 +422,16 @@ export class TransactionReads {
   #fail({ from, message, reservation }: Call, rejection: RequestRejection): void {
     const { openReads, ports } = this.#context;
     if (reservation !== undefined) openReads.close(reservation);
-    ports.confirm(() => this.#context.answer(from, message.call, { kind: 'rejected', ...rejection }));
+    ports.confirm(() =>
+      this.#context.answer(from, message.call, { kind: 'rejected', ...rejection }),
+    );
   }
 }
 
 function templateOf(message: Read | Count): Template {
-  return message.kind === 'read' ? message.query.template : present(message.template, 'a transaction must name a template');
+  return message.kind === 'read'
+    ? message.query.template
+    : present(message.template, 'a transaction must name a template');
 }
 
 function matchesOf(template: Template): ReadSet {
@@ -357,7 +440,9 @@ function matchesOf(template: Template): ReadSet {
 
 /** The matches among the tuples that a transaction has added or changed. */
 function changedMatches(plan: Plan, template: Template): Draft[] {
-  return plan.drafts.filter((draft) => draft.contents !== undefined && plan.matches(draft, template));
+  return plan.drafts.filter(
+    (draft) => draft.contents !== undefined && plan.matches(draft, template),
+  );
 }
 
 function bytesOf({ contents }: Draft): Uint8Array {

@@ -29,15 +29,22 @@ export class Validations {
     const { call, space, age } = message;
     const reads = openReads.allOf(space, message.reads);
     const checks = reads && checksOf(reads, state.appliedIndex);
-    const intent = checks && state.intents.blockerOf(footprintOf(state, space, { effects: [], changedKeys: [] }, checks));
+    const intent =
+      checks &&
+      state.intents.blockerOf(footprintOf(state, space, { effects: [], changedKeys: [] }, checks));
     if (intent !== undefined) {
       const giveUp = (): void => this.#context.answer(from, call, lockedTooLong);
       blocked.afterIntents([intent], age, () => this.#validate(from, message), giveUp);
       return;
     }
     openReads.closeAll(space, message.reads);
-    if (reads !== undefined) ports.confirm(() => this.#context.answer(from, call, { kind: 'done' }));
-    else this.#context.answer(from, call, { kind: 'rejected', ...describeRejection(conflicts.count(space, message.reads)) });
+    if (reads !== undefined)
+      ports.confirm(() => this.#context.answer(from, call, { kind: 'done' }));
+    else
+      this.#context.answer(from, call, {
+        kind: 'rejected',
+        ...describeRejection(conflicts.count(space, message.reads)),
+      });
   }
 
   #wait(from: RouterId, { call, space, reads }: Validate): void {

@@ -38,7 +38,11 @@ export class Changes {
   readonly #decide: (sent: SentChange) => void;
 
   /** `decide` is called for a change that has waited, or whose entry had no effect. */
-  constructor(context: LeaderContext, outboxMessages: OutboxMessages, decide: (sent: SentChange) => void) {
+  constructor(
+    context: LeaderContext,
+    outboxMessages: OutboxMessages,
+    decide: (sent: SentChange) => void,
+  ) {
     this.#context = context;
     this.#outboxMessages = outboxMessages;
     this.#decide = decide;
@@ -53,13 +57,19 @@ export class Changes {
   settle(sent: SentChange, outcome: Outcome): void {
     const result = outcome.kind === 'result' ? outcome.result : undefined;
     const { busy, intent } = outcome.kind === 'miss' ? outcome : {};
-    if (result?.kind === 'committed' && result.outboxMessages.length > 0) this.#answerWhenDelivered(sent, result);
+    if (result?.kind === 'committed' && result.outboxMessages.length > 0)
+      this.#answerWhenDelivered(sent, result);
     else if (outcome.kind === 'result' || outcome.kind === 'stop') this.answer(sent, outcome);
     else if (busy !== undefined) this.awaitHolder(sent, busy);
     else if (intent !== undefined) {
       const { age = ageOfNow(this.#context) } = sent;
       const giveUp = (): void => this.reject(sent, lockedTooLong);
-      this.#context.blocked.afterIntents([intent], age, () => this.#decide({ ...sent, age }), giveUp);
+      this.#context.blocked.afterIntents(
+        [intent],
+        age,
+        () => this.#decide({ ...sent, age }),
+        giveUp,
+      );
     } else this.retry(sent);
   }
 
@@ -104,7 +114,11 @@ export class Changes {
   #answerWhenDelivered({ from, message: { call } }: SentChange, result: CommittedResult): void {
     // Keep only the data that the answer needs. If another partition has no leader, clients repeat
     // their calls, and each copy can have 3.5 MiB.
-    const answer = (): void => this.#context.answer(from, call, { kind: 'result', result: { ...result, outboxMessages: [] } });
+    const answer = (): void =>
+      this.#context.answer(from, call, {
+        kind: 'result',
+        result: { ...result, outboxMessages: [] },
+      });
     if (!this.#outboxMessages.whenDelivered(result.outboxMessages, answer))
       this.#context.answer(from, call, { ...tooManyDeliveries, inDoubt: true });
   }

@@ -77,7 +77,9 @@ export class Finder {
     const template = query.template.ranked?.[rank] ?? query.template;
     const plan = query.order === undefined ? queues.plan(query.space, template) : undefined;
     const walk = plan && new QueueWalk(this.#context, query, rank, plan);
-    return (walk && this.#collect(query, walk, filter)) ?? this.first({ ...query, template }, filter);
+    return (
+      (walk && this.#collect(query, walk, filter)) ?? this.first({ ...query, template }, filter)
+    );
   }
 
   /** Finds the matches by age or in the query's order, without priorities, fairness and preferred alternatives. */

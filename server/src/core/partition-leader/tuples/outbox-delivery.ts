@@ -110,14 +110,12 @@ export class OutboxMessages {
       return;
     }
     // There is no room. The sender keeps the outbox messages and resends them.
-    if (
-      !ports.hasRoom() ||
-      (this.#isFull && fresh.some(({ tuples }) => tuples.length > 0))
-    )
-      return;
+    if (!ports.hasRoom() || (this.#isFull && fresh.some(({ tuples }) => tuples.length > 0))) return;
     this.#writing.set(from, (fresh.at(-1) as OutboxMessage).number);
     const slots = fresh.flatMap(({ tuples }) => tuples.map(({ slot }) => slot));
-    this.#takes.logWrites({ kind: 'deliver', from, outboxMessages: fresh }, slots, () => this.#confirm(from));
+    this.#takes.logWrites({ kind: 'deliver', from, outboxMessages: fresh }, slots, () =>
+      this.#confirm(from),
+    );
   }
 
   /** D1: removes outbox messages that their receiver has written, and sends the next ones. */

@@ -44,14 +44,23 @@ export class LaterStages {
   /** The first job that a transaction completes, with samples of its results. Undefined if there is enough room. */
   stageOf({ space, parts }: CommitChange): Stage | undefined {
     if (!this.#isLimited(space)) return undefined;
-    const actions = parts.flatMap(({ changes }) => changes).sort((a, b) => a.position - b.position).map(({ action }) => action);
+    const actions = parts
+      .flatMap(({ changes }) => changes)
+      .sort((a, b) => a.position - b.position)
+      .map(({ action }) => action);
     const [first, ...others] = actions;
     if (first?.kind !== 'claim' || first.step !== undefined) return undefined;
     const end = others.findIndex(({ kind }) => kind === 'claim');
-    const all = (end < 0 ? others : others.slice(0, end)).flatMap((action) => ('tuple' in action ? action.tuple : []));
+    const all = (end < 0 ? others : others.slice(0, end)).flatMap((action) =>
+      'tuple' in action ? action.tuple : [],
+    );
     const samples = all.filter((_, at) => at % Math.ceil(all.length / resultsMax) === 0);
     const resultBytes = all.reduce((sum, { bytes }) => sum + bytes.length, 0);
-    return { job: first.claim, resultBytes, stubs: samples.map(({ bytes }) => stubOf(bytes).slice()) };
+    return {
+      job: first.claim,
+      resultBytes,
+      stubs: samples.map(({ bytes }) => stubOf(bytes).slice()),
+    };
   }
 
   /** Remembers a job of this partition whose results need more room than it frees. */
@@ -64,7 +73,10 @@ export class LaterStages {
     this.#spaces.set(id, pipelines);
     const { stages } = pipelines;
     stages.delete(rows.slot(row));
-    stages.set(rows.slot(row), { job: state.tuples.stub(row).slice(), results: stubs.map((stub) => stub.slice()) });
+    stages.set(rows.slot(row), {
+      job: state.tuples.stub(row).slice(),
+      results: stubs.map((stub) => stub.slice()),
+    });
     if (stages.size > stagesMax) stages.delete(stages.keys().next().value);
   }
 
@@ -75,8 +87,7 @@ export class LaterStages {
   choose(query: Query, canWait: boolean): readonly TupleId[] | undefined {
     const pipelines = this.#spaces.get(query.space);
     const { claim, template } = query;
-    if (pipelines === undefined || claim === undefined || claim.anchor !== undefined)
-      return undefined;
+    if (pipelines === undefined || claim === undefined) return undefined;
     const { ports, state, limits } = this.#context;
     if (!ports.exceedsQuota(query.space)) {
       if (ports.full() === undefined) {

@@ -1,4 +1,11 @@
-import { encodeValue, FieldOffsets, hash32, matching, type Run, type Template } from '@tuplet/proto';
+import {
+  encodeValue,
+  FieldOffsets,
+  hash32,
+  matching,
+  type Run,
+  type Template,
+} from '@tuplet/proto';
 import type { CallId, RouterId, TupleId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
 import type { Answer, Count, Get, Query, Read } from '../../../schema/gen/coordination.ts';
@@ -80,7 +87,9 @@ export class Reads implements RowObserver {
     if (tuple !== undefined) {
       const { intents, tuples } = this.#context.state;
       const intent = intents.changerOf(tuples.rowOf(tuple));
-      this.#afterIntents(from, message.call, intent ? [intent] : [], () => this.#readOne(from, message, tuple));
+      this.#afterIntents(from, message.call, intent ? [intent] : [], () =>
+        this.#readOne(from, message, tuple),
+      );
     } else if (waiting === undefined) this.#poll(new WaitingRead(from, message, this.#context));
     else {
       waiting.isWaitEnded ||= message.waitEnded;
@@ -126,20 +135,29 @@ export class Reads implements RowObserver {
     let work = 0;
     for (const [position, each] of keys.entries()) {
       work += keyWork(state, space, each);
-      const key = work > limits.entryWorkMax ? rejected('too-much-work', work, limits.entryWorkMax) : encodeKey(state, space, each);
+      const key =
+        work > limits.entryWorkMax
+          ? rejected('too-much-work', work, limits.entryWorkMax)
+          : encodeKey(state, space, each);
       if ('cause' in key) {
         this.#confirmed(from, call, { kind: 'rejected', ...describeRejection(key) });
         return;
       }
       const row = key.keys.rowWith(key.bytes);
-      const intent = state.intents.count > 0 && (state.intents.changerOf(row) ?? state.intents.changerOfKey(space, hash32(key.bytes)));
+      const intent =
+        state.intents.count > 0 &&
+        (state.intents.changerOf(row) ?? state.intents.changerOfKey(space, hash32(key.bytes)));
       if (intent) intents.push(intent);
       if (row !== noRow && state.tuples.rows.isPresent(row)) rows.push(row);
       else missing.push(position);
     }
-    if (intents.length > 0 && !hasWaited) this.#afterIntents(from, call, intents, () => this.get(from, message, true));
+    if (intents.length > 0 && !hasWaited)
+      this.#afterIntents(from, call, intents, () => this.get(from, message, true));
     else if (intents.length > 0 && keys.length > 1)
-      this.#context.answer(from, call, { kind: 'rejected', ...describeRejection(rejected('conflict')) });
+      this.#context.answer(from, call, {
+        kind: 'rejected',
+        ...describeRejection(rejected('conflict')),
+      });
     else {
       const { tuples, isTooLarge } = this.#found(keys.length, rows);
       this.#confirmed(from, call, isTooLarge ? answerTooLarge : { kind: 'found', tuples, missing });
@@ -266,7 +284,12 @@ export class Reads implements RowObserver {
     const isGone = found.tuples.length === 0 && woken !== undefined && enoughFor(query) === 1;
     const { tuples, isTooLarge } = isGone ? { tuples: [woken], isTooLarge: false } : found;
     const isEnough = isTooLarge || tuples.length >= enoughFor(query);
-    if (woken === undefined && (isEnough || waiting.isWaitEnded) && this.#awaitsIntents(waiting, isEnough)) return;
+    if (
+      woken === undefined &&
+      (isEnough || waiting.isWaitEnded) &&
+      this.#awaitsIntents(waiting, isEnough)
+    )
+      return;
     if (!isEnough && !waiting.isWaitEnded) {
       waiting.lacking = query.min - tuples.length;
       this.#wait(waiting);
@@ -282,10 +305,12 @@ export class Reads implements RowObserver {
   #awaitsIntents(waiting: WaitingRead, isEnough: boolean): boolean {
     const { state, blocked } = this.#context;
     const { space, template } = waiting.query;
-    const intents = isEnough && waiting.hasAwaitedIntents ? [] : state.intents.changersOf(space, template);
+    const intents =
+      isEnough && waiting.hasAwaitedIntents ? [] : state.intents.changersOf(space, template);
     if (intents.length === 0) return false;
     waiting.hasAwaitedIntents = true;
-    if (this.#wait(waiting)) blocked.afterIntents(intents, Number.POSITIVE_INFINITY, () => this.#awake.add(waiting));
+    if (this.#wait(waiting))
+      blocked.afterIntents(intents, Number.POSITIVE_INFINITY, () => this.#awake.add(waiting));
     return true;
   }
 

@@ -447,7 +447,10 @@ export class Takes {
     if (!this.isWaiting || !tuples.rows.isReady(row)) return false;
     const bytes = tuples.bytesOf(row);
     const offsets = this.#offsets.scan(bytes);
-    return this.#line.first(tuples.rows.space(row), bytes, offsets, ({ query }) => query.min <= 1) !== undefined;
+    return (
+      this.#line.first(tuples.rows.space(row), bytes, offsets, ({ query }) => query.min <= 1) !==
+      undefined
+    );
   }
 
   /** E2: the outcome of that hand-over. Undefined if the write had no effect. */
@@ -604,7 +607,8 @@ export class Takes {
     // T4: a match may belong to a transaction that has already committed.
     const intents = state.intents.changersOf(waiter.query.space, waiter.query.template);
     if (found.hidden !== 0) this.#block(waiter, found.hidden);
-    else if (intents.length > 0) blocked.afterIntents(intents, Number.POSITIVE_INFINITY, () => this.#wake(waiter));
+    else if (intents.length > 0)
+      blocked.afterIntents(intents, Number.POSITIVE_INFINITY, () => this.#wake(waiter));
     else if (this.#awaitsReceipt(waiter)) return;
     else if (waiter.isDirect) this.#sayNothing(waiter);
     else {

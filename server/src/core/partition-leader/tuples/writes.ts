@@ -22,7 +22,9 @@ export class Writes {
   write(sent: SentChange, change: WriteChange): void {
     const { state, openReads, blocked } = this.#context;
     const { age = ageOfNow(this.#context) } = sent;
-    const hold = openReads.hasHolds && openReads.holdAgainst(footprintOfWrites(state, change.space, change.tuples), age);
+    const hold =
+      openReads.hasHolds &&
+      openReads.holdAgainst(footprintOfWrites(state, change.space, change.tuples), age);
     if (hold) blocked.wait(hold, age, () => this.#changes.retry({ ...sent, age }));
     else this.#log(sent, change);
   }
@@ -46,7 +48,8 @@ export class Writes {
     this.#context.propose({ kind: 'write', operation, space, tuples, handOvers }, (outcome) => {
       for (const { slot } of left) this.#takes.countWrite(slot, -1);
       const results = outcome.kind === 'result' ? outcome.handOvers : undefined;
-      for (const [at, waiter] of waiters.entries()) this.#takes.settleHandOver(waiter, results?.[at]);
+      for (const [at, waiter] of waiters.entries())
+        this.#takes.settleHandOver(waiter, results?.[at]);
       this.#changes.settle(sent, outcome);
     });
   }

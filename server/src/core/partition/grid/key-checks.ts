@@ -70,7 +70,12 @@ export function encodeKey(
 }
 
 /** The unique key of a tuple, or why it must have one and has none. `isNeeded`: whatever its tag. */
-export function keyOfTuple(state: GridParts, space: SpaceId, tuple: Uint8Array, isNeeded: true): UniqueKey | StoredRejection;
+export function keyOfTuple(
+  state: GridParts,
+  space: SpaceId,
+  tuple: Uint8Array,
+  isNeeded: true,
+): UniqueKey | StoredRejection;
 export function keyOfTuple(
   state: GridParts,
   space: SpaceId,
@@ -112,7 +117,12 @@ export function writeBlocker(
       return { busy: state.tuples.idOf(row) };
     // Programs ignore KEY_EXISTS to skip a duplicate. With a batch, they would lose its other tuples.
     if (original === undefined)
-      return keyExists(key, bytes, rows.state(row), tuples.length > 1 ? 'batch-key-exists' : 'key-exists');
+      return keyExists(
+        key,
+        bytes,
+        rows.state(row),
+        tuples.length > 1 ? 'batch-key-exists' : 'key-exists',
+      );
   }
   return undefined;
 }

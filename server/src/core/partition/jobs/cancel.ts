@@ -45,8 +45,7 @@ export function changeJobs(state: JobParts, command: ChangeJobsCommand): TupleId
   return command.tuples.filter((id) => {
     const row = state.tuples.rowOf(id);
     if (!isSelectable(state, row, selection) || state.intents.protectorOf(row)) return false;
-    if (!state.tuples.matches(row, selection.template))
-      return false;
+    if (!state.tuples.matches(row, selection.template)) return false;
     if (change.kind === 'stop') stopJob(state, row, change.reason);
     else if (change.kind === 'retry' && canRevive(state, row))
       reviveJob(state, row, change.retryMs);

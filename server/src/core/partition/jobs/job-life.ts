@@ -12,13 +12,13 @@
 
 import { crashReason } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
-import {
-  type LogIndex,
-  type PartitionId,
-  type SessionId,
-  type SpaceId,
-  type TimestampMs,
-  type TupleId,
+import type {
+  LogIndex,
+  PartitionId,
+  SessionId,
+  SpaceId,
+  TimestampMs,
+  TupleId,
 } from '../../../base/ids.ts';
 import type {
   ClaimKey,
@@ -471,7 +471,13 @@ export function beginWait(state: JobParts, row: Row, wait: Wait): void {
   const request = { kind: 'request', job: key, space, template, count, bytesMax, layout } as const;
   for (const partition of wait.partitions) {
     const reads = wait.reads?.filter((read) => read.partition === partition);
-    sendWaitMessage(state, partition, space, reads?.length ? { ...request, reads } : request, layout);
+    sendWaitMessage(
+      state,
+      partition,
+      space,
+      reads?.length ? { ...request, reads } : request,
+      layout,
+    );
   }
 }
 
@@ -660,10 +666,16 @@ export function continueJob(state: JobParts, row: Row): void {
 }
 
 /** Semantics 15.7: a job starts over at `dueMs`, but not while it runs or has steps to undo. */
-export function debounceJob(state: JobParts, row: Row, dueMs: number, delayMsMax: number | undefined): void {
+export function debounceJob(
+  state: JobParts,
+  row: Row,
+  dueMs: number,
+  delayMsMax: number | undefined,
+): void {
   const { rows } = state.tuples;
   const job = state.jobs.of(row);
-  const isUnstarted = !rows.isClaimed(row) && rows.deliveries(row) === 0 && job.ending === undefined;
+  const isUnstarted =
+    !rows.isClaimed(row) && rows.deliveries(row) === 0 && job.ending === undefined;
   const firstMs = job.restart?.sinceMs ?? (isUnstarted ? rows.writtenAtMs(row) : state.timestampMs);
   const sinceMs = delayMsMax === undefined ? state.timestampMs : firstMs;
   const restart = { sinceMs, dueMs: Math.min(dueMs, sinceMs + (delayMsMax ?? never)) };

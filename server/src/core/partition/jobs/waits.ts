@@ -22,11 +22,7 @@ import { takenTupleBytes } from './steps.ts';
 import { templateOf } from './wait-table.ts';
 
 /** Applies a message that the partition `from` has sent. */
-export function receiveWaitMessage(
-  state: JobParts,
-  from: PartitionId,
-  message: WaitMessage,
-): void {
+export function receiveWaitMessage(state: JobParts, from: PartitionId, message: WaitMessage): void {
   switch (message.kind) {
     case 'request':
       state.waits.add(message);
@@ -85,10 +81,18 @@ export function sendMatches(state: JobParts, { job, tuples: ids }: MatchCommand)
   waits.delete(job);
   for (const row of sent) state.definitions.countTake(row);
   const effects = sent.map(
-    (row) => ({ kind: 'remove', tuple: tuples.idOf(row), contents: undefined, isTaken: true }) as const,
+    (row) =>
+      ({ kind: 'remove', tuple: tuples.idOf(row), contents: undefined, isTaken: true }) as const,
   );
   const noLocks = { changedKeys: [], readTuples: [], readKeys: [], templates: [] };
-  state.intents.add({ attempt: undefined, wait: job, age: 0, space: wait.space, effects, ...noLocks });
+  state.intents.add({
+    attempt: undefined,
+    wait: job,
+    age: 0,
+    space: wait.space,
+    effects,
+    ...noLocks,
+  });
   const copies = sent.map((row) => tuples.kept(row).bytes);
   sendWaitMessage(state, originOf(job), wait.space, {
     kind: 'matches',

@@ -11,7 +11,12 @@ import {
   openField,
   putNumber,
 } from '../../../base/wire-fields.ts';
-import { type Intent, writeIntent, type WaitRequest, writeWaitRequest } from '../../../schema/gen/log.ts';
+import {
+  type Intent,
+  type WaitRequest,
+  writeIntent,
+  writeWaitRequest,
+} from '../../../schema/gen/log.ts';
 import {
   type DefinitionItem,
   type EndedSession,

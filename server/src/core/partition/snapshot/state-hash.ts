@@ -79,7 +79,8 @@ export function stateHashOf(state: PartitionState): bigint {
     sum.add(0, (writer) => writeItem(writer, 'outboxMessage', outboxMessage));
   for (const item of state.readers.items())
     sum.add(0, (writer) => writeItem(writer, 'reader', item));
-  for (const intent of state.intents.all()) sum.add(0, (writer) => writeItem(writer, 'intent', intent));
+  for (const intent of state.intents.all())
+    sum.add(0, (writer) => writeItem(writer, 'intent', intent));
   for (const wait of state.waits.all()) sum.add(0, (writer) => writeItem(writer, 'wait', wait));
   for (const item of state.definitions.items()) {
     sum.add(position, (writer) => writeItem(writer, 'definition', item));

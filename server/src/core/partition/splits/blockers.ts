@@ -6,7 +6,11 @@ import { hasKeyOf, isLimit } from '../grid/definition.ts';
 import type { SplitParts } from './split-parts.ts';
 
 /** Y2: whether the outbox is empty, no intent is open, and no events wait for named readers. */
-export function isQuiet({ outbox, readers, intents }: Pick<SplitParts, 'outbox' | 'readers' | 'intents'>): boolean {
+export function isQuiet({
+  outbox,
+  readers,
+  intents,
+}: Pick<SplitParts, 'outbox' | 'readers' | 'intents'>): boolean {
   return outbox.count === 0 && intents.count === 0 && readers.bytes === 0;
 }
 

@@ -29,7 +29,10 @@ const none: readonly never[] = [];
 const offsets = new FieldOffsets();
 
 /** T3: commits a transaction. Returns undefined, and changes nothing, if the leader must decide again. */
-export function commit(state: GridParts, { part, prepared }: CommitCommand): CommittedResult | undefined {
+export function commit(
+  state: GridParts,
+  { part, prepared }: CommitCommand,
+): CommittedResult | undefined {
   // T2: without an intent, only the leader knows about templates, and only up to this index.
   const { templates = none, since = 0 } = part.checks ?? {};
   if (templates.length > 0 && state.appliedIndex !== since + 1) return undefined;
@@ -104,23 +107,32 @@ function prepareEffect(state: GridParts, space: SpaceId, effect: Effect): Effect
 
 /** Even if an intent is aborted later, because takes must not exceed the limit meanwhile. */
 function countTakes({ tuples, definitions }: GridParts, effects: readonly Effect[]): void {
-  for (const { tuple, isTaken } of effects) if (isTaken && tuple) definitions.countTake(tuples.rowOf(tuple));
+  for (const { tuple, isTaken } of effects)
+    if (isTaken && tuple) definitions.countTake(tuples.rowOf(tuple));
 }
 
 /** Undefined unless the part can commit now, and changes only tuples that the leader has locked. */
-function planPart(state: GridParts, { space, changes, checks, locked }: Part): Footprint | undefined {
+function planPart(
+  state: GridParts,
+  { space, changes, checks, locked }: Part,
+): Footprint | undefined {
   if (checks !== undefined && !areUnchanged(state, space, checks)) return undefined;
   const plan = new Plan(state, space);
   if (changes.some((change) => plan.add(change) !== undefined)) return undefined;
   const footprint = footprintOf(state, space, plan, checks);
   // Otherwise a take in flight could get contents that its template does not match.
   let next = 0;
-  for (const { tuple } of footprint.effects) if (tuple !== undefined && tuple !== locked[next++]) return undefined;
+  for (const { tuple } of footprint.effects)
+    if (tuple !== undefined && tuple !== locked[next++]) return undefined;
   return state.intents.blockerOf(footprint) === undefined ? footprint : undefined;
 }
 
 /** The footprint of plain writes. A copy can replace the tuple with its key. */
-export function footprintOfWrites(state: GridParts, space: SpaceId, tuples: readonly NewTuple[]): Footprint {
+export function footprintOfWrites(
+  state: GridParts,
+  space: SpaceId,
+  tuples: readonly NewTuple[],
+): Footprint {
   const changedKeys: number[] = [];
   const effects = tuples.map((contents): Effect => {
     const key = keyOfTuple(state, space, contents.bytes, false);
@@ -147,11 +159,18 @@ export function footprintOf(
 }
 
 /** T2: whether the entries since the leader's decision have left the tuples and keys alone that were read. */
-function areUnchanged(state: GridParts, space: SpaceId, { since, tuples: ids, absent }: Checks): boolean {
+function areUnchanged(
+  state: GridParts,
+  space: SpaceId,
+  { since, tuples: ids, absent }: Checks,
+): boolean {
   const { tuples, timestampMs } = state;
   const { rows } = tuples;
   const isSame = (row: Row): boolean =>
-    row !== noRow && rows.revision(row) <= since && rows.isPresent(row) && !rows.isExpired(row, timestampMs);
+    row !== noRow &&
+    rows.revision(row) <= since &&
+    rows.isPresent(row) &&
+    !rows.isExpired(row, timestampMs);
   const isAbsent = (tagAndKey: Uint8Array): boolean => {
     const key = encodeKey(state, space, tagAndKey);
     return 'cause' in key || key.keys.rowWith(key.bytes) === noRow;
@@ -175,9 +194,12 @@ export function postponeDeadlines(state: GridParts, lastMs: TimestampMs): void {
       return true;
     });
   // Replicas differ in the order of their heaps.
-  const sorted = due.filter((row) => row !== noRow).sort((a, b) => rows.counter(a) - rows.counter(b));
+  const sorted = due
+    .filter((row) => row !== noRow)
+    .sort((a, b) => rows.counter(a) - rows.counter(b));
   for (const row of sorted) {
-    if (rows.isExpired(row, timestampMs) && intents.protectorOf(row)) tuples.renew(row, timestampMs + graceMs);
+    if (rows.isExpired(row, timestampMs) && intents.protectorOf(row))
+      tuples.renew(row, timestampMs + graceMs);
     if (rows.isClaimed(row) && rows.dueMs(row) <= timestampMs && intents.protectorOf(row))
       tuples.extend(row, timestampMs + graceMs);
   }

@@ -35,6 +35,10 @@ export function resolve(state: JobParts, name: AttemptId | ClaimKey, commits: bo
   intents.onEnded?.(intent);
 }
 
+export function removesTuple({ kind, contents, completes }: Effect): boolean {
+  return contents === undefined && (kind === 'remove' || completes === true);
+}
+
 /** Returns the row of the tuple, unless it was removed. */
 export function carryOut(state: JobParts, space: SpaceId, effect: Effect): Row {
   const { kind, tuple, contents, step } = effect;

@@ -142,7 +142,10 @@ export class Intents {
     if (locks === undefined) return undefined;
     const { changedTuples, changedKeys, readTuples, readKeys } = locks;
     const locker =
-      first(part.effects, ({ tuple }) => tuple && (changedTuples.get(tuple) ?? readTuples.first(tuple))) ??
+      first(
+        part.effects,
+        ({ tuple }) => tuple && (changedTuples.get(tuple) ?? readTuples.first(tuple)),
+      ) ??
       first(part.changedKeys, (key) => changedKeys.get(key) ?? readKeys.first(key)) ??
       first(part.readTuples, (tuple) => changedTuples.get(tuple)) ??
       first(part.readKeys, (key) => changedKeys.get(key));
@@ -162,7 +165,10 @@ export class Intents {
       // A prepared tuple has its bytes in its row.
       if (contents === undefined || contents.bytes.length === 0) return false;
       const { bytes } = contents;
-      return !this.#canCompare(template, bytes.length) || matchTuple(template, bytes, offsets.scan(bytes));
+      return (
+        !this.#canCompare(template, bytes.length) ||
+        matchTuple(template, bytes, offsets.scan(bytes))
+      );
     });
   }
 
@@ -181,10 +187,15 @@ export class Intents {
 /** Identifies an attempt or a wait. */
 export function nameOf(name: AttemptId | ClaimKey | undefined): string {
   if (name === undefined) return '';
-  return 'home' in name ? `${name.home}/${name.leadership}/${name.counter}` : `${name.tuple}@${name.revision}`;
+  return 'home' in name
+    ? `${name.home}/${name.leadership}/${name.counter}`
+    : `${name.tuple}@${name.revision}`;
 }
 
-function first<Item>(items: readonly Item[], find: (item: Item) => Intent | undefined): Intent | undefined {
+function first<Item>(
+  items: readonly Item[],
+  find: (item: Item) => Intent | undefined,
+): Intent | undefined {
   for (const item of items) {
     const intent = find(item);
     if (intent !== undefined) return intent;
@@ -195,7 +206,8 @@ function first<Item>(items: readonly Item[], find: (item: Item) => Intent | unde
 function bytesOf({ effects, changedKeys, readTuples, readKeys, templates }: Intent): number {
   const items = 1 + effects.length + changedKeys.length + readTuples.length + readKeys.length;
   let bytes = items * itemBytes;
-  for (const { contents, step } of effects) bytes += (contents?.bytes.length ?? 0) + (step?.result?.length ?? 0);
+  for (const { contents, step } of effects)
+    bytes += (contents?.bytes.length ?? 0) + (step?.result?.length ?? 0);
   for (const { start, end } of templates) bytes += itemBytes + end - start;
   return bytes;
 }

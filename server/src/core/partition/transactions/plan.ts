@@ -19,7 +19,13 @@ import type {
 import { rejected } from '../../../schema/rejections.ts';
 import type { GridParts } from '../grid/definitions.ts';
 import { incremented } from '../grid/increment.ts';
-import { changesKey, encodeKey, keyExists, keyOfTuple, type UniqueKey } from '../grid/key-checks.ts';
+import {
+  changesKey,
+  encodeKey,
+  keyExists,
+  keyOfTuple,
+  type UniqueKey,
+} from '../grid/key-checks.ts';
 import { claimExists, interruption } from '../jobs/job-life.ts';
 import { roomBytes, stepsProblem, withStep } from '../jobs/steps.ts';
 import { canBeTaken } from '../jobs/waits.ts';
@@ -83,7 +89,8 @@ export class Plan {
   matches(tuple: Row | Draft, template: Template): boolean {
     const draft = typeof tuple === 'number' ? this.#byRow.get(tuple) : tuple;
     const { contents, kind, row = tuple as Row } = draft ?? {};
-    if (contents !== undefined) return matchTuple(template, contents.bytes, offsets.scan(contents.bytes));
+    if (contents !== undefined)
+      return matchTuple(template, contents.bytes, offsets.scan(contents.bytes));
     return kind !== 'remove' && row !== noRow && this.#state.tuples.matches(row, template);
   }
 
@@ -128,7 +135,8 @@ export class Plan {
     if (!('row' in draft)) return draft;
     const { jobs, tuples } = this.#state;
     // After a debounced put, the record is no longer the job that was claimed.
-    const isOwnJob = draft.completes && draft.kind === 'none' && jobs.of(draft.row).restart === undefined;
+    const isOwnJob =
+      draft.completes && draft.kind === 'none' && jobs.of(draft.row).restart === undefined;
     if (!exists(draft) || isOwnJob || this.#isForRead) return this.#set(draft, 'rewrite', tuple);
     const state = draft.row === noRow ? 'ready' : tuples.rows.state(draft.row);
     return veto(keyExists(key, tuple.bytes, state, 'key-exists'));
@@ -157,7 +165,10 @@ export class Plan {
     return 'row' in draft ? (this.#claimedByOther(draft) ?? remove(draft)) : draft;
   }
 
-  #increment(change: PartChange, { template, field, delta }: IncrementAction): Obstacle | undefined {
+  #increment(
+    change: PartChange,
+    { template, field, delta }: IncrementAction,
+  ): Obstacle | undefined {
     const draft = this.#chosen(change);
     if (!('row' in draft)) return draft;
     if (!this.matches(draft, template)) return stale;
@@ -175,7 +186,8 @@ export class Plan {
     const draft = this.#chosen(change);
     if (!('row' in draft)) return draft;
     const isStored = draft.kind === 'none';
-    if (!exists(draft) || (isStored && !this.#isForRead && !canBeTaken(this.#state, draft.row))) return stale;
+    if (!exists(draft) || (isStored && !this.#isForRead && !canBeTaken(this.#state, draft.row)))
+      return stale;
     draft.isTaken ||= draft.row !== noRow;
     return this.#claimedByOther(draft) ?? remove(draft);
   }
@@ -187,7 +199,8 @@ export class Plan {
       return veto(rejected('claim-ended'));
     const draft = this.#draftWithRow(row, position);
     if (!('row' in draft)) return draft;
-    if (interruption(state, row, state.timestampMs) !== undefined) return veto(rejected('job-stopped'));
+    if (interruption(state, row, state.timestampMs) !== undefined)
+      return veto(rejected('job-stopped'));
     if (step === undefined) {
       draft.completes = true;
       return undefined;
@@ -196,7 +209,11 @@ export class Plan {
     if (draft.step !== undefined || steps.some(({ name, isOpen }) => name === step.name && !isOpen))
       return veto(rejected('step-stored', step.name));
     draft.step = step;
-    const problem = stepsProblem(state.tuples.rows.size(row), withStep(steps, step), ending?.hasBegun === true);
+    const problem = stepsProblem(
+      state.tuples.rows.size(row),
+      withStep(steps, step),
+      ending?.hasBegun === true,
+    );
     return problem && veto(problem);
   }
 
@@ -208,7 +225,9 @@ export class Plan {
     draft.contents = contents;
     const { steps } = this.#state.jobs.of(draft.row);
     const keepsSteps = steps.length > 0 && !draft.completes && draft.kind !== 'rewrite';
-    return keepsSteps && roomBytes(contents.bytes.length, steps) < 0 ? veto(rejected('job-too-large')) : undefined;
+    return keepsSteps && roomBytes(contents.bytes.length, steps) < 0
+      ? veto(rejected('job-too-large'))
+      : undefined;
   }
 
   #claimedByOther({ row, tuple, completes, step }: Draft): Obstacle | undefined {
@@ -222,7 +241,9 @@ export class Plan {
     const { tuples, timestampMs } = this.#state;
     const row = tuples.rowOf(target);
     const isHere = row !== noRow && tuples.rows.space(row) === this.#space;
-    return isHere && !tuples.rows.isExpired(row, timestampMs) ? this.#draftWithRow(row, position) : stale;
+    return isHere && !tuples.rows.isExpired(row, timestampMs)
+      ? this.#draftWithRow(row, position)
+      : stale;
   }
 
   #draftWithKey(key: UniqueKey, position: number): Draft | Obstacle {
@@ -230,11 +251,16 @@ export class Plan {
     const known = this.#byKey?.get(name);
     if (known !== undefined) return known;
     const hash = hash32(key.bytes);
-    const intent = this.#isForRead ? undefined : this.#state.intents.changerOfKey(this.#space, hash);
+    const intent = this.#isForRead
+      ? undefined
+      : this.#state.intents.changerOfKey(this.#space, hash);
     if (intent !== undefined) return { kind: 'locked', intent };
     const row = key.keys.rowWith(key.bytes);
     const isHidden = this.#isForRead && row !== noRow && !this.#state.tuples.rows.isPresent(row);
-    const draft = row === noRow || isHidden ? this.#newDraft(noRow, position) : this.#draftWithRow(row, position);
+    const draft =
+      row === noRow || isHidden
+        ? this.#newDraft(noRow, position)
+        : this.#draftWithRow(row, position);
     if (!('row' in draft)) return draft;
     this.#byKey ??= new Map();
     this.#byKey.set(name, draft);

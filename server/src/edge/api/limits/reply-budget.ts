@@ -94,8 +94,6 @@ export function repliesTuples({ kind }: RouterCall): boolean {
     case 'listDefinitions':
     case 'take':
     case 'takeMany':
-    case 'replace':
-    case 'increment':
       return true;
     default:
       return false;
@@ -109,10 +107,6 @@ export function tupleBytesOf(answer: Answer): number {
       let bytes = 0;
       for (const tuple of answer.tuples) bytes += contentBytes(tuple) + replyOverheadBytes;
       return bytes;
-    }
-    case 'replaced': {
-      const { old, new: form } = answer.change ?? {};
-      return Math.max(old?.bytes.length ?? 0, form?.bytes.length ?? 0);
     }
     case 'aggregated':
       return answer.value?.length ?? 0;

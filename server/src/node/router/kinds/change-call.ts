@@ -8,6 +8,7 @@ import type { Result } from '../../../schema/gen/results.ts';
 import type { Call, CallPorts } from '../call.ts';
 import { type Failure, isFailure, outcomeUnknown } from '../failure.ts';
 import type { Answer } from '../request.ts';
+import type { RoutedSpace, SpaceDirectory } from '../routing.ts';
 import { MutationCall, type Part } from './mutation.ts';
 
 /** How a part has ended. */
@@ -22,15 +23,39 @@ export interface Plan<Its extends Part = Part> {
   readonly splits: readonly Split[];
 }
 
-export interface Planner<Its extends Part> {
+interface Planner<Its extends Part> {
   /** Plans the change with this node's present map. */
   plan(): Plan<Its> | Failure;
   /** Combines the outcomes of all parts. */
   answer(outcomes: readonly PartOutcome<Its>[]): Answer;
 }
 
+/** What all changes need for their calls. */
+export interface Changing {
+  readonly ports: CallPorts;
+  readonly spaces: SpaceDirectory;
+  readonly number: CallId;
+  readonly space: RoutedSpace;
+  readonly operation: Operation | undefined;
+}
+
+/** Creates the call for a change, or returns why it has no plan. */
+export function plannedCall<Its extends Part>(
+  { ports, spaces, number, space, operation }: Changing,
+  planIn: (space: RoutedSpace) => Plan<Its> | Failure,
+  answer: Planner<Its>['answer'],
+): Call | Failure {
+  const first = planIn(space);
+  if (isFailure(first)) return first;
+  const plan = (): Plan<Its> | Failure => {
+    const present = spaces.resolve(spaces.refTo(space.id));
+    return isFailure(present) ? present : planIn(present);
+  };
+  return new ChangeCall(ports, number, operation, first.parts, { plan, answer });
+}
+
 /** The other parts can have had their effect already, so this call cannot simply begin again. */
-export class ChangeCall<Its extends Part> implements Call {
+class ChangeCall<Its extends Part> implements Call {
   readonly #ports: CallPorts;
   readonly #number: CallId;
   readonly #operation: Operation | undefined;

@@ -16,6 +16,7 @@ import type { Call, CallPorts } from '../call.ts';
 import { answerTooLarge, type Failure, invalid, isFailure } from '../failure.ts';
 import type { Answer, DefineRequest, GetRequest } from '../request.ts';
 import type { RoutedSpace } from '../routing.ts';
+import type { TransactionRead } from '../transactions/transaction-read.ts';
 import { SearchCall } from './reading.ts';
 import { RepeatableCall } from './repeatable-call.ts';
 
@@ -120,9 +121,15 @@ export class GetCall extends SearchCall {
   /** By position. */
   readonly #found: (StoredTuple | undefined)[];
 
-  constructor(ports: CallPorts, number: CallId, space: RoutedSpace, keys: readonly Uint8Array[]) {
+  constructor(
+    ports: CallPorts,
+    number: CallId,
+    space: RoutedSpace,
+    keys: readonly Uint8Array[],
+    transaction?: TransactionRead,
+  ) {
     const positions = groupBy(keys.keys(), (at) => space.partitionOfKey(keys[at] as Uint8Array));
-    super(ports, number, positions.keys());
+    super(ports, number, positions.keys(), transaction);
     this.query = { space: space.id, keys };
     this.#positions = positions;
     this.#found = keys.map(() => undefined);
@@ -131,7 +138,13 @@ export class GetCall extends SearchCall {
   protected override messageTo(partition: PartitionId, call: CallId): ToLeader {
     const { space, keys } = this.query;
     const its = this.#positions.get(partition)?.map((at) => keys[at] as Uint8Array) ?? [];
-    return { kind: 'get', call, space, keys: its };
+    return {
+      kind: 'get',
+      call,
+      space,
+      keys: its,
+      transaction: this.transaction?.readingIn(partition),
+    };
   }
 
   protected override gather(message: FromLeader): Answer | undefined {

@@ -7,7 +7,7 @@ import type { OwnTakePorts } from './sessionless-take.ts';
 
 /**
  * Work that consists of several calls. It yields the requests that can run at the same time, and continues
- * with their answers. The first failure ends it. Clients retry, so each of its steps must leave a valid state.
+ * with their answers. The first failure ends it, but a conflict is the answer `nothing`. Clients retry, so each of its steps must leave a valid state.
  */
 export type Procedure<Result = Answer> = Generator<readonly Request[], Result, readonly Success[]>;
 
@@ -57,8 +57,10 @@ export class ProcedureCall implements Call {
     const answers: Success[] = [];
     let left = requests.length;
     for (const [at, request] of requests.entries())
-      this.#ports.begin(this.#number, request, (answer) => {
+      this.#ports.begin(this.#number, request, (got) => {
         if (this.#isOver) return;
+        const answer: Answer =
+          isFailure(got) && got.reason === 'CONFLICT' ? { kind: 'nothing' } : got;
         // Earlier steps may have had their effect, so only an error in the request is definite.
         if (isFailure(answer))
           this.#end(errorRow(answer.reason).retryable ? unfinished(answer.message) : answer);

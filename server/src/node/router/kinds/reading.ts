@@ -27,12 +27,32 @@ import type { CallPorts } from '../call.ts';
 import { encodePageCursor } from '../cursors.ts';
 import { noLeader, outcomeUnknown, tooManyMatches } from '../failure.ts';
 import type { Answer, PartitionSearch, ReadRequest, States } from '../request.ts';
+import type { TransactionRead } from '../transactions/transaction-read.ts';
 import { RepeatableCall } from './repeatable-call.ts';
 
 const offsets = new FieldOffsets();
 
 /** A call that changes nothing, so it does not matter whether an earlier leader has executed it. */
 export abstract class SearchCall extends RepeatableCall {
+  /** Set if the call belongs to a transaction. It then needs the answers of all its partitions. */
+  protected readonly transaction: TransactionRead | undefined;
+
+  constructor(
+    ports: CallPorts,
+    number: CallId,
+    partitions: Iterable<PartitionId>,
+    transaction?: TransactionRead,
+  ) {
+    super(ports, number, partitions);
+    this.transaction = transaction;
+  }
+
+  override receive(message: FromLeader): void {
+    const isAnswer = message.kind === 'found' || message.kind === 'counted';
+    if (isAnswer && this.open.has(message.partition)) this.transaction?.add(message);
+    super.receive(message);
+  }
+
   /** The matches of the other partitions are only a part, so they must not be returned. */
   override giveUp(): void {
     for (const [partition, asked] of this.open) {
@@ -53,7 +73,7 @@ export abstract class SearchCall extends RepeatableCall {
 
   protected override end(answer: Answer): void {
     this.abandon();
-    super.end(answer);
+    super.end(this.transaction?.finish(this.ports, this.number, answer) ?? answer);
   }
 
   protected cancelIn(partition: PartitionId): void {
@@ -100,9 +120,10 @@ export class ReadCall extends SearchCall {
       readonly returns?: ReadRequest['returns'];
       /** Set to read a page: the fingerprint of the query, for its cursor. */
       readonly fingerprint?: string | undefined;
+      readonly transaction?: TransactionRead | undefined;
     },
   ) {
-    super(ports, number, options.partitions);
+    super(ports, number, options.partitions, options.transaction);
     this.#partitions = options.partitions;
     this.query = options.query;
     this.#states = options.states;
@@ -128,9 +149,16 @@ export class ReadCall extends SearchCall {
     this.end({ kind: 'cancelled' });
   }
 
-  protected override messageTo(_: PartitionId, call: CallId): ToLeader {
+  protected override messageTo(partition: PartitionId, call: CallId): ToLeader {
     const [query, states, waitEnded] = [this.query, this.#states, this.#phase !== 'waiting'];
-    return { kind: 'read', call, query, states, waitEnded };
+    return {
+      kind: 'read',
+      call,
+      query,
+      states,
+      waitEnded,
+      transaction: this.transaction?.readingIn(partition),
+    };
   }
 
   protected override gather(message: FromLeader): Answer | undefined {
@@ -161,7 +189,7 @@ export class ReadCall extends SearchCall {
       this.#phase === 'waiting' ||
       this.#phase === 'ending' ||
       (!this.#merges && this.#isFull(this.#found));
-    if (!isEnough) return this.#answer();
+    if (!isEnough || this.transaction !== undefined) return this.#answer();
     this.end(this.#answer());
     return undefined;
   }
@@ -236,13 +264,19 @@ export class CountCall extends SearchCall {
     number: CallId,
     partitions: readonly PartitionId[],
     request: Omit<Count, 'kind' | 'call'>,
+    transaction?: TransactionRead,
   ) {
-    super(ports, number, partitions);
+    super(ports, number, partitions, transaction);
     this.#request = request;
   }
 
-  protected override messageTo(_: PartitionId, call: CallId): ToLeader {
-    return { kind: 'count', call, ...this.#request };
+  protected override messageTo(partition: PartitionId, call: CallId): ToLeader {
+    return {
+      kind: 'count',
+      call,
+      ...this.#request,
+      transaction: this.transaction?.readingIn(partition),
+    };
   }
 
   protected override gather(message: FromLeader): Answer | undefined {

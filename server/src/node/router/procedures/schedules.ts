@@ -23,7 +23,14 @@ import type { StoredTuple } from '../../../schema/gen/results.ts';
 import { scheduleBytesMax } from '../../schedules/schedule.ts';
 import { type Failure, invalid } from '../failure.ts';
 import { ask, type Procedure } from '../kinds/procedure.ts';
-import type { ReadRequest, SetScheduleRequest, SpaceRef } from '../request.ts';
+import {
+  commitOf,
+  type ReadRequest,
+  type RequestedTuple,
+  type SetScheduleRequest,
+  type SpaceRef,
+  transactionOf,
+} from '../request.ts';
 import { type RoutedSpace, rejectedArgument } from '../routing.ts';
 
 /** How long a call waits until a schedule has started, in ms. Less than the time limit of calls. */
@@ -79,7 +86,7 @@ export function* deleteSchedule({ record }: RoutedSpace, name: string): Procedur
   return { kind: 'removed', found };
 }
 
-/** Returns false if this version or a newer one exists. */
+/** Returns false if this version or a newer one exists, or may exist. */
 function* write(
   named: Named,
   number: number,
@@ -91,14 +98,33 @@ function* write(
     limits,
   );
   const delayMs = isPaused ? durationMsMax : undefined;
-  const answer = yield* ask({
-    kind: 'write-if-absent',
-    space: named.space,
-    operation: undefined,
-    tuple: { bytes, leaseMs: undefined, delayMs, isSchedule: true },
-    absent: templateOf(named, { kind: 'range', lower: { value: number, exclusive: false } }),
+  const newer = templateOf(named, { kind: 'range', lower: { value: number, exclusive: false } });
+  return yield* writeUnless(named.space, newer, {
+    bytes,
+    leaseMs: undefined,
+    delayMs,
+    isSchedule: true,
   });
-  return answer.kind === 'written' && answer.tuple !== undefined;
+}
+
+/** Writes a tuple, unless another one matches the template. Returns whether it has. */
+function* writeUnless(
+  space: SpaceRef,
+  template: Uint8Array,
+  tuple: RequestedTuple,
+): Procedure<boolean> {
+  const counted = yield* ask({
+    kind: 'count',
+    space,
+    template,
+    states: untakenStates,
+    transaction: transactionOf([]),
+  });
+  if (counted.kind !== 'counted' || counted.count > 0) return false;
+  const answer = yield* ask(
+    commitOf(space, transactionOf([{ kind: 'write', tuple }], counted.reads)),
+  );
+  return answer.kind === 'committed';
 }
 
 /** Waits until a server has computed the next run. */

@@ -255,9 +255,10 @@ export class Queue {
       key.reserved + key.running === 0 && this.#host.columns.status(oldest) === 'waiting';
     const starts = key.waiting === 0 ? 0 : this.#starts(perKey, key.hash, key.starting);
     const resuming = isOrdered ? Number(this.#host.columns.resuming.has(oldest)) : key.resuming;
-    const room = isStuck
-      ? 0
-      : Math.min(freeSlots(perKey, key.reserved + key.running), starts + resuming);
+    const room =
+      key.waiting === 0
+        ? 0
+        : Math.min(freeSlots(perKey, key.reserved + key.running), starts + resuming);
     key.room = isOrdered ? Math.min(room, Number(isFree)) : room;
     key.canStart = starts > 0;
     key.resumable = Math.min(key.room, resuming);

@@ -8,7 +8,6 @@ import { assert } from '../../../../base/assert.ts';
 import { DeadlineHeap } from '../../../../base/deadline-heap.ts';
 import type { SpaceId, TimestampMs, TupleId } from '../../../../base/ids.ts';
 import type { StateLimits } from '../../../../base/limits.ts';
-import type { OutboxMessage } from '../../../../schema/gen/log.ts';
 import { ByTag } from '../../../partition/grid/by-tag.ts';
 import { holdsBack } from '../../../partition/grid/definition.ts';
 import { noRow, type Row } from '../../../partition/store/rows.ts';

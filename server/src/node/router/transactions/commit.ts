@@ -1,0 +1,146 @@
+/** Sends a commit to its home, or confirms the reads of a transaction without changes (protocol T3, T7). */
+import { present } from '../../../base/assert.ts';
+import type { PartitionId } from '../../../base/ids.ts';
+import { describeRejection } from '../../../schema/rejections.ts';
+import type { Call } from '../call.ts';
+import { type Failure, identityReused, isFailure, rejectedBy } from '../failure.ts';
+import { type Changing, type PartOutcome, type Plan, plannedCall } from '../kinds/change-call.ts';
+import type { OwnTakePorts } from '../kinds/sessionless-take.ts';
+import {
+  type Answer,
+  type CommitRequest,
+  commitOf,
+  type Request,
+  type RequestedTransaction,
+} from '../request.ts';
+import type { RoutedSpace } from '../routing.ts';
+import { partsOf } from './parts.ts';
+import { endReads } from './transaction-read.ts';
+import { ValidateCall } from './validate-call.ts';
+
+interface Committing extends Changing {
+  readonly ports: OwnTakePorts;
+}
+
+/** Creates the call for a commit, or returns why the request is invalid. */
+export function commitCall(committing: Committing, request: CommitRequest): Call | Failure {
+  const { ports, number, space } = committing;
+  const { transaction, waitMs } = request;
+  const { age = ports.ageOfNow(), changes, reads } = transaction;
+  if (changes.length === 0) {
+    const asked = { space: space.id, age, reads, waits: waitMs > 0 };
+    return (
+      space.rejectionOfReads(reads, 'transaction.checks') ?? new ValidateCall(ports, number, asked)
+    );
+  }
+  let last: PartOutcome | undefined;
+  const answer = (_: number, first: Answer): void => conclude(committing, request, first, last);
+  return plannedCall(
+    { ...committing, ports: { ...ports, answer } },
+    (routed) => planOf(routed, transaction, age),
+    ([outcome]) => {
+      last = outcome;
+      return answerOf(present(outcome, 'a commit must have a part'), transaction);
+    },
+  );
+}
+
+/** Only the home gets the commit. It asks the other partitions. */
+function planOf(
+  space: RoutedSpace,
+  transaction: RequestedTransaction,
+  age: number,
+): Plan | Failure {
+  const parts = partsOf(space, transaction);
+  if (isFailure(parts)) return parts;
+  const { id, layout, splits } = space;
+  const { partition } = present(parts[0], 'a change must have a partition');
+  return {
+    parts: [{ partition, change: { kind: 'commit', space: id, age, parts }, layout }],
+    splits,
+  };
+}
+
+function answerOf(
+  { part, outcome }: PartOutcome,
+  { changes, reads }: RequestedTransaction,
+): Answer {
+  if (isFailure(outcome)) return outcome;
+  if (outcome.kind === 'committed')
+    return changes.length === 1 && reads.length === 0 ? outcome : { kind: 'committed' };
+  if (outcome.kind !== 'unchanged' || outcome.rejection === undefined) return identityReused;
+  const { position } = outcome.rejection;
+  const failure = rejectedBy({
+    partition: part.partition,
+    ...describeRejection(outcome.rejection),
+  });
+  return position === undefined ? failure : { ...failure, field: fieldOf(position) };
+}
+
+/** Frees the reads of a commit that was decided, and answers. */
+function conclude(
+  committing: Committing,
+  request: CommitRequest,
+  answer: Answer,
+  last: PartOutcome | undefined,
+): void {
+  const { ports, number, space } = committing;
+  const { reads } = request.transaction;
+  const isDecided = last !== undefined && !isFailure(last.outcome);
+  if (isDecided && isFailure(answer) && answer.reason !== 'CONFLICT') {
+    confirmVeto(committing, request, answer);
+    return;
+  }
+  const home: PartitionId | undefined = isFailure(answer) ? undefined : last?.part.partition;
+  if (isDecided)
+    endReads(
+      ports,
+      number,
+      space.id,
+      reads.filter(({ partition }) => partition !== home),
+    );
+  ports.answer(number, answer);
+}
+
+/**
+ * T7: a program acts on an error such as CONDITION_FAILED. So that error only counts if the claims and the reads in all
+ * partitions are still valid.
+ */
+function confirmVeto(
+  { ports, spaces, number, space }: Committing,
+  { transaction }: CommitRequest,
+  veto: Failure,
+): void {
+  const ref = spaces.refTo(space.id);
+  const questions: { readonly request: Request; readonly field?: string }[] = [];
+  const position = transaction.changes.findIndex(({ kind }) => kind === 'claim');
+  const first = transaction.changes[position];
+  if (first?.kind === 'claim' && veto.field !== fieldOf(position))
+    questions.push({
+      request: { kind: 'watch-claim', space: ref, ...first.claim, waitMs: 0 },
+      field: fieldOf(position),
+    });
+  if (transaction.reads.length > 0)
+    questions.push({ request: commitOf(ref, { ...transaction, changes: [] }) });
+  const askFrom = (at: number): void => {
+    const { request, field } = questions[at] ?? {};
+    if (request === undefined) ports.answer(number, veto);
+    else
+      ports.begin(number, request, (answer) => {
+        if (!isFailure(answer)) askFrom(at + 1);
+        else
+          ports.answer(number, field === undefined ? answer : { ...asClaimError(answer), field });
+      });
+  };
+  askFrom(0);
+}
+
+/** Only a watch tells why a claim has ended. */
+function asClaimError(failure: Failure): Failure {
+  return failure.reason === 'TUPLE_CANCELLED' ? { ...failure, reason: 'CLAIM_LOST' } : failure;
+}
+
+/** How an error names a change. */
+export function fieldOf(position: number): string {
+  return `transaction.changes[${position}]`;
+}

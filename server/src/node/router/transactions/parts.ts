@@ -1,0 +1,133 @@
+/** Checks the changes of a transaction, and divides them and its reads among their partitions. */
+import { canonicalValue, decodeValue, isProblem, numberOf } from '@tuplet/proto';
+import { present } from '../../../base/assert.ts';
+import type { PartitionId } from '../../../base/ids.ts';
+import { numberBytesMax } from '../../../core/partition/grid/increment.ts';
+import type { RequestedPart } from '../../../schema/gen/coordination.ts';
+import type { Action, PartChange, ReadId } from '../../../schema/gen/log.ts';
+import { type Failure, invalid, isFailure, notPinned } from '../failure.ts';
+import type { RequestedChange, RequestedTransaction } from '../request.ts';
+import { type RoutedSpace, rejectedArgument } from '../routing.ts';
+
+/** What a change asks of one partition. */
+interface Placed {
+  readonly partition: PartitionId;
+  readonly action: Action;
+}
+
+interface GrowingPart extends RequestedPart {
+  readonly changes: PartChange[];
+  readonly reads: ReadId[];
+}
+
+/**
+ * The home has the first change with the highest rank (protocol T3). It needs no intent, so it is best where records
+ * are busy.
+ */
+const homeRanks: Record<Action['kind'], number> = {
+  increment: 3,
+  put: 2,
+  delete: 2,
+  write: 2,
+  take: 1,
+  claim: 1,
+};
+
+/** Returns the parts, beginning with that of the home, or why a change is invalid. */
+export function partsOf(
+  space: RoutedSpace,
+  { changes, reads }: RequestedTransaction,
+): readonly RequestedPart[] | Failure {
+  const parts = new Map<PartitionId, GrowingPart>();
+  const partIn = (partition: PartitionId): GrowingPart => {
+    const part = parts.get(partition) ?? { partition, changes: [], reads: [] };
+    parts.set(partition, part);
+    return part;
+  };
+  let home: Placed | undefined;
+  for (const [position, change] of changes.entries()) {
+    const all = place(space, change, `transaction.changes[${position}]`);
+    if (isFailure(all)) return all;
+    for (const placed of all) {
+      const { partition, action } = placed;
+      const part = partIn(partition);
+      // Claims come first, because they allow the changes of their tuples.
+      if (action.kind === 'claim') part.changes.unshift({ position, action });
+      else part.changes.push({ position, action });
+      if (action.kind === 'take' && action.read !== undefined) part.reads.push(action.read);
+      if (home === undefined || homeRanks[action.kind] > homeRanks[home.action.kind]) home = placed;
+    }
+  }
+  for (const read of reads) partIn(read.partition).reads.push(read);
+  const first = home === undefined ? [] : [partIn(home.partition)];
+  const others = [...parts.values()].filter((part) => part !== first[0]);
+  return space.rejectionOfReads(reads, 'transaction.checks') ?? [...first, ...others];
+}
+
+function place(
+  space: RoutedSpace,
+  change: RequestedChange,
+  field: string,
+): readonly Placed[] | Failure {
+  switch (change.kind) {
+    case 'write':
+    case 'put': {
+      const placed = space.place(change.tuple, `${field}.${change.kind}.tuple`);
+      return isFailure(placed)
+        ? placed
+        : [{ partition: placed.partition, action: { ...change, tuple: placed.tuple } }];
+    }
+    case 'delete': {
+      const key = space.canonical(change.tag, change.key);
+      return isFailure(key)
+        ? key
+        : [{ partition: space.partitionOfKey(key), action: { kind: 'delete', key } }];
+    }
+    case 'increment':
+      return placeIncrement(space, change, `${field}.increment`);
+    case 'take':
+      return (
+        space.rejectionOfReads(change.reads, `${field}.take`) ??
+        change.reads.map((read) => ({ partition: read.partition, action: { kind: 'take', read } }))
+      );
+    default: {
+      // Y5: each partition that can have the claim gets the change.
+      const holders = space.holdersOfClaim(change.claim, field);
+      if (isFailure(holders)) return holders;
+      const action = {
+        kind: 'claim',
+        claim: change.claim,
+        step: change.step,
+        holders: holders.length,
+      } as const;
+      return holders.map((partition) => ({ partition, action }));
+    }
+  }
+}
+
+function placeIncrement(
+  space: RoutedSpace,
+  change: Extract<RequestedChange, { readonly kind: 'increment' }>,
+  path: string,
+): readonly Placed[] | Failure {
+  const { field } = change;
+  // Copy the template, because the partition may decide later.
+  const target = space.target(change.template.slice(), `${path}.template`);
+  if (isFailure(target)) return target;
+  if (target.slot === undefined) return notPinned(`${path}.template`, 'for an increment');
+  if (field === 0) {
+    const message = 'field 0 is the tag and cannot change; take the tuple and write a new one';
+    return invalid('ROUTE_CHANGES', `${path}.field`, message);
+  }
+  const delta = canonicalValue(change.delta);
+  if (isProblem(delta)) return rejectedArgument(delta, `${path}.delta`);
+  if (delta.length > numberBytesMax || numberOf(decodeValue(delta)) === undefined)
+    return invalid('FIELD_NOT_NUMERIC', `${path}.delta`, 'delta must be an int or a float');
+  const partition = present(target.partitions[0], 'a pinned template must have a partition');
+  return [
+    {
+      partition,
+      action: { kind: 'increment', template: target.template, field, delta: delta.slice() },
+    },
+  ];
+}

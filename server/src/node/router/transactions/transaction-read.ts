@@ -1,0 +1,124 @@
+/** What a get, a read or a count does in addition if it belongs to a transaction (protocol T1). */
+import type { Template } from '@tuplet/proto';
+import { groupBy } from '../../../base/group-by.ts';
+import type { CallId, PartitionId, Slot, SpaceId, TupleId } from '../../../base/ids.ts';
+import type { Counted, Found, Reading, RequestedPart } from '../../../schema/gen/coordination.ts';
+import type { PartChange, ReadId } from '../../../schema/gen/log.ts';
+import type { CallPorts } from '../call.ts';
+import { type Failure, isFailure } from '../failure.ts';
+import type { Answer, RequestedTransaction } from '../request.ts';
+import type { RoutedSpace } from '../routing.ts';
+import { partsOf } from './parts.ts';
+
+/** What a call reads. */
+interface Scope {
+  /** Undefined: all. */
+  readonly slots: readonly Slot[] | undefined;
+  readonly takes?: boolean | undefined;
+  /** Set if any matches will do: with this many, the other partitions do not matter. */
+  readonly enough?: number | undefined;
+}
+
+export class TransactionRead {
+  readonly #space: RoutedSpace;
+  readonly #parts: readonly RequestedPart[];
+  readonly #reading: Omit<Reading, 'changes'>;
+  readonly #scope: Scope;
+  /** The answers so far, with the tuples that each has found. */
+  readonly #answers: { readonly read: ReadId; readonly tuples: readonly TupleId[] }[] = [];
+
+  private constructor(
+    space: RoutedSpace,
+    parts: readonly RequestedPart[],
+    reading: Omit<Reading, 'changes'>,
+    scope: Scope,
+  ) {
+    this.#space = space;
+    this.#parts = parts;
+    this.#reading = reading;
+    this.#scope = scope;
+  }
+
+  /** Fails if a change is invalid. */
+  static of(
+    ports: CallPorts,
+    space: RoutedSpace,
+    transaction: RequestedTransaction,
+    scope: Scope,
+  ): TransactionRead | Failure {
+    const { age = ports.ageOfNow(), conflicts } = transaction;
+    const parts = partsOf(space, transaction);
+    if (isFailure(parts)) return parts;
+    return new TransactionRead(
+      space,
+      parts,
+      { age, conflicts, takes: scope.takes ?? false },
+      scope,
+    );
+  }
+
+  /** What the message to a partition says about the transaction. */
+  readingIn(partition: PartitionId): Reading {
+    const { changes = [] } = this.#parts.find((part) => part.partition === partition) ?? {};
+    return { ...this.#reading, changes: changes.filter((change) => this.#canAffect(change)) };
+  }
+
+  /** A read depends on all that the increments before it can change, so it only gets those that matter. */
+  #canAffect({ action }: PartChange): boolean {
+    if (action.kind !== 'increment') return action.kind !== 'claim';
+    return this.#sharesSlot(action.template);
+  }
+
+  #sharesSlot(template: Template): boolean {
+    const { slots } = this.#scope;
+    return (
+      slots === undefined ||
+      (this.#space.slotsOf(template)?.some((slot) => slots.includes(slot)) ?? true)
+    );
+  }
+
+  add(answer: Found | Counted): void {
+    const tuples = answer.kind === 'found' ? answer.tuples.map(({ id }) => id) : [];
+    if (answer.read !== undefined) this.#answers.push({ read: answer.read, tuples });
+  }
+
+  /** Adds the check to the answer of the call, and frees the reads on which that does not depend. */
+  finish(ports: CallPorts, call: CallId, answer: Answer): Answer {
+    const { takes, enough } = this.#scope;
+    const final: Answer =
+      answer.kind === 'nothing' ? { kind: 'found', tuples: [], delivery: undefined } : answer;
+    const found = new Set(final.kind === 'found' ? final.tuples.map(({ id }) => id) : []);
+    const all = this.#answers.map(({ read, tuples }) => ({
+      ...read,
+      taken: tuples.filter((id) => found.has(id)).length,
+    }));
+    const hasCheck =
+      final.kind === 'found' || final.kind === 'counted' || final.kind === 'aggregated';
+    const isNeeded = ({ taken }: ReadId): boolean =>
+      hasCheck && (taken > 0 || found.size !== enough);
+    endReads(
+      ports,
+      call,
+      this.#space.id,
+      all.filter((read) => !isNeeded(read)),
+    );
+    if (!hasCheck) return final;
+    return {
+      ...final,
+      reads: all.filter(isNeeded).map((read) => (takes ? read : { ...read, taken: 0 })),
+    };
+  }
+}
+
+/** Only saves memory and waits, so it is not repeated. */
+export function endReads(
+  ports: CallPorts,
+  call: CallId,
+  space: SpaceId,
+  all: readonly ReadId[],
+): void {
+  if (all.length === 0) return;
+  for (const [partition, reads] of groupBy(all, (read) => read.partition))
+    if (ports.epochOf(partition) !== undefined)
+      ports.send(partition, { kind: 'end-reads', call, space, reads });
+}
