@@ -9,7 +9,11 @@ import { repositoryRoot } from '../repository.ts';
 interface Message {
   readonly id?: number;
   readonly value?: unknown;
-  readonly error?: { readonly reason?: string; readonly message: string };
+  readonly error?: {
+    readonly reason?: string;
+    readonly message: string;
+    readonly condition?: unknown;
+  };
   readonly event?: Exclude<MessageKind, 'answer'>;
   readonly of?: number;
   readonly run?: number;
@@ -19,7 +23,7 @@ interface Message {
   readonly message?: string;
 }
 
-type RunKind = 'handler' | 'dead' | 'step';
+type RunKind = 'handler' | 'dead' | 'step' | 'transaction';
 type MessageKind = RunKind | 'answer' | 'interrupted' | 'failure' | 'notified';
 
 /** The process of a driver. */
@@ -137,7 +141,7 @@ export class Remote {
     return message;
   }
 
-  /** Waits for the next run of this worker or step. */
+  /** Waits for the next run of this worker, step or transaction. */
   async run(kind: RunKind = 'handler'): Promise<RemoteRun> {
     return new RemoteRun(this.driver, this.#transcript, await this.next(kind));
   }
@@ -152,7 +156,7 @@ export class Remote {
   }
 }
 
-/** A call of a handler, of `onDead` or of a step's function, which waits for commands. */
+/** A call of a handler, of `onDead`, or of the function of a step or transaction, which waits for commands. */
 export class RemoteRun extends Remote {
   /** The event with which it has begun. */
   readonly event: Message;

@@ -3,6 +3,7 @@ import { callFeatures } from './cases/calls.ts';
 import { faultFeatures } from './cases/faults.ts';
 import { gridFeatures } from './cases/grid.ts';
 import { proxyFeatures } from './cases/proxies.ts';
+import { transactionFeatures } from './cases/transactions.ts';
 import { workerFeatures } from './cases/workers.ts';
 import { workflowFeatures } from './cases/workflows.ts';
 import type { Features } from './fixture.ts';
@@ -10,6 +11,7 @@ import type { Features } from './fixture.ts';
 export const features: Features = {
   ...callFeatures,
   ...gridFeatures,
+  ...transactionFeatures,
   ...workerFeatures,
   ...workflowFeatures,
   ...faultFeatures,

@@ -11,6 +11,7 @@ import {
   Failure,
   metaOf,
   type Space,
+  type Transaction,
   t,
   type Worker,
   type WorkerOptions,
@@ -40,7 +41,9 @@ interface Command {
   readonly field: number;
   readonly definition: Definition;
   readonly tupleId?: number;
-  readonly templates: Tuple[];
+  readonly delta: number;
+  readonly claim: number;
+  readonly catch?: true;
   readonly results?: Tuple[];
   readonly value?: unknown;
   readonly kinds: EventKind[];
@@ -56,6 +59,7 @@ interface Created {
   client: Client;
   space: Space;
   claim: Claim;
+  tx: Transaction;
   worker: Worker;
   close(): Promise<void>;
   aborter: AbortController;
@@ -65,7 +69,7 @@ interface Created {
 const optionNames =
   `sessionLeaseMs maxErrors maxTuples delayMs leaseMs timeoutMs waitMs claimTimeoutMs
   concurrency maxCrashes deadlineMs batchWaitMs offlineTimeoutMs retryInMs retry limit
-  together ifRevision orderBy descending cursor`.split(/\s+/);
+  together min maxDelayMs orderBy descending cursor`.split(/\s+/);
 
 const objects = new Map<number | undefined, Partial<Created>>();
 /** The commands of each run. */
@@ -110,8 +114,6 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
   dropSpace: (c, { client }) => client.admin.dropSpace(c.name),
   write: (c, { space }) => space.write(c.tuple, options(c)),
   writeMany: (c, { space }) => space.writeMany(c.tuples),
-  writeIfAbsent: async (c, { space }) =>
-    (await space.writeIfAbsent(c.tuple, toTemplate(c.template))) !== undefined,
   read: (c, { space }) => space.read(toTemplate(c.template), options(c)),
   take: (c, { space }) =>
     space.take(toTemplate(c.template), { ...options(c), signal: abortable(c) }),
@@ -123,11 +125,10 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
   define: (c, { space }) => space.define(c.tags, c.definition),
   definitions: async (_, { space }) =>
     (await space.definitions()).map(({ tags, version }) => ({ tags, version })),
-  put: async (c, { space }) => (await space.put(c.tuple, options(c))).revision,
+  put: (c, { space }) => space.put(c.tuple, options(c)),
   get: (c, { space }) => space.get(c.tag, c.key),
   getMany: (c, { space }) => space.getMany(c.tag, c.keys),
-  revision: async (c, { space }) => metaOf(await space.get(c.tag, c.key))?.revision ?? 0,
-  delete: (c, { space }) => space.delete(c.tag, c.key, options(c)),
+  delete: (c, { space }) => space.delete(c.tag, c.key),
   count: (c, { space }) => space.count(toTemplate(c.template)),
   cancel: (c, { space }) =>
     c.tupleId ? space.cancel(c.tupleId).then(Number) : space.cancel(toTemplate(c.template)),
@@ -148,16 +149,25 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
       jobs.push({ tuple, outcome });
     return jobs;
   },
-  async transact(c, { space }) {
-    let found: unknown;
-    const change = (tuples: unknown): Tuple[] => {
-      found = tuples;
-      if (c.results === undefined) throw new Error('no results');
-      return c.results;
-    };
-    await space.transact(c.templates.map(toTemplate), change, options(c));
-    return found;
-  },
+  transact: (c, { space }) => space.transact(transaction(c), options(c)),
+  'tx.get': (c, { tx }) => tx.get(c.tag, c.key),
+  'tx.getMany': (c, { tx }) => tx.getMany(c.tag, c.keys),
+  'tx.read': (c, { tx }) => tx.read(toTemplate(c.template), options(c)),
+  'tx.readMany': (c, { tx }) => tx.readMany(toTemplate(c.template), options(c)),
+  'tx.count': (c, { tx }) => tx.count(toTemplate(c.template)),
+  'tx.sum': (c, { tx }) => tx.sum(toTemplate(c.template), c.field),
+  'tx.min': (c, { tx }) => tx.min(toTemplate(c.template), c.field),
+  'tx.max': (c, { tx }) => tx.max(toTemplate(c.template), c.field),
+  'tx.take': (c, { tx }) => tx.take(toTemplate(c.template), options(c)),
+  'tx.takeIfExists': (c, { tx }) => tx.takeIfExists(toTemplate(c.template), options(c)),
+  'tx.takeMany': (c, { tx }) => tx.takeMany(toTemplate(c.template), options(c)),
+  'tx.retry': (_, { tx }) => tx.retry(),
+  'tx.write': (c, { tx }) => tx.write(c.tuple, options(c)),
+  'tx.writeMany': (c, { tx }) => tx.writeMany(c.tuples),
+  'tx.put': (c, { tx }) => tx.put(c.tuple, options(c)),
+  'tx.delete': (c, { tx }) => tx.delete(c.tag, c.key),
+  'tx.increment': (c, { tx }) => tx.increment(toTemplate(c.template), c.field, c.delta),
+  'tx.complete': (c, { tx }) => tx.complete((objects.get(c.claim) as Created).claim),
   'schedules.set': (c, { space }) =>
     space.schedules.set(c.name, c.cron ?? { every: c.everyMs }, c.tuple),
   'schedules.list': async (_, { space }) => (await space.schedules.list()).map(({ name }) => name),
@@ -190,13 +200,11 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
     objects.set(c.id, { worker, close: () => worker.close() });
   },
   done: (_, { worker }) => worker.done,
-  'claim.complete': (c, { claim }) => claim.complete(c.results),
+  'claim.complete': (c, { claim }) =>
+    c.results ? claim.complete(c.results) : claim.complete(transaction(c)),
   'claim.fail': (c, { claim }) => claim.fail(c.reason, options(c)),
   'claim.release': (_, { claim }) => claim.release(),
-  'claim.save': (c, { claim }) => claim.save(c.tuple),
-  'claim.take': (c, { claim }) => claim.take(toTemplate(c.template)),
-  'claim.update': (c, { claim }) => claim.update(toTemplate(c.template), () => c.tuple),
-  'claim.undo': (_, { claim }) => claim.undo(),
+  'claim.transact': (c, { claim }) => claim.transact(c.name, transaction(c)),
   'claim.extend': (c, { claim }) => claim.extend(c.ms),
   'claim.step': (c, { claim }) =>
     claim.step(c.name, (key) => serve<string>({ event: 'step', of: c.id, key }, [claim])),
@@ -206,6 +214,10 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
   pause: (c) => pause(c.ms),
   block: (c) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, c.ms),
 };
+
+function transaction({ id }: Command): (tx: Transaction) => Promise<string> {
+  return (tx) => serve({ event: 'transaction', of: id }, [], { tx });
+}
 
 function startWorker(command: Command, space: Space): Worker {
   const { id: of, batch, onDead } = command;
@@ -226,7 +238,11 @@ function startWorker(command: Command, space: Space): Worker {
 }
 
 /** A run: prints its event, and executes its commands. */
-async function serve<Result>(event: object, claims: readonly Claim[]): Promise<Result> {
+async function serve<Result>(
+  event: object,
+  claims: readonly Claim[],
+  own: Partial<Created> = {},
+): Promise<Result> {
   const commands = new PassThrough({ objectMode: true });
   const run = runs.push(commands) - 1;
   const jobs = claims.map(({ tuple, errors, crashes }) => ({ tuple, errors, crashes }));
@@ -241,20 +257,21 @@ async function serve<Result>(event: object, claims: readonly Claim[]): Promise<R
       const isPlain = Object.keys(options(command)).length === 0;
       throw isPlain ? new Error(command.message) : new Failure(command.message, options(command));
     }
-    await execute(command, claim);
+    await execute(command, { ...(claim && { claim }), ...own });
   }
   throw new Error('the commands of a run never end');
 }
 
-async function execute(command: Command, claim?: Claim): Promise<void> {
+async function execute(command: Command, own?: Partial<Created>): Promise<void> {
   const { id, op, on } = command;
   try {
     const operation = operations[op];
     if (operation === undefined) throw new Error(`unknown command ${op}`);
-    print({ id, value: await operation(command, (objects.get(on) ?? { claim }) as Created) });
+    print({ id, value: await operation(command, (objects.get(on) ?? own) as Created) });
   } catch (error) {
-    print({ id, error: { reason: (error as { reason?: string }).reason, message: String(error) } });
-    throw error;
+    const { reason, condition } = error as { reason?: string; condition?: unknown };
+    print({ id, error: { reason, condition, message: String(error) } });
+    if (!command.catch) throw error;
   }
 }
 

@@ -12,7 +12,6 @@ import {
 
 const stock = ['stock', 5] as const;
 const seat = ['seat', 7] as const;
-const stockAndSeat = ['stock', 'seat'].map((tag) => [tag, '?']);
 
 export const callFeatures: Features = {
   'write, read and take': {
@@ -38,13 +37,13 @@ export const callFeatures: Features = {
     async 'a tuple is absent as soon as its take has returned'(t, f) {
       const client = await f.connect();
       for (let round = 0; round < 10; round += 1) {
-        t.true(await client.call('writeIfAbsent', { tuple: job, template }));
-        t.false(await client.call('writeIfAbsent', { tuple: job, template }));
+        await client.call('write', { tuple: job });
         await client.call('take', { template });
+        t.is(await client.call('read', { template }), null);
       }
     },
 
-    async 'a delay hides a tuple, and a lease removes it'(_, f) {
+    async 'a delay hides a tuple from takes, and a lease removes it'(_, f) {
       const client = await f.connect();
       await client.call('write', { tuple: job, delayMs: 600_000 });
       await client.call('write', { tuple: seat, leaseMs: 200 });
@@ -93,94 +92,6 @@ export const callFeatures: Features = {
       await f.expect([job], 'ready');
       t.is(await claim.reject('claim.complete', { results: [done] }), 'CLAIM_LOST');
       await f.expect([job]);
-    },
-  },
-
-  transactions: {
-    async '`transact` changes, removes and adds tuples'(t, f) {
-      const client = await f.connect();
-      await f.space.writeMany([stock, seat]);
-      const results = [['stock', 4], null, done];
-      t.deepEqual(await client.call('transact', { templates: stockAndSeat, results }), [
-        stock,
-        seat,
-      ]);
-      await f.expect([['stock', 4], done]);
-    },
-
-    async '`transact` changes nothing if its function throws, or a tuple is busy'(t, f) {
-      const client = await f.connect();
-      await f.space.writeMany([stock, seat]);
-      await client.reject('transact', { templates: stockAndSeat });
-      await f.expect([stock, seat], 'ready');
-      await f.space.claim(stock);
-      const removal = { templates: stockAndSeat, results: [null, null], waitMs: 200 };
-      t.is(await client.reject('transact', removal), 'TUPLE_BUSY');
-      await f.expect([seat], 'ready');
-    },
-
-    async 'transactions that name their tuples in opposite orders do not deadlock'(_, f) {
-      const client = await f.connect();
-      await f.space.writeMany([stock, seat]);
-      const transactions = Array.from({ length: 6 }, (_, at) => {
-        const tuples = at % 2 === 0 ? [stock, seat] : [seat, stock];
-        return client.call('transact', { templates: tuples, results: tuples, waitMs: 30_000 });
-      });
-      await Promise.all(transactions);
-      await f.expect([stock, seat], 'ready');
-    },
-
-    async '`claim.update` returns the tuple as it was, and changes it when the job completes'(
-      t,
-      f,
-    ) {
-      await f.space.writeMany([stock, seat]);
-      const { run } = await f.startJob();
-      t.deepEqual(await run.call('claim.update', { template: stock, tuple: ['stock', 4] }), stock);
-      t.deepEqual(await run.call('claim.take', { template: seat }), seat);
-      await f.expect([job, stock, seat], 'claimed');
-      run.return([done]);
-      await f.expect([['stock', 4], done]);
-    },
-
-    async 'a job fails if its transaction waits for a tuple of the job itself'(t, f) {
-      await f.space.write(stock);
-      const { client, worker, run } = await f.startJob({ maxErrors: 1 });
-      await run.call('claim.update', { template: stock, tuple: ['stock', 4] });
-      const removal = { ...client.address, templates: [stock], results: [null], waitMs: 200 };
-      t.is(await run.reject('transact', removal), 'TUPLE_BUSY');
-      await worker.next('failure');
-      await f.expect([job], 'dead');
-    },
-
-    async 'a job returns without a failure if another claim has the tuple of its update'(t, f) {
-      await f.space.write(stock);
-      await f.space.claim(stock);
-      const { worker, run } = await f.startJob({ maxErrors: 1 });
-      t.is(await run.reject('claim.update', { template: stock, tuple: stock }), 'TUPLE_BUSY');
-      const second = await worker.run();
-      t.deepEqual(second.failures, { errors: 0, crashes: 0 });
-      t.deepEqual(worker.received('failure'), []);
-      second.return();
-    },
-
-    async '`claim.undo` takes back the changes of `claim.update` and `claim.take`'(_, f) {
-      await f.space.writeMany([['stock', 5], ['voucher']]);
-      const { run } = await f.startJob();
-      await run.call('claim.update', { template: ['stock', '?'], tuple: ['stock', 4] });
-      await run.call('claim.take', { template: ['voucher'] });
-      await run.call('claim.undo');
-      run.return([done]);
-      await f.expect([['stock', 5], ['voucher'], done], 'ready');
-    },
-
-    async 'a handler that throws leaves its joined tuples unchanged'(_, f) {
-      await f.space.writeMany([stock, seat]);
-      const { run } = await f.startJob({ maxErrors: 1 });
-      await run.call('claim.update', { template: stock, tuple: ['stock', 4] });
-      await run.call('claim.take', { template: seat });
-      run.throw('no paper');
-      await f.expect([stock, seat], 'ready');
     },
   },
 

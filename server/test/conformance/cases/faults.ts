@@ -270,8 +270,8 @@ export const faultFeatures: Features = {
       t.is(worker.received('handler').length, 1);
     },
 
-    async '`save` waits for room, also for longer than `claimTimeoutMs`'(_, f) {
-      const large = ['job', 'x'.repeat(1_000)];
+    async '`claim.transact` waits for room, also for longer than `claimTimeoutMs`'(_, f) {
+      const large = ['job', 'x'.repeat(1_000), 'saved'];
       const filler = [...large, 'filler'];
       await f.space.writeMany([filler, filler]);
       const client = await f.connect();
@@ -279,10 +279,14 @@ export const faultFeatures: Features = {
       await f.admin.setSpaceQuotas(f.name, { maxBytes: 1_100 });
       const worker = await client.create('worker', { template, claimTimeoutMs: 8_000 });
       const run = await worker.run();
-      const saving = run.send('claim.save', { tuple: large });
+      const step = run.send('claim.transact', { name: 'save' });
+      const tx = await step.run('transaction');
+      await tx.call('tx.write', { tuple: large });
+      tx.return();
       await pause(9_000);
       await f.space.cancel(filler);
-      await saving.value();
+      await step.value();
+      await f.space.take(large);
       await f.finishOnlyRun(worker, run);
     },
   },

@@ -118,21 +118,6 @@ export const gridFeatures: Features = {
       t.true(await client.call('delete', key));
     },
 
-    async '`ifRevision` compares and sets'(t, f) {
-      const client = await connectWithUsers(f);
-      t.is(await client.call('revision', ann), 0);
-      const create = { tuple: ['user', 'ann', 1], ifRevision: 0 };
-      const first = await client.call('put', create);
-      t.is(await client.reject('put', create), 'REVISION_CHANGED');
-      t.is(await client.call('revision', ann), first);
-      const change = { tuple: ['user', 'ann', 2], ifRevision: first };
-      const second = await client.call('put', change);
-      t.is(await client.reject('put', change), 'REVISION_CHANGED');
-      for (const ifRevision of [0, first])
-        t.is(await client.reject('delete', { ...ann, ifRevision }), 'REVISION_CHANGED');
-      t.true(await client.call('delete', { ...ann, ifRevision: second }));
-    },
-
     async 'each `put` sets the lease again'(_, f) {
       const client = await connectWithUsers(f);
       await client.call('put', { tuple: ['user', 'ann', 1], leaseMs: 1_000 });
@@ -151,13 +136,6 @@ export const gridFeatures: Features = {
       const tuples = [['user', 'bob', 1], tuple];
       t.is(await client.reject('writeMany', { tuples }), 'BATCH_HAS_DUPLICATE');
       await f.expect([['user', 'ann', 1]]);
-    },
-
-    async 'the result of a worker replaces the tuple of its key'(_, f) {
-      const client = await connectWithUsers(f);
-      await client.call('put', { tuple: ['user', 'ann', 1] });
-      (await f.startJob({}, client)).run.return([['user', 'ann', 2]]);
-      await f.expect([['user', 'ann', 2]]);
     },
 
     async '`get` finds a claimed tuple, and `put` fails with TUPLE_BUSY'(t, f) {

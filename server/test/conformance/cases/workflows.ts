@@ -31,17 +31,6 @@ export const workflowFeatures: Features = {
       await run.reject('claim.step', charge);
       await f.expect([job], 'dead');
     },
-
-    async 'a retry gets the tuple of `claim.save`'(t, f) {
-      const { worker, run } = await f.startJob();
-      await run.call('claim.save', { tuple: ['job', 2] });
-      run.throw('busy', { retryInMs: 1 });
-      const second = await worker.run();
-      t.deepEqual(second.tuples, [['job', 2]]);
-      await second.call('claim.save', { tuple: ['job', 3] });
-      second.return([done]);
-      await f.expect([done]);
-    },
   },
 
   waits: {

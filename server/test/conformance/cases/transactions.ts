@@ -1,0 +1,350 @@
+/** Cases for transactions: alone, as the end of a job, and as a step. */
+import { setTimeout as pause } from 'node:timers/promises';
+import { metaOf } from '@tuplet/client';
+import type { Remote, RemoteRun } from '../driver.ts';
+import { allowMistake, done, type Features, type Fixture, job, template } from '../fixture.ts';
+
+const pens = { tag: 'stock', key: 'pen' };
+const stocks = { template: ['stock', '...'] };
+const stock = (count: number) => ['stock', 'pen', count] as const;
+const seat = ['seat', 7] as const;
+/** A driver catches ordinary exceptions with `catch`. That must not swallow a wait or a conflict. */
+const anySeat = { template: ['seat', '?'], catch: true };
+
+/** Connects a client, and stores the stock of pens under a unique key. */
+async function connectWithStock(f: Fixture, count: number): Promise<Remote> {
+  await f.space.define('stock', { key: 1, unique: true });
+  await f.space.put(stock(count));
+  return f.connect();
+}
+
+/** Sends a command that has a transaction, and waits for the first run of its function. */
+async function begin(on: Remote, op = 'transact', args = {}): Promise<[Remote, RemoteRun]> {
+  const command = on.send(op, args);
+  return [command, await command.run('transaction')];
+}
+
+export const transactionFeatures: Features = {
+  transactions: {
+    async 'reads see the changes of their transaction, and other clients only after its commit'(
+      t,
+      f,
+    ) {
+      const client = await connectWithStock(f, 5);
+      await f.space.writeMany([seat, ['stock', 'cap', 1]]);
+      const [transaction, tx] = await begin(client);
+      const ink = ['stock', 'ink', 9];
+      await tx.call('tx.put', { tuple: stock(4) });
+      await tx.call('tx.increment', { template: ['stock', 'pen', '?'], field: 2, delta: -1 });
+      await tx.call('tx.delete', { tag: 'stock', key: 'cap' });
+      await tx.call('tx.writeMany', { tuples: [ink, done] });
+      t.deepEqual(await tx.call('tx.take', anySeat), seat);
+      t.is(await tx.call('tx.takeIfExists', anySeat), null);
+      t.deepEqual(await tx.call('tx.get', pens), stock(3));
+      t.deepEqual(await tx.call('tx.getMany', { tag: 'stock', keys: ['cap', 'ink'] }), [null, ink]);
+      const highest = { ...stocks, orderBy: 2, descending: true };
+      t.deepEqual(await tx.call('tx.read', highest), ink);
+      t.deepEqual(await tx.call('tx.readMany', highest), [ink, stock(3)]);
+      t.is(await tx.call('tx.count', stocks), 2);
+      for (const [op, value] of Object.entries({ sum: 12, min: 3, max: 9 }))
+        t.is(await tx.call(`tx.${op}`, { ...stocks, field: 2 }), value);
+      await f.expect([stock(5), seat, ['stock', 'cap', 1]], 'ready');
+      tx.return('sold');
+      t.is(await transaction.value(), 'sold');
+      await f.expect([stock(3), ink, done]);
+    },
+
+    async 'a function that throws changes nothing'(t, f) {
+      const [transaction, tx] = await begin(await connectWithStock(f, 5));
+      await tx.call('tx.get', pens);
+      await tx.call('tx.put', { tuple: stock(4) });
+      tx.throw('no paper');
+      await t.throwsAsync(transaction.value(), { message: /no paper/ });
+      await f.expect([stock(5)]);
+    },
+
+    async 'the function runs again if a tuple that it has read changes'(t, f) {
+      const [transaction, first] = await begin(await connectWithStock(f, 5));
+      await first.call('tx.get', pens);
+      await f.space.put(stock(9));
+      await first.call('tx.write', { tuple: ['lost'] });
+      first.return('first');
+      const second = await transaction.run('transaction');
+      t.deepEqual(await second.call('tx.get', pens), stock(9));
+      await second.call('tx.put', { tuple: stock(8) });
+      second.return('second');
+      t.is(await transaction.value(), 'second');
+      await f.expect([stock(8)]);
+    },
+
+    async 'the function runs again if a tuple appears that it has not found'(t, f) {
+      const [transaction, first] = await begin(await f.connect());
+      t.is(await first.call('tx.read', anySeat), null);
+      await f.space.write(seat);
+      await first.call('tx.write', { tuple: seat });
+      first.return();
+      const second = await transaction.run('transaction');
+      t.deepEqual(await second.call('tx.read', anySeat), seat);
+      second.return();
+      await transaction.value();
+      await f.expect([seat]);
+    },
+
+    async 'an exception after an outdated read does not reach the caller'(t, f) {
+      const [transaction, first] = await begin(await connectWithStock(f, 0));
+      await first.call('tx.get', pens);
+      await f.space.put(stock(1));
+      first.throw('sold out');
+      (await transaction.run('transaction')).return('sold');
+      t.is(await transaction.value(), 'sold');
+    },
+
+    async 'a failed condition changes nothing, and the error names it'(t, f) {
+      const client = await connectWithStock(f, 0);
+      for (const [reason, op, args] of [
+        ['CONDITION_FAILED', 'tx.increment', { template: stock(1), field: 2, delta: -1 }],
+        ['KEY_EXISTS', 'tx.write', { tuple: stock(1) }],
+      ] as const) {
+        const [transaction, tx] = await begin(client);
+        await tx.call('tx.write', { tuple: done });
+        await tx.call(op, args);
+        tx.return();
+        t.like((await transaction.next('answer')).error, { reason, condition: stock(1) });
+      }
+      await f.expect([stock(0)]);
+    },
+
+    async '`tx.take` waits for a match, and locks nothing meanwhile'(t, f) {
+      await f.space.write(job);
+      const [transaction, first] = await begin(await f.connect());
+      await first.call('tx.take', { template });
+      first.send('tx.take', anySeat);
+      await allowMistake();
+      await f.expect([job], 'ready');
+      t.is(transaction.received('transaction').length, 1);
+      await f.space.write(seat);
+      const second = await transaction.run('transaction');
+      t.deepEqual(await second.call('tx.takeMany', { template, min: 1 }), [job]);
+      t.deepEqual(await second.call('tx.take', anySeat), seat);
+      second.return();
+      await transaction.value();
+      await f.expect([]);
+    },
+
+    async '`tx.retry` waits until something changes that the function has read'(t, f) {
+      const [transaction, first] = await begin(await connectWithStock(f, 0));
+      await first.call('tx.get', pens);
+      first.send('tx.retry', { catch: true });
+      await allowMistake();
+      t.is(transaction.received('transaction').length, 1);
+      await f.space.put(stock(1));
+      (await transaction.run('transaction')).return('sold');
+      t.is(await transaction.value(), 'sold');
+    },
+
+    async 'after `waitMs`, a transaction fails with TUPLE_MISSING'(t, f) {
+      await f.space.write(seat);
+      const [transaction, tx] = await begin(await f.connect(), 'transact', { waitMs: 300 });
+      tx.send('tx.takeMany', { template: seat, min: 2 });
+      const { error } = await transaction.next('answer');
+      t.like(error, { reason: 'TUPLE_MISSING', condition: seat });
+      await f.expect([seat], 'ready');
+    },
+
+    async 'a call of the space inside its transaction is an error'(t, f) {
+      const client = await f.connect();
+      const [transaction, tx] = await begin(client);
+      t.is(await tx.reject('write', { ...client.address, tuple: job }), 'REQUEST_INVALID');
+      await t.throwsAsync(transaction.value(), { message: /tx/ });
+      await f.expect([]);
+    },
+
+    async 'a commit whose answer is lost happens once'(_, f) {
+      const [transaction, tx] = await begin(await connectWithStock(f, 5));
+      await tx.call('tx.get', pens);
+      await tx.call('tx.increment', { template: ['stock', 'pen', '?'], field: 2, delta: -1 });
+      f.proxy.dropAnswers();
+      tx.return();
+      await f.expect([stock(4)]);
+      f.proxy.cut();
+      await transaction.value();
+      await f.expect([stock(4)]);
+    },
+  },
+
+  'transactions of jobs': {
+    async 'a conflict repeats the function of `claim.complete`, but not the handler'(t, f) {
+      const { worker, run } = await f.startJob({}, await connectWithStock(f, 5));
+      const [completion, first] = await begin(run, 'claim.complete');
+      await first.call('tx.get', pens);
+      await f.space.put(stock(9));
+      await first.call('tx.put', { tuple: stock(4) });
+      first.return('first');
+      const second = await completion.run('transaction');
+      await second.call('tx.put', { tuple: stock(8) });
+      second.return('second');
+      t.is(await completion.value(), 'second');
+      await f.expect([stock(8)]);
+      run.return();
+      await worker.call('close');
+      t.is(worker.received('handler').length, 1);
+      t.deepEqual(worker.received('failure'), []);
+    },
+
+    async 'after a failed condition, the claim continues'(t, f) {
+      const { worker, run } = await f.startJob({}, await connectWithStock(f, 0));
+      const [completion, tx] = await begin(run, 'claim.complete', { catch: true });
+      await tx.call('tx.increment', { template: stock(1), field: 2, delta: -1 });
+      await tx.call('tx.write', { tuple: ['ship', 1] });
+      tx.return();
+      const { error } = await completion.next('answer');
+      t.like(error, { reason: 'CONDITION_FAILED', condition: stock(1) });
+      await f.expect([job], 'claimed');
+      await f.space.delete('stock', 'pen');
+      await f.finishOnlyRun(worker, run);
+    },
+
+    async 'a job fails if another record has the key of a returned tuple'(t, f) {
+      const { worker, run } = await f.startJob({ maxErrors: 1 }, await connectWithStock(f, 5));
+      run.return([done, stock(4)]);
+      t.regex((await worker.next('failure')).message ?? '', /tx\.put/);
+      await f.expect([job], 'dead');
+      await f.expect([job, stock(5)]);
+    },
+
+    async 'a job can return its own record, which keeps its id'(t, f) {
+      const client = await connectWithStock(f, 5);
+      const id = async () => metaOf(await f.space.get('stock', 'pen'))?.id;
+      const before = await id();
+      (await (await client.create('worker', { template: stock(5) })).run()).return([stock(4)]);
+      await f.expect([stock(4)], 'ready');
+      t.is(await id(), before);
+    },
+
+    async 'a job that waits in a transaction frees its worker, and counts no failure'(t, f) {
+      const { worker, run } = await f.startJob();
+      (await begin(run, 'claim.complete', { catch: true }))[1].send('tx.take', anySeat);
+      await f.expect([job], 'delayed');
+      await f.space.write(['job', 2]);
+      (await worker.run()).return();
+      await f.space.write(seat);
+      const second = await worker.run();
+      t.deepEqual(second.event.jobs, [{ tuple: job, errors: 0, crashes: 0 }]);
+      const [completion, tx] = await begin(second, 'claim.complete');
+      t.deepEqual(await tx.call('tx.take', anySeat), seat);
+      tx.return();
+      await completion.value();
+      second.return();
+      await f.expect([]);
+      t.deepEqual(worker.received('failure'), []);
+    },
+
+    async 'a claim without a worker stays open while its transaction waits'(_, f) {
+      await f.space.write(job);
+      const claim = await (await f.connect()).create('claim', { template });
+      const [completion, first] = await begin(claim, 'claim.complete');
+      first.send('tx.take', anySeat);
+      await allowMistake();
+      await f.expect([job], 'claimed');
+      await f.space.write(seat);
+      const second = await completion.run('transaction');
+      await second.call('tx.take', anySeat);
+      second.return();
+      await completion.value();
+      await f.expect([]);
+    },
+
+    async '`tx.complete` ends another claim in the same commit'(_, f) {
+      const { client, worker, run } = await f.startJob();
+      await f.space.write(seat);
+      const claim = await client.create('claim', { template: seat });
+      const [completion, tx] = await begin(run, 'claim.complete');
+      await tx.call('tx.complete', { claim: claim.address.on });
+      await tx.call('tx.write', { tuple: done });
+      await f.expect([job, seat], 'claimed');
+      tx.return();
+      await completion.value();
+      await f.expect([done]);
+      run.return();
+      await worker.call('close');
+    },
+
+    async '`claim.transact` can wait, commits with its result, and is skipped by a retry'(t, f) {
+      const { worker, run } = await f.startJob();
+      const hold = { name: 'hold', catch: true };
+      (await begin(run, 'claim.transact', hold))[1].send('tx.take', anySeat);
+      await f.expect([job], 'delayed');
+      await f.space.writeMany([seat, seat]);
+      const second = await worker.run();
+      const [step, tx] = await begin(second, 'claim.transact', hold);
+      await tx.call('tx.take', anySeat);
+      tx.return('seat 7');
+      t.is(await step.value(), 'seat 7');
+      await f.expect([job, seat]);
+      second.throw('busy', { retryInMs: 1 });
+      const third = await worker.run();
+      t.is(await third.call('claim.transact', hold), 'seat 7');
+      third.return([done]);
+      await f.expect([seat, done]);
+    },
+
+    async 'after a failed condition in `claim.transact`, other steps can follow'(t, f) {
+      const { worker, run } = await f.startJob();
+      const [step, tx] = await begin(run, 'claim.transact', { name: 'hold', catch: true });
+      await tx.call('tx.increment', { template: seat, field: 1, delta: -1 });
+      tx.return();
+      t.like((await step.next('answer')).error, { reason: 'CONDITION_FAILED', condition: seat });
+      (await run.send('claim.step', { name: 'apologize' }).run('step')).return('sent');
+      await f.finishOnlyRun(worker, run);
+    },
+
+    async 'a retry gets the record that a step has put'(t, f) {
+      const worker = await (await connectWithStock(f, 5)).create('worker', stocks);
+      const run = await worker.run();
+      const [step, tx] = await begin(run, 'claim.transact', { name: 'save' });
+      await tx.call('tx.put', { tuple: stock(4) });
+      tx.return();
+      await step.value();
+      run.throw('busy', { retryInMs: 1 });
+      const second = await worker.run();
+      t.deepEqual(second.tuples, [stock(4)]);
+      second.return([done]);
+      await f.expect([done]);
+    },
+
+    async 'a stopped job commits nothing, and goes to `onDead`'(t, f) {
+      const { worker, run } = await f.startJob({ onDead: true });
+      const [, tx] = await begin(run, 'claim.transact', { name: 'hold' });
+      await tx.call('tx.write', { tuple: seat });
+      await f.space.jobs.stop(job, 'refund');
+      tx.return();
+      (await worker.run('dead')).return([done]);
+      await f.expect([done]);
+      t.deepEqual(worker.received('failure'), []);
+    },
+  },
+
+  debouncing: {
+    async 'each `put` with a delay postpones the job, up to `maxDelayMs`'(_, f) {
+      const client = await connectWithStock(f, 5);
+      await client.call('put', { tuple: stock(4), delayMs: 1_000 });
+      await client.call('put', { tuple: stock(3), delayMs: 600_000 });
+      await pause(1_500);
+      await f.expect([stock(3)], 'delayed');
+      await client.call('put', { tuple: stock(2), delayMs: 600_000, maxDelayMs: 300 });
+      await f.expect([stock(2)], 'ready');
+    },
+
+    async 'a running job finishes, and then starts over with the new tuple'(t, f) {
+      const client = await connectWithStock(f, 5);
+      const worker = await client.create('worker', stocks);
+      const run = await worker.run();
+      await client.call('put', { tuple: stock(4), delayMs: 0 });
+      run.return([done]);
+      const second = await worker.run();
+      t.deepEqual(second.tuples, [stock(4)]);
+      second.return();
+      await f.expect([done]);
+    },
+  },
+};
