@@ -17,7 +17,7 @@ import tuplet.testing
 # These arguments have the same names in the SDK, in snake case and in seconds.
 OPTIONS = """sessionLeaseMs maxErrors maxTuples delayMs leaseMs timeoutMs waitMs claimTimeoutMs retry
     concurrency maxCrashes deadlineMs batch batchWaitMs offlineTimeoutMs retryInMs limit
-    together ifRevision orderBy descending cursor""".split()
+    together min maxDelayMs orderBy descending cursor""".split()
 
 # What each command has created, and its task.
 objects, tasks = {}, {}
@@ -72,10 +72,6 @@ async def block(c, _):
     time.sleep(c.ms / 1000)
 
 
-async def undo(_, claim):
-    claim.undo()
-
-
 def define(c, on):
     options = json.loads(json.dumps(c.definition).replace("perKey", "per_key"))
     return on.space.define(c.tags, **options)
@@ -87,10 +83,6 @@ async def definitions(_, on):
     ]
 
 
-async def revision(c, on):
-    return (await on.space.get_with_revision(c.tag, c.key))[1]
-
-
 async def read_page(c, on):
     return (await on.space.read_page(c.template, **c.options))._asdict()
 
@@ -100,17 +92,17 @@ async def history(c, on):
     return [{"tuple": job.tuple, "outcome": job.outcome} for job in jobs]
 
 
-async def transact(c, on):
-    found = []
+def transaction(c):
+    return lambda tx: serve([], tx, event="transaction", of=c.id)
 
-    def change(*tuples):
-        found.extend(tuples)
-        if c.results is None:
-            raise RuntimeError("no results")
-        return c.results
 
-    await on.space.transact(list(map(template_of, c.templates)), change, **c.options)
-    return found
+def change(call):
+    """The changes of a transaction are not async."""
+
+    async def operation(c, tx):
+        call(c, tx)
+
+    return operation
 
 
 async def names(group):
@@ -161,7 +153,6 @@ OPERATIONS = {
     "dropSpace": lambda c, on: on.admin.drop_space(c.name),
     "write": lambda c, on: on.space.write(c.tuple, **c.options),
     "writeMany": lambda c, on: on.space.write_many(c.tuples),
-    "writeIfAbsent": lambda c, on: on.space.write_if_absent(c.tuple, c.template),
     "read": lambda c, on: on.space.read(c.template, **c.options),
     "take": lambda c, on: on.space.take(c.template, **c.options),
     "readMany": lambda c, on: on.space.read_many(c.template, **c.options),
@@ -174,14 +165,31 @@ OPERATIONS = {
     "put": lambda c, on: on.space.put(c.tuple, **c.options),
     "get": lambda c, on: on.space.get(c.tag, c.key),
     "getMany": lambda c, on: on.space.get_many(c.tag, c["keys"]),
-    "revision": revision,
-    "delete": lambda c, on: on.space.delete(c.tag, c.key, **c.options),
+    "delete": lambda c, on: on.space.delete(c.tag, c.key),
     "count": lambda c, on: on.space.count(c.template),
     "cancel": lambda c, on: on.space.cancel(c.template),
     "jobs.redrive": lambda c, on: on.space.jobs.redrive(c.template),
     "jobs.stop": lambda c, on: on.space.jobs.stop(c.template, c.reason),
     "jobs.history": history,
-    "transact": transact,
+    "transact": lambda c, on: on.space.transact(transaction(c), **c.options),
+    "tx.get": lambda c, tx: tx.get(c.tag, c.key),
+    "tx.getMany": lambda c, tx: tx.get_many(c.tag, c["keys"]),
+    "tx.read": lambda c, tx: tx.read(c.template, **c.options),
+    "tx.readMany": lambda c, tx: tx.read_many(c.template, **c.options),
+    "tx.count": lambda c, tx: tx.count(c.template),
+    "tx.sum": lambda c, tx: tx.sum(c.template, c.field),
+    "tx.min": lambda c, tx: tx.min(c.template, c.field),
+    "tx.max": lambda c, tx: tx.max(c.template, c.field),
+    "tx.take": lambda c, tx: tx.take(c.template, **c.options),
+    "tx.takeIfExists": lambda c, tx: tx.take_if_exists(c.template, **c.options),
+    "tx.takeMany": lambda c, tx: tx.take_many(c.template, **c.options),
+    "tx.retry": lambda c, tx: tx.retry(),
+    "tx.write": change(lambda c, tx: tx.write(c.tuple, **c.options)),
+    "tx.writeMany": change(lambda c, tx: tx.write_many(c.tuples)),
+    "tx.put": change(lambda c, tx: tx.put(c.tuple, **c.options)),
+    "tx.delete": change(lambda c, tx: tx.delete(c.tag, c.key)),
+    "tx.increment": change(lambda c, tx: tx.increment(c.template, c.field, c.delta)),
+    "tx.complete": change(lambda c, tx: tx.complete(objects[c.claim])),
     "schedules.set": lambda c, on: on.space.schedules.set(
         c.name, c.cron or c.everyMs / 1000, c.tuple
     ),
@@ -194,13 +202,12 @@ OPERATIONS = {
     "claim": claim,
     "worker": worker,
     "done": lambda c, worker: worker,
-    "claim.complete": lambda c, claim: claim.complete(c.results or ()),
+    "claim.complete": lambda c, claim: claim.complete(
+        transaction(c) if c.results is None else c.results
+    ),
     "claim.fail": lambda c, claim: claim.fail(c.reason, **c.options),
     "claim.release": lambda c, claim: claim.release(),
-    "claim.save": lambda c, claim: claim.save(c.tuple),
-    "claim.take": lambda c, claim: claim.take(c.template),
-    "claim.update": lambda c, claim: claim.update(c.template, lambda _: c.tuple),
-    "claim.undo": undo,
+    "claim.transact": lambda c, claim: claim.transact(c.name, transaction(c)),
     "claim.extend": lambda c, claim: claim.extend(c.ms / 1000),
     "claim.step": step,
     "claim.sleep": lambda c, claim: claim.sleep(c.name, c.ms and c.ms / 1000, **c.options),
@@ -210,7 +217,7 @@ OPERATIONS = {
 }
 
 
-async def serve(claims, **event):
+async def serve(claims, tx=None, **event):
     """A run: prints its event, and executes its commands."""
     run, commands = len(runs), asyncio.Queue()
     runs.append(commands)
@@ -226,15 +233,16 @@ async def serve(claims, **event):
             return c.value
         if c.op == "throw":
             raise tuplet.Failure(c.message, **c.options) if c.options else Exception(c.message)
-        await execute(c, claims[0])
+        await execute(c, tx or claims[0])
 
 
-async def execute(c, claim=None):
+async def execute(c, own=None):
     try:
-        emit(id=c.id, value=await OPERATIONS[c.op](c, objects.get(c.on, claim)))
+        emit(id=c.id, value=await OPERATIONS[c.op](c, objects.get(c.on, own)))
     except BaseException as error:
-        emit(id=c.id, error={"reason": getattr(error, "reason", None), "message": repr(error)})
-        if claim:
+        details = {name: getattr(error, name, None) for name in ("reason", "condition")}
+        emit(id=c.id, error={**details, "message": repr(error)})
+        if own and not (c.catch and isinstance(error, Exception)):
             raise
 
 

@@ -23,14 +23,6 @@ async def test_a_cancelled_take_loses_no_tuple(space):
         await asyncio.sleep(0.05)
 
 
-async def test_a_write_replaces_a_job_that_waits(space):
-    await space.write(("index", "b", 0), delay=60)
-    for version, delay in enumerate((60, 60, 0)):
-        await space.write(("index", "a", version), delay=delay, replaces=("index", "a", int))
-    assert await space.take(("index", str, int), wait=0) == ("index", "a", 2)
-    assert await space.count(("index", str, int), states=["ready", "delayed"]) == 1
-
-
 async def test_a_notification_begins_again_with_all_tuples_if_it_missed_events(space, monkeypatch):
     requests, answers = [], _notify._answers
 
@@ -163,30 +155,6 @@ asyncio.run(main())
     paused.send_signal(signal.SIGCONT)
     await space.write(("n", 2))
     assert paused.stdout.read() == "('n', 2)\n"
-
-
-async def test_a_second_change_of_a_tuple_begins_with_the_first(space):
-    await space.write_many([("order",), ("stock", "A", 5), ("stock", "B", 5)])
-    claim = await space.claim(("order",))
-
-    def sell(sku):
-        return claim.update(("stock", sku, int), lambda old: (*old[:2], old[2] - 1))
-
-    await sell("B")
-    claim.undo()
-    assert [old[2] for old in await asyncio.gather(sell("A"), sell("A"))] == [5, 4]
-    await claim.complete()
-    assert sorted(await space.read_many((...,))) == [("stock", "A", 3), ("stock", "B", 5)]
-
-
-async def test_a_job_cannot_complete_with_half_of_its_changes(space):
-    await space.write_many([("order",), ("seat",)])
-    claim = await space.claim(("order",))
-    await claim.take(("seat",))
-    with pytest.raises(tuplet.TupletError, match="TUPLE_MISSING"):
-        await claim.update(("account",), tuple, wait=0)
-    with pytest.raises(tuplet.TupletError, match="CHANGE_FAILED"):
-        await claim.complete()
 
 
 async def test_write_many_says_which_tuples_are_written(client, create_space):

@@ -15,20 +15,21 @@ async def test_a_retry_skips_finished_steps(space):
     async def break_off(claim):
         payment = await claim.step("charge", charge)
         await claim.step("note", keys.append)
-        await claim.save(("order", "charged", payment))
+        await claim.transact("save", lambda tx: tx.put(("order", 1, "charged", payment)))
         raise tuplet.Failure("a crash", retry_in=0.1)
 
     def ship(claim):  # In a thread.
         payment = claim.step("charge", keys.append)
         claim.step("ship", keys.append)
-        claim.save(("order", "shipped"))
+        claim.transact("mark", lambda tx: tx.put(("order", 1, "shipped")))
         return [("done", payment, *claim.tuple)]
 
-    async with space.worker(("order", "new"), break_off):
-        await space.write(("order", "new"))
-        async with space.worker(("order", "charged", list), ship):
+    await space.define("order", key=1, unique=True)
+    async with space.worker(("order", 1, "new"), break_off):
+        await space.write(("order", 1, "new"))
+        async with space.worker(("order", 1, "charged", list), ship):
             done = await space.take(("done", ...))
-    assert done == ("done", ["paid", 7], "order", "charged", ["paid", 7])
+    assert done == ("done", ["paid", 7], "order", 1, "charged", ["paid", 7])
     assert [key.split("-")[-1] for key in keys] == ["charge", "note", "ship"], keys
 
 

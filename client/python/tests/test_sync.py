@@ -60,7 +60,9 @@ def test_functions_run_in_the_thread_of_their_caller(server, create_space):
         space.write(("job",))
         worker.wait()
         assert next(events).tuple == ("handled", True)
-        space.transact([("handled", bool)], lambda old: [("thread", threading.get_ident())])
+        space.claim(("handled", bool)).complete(
+            lambda tx: tx.write(("thread", threading.get_ident()))
+        )
         claim = space.claim(("thread", int))
         assert claim.tuple[1] == threading.get_ident()
         claim.complete()

@@ -8,8 +8,7 @@ from typing import Any
 from google.protobuf import json_format
 from support import CHECKOUT
 
-from tuplet import _values
-from tuplet._values import Matcher, Tuple, plain, plain_tuple, template_of, tuple_of
+from tuplet._values import Matcher, Tuple, plain, plain_tuple, tuple_of
 
 TYPES = {
     "KIND_NULL": None,
@@ -50,11 +49,7 @@ async def test_templates_match_as_in_other_languages(space):
         for pattern in case["template"]["alternatives"]:
             rest = (...,) if pattern.get("rest") else ()
             template = (*map(field_of, pattern.get("matchers", [])), *rest)
-            matches += (count := await space.count(template))
-            known = _values.matches(
-                template_of(template), json_format.ParseDict(case["tuple"], Tuple())
-            )
-            assert known == bool(count) or (known is None and Matcher in map(type, template)), case
+            matches += await space.count(template)
         assert (matches > 0) == case["matches"], case
 
     groups = {}

@@ -237,8 +237,8 @@ async def test_a_function_is_awaited_however_it_is_wrapped(space, handler):
         assert await space.take(("sent", str), wait=30) == ("sent", "ok")
 
 
-async def _forgets_update(space, claim):
-    claim.update(("stock", int), lambda stock: ("stock", stock[1] - 1))
+async def _forgets_transact(space, claim):
+    claim.transact("mail", lambda tx: tx.write(("mail",)))
 
 
 async def _forgets_complete(space, claim):
@@ -266,7 +266,7 @@ def _writes_in_a_step(space, claim):
 @pytest.mark.parametrize(
     ("handler", "call"),
     [
-        (_forgets_update, "claim.update"),
+        (_forgets_transact, "claim.transact"),
         (_forgets_complete, "claim.complete"),
         (_forgets_stop, "jobs.stop"),
         (_writes, "space.write"),
@@ -275,8 +275,7 @@ def _writes_in_a_step(space, claim):
     ],
 )
 async def test_a_job_fails_if_its_handler_forgets_await(space, handler, call):
-    assert await space.write_if_absent(("order",), ("order",))
-    assert not await space.write_if_absent(("order",), ("order",))
+    await space.write(("order",))
     errors, handler = asyncio.Queue(), functools.partial(handler, space)
     async with space.worker(("order",), handler, on_failure=lambda e, _: errors.put_nowait(e)):
         error = await asyncio.wait_for(errors.get(), 30)
@@ -292,7 +291,7 @@ async def test_a_call_in_a_task_is_not_forgotten(space):
         cancelled.cancel()
         await asyncio.wait([cancelled])
         later = space.write(("later",))
-        await claim.save(("order",))
+        await claim.step("note", len)
         await later
         tasks.append(asyncio.create_task(space.write(("mail",))))
         tasks.append(asyncio.create_task(asyncio.wait_for(space.write(("sms",)), 30)))

@@ -19,7 +19,8 @@ from ._grid import Page
 from ._jobs import Attempt, FinishedJob, Schedule
 from ._notify import Event, Reader
 from ._space import Space
-from ._values import Matcher, Timestamp
+from ._transaction import Transaction
+from ._values import Matcher, Timestamp, at_least, at_most
 from ._worker import Worker
 
 connect = Client
@@ -40,7 +41,10 @@ __all__ = [
     "Schedule",
     "Space",
     "Timestamp",
+    "Transaction",
     "TupletError",
     "Worker",
+    "at_least",
+    "at_most",
     "connect",
 ]

@@ -50,7 +50,7 @@ def _noted(method: Callable[..., Any]) -> Callable[..., Any]:
 
 @asynccontextmanager
 async def all_awaited() -> AsyncIterator[None]:
-    """Surrounds a handler or a step. Raises CHANGE_FAILED if that forgets an `await`."""
+    """Surrounds a function of the program. Raises REQUEST_INVALID if that forgets an `await`."""
     calls: set[Any] = set()
     before = _unawaited.set(calls)
     try:
@@ -72,4 +72,4 @@ def check_begun(calls: Iterable[Any]) -> None:
     for call in tuple(calls):
         if inspect.getcoroutinestate(call) == inspect.CORO_CREATED:
             fix = "Await it in an async function. For a plain one, connect with tuplet.sync."
-            raise TupletError("CHANGE_FAILED", f"{call.__qualname__.lower()} needs `await`", fix)
+            raise TupletError("REQUEST_INVALID", f"{call.__qualname__.lower()} needs `await`", fix)

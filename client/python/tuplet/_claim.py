@@ -1,4 +1,4 @@
-"""What a program can do with a claimed tuple: run steps, wait, change other tuples, and end it."""
+"""What a program can do with a claimed tuple: run steps, wait, and end it."""
 
 from __future__ import annotations
 
@@ -11,13 +11,12 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, overload
 
 from . import _traces
 from ._awaiting import check_awaited, check_begun, must_await
-from ._contract import FULL, TupletError, log, names
+from ._contract import CONTINUING, FULL, TupletError, error_in, log, names
 from ._failure import Failure, Postponed, Suspended
-from ._joined import BUSY_SECONDS, Joined
-from ._steps import Step, Steps, check_stored, run_step
-from ._threads import block, blocking, resolved
+from ._steps import Step, Steps, check_stored, run_step, run_transaction
+from ._threads import block_in, blocking, resolved
+from ._transaction import SyncTransaction, Transaction, transact, with_sync
 from ._values import (
-    Fields,
     Seconds,
     duration_of,
     plain_tuple,
@@ -85,7 +84,8 @@ class Claim:
         self._version = version_of(stored)
         self._options = options
         self._worker = worker
-        self._joined = Joined(self)
+        # Number of its transactions that run.
+        self._transactions = 0
         # The call of its handler. None without a worker.
         self._run: Any = None
         self._has_ended = False
@@ -162,55 +162,47 @@ class Claim:
         found = await self._wait(name, wait, timeout, until)
         return found[0] if found and count is None else found
 
-    async def update(
-        self, template: Sequence[Any], change: Callable[[Any], Any], *, wait: Seconds = BUSY_SECONDS
-    ) -> Fields:
-        """Changes another tuple if this work is completed. Returns the tuple as it was.
+    @overload
+    async def transact(self, name: str, function: Callable[[Transaction], Awaitable[T]]) -> T: ...
+    @overload
+    async def transact(self, name: str, function: Callable[[Transaction], T]) -> T: ...
+    async def transact(self, name: str, function: Callable[[Transaction], Any]) -> Any:
+        """A step that is a transaction: its changes and its result commit together, exactly once.
 
-        `change` gets the tuple, and returns the new one. Until the claim ends, no other call can take
-        or change it. Raises TUPLE_BUSY or TUPLE_MISSING if there is no free match within `wait`.
+            _, seat = await claim.transact("hold", lambda tx: tx.take(("free seat", int)))
+
+        A retry of the work skips the step, and gets its result. If the transaction must wait, the
+        handler ends as in `sleep`. See `Space.transact` and `step`.
         """
-        return await self._joined.update(template, change, wait)
-
-    async def take(self, template: Sequence[Any], *, wait: Seconds | None = None) -> Any:
-        """Like `update`, but removes the tuple. With `wait`, returns None if there is no match."""
-        return await self._joined.take(template, wait)
-
-    def undo(self) -> None:
-        """Takes back all changes of `update` and `take`."""
-        self._joined.undo()
-
-    async def save(self, fields: Sequence[Any]) -> None:
-        """Saves progress: replaces the content of the claimed tuple.
-
-        The claim continues, and `tuple` stays as it is. If the work is retried, the handler gets the
-        new content. The tag and the key must stay the same.
-        """
-        has_warned = False
-        while True:
-            self._check()
-            try:
-                with self._storing():
-                    return await self._space._replace(self._version, fields)
-            except TupletError as error:
-                if error.reason not in FULL or not self._worker or self._worker._stream.is_draining:
-                    raise
-                if not has_warned:
-                    log.warning("the results of tuple %d wait for room: %s", self.id, error)
-                has_warned = True
-            await self.extend(self._options.timeout.ToMilliseconds() / 1000 + _FULL_PAUSE_SECONDS)
-            await asyncio.sleep(_FULL_PAUSE_SECONDS)
+        self._check_alone()
+        run = partial(self._transact, function, partial(self._commit_step, name), own_steps=1)
+        return await run_transaction(self, name, run)
 
     async def extend(self, seconds: Seconds) -> None:
         """Lets the claim time out this long from now. Does nothing if it has no `claim_timeout`."""
         if self._options.HasField("timeout") or not self._can_store:
             await self._continue(extend=duration_of(seconds))
 
-    async def complete(self, results: Iterable[Sequence[Any]] = ()) -> None:
-        """Removes the tuple, and writes up to 10,000 results, all or nothing."""
+    @overload
+    async def complete(self, results: Iterable[Sequence[Any]] = ()) -> None: ...
+    @overload
+    async def complete(self, results: Callable[[Transaction], Awaitable[T]]) -> T: ...
+    @overload
+    async def complete(self, results: Callable[[Transaction], T]) -> T: ...
+    async def complete(self, results: Any = ()) -> Any:
+        """Removes the tuple, and writes up to 10,000 results, all or nothing.
+
+        Instead of results, you can pass the function of a transaction: see `Space.transact`. The
+        claim then ends in its commit, and a conflict repeats only that function. If it must wait,
+        the handler ends as in `sleep`.
+
+        After CONDITION_FAILED, KEY_EXISTS or an exception of the function, the claim continues.
+        """
         self._check()
         if self._worker:
             check_awaited()
+        if callable(results):
+            return await self._transact(results, self._commit_end, own_steps=0)
         await self._confirm(self._complete(results))
 
     async def fail(
@@ -246,30 +238,97 @@ class Claim:
         with self._storing():
             return self._steps.begin(name)
 
-    def _complete(self, results: Iterable[Sequence[Any]]) -> asyncio.Future[Any]:
+    async def _transact(self, function: Any, commit: Any, own_steps: int) -> Any:
+        async def leave(checks: list[bytes]) -> None:
+            self._check_alone()
+            if len(self._steps.running) > own_steps:
+                raise ValueError("a transaction can only wait while no other step runs")
+            await self._confirm(self._end(wait={"checks": checks}))
+            raise Suspended
+
+        self._transactions += 1
+        try:
+            return await transact(
+                self._space, function, None, commit, leave if self._worker else None
+            )
+        finally:
+            self._transactions -= 1
+
+    async def _commit_step(self, name: str, result: Any, transaction: dict[str, Any]) -> None:
+        """In a worker, waits until there is room for the changes (semantics 10.4)."""
+        with self._storing():
+            step = {"name": name, "result": None if result is None else value_of(result)}
+        transaction = self._after({"step": {"claim": self._version, "step": step}}, transaction)
+        has_warned = False
+        while True:
+            self._check()
+            try:
+                with self._storing():
+                    commit = self._space._commit(transaction, timeout=_SETTLE_SECONDS)
+                    return await self._confirm(error_in(commit))
+            except TupletError as error:
+                if error.reason not in FULL or not self._worker or self._worker._stream.is_draining:
+                    raise
+                if not has_warned:
+                    log.warning("the results of tuple %d wait for room: %s", self.id, error)
+                has_warned = True
+            await self.extend(self._options.timeout.ToMilliseconds() / 1000 + _FULL_PAUSE_SECONDS)
+            await asyncio.sleep(_FULL_PAUSE_SECONDS)
+
+    async def _commit_end(self, _result: Any, transaction: dict[str, Any]) -> None:
+        self._check()
         check_begun(self._unawaited)
         with self._storing():
-            items = [{"tuple": tuple_of(each)} for each in results]
-            trace = _traces.carried(self._attempt) if items and self._attempt else None
-            joined = self._joined.complete(items)
-            if len(items) > _RESULTS_MAX:
-                text = f"the job has {len(items)} results, but the limit is {_RESULTS_MAX}"
-                raise TupletError("REQUEST_TOO_LARGE", text)
-            return self._end(complete={"results": items, "trace": trace}, **joined)
+            reply = self._end(commit=self._after({"complete": self._version}, transaction))
+        await self._confirm(reply)
 
-    def _end(self, batch_failed: bool = False, **outcome: Any) -> asyncio.Future[Any]:
-        """Sends the end of the claim. The result is its error, or None."""
+    def _complete(self, results: Iterable[Sequence[Any]]) -> asyncio.Future[Any]:
+        check_begun(self._unawaited)
+        if self._transactions:
+            text = "the job cannot complete while its transaction runs"
+            raise TupletError("REQUEST_INVALID", text, "Await each call of the claim.")
+        with self._storing():
+            changes = [{"write": {"tuple": tuple_of(each)}} for each in results]
+            if len(changes) > _RESULTS_MAX:
+                text = f"the job has {len(changes)} results, but the limit is {_RESULTS_MAX}"
+                raise TupletError("REQUEST_TOO_LARGE", text)
+            return self._end(commit=self._after({"complete": self._version}, {"changes": changes}))
+
+    def _after(self, first: dict[str, Any], transaction: dict[str, Any]) -> dict[str, Any]:
+        """Adds the claim's own change and its trace to a transaction."""
+        changes = transaction["changes"]
+        trace = _traces.carried(self._attempt) if changes and self._attempt else None
+        return {**transaction, "changes": [first, *changes], "trace": trace}
+
+    def _completed_elsewhere(self) -> None:
+        if not self._worker:
+            self._space._client._sessions.forget(self._stored)
+        elif not self._has_ended:
+            self._end(release={})  # The node counts the job until it gets a report.
+        self._has_ended = True
+
+    def _end(
+        self, batch_failed: bool = False, commit: Any = None, **outcome: Any
+    ) -> asyncio.Future[Any]:
+        """Sends the end of the claim: a commit, or an outcome. The result is its error, or None."""
         if self._has_ended:
             self._check()
-        outcome.setdefault("joined", [version_of(each) for each in self._joined.claimed])
         if self._worker:
-            report = {"settle": {"claim": self._version, **outcome}, "batch_failed": batch_failed}
+            settle = None if commit else {"claim": self._version, **outcome}
+            report = {"commit": commit, "settle": settle, "batch_failed": batch_failed}
             self._run.before_end(self)
             reply = self._worker._stream.report((self.id, self.token), **report)
+            reply.add_done_callback(lambda _: self._continue_after(reply.result()))
             self._has_ended = True
             return reply
         self._has_ended = True
-        return asyncio.wrap_future(self._space._client._finish(self._end_in_session(outcome)))
+        ending = self._end_in_session(commit, outcome)
+        return asyncio.wrap_future(self._space._client._finish(ending))
+
+    def _continue_after(self, error: TupletError | None) -> None:
+        if error and error.reason in CONTINUING:
+            self._has_ended, self._rejection = False, error
+            self._run.after_rejected_end(self, error)
 
     async def _continue(self, **outcome: Any) -> None:
         if not self._can_store:
@@ -280,8 +339,13 @@ class Claim:
             reply = self._space._settle(self._stored, timeout=_SETTLE_SECONDS, **outcome)
         await self._confirm(reply)
 
-    async def _end_in_session(self, outcome: dict[str, Any]) -> Any:
-        failure = await self._space._settle(self._stored, timeout=_SETTLE_SECONDS, **outcome)
+    async def _end_in_session(self, commit: Any, outcome: dict[str, Any]) -> Any:
+        if commit:
+            failure = await error_in(self._space._commit(commit, timeout=_SETTLE_SECONDS))
+            if failure and failure.reason == "TUPLE_STOPPED":
+                await self._space._settle(self._stored, release={})
+        else:
+            failure = await self._space._settle(self._stored, timeout=_SETTLE_SECONDS, **outcome)
         if failure and failure.reason not in _LOST:
             self._has_ended = False  # The program can still end it in another way.
         else:
@@ -359,21 +423,26 @@ class SyncClaim:
     step: Callable[..., Any] = blocking(Claim.step)
     sleep = blocking(Claim.sleep)
     wait_for = blocking(Claim.wait_for)
-    update = blocking(Claim.update)
-    take = blocking(Claim.take)
-    save = blocking(Claim.save)
     extend = blocking(Claim.extend)
-    complete = blocking(Claim.complete)
     fail = blocking(Claim.fail)
     release = blocking(Claim.release)
 
+    def transact(self, name: str, function: Callable[[SyncTransaction], T]) -> T:
+        """See `tuplet.Claim.transact`."""
+        result: T = self._block(self._inner.transact, name, with_sync(function))
+        return result
+
+    @overload
+    def complete(self, results: Iterable[Sequence[Any]] = ()) -> None: ...
+    @overload
+    def complete(self, results: Callable[[SyncTransaction], T]) -> T: ...
+    def complete(self, results: Any = ()) -> Any:
+        """See `tuplet.Claim.complete`."""
+        return self._block(self._inner.complete, with_sync(results))
+
     def _block(self, method: Any, /, *args: Any, **options: Any) -> Any:
         self._space._client._check_open()
-        loop = (self._worker or self._space._client)._loop
-        # A plain function, such as a lambda, has passed this claim to an async one.
-        if asyncio._get_running_loop() is loop:
-            return method(*args, **options)
-        return block(partial(asyncio.run_coroutine_threadsafe, loop=loop), method, *args, **options)
+        return block_in((self._worker or self._space._client)._loop, method, *args, **options)
 
 
 class SyncBatch(tuple[SyncClaim, ...]):

@@ -6,8 +6,10 @@ import functools
 import json
 import logging
 import random
+import re
 import time
 import uuid
+from collections.abc import Awaitable, Sequence
 from importlib.resources import files
 from typing import Any
 
@@ -17,6 +19,8 @@ from google.protobuf import descriptor_pb2, descriptor_pool, json_format, messag
 log = logging.getLogger("tuplet")
 # With these errors, data has no room. A worker sends it again after a pause.
 FULL = {"SPACE_FULL", "DISK_FULL", "MEMORY_FULL"}
+# After these errors of a completion, its claim continues.
+CONTINUING = {"CONFLICT", "CONDITION_FAILED", "KEY_EXISTS", "TUPLE_BUSY"}
 # Far above this size, gRPC rejects a request with an error that looks like a lost connection.
 REQUEST_BYTES_MAX = 3_670_016
 # Warn after this many failures in a row, which take longer than an election.
@@ -73,6 +77,7 @@ class TupletError(Exception):
         retryable: whether the same call can succeed later. The client has already retried it.
         message: what has failed.
         fix: what to do.
+        condition: if a transaction has failed: the template or the tuple that was the cause.
         outcomes: if `write_many` has failed in part: the error of each tuple, or None if it is written.
     """
 
@@ -85,6 +90,9 @@ class TupletError(Exception):
         self.message = message
         self.fix: str = fix or row.get("action", "")
         self.retry_after = 0.0
+        self.condition: Sequence[Any] | None = None
+        # The position of the change that has failed in a commit.
+        self._change: int | None = None
         self.outcomes: list[TupletError | None] = []
         super().__init__(f"{reason}: {message}. {self.fix}")
 
@@ -98,7 +106,18 @@ def status_error(status: Any) -> TupletError:
     is_older = info.reason in ("UNKNOWN_FIELD", "ENUM_UNKNOWN")
     error = TupletError("NEEDS_UPGRADE" if is_older else info.reason, status.message)
     error.retry_after = retry.retry_delay.ToTimedelta().total_seconds()
+    if change := re.search(r"changes\[(\d+)]", info.metadata.get("field", "")):
+        error._change = int(change[1])
     return error
+
+
+async def error_in(call: Awaitable[Any]) -> TupletError | None:
+    """Returns the error of a call instead of raising it."""
+    try:
+        await call
+    except TupletError as error:
+        return error
+    return None
 
 
 def error_of(call: Any, address: str) -> TupletError:

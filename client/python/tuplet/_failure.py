@@ -50,6 +50,14 @@ class Suspended(BaseException):
     """Ends the handler of a job that waits. `except Exception` must not catch it."""
 
 
+class Discarded(BaseException):
+    """Ends a run of a transaction that has a conflict or waits. `except Exception` must not catch it."""
+
+    def __init__(self, why: TupletError) -> None:
+        super().__init__(why.message)
+        self.why = why
+
+
 def cause_of(error: Any) -> Any:
     """The exception that decides how a job ends."""
     # A TaskGroup raises a group, also if only one task has failed.

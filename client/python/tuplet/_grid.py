@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import AbstractContextManager
 from typing import Any, NamedTuple
 
 from ._awaiting import must_await
-from ._contract import log, new_id, number
+from ._contract import log, number
 from ._values import (
     Field,
     Fields,
@@ -33,7 +32,83 @@ class Page(NamedTuple):
 
 
 @must_await
-class Grid(ABC):
+class Queries(ABC):
+    """The reads that a space and a transaction have in common."""
+
+    async def get(self, tag: Any, key: Any) -> Fields | None:
+        """Returns the tuple with a key, also if it is claimed, delayed or dead, or else None.
+
+        For a key of several fields, pass a list of their values.
+        """
+        return (await self.get_many(tag, [key]))[0]
+
+    async def get_many(self, tag: Any, keys: Sequence[Any]) -> list[Fields | None]:
+        """Like `get`, for up to 1,000 keys at the same moment. Returns a tuple or None for each."""
+        if isinstance(keys, (str, bytes)):
+            raise TypeError(f"expected a list of keys, got {keys!r}")
+        if not keys:
+            return []
+        answer = await self._call("Get", tag=value_of(tag), keys=map(value_of, keys))
+        tuples: list[Fields | None] = [plain_tuple(each.tuple) for each in answer.found]
+        for position in answer.missing:
+            tuples.insert(position, None)
+        return tuples
+
+    async def read_many(
+        self,
+        template: Sequence[Any],
+        *,
+        limit: int | None = None,
+        states: Iterable[str] = (),
+        order_by: Field | None = None,
+        descending: bool = False,
+    ) -> list[Fields]:
+        """Returns all matching tuples, or the first `limit` of them.
+
+        Fails with REQUEST_TOO_LARGE beyond 1,000 tuples or 3.5 MiB: use `read_page` for those.
+        """
+        request = {"template": template_of(template), "states": states_of(states)}
+        order = order_of(order_by, descending)
+        answer = await self._call("ReadMany", max=max_of(limit), order=order, **request)
+        return [plain_tuple(each.tuple) for each in answer.found]
+
+    async def count(self, template: Sequence[Any] = (...,), *, states: Iterable[str] = ()) -> int:
+        """Returns the number of matching tuples, by default in all `states` but "handed"."""
+        request = {"template": template_of(template), "states": states_of(states)}
+        return int((await self._call("Count", **request)).count)
+
+    async def sum(
+        self, template: Sequence[Any], field: Field, *, states: Iterable[str] = ()
+    ) -> Any:
+        """Adds up the numbers in a field of the tuples that `count` would count, on the server."""
+        return await self._aggregate("sum", template, field, states)
+
+    async def min(
+        self, template: Sequence[Any], field: Field, *, states: Iterable[str] = ()
+    ) -> Any:
+        """Like `sum`, for the lowest value of any type. Returns None if no match has one."""
+        return await self._aggregate("min", template, field, states)
+
+    async def max(
+        self, template: Sequence[Any], field: Field, *, states: Iterable[str] = ()
+    ) -> Any:
+        """Like `min`, for the highest value."""
+        return await self._aggregate("max", template, field, states)
+
+    async def _aggregate(
+        self, kind: str, template: Sequence[Any], field: Field, states: Iterable[str]
+    ) -> Any:
+        request = {"template": template_of(template), "states": states_of(states)}
+        request.update(kind=number("AggregateKind", kind), field=str(field))
+        answer = await self._call("Aggregate", **request)
+        return plain(answer.value) if answer.HasField("value") else None
+
+    @abstractmethod
+    async def _call(self, method: str, **request: Any) -> Any: ...
+
+
+@must_await
+class Grid(Queries):
     """The part of `Space` that makes it a data grid."""
 
     name: str
@@ -103,50 +178,28 @@ class Grid(ABC):
         return [_plain_definition(each) for each in answer.definitions]
 
     async def put(
-        self, fields: Sequence[Any], *, lease: Seconds | None = None, if_revision: int | None = None
-    ) -> int:
-        """Writes a tuple in place of the one with the same key, if any. Returns its revision.
+        self,
+        fields: Sequence[Any],
+        *,
+        lease: Seconds | None = None,
+        delay: Seconds | None = None,
+        max_delay: Seconds | None = None,
+    ) -> None:
+        """Writes a tuple in place of the one with the same key, if any.
 
-        If a worker or a transaction has the old tuple for 5 s, raises TUPLE_BUSY.
+        If the old tuple stays claimed for 5 s, raises TUPLE_BUSY.
 
         Args:
-            lease: the tuple expires after this time. Default: never.
-            if_revision: raises REVISION_CHANGED unless the present tuple has this revision: see
-                `get_with_revision`. 0: unless the key has no tuple.
+            lease: the tuple expires after this time. Default: never, whatever lease it had.
+            delay: debounces a job: it starts over after this time, which can be 0. The call then
+                does not wait for a running job, which finishes first.
+            max_delay: the job starts at most this long after the first put that it has not seen.
         """
-        item = {"tuple": tuple_of(fields), "lease": duration_of(lease), "if_revision": if_revision}
-        with self._writing(fields) as trace:
-            answer = await self._call("Put", operation=new_id(), trace=trace, **item)
-        return int(answer.written.revision)
+        await self._change(put_of(fields, lease, delay, max_delay))
 
-    async def get(self, tag: Any, key: Any) -> Fields | None:
-        """Returns the tuple with a key, also if it is claimed, delayed or dead, or else None.
-
-        For a key of several fields, pass a list of their values.
-        """
-        return (await self.get_with_revision(tag, key))[0]
-
-    async def get_with_revision(self, tag: Any, key: Any) -> tuple[Fields | None, int]:
-        """Like `get`, and also returns the revision for `if_revision`, which is 0 without a tuple."""
-        found = (await self._call("Get", tag=value_of(tag), keys=[value_of(key)])).found
-        return (plain_tuple(found[0].tuple), found[0].revision) if found else (None, 0)
-
-    async def get_many(self, tag: Any, keys: Sequence[Any]) -> list[Fields | None]:
-        """Like `get`, for up to 1,000 keys at the same moment. Returns a tuple or None for each."""
-        if isinstance(keys, (str, bytes)):
-            raise TypeError(f"expected a list of keys, got {keys!r}")
-        if not keys:
-            return []
-        answer = await self._call("Get", tag=value_of(tag), keys=map(value_of, keys))
-        tuples: list[Fields | None] = [plain_tuple(each.tuple) for each in answer.found]
-        for position in answer.missing:
-            tuples.insert(position, None)
-        return tuples
-
-    async def delete(self, tag: Any, key: Any, *, if_revision: int | None = None) -> bool:
+    async def delete(self, tag: Any, key: Any) -> bool:
         """Removes the tuple with a key, and returns whether there was one. Waits like `put`."""
-        request = {"tag": value_of(tag), "key": value_of(key), "if_revision": if_revision}
-        return bool((await self._call("Delete", operation=new_id(), **request)).found)
+        return bool((await self._change(delete_of(tag, key))).found)
 
     async def read_page(
         self,
@@ -169,37 +222,21 @@ class Grid(ABC):
         )
         return Page([plain_tuple(each.tuple) for each in answer.found], answer.cursor or None)
 
-    async def sum(
-        self, template: Sequence[Any], field: Field, *, states: Iterable[str] = ()
-    ) -> Any:
-        """Adds up the numbers in a field of the tuples that `count` would count, on the server."""
-        return await self._aggregate("sum", template, field, states)
-
-    async def min(
-        self, template: Sequence[Any], field: Field, *, states: Iterable[str] = ()
-    ) -> Any:
-        """Like `sum`, for the lowest value of any type. Returns None if no match has one."""
-        return await self._aggregate("min", template, field, states)
-
-    async def max(
-        self, template: Sequence[Any], field: Field, *, states: Iterable[str] = ()
-    ) -> Any:
-        """Like `min`, for the highest value."""
-        return await self._aggregate("max", template, field, states)
-
-    async def _aggregate(
-        self, kind: str, template: Sequence[Any], field: Field, states: Iterable[str]
-    ) -> Any:
-        request = {"template": template_of(template), "states": states_of(states)}
-        request.update(kind=number("AggregateKind", kind), field=str(field))
-        answer = await self._call("Aggregate", **request)
-        return plain(answer.value) if answer.HasField("value") else None
-
     @abstractmethod
-    def _writing(self, fields: Sequence[Any]) -> AbstractContextManager[Any]: ...
+    async def _change(self, change: dict[str, Any]) -> Any: ...
 
-    @abstractmethod
-    async def _call(self, method: str, **request: Any) -> Any: ...
+
+def put_of(
+    fields: Sequence[Any], lease: Seconds | None, delay: Seconds | None, max_delay: Seconds | None
+) -> dict[str, Any]:
+    """Encodes a put as a Change."""
+    delays = {"delay": duration_of(delay), "delay_max": duration_of(max_delay)}
+    return {"put": {"tuple": tuple_of(fields), "lease": duration_of(lease), **delays}}
+
+
+def delete_of(tag: Any, key: Any) -> dict[str, Any]:
+    """Encodes a delete as a Change."""
+    return {"delete": {"tag": value_of(tag), "key": value_of(key)}}
 
 
 def _listed(values: Any) -> Sequence[Any]:

@@ -168,7 +168,7 @@ class Sessions:
             if answer.found and (self._is_closed or not session.is_valid):
                 raise TupletError("CONNECTION_LOST", "the answer came after the session's lease")
             found = list(answer.found)
-            if "claim" in request and "joins" not in request["claim"]:
+            if "claim" in request:
                 session.claims.update((each.tuple_id, each.revision) for each in found)
             return found
         except TupletError as error:

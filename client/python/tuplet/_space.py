@@ -2,25 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from typing import TYPE_CHECKING, Any, Literal, overload
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
 
 from . import _traces
 from ._awaiting import must_await
 from ._claim import Claim
-from ._contract import TupletError, message, new_id, number, status_error
+from ._contract import TupletError, error_in, message, new_id, number, status_error
 from ._grid import Grid
 from ._jobs import Jobs, Schedules
-from ._joined import BUSY_SECONDS, transact
 from ._notify import Event, Readers, events_of
+from ._transaction import Transaction, check_outside_transaction, transact
 from ._values import (
     Field,
     Fields,
     Seconds,
     duration_of,
     limit_of,
-    max_of,
     order_of,
     plain_tuple,
     seconds_of,
@@ -33,6 +32,8 @@ from ._worker import Worker
 
 if TYPE_CHECKING:
     from ._client import Client
+
+T = TypeVar("T")
 
 
 @must_await
@@ -62,7 +63,6 @@ class Space(Grid):
         *,
         lease: Seconds | None = None,
         delay: Seconds = 0,
-        replaces: Sequence[Any] | None = None,
         timeout: Seconds | None = None,
     ) -> None:
         """Writes a tuple. When this returns, the tuple is on disk on a majority of replicas.
@@ -71,26 +71,13 @@ class Space(Grid):
 
         Args:
             lease: the tuple expires after this time. Default: never.
-            delay: the tuple can be read and taken only after this time.
-            replaces: a template that matches the new tuple. In the same step, the write removes the
-                matches that do not run, and waits for one that does. With `delay`, this debounces a job.
+            delay: the tuple can be taken only after this time.
             timeout: limits this call. Default: that of the client.
         """
         item: dict[str, Any] = {"tuple": tuple_of(fields), "lease": duration_of(lease)}
-        if replaces is not None:
-            item["replaces"] = template_of(replaces)
         item["delay"] = duration_of(delay or None)
         with self._writing(fields) as trace:
             await self._call("Write", operation=new_id(), timeout=timeout, trace=trace, **item)
-
-    async def write_if_absent(
-        self, fields: Sequence[Any], absent: Sequence[Any], *, lease: Seconds | None = None
-    ) -> bool:
-        """Writes a tuple unless one in any state matches `absent`. Returns whether it did."""
-        item: dict[str, Any] = {"tuple": tuple_of(fields), "lease": duration_of(lease)}
-        with self._writing(fields) as trace:
-            item.update(absent=template_of(absent), operation=new_id(), trace=trace)
-            return bool((await self._call("WriteIfAbsent", **item)).HasField("written"))
 
     async def write_many(
         self, tuples: Sequence[Sequence[Any]], *, lease: Seconds | None = None, delay: Seconds = 0
@@ -116,7 +103,7 @@ class Space(Grid):
         Args:
             wait: how long to wait for a match. None: without a limit.
             states: which tuples to search: `ready`, `claimed`, `delayed`, `dead` or `handed`.
-                Default: `ready` and `claimed`.
+                Default: all but `handed`.
             order_by: the field to sort by: `2`, or `"3.team"` inside a dict. Among equal values, and
                 by default, the oldest tuple comes first.
             descending: begins with the highest value.
@@ -126,24 +113,6 @@ class Space(Grid):
             "Read", wait=wait, order=order_of(order_by, descending), **request
         )
         return plain_tuple(answer.found.tuple) if answer.HasField("found") else None
-
-    async def read_many(
-        self,
-        template: Sequence[Any],
-        *,
-        limit: int | None = None,
-        states: Iterable[str] = (),
-        order_by: Field | None = None,
-        descending: bool = False,
-    ) -> list[Fields]:
-        """Returns all matching tuples, or the first `limit` of them.
-
-        Fails with REQUEST_TOO_LARGE beyond 1,000 tuples or 3.5 MiB: use `read_page` for those.
-        """
-        request = {"template": template_of(template), "states": states_of(states)}
-        order = order_of(order_by, descending)
-        answer = await self._call("ReadMany", max=max_of(limit), order=order, **request)
-        return [plain_tuple(each.tuple) for each in answer.found]
 
     @overload
     async def take(
@@ -194,16 +163,35 @@ class Space(Grid):
         found = await self._take(template_of(template), wait, claim=options, order=order)
         return Claim(self, found, message("tuplet.v1.ClaimOptions")(**options)) if found else None
 
+    @overload
     async def transact(
-        self, templates: Sequence[Any], change: Callable[..., Any], *, wait: Seconds = BUSY_SECONDS
+        self, function: Callable[[Transaction], Awaitable[T]], *, wait: Seconds | None = None
+    ) -> T: ...
+    @overload
+    async def transact(
+        self, function: Callable[[Transaction], T], *, wait: Seconds | None = None
+    ) -> T: ...
+    async def transact(
+        self, function: Callable[[Transaction], Any], *, wait: Seconds | None = None
     ) -> Any:
-        """Changes several tuples, all or nothing. Returns what `change` has returned.
+        """Reads and changes several tuples, all or nothing. Returns what the function has returned.
 
-        `change` gets a match of each template as its arguments. It returns what each becomes: a
-        tuple, or None to remove it. Additional tuples are written. Raises TUPLE_BUSY or TUPLE_MISSING
-        if a template has no free match within `wait`.
+            async def train(tx):
+                _, gpu = await tx.take(("free gpu", str))
+                tx.write(("training", gpu))
+
+            await space.transact(train)
+
+        If another client changes what the function has read, it runs again. So it must have no
+        effects outside of `tx`. If it raises an exception, nothing changes. Raises CONFLICT if it
+        still has conflicts after the client's `timeout`.
+
+        Args:
+            wait: how long it can wait in `tx.take` and `tx.retry`. It then raises TUPLE_MISSING.
+                Default: no limit.
         """
-        return await transact(self, templates, change, seconds_of(wait))
+        check_outside_transaction(self)
+        return await transact(self, function, wait)
 
     async def cancel(
         self, template: Sequence[Any] | int, *, reason: str = "", states: Iterable[str] = ()
@@ -218,11 +206,6 @@ class Space(Grid):
         return await self.jobs._change(
             template, states=states_of(states), cancel={"reason": reason}
         )
-
-    async def count(self, template: Sequence[Any] = (...,), *, states: Iterable[str] = ()) -> int:
-        """Returns the number of matching tuples, by default in all `states` but "handed"."""
-        request = {"template": template_of(template), "states": states_of(states)}
-        return int((await self._call("Count", **request)).count)
 
     async def notify(
         self,
@@ -325,28 +308,36 @@ class Space(Grid):
 
     async def _take(self, template: Any, wait: Seconds | None, **options: Any) -> Any:
         """Takes or claims a StoredTuple. Returns None if there is no match in time."""
+        check_outside_transaction(self)
         request = {"space": {"name": self.name}, "template": template, "max": 1, **options}
         return next(iter(await self._client._sessions.take(wait, **request)), None)
 
     async def _settle(self, stored: Any, **request: Any) -> TupletError | None:
         """Sends what a worker would report about a StoredTuple. Returns the error, or None."""
-        try:
-            await self._call("Settle", operation=new_id(), claim=version_of(stored), **request)
-        except TupletError as error:
-            return error
-        return None
+        request.update(operation=new_id(), claim=version_of(stored))
+        return await error_in(self._send("Settle", **request))
 
-    async def _replace(self, claim: Any, fields: Sequence[Any]) -> None:
-        """Replaces the content of a claimed tuple."""
-        try:
-            await self._call("Replace", operation=new_id(), claim=claim, tuple=tuple_of(fields))
-        except TupletError as error:
-            if error.reason == "ROUTE_CHANGES":
-                fix = "Keep these fields, or return the new tuple as a result of the handler."
-                raise TupletError(error.reason, error.message, fix) from None
-            raise
+    async def _change(self, change: dict[str, Any]) -> Any:
+        check_outside_transaction(self)
+        return await self._commit({"changes": [change]})
+
+    async def _commit(self, transaction: dict[str, Any], **options: Any) -> Any:
+        """Commits a transaction. One without changes confirms its reads, or waits for a conflict."""
+        if changes := transaction.get("changes", ()):
+            options["operation"] = new_id()
+        elif not transaction["checks"]:
+            return None
+        first = next(filter(None, (each.get("write") or each.get("put") for each in changes)), None)
+        if first and "trace" not in transaction and self._is_traced():
+            with self._writing(plain_tuple(first["tuple"])) as trace:
+                return await self._commit({**transaction, "trace": trace}, **options)
+        return await self._send("Commit", transaction=transaction, **options)
 
     async def _call(self, method: str, **request: Any) -> Any:
+        check_outside_transaction(self)
+        return await self._send(method, **request)
+
+    async def _send(self, method: str, **request: Any) -> Any:
         return await self._client._call(method, space={"name": self.name}, **request)
 
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
-from contextvars import ContextVar
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import quote
 
@@ -17,8 +17,6 @@ from ._values import plain, plain_tuple, value_of
 if TYPE_CHECKING:
     from ._claim import Claim
 
-# The claims whose step has called the current code.
-stepping: ContextVar[Sequence[Claim]] = ContextVar("stepping", default=())
 # A job that returns to the space waits this long for its running steps.
 _FINISH_SECONDS = 60
 
@@ -83,10 +81,7 @@ async def run_step(claims: Sequence[Claim], name: str, run: Any) -> list[Any]:
     due = [claim for claim in claims if claim._begin_step(name)]
     for claim in claims:
         await check_stored(claim, name, None)
-    ended = asyncio.get_running_loop().create_future()
-    for claim in due:
-        claim._steps.running.add(ended)
-    try:
+    with _running(due, name):
         values = await _call(due, name, run) if due else []
         storing = asyncio.ensure_future(_all(map(_store, due, [name] * len(due), values)))
         try:
@@ -94,16 +89,43 @@ async def run_step(claims: Sequence[Claim], name: str, run: Any) -> list[Any]:
         except asyncio.CancelledError:
             await storing  # The step has had its effect.
             raise
+    return [results[each] if each in results else each.steps[name].result for each in claims]
+
+
+async def run_transaction(claim: Claim, name: str, run: Callable[[], Awaitable[Any]]) -> Any:
+    """Like `run_step`, for a step that stores its result itself."""
+    is_due = claim._begin_step(name)
+    await check_stored(claim, name, None)
+    if not is_due:
+        return claim.steps[name].result
+    try:
+        with _running([claim], name), claim._span(name):
+            result = await run()
+    except Exception as error:
+        # The step has certainly had no effect, so other steps can follow.
+        if not isinstance(error, TupletError) or error.definite:
+            del claim._steps.failed[name]
+        raise
+    claim._steps.failed.pop(name, None)
+    return None if result is None else plain(value_of(result))
+
+
+@contextmanager
+def _running(claims: Sequence[Claim], name: str) -> Iterator[None]:
+    ended = asyncio.get_running_loop().create_future()
+    for claim in claims:
+        claim._steps.running.add(ended)
+    try:
+        yield
     except BaseException as error:
-        for claim in due:
+        for claim in claims:
             claim._steps.begun.discard(name)
             claim._steps.failed[name] = error
         raise
     finally:
         ended.set_result(None)
-        for claim in due:
+        for claim in claims:
             claim._steps.running.discard(ended)
-    return [results[each] if each in results else each.steps[name].result for each in claims]
 
 
 async def check_stored(claim: Claim, name: str, wait: dict[str, Any] | None) -> None:
@@ -128,13 +150,9 @@ async def _call(claims: list[Claim], name: str, run: Any) -> Sequence[Any]:
     for claim in claims:
         claim._check()
     keys = [claim._steps.key(name) for claim in claims]
-    token = stepping.set(claims)
-    try:
-        with first._span(name):
-            async with all_awaited():
-                values = await resolved(run([claim.tuple for claim in claims], keys))
-    finally:
-        stepping.reset(token)
+    with first._span(name):
+        async with all_awaited():
+            values = await resolved(run([claim.tuple for claim in claims], keys))
     if not isinstance(values, (list, tuple)) or len(values) != len(claims):
         raise TypeError(f"return a list with a result for each of the step's {len(claims)} jobs")
     return values

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 import grpc
 
 from ._contract import (
+    CONTINUING,
     FULL,
     TupletError,
     check_size,
@@ -271,7 +272,7 @@ class WorkStream:
             self._post(self._loop.call_later, pause, self._resend, reply.id, self._outbox)
             return None
         self._reports.pop(reply.id, None)
-        if report.ends:
+        if report.ends and not (error and error.reason in CONTINUING):
             self._jobs.pop(report.ends, None)
         if error and report.is_in_doubt:
             error.definite = False

@@ -11,6 +11,8 @@ from concurrent.futures import Future
 from queue import SimpleQueue
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
+from ._failure import Discarded
+
 P = ParamSpec("P")
 T = TypeVar("T")
 
@@ -49,6 +51,15 @@ def blocking(
     return call
 
 
+def block_in(loop: asyncio.AbstractEventLoop, method: Any, /, *args: Any, **options: Any) -> Any:
+    """Like `block`, for a method of an object that belongs to an event loop."""
+    # A plain function, such as a lambda, has passed the object to an async one.
+    if asyncio._get_running_loop() is loop:
+        return method(*args, **options)
+    start = functools.partial(asyncio.run_coroutine_threadsafe, loop=loop)
+    return block(start, method, *args, **options)
+
+
 def block(start: Callable[[Any], Future[Any]], method: Any, /, *args: Any, **options: Any) -> Any:
     """Runs an async method in the event loop of `start`, and returns its result.
 
@@ -71,7 +82,7 @@ def block(start: Callable[[Any], Future[Any]], method: Any, /, *args: Any, **opt
         for result, context, call in iter(calls.get, None):
             try:
                 result.set_result(context.run(guarded, *call))
-            except Exception as error:
+            except (Exception, Discarded) as error:
                 result.set_exception(error)
         return running.result()
     finally:

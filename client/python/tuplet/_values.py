@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta, timezone
 from typing import Any, Union
 
-from ._contract import message, names, number
+from ._contract import message, number
 
 Matcher = message("tuplet.v1.Matcher")
 Template = message("tuplet.v1.Template")
@@ -144,32 +144,14 @@ def _matcher_of(field: object) -> Any:
         raise TypeError(f"a template cannot contain {field!r}; use a tuplet.Matcher") from error
 
 
-def matches(template: Any, content: Any) -> bool | None:
-    """Whether a result of `template_of` matches a Tuple. None if that depends on a `Matcher`."""
-    pattern, is_known = template.alternatives[0], True
-    more = len(content.fields) - len(pattern.matchers)
-    if more < 0 or (more > 0 and not pattern.rest):
-        return False
-    for matcher, value in zip(pattern.matchers, content.fields):
-        kind, formal = matcher.WhichOneof("kind"), names("Kind")[matcher.formal]
-        if kind == "actual" and _key(matcher.actual) != _key(value):
-            return False
-        types = ("int", "float") if formal == "number" else formal
-        if kind == "formal" and not value.WhichOneof("kind").startswith(types):
-            return False
-        is_known &= kind in ("actual", "formal", "any")
-    return is_known or None
+def at_least(value: object) -> Any:
+    """In a template, matches this value and higher ones."""
+    return Matcher(range={"lower": {"value": value_of(value)}})
 
 
-def _key(value: Any) -> Any:
-    """Equal for values that are equal to the servers: 1 is 1.0 but not True, and NaN is NaN."""
-    kind = value.WhichOneof("kind")
-    content = getattr(value, kind)
-    if kind == "list_value":
-        return [_key(each) for each in content.values]
-    if kind == "record_value":
-        return {name: _key(each) for name, each in content.entries.items()}
-    return kind.replace("float", "int"), content if content == content else "NaN"
+def at_most(value: object) -> Any:
+    """In a template, matches this value and lower ones."""
+    return Matcher(range={"upper": {"value": value_of(value)}})
 
 
 def version_of(stored: Any) -> dict[str, int]:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from ._awaiting import all_awaited
 from ._claim import Batch, Claim, SyncBatch, SyncClaim
-from ._contract import FULL, TupletError, log
+from ._contract import CONTINUING, FULL, TupletError, log
 from ._failure import POSTPONE_SECONDS, Failure, Postponed, Suspended, cause_of, failure_of
 from ._stream import WorkStream, key_of
 from ._threads import guarded, resolved
@@ -134,7 +134,7 @@ class Worker:
                 self._end(claim, rejected)
         elif isinstance(error, Postponed):
             claim._end(release=error.release)
-        elif reason == "TUPLE_BUSY" and error in claim._joined.errors:
+        elif reason == "TUPLE_BUSY" and error is claim._rejection:
             # A call of the space is different: it may wait for a tuple of this job, in each retry.
             # The pause is random, so that two jobs do not wait for each other again.
             claim._end(release={"retry_in": duration_of(random.random())})
@@ -150,7 +150,7 @@ class Worker:
             claim._end(is_shared and not is_pause, fail=failure._fields())
 
     def _completed(self, claim: Claim, error: TupletError | None) -> None:
-        if error is None or error.reason in ("TUPLE_STOPPED", "TUPLE_CANCELLED"):
+        if error is None or error.reason in ("TUPLE_STOPPED", "TUPLE_CANCELLED", *CONTINUING):
             return
         # If the end was repeated, its first sending has probably completed the job.
         if error.definite or error.reason != "CLAIM_LOST":
@@ -206,6 +206,12 @@ class _Run:
         """A handler that ends its last claim itself keeps its slot."""
         if not self._has_ended and all(each is claim or each._has_ended for each in self.claims):
             self._worker._stream.busy.add(self)
+
+    def after_rejected_end(self, claim: Claim, error: TupletError) -> None:
+        """The claim continues. If its handler has already ended, the error decides about the job."""
+        self._worker._stream.free(self)
+        if self._has_ended:
+            self._worker._end(claim, error)
 
     async def _call(self) -> list[Any]:
         """Calls the handler, and returns the results or the exception of each job."""

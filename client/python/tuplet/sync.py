@@ -7,13 +7,18 @@ with tuplet.sync.connect("tuplet://127.0.0.1:7447") as client:
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 import tuplet
 from tuplet import _admin, _jobs, _notify
 from tuplet._claim import SyncBatch as Batch
 from tuplet._claim import SyncClaim as Claim
 from tuplet._threads import block, blocking, resolved
+from tuplet._transaction import SyncTransaction as Transaction
+from tuplet._transaction import with_sync
+from tuplet._values import Seconds
+
+T = TypeVar("T")
 
 
 class _Blocking:
@@ -61,25 +66,27 @@ class Space(_Blocking):
         self.readers = Readers(client, space.readers)
 
     write = blocking(tuplet.Space.write)
-    write_if_absent = blocking(tuplet.Space.write_if_absent)
     write_many = blocking(tuplet.Space.write_many)
     read = blocking(tuplet.Space.read)
     read_many = blocking(tuplet.Space.read_many)
     take = blocking(tuplet.Space.take)
     count = blocking(tuplet.Space.count)
     cancel = blocking(tuplet.Space.cancel)
-    transact = blocking(tuplet.Space.transact)
     define = blocking(tuplet.Space.define)
     definitions = blocking(tuplet.Space.definitions)
     put = blocking(tuplet.Space.put)
     get = blocking(tuplet.Space.get)
-    get_with_revision = blocking(tuplet.Space.get_with_revision)
     get_many = blocking(tuplet.Space.get_many)
     delete = blocking(tuplet.Space.delete)
     read_page = blocking(tuplet.Space.read_page)
     sum = blocking(tuplet.Space.sum)
     min = blocking(tuplet.Space.min)
     max = blocking(tuplet.Space.max)
+
+    def transact(self, function: Callable[[Transaction], T], *, wait: Seconds | None = None) -> T:
+        """See `tuplet.Space.transact`. The function runs in the calling thread."""
+        result: T = self._block(self._inner.transact, with_sync(function), wait=wait)
+        return result
 
     def claim(self, template: Sequence[Any], **options: Any) -> Claim | None:
         claim = self._block(self._inner.claim, template, **options)
@@ -150,4 +157,4 @@ class Readers(_Blocking):
 connect = Client
 Claim.__name__, Claim.__module__ = "Claim", __name__
 
-__all__ = ["Batch", "Claim", "Client", "Space", "Worker", "connect"]
+__all__ = ["Batch", "Claim", "Client", "Space", "Transaction", "Worker", "connect"]

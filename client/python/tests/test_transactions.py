@@ -1,0 +1,185 @@
+"""What is special about transactions in Python. The conformance suite tests the rest."""
+
+import asyncio
+import sys
+import threading
+from contextlib import suppress
+
+import pytest
+
+import tuplet
+import tuplet.sync
+
+
+async def test_concurrent_transactions_lose_no_update(space):
+    async def deposit(tx):
+        account = await tx.get("account", "ann")
+        tx.put(("account", "ann", (account[2] if account else 0) + 10))
+
+    await space.define("account", key=1, unique=True)
+    await asyncio.gather(*(space.transact(deposit) for _ in range(8)))
+    assert await space.get("account", "ann") == ("account", "ann", 80)
+
+
+async def test_takes_that_run_together_get_different_tuples(space):
+    await space.write_many([("seat", 1), ("seat", 2)])
+    seats = await space.transact(lambda tx: asyncio.gather(*(tx.take(("seat", int)) for _ in "12")))
+    assert sorted(seats) == [("seat", 1), ("seat", 2)]
+
+
+async def _catches_exception(tx):
+    with suppress(Exception):
+        await tx.take(("seat",))
+
+
+async def _catches_everything(tx):
+    with suppress(BaseException):
+        await tx.take(("seat",))
+
+
+async def _gathers(tx):
+    await asyncio.gather(tx.take(("seat",)), tx.count(), return_exceptions=True)
+
+
+async def _groups(tx):
+    if sys.version_info < (3, 11):
+        pytest.skip("TaskGroup needs Python 3.11")
+    async with asyncio.TaskGroup() as group:
+        group.create_task(tx.take(("seat",)))
+
+
+@pytest.mark.parametrize("take", [_catches_exception, _catches_everything, _gathers, _groups])
+async def test_a_function_cannot_swallow_its_wait(space, take):
+    async def sell(tx):
+        tx.write(("ticket",))
+        await take(tx)
+
+    with pytest.raises(tuplet.TupletError, match="TUPLE_MISSING") as raised:
+        await space.transact(sell, wait=0)
+    assert raised.value.condition == ("seat",)
+    assert await space.count() == 0
+
+
+async def test_a_function_cannot_swallow_the_conflict_of_a_read(space, monkeypatch):
+    send, runs = space._send, []
+
+    async def conflicting(method, **request):
+        if len(runs) == 1:
+            raise tuplet.TupletError("CONFLICT", "a tuple has changed")
+        return await send(method, **request)
+
+    async def count(tx):
+        runs.append(tx)
+        with suppress(Exception):
+            return await tx.count()
+        runs.append("caught")
+
+    monkeypatch.setattr(space, "_send", conflicting)
+    assert await space.transact(count) == 0
+    assert len(runs) == 2 and "caught" not in runs
+
+
+async def test_a_transaction_that_keeps_conflicting_says_what_to_do(server, space):
+    async def read(tx):
+        await tx.count(("busy",))
+        await space.write(("busy",))  # Another client can be called.
+        tx.write(("never",))
+
+    async with tuplet.connect(server, timeout=2) as client:
+        with pytest.raises(tuplet.TupletError, match=r"after \d+ conflicts.*tx.increment"):
+            await client.space(space.name).transact(read)
+    assert await space.count(("never",)) == 0
+
+
+async def test_a_cancelled_transaction_takes_nothing(space):
+    with pytest.raises(asyncio.TimeoutError):
+        await asyncio.wait_for(space.transact(lambda tx: tx.take(("seat",))), 0.3)
+    await space.write(("seat",))
+    assert await space.take(("seat",), wait=20)
+
+
+@pytest.mark.filterwarnings("ignore:coroutine")
+async def test_mistakes_in_a_function_change_nothing(space):
+    def forgets_await(tx):
+        tx.take(("seat",))
+        tx.write(("ticket",))
+
+    with pytest.raises(tuplet.TupletError, match="transaction.take needs `await`"):
+        await space.transact(forgets_await)
+    with pytest.raises(tuplet.TupletError, match="wait forever"):
+        await space.transact(lambda tx: tx.retry())
+    for call in (lambda: space.take(("a",)), lambda: space.put(("a", 1)), space.count):
+        with pytest.raises(tuplet.TupletError, match="inside a transaction"):
+            await space.transact(lambda tx, call=call: call())
+    with pytest.raises(tuplet.TupletError, match="has ended"):
+        (await space.transact(lambda tx: tx)).write(("ticket",))
+    assert await space.count() == 0
+
+
+async def test_a_job_does_not_complete_without_its_running_transaction(space):
+    async def slow(tx):
+        await asyncio.sleep(60)
+
+    async def handle(claim):
+        tasks.append(asyncio.create_task(claim.complete(slow)))
+        await asyncio.sleep(0)
+
+    tasks, errors = [], asyncio.Queue()
+    await space.write(("order",))
+    async with space.worker(("order",), handle, on_failure=lambda e, _: errors.put_nowait(e)):
+        assert "while its transaction runs" in (await errors.get()).message
+    for task in tasks:
+        task.cancel()
+    assert await space.count(("order",)) == 1
+
+
+async def test_a_plain_handler_waits_and_answers_a_failed_condition(space):
+    caught = []
+
+    def hold(tx):
+        try:
+            return tx.take(("seat", int))
+        except Exception as error:
+            caught.append(error)
+
+    def handle(claim):
+        _, seat = claim.transact("hold", hold)
+        try:
+            claim.complete(lambda tx: tx.increment(("stock", tuplet.at_least(1)), 1, -1))
+        except tuplet.TupletError as error:
+            return [("answer", seat, error.reason, error.condition[0], claim.failures)]
+
+    await space.write_many([("order",), ("stock", 0)])
+    async with space.worker(("order",), handle):
+        assert await space.read(("order",), states=["delayed"], wait=30)
+        await space.write(("seat", 7))
+        answer = await space.take(("answer", ...), wait=30)
+    assert answer == ("answer", 7, "CONDITION_FAILED", "stock", 0)
+    assert caught == []
+
+
+def test_a_transaction_works_without_asyncio(server, create_space):
+    threads = []
+
+    def sell(tx):
+        threads.append(threading.get_ident())
+        with pytest.raises(tuplet.TupletError, match="inside a transaction"):
+            space.count()
+        tx.write(("ticket", tx.take(("seat", tuplet.at_most(7)))[1]))
+        return tx.count(("ticket", int))
+
+    with tuplet.sync.connect(server) as client:
+        space = client.space(create_space())
+        space.write_many([("seat", 8)])
+        space.write(("seat", 7), delay=1)
+        assert space.transact(sell, wait=30) == 1
+        claim = space.claim(("ticket", 7))
+        space.transact(lambda tx: tx.complete(claim))
+        assert space.read_many((...,)) == [("seat", 8)]
+    assert set(threads) == {threading.get_ident()}
+
+
+def test_each_call_of_a_transaction_exists_without_asyncio(server):
+    public = {name for name in dir(tuplet.Transaction) if not name.startswith("_")}
+    with tuplet.sync.connect(server) as client:
+        assert public - set(client.space("default").transact(dir)) == set()

@@ -1,0 +1,319 @@
+"""Runs the function of a transaction until it commits (semantics 15)."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import random
+import time
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextvars import ContextVar
+from functools import partial
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from ._awaiting import all_awaited, must_await
+from ._contract import TupletError
+from ._failure import Discarded
+from ._grid import Queries, delete_of, put_of
+from ._threads import block_in, blocking, resolved
+from ._values import (
+    Field,
+    Fields,
+    Seconds,
+    duration_of,
+    max_of,
+    order_of,
+    plain_tuple,
+    seconds_of,
+    template_of,
+    tuple_of,
+    value_of,
+)
+
+if TYPE_CHECKING:
+    from ._claim import Claim, SyncClaim
+    from ._space import Space
+
+# The random part of an id decides between transactions that begin in the same millisecond.
+_IDS_PER_MS = 4_096
+# The transaction whose function has called the current code.
+_current: ContextVar[Transaction | None] = ContextVar("transaction", default=None)
+
+
+@must_await
+class Transaction(Queries):
+    """One run of the function of a transaction: see `Space.transact`.
+
+    Its methods are those of a space, without `states`. Reads need `await`, and see the earlier
+    changes of the run. Changes need none: they take effect at the commit.
+    """
+
+    def __init__(self, space: Space, header: dict[str, int]) -> None:
+        self._space = space
+        self._header = header
+        self._loop = asyncio.get_running_loop()
+        self._checks: list[bytes] = []
+        self._changes: list[dict[str, Any]] = []
+        # By the position of a change that can fail: its template or tuple.
+        self._conditions: dict[int, Sequence[Any]] = {}
+        self._claims: list[Claim | SyncClaim] = []
+        # One read runs after the other, so that two takes do not find the same tuple.
+        self._reading = asyncio.Lock()
+        self._is_open = True
+        # Stays set, so the run is discarded even if its function catches a BaseException.
+        self._discarded: Discarded | None = None
+
+    async def read(
+        self, template: Sequence[Any], *, order_by: Field | None = None, descending: bool = False
+    ) -> Fields | None:
+        """Returns a matching tuple, or None if there is none. To wait for one, call `retry`."""
+        found = await self.read_many(template, limit=1, order_by=order_by, descending=descending)
+        return found[0] if found else None
+
+    async def take(
+        self, template: Sequence[Any], *, order_by: Field | None = None, descending: bool = False
+    ) -> Fields:
+        """Returns a match, and removes it at the commit. If there is none, waits like `retry`."""
+        return (await self._take(template, 1, 1, order_of(order_by, descending)))[0]
+
+    async def take_if_exists(
+        self, template: Sequence[Any], *, order_by: Field | None = None, descending: bool = False
+    ) -> Fields | None:
+        """Like `take`, but returns None instead of waiting."""
+        found = await self._take(template, 0, 1, order_of(order_by, descending))
+        return found[0] if found else None
+
+    async def take_many(
+        self,
+        template: Sequence[Any],
+        *,
+        min: int = 0,
+        limit: int = 1_000,
+        order_by: Field | None = None,
+        descending: bool = False,
+    ) -> list[Fields]:
+        """Takes up to `limit` matches. Waits like `retry` until there are `min` of them."""
+        if not 0 <= min <= limit:
+            raise ValueError(f"min must be 0 to {limit}, got {min}")
+        return await self._take(template, min, limit, order_of(order_by, descending))
+
+    async def retry(self) -> NoReturn:
+        """Ends this run, and runs the function again when something that it has read changes.
+
+        In a worker, the job waits without its worker, and its handler later runs from the start.
+        """
+        self._check()
+        if not self._checks:
+            text = "the transaction has read nothing, so it would wait forever"
+            raise TupletError("REQUEST_INVALID", text, "Read first.")
+        self._discard(TupletError("TUPLE_MISSING", "nothing has changed that the transaction read"))
+
+    def write(
+        self, fields: Sequence[Any], *, lease: Seconds | None = None, delay: Seconds = 0
+    ) -> None:
+        """Adds a tuple. If another one has its unique key, the transaction raises KEY_EXISTS."""
+        times = {"lease": duration_of(lease), "delay": duration_of(delay or None)}
+        self._add({"write": {"tuple": tuple_of(fields), **times}}, fields)
+
+    def write_many(
+        self, tuples: Iterable[Sequence[Any]], *, lease: Seconds | None = None, delay: Seconds = 0
+    ) -> None:
+        """Calls `write` for each tuple."""
+        for fields in tuples:
+            self.write(fields, lease=lease, delay=delay)
+
+    def put(
+        self,
+        fields: Sequence[Any],
+        *,
+        lease: Seconds | None = None,
+        delay: Seconds | None = None,
+        max_delay: Seconds | None = None,
+    ) -> None:
+        """See `Space.put`."""
+        self._add(put_of(fields, lease, delay, max_delay))
+
+    def delete(self, tag: Any, key: Any) -> None:
+        """See `Space.delete`."""
+        self._add(delete_of(tag, key))
+
+    def increment(self, template: Sequence[Any], field: int, delta: float = 1) -> None:
+        """Adds `delta` to a field of a match. It reads nothing, so it causes no conflict.
+
+            tx.increment(("stock", item, tuplet.at_least(1)), 2, -1)
+
+        If no tuple matches at the commit, the transaction raises CONDITION_FAILED.
+        """
+        change = {"template": template_of(template), "field": field, "delta": value_of(delta)}
+        self._add({"increment": change}, template)
+
+    def complete(self, claim: Claim | SyncClaim) -> None:
+        """Completes a claim of this space at the commit. Its tuple goes, unless `tx` changes it."""
+        self._add({"complete": claim._version})
+        self._claims.append(claim)
+
+    def _add(self, change: dict[str, Any], condition: Sequence[Any] | None = None) -> None:
+        self._check()
+        if condition is not None:
+            self._conditions[len(self._changes)] = condition
+        self._changes.append(change)
+
+    async def _take(
+        self, template: Sequence[Any], least: int, limit: int, order: Any
+    ) -> list[Fields]:
+        request = {"template": template_of(template), "max": max_of(limit), "order": order}
+        answer = await self._call("ReadMany", take=True, **request)
+        if len(answer.found) < least:
+            missing = TupletError("TUPLE_MISSING", f"too few tuples match {template!r}")
+            missing.condition = template
+            self._discard(missing)
+        if answer.found:
+            self._add({"take": answer.check})
+        return [plain_tuple(each.tuple) for each in answer.found]
+
+    async def _call(self, method: str, **request: Any) -> Any:
+        async with self._reading:
+            self._check()
+            transaction = {**self._header, "changes": self._changes}
+            try:
+                answer = await self._space._send(method, transaction=transaction, **request)
+            except TupletError as error:
+                if error.reason == "CONFLICT":
+                    self._discard(error)
+                raise
+            self._check()
+            self._checks.append(answer.check)
+            return answer
+
+    def _check(self) -> None:
+        if self._discarded:
+            raise self._discarded
+        if not self._is_open:
+            text = "the transaction has ended"
+            raise TupletError("REQUEST_INVALID", text, "Use `tx` only in its function.")
+
+    def _discard(self, why: TupletError) -> NoReturn:
+        self._discarded = Discarded(why)
+        raise self._discarded
+
+    async def _run(self, function: Callable[[Transaction], Any]) -> tuple[Any, Exception | None]:
+        """Returns the result of the function, or its exception."""
+        before = _current.set(self)
+        try:
+            async with all_awaited():
+                result = await resolved(function(self))
+            if self._reading.locked():
+                text = "the function has returned while a read of `tx` was running"
+                raise TupletError("REQUEST_INVALID", text, "Await each read.")
+            return result, None
+        except Exception as error:
+            return None, error
+        except BaseException as error:
+            # A TaskGroup raises Discarded inside a group.
+            is_exit = isinstance(error, (asyncio.CancelledError, KeyboardInterrupt, SystemExit))
+            if is_exit or not self._discarded:
+                raise
+            return None, None
+        finally:
+            self._is_open = False
+            _current.reset(before)
+
+    async def _commit(self, send: Callable[[Any], Awaitable[Any]], first_change: int) -> None:
+        try:
+            await send({**self._header, "checks": self._checks, "changes": self._changes})
+        except TupletError as error:
+            if error._change is not None:
+                error.condition = self._conditions.get(error._change - first_change)
+            raise
+        for claim in self._claims:
+            claim._completed_elsewhere()
+
+
+async def transact(
+    space: Space,
+    function: Callable[[Transaction], Any],
+    wait: Seconds | None = None,
+    commit: Callable[[Any, Any], Awaitable[None]] | None = None,
+    leave: Callable[[list[bytes]], Awaitable[None]] | None = None,
+) -> Any:
+    """Returns the result of the last run.
+
+    Args:
+        commit: gets the result and the transaction of a claim. It adds one change in front.
+        leave: gets the checks of a job that must wait, and ends its handler.
+    """
+    if not callable(function):
+        raise TypeError(f"a transaction must be a function, got {function!r}")
+    header = {"id": int(time.time() * 1_000) * _IDS_PER_MS + random.randrange(_IDS_PER_MS)}
+    began, conflicts = time.monotonic(), 0
+    until = math.inf if wait is None else began + seconds_of(wait)
+    while True:
+        tx = Transaction(space, {**header, "conflicts": conflicts})
+        result, failure = await tx._run(function)
+        why, reads = tx._discarded and tx._discarded.why, {**tx._header, "checks": tx._checks}
+        try:
+            if why and why.reason == "TUPLE_MISSING":
+                if leave:
+                    await leave(tx._checks)
+                left = None if wait is None else max(0, until - time.monotonic())
+                await space._commit(reads, wait=left)
+            if why:
+                raise why
+            if failure:
+                await space._commit(reads)  # Inconsistent reads can have caused the exception.
+            elif commit:
+                await tx._commit(partial(commit, result), 1)
+            else:
+                await tx._commit(space._commit, 0)
+            break
+        except TupletError as error:
+            if error.reason != "CONFLICT":
+                raise
+            conflicts += 1
+            if why and why.reason == "TUPLE_MISSING":
+                began, conflicts = time.monotonic(), 0
+            elif time.monotonic() - began > space._client._timeout:
+                text = f"the transaction has timed out after {conflicts} conflicts: {error.message}"
+                fix = "Read less, make the function faster, or use tx.increment for a busy record."
+                raise TupletError("CONFLICT", text, fix) from None
+    if failure:
+        raise failure
+    return result
+
+
+def check_outside_transaction(space: Space) -> None:
+    """A call of the space would be repeated with each run, and would not be protected."""
+    tx = _current.get()
+    if tx and tx._is_open and (tx._space._client, tx._space.name) == (space._client, space.name):
+        text = "the space was called inside a transaction, but the call would not be a part of it"
+        raise TupletError(
+            "REQUEST_INVALID", text, "Use `tx`, or move the call out of the function."
+        )
+
+
+class SyncTransaction:
+    """One run of the function of a transaction: see `tuplet.Transaction`."""
+
+    def __init__(self, tx: Transaction) -> None:
+        self._inner = tx
+        self._block = partial(block_in, tx._loop)
+        self.write, self.write_many, self.put = tx.write, tx.write_many, tx.put
+        self.delete, self.increment, self.complete = tx.delete, tx.increment, tx.complete
+
+    get = blocking(Transaction.get)
+    get_many = blocking(Transaction.get_many)
+    read = blocking(Transaction.read)
+    read_many = blocking(Transaction.read_many)
+    count = blocking(Transaction.count)
+    sum = blocking(Transaction.sum)
+    min = blocking(Transaction.min)
+    max = blocking(Transaction.max)
+    take = blocking(Transaction.take)
+    take_if_exists = blocking(Transaction.take_if_exists)
+    take_many = blocking(Transaction.take_many)
+    retry = blocking(Transaction.retry)
+
+
+def with_sync(function: Any) -> Any:
+    """Lets a function get a SyncTransaction. Returns any other argument as it is."""
+    return (lambda tx: function(SyncTransaction(tx))) if callable(function) else function
