@@ -12,13 +12,13 @@
   (:require [clojure.core :as core]
             [clojure.string :as string])
   (:import (clojure.lang Counted IDeref ILookup)
-           (dev.tuplet Batch$Handler Claim Claim$Step Definition Event Event$Kind Failure Handler Match Space State Subscription$From
-                       Template Transaction Tuple TupletClient TupletClient$Builder View Worker WorkerOptions Write)
+           (dev.tuplet Batch$Handler Claim Claim$Step Definition Event Event$Kind Failure Handler Match Reads Space State
+                       Subscription$From Template Transaction Tuple TupletClient TupletClient$Builder View Worker WorkerOptions Write)
            (java.lang AutoCloseable Record)
            (java.nio.file Path)
            (java.time Duration Instant ZoneId)
            (java.util Date List Map Optional)
-           (java.util.function BiConsumer Consumer Function UnaryOperator)))
+           (java.util.function BiConsumer Consumer Function)))
 
 (set! *warn-on-reflection* true)
 
@@ -109,8 +109,18 @@
     order-by (.orderBy (str order-by))
     descending (.descending)))
 
-(defn- changer ^UnaryOperator [f args]
-  (reify UnaryOperator (apply [_ tuple] (->tuple (apply f (<-tuple tuple) args)))))
+(defmacro ^:private on-either
+  "Calls a method that a Space and a Transaction both have."
+  [target method & args]
+  (let [as #(with-meta target {:tag %})]
+    `(if (instance? Transaction ~target)
+       (. ~(as `Transaction) ~method ~@args)
+       (. ~(as `Space) ~method ~@args))))
+
+(defn- waiting ^Space [space]
+  (if (instance? Transaction space)
+    (throw (IllegalArgumentException. "in a transaction, pass :wait to transact!"))
+    space))
 
 ;;; Clients and calls
 
@@ -136,40 +146,39 @@
 (defn space "Returns the space with this name." ^Space [^TupletClient client name]
   (.space client name))
 
-(defn timed "Returns a tuple with a :lease or a :delay, for example as the result of a handler." [tuple options]
-  (let [{:keys [lease delay]} (checked options :lease :delay)]
+(defn timed
+  "Returns a tuple with a :lease, a :delay or, for `put!`, a :max-delay, for example as the result of a handler."
+  [tuple options]
+  (let [{:keys [lease delay max-delay]} (checked options :lease :delay :max-delay)]
     (cond-> (Write/of (->tuple tuple))
       lease (.lease (duration lease))
-      delay (.delay (duration delay)))))
+      delay (.delay (duration delay))
+      max-delay (.maxDelay (duration max-delay)))))
 
 (defn write!
-  "Writes a tuple. Options: :lease, :delay, and :replaces, a template of the older versions."
+  "Writes a tuple. Options: :lease and :delay."
   ([space tuple] (write! space tuple nil))
-  ([^Space space tuple options]
-   (let [write (timed tuple (dissoc (checked options :lease :delay :replaces) :replaces))]
-     (if-some [old (:replaces options)]
-       (.writeReplacing space write (->template old))
-       (.write space write)))))
+  ([space tuple options] (on-either space write (timed tuple options))))
 
-(defn write-many! "Writes up to 1,000 tuples." [^Space space tuples]
-  (.writeMany space (->tuples tuples)))
-
-(defn write-if-absent! "Writes a tuple unless one matches the template. Returns whether it did." [^Space space tuple template]
-  (.writeIfAbsent space (->tuple tuple) (->template template)))
+(defn write-many! "Writes up to 1,000 tuples." [space tuples]
+  (on-either space writeMany (->tuples tuples)))
 
 (defn read
-  "Returns a match without removing it, or nil. Waits only with the option :wait. :order-by, such as 2 or
-  \"3.team\", finds the lowest value of this field first, or with :descending the highest."
+  "Returns a match without removing it, or nil. Waits only with the option :wait, which a transaction lacks.
+  :order-by, such as 2 or \"3.team\", finds the lowest value of this field first, or with :descending the highest."
   ([space template] (read space template nil))
-  ([^Space space template options]
-   (let [wait (:wait (checked options :wait :order-by :descending) 0)]
-     (<-tuple (.orElse (.read space (sorted-template template options) (duration wait)) nil)))))
+  ([space template options]
+   (let [template (sorted-template template (checked options :wait :order-by :descending))]
+     (<-tuple (.orElse (if-some [wait (:wait options)]
+                         (.read (waiting space) template (duration wait))
+                         (.read ^Reads space template))
+                       nil)))))
 
 (defn read-many
   "Returns a vector of all matches, and fails beyond 1,000 or 3.5 MiB: see `read-page`.
   Options: :limit, :states, such as [:dead], :order-by and :descending."
   ([space template] (read-many space template nil))
-  ([^Space space template options]
+  ([^Reads space template options]
    (let [{:keys [limit states]} (checked options :limit :states :order-by :descending)]
      (mapv <-tuple (if limit
                      (.readMany space (sorted-template template options) (int limit) (constants State states))
@@ -178,43 +187,36 @@
 (defn count
   "Returns the number of matches. Option: :states, by default all but :handed."
   ([space template] (count space template nil))
-  ([^Space space template options]
+  ([^Reads space template options]
    (.count space (->template template) (constants State (:states (checked options :states))))))
 
 (defn take!
   "Waits for a match, removes it and returns it. With :wait, returns nil after this time. Sorts like `read`."
   ([space template] (take! space template nil))
-  ([^Space space template options]
-   (<-tuple (if-some [wait (:wait (checked options :wait :order-by :descending))]
-              (.orElse (.take space (sorted-template template options) (duration wait)) nil)
-              (.take space (sorted-template template options))))))
+  ([space template options]
+   (let [template (sorted-template template (checked options :wait :order-by :descending))]
+     (<-tuple (if-some [wait (:wait options)]
+                (.orElse (.take (waiting space) template (duration wait)) nil)
+                (on-either space take template))))))
 
-(defn update!
-  "Replaces a match with (apply f tuple args) in one step, and returns it as it was. f runs once."
-  [^Space space template f & args]
-  (<-tuple (.update space (->template template) (changer f args))))
+;;; Transactions
+
+(defn- body ^Function [f]
+  (reify Function (apply [_ tx] (f tx))))
 
 (defn transact!
-  "Calls f with one tuple for each template. It returns what each becomes, in the same order: a tuple,
-  or nil to remove it. Additional tuples are new. All this is stored in one step, and returned."
-  [^Space space templates f]
-  (let [templates (mapv ->template templates)
-        size (core/count templates)]
-    (.transactAndGet
-     space templates
-     (reify Function
-       (apply [_ transaction]
-         (let [^Transaction transaction transaction
-               results (apply f (mapv #(<-tuple (.get transaction %)) templates))]
-           (when-not (and (sequential? results) (>= (core/count results) size))
-             (throw (IllegalArgumentException. (str "the function must return " size " tuples or nils, got " (pr-str results)))))
-           (doseq [[template result] (map vector templates results)]
-             (if (nil? result)
-               (.remove transaction template)
-               (.update transaction template (changer (constantly result) nil))))
-           (doseq [result (drop size results)]
-             (.write transaction (->tuple result)))
-           results))))))
+  "Calls f with a transaction, commits it, and returns what f has returned. Pass the transaction instead of the
+  space to the functions that read, write, take, put, delete and increment. After a conflict, f runs again, so it
+  must have no other effects. Option: :wait, how long it can wait in `take!` and `retry!`."
+  ([space f] (transact! space f nil))
+  ([^Space space f options]
+   (if-some [wait (:wait (checked options :wait))]
+     (.transactAndGet space (duration wait) (body f))
+     (.transactAndGet space (body f)))))
+
+(defn retry! "Discards this run of a transaction, and runs it again when something that it has read changes."
+  [^Transaction tx]
+  (.retry tx))
 
 ;;; Keys and queries
 
@@ -243,31 +245,25 @@
                      version (.version version)))))
 
 (defn put!
-  "Writes a tuple in place of the one with the same unique key, and returns its revision. Options: :lease, and
-  :if-revision, which the present tuple must have. 0: there must be none."
+  "Sets the tuple of a unique key. Options: :lease, and to debounce a job, :delay and :max-delay."
   ([space tuple] (put! space tuple nil))
-  ([^Space space tuple options]
-   (let [write (timed tuple (dissoc (checked options :lease :if-revision) :if-revision))]
-     (if-some [revision (:if-revision options)]
-       (.put space write revision)
-       (.put space write)))))
+  ([space tuple options] (on-either space put (timed tuple options))))
 
-(defn get
-  "Returns the tuple with a unique key, or nil. Its metadata has the :revision. A key of several fields is a vector."
-  [^Space space tag key]
-  (let [found (.getWithRevision space ^Object (stored tag) (stored key))]
-    (some-> (.orElse (.tuple found) nil) <-tuple (with-meta {:revision (.revision found)}))))
+(defn get "Returns the tuple with a unique key, or nil. A key of several fields is a vector." [^Reads space tag key]
+  (<-tuple (.orElse (.get space ^Object (stored tag) (stored key)) nil)))
 
-(defn get-many "Returns a tuple or nil for each of up to 1,000 keys." [^Space space tag keys]
+(defn get-many "Returns a tuple or nil for each of up to 1,000 keys." [^Reads space tag keys]
   (mapv #(<-tuple (.orElse ^Optional % nil)) (.getMany space ^Object (stored tag) ^List (mapv stored keys))))
 
-(defn delete!
-  "Removes the tuple with a unique key, and returns whether there was one. Option: :if-revision."
-  ([space tag key] (delete! space tag key nil))
-  ([^Space space tag key options]
-   (if-some [revision (:if-revision (checked options :if-revision))]
-     (.delete space (stored tag) (stored key) revision)
-     (.delete space (stored tag) (stored key)))))
+(defn delete! "Removes the tuple with a unique key. Outside of a transaction, returns whether there was one." [space tag key]
+  (on-either space delete (stored tag) (stored key)))
+
+(defn increment!
+  "Adds to a field of a match, and returns the sum, or nil without a match. In a transaction, returns nil, and
+  without a match the commit fails with CONDITION_FAILED."
+  [space template field delta]
+  (let [^Optional sum (on-either space increment (->template template) (str field) (stored delta))]
+    (some-> sum (.orElse nil))))
 
 (defn read-page
   "Like `read-many`, but returns a map of :tuples and :cursor. Pass the :cursor for the next page, unless it is nil."
@@ -276,13 +272,13 @@
         page (.readPage space (sorted-template template options) (int limit) cursor (constants State states))]
     {:tuples (mapv <-tuple (.tuples page)), :cursor (.cursor page)}))
 
-(defn sum "Adds up a field of all matches, on the server." [^Space space template field]
+(defn sum "Adds up a field of all matches, on the server." [^Reads space template field]
   (.sum space (->template template) (str field) (constants State nil)))
 
-(defn min "Returns the lowest value of a field in all matches, or nil." [^Space space template field]
+(defn min "Returns the lowest value of a field in all matches, or nil." [^Reads space template field]
   (plain (.orElse (.min space (->template template) (str field) (constants State nil)) nil)))
 
-(defn max "Returns the highest value of a field in all matches, or nil." [^Space space template field]
+(defn max "Returns the highest value of a field in all matches, or nil." [^Reads space template field]
   (plain (.orElse (.max space (->template template) (str field) (constants State nil)) nil)))
 
 ;;; Work
@@ -353,7 +349,9 @@
 
 (defn call-with-claim "See `with-claim`." [^Space space template f]
   (with-open [claim (.claim space (->template template))]
-    (try (.complete claim ^List (results-of claim f))
+    (try (let [results (results-of claim f)]
+           (when (or (seq results) (not (.hasOutcome claim)))
+             (.complete claim ^List results)))
          (catch Failure failure (.fail claim failure) (throw failure)))))
 
 (defmacro with-claim
@@ -381,16 +379,16 @@
                       (.waitUntil (claim) (stored name) (->template template) 1 (stored timeout))
                       (.waitFor (claim) (stored name) (->template template) 1 (some-> timeout duration)))))))
 
-(defn save! "Saves progress: a retry of the work gets this tuple." [tuple]
-  (.save (claim) (->tuple tuple)))
+(defn complete!
+  "Like `transact!`, but the running job ends in the same commit. Returns nil, which the handler must return too."
+  [f]
+  (.completeAndGet (claim) (body f))
+  nil)
 
-(defn join!
-  "Like `update!`, but the tuple changes only in the step that completes the running job."
-  [template f & args]
-  (<-tuple (.update (claim) (->template template) (changer f args))))
-
-(defn consume! "Returns a match, which is removed in the step that completes the running job." [template]
-  (<-tuple (.take (claim) (->template template))))
+(defn transact-step!
+  "Like `step!`, but calls f with a transaction, which commits together with the result."
+  [name f]
+  (plain (.transact (claim) (stored name) Object (body (comp stored f)))))
 
 (defn failure
   "Returns an exception for a handler. Options: :retry-in, and :retry false to make the tuple dead."

@@ -102,7 +102,10 @@ public final class Batch<T extends Record> {
   /** Notes that a job is stopped or lost. Returns true when the last is lost. */
   synchronized boolean interrupt(TupleVersion version, TupletException why) {
     var claim = claims.stream().filter(each -> each.version.equals(version)).findAny().get();
-    if (claim.hasOutcome()) return false;
+    if (claim.hasOutcome()) {
+      claim.missed = why;
+      return false;
+    }
     boolean isNew = claim.loss.complete(why);
     boolean isLost = !why.reason().equals("TUPLE_STOPPED") && lost.add(version);
     if (isNew || isLost) interruptIfOver();
@@ -147,14 +150,14 @@ public final class Batch<T extends Record> {
   private void end(Claim<T> claim, Throwable error, boolean batchFailed) {
     var postponed = error instanceof Steps.Postponed own ? own : claim.steps.postponed;
     var report = Report.newBuilder();
-    var item = report.setSettle(claim.changes.undone()).getSettleBuilder();
+    var item = report.getSettleBuilder();
     if (postponed != null) {
       claim.steps.awaitRunning();
       item.setRelease(postponed.release);
     } else if (claim.loss.isDone()) {
       item.setRelease(ClaimRelease.getDefaultInstance());
       if (error == null) reject(claim, claim.loss.join());
-    } else if (claim.changes.isContended(error)) {
+    } else if (claim.isContended && TupletException.has(error, "TUPLE_BUSY")) {
       // The pause is random, so that two jobs do not wait for each other again.
       var pause = Duration.ofMillis(ThreadLocalRandom.current().nextLong(1, 1_000));
       item.getReleaseBuilder().setRetryIn(Values.duration(pause));
@@ -164,16 +167,18 @@ public final class Batch<T extends Record> {
       report.setBatchFailed(batchFailed);
     } else {
       try {
-        report.setSettle(claim.changes.completion(results.getOrDefault(claim, List.of())));
+        report = claim.completion(results.getOrDefault(claim, List.of()));
       } catch (RuntimeException | Error invalid) {
         end(claim, Failure.ifUnstorable(invalid), false);
         return;
       }
     }
-    boolean hasResults = report.getSettle().hasComplete();
+    boolean hasResults = report.hasCommit();
     BiConsumer<Void, Throwable> onReply =
         (nothing, rejection) -> {
-          if (rejection != null && hasResults) reject(claim, Failure.unwrap(rejection));
+          var why = Failure.unwrap(rejection);
+          if (TupletException.leavesClaim(why)) end(claim, why, false);
+          else if (why != null && hasResults) reject(claim, why);
         };
     if (!claim.hasOutcome()) claim.end(report).whenComplete(onReply);
     else if (hasResults && !results.getOrDefault(claim, List.of()).isEmpty())
@@ -182,7 +187,8 @@ public final class Batch<T extends Record> {
 
   /** Reports that results were not written, unless a client has asked for that. */
   private void reject(Claim<T> claim, Throwable why) {
-    if (!TupletException.has(why, "TUPLE_CANCELLED", "TUPLE_STOPPED"))
+    // With an unknown outcome, they have probably been written.
+    if (!TupletException.has(why, "TUPLE_CANCELLED", "TUPLE_STOPPED", "OUTCOME_UNKNOWN"))
       claim.worker.failed(why, claim);
   }
 }

@@ -1,11 +1,11 @@
 package dev.tuplet;
 
+import dev.tuplet.v1.Change;
 import dev.tuplet.v1.ClaimOptions;
 import dev.tuplet.v1.ClaimRelease;
-import dev.tuplet.v1.ReplaceRequest;
 import dev.tuplet.v1.Report;
 import dev.tuplet.v1.SettleItem;
-import dev.tuplet.v1.SettleManyRequest;
+import dev.tuplet.v1.SettleRequest;
 import dev.tuplet.v1.StoredTuple;
 import dev.tuplet.v1.TupleVersion;
 import dev.tuplet.v1.Wait;
@@ -23,7 +23,8 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.locks.LockSupport;
-import java.util.function.UnaryOperator;
+import java.util.function.Consumer;
+import java.util.function.Function;
 
 /**
  * A claimed tuple. It stays in the space, but no other call can take it. The claim lasts until it
@@ -32,8 +33,10 @@ import java.util.function.UnaryOperator;
  * @param <T> the type of the tuple
  */
 public final class Claim<T extends Record> implements AutoCloseable {
-  /** Pause before a rejected release, or saved progress without room, is sent again. */
+  /** Pause before a rejected release, or a step without room, is sent again. */
   private static final long RETRY_MS = 1_000;
+
+  private static final int RESULTS_MAX = 10_000;
 
   /** Why a job ends early: it was stopped, has failed for good, or has missed its deadline. */
   public enum Cause {
@@ -81,11 +84,16 @@ public final class Claim<T extends Record> implements AutoCloseable {
   final ClaimOptions options;
   final StoredTuple stored;
   final TupleVersion version;
-  final Changes changes;
   final Steps steps = new Steps(this);
   private final Space space;
   private final Template<T> template;
   private final AtomicBoolean hasOutcome = new AtomicBoolean();
+
+  /** The end or the stop that was reported while an outcome was on its way, or null. */
+  volatile TupletException missed;
+
+  /** Whether other claims had a tuple that a completion or a transactional step needed. */
+  volatile boolean isContended;
 
   Claim(
       Space space, Template<T> template, StoredTuple stored, ClaimOptions options, Worker worker) {
@@ -95,7 +103,6 @@ public final class Claim<T extends Record> implements AutoCloseable {
     this.stored = stored;
     this.worker = worker;
     version = versionOf(stored);
-    changes = new Changes(space, stored);
   }
 
   /** Returns the tuple. Throws IllegalArgumentException if it does not fit its record. */
@@ -162,6 +169,11 @@ public final class Claim<T extends Record> implements AutoCloseable {
     return Optional.ofNullable(loss.getNow(null));
   }
 
+  /** Returns whether this program has completed, failed or released the claim. */
+  public boolean hasOutcome() {
+    return hasOutcome.get();
+  }
+
   /**
    * Runs a step of the work, and stores its result. A retry of the work gets this result, and skips
    * the step. If the process dies before the result is stored, the step runs again: pass the key to
@@ -194,6 +206,20 @@ public final class Claim<T extends Record> implements AutoCloseable {
           step.run(key);
           return null;
         });
+  }
+
+  /**
+   * Runs a step that is a {@linkplain Space#transact transaction}: its changes and its result commit
+   * together, exactly once. If it fails with a definite error, other steps can follow. In a worker,
+   * it waits like {@link #sleep}.
+   */
+  public <V> V transact(String name, Class<V> type, Function<Transaction, ? extends V> body) {
+    return steps.transact(name, type, body);
+  }
+
+  /** Runs such a step without a result: see {@link #transact(String, Class, Function)}. */
+  public void transact(String name, Consumer<Transaction> body) {
+    transact(name, Object.class, Committer.returningNull(body));
   }
 
   /**
@@ -244,53 +270,6 @@ public final class Claim<T extends Record> implements AutoCloseable {
     return Wait.newBuilder().setName(name).setUntil(date);
   }
 
-  /**
-   * Saves progress: a retry of the work gets this tuple instead. The claim continues, and {@link
-   * #tuple} stays as it is. The tag and the key must stay the same.
-   */
-  public void save(T tuple) {
-    var request = ReplaceRequest.newBuilder().setClaim(version).setTuple(Values.encodeTuple(tuple));
-    while (true) {
-      check();
-      try {
-        space.call(request);
-        return;
-      } catch (TupletException error) {
-        // A worker waits for room. Otherwise its handler would run again.
-        if (!error.isFull() || worker == null || !worker.isRunning()) throw error;
-        extend(Values.duration(options.getTimeout()).plusMillis(RETRY_MS));
-        LockSupport.parkNanos(RETRY_MS * 1_000_000);
-      }
-    }
-  }
-
-  /**
-   * Changes another tuple in the step that completes this claim, and returns it as it was. Until
-   * then, no other call can take it. After 5 seconds without a match, fails with {@code
-   * TUPLE_MISSING} or {@code TUPLE_BUSY}.
-   */
-  public <U extends Record> U update(Template<U> other, UnaryOperator<U> change) {
-    steps.checkOutsideOfStep();
-    return changes.run(() -> changes.update(changes.require(other), other, change));
-  }
-
-  /** Like {@link #update}, but removes the other tuple, and returns it. */
-  public <U extends Record> U take(Template<U> other) {
-    steps.checkOutsideOfStep();
-    return changes.run(() -> changes.remove(changes.require(other), other));
-  }
-
-  /** Like {@link #take(Template)}, but returns nothing if there is no match within this time. */
-  public <U extends Record> Optional<U> take(Template<U> other, Duration wait) {
-    steps.checkOutsideOfStep();
-    return changes.run(() -> changes.find(other, wait).map(held -> changes.remove(held, other)));
-  }
-
-  /** Takes back all changes of {@link #update} and {@link #take}. */
-  public void undo() {
-    changes.undo();
-  }
-
   /** Lets the claim time out this long from now. Does nothing if it has no timeout. */
   public void extend(Duration timeout) {
     if (ended.isDone()) check();
@@ -303,15 +282,44 @@ public final class Claim<T extends Record> implements AutoCloseable {
     complete(Arrays.asList(results));
   }
 
-  /** Removes the tuple and writes up to 10,000 results, all or nothing. */
+  /**
+   * Removes the tuple and writes up to 10,000 results, all or nothing. Fails with {@code
+   * KEY_EXISTS} if another record has the unique key of a result: use {@link Transaction#put}.
+   */
   public void complete(List<? extends Record> results) {
+    checkCount(results);
+    complete(transaction -> transaction.writeMany(results));
+  }
+
+  /**
+   * Completes the claim in a {@linkplain Space#transact transaction}. The commit removes the tuple,
+   * unless the function has changed it. A conflict repeats only the function. After {@code
+   * CONDITION_FAILED} or {@code KEY_EXISTS}, the claim continues. In a worker, it waits like {@link
+   * #sleep}, and the handler returns no results afterwards.
+   */
+  public void complete(Consumer<Transaction> body) {
+    completeAndGet(Committer.returningNull(body));
+  }
+
+  /** Like {@link #complete(Consumer)}, and returns what the last run has returned. */
+  public <V> V completeAndGet(Function<Transaction, V> body) {
+    if (steps.postponed != null) throw steps.postponed;
     check();
-    end(changes.completion(results));
+    Consumer<dev.tuplet.v1.Transaction> commit =
+        all -> Sender.join(end(Sender.checked(Report.newBuilder().setCommit(all))));
+    return new Committer(space, commit, checks -> steps.leave(checks, 0))
+        .run(
+            Sender.FOREVER,
+            transaction -> {
+              V result = body.apply(transaction);
+              transaction.prepend(Change.newBuilder().setComplete(version));
+              return result;
+            });
   }
 
   /** Puts the tuple back, and counts an error. A {@link Failure} sets how it is retried. */
   public void fail(Throwable error) {
-    end(changes.undone().setFail(Failure.encode(error)));
+    end(SettleItem.newBuilder().setFail(Failure.encode(error)));
   }
 
   /** Puts the tuple back without counting an error. */
@@ -323,7 +331,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
   public void release(Duration pause) {
     var release = ClaimRelease.newBuilder();
     if (!pause.isZero()) release.setRetryIn(Values.duration(pause));
-    end(changes.undone().setRelease(release));
+    end(SettleItem.newBuilder().setRelease(release));
   }
 
   /**
@@ -347,14 +355,10 @@ public final class Claim<T extends Record> implements AutoCloseable {
 
   /** Releases without waiting. Retries, because the claim would last as long as its session. */
   void abandon() {
-    var release = changes.undone().setRelease(ClaimRelease.getDefaultInstance());
+    var release = SettleItem.newBuilder().setRelease(ClaimRelease.getDefaultInstance());
     if (hasOutcome()) return;
     var sent = end(Report.newBuilder().setSettle(release));
     sent.whenComplete((nothing, error) -> space.sender.later(RETRY_MS, this::abandon));
-  }
-
-  boolean hasOutcome() {
-    return hasOutcome.get();
   }
 
   boolean isOver() {
@@ -376,7 +380,77 @@ public final class Claim<T extends Record> implements AutoCloseable {
     var request = WatchClaimRequest.newBuilder().setClaim(version);
     var watched = space.send(request, Sender.FOREVER, Duration.ZERO);
     ended.thenRun(() -> watched.cancel(false));
-    watched.whenComplete((reply, error) -> learn(hasOutcome() ? null : error));
+    watched.whenComplete(
+        (reply, error) -> {
+          if (!hasOutcome()) learn(error);
+          else if (error instanceof TupletException why) missed = why;
+        });
+  }
+
+  /** The report of a handler that has returned these results. */
+  Report.Builder completion(List<? extends Record> results) {
+    checkCount(results);
+    var report = Report.newBuilder();
+    var commit = report.getCommitBuilder().addChanges(Change.newBuilder().setComplete(version));
+    for (var result : results)
+      commit.addChanges(Change.newBuilder().setWrite(Write.of(result).encode()));
+    return Sender.checked(report);
+  }
+
+  private static void checkCount(List<?> results) {
+    if (results.size() > RESULTS_MAX)
+      throw new TupletException("REQUEST_TOO_LARGE", "a job can have up to 10,000 results");
+  }
+
+  /** Runs a transaction whose first change is a step. */
+  <V> V commitStep(Function<Transaction, V> body) {
+    Consumer<dev.tuplet.v1.Transaction> commit =
+        all -> {
+          var sent = space.commit(all, Sender.TIMEOUT_MAX);
+          try {
+            Sender.join(sent.whenComplete((reply, error) -> learn(error)));
+          } catch (TupletException error) {
+            throw worker == null ? error : Failure.ifUnstorable(error);
+          }
+        };
+    var committer = new Committer(space, commit, checks -> steps.leave(checks, 1));
+    while (true) {
+      try {
+        return committer.run(Sender.FOREVER, body);
+      } catch (TupletException error) {
+        // A worker waits for room. Otherwise its handler would run again.
+        if (!error.isFull() || worker == null || !worker.isRunning()) throw error;
+        extend(Values.duration(options.getTimeout()).plusMillis(RETRY_MS));
+        LockSupport.parkNanos(RETRY_MS * 1_000_000);
+        check();
+      }
+    }
+  }
+
+  /** The commit of another transaction will complete the claim. */
+  void beginOutcome() {
+    hasOutcome.set(true);
+  }
+
+  /** That commit has succeeded. */
+  void completedElsewhere() {
+    ended.complete(null);
+    if (worker == null) return;
+    // The node counts the job until it gets a report. That then finds no claim.
+    var release = SettleItem.newBuilder().setRelease(ClaimRelease.getDefaultInstance());
+    if (batch.isBusy()) worker.stream.busy.add(batch);
+    worker.stream.report(Report.newBuilder().setSettle(release.setClaim(version)));
+  }
+
+  /** The claim continues, because its outcome was rejected. */
+  void reopen() {
+    hasOutcome.set(false);
+    // The thread that sets `missed` can have seen the outcome just now.
+    space.sender.thread.execute(
+        () -> {
+          if (worker == null) learn(missed);
+          else if (missed != null) worker.interrupt(version, missed);
+        });
   }
 
   void end(SettleItem.Builder item) {
@@ -389,9 +463,13 @@ public final class Claim<T extends Record> implements AutoCloseable {
     return send(report)
         .whenComplete(
             (nothing, error) -> {
-              // Without a worker, a claim continues after a rejected outcome.
-              if (error == null || worker != null || loss.isDone()) ended.complete(null);
-              else hasOutcome.set(false);
+              // After other errors, the node fails the job of a worker.
+              boolean continues =
+                  worker != null
+                      ? TupletException.leavesClaim(Failure.unwrap(error))
+                      : error != null && !loss.isDone();
+              if (continues) reopen();
+              else ended.complete(null);
             });
   }
 
@@ -400,29 +478,47 @@ public final class Claim<T extends Record> implements AutoCloseable {
   }
 
   private CompletableFuture<Void> send(Report.Builder report) {
-    var item = report.getSettleBuilder().setClaim(version).build();
-    var sent = worker != null ? worker.stream.report(report) : settle(item);
+    if (!report.hasCommit()) report.getSettleBuilder().setClaim(version);
+    CompletableFuture<Void> sent;
+    if (worker != null) sent = worker.stream.report(report);
+    else sent = report.hasCommit() ? commit(report.getCommit()) : settle(report.getSettle());
     return sent.whenComplete((nothing, error) -> learn(error));
   }
 
+  /** Releases a stopped job, as the node does for a worker. */
+  private CompletableFuture<Void> commit(dev.tuplet.v1.Transaction completion) {
+    return space
+        .commit(completion, Sender.TIMEOUT_MAX)
+        .thenAccept(reply -> {})
+        .exceptionallyCompose(
+            error -> {
+              var failed = CompletableFuture.<Void>failedFuture(error);
+              if (!isOwn(Failure.unwrap(error), "TUPLE_STOPPED")) return failed;
+              var release = SettleItem.newBuilder().setRelease(ClaimRelease.getDefaultInstance());
+              var released = settle(release.setClaim(version).build());
+              return released.exceptionally(lost -> null).thenCompose(nothing -> failed);
+            });
+  }
+
   private CompletableFuture<Void> settle(SettleItem item) {
-    var request = SettleManyRequest.newBuilder().addItems(item);
-    var sent = space.send(request, Duration.ZERO, Sender.TIMEOUT_MAX);
-    return sent.thenAccept(
-        reply -> {
-          var answer = reply.getSettleMany();
-          if (answer.getLostCount() == 0) return;
-          var reason = answer.getStoppedCount() > 0 ? "TUPLE_STOPPED" : "CLAIM_LOST";
-          throw new TupletException(reason, "the claim has ended too early");
-        });
+    var request = SettleRequest.newBuilder();
+    var type = SettleRequest.getDescriptor();
+    item.getAllFields()
+        .forEach((field, value) -> request.setField(type.findFieldByName(field.getName()), value));
+    return space.send(request, Duration.ZERO, Sender.TIMEOUT_MAX).thenAccept(reply -> {});
   }
 
   private void learn(Throwable error) {
     var cause = Failure.unwrap(error);
-    boolean isGone = TupletException.has(cause, "CLAIM_LOST", "TUPLE_CANCELLED", "SPACE_NOT_FOUND");
-    if (isGone || TupletException.has(cause, "TUPLE_STOPPED"))
-      loss.complete((TupletException) cause);
+    if (TupletException.has(cause, "TUPLE_BUSY")) isContended = true;
+    boolean isGone = isOwn(cause, "CLAIM_LOST", "TUPLE_CANCELLED", "SPACE_NOT_FOUND");
+    if (isGone || isOwn(cause, "TUPLE_STOPPED")) loss.complete((TupletException) cause);
     if (isGone) ended.complete(null);
+  }
+
+  /** The later changes of a commit can complete other claims. */
+  private static boolean isOwn(Throwable error, String... reasons) {
+    return TupletException.has(error, reasons) && ((TupletException) error).change <= 0;
   }
 
   private static TupletException alreadyEnded() {

@@ -2,12 +2,13 @@ package dev.tuplet;
 
 import dev.tuplet.v1.CancelRequest;
 import dev.tuplet.v1.ChangeJobsRequest;
+import dev.tuplet.v1.ClaimRelease;
 import dev.tuplet.v1.JobOutcome;
 import dev.tuplet.v1.JobRetry;
 import dev.tuplet.v1.ReadRequest;
 import dev.tuplet.v1.SearchHistoryRequest;
 import dev.tuplet.v1.SearchHistoryResponse;
-import dev.tuplet.v1.SettleManyRequest;
+import dev.tuplet.v1.SettleRequest;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
@@ -62,9 +63,15 @@ public final class Jobs {
     var read = ReadRequest.newBuilder().setTemplate(Template.of(Tuple.class).encoded);
     read.setTupleId(id).setFailed(true).addAllStates(Space.encode(State.DEAD, State.DELAYED));
     var answer = space.call(read).getRead();
-    var release = SettleManyRequest.newBuilder();
-    release.addItemsBuilder().setClaim(Claim.versionOf(answer.getFound())).getReleaseBuilder();
-    return answer.hasFound() && space.call(release).getSettleMany().getLostCount() == 0;
+    if (!answer.hasFound()) return false;
+    var release = SettleRequest.newBuilder().setRelease(ClaimRelease.getDefaultInstance());
+    try {
+      space.call(release.setClaim(Claim.versionOf(answer.getFound())));
+      return true;
+    } catch (TupletException error) {
+      if (TupletException.has(error, "CLAIM_LOST")) return false;
+      throw error;
+    }
   }
 
   /**
@@ -96,6 +103,7 @@ public final class Jobs {
 
   /** Can change millions of jobs, so it has the longest timeout, and can fail halfway. */
   long change(Template<?> template, ChangeJobsRequest.Builder request) {
+    Committer.checkOutside(space);
     Space.checkInterrupt();
     var sent = space.send(request.setTemplate(template.encoded), Duration.ZERO, Sender.TIMEOUT_MAX);
     try {

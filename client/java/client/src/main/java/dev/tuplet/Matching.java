@@ -12,7 +12,7 @@ import java.nio.charset.StandardCharsets;
 import java.util.List;
 import java.util.stream.IntStream;
 
-/** Matches tuples as the servers do, for those that a view or a claim already has. */
+/** Matches tuples as the servers do, for those that a view or an event already has. */
 final class Matching {
   private Matching() {}
 

@@ -101,7 +101,7 @@ final class Sender {
   /**
    * Sends a call. Cancelling the result ends its wait.
    *
-   * @param wait how long a read or a take can wait for a tuple
+   * @param wait how long a read, a take or a commit without changes can wait
    * @param timeout how long the call can take in addition to the wait
    */
   CompletableFuture<Reply> send(Call.Builder call, Duration wait, Duration timeout) {
@@ -342,8 +342,10 @@ final class Sender {
       // After a pause of the process, this can run before the deadline's task.
       if (failures > 0 && System.nanoTime() - waitEndNanos > timeout.toNanos()) return;
       link = link();
-      if (call.hasRead()) call.getReadBuilder().setWait(Values.duration(until(waitEndNanos)));
-      if (call.hasTake()) call.getTakeBuilder().setWait(Values.duration(until(waitEndNanos)));
+      var wait = Values.duration(until(waitEndNanos));
+      if (call.hasRead()) call.getReadBuilder().setWait(wait);
+      if (call.hasTake()) call.getTakeBuilder().setWait(wait);
+      if (call.hasCommit()) call.getCommitBuilder().setWait(wait);
       id = link.send(call, this);
     }
 

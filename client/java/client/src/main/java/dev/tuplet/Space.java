@@ -7,14 +7,12 @@ import dev.tuplet.v1.CancelRequest;
 import dev.tuplet.v1.ChangeJobsRequest;
 import dev.tuplet.v1.ClaimCancellation;
 import dev.tuplet.v1.ClaimOptions;
-import dev.tuplet.v1.CountRequest;
+import dev.tuplet.v1.CommitRequest;
 import dev.tuplet.v1.OperationId;
 import dev.tuplet.v1.ReadRequest;
-import dev.tuplet.v1.ReplaceRequest;
 import dev.tuplet.v1.Reply;
 import dev.tuplet.v1.SpaceRef;
 import dev.tuplet.v1.TupleState;
-import dev.tuplet.v1.WriteIfAbsentRequest;
 import dev.tuplet.v1.WriteManyRequest;
 import dev.tuplet.v1.WriteRequest;
 import java.security.SecureRandom;
@@ -27,7 +25,6 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.BiConsumer;
 import java.util.function.Consumer;
 import java.util.function.Function;
-import java.util.function.UnaryOperator;
 
 /**
  * A tuple space. All methods can be called from any thread, also from virtual ones.
@@ -69,6 +66,7 @@ public final class Space extends Grid {
    * order.
    */
   public CompletableFuture<Void> writeAsync(Record tuple) {
+    Committer.checkOutside(this);
     return async(send(writing(tuple), Duration.ZERO, sender.timeout), reply -> null);
   }
 
@@ -83,38 +81,7 @@ public final class Space extends Grid {
     call(request);
   }
 
-  /**
-   * Writes a tuple unless one in any state matches a template with its tag. Returns whether it did.
-   */
-  public boolean writeIfAbsent(Record tuple, Template<?> absent) {
-    var item = Write.of(tuple).encode();
-    var request =
-        WriteIfAbsentRequest.newBuilder().setTuple(item.getTuple()).setAbsent(absent.encoded);
-    if (item.hasLease()) request.setLease(item.getLease());
-    if (item.hasDelay()) request.setDelay(item.getDelay());
-    return call(request).getWriteIfAbsent().hasWritten();
-  }
-
-  /**
-   * Writes a tuple, and in the same step removes the oldest unclaimed match. The template must
-   * match the new tuple. With a delay, this debounces a job. A claimed match stays, so use {@link
-   * #update} for tuples that workers or transactions change.
-   */
-  public void writeReplacing(Record tuple, Template<?> old) {
-    call(writing(tuple).setReplaces(old.unsorted()));
-  }
-
-  /**
-   * Replaces a match with a tuple of the same tag. Returns false if there is none. Waits up to 5 s
-   * for a claimed match, and then fails with {@code TUPLE_BUSY}.
-   */
-  public boolean replace(Template<?> old, Record tuple) {
-    var request =
-        ReplaceRequest.newBuilder().setTemplate(old.unsorted()).setTuple(Values.encodeTuple(tuple));
-    return call(request).getReplace().hasWritten();
-  }
-
-  /** Returns a match without removing it, or nothing. Does not wait. */
+  @Override
   public <T extends Record> Optional<T> read(Template<T> template) {
     checkInterrupt();
     return found(template, Sender.join(reading(template, Duration.ZERO)));
@@ -133,12 +100,6 @@ public final class Space extends Grid {
     var result = async(reading, reply -> found(template, reply));
     result.whenComplete((match, error) -> reading.cancel(false));
     return result;
-  }
-
-  /** Returns the number of matches in these states. Default: all but handed. */
-  public long count(Template<?> template, State... states) {
-    var request = CountRequest.newBuilder().setTemplate(template.encoded);
-    return call(request.addAllStates(encode(states))).getCount().getCount();
   }
 
   /**
@@ -241,44 +202,45 @@ public final class Space extends Grid {
     return call(request.setTupleId(id)).getCancel().getCancelled();
   }
 
-  /** Changes one tuple in a {@linkplain #transact transaction}, and returns it as it was. */
-  public <T extends Record> T update(Template<T> template, UnaryOperator<T> change) {
-    return transactAndGet(List.of(template), transaction -> transaction.update(template, change));
-  }
-
   /**
-   * Changes several tuples in one step. Claims one tuple for each template, and then calls the
-   * function once. If it throws, or the process dies, nothing changes.
+   * Runs a function as one transaction: all its reads and changes happen at one instant, wherever
+   * the tuples are. If something that it has read changes before the commit, it runs again. So it
+   * must have no effects outside of {@code tx}, and cannot call this space.
    *
    * <pre>{@code
-   * space.transact(List.of(from, to), transaction -> {
-   *   transaction.update(from, account -> account.plus(-5));
-   *   transaction.update(to, account -> account.plus(5));
+   * space.transact(tx -> {
+   *   tx.put(tx.get(Account.class, "ann").orElseThrow().plus(-5));
+   *   tx.put(tx.get(Account.class, "bob").orElseThrow().plus(5));
    * });
    * }</pre>
    *
-   * <p>After 5 seconds without a tuple, fails with {@code TUPLE_MISSING}, or with {@code
-   * TUPLE_BUSY} if other claims have it.
+   * <p>If the function throws, nothing changes. The call fails with {@code CONDITION_FAILED} or
+   * {@code KEY_EXISTS} if a change is not possible: see {@link TupletException#condition}. It fails
+   * with {@code CONFLICT} if it still conflicts after the client's timeout, and with {@code
+   * CANCELLED} if the thread is interrupted while it waits.
    */
-  public void transact(List<? extends Template<?>> templates, Consumer<Transaction> change) {
-    transactAndGet(
-        templates,
-        transaction -> {
-          change.accept(transaction);
-          return null;
-        });
+  public void transact(Consumer<Transaction> body) {
+    transact(Sender.FOREVER, body);
   }
 
-  /** Like {@link #transact}, and returns what the function has returned. */
-  public <V> V transactAndGet(
-      List<? extends Template<?>> templates, Function<Transaction, V> change) {
-    return transactAndGet(templates, Changes.BUSY_MAX, change);
+  /**
+   * Like {@link #transact(Consumer)}, but fails with {@code TUPLE_MISSING} if it still waits in
+   * {@link Transaction#take} or {@link Transaction#retry} after this time.
+   */
+  public void transact(Duration wait, Consumer<Transaction> body) {
+    transactAndGet(wait, Committer.returningNull(body));
   }
 
-  /** Like {@link #transactAndGet(List, Function)}, but waits this long for the tuples. */
-  public <V> V transactAndGet(
-      List<? extends Template<?>> templates, Duration wait, Function<Transaction, V> change) {
-    return Transaction.run(this, templates, Sender.limited(wait), change);
+  /** Like {@link #transact(Consumer)}, and returns what the last run has returned. */
+  public <V> V transactAndGet(Function<Transaction, V> body) {
+    return transactAndGet(Sender.FOREVER, body);
+  }
+
+  /** Like {@link #transact(Duration, Consumer)}, and returns what the last run has returned. */
+  public <V> V transactAndGet(Duration wait, Function<Transaction, V> body) {
+    checkInterrupt();
+    Consumer<dev.tuplet.v1.Transaction> commit = all -> Sender.join(commit(all, sender.timeout));
+    return new Committer(this, commit, checks -> {}).run(wait, body);
   }
 
   /**
@@ -339,8 +301,13 @@ public final class Space extends Grid {
 
   @Override
   Reply call(Message.Builder request) {
+    Committer.checkOutside(this);
     checkInterrupt();
     return Sender.join(send(request, Duration.ZERO, sender.timeout));
+  }
+
+  CompletableFuture<Reply> commit(dev.tuplet.v1.Transaction transaction, Duration timeout) {
+    return send(CommitRequest.newBuilder().setTransaction(transaction), Duration.ZERO, timeout);
   }
 
   /** Sends a request to this space. A change gets a new id. */
@@ -374,6 +341,7 @@ public final class Space extends Grid {
   }
 
   private CompletableFuture<Reply> reading(Template<?> template, Duration wait) {
+    Committer.checkOutside(this);
     var request = ReadRequest.newBuilder().setTemplate(template.encoded);
     if (template.order != null) request.setOrder(template.order);
     return send(request, wait, sender.timeout);

@@ -1,5 +1,7 @@
 package dev.tuplet;
 
+import com.google.protobuf.ByteString;
+import dev.tuplet.v1.Change;
 import dev.tuplet.v1.ClaimRelease;
 import dev.tuplet.v1.SettleItem;
 import dev.tuplet.v1.Step;
@@ -16,6 +18,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.locks.ReentrantReadWriteLock;
 import java.util.function.BiConsumer;
+import java.util.function.Function;
 
 /** Runs the steps and waits of a claim, and skips those that an earlier attempt has finished. */
 final class Steps {
@@ -47,9 +50,7 @@ final class Steps {
   /** Runs a step with one call for all claims that have not finished it. */
   static <C extends Claim<?>, V> List<V> run(
       List<C> claims, String name, Class<V> type, Batch.Step<C, V> body) throws Exception {
-    if (type.getTypeParameters().length > 0)
-      throw new IllegalArgumentException(
-          "a step cannot restore the content of a " + type.getName() + "; return it in a record");
+    checkType(type);
     var results = new HashMap<C, V>();
     var open = new ArrayList<C>();
     try {
@@ -104,14 +105,58 @@ final class Steps {
         var result = Values.encode(values.get(at));
         // The first attempt gets the same value as a retry.
         onEncoded.accept(claims.get(at), result);
-        var step = Step.newBuilder().setName(name);
-        if (!result.hasNullValue()) step.setResult(result);
-        stored.add(claims.get(at).send(Sender.checked(SettleItem.newBuilder().setStep(step))));
+        var item = SettleItem.newBuilder().setStep(stepOf(name, result));
+        stored.add(claims.get(at).send(Sender.checked(item)));
       }
       Sender.join(CompletableFuture.allOf(stored.toArray(CompletableFuture[]::new)));
     } catch (RuntimeException error) {
       throw Failure.ifUnstorable(error);
     }
+  }
+
+  /** Runs a step whose result commits together with its changes. */
+  <V> V transact(String name, Class<V> type, Function<Transaction, ? extends V> body) {
+    checkAlone();
+    checkType(type);
+    var known = begin(name, null);
+    if (known != null) return decode(known.getResult(), type);
+    running.readLock().lock();
+    failed.remove(name);
+    try {
+      return claim.commitStep(run -> addStep(run, name, type, body.apply(run)));
+    } catch (Throwable error) {
+      begun.remove(name);
+      // If it certainly had no effect, other steps can follow.
+      if (error instanceof TupletException own && !own.definite()) failed.put(name, error);
+      throw error;
+    } finally {
+      running.readLock().unlock();
+      if (claim.batch != null) claim.batch.interruptIfOver();
+    }
+  }
+
+  /** Returns the result as a retry will get it. */
+  private <V> V addStep(Transaction run, String name, Class<V> type, Object returned) {
+    try {
+      var result = Values.encode(returned);
+      var change = Change.newBuilder();
+      change.getStepBuilder().setClaim(claim.version).setStep(stepOf(name, result));
+      run.prepend(change);
+      return decode(result, type);
+    } catch (RuntimeException error) {
+      throw Failure.ifUnstorable(error);
+    }
+  }
+
+  private static Step.Builder stepOf(String name, Value result) {
+    var step = Step.newBuilder().setName(name);
+    return result.hasNullValue() ? step : step.setResult(result);
+  }
+
+  private static void checkType(Class<?> type) {
+    if (type.getTypeParameters().length > 0)
+      throw new IllegalArgumentException(
+          "a step cannot restore the content of a " + type.getName() + "; return it in a record");
   }
 
   private static <V> V decode(Value result, Class<V> type) {
@@ -123,23 +168,30 @@ final class Steps {
     checkAlone();
     var known = begin(wait.getName(), wait.clone().clearName().clearTimeout().clearUntil().build());
     if (known != null) return known;
-    if (claim.worker == null || isRunning())
+    throw endWith(wait, 0);
+  }
+
+  /**
+   * In a worker, lets the job wait until a check of its transaction fails. {@code ownSteps} is 1 if
+   * that transaction is a step.
+   */
+  void leave(List<ByteString> checks, int ownSteps) {
+    if (claim.worker == null) return;
+    checkAlone();
+    throw endWith(Wait.newBuilder().addAllChecks(checks), ownSteps);
+  }
+
+  private Postponed endWith(Wait.Builder wait, int ownSteps) {
+    if (claim.worker == null || running.getReadLockCount() > ownSteps)
       throw new IllegalStateException("only the handler of a worker can wait, and not in a step");
-    claim.end(claim.changes.undone().setWait(wait));
-    throw postpone(ClaimRelease.newBuilder());
+    claim.end(SettleItem.newBuilder().setWait(wait));
+    return postpone(ClaimRelease.newBuilder());
   }
 
   /** A step's function can cover the whole batch, and a later batch must not get its result. */
   void checkAlone() {
     if (claim.batch != null && claim.batch.claims().size() > 1)
       throw postpone(ClaimRelease.newBuilder().setBatchMax(1));
-  }
-
-  void checkOutsideOfStep() {
-    claim.check();
-    if (running.getReadHoldCount() > 0)
-      throw new IllegalStateException(
-          "a step cannot take or update tuples, because a retry skips it; do that outside of it");
   }
 
   boolean isRunning() {

@@ -4,7 +4,6 @@ import dev.tuplet.v1.Call;
 import dev.tuplet.v1.ClaimOptions;
 import dev.tuplet.v1.StoredTuple;
 import dev.tuplet.v1.TakeRequest;
-import dev.tuplet.v1.TupleVersion;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Optional;
@@ -31,6 +30,7 @@ final class Take<T extends Record> {
   private StoredTuple stored;
 
   Take(Space space, Template<T> template, Duration wait) {
+    Committer.checkOutside(space);
     this.space = space;
     this.template = template;
     request = TakeRequest.newBuilder().setSpace(space.ref).setTemplate(template.encoded);
@@ -43,14 +43,6 @@ final class Take<T extends Record> {
     if (tuple.isEmpty()) return tuple;
     space.sender.receipts.add(session.acknowledge(sequence, stored.getTupleId(), false));
     return tuple;
-  }
-
-  /** Claims a tuple until another claim ends. */
-  Optional<StoredTuple> join(TupleVersion anchor) throws InterruptedException {
-    request.getClaimBuilder().setJoins(anchor);
-    if (find().isEmpty()) return Optional.empty();
-    session.acknowledge(sequence, stored.getTupleId(), true);
-    return Optional.of(stored);
   }
 
   Optional<Claim<T>> claim(ClaimOptions.Builder options) throws InterruptedException {

@@ -14,7 +14,9 @@ import java.nio.charset.StandardCharsets;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.regex.Pattern;
 
 /** The failure of a call, with a reason that programs can check. */
 public final class TupletException extends RuntimeException {
@@ -29,11 +31,17 @@ public final class TupletException extends RuntimeException {
 
   private static final Map<String, Long> WARNED_NANOS = new HashMap<>();
 
+  private static final Pattern CHANGE = Pattern.compile("changes\\[(\\d+)]");
+
+  /** The position of the change of a transaction that has failed, or -1. */
+  int change = -1;
+
   final String text;
   private final String reason;
   private final String fix;
   private final boolean definite;
   private long retryAfterMs;
+  private transient Object condition;
 
   TupletException(String reason, String text) {
     this(reason, text, null, flag(reason, "definite"));
@@ -72,6 +80,14 @@ public final class TupletException extends RuntimeException {
     return fix;
   }
 
+  /**
+   * In a transaction, returns the template or the tuple whose condition has failed, as your program
+   * has passed it: for {@code CONDITION_FAILED}, {@code KEY_EXISTS} and {@code TUPLE_MISSING}.
+   */
+  public Optional<Object> condition() {
+    return Optional.ofNullable(condition);
+  }
+
   @Override
   public String getMessage() {
     return reason + ": " + text + ". " + fix;
@@ -82,13 +98,31 @@ public final class TupletException extends RuntimeException {
     return has(this, "SPACE_FULL", "DISK_FULL", "MEMORY_FULL");
   }
 
+  /** Whether the claim of a completion continues after this error. */
+  static boolean leavesClaim(Throwable error) {
+    return has(error, "CONFLICT", "CONDITION_FAILED", "KEY_EXISTS", "TUPLE_BUSY");
+  }
+
   static boolean has(Throwable error, String... reasons) {
     return error instanceof TupletException own && List.of(reasons).contains(own.reason);
   }
 
   /** The same error with another reason. */
   TupletException as(String reason, boolean definite) {
-    return new TupletException(reason, text, fix, definite);
+    var error = new TupletException(reason, text, fix, definite);
+    error.change = change;
+    return error.about(condition);
+  }
+
+  /** Sets the condition, which can be null, and returns this error. */
+  TupletException about(Object condition) {
+    this.condition = condition;
+    return this;
+  }
+
+  /** The same error with more context. */
+  TupletException saying(String context) {
+    return new TupletException(reason, context + ": " + text, fix, definite);
   }
 
   /** The same error with the stack of this thread. */
@@ -118,10 +152,15 @@ public final class TupletException extends RuntimeException {
   /** The error that a server has sent. */
   static TupletException of(Status status) {
     var reason = "INTERNAL";
+    var field = "";
     long retryAfterMs = 0;
     try {
       for (var detail : status.getDetailsList()) {
-        if (detail.is(ErrorInfo.class)) reason = detail.unpack(ErrorInfo.class).getReason();
+        if (detail.is(ErrorInfo.class)) {
+          var info = detail.unpack(ErrorInfo.class);
+          reason = info.getReason();
+          field = info.getMetadataOrDefault("field", "");
+        }
         if (detail.is(RetryInfo.class))
           retryAfterMs = Values.duration(detail.unpack(RetryInfo.class).getRetryDelay()).toMillis();
       }
@@ -132,7 +171,13 @@ public final class TupletException extends RuntimeException {
     if (reason.equals("UNKNOWN_FIELD") || reason.equals("ENUM_UNKNOWN")) reason = "NEEDS_UPGRADE";
     var error = new TupletException(reason, status.getMessage());
     error.retryAfterMs = retryAfterMs;
+    var change = CHANGE.matcher(field);
+    if (change.find()) error.change = Integer.parseInt(change.group(1));
     return error;
+  }
+
+  static TupletException invalid(String text, String fix) {
+    return new TupletException("REQUEST_INVALID", text, fix, true);
   }
 
   static TupletException closed(boolean definite) {

@@ -45,7 +45,12 @@ final class WorkStream {
 
     boolean endsJob() {
       var item = report.getSettle();
-      return item.hasComplete() || item.hasFail() || item.hasRelease() || item.hasWait();
+      return report.hasCommit() || item.hasFail() || item.hasRelease() || item.hasWait();
+    }
+
+    TupleVersion claim() {
+      if (report.hasCommit()) return report.getCommit().getChanges(0).getComplete();
+      return report.getSettle().getClaim();
     }
   }
 
@@ -194,7 +199,7 @@ final class WorkStream {
     failures = 0;
     if (own.endsJob()) {
       var failure = Report.newBuilder().setId(own.report.getId());
-      var item = failure.getSettleBuilder().setClaim(own.report.getSettle().getClaim());
+      var item = failure.getSettleBuilder().setClaim(own.claim());
       item.getFailBuilder().setReason(error.getMessage());
       own.report = failure.build();
       own.rejection = error;
@@ -247,10 +252,11 @@ final class WorkStream {
       return;
     }
     pending.remove(reply.getId());
-    if (own.endsJob()) {
-      running.remove(own.report.getSettle().getClaim());
-      // The first sending has probably ended the job.
-      if (own.mayHaveArrived && TupletException.has(error, "CLAIM_LOST")) error = null;
+    if (own.endsJob() && !TupletException.leavesClaim(error)) {
+      running.remove(own.claim());
+      // The first sending has probably ended the job. But a commit can have had a conflict.
+      if (own.mayHaveArrived && TupletException.has(error, "CLAIM_LOST"))
+        error = own.report.hasCommit() ? error.as("OUTCOME_UNKNOWN", false) : null;
     }
     if (own.rejection != null) error = own.rejection;
     if (error == null) own.complete(null);

@@ -1,43 +1,59 @@
 package dev.tuplet;
 
+import dev.tuplet.v1.Put;
 import dev.tuplet.v1.WriteItem;
 import java.time.Duration;
 import java.util.Objects;
 
 /**
  * A tuple with a lease or a delay: {@code Write.of(order).delay(Duration.ofMinutes(5))}. Use it in
- * place of the tuple, in a write or as the result of a handler.
+ * place of the tuple, in a write, in a put, or as the result of a handler.
  *
  * @param tuple the tuple
  * @param lease the tuple expires after this time. Null: never
- * @param delay the tuple can be read and taken only after this time
+ * @param delay the tuple can be taken only after this time. Null: no delay
+ * @param maxDelay only for {@link Space#put} with a delay: the job starts at most this long after
+ *     the first put that it has not seen. Null: each put begins a new delay
  */
-public record Write(Record tuple, Duration lease, Duration delay) {
-  /** Checks that there is a tuple and a delay. */
+public record Write(Record tuple, Duration lease, Duration delay, Duration maxDelay) {
+  /** Checks that there is a tuple. */
   public Write {
     Objects.requireNonNull(tuple, "expected a tuple, got null");
-    Objects.requireNonNull(delay, "delay");
   }
 
   /** Returns a write without a lease and a delay. */
   public static Write of(Record tuple) {
-    return tuple instanceof Write write ? write : new Write(tuple, null, Duration.ZERO);
+    return tuple instanceof Write write ? write : new Write(tuple, null, null, null);
   }
 
   /** Returns a copy with this lease. */
   public Write lease(Duration lease) {
-    return new Write(tuple, lease, delay);
+    return new Write(tuple, lease, delay, maxDelay);
   }
 
   /** Returns a copy with this delay. */
   public Write delay(Duration delay) {
-    return new Write(tuple, lease, delay);
+    return new Write(tuple, lease, delay, maxDelay);
+  }
+
+  /** Returns a copy with this limit for debouncing. */
+  public Write maxDelay(Duration maxDelay) {
+    return new Write(tuple, lease, delay, maxDelay);
   }
 
   WriteItem encode() {
+    if (maxDelay != null) throw new IllegalArgumentException("only put can use maxDelay");
     var item = WriteItem.newBuilder().setTuple(Values.encodeTuple(tuple));
     if (lease != null) item.setLease(Values.duration(lease));
-    if (!delay.isZero()) item.setDelay(Values.duration(delay));
+    if (delay != null && !delay.isZero()) item.setDelay(Values.duration(delay));
     return item.build();
+  }
+
+  Put encodePut() {
+    var put = Put.newBuilder().setTuple(Values.encodeTuple(tuple));
+    if (lease != null) put.setLease(Values.duration(lease));
+    if (delay != null) put.setDelay(Values.duration(delay));
+    if (maxDelay != null) put.setDelayMax(Values.duration(maxDelay));
+    return put.build();
   }
 }

@@ -1,0 +1,148 @@
+package dev.tuplet;
+
+import com.google.protobuf.ByteString;
+import dev.tuplet.v1.CommitRequest;
+import dev.tuplet.v1.Reply;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.function.Consumer;
+import java.util.function.Function;
+
+/** Runs the function of a transaction until it commits. */
+final class Committer {
+  /** The random part of an id decides between transactions that begin in the same millisecond. */
+  private static final int IDS_PER_MS = 4_096;
+
+  /** The spaces whose transactions run their functions in this thread. */
+  private static final ThreadLocal<List<Space>> OPEN = ThreadLocal.withInitial(ArrayList::new);
+
+  private final Space space;
+  private final Consumer<dev.tuplet.v1.Transaction> commit;
+  private final Consumer<List<ByteString>> leave;
+
+  /**
+   * @param commit sends the commit of a run, and waits for its answer
+   * @param leave gets the checks of a run that must wait. If it returns, this thread waits
+   */
+  Committer(
+      Space space, Consumer<dev.tuplet.v1.Transaction> commit, Consumer<List<ByteString>> leave) {
+    this.space = space;
+    this.commit = commit;
+    this.leave = leave;
+  }
+
+  /** A call of the space would be repeated with each run, and would not be protected. */
+  static void checkOutside(Space space) {
+    for (var open : OPEN.get())
+      if (open.sender == space.sender && open.ref.equals(space.ref))
+        throw TupletException.invalid(
+            "the space was called inside a transaction, but the call would not be a part of it",
+            "Use `tx`, or move the call out of the function.");
+  }
+
+  static <V> Function<Transaction, V> returningNull(Consumer<Transaction> body) {
+    return transaction -> {
+      body.accept(transaction);
+      return null;
+    };
+  }
+
+  /** Returns what the last run has returned. */
+  <V> V run(Duration wait, Function<Transaction, V> body) {
+    checkOutside(space);
+    long id =
+        System.currentTimeMillis() * IDS_PER_MS + ThreadLocalRandom.current().nextInt(IDS_PER_MS);
+    long waitEndNanos = System.nanoTime() + Sender.limited(wait).toNanos();
+    long startNanos = System.nanoTime();
+    for (int conflicts = 0; ; ) {
+      var run = new Transaction(space, id, conflicts);
+      TupletException conflict;
+      try {
+        V result = apply(run, body);
+        conflict = conflictOf(() -> commit(run));
+        if (conflict == null) return result;
+      } catch (Transaction.Discarded discarded) {
+        // The function can also have used a transaction around this one.
+        if (discarded != run.discarded) throw discarded;
+        conflict = discarded.conflict;
+      }
+      if (conflict == null) {
+        await(run, wait, Sender.until(waitEndNanos));
+        conflicts = 0;
+        startNanos = System.nanoTime();
+      } else {
+        conflicts++;
+        if (System.nanoTime() - startNanos > space.sender.timeout.toNanos())
+          throw conflict.saying("the transaction has timed out after " + conflicts + " conflicts");
+      }
+    }
+  }
+
+  /** Throws the function's exception only if it is not the result of inconsistent reads. */
+  private <V> V apply(Transaction run, Function<Transaction, V> body) {
+    V result = null;
+    try {
+      OPEN.get().add(space);
+      try {
+        result = body.apply(run);
+      } finally {
+        OPEN.get().remove(space);
+        run.thread = null;
+      }
+    } catch (Throwable error) {
+      if (run.discarded == null) {
+        var conflict = conflictOf(() -> Sender.join(confirm(run, Duration.ZERO)));
+        if (conflict == null) throw error;
+        run.discarded = new Transaction.Discarded(conflict, null);
+      }
+    }
+    if (run.discarded != null) throw run.discarded;
+    return result;
+  }
+
+  private void commit(Transaction run) {
+    if (run.encoded.getChangesCount() == 0 && run.checks.isEmpty()) return;
+    run.claims.forEach(Claim::beginOutcome);
+    try {
+      commit.accept(run.encoded.addAllChecks(run.checks).build());
+    } catch (RuntimeException error) {
+      run.claims.forEach(Claim::reopen);
+      throw error instanceof TupletException own ? run.explain(own) : error;
+    }
+    run.claims.forEach(Claim::completedElsewhere);
+  }
+
+  /** Returns when something has changed that the run has read. */
+  private void await(Transaction run, Duration wait, Duration left) {
+    leave.accept(run.checks);
+    if (conflictOf(() -> Sender.unchecked(() -> Sender.await(confirm(run, left)))) != null) return;
+    var missing = run.discarded.missing;
+    var what =
+        missing == null
+            ? "nothing that it has read has changed"
+            : "too few tuples match " + missing;
+    var text = "the transaction has waited for " + wait.toMillis() + " ms, but " + what;
+    throw new TupletException("TUPLE_MISSING", text).about(missing);
+  }
+
+  /** Commits only the checks of a run. Fails with CONFLICT if they do not hold during the wait. */
+  private CompletableFuture<Reply> confirm(Transaction run, Duration wait) {
+    if (run.checks.isEmpty()) return CompletableFuture.completedFuture(null);
+    var reads = run.encoded.clone().clearChanges().addAllChecks(run.checks);
+    return space.send(CommitRequest.newBuilder().setTransaction(reads), wait, space.sender.timeout);
+  }
+
+  /** Returns the error CONFLICT instead of throwing it, and null after a success. */
+  private static TupletException conflictOf(Runnable call) {
+    try {
+      call.run();
+      return null;
+    } catch (TupletException error) {
+      if (TupletException.has(error, "CONFLICT")) return error;
+      throw error;
+    }
+  }
+}

@@ -1,0 +1,119 @@
+package dev.tuplet;
+
+import com.google.protobuf.Message;
+import dev.tuplet.v1.AggregateKind;
+import dev.tuplet.v1.AggregateRequest;
+import dev.tuplet.v1.CountRequest;
+import dev.tuplet.v1.GetRequest;
+import dev.tuplet.v1.ReadManyRequest;
+import dev.tuplet.v1.ReadManyResponse;
+import dev.tuplet.v1.Reply;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.List;
+import java.util.Optional;
+
+/**
+ * The reads that a {@link Space} and a {@link Transaction} have in common. They find tuples in all
+ * states but handed. To find fewer, pass their states, which only a space accepts.
+ */
+public abstract sealed class Reads permits Grid, Transaction {
+  Reads() {}
+
+  abstract Reply call(Message.Builder request);
+
+  /** Returns a match without removing it, or nothing. Does not wait. */
+  public abstract <T extends Record> Optional<T> read(Template<T> template);
+
+  /** Returns the tuple with a unique key. For a key of several fields, pass a list of values. */
+  public <T extends Record> Optional<T> get(Class<T> type, Object key) {
+    return getMany(type, Collections.singletonList(key)).get(0);
+  }
+
+  /** Like {@link #get(Class, Object)}, without a class of your own. */
+  public Optional<Tuple> get(Object tag, Object key) {
+    return getMany(tag, Collections.singletonList(key)).get(0);
+  }
+
+  /** Like {@link #get(Class, Object)}, for each of up to 1,000 keys at the same moment. */
+  public <T extends Record> List<Optional<T>> getMany(Class<T> type, List<?> keys) {
+    return getMany(type, type, keys);
+  }
+
+  /** Like {@link #getMany(Class, List)}, without a class of your own. */
+  public List<Optional<Tuple>> getMany(Object tag, List<?> keys) {
+    return getMany(tag, Tuple.class, keys);
+  }
+
+  /**
+   * Returns all matches. Fails with {@code REQUEST_TOO_LARGE} beyond 1,000 tuples or 3.5 MiB: use
+   * {@link Space#readPage} for those.
+   */
+  public <T extends Record> List<T> readMany(Template<T> template, State... states) {
+    return decode(template, find(template, ReadManyRequest.newBuilder(), states));
+  }
+
+  /** Returns only the first {@code limit} matches, 1 to 1,000. */
+  public <T extends Record> List<T> readMany(Template<T> template, int limit, State... states) {
+    return decode(template, find(template, limitedTo(limit), states));
+  }
+
+  /** Returns the number of matches. */
+  public long count(Template<?> template, State... states) {
+    var request = CountRequest.newBuilder().setTemplate(template.encoded);
+    return call(request.addAllStates(Space.encode(states))).getCount().getCount();
+  }
+
+  /**
+   * Adds up the numbers in a field of all matches. Returns a Long if they are whole and their sum
+   * fits, and otherwise a Double. Fields are named as in {@link Template#orderBy}.
+   */
+  public Number sum(Template<?> template, String field, State... states) {
+    return (Number) aggregate(AggregateKind.AGGREGATE_KIND_SUM, template, field, states).get();
+  }
+
+  /** Like {@link #sum}, for the lowest value other than null, as in {@link Tuple#fields}. */
+  public Optional<Object> min(Template<?> template, String field, State... states) {
+    return aggregate(AggregateKind.AGGREGATE_KIND_MIN, template, field, states);
+  }
+
+  /** Like {@link #min}, for the highest value. */
+  public Optional<Object> max(Template<?> template, String field, State... states) {
+    return aggregate(AggregateKind.AGGREGATE_KIND_MAX, template, field, states);
+  }
+
+  static ReadManyRequest.Builder limitedTo(int limit) {
+    // To the server, 0 means no limit.
+    if (limit < 1) throw new IllegalArgumentException("limit must be 1 to 1,000, got " + limit);
+    return ReadManyRequest.newBuilder().setMax(limit);
+  }
+
+  ReadManyResponse find(Template<?> template, ReadManyRequest.Builder request, State... states) {
+    request.setTemplate(template.encoded).addAllStates(Space.encode(states));
+    if (template.order != null) request.setOrder(template.order);
+    return call(request.setWait(Values.duration(Duration.ZERO))).getReadMany();
+  }
+
+  static <T extends Record> List<T> decode(Template<T> template, ReadManyResponse answer) {
+    return answer.getFoundList().stream().map(found -> template.decode(found.getTuple())).toList();
+  }
+
+  private <T extends Record> List<Optional<T>> getMany(Object tag, Class<T> type, List<?> keys) {
+    if (keys.isEmpty()) return List.of();
+    var request = GetRequest.newBuilder().setTag(Values.encodeTag(tag));
+    var answer = call(request.addAllKeys(Values.encodeAll(keys))).getGet();
+    var all = new ArrayList<Optional<T>>();
+    for (var found : answer.getFoundList())
+      all.add(Optional.of(Values.decodeTuple(found.getTuple(), type)));
+    for (int at : answer.getMissingList()) all.add(at, Optional.empty());
+    return Collections.unmodifiableList(all);
+  }
+
+  private Optional<Object> aggregate(
+      AggregateKind kind, Template<?> template, String field, State... states) {
+    var request = AggregateRequest.newBuilder().setKind(kind).setTemplate(template.encoded);
+    request.setField(template.path(field)).addAllStates(Space.encode(states));
+    return Optional.ofNullable(Values.decode(call(request).getAggregate().getValue()));
+  }
+}
