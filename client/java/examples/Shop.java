@@ -11,7 +11,7 @@ public class Shop {
   record Stock(String item, long cents, long left) {}
   record Bill(String customer, long cents) {}
   record Order(String id, String customer, String item, long cents, String state) { // the state names the next unit
-    List<Order> becomes(String next) { return List.of(new Order(id, customer, item, cents, next)); }
+    Order becomes(String next) { return new Order(id, customer, item, cents, next); }
   }
   record Alive(String part, int number, String token) {}
 
@@ -36,9 +36,20 @@ public class Shop {
     return () -> server.stop(0);
   }
 
+  /** Writes a tuple unless its key is taken, and returns whether it did. */
+  static boolean add(Record tuple) {
+    try {
+      space.write(tuple);
+      return true;
+    } catch (TupletException error) {
+      if (error.reason().equals("KEY_EXISTS")) return false;
+      throw error;
+    }
+  }
+
   static String place(Order order) {
-    var same = ORDERS.where("id", order.id()); // a repeated request finds the first order
-    space.writeIfAbsent(order, same);
+    var same = ORDERS.where("id", order.id());
+    add(order); // a repeated request finds the first order
     System.out.println(PID + " received " + order.id());
     var done = space.readAsync(same.where("state", Match.oneOf("billed", "sold out")), ofSeconds(10));
     return done.join().map(Order::state).orElse("pending");
@@ -46,21 +57,32 @@ public class Shop {
 
   /** Processing unit: lowers the stock, and passes the order on to billing, in one step. */
   static List<Order> reserve(Claim<Order> claim) {
-    var item = Template.of(Stock.class).where("item", claim.tuple().item());
-    if (claim.update(item, same -> same).left() == 0) return claim.tuple().becomes("sold out");
-    claim.update(item, stock -> new Stock(stock.item(), stock.cents(), stock.left() - 1));
-    System.out.println(PID + " reserving " + claim.tuple().id());
-    return claim.tuple().becomes("billing");
+    var order = claim.tuple();
+    var inStock = Template.of(Stock.class).where("item", order.item()).where("left", Match.atLeast(1));
+    System.out.println(PID + " reserving " + order.id());
+    try {
+      claim.complete(tx -> {
+        tx.increment(inStock, "left", -1);
+        tx.put(order.becomes("billing"));
+      });
+      return List.of();
+    } catch (TupletException error) {
+      if (error.reason().equals("CONDITION_FAILED")) return List.of(order.becomes("sold out"));
+      throw error;
+    }
   }
 
   /** Processing unit: adds the price to the customer's bill, and ends the order, in one step. */
   static List<Order> bill(Claim<Order> claim) throws InterruptedException {
-    var bill = Template.of(Bill.class).where("customer", claim.tuple().customer());
-    space.writeIfAbsent(new Bill(claim.tuple().customer(), 0), bill);
-    claim.update(bill, old -> new Bill(old.customer(), old.cents() + claim.tuple().cents()));
-    System.out.println(PID + " billing " + claim.tuple().id());
+    var order = claim.tuple();
+    System.out.println(PID + " billing " + order.id());
     Thread.sleep(100); // slow work
-    return claim.tuple().becomes("billed");
+    claim.complete(tx -> {
+      long cents = tx.get(Bill.class, order.customer()).map(Bill::cents).orElse(0L);
+      tx.put(new Bill(order.customer(), cents + order.cents()));
+      tx.put(order.becomes("billed"));
+    });
+    return List.of();
   }
 
   /** Runs a part, and renews its heartbeat, until it is replaced. Extra processes stop when no order waits. */
@@ -81,15 +103,16 @@ public class Shop {
   /** Deployment manager: keeps one process for each part, and adds one for each 20 waiting orders. */
   static void manage() throws Exception {
     space.define(Definition.of(Alive.class).key("part", "number").unique());
-    space.writeIfAbsent(new Stock("book", 1200, 1000), Template.of("stock", "book", Match.rest()));
-    space.writeIfAbsent(new Stock("lamp", 4500, 5), Template.of("stock", "lamp", Match.rest()));
+    for (var type : List.of(Order.class, Stock.class, Bill.class)) space.define(Definition.of(type).key("1").unique());
+    add(new Stock("book", 1200, 1000));
+    add(new Stock("lamp", 4500, 5));
     String classPath = System.getProperty("java.class.path");
     for (; ; Thread.sleep(1000))
       for (String part : List.of("balancer", "stock", "billing"))
         for (int number = 1; number <= Math.min(4, 1 + space.count(ORDERS.where("state", part), State.READY, State.CLAIMED) / 20); number++) {
           String token = UUID.randomUUID().toString();
           var alive = Write.of(new Alive(part, number, token)).lease(ofSeconds(60)); // time to start
-          if (space.writeIfAbsent(alive, Template.of("alive", part, number, Match.any())))
+          if (add(alive))
             new ProcessBuilder("java", "-cp", classPath, "Shop", part, "" + number, token).inheritIO().start();
         }
   }

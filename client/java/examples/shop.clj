@@ -3,6 +3,7 @@
   (:require [clojure.string :as string]
             [tuplet.core :as t])
   (:import (com.sun.net.httpserver HttpExchange HttpHandler HttpServer)
+           (dev.tuplet TupletException)
            (java.lang AutoCloseable ProcessHandle)
            (java.net InetSocketAddress)
            (java.util.concurrent Executors)))
@@ -16,10 +17,18 @@
 (defn log [& words]
   (.println System/out (string/join " " (cons (.pid (ProcessHandle/current)) words))))
 
+(defn add!
+  "Writes a tuple unless its key is taken, and returns whether it did."
+  [tuple]
+  (try (t/write! space tuple)
+       true
+       (catch TupletException error
+         (if (= (.reason error) "KEY_EXISTS") false (throw error)))))
+
 (defn answer [catalog method [_ id customer item :as path]]
   (if-some [[_ _ cents] (when (and (= method "PUT") (= (count path) 4)) (get catalog item))]
     ;; A repeated request finds the first order.
-    (do (t/write-if-absent! space [:order id customer item cents "stock"] [:order id t/more])
+    (do (add! [:order id customer item cents "stock"])
         (log "received" id)
         (if-some [done (t/read space [:order id any? any? any? #{"billed" "sold out"}] {:wait 10000})]
           [200 (peek done)]
@@ -44,20 +53,21 @@
 (defn reserve
   "Processing unit: lowers the stock, and passes the order on to billing, in one step."
   [[_ id _ item :as order]]
-  (if (zero? (peek (t/join! [:stock item t/more] identity)))
-    [(assoc order 5 "sold out")]
-    (do (t/join! [:stock item t/more] update 3 dec)
-        (log "reserving" id)
-        [(assoc order 5 "billing")])))
+  (log "reserving" id)
+  (try (t/complete! (fn [tx]
+                      (t/increment! tx [:stock item any? pos?] 3 -1)
+                      (t/put! tx (assoc order 5 "billing"))))
+       (catch TupletException error
+         (if (= (.reason error) "CONDITION_FAILED") [(assoc order 5 "sold out")] (throw error)))))
 
 (defn bill
   "Processing unit: adds the price to the customer's bill, and ends the order, in one step."
   [[_ id customer _ cents :as order]]
-  (t/write-if-absent! space [:bill customer 0] [:bill customer int?])
-  (t/join! [:bill customer int?] update 2 + cents)
   (log "billing" id)
   (Thread/sleep 100) ; slow work
-  [(assoc order 5 "billed")])
+  (t/complete! (fn [tx]
+                 (t/put! tx (update (or (t/get tx :bill customer) [:bill customer 0]) 2 + cents))
+                 (t/put! tx (assoc order 5 "billed")))))
 
 (defn run
   "Runs a part, and renews its heartbeat, until it is replaced. Extra processes stop when no order waits."
@@ -78,14 +88,15 @@
   "Deployment manager: keeps one process for each part, and adds one for each 20 waiting orders."
   []
   (t/define! space :alive {:key [1 2] :unique true})
-  (t/write-if-absent! space [:stock "book" 1200 1000] [:stock "book" t/more])
-  (t/write-if-absent! space [:stock "lamp" 4500 5] [:stock "lamp" t/more])
+  (run! #(t/define! space % {:key 1 :unique true}) [:order :stock :bill])
+  (add! [:stock "book" 1200 1000])
+  (add! [:stock "lamp" 4500 5])
   (while true
     (doseq [part ["balancer" "stock" "billing"]
             number (take (inc (quot (t/count space (orders part)) 20)) [1 2 3 4])
             :let [token (str (random-uuid))
                   alive (t/timed [:alive part number token] {:lease 60000})] ; time to start
-            :when (t/write-if-absent! space alive [:alive part number any?])]
+            :when (add! alive)]
       (let [command ["java" "-cp" (System/getProperty "java.class.path") "clojure.main" *file* part (str number) token]]
         (.start (.inheritIO (ProcessBuilder. ^java.util.List command)))))
     (Thread/sleep 1000)))

@@ -12,19 +12,26 @@
          (t/read space [:shop/order (t/between 1 2) #{:new :old} {:lines [{:n pos?}]} inst? nil?])))
   (is (= [1 0 0] (map #(t/count space [:shop/order % t/more]) [int? string? (t/at-least 2)])))
   (is (nil? (t/take! space [:shop/order int?] {:wait 1})))
-  (is (false? (t/write-if-absent! space [:shop/order] [:shop/order t/more])))
-  (t/write! space [:later 1] {:delay 3600000})
-  (t/write! space [:later 2] {:delay 3600000 :replaces [:later int?]})
-  (is (= [[:later 2]] (t/read-many space [:later any?] {:states [:delayed]})))
+  (t/define! space :later {:key 1 :unique true})
+  (t/write! space [:later 1 :old] {:delay 3600000})
+  (t/put! space [:later 1 :new] {:delay 3600000 :max-delay 7200000})
+  (is (= [[:later 1 "new"]] (t/read-many space [:later t/more] {:states [:delayed]})))
   (is (thrown-with-msg? IllegalArgumentException #"cannot run" (t/read space [:a even?])))
   (is (thrown-with-msg? IllegalArgumentException #"unknown option :leese" (t/write! space [:a] {:leese 1}))))
 
 (deftest transactions-and-views
-  (t/write-many! space [[:stock "a" 1] [:stock "b" 1]])
-  (is (= [:stock "a" 1] (t/update! space [:stock "a" int?] update 2 inc)))
-  (let [both [[:stock "a" int?] [:stock "b" int?]]]
-    (is (thrown-with-msg? IllegalArgumentException #"must return 2" (t/transact! space both (fn [a _] [a]))))
-    (t/transact! space both (fn [a [_ _ n]] [(update a 2 + n) nil [:stock "c" 0]])))
+  (t/define! space :stock {:key 1 :unique true})
+  (t/write-many! space [[:stock "a" 1] [:stock "b" 1] [:stock "d" 0]])
+  (is (= [2 nil] (for [item ["a" "z"]] (t/increment! space [:stock item int?] 2 1))))
+  (is (= [[:stock "a" 3] 2]
+         (t/transact! space (fn [tx]
+                              (t/increment! tx [:stock "a" int?] 2 (peek (t/take! tx [:stock "b" int?])))
+                              (t/put! tx [:stock "c" 0])
+                              (t/delete! tx :stock "d")
+                              [(t/get tx :stock "a") (t/count tx [:stock t/more])]))))
+  (is (thrown-with-msg? Exception #"TUPLE_MISSING"
+                        (t/transact! space #(or (t/read % [:stock "b" int?]) (t/retry! %)) {:wait 1})))
+  (is (thrown-with-msg? Exception #"pass :wait" (t/transact! space #(t/take! % [:stock] {:wait 1}))))
   (with-open [stock (t/view space [:stock string? int?] second)]
     (is (= {"a" [:stock "a" 3] "c" [:stock "c" 0]} @stock))
     (is (= [2 [:stock "a" 3] :none] [(count stock) (get stock "a") (get stock "b" :none)]))))
@@ -41,10 +48,6 @@
     (is (= {:tuples [[:user "cy" {:age 20}]] :cursor nil} (t/read-page space users (assoc by-age :cursor (:cursor page)))))
     (is (= [110 20 50] (map #(% space users "2.age") [t/sum t/min t/max])))
     (is (= [:user "cy" {:age 20}] (t/read space users {:order-by "2.age"}) (t/take! space users {:order-by "2.age"}))))
-  (let [unchanged {:if-revision (:revision (meta (t/get space :user :ann)))}]
-    (t/put! space [:user :ann {}] unchanged)
-    (is (thrown-with-msg? Exception #"REVISION_CHANGED" (t/put! space [:user :ann {}] unchanged)))
-    (is (thrown-with-msg? Exception #"REVISION_CHANGED" (t/delete! space :user :ann unchanged))))
   (is (= [true nil] [(t/delete! space :user :ann) (t/get space :user :ann)])))
 
 (deftest a-definition-has-all-its-options
@@ -64,7 +67,7 @@
                               (case kind
                                 "flat" [:done 1]
                                 "lazy" (let [charge (t/step! :charge (fn [_] {:n (swap! charges inc)}))]
-                                         (t/consume! [:coin])
+                                         (t/transact-step! :pay #(t/take! % [:coin]))
                                          (lazy-seq (if (zero? (.failures t/*claim*))
                                                      (throw (t/failure "busy" {:retry-in 1}))
                                                      [[:done charge]])))))
@@ -102,7 +105,9 @@
   (is (thrown? ArithmeticException (t/with-claim [_ space [:tick]] (/ 1 0))))
   (is (t/unschedule! space "tick"))
   (t/with-claim [[tag] space [:tick]] [[:tock tag]])
-  (is (= [:tock "tick"] (t/read space [:tock any?]))))
+  (is (= [:tock "tick"] (t/read space [:tock any?])))
+  (t/with-claim [_ space [:tock any?]] (t/complete! #(t/write! % [:tack])))
+  (is (= [0 1] (map #(t/count space [% t/more]) [:tock :tack]))))
 
 (defn run
   "Runs all tests in an empty space, and returns whether they passed."

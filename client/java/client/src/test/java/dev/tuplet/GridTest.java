@@ -3,7 +3,6 @@ package dev.tuplet;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CopyOnWriteArrayList;
@@ -26,10 +25,10 @@ class GridTest extends ServerTestBase {
     var ann = new Player("ann", 70, new Address("Rome"));
     var bob = new Player("bob", 90, new Address("Bern"));
     space.put(new Player("ann", 0, null));
-    long revision = space.put(ann);
-    space.put(bob, 0);
-    assertEquals(
-        new Stored<>(Optional.of(ann), revision), space.getWithRevision(Player.class, "ann"));
+    space.put(new Player("bob", 80, bob.address()));
+    space.put(ann);
+    assertEquals(Optional.of(90L), space.increment(PLAYERS.where("name", "bob"), "score", 10));
+    assertEquals(Optional.empty(), space.increment(PLAYERS.where("name", "cy"), "score", 10));
     assertEquals(
         List.of(Optional.empty(), Optional.of(bob)),
         space.getMany(Player.class, List.of("cy", "bob")));
@@ -45,13 +44,14 @@ class GridTest extends ServerTestBase {
   void optionsThatWouldHaveNoEffectAreRejected() {
     var sorted = PLAYERS.orderBy("score");
     invalid("can use orderBy", () -> space.worker(sorted, claim -> null));
-    invalid("can use orderBy", () -> space.replace(sorted, Tuple.of("player")));
+    invalid("can use orderBy", () -> space.increment(sorted, "score", 1));
     invalid("needs orderBy", PLAYERS::descending);
     invalid("no component points", () -> PLAYERS.orderBy("points"));
     invalid("no names", () -> Definition.of("player").key("name"));
     invalid("same position", () -> Definition.of(Player.class, Coach.class).key("name"));
     invalid("at least 1", () -> Definition.of(Player.class).concurrency(0));
-    invalid("delay", () -> space.put(Write.of(Tuple.of("player")).delay(Duration.ofHours(1))));
+    invalid("nested field", () -> space.increment(PLAYERS, "address.zip", 1));
+    invalid("maxDelay", () -> space.write(Write.of(Tuple.of("player")).maxDelay(SHORT)));
   }
 
   @Test

@@ -3,7 +3,6 @@ package dev.tuplet;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
-import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.time.Duration;
 import java.util.Optional;
@@ -71,8 +70,9 @@ class InterruptTest extends ServerTestBase {
   void aTakenTupleIsAbsentAtOnce() throws Exception {
     var token = Template.of("token");
     for (int count = 0; count < 50; count++) {
-      assertTrue(space.writeIfAbsent(Tuple.of("token"), token));
+      space.write(Tuple.of("token"));
       space.take(token);
+      assertEquals(Optional.empty(), space.transactAndGet(tx -> tx.read(token)));
     }
   }
 

@@ -62,7 +62,11 @@ class NotifyTest extends ServerTestBase {
     space.write(Tuple.of("rate", 1));
     try (var own = space.view(rates, Tuple::size, (now, old) -> seen.add(view.join().getAll(2)))) {
       view.complete(own);
-      space.writeReplacing(Tuple.of("rate", 2), rates);
+      space.transact(
+          tx -> {
+            tx.take(rates);
+            tx.write(Tuple.of("rate", 2));
+          });
       assertEquals(List.of(Tuple.of("rate", 2)), seen.take());
     }
   }
@@ -78,6 +82,7 @@ class NotifyTest extends ServerTestBase {
         var own = connect("tuplet://" + proxy.address())) {
       var prices = direct.space("default");
       var all = Template.of(Price.class);
+      prices.define(Definition.of(Price.class).key("item").unique());
       prices.writeMany(List.of(new Price("a", 1), new Price("b", 2), new Price("c", 3)));
       var changes = new LinkedBlockingQueue<List<Price>>();
       var cheap = all.where("cents", Match.lessThan(10));
@@ -85,9 +90,9 @@ class NotifyTest extends ServerTestBase {
           own.space("default")
               .view(cheap, Price::item, (now, old) -> changes.add(Arrays.asList(now, old)));
       assertEquals(3, view.size());
-      patiently(() -> prices.update(all.where("item", "a"), old -> new Price("a", 5)));
+      prices.put(new Price("a", 5));
       assertEquals(List.of(new Price("a", 5), new Price("a", 1)), changes.take());
-      patiently(() -> prices.update(all.where("item", "b"), old -> new Price("b", 50)));
+      prices.put(new Price("b", 50));
       assertEquals(Arrays.asList(null, new Price("b", 2)), changes.take());
       var restarts = new AtomicInteger();
       own.space("default")
@@ -99,7 +104,7 @@ class NotifyTest extends ServerTestBase {
         proxy.cut();
         prices.take(all.where("item", "c"), Duration.ZERO);
         for (int count = 0; count < 5; count++) {
-          prices.writeReplacing(new Price("z", 99), all.where("item", "z"));
+          prices.put(new Price("z", 99));
           Thread.sleep(300);
         }
         proxy.mend();

@@ -4,7 +4,6 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.time.Duration;
-import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
@@ -13,10 +12,6 @@ import org.junit.jupiter.api.function.Executable;
 
 /** One server and client for all tests. They run at the same time, so each uses its own tags. */
 abstract class ServerTestBase {
-  interface Code {
-    void run() throws Exception;
-  }
-
   static final Duration SHORT = Duration.ofMillis(10);
   static final TestServer server = new TestServer();
   static final TupletClient client = connect(server.url());
@@ -43,21 +38,6 @@ abstract class ServerTestBase {
 
   static void until(Callable<Boolean> condition) throws Exception {
     while (!condition.call()) Thread.sleep(100);
-  }
-
-  /**
-   * Repeats a transaction that has changed nothing, because the machine was too busy or a dead
-   * client has its tuples.
-   */
-  static void patiently(Code transaction) throws Exception {
-    while (true) {
-      try {
-        transaction.run();
-        return;
-      } catch (TupletException error) {
-        if (!List.of("TUPLE_BUSY", "CLAIM_LOST").contains(error.reason())) throw error;
-      }
-    }
   }
 
   static TupletException fails(String reason, Executable code) {

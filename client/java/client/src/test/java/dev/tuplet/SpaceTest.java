@@ -2,7 +2,6 @@ package dev.tuplet;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
-import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.nio.file.Path;
 import java.time.Duration;
@@ -14,20 +13,23 @@ import org.junit.jupiter.api.Test;
 /** Writes, health, schedules and their errors. */
 class SpaceTest extends ServerTestBase {
   @Test
-  void writesHaveConditionsLeasesAndDelays() throws Exception {
+  void writesHaveLeasesAndDelays() throws Exception {
     var all = Template.of("put", Long.class);
-    assertEquals(
-        List.of(true, false),
-        List.of(
-            space.writeIfAbsent(Tuple.of("put", 1), all),
-            space.writeIfAbsent(Tuple.of("put", 2), all)));
-    space.writeReplacing(Tuple.of("put", 3), all);
-    assertFalse(space.replace(Template.of("put", 1), Tuple.of("put", 4)));
-    assertTrue(space.replace(Template.of("put", 3), Tuple.of("put", 4)));
+    space.write(Tuple.of("put", 4));
     space.write(Write.of(Tuple.of("put", 5)).delay(Duration.ofHours(1)));
     space.write(Write.of(Tuple.of("put", 6)).lease(SHORT));
-    until(() -> space.readMany(all, 9).equals(List.of(Tuple.of("put", 4))));
+    until(() -> space.readMany(all, 9).equals(List.of(Tuple.of("put", 4), Tuple.of("put", 5))));
     assertEquals(List.of(Tuple.of("put", 5)), space.readMany(all, 9, State.DELAYED));
+  }
+
+  @Test
+  void aPutWithADelayDebouncesUntilItsLimit() throws Exception {
+    space.define(Definition.of("index").key("1").unique());
+    var all = Template.of("index", Match.rest());
+    space.put(Write.of(Tuple.of("index", "page", 1)).delay(Duration.ofHours(1)));
+    assertEquals(1, space.count(all, State.DELAYED));
+    space.put(Write.of(Tuple.of("index", "page", 2)).delay(Duration.ofHours(1)).maxDelay(SHORT));
+    assertEquals(Tuple.of("index", "page", 2), space.take(all));
   }
 
   @Test
@@ -41,7 +43,6 @@ class SpaceTest extends ServerTestBase {
         () -> client.space("nowhere").worker(Template.of("a"), claim -> null).await());
     fails("SPACE_NOT_FOUND", () -> client.space("nowhere").view(Template.of("a"), Tuple::size));
     fails("REQUEST_TOO_LARGE", () -> space.write(Tuple.of("a", new byte[5_000_000])));
-    fails("TUPLE_MISSING", () -> space.update(Template.of("missing"), tuple -> tuple));
     fails(
         "CONNECTION_LOST",
         () -> TupletClient.builder().url("tuplet://127.0.0.1:1").timeout(SHORT).connect());

@@ -1,127 +1,235 @@
 package dev.tuplet;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.util.List;
-import java.util.function.Consumer;
+import java.util.Optional;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Function;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 
-/** Changes of several tuples at once. */
+/** Transactions with records, exceptions and threads. The conformance suite tests the rest. */
 class TransactionTest extends ServerTestBase {
   record Account(String name, long cents) {
     Account plus(long more) {
       return new Account(name, cents + more);
     }
+  }
 
-    static Template<Account> open(String name) {
-      space.write(new Account(name, 0));
-      return Template.of(Account.class).where("name", name);
-    }
+  record Seat(long number) {}
+
+  private static final Template<Account> ACCOUNTS = Template.of(Account.class);
+
+  @BeforeAll
+  static void define() {
+    space.define(Definition.of(Account.class).key("name").unique());
+  }
+
+  private static long cents(Reads reads, String name) {
+    return reads.get(Account.class, name).orElseThrow().cents();
+  }
+
+  /** Changes an account from inside the function of a transaction. */
+  private static void interfere(String name) {
+    var sum = outcome(background(() -> space.increment(ACCOUNTS.where("name", name), "cents", 1)));
+    assertTrue(((Optional<?>) sum).isPresent());
   }
 
   @Test
-  void aTransactionChangesEverythingOrNothing() throws Exception {
-    var c = Account.open("c");
-    var d = Account.open("d");
-    var ticket = Template.of("ticket");
-    space.write(Tuple.of("ticket"));
-    var all = List.of(c, d, ticket);
-    Consumer<Transaction> change =
-        transaction -> {
-          transaction.update(c, account -> account.plus(1));
-          transaction.remove(ticket);
-          transaction.write(Tuple.of("receipt"));
+  void transactionsInManyThreadsLoseNoUpdate() throws Exception {
+    Callable<Void> deposit =
+        () -> {
+          space.transact(
+              tx -> tx.put(tx.get(Account.class, "a").orElse(new Account("a", 0)).plus(10)));
+          return null;
         };
-    invalid(
-        "halfway",
-        () ->
-            patiently(
-                () ->
-                    space.transact(
-                        all,
-                        change.andThen(
-                            transaction -> {
-                              throw new IllegalArgumentException("halfway");
-                            }))));
-    fails(
-        "CHANGE_FAILED",
-        () ->
-            patiently(
-                () ->
-                    space.transact(
-                        all,
-                        change.andThen(
-                            transaction -> {
-                              try {
-                                transaction.update(d, account -> account.plus(1 / account.cents()));
-                              } catch (ArithmeticException swallowed) {
-                                // The program overlooks that half of its change is missing.
-                              }
-                            }))));
-    invalid(
-        "would exist twice",
-        () ->
-            patiently(() -> space.transact(all, change.andThen(each -> each.write(each.get(c))))));
-    invalid("its own template", () -> space.transact(List.of(c, c), change));
-    // For the servers, a client that is cut off has died.
-    var proxy = new Proxy(server.url());
-    var own = connect("tuplet://" + proxy.address());
-    fails(
-        "CLIENT_CLOSED",
-        () ->
-            patiently(
-                () ->
-                    own.space("default")
-                        .transact(
-                            all,
-                            change.andThen(
-                                transaction -> {
-                                  outcome(
-                                      background(
-                                          () -> {
-                                            proxy.cut();
-                                            return null;
-                                          }));
-                                  own.close();
-                                }))));
-    patiently(() -> space.transact(all, change));
-    assertEquals(List.of(new Account("c", 1), new Account("d", 0)), space.readMany(c.or(d), 9));
-    assertEquals(
-        List.of(0L, 1L), List.of(space.count(ticket), space.count(Template.of("receipt"))));
+    for (var each : Stream.generate(() -> background(deposit)).limit(8).toList()) each.get();
+    assertEquals(80, cents(space, "a"));
   }
 
   @Test
-  void aJobChangesOtherTuplesOnlyWhenItIsCompleted() throws Exception {
-    var account = Account.open("e");
-    var free = Template.of("seat", Long.class, "free");
-    space.writeMany(
-        List.of(
-            Tuple.of("booking"),
-            Tuple.of("voucher"),
-            Tuple.of("seat", 1, "free"),
-            Tuple.of("seat", 2, "free")));
-    try (var worker =
-        space.worker(
-            Template.of("booking"),
-            claim -> {
-              for (int count = 0; count < 2; count++) {
-                claim.update(account, each -> each.plus(5));
-                claim.update(free, seat -> Tuple.of("seat", seat.get(1), "booked"));
-              }
-              claim.take(Template.of("voucher"));
-              if (claim.failures() == 0) claim.step("wrong", key -> claim.take(free));
-              return List.of(Tuple.of("booked", claim.reasons().get(0)));
-            })) {
-      assertTrue(
-          space
-              .take(Template.of("booked", String.class))
-              .getString(1)
-              .contains("a step cannot take"));
-    }
-    until(
+  void anExceptionChangesNothingAndCountsOnlyIfItsReadsStillHold() {
+    space.put(new Account("b", 0));
+    var runs = new AtomicInteger();
+    invalid(
+        "has 1",
         () ->
-            space.read(account).orElseThrow().cents() == 10
-                && space.count(free.or(Template.of("voucher"))) == 0);
+            space.transact(
+                tx -> {
+                  long cents = cents(tx, "b");
+                  tx.delete(Account.class, "b");
+                  if (runs.incrementAndGet() == 1) interfere("b");
+                  throw new IllegalArgumentException("b has " + cents);
+                }));
+    assertEquals(1, cents(space, "b"));
+  }
+
+  @Test
+  void aFunctionCannotSwallowAWait() throws Exception {
+    var caught = new CopyOnWriteArrayList<Exception>();
+    var waits = new CountDownLatch(1);
+    Function<Transaction, Object> body =
+        tx -> {
+          try {
+            return tx.take(Template.of("gpu"));
+          } catch (Exception error) {
+            return caught.add(error);
+          } catch (Throwable asInRunCatching) {
+            waits.countDown();
+            return "none";
+          }
+        };
+    var taking = background(() -> space.transactAndGet(body));
+    waits.await();
+    space.write(Tuple.of("gpu"));
+    assertEquals(List.of(Tuple.of("gpu"), List.of()), List.of(taking.get(), caught));
+  }
+
+  @Test
+  void aFunctionCannotSwallowAConflict() {
+    space.put(new Account("c", 0));
+    var runs = new AtomicInteger();
+    Function<Transaction, Long> body =
+        tx -> {
+          long before = cents(tx, "c");
+          if (runs.incrementAndGet() == 1) interfere("c");
+          try {
+            return before + cents(tx, "c");
+          } catch (Throwable asInRunCatching) {
+            return -1L;
+          }
+        };
+    assertEquals(2, space.transactAndGet(body));
+  }
+
+  @Test
+  void aWaitEndsWithItsLimitOrAnInterrupt() {
+    var never = Template.of("never taken");
+    var error = fails("TUPLE_MISSING", () -> space.transact(SHORT, tx -> tx.take(never)));
+    assertSame(never, error.condition().orElseThrow());
+    fails("REQUEST_INVALID", () -> space.transact(Transaction::retry));
+    fails(
+        "CANCELLED",
+        () ->
+            space.transact(
+                tx -> {
+                  tx.read(never);
+                  Thread.currentThread().interrupt();
+                  tx.retry();
+                }));
+    assertTrue(Thread.interrupted());
+  }
+
+  @Test
+  void theExceptionHasTheConditionThatHasFailed() throws Exception {
+    var account = new Account("d", 1);
+    var rich = ACCOUNTS.where("name", "d").where("cents", Match.atLeast(2));
+    space.writeMany(List.of(account, Tuple.of("payment")));
+    try (var claim = space.claim(Template.of("payment"))) {
+      var error =
+          fails(
+              "CONDITION_FAILED",
+              () ->
+                  claim.complete(
+                      tx -> {
+                        tx.write(Tuple.of("paid"));
+                        tx.increment(rich, "cents", -2);
+                      }));
+      assertSame(rich, error.condition().orElseThrow());
+      error = fails("KEY_EXISTS", () -> claim.complete(Tuple.of("paid"), account));
+      assertSame(account, error.condition().orElseThrow());
+      assertEquals(1L, claim.<Long>completeAndGet(tx -> cents(tx, "d")));
+    }
+    assertEquals(0, space.count(Template.of("paid").or(Template.of("payment"))));
+  }
+
+  @Test
+  void aFunctionCannotCallItsSpaceOrKeepItsTransaction() {
+    var same = client.space("default");
+    var stray = Template.of("stray");
+    List<Callable<?>> calls =
+        List.of(
+            () -> same.count(stray),
+            () -> same.read(stray),
+            () -> same.take(stray, SHORT),
+            () -> same.cancel(stray),
+            () -> same.writeAsync(Tuple.of("stray")),
+            () -> same.transactAndGet(tx -> tx.count(stray)));
+    var other = client.admin().createSpace("beside");
+    Transaction ended =
+        space.transactAndGet(
+            tx -> {
+              for (var call : calls) throwing(TupletException.class, "Use `tx`", call::call);
+              assertEquals(0, other.count(stray));
+              var elsewhere = (TupletException) outcome(background(() -> tx.count(stray)));
+              assertEquals("REQUEST_INVALID", elsewhere.reason());
+              return tx;
+            });
+    fails("REQUEST_INVALID", () -> ended.write(Tuple.of("stray")));
+    assertEquals(0, space.count(stray));
+  }
+
+  @Test
+  void aJobWaitsForASeatWithoutItsWorkerAndHoldsItOnce() throws Exception {
+    var bookings = Template.of("booking");
+    space.write(Tuple.of("booking"));
+    Handler<Tuple> book =
+        claim -> {
+          try {
+            var seat = claim.transact("hold", Seat.class, tx -> tx.take(Template.of(Seat.class)));
+            claim.sleep("pay", SHORT);
+            return List.of(Tuple.of("ticket", seat.number()));
+          } catch (Exception error) {
+            return List.of(Tuple.of("ticket", error.toString()));
+          }
+        };
+    try (var worker = space.worker(bookings, book)) {
+      until(() -> space.count(bookings, State.DELAYED) == 1);
+      space.writeMany(List.of(new Seat(1), new Seat(2)));
+      assertEquals(1L, space.take(Template.of("ticket", Match.any())).get(1));
+    }
+    assertEquals(List.of(new Seat(2)), space.readMany(Template.of(Seat.class)));
+  }
+
+  @Test
+  void aJobFailsIfAnotherRecordHasTheKeyOfItsResult() throws Exception {
+    space.writeMany(List.of(new Account("e", 1), Tuple.of("opening")));
+    var failure = new CompletableFuture<Throwable>();
+    var options =
+        WorkerOptions.defaults().maxErrors(1).onFailure((error, job) -> failure.complete(error));
+    var opening = Template.of("opening");
+    try (var worker = space.worker(opening, options, claim -> List.of(new Account("e", 0)))) {
+      assertTrue(failure.get().getMessage().contains("tx.put"));
+      until(() -> space.count(opening, State.DEAD) == 1);
+    }
+    assertEquals(1, cents(space, "e"));
+  }
+
+  @Test
+  void aTransactionOfTheSpaceCompletesTheJobsOfAWorker() throws Exception {
+    var failures = new CopyOnWriteArrayList<Throwable>();
+    var options = WorkerOptions.defaults().onFailure((error, job) -> failures.add(error));
+    space.writeMany(List.of(Tuple.of("elsewhere"), Tuple.of("elsewhere")));
+    Handler<Tuple> handler =
+        claim -> {
+          space.transact(
+              tx -> {
+                tx.complete(claim);
+                tx.write(Tuple.of("done elsewhere"));
+              });
+          return List.of();
+        };
+    try (var worker = space.worker(Template.of("elsewhere"), options, handler)) {
+      until(() -> space.count(Template.of("done elsewhere")) == 2);
+    }
+    assertEquals(List.of(), failures);
   }
 }

@@ -97,7 +97,7 @@ class WorkerTest extends ServerTestBase {
             claim -> {
               var line =
                   claim.step("first (1)", Line.class, key -> new Line(key, keys.add(key) ? 1 : 0));
-              if (claim.failures() == 0) claim.save(Tuple.of("steps", 7));
+              claim.transact("save", tx -> tx.increment(Template.of("steps", Long.class), "1", 7));
               try {
                 claim.step(
                     "second",
@@ -221,7 +221,7 @@ class WorkerTest extends ServerTestBase {
     var prices = Template.of(Price.class);
     var events = space.readers().create("audit", prices, Event.Kind.REPLACED);
     space.write(new Price(1));
-    assertEquals(new Price(1), space.update(prices, old -> new Price(2)));
+    space.increment(prices, "cents", 1);
     var event = space.take(events);
     assertEquals(
         List.of(Event.Kind.REPLACED, new Price(1), new Price(2)),
