@@ -14,11 +14,10 @@ func text(value string) *pb.Value {
 	return &pb.Value{Kind: &pb.Value_StringValue{StringValue: value}}
 }
 
-func sleep(job *pb.Tuple) *pb.SettleItem {
+func sleep(job *pb.Tuple) []*pb.Change {
 	time.Sleep(time.Duration(job.Fields[2].GetIntValue()) * time.Millisecond)
 	result := &pb.Tuple{Fields: []*pb.Value{text("slept"), job.Fields[1]}}
-	done := &pb.Completion{Results: []*pb.WriteItem{{Tuple: result}}}
-	return &pb.SettleItem{Outcome: &pb.SettleItem_Complete{Complete: done}}
+	return []*pb.Change{{Kind: &pb.Change_Write{Write: &pb.WriteItem{Tuple: result}}}}
 }
 
 func main() {

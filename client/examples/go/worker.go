@@ -8,7 +8,7 @@ import (
 )
 
 // work runs each job in a goroutine, until the stream fails.
-func work(client pb.WorkerServiceClient, start *pb.WorkStart, handle func(*pb.Tuple) *pb.SettleItem) error {
+func work(client pb.WorkerServiceClient, start *pb.WorkStart, handle func(*pb.Tuple) []*pb.Change) error {
 	stream, err := client.Work(context.Background())
 	if err != nil {
 		return err
@@ -20,9 +20,9 @@ func work(client pb.WorkerServiceClient, start *pb.WorkStart, handle func(*pb.Tu
 		stream.Send(request) // If it fails, Recv returns the error.
 	}
 	run := func(job *pb.Assignment) {
-		end := handle(job.Tuple.Tuple)
-		end.Claim = job.Claim
-		send(&pb.WorkRequest{Reports: []*pb.Report{{Settle: end}}})
+		changes := []*pb.Change{{Kind: &pb.Change_Complete{Complete: job.Claim}}}
+		changes = append(changes, handle(job.Tuple.Tuple)...)
+		send(&pb.WorkRequest{Reports: []*pb.Report{{Commit: &pb.Transaction{Changes: changes}}}})
 	}
 	send(&pb.WorkRequest{Start: start})
 	for {

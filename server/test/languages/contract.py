@@ -289,6 +289,8 @@ def main():
     # Notify, broken off and resumed.
     notify(spaces)
 
+    transactions(spaces)
+
     # Errors: the code, and the reason from the details.
     try:
         spaces.Read(
@@ -345,6 +347,50 @@ def main():
             error,
         )
     print(f"1..{checks}")
+
+
+def transactions(spaces):
+    definition = space_pb2.Definition(tags=[value("stock")], key=["1"], unique=True)
+    spaces.Define(space_pb2.DefineRequest(space=SPACE, definition=definition))
+
+    def put(*row):
+        return space_pb2.Change(put=space_pb2.Put(tuple=make(*row)))
+
+    def get(*changes):
+        transaction = space_pb2.Transaction(changes=changes)
+        return spaces.Get(
+            space_pb2.GetRequest(
+                space=SPACE, tag=value("stock"), keys=[value("book")], transaction=transaction
+            )
+        )
+
+    def commit(*changes, checks=()):
+        """Returns the ErrorInfo, or None after a success."""
+        transaction = space_pb2.Transaction(changes=changes, checks=checks)
+        try:
+            spaces.Commit(space_pb2.CommitRequest(space=SPACE, transaction=transaction))
+        except grpc.RpcError as error:
+            return error_info(error)
+
+    absent = get()
+    error = commit(put("stock", "book", 5))
+    check("commits a put", error is None, error)
+    error = commit(put("stock", "book", 1), checks=[absent.check])
+    check("a check protects an absence", error is not None and error.reason == "CONFLICT", error)
+    own = get(put("stock", "book", 4))
+    check("a read sees the changes so far", fields(own.found[0]) == ["stock", "book", 4], own)
+    error = commit(put("stock", "book", 4), checks=[own.check])
+    check("commits what it has read", error is None, error)
+    lower = space_pb2.Increment(template=template("stock", "lamp", ANY), field=2, delta=value(-1))
+    error = commit(put("stock", "book", 0), space_pb2.Change(increment=lower))
+    check(
+        "a failed condition names its change",
+        error is not None
+        and (error.reason, error.metadata["field"]) == ("CONDITION_FAILED", "transaction.changes[1]"),
+        error,
+    )
+    left = fields(get().found[0])
+    check("and changes nothing", left == ["stock", "book", 4], left)
 
 
 def notify(spaces):

@@ -72,8 +72,7 @@ async function checkKills(t: ExecutionContext, program: string): Promise<void> {
     }
   }
   const total = kills * jobsPerKill;
-  // Results in another partition become visible after their job is gone.
-  while ((await space.count(jobs)) > 0 || (await space.count(results)) < total) {
+  while ((await space.count(jobs)) > 0) {
     t.is(await space.count(jobs, { states: ['dead'] }), 0);
     await pause(200);
   }

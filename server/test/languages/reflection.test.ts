@@ -26,8 +26,8 @@ async function run(command: string): Promise<string> {
   return (await promisify(execFile)('bash', ['-c', command], { env })).stdout;
 }
 
-function guideScript(tool: string, address: string): string {
-  const parts = [tool, 'calls'].map((tag) => blocks.find(({ tags }) => tags.includes(tag))?.code);
+function guideScript(tool: string, address: string, calls = 'calls'): string {
+  const parts = [tool, calls].map((tag) => blocks.find(({ tags }) => tags.includes(tag))?.code);
   return parts.join('').replaceAll('localhost:7447', address);
 }
 
@@ -66,6 +66,12 @@ test('both tools find every method, with its comment, and can check the health',
 for (const tool of ['grpcurl', 'buf']) {
   test(`${tool} writes, reads, takes and watches`, async (t) => {
     await checkCalls(t, guideScript(tool, await serve(t)));
+  });
+
+  test(`${tool} commits a transaction, but not with an old check`, async (t) => {
+    const script = guideScript(tool, await serve(t), 'commit');
+    const output = await run(`exec 2>&1\n${script}\ntrue`);
+    t.regex(output, /("written".*){2}aborted/is);
   });
 
   test(`${tool} does the same with TLS and a token`, async (t) => {

@@ -1,5 +1,5 @@
 //! Turns each job ["sleep", id, milliseconds] into ["slept", id], 8 at a time.
-use pb::{settle_item::Outcome, *};
+use pb::*;
 use std::time::Duration;
 
 mod worker;
@@ -11,13 +11,12 @@ fn text(value: &str) -> Value {
     Value { kind: Some(value::Kind::StringValue(value.into())) }
 }
 
-fn sleep(job: Tuple) -> Outcome {
+fn sleep(job: Tuple) -> Vec<change::Kind> {
     if let Some(value::Kind::IntValue(ms @ 0..)) = job.fields[2].kind {
         std::thread::sleep(Duration::from_millis(ms as u64));
     }
     let tuple = Some(Tuple { fields: vec![text("slept"), job.fields[1].clone()] });
-    let results = vec![WriteItem { tuple, ..Default::default() }];
-    Outcome::Complete(Completion { results, ..Default::default() })
+    vec![change::Kind::Write(WriteItem { tuple, ..Default::default() })]
 }
 
 #[tokio::main]
