@@ -60,7 +60,11 @@ final class Proxy {
     }
   }
 
-  private static void start(ServerTestBase.Code code) {
+  private interface Code {
+    void run() throws Exception;
+  }
+
+  private static void start(Code code) {
     Sender.daemons("proxy")
         .newThread(
             () -> {

@@ -11,9 +11,11 @@ import dev.tuplet.Event;
 import dev.tuplet.Failure;
 import dev.tuplet.Handler;
 import dev.tuplet.Match;
+import dev.tuplet.Reads;
 import dev.tuplet.Space;
 import dev.tuplet.Template;
 import dev.tuplet.TestServer;
+import dev.tuplet.Transaction;
 import dev.tuplet.Tuple;
 import dev.tuplet.TupletClient;
 import dev.tuplet.TupletException;
@@ -39,6 +41,7 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Function;
 
 /** Turns the commands of the conformance suite into calls: see client/conformance/README.md. */
 public final class Driver {
@@ -50,6 +53,9 @@ public final class Driver {
   private static final Map<Long, BlockingQueue<Command>> runs = new ConcurrentHashMap<>();
   private static final ExecutorService threads = Executors.newCachedThreadPool();
   private static final AtomicInteger lastRun = new AtomicInteger();
+
+  /** The templates as the suite has sent them, for the conditions of errors. */
+  private static final Map<Object, Object> templates = new ConcurrentHashMap<>();
 
   private record Connection(TupletClient client, Space space, String url) implements AutoCloseable {
     @Override
@@ -87,8 +93,13 @@ public final class Driver {
       return toTuple(get("tuple"));
     }
 
+    Write write() {
+      return new Write(tuple(), time("leaseMs"), time("delayMs"), time("maxDelayMs"));
+    }
+
     Template<Tuple> template() {
       var template = toTemplate(get("template"));
+      templates.put(template, get("template"));
       if (has("orderBy")) template = template.orderBy(text("orderBy"));
       return has("descending") ? template.descending() : template;
     }
@@ -124,16 +135,25 @@ public final class Driver {
     aborts.put(command.number("id"), () -> begun.thenRun(() -> task.cancel(true)));
   }
 
-  private static Void answer(Command command, Claim<?> own) throws Exception {
+  private static Void answer(Command command, Object own) throws Exception {
     try {
       var target = command.has("on") ? objects.get(command.number("on")) : own;
       print("id", command.get("id"), "value", execute(command, target));
       return null;
     } catch (Throwable error) {
-      var reason = error instanceof TupletException known ? known.reason() : null;
-      print("id", command.get("id"), "error", object("reason", reason, "message", "" + error));
+      var known = error instanceof TupletException tuplet ? tuplet : null;
+      var reason = known == null ? null : known.reason();
+      var condition = known == null ? null : known.condition().map(Driver::asSent);
+      var described = object("reason", reason, "condition", condition, "message", "" + error);
+      print("id", command.get("id"), "error", described);
+      if (command.has("catch") && error instanceof Exception) return null;
       throw error;
     }
+  }
+
+  private static Object asSent(Object condition) {
+    if (condition instanceof Write write) return write.tuple();
+    return templates.getOrDefault(condition, condition);
   }
 
   private static Object execute(Command c, Object target) throws Exception {
@@ -156,6 +176,7 @@ public final class Driver {
               .completeOnTimeout(null, c.number("ms"), TimeUnit.MILLISECONDS)
               .join();
       default -> {
+        if (target instanceof Transaction tx) return inTransaction(c, tx);
         return target instanceof Connection own ? change(c, own) : onClaim(c, target);
       }
     }
@@ -186,8 +207,9 @@ public final class Driver {
                   .timeout(c.time("timeoutMs"))
                   .build()
                   .space(space.name());
-        space.write(new Write(c.tuple(), c.time("leaseMs"), c.time("delayMs", Duration.ZERO)));
+        space.write(c.write());
       }
+      case "put" -> space.put(c.write());
       case "define" -> space.define(definition((List<?>) c.get("tags"), c.part("definition")));
       case "writeMany" -> space.writeMany(toTuples(c.get("tuples")));
       case "notify" ->
@@ -227,29 +249,12 @@ public final class Driver {
           c.has("waitMs") ? space.read(c.template(), c.time("waitMs")) : space.read(c.template());
       case "take" ->
           c.has("waitMs") ? space.take(c.template(), c.time("waitMs")) : space.take(c.template());
-      case "readMany" ->
-          c.has("limit") ? space.readMany(c.template(), c.limit()) : space.readMany(c.template());
       case "readPage" -> {
         var page = space.readPage(c.template(), c.limit(), c.text("cursor"));
         yield object("tuples", page.tuples(), "cursor", page.cursor());
       }
-      case "sum" -> space.sum(c.template(), c.text("field"));
-      case "min" -> space.min(c.template(), c.text("field"));
-      case "max" -> space.max(c.template(), c.text("field"));
       case "definitions" -> space.definitions().stream().map(Driver::describe).toList();
-      case "put" -> {
-        var write = Write.of(c.tuple()).lease(c.time("leaseMs"));
-        yield c.has("ifRevision") ? space.put(write, c.number("ifRevision")) : space.put(write);
-      }
-      case "get" -> space.get(c.get("tag"), c.get("key"));
-      case "getMany" -> space.getMany(c.get("tag"), (List<?>) c.get("keys"));
-      case "revision" -> space.getWithRevision(c.get("tag"), c.get("key")).revision();
-      case "delete" ->
-          c.has("ifRevision")
-              ? space.delete(c.get("tag"), c.get("key"), c.number("ifRevision"))
-              : space.delete(c.get("tag"), c.get("key"));
-      case "writeIfAbsent" -> space.writeIfAbsent(c.tuple(), c.template());
-      case "count" -> space.count(c.template());
+      case "delete" -> space.delete(c.get("tag"), c.get("key"));
       case "cancel" -> space.cancel(c.template());
       case "jobs.redrive" -> space.jobs().redrive(c.template());
       case "jobs.stop" -> space.jobs().stop(c.template(), c.text("reason"));
@@ -257,7 +262,7 @@ public final class Driver {
           space.jobs().history(c.template(), 10_000).stream()
               .map(job -> object("tuple", job.tuple(), "outcome", job.outcome()))
               .toList();
-      case "transact" -> transact(c, space);
+      case "transact" -> space.transactAndGet(c.time("waitMs", FOREVER), transaction(c));
       case "schedules.set" ->
           c.has("cron")
               ? space.schedules().set(name, c.text("cron"), ZoneOffset.UTC, c.tuple())
@@ -279,6 +284,21 @@ public final class Driver {
                 : space.claim(c.template(), wait);
         yield found.map(claim -> keep(c, claim).tuple());
       }
+      default -> read(c, space);
+    };
+  }
+
+  private static Object read(Command c, Reads reads) {
+    return switch (c.text("op").replace("tx.", "")) {
+      case "get" -> reads.get(c.get("tag"), c.get("key"));
+      case "getMany" -> reads.getMany(c.get("tag"), (List<?>) c.get("keys"));
+      case "read" -> reads.read(c.template());
+      case "readMany" ->
+          c.has("limit") ? reads.readMany(c.template(), c.limit()) : reads.readMany(c.template());
+      case "count" -> reads.count(c.template());
+      case "sum" -> reads.sum(c.template(), c.text("field"));
+      case "min" -> reads.min(c.template(), c.text("field"));
+      case "max" -> reads.max(c.template(), c.text("field"));
       default -> throw new UnsupportedOperationException(c.text("op"));
     };
   }
@@ -309,23 +329,41 @@ public final class Driver {
     return object("tags", tags, "version", definition.getVersion());
   }
 
-  private static Object transact(Command c, Space space) {
-    var templates = ((List<?>) c.get("templates")).stream().map(Driver::toTemplate).toList();
-    return space.transactAndGet(
-        templates,
-        c.time("waitMs", Duration.ofSeconds(5)),
-        transaction -> {
-          if (!c.has("results")) throw new IllegalStateException("no results");
-          var old = templates.stream().map(transaction::get).toList();
-          var results = toTuples(c.get("results"));
-          for (int at = 0; at < results.size(); at++) {
-            var result = results.get(at);
-            if (at >= templates.size()) transaction.write(result);
-            else if (result == null) transaction.remove(templates.get(at));
-            else transaction.update(templates.get(at), tuple -> result);
-          }
-          return old;
-        });
+  private static Function<Transaction, Object> transaction(Command c) {
+    return tx -> {
+      try {
+        return run(c, "transaction", List.of(), null, tx);
+      } catch (RuntimeException unchecked) {
+        throw unchecked;
+      } catch (Exception checked) {
+        throw new IllegalStateException(checked);
+      }
+    };
+  }
+
+  private static Object inTransaction(Command c, Transaction tx) {
+    switch (c.text("op")) {
+      case "tx.write" -> tx.write(c.write());
+      case "tx.writeMany" -> tx.writeMany(toTuples(c.get("tuples")));
+      case "tx.put" -> tx.put(c.write());
+      case "tx.delete" -> tx.delete(c.get("tag"), c.get("key"));
+      case "tx.increment" -> tx.increment(c.template(), c.text("field"), c.number("delta"));
+      case "tx.complete" -> tx.complete((Claim<?>) objects.get(c.number("claim")));
+      case "tx.retry" -> tx.retry();
+      case "tx.take" -> {
+        return tx.take(c.template());
+      }
+      case "tx.takeIfExists" -> {
+        return tx.takeIfExists(c.template());
+      }
+      case "tx.takeMany" -> {
+        return tx.takeMany(c.template(), c.has("min") ? (int) c.number("min") : 0, c.limit());
+      }
+      default -> {
+        return read(c, tx);
+      }
+    }
+    return null;
   }
 
   private static Object onClaim(Command c, Object target) throws Exception {
@@ -333,21 +371,19 @@ public final class Driver {
     var claim = (Claim<Tuple>) target;
     var name = c.text("name");
     switch (c.text("op")) {
-      case "claim.complete" -> claim.complete(toTuples(c.get("results")));
+      case "claim.complete" -> {
+        if (!c.has("results")) return claim.completeAndGet(transaction(c));
+        claim.complete(toTuples(c.get("results")));
+      }
       case "claim.fail" -> claim.fail(failure(c, c.text("reason")));
       case "claim.release" -> claim.release();
-      case "claim.undo" -> claim.undo();
       case "claim.extend" -> claim.extend(c.time("ms"));
-      case "claim.save" -> claim.save(c.tuple());
       case "claim.sleep" -> {
         if (c.has("until")) claim.sleepUntil(name, Instant.ofEpochMilli(c.number("until")));
         else claim.sleep(name, c.time("ms"));
       }
-      case "claim.take" -> {
-        return claim.take(c.template());
-      }
-      case "claim.update" -> {
-        return claim.update(c.template(), old -> c.tuple());
+      case "claim.transact" -> {
+        return claim.transact(name, Object.class, transaction(c));
       }
       case "claim.step" -> {
         return claim.step(name, Object.class, key -> run(c, "step", List.of(claim), key));
@@ -395,8 +431,14 @@ public final class Driver {
     }
   }
 
-  /** Executes the commands of a run, and returns its value. */
   private static Object run(Command of, String event, List<Claim<Tuple>> claims, String key)
+      throws Exception {
+    return run(of, event, claims, key, claims.get(0));
+  }
+
+  /** Executes the commands of a run, by default on {@code own}, and returns its value. */
+  private static Object run(
+      Command of, String event, List<Claim<Tuple>> claims, String key, Object own)
       throws Exception {
     long run = lastRun.incrementAndGet();
     runs.put(run, new LinkedBlockingQueue<>());
@@ -406,12 +448,12 @@ public final class Driver {
                 job ->
                     object("tuple", job.tuple(), "errors", job.errors(), "crashes", job.crashes()))
             .toList();
-    var why = claims.get(0).ending().map(Claim.Ending::reason);
+    var why = claims.stream().findFirst().flatMap(Claim::ending).map(Claim.Ending::reason);
     print("event", event, "of", of.get("id"), "run", run, "jobs", jobs, "key", key, "reason", why);
     while (true) {
       var c = next(run);
       if (c.text("op").equals("return")) return c.get("value");
-      if (!c.text("op").equals("throw")) answer(c, claims.get(0));
+      if (!c.text("op").equals("throw")) answer(c, own);
       else if (c.has("retry") || c.has("retryInMs")) throw failure(c, c.text("message"));
       else throw new Exception(c.text("message"));
     }
