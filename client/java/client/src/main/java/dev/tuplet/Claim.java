@@ -209,9 +209,9 @@ public final class Claim<T extends Record> implements AutoCloseable {
   }
 
   /**
-   * Runs a step that is a {@linkplain Space#transact transaction}: its changes and its result commit
-   * together, exactly once. If it fails with a definite error, other steps can follow. In a worker,
-   * it waits like {@link #sleep}.
+   * Runs a step that is a {@linkplain Space#transact transaction}: its changes and its result
+   * commit together, exactly once. If it fails with a definite error, other steps can follow. In a
+   * worker, it waits like {@link #sleep}.
    */
   public <V> V transact(String name, Class<V> type, Function<Transaction, ? extends V> body) {
     return steps.transact(name, type, body);
