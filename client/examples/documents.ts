@@ -38,19 +38,19 @@ await space.define('announce', { key: 1, ordered: true });
 
 const splitter = space.worker(
   ['upload', t.string, t.string, t.int, t.string],
-  async ([, tenant, name, version, text]) => {
+  async ([, tenant, name, version, text], claim) => {
     // The uploads of a document run one at a time, so no other job changes its newest version.
     const newest = await space.get('newest', [tenant, name]);
-    if (newest !== undefined && Number(newest[3]) >= version) return [];
+    if (newest !== undefined && Number(newest[3]) >= version) return;
     // A version that is already finished is still announced, before this one.
     const work = t.oneOf('chunk', 'vector', 'join');
     await space.cancel([work, tenant, name, t.lessThan(version), t.rest]);
     const chunks = text.match(chunkPattern) ?? [];
-    return [
-      ['newest', tenant, name, version], // replaces the tuple with this key
-      ['join', tenant, name, version, chunks.length],
-      ...chunks.map((chunk, at) => ['chunk', tenant, name, version, at, chunk]),
-    ];
+    await claim.complete((tx) => {
+      tx.put(['newest', tenant, name, version]);
+      tx.write(['join', tenant, name, version, chunks.length]);
+      tx.writeMany(chunks.map((chunk, at) => ['chunk', tenant, name, version, at, chunk]));
+    });
   },
 );
 

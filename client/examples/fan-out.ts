@@ -14,6 +14,7 @@ const [, , name = 'ann'] = process.argv;
 
 await using client = await connect(TUPLET_SERVER, { name: `reader ${name}` });
 const space = client.space('default');
+await space.define('reader', { key: 1, unique: true });
 
 const [, , saved] = (await space.read(['reader', name, t.string])) ?? [];
 const news = space.notify(['news', t.string], { kinds: ['written'], from: saved ?? 'all' });
@@ -29,7 +30,5 @@ for await (const { tuple } of news) {
 
 /** Stores the position from which this reader continues after a restart. */
 async function save(): Promise<void> {
-  const position = ['reader', name, news.position ?? 'all'];
-  const replaced = await space.replace(['reader', name, t.string], position);
-  if (replaced === undefined) await space.write(position);
+  await space.put(['reader', name, news.position ?? 'all']);
 }

@@ -14,8 +14,10 @@ await using client = await connect(TUPLET_SERVER, { name: 'leader' });
 // Each crash of a leader counts as a failure. 0 means that the tuple survives any number of them.
 await client.admin.createSpace('locks', { maxErrors: 0, ifNotExists: true });
 const locks = client.space('locks');
-await locks.writeIfAbsent(['leader', 'clock'], ['leader', 'clock']);
-await locks.writeIfAbsent(['time', 0, new Date()], ['time', t.rest]);
+await locks.define('time', { key: 1, unique: true });
+await locks.transact(async (tx) => {
+  if (!(await tx.read(['leader', 'clock']))) tx.write(['leader', 'clock']);
+});
 
 const stopping = new AbortController();
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => stopping.abort());
@@ -23,9 +25,11 @@ for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => stopping.
 async function lead({ token, signal }: Claim): Promise<void> {
   console.log(`leading with token ${token}`);
   while (!stopping.signal.aborted && !signal.aborted) {
-    // Later leaders have higher tokens. Once one has published, this template no longer matches.
-    const latest = ['time', t.atMost(token), t.timestamp] as const;
-    if ((await locks.replace(latest, ['time', token, new Date()])) === undefined) break;
+    await locks.transact(async (tx) => {
+      if (await tx.read(['time', 'clock', t.greaterThan(token), t.timestamp]))
+        throw new Error('a later leader has published');
+      tx.put(['time', 'clock', token, new Date()]);
+    });
     await pause(200);
   }
 }

@@ -28,7 +28,9 @@ await withLock(file, async () => {
 
 /** Waits for the lock and keeps it until the function has finished. */
 async function withLock(name: string, run: (signal: AbortSignal) => Promise<void>): Promise<void> {
-  await locks.writeIfAbsent(['lock', name], ['lock', name]);
+  await locks.transact(async (tx) => {
+    if (!(await tx.read(['lock', name]))) tx.write(['lock', name]);
+  });
   const lock = await locks.claim(['lock', name]);
   try {
     await run(lock.signal);

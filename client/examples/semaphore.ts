@@ -14,8 +14,10 @@ await using client = await connect(TUPLET_SERVER, { name: 'semaphore' });
 // Each crash of a holder counts as a failure. 0 means that a permit survives any number of them.
 await client.admin.createSpace('locks', { maxErrors: 0, ifNotExists: true });
 const locks = client.space('locks');
-for (let n = 1; n <= downloadsMax; n += 1)
-  await locks.writeIfAbsent(['permit', 'download', n], ['permit', 'download', n]);
+await locks.transact(async (tx) => {
+  for (let n = 1; n <= downloadsMax; n += 1)
+    if (!(await tx.read(['permit', 'download', n]))) tx.write(['permit', 'download', n]);
+});
 
 await Promise.all(process.argv.slice(2).map(download));
 

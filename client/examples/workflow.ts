@@ -13,13 +13,16 @@ import { type Claim, connect, Failure, t } from '@tuplet/client';
 const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
 
 await using client = await connect(TUPLET_SERVER, { name: 'workflow' });
-await client.admin.createSpace('checkout', { together: true, ifNotExists: true });
+await client.admin.createSpace('checkout', { ifNotExists: true });
 const space = client.space('checkout');
 await space.define('order', { rate: { total: '5/s' } });
 for (const item of process.argv.slice(2)) {
   if (item.startsWith('cancel:')) await space.jobs.stop(['order', item.slice(7)], 'cancelled');
   // Writes only new orders, so that you can start the program again with the same arguments.
-  else await space.writeIfAbsent(['order', item], [t.oneOf('order', 'ended'), item, t.rest]);
+  else
+    await space.transact(async (tx) => {
+      if (!(await tx.read([t.oneOf('order', 'ended'), item, t.rest]))) tx.write(['order', item]);
+    });
 }
 
 const charge = (item: string, claim: Claim) =>

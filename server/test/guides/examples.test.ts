@@ -47,7 +47,7 @@ test('a new leader takes over from a hanging one, and the published time never r
   const published: { readonly token: number; readonly ms: number }[] = [];
   const watching = (async () => {
     for await (const { tuple } of events) {
-      const [, token, { seconds, nanos }] = tuple as [string, number, Timestamp];
+      const [, , token, { seconds, nanos }] = tuple as [string, string, number, Timestamp];
       published.push({ token, ms: seconds * 1_000 + nanos / 1_000_000 });
     }
   })();

@@ -52,9 +52,13 @@ const mistakes: { readonly [mistake: string]: Mistake } = {
     code: `await client.space<Jobs>('default').take(['done', t.int]);`,
     compiler: /"match the other fields too, or end with t.rest"/,
   },
-  'an unpinned template in replace': {
-    code: `await space.replace([t.string, 1], ['job', 2]);`,
-    error: /replace: .*first field of the template must be a plain value/,
+  'an unpinned template in increment': {
+    code: `await space.increment([t.string, t.int], 1);`,
+    error: /increment: .*first field of the template must be a plain value/,
+  },
+  'a call of the space in a transaction': {
+    code: `await space.transact(async () => { await space.write(['job', 2]); });`,
+    error: /write: .*transaction.*tx/,
   },
   'a put without a unique key': {
     code: `await space.put(['user', 1]);`,

@@ -1,5 +1,5 @@
 /**
- * Kills each part of the shop in docs/guides/space-based.md, and checks its books. The parts can begin in one
+ * Kills each part of the shop in client/java/examples, and checks its books. The parts can begin in one
  * language, and be replaced by those in another, which needs fewer JVMs than one run for each language.
  */
 import { setTimeout as pause } from 'node:timers/promises';

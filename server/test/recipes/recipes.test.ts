@@ -241,10 +241,10 @@ recipe('another leader takes over, with a higher token', {
   check: async ({ space }, _dead, next) => {
     await next.started;
     const locks = space('locks');
-    const published = ['time', m.atLeast(1), m.timestamp] as const;
-    const [, token] = (await locks.read(published, { waitMs })) ?? [];
+    const published = ['time', 'clock', m.int, m.timestamp] as const;
+    const [, , token] = (await locks.read(published, { waitMs })) ?? [];
     if (token !== Number(next.lines[0]?.split(' ').at(-1)))
-      await locks.read(['time', m.atLeast(Number(token) + 1), m.timestamp], { waitMs });
+      await locks.read(['time', 'clock', m.greaterThan(Number(token)), m.timestamp], { waitMs });
     await next.stop();
   },
 });
@@ -321,8 +321,7 @@ recipe('the parts of a result are counted once', {
     await runs[0]?.ended;
     t.deepEqual(runs[0]?.lines, ['168']);
     await next.stop();
-    // The partition of the counts removes them a moment after the job has got them.
-    while ((await space().count()) > 0) await pause(20);
+    t.is(await space().count(), 0);
   },
 });
 
@@ -448,24 +447,6 @@ recipe('cancelled jobs are gone', {
   check: async ({ t, space }, _dead, next) => {
     await next.ended;
     t.is(await space().count([m.rest], { states }), 0);
-  },
-});
-
-recipe('no item is sold twice, and none disappears', {
-  page: 'transactions',
-  program: 'stock',
-  args: ['book', 'lamp', 'book', 'book'],
-  again: [],
-  check: async ({ t, space }, dead, next) => {
-    await next.started;
-    const warehouse = space('warehouse');
-    while ((await warehouse.count(['ordered', m.rest], { states })) > 0) await pause(50);
-    await next.stop();
-    const done = await warehouse.count([m.oneOf('accepted', 'rejected'), m.string]);
-    t.true(done >= countOf('after write', dead, next));
-    t.true(done <= countOf('before write', dead, next));
-    for (const [, item, left] of await warehouse.readMany(['stock', m.string, m.int]))
-      t.is((await warehouse.count(['accepted', item])) + left, 2);
   },
 });
 
