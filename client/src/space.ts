@@ -203,6 +203,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> extends GridOper
     const { readEach } = methods;
     try {
       checkOptions(options, countChecks);
+      this.#calls.checkOutsideTransaction(readEach);
     } catch (error) {
       throw thrown(error, readEach);
     }

@@ -78,7 +78,7 @@ export class SpaceCalls {
   ): Promise<Result> {
     try {
       checkOptions(options, checks);
-      this.#checkOutsideTransaction(method);
+      this.checkOutsideTransaction(method);
       const from = !this.#address.isKnown && rememberedCallers-- > 0 ? callerOf(method) : method;
       // Other errors come from a function of the program.
       return body().catch((error) =>
@@ -90,7 +90,7 @@ export class SpaceCalls {
   }
 
   /** Such a call would be repeated with each run, and would not be protected. */
-  #checkOutsideTransaction({ name }: Method): void {
+  checkOutsideTransaction({ name }: Method): void {
     const { calls, run } = openTransaction.getStore() ?? {};
     if (!run?.isOpen || calls?.host !== this.host || calls.spaceName !== this.spaceName) return;
     const message = `space.${name} was called inside a transaction, but would not be a part of it; use \`tx\`, or move the call out of the function`;
