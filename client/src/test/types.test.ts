@@ -28,20 +28,8 @@ async function calls(): Promise<void> {
   expectTypeOf(await space.take(union)).toEqualTypeOf<['a', number] | ['b', string, boolean]>();
   const preferred = t.prefer(['a', 1], ['a', t.int]);
   expectTypeOf(await space.take(preferred)).toEqualTypeOf<['a', 1] | ['a', number]>();
-  expectTypeOf(await space.increment(['counter', 5], 1)).toEqualTypeOf<
-    ['counter', number] | undefined
-  >();
-  expectTypeOf(await space.increment(['counter', t.bigint], 1)).toEqualTypeOf<
-    ['counter', bigint] | undefined
-  >();
-  expectTypeOf(await space.increment(['counter', 5n, t.any, t.rest], 1)).toEqualTypeOf<
-    ['counter', bigint, unknown, ...unknown[]] | undefined
-  >();
-  expectTypeOf(await space.increment(['counter', t.oneOf(1, 2)], 1)).toEqualTypeOf<
-    ['counter', number] | undefined
-  >();
-  expectTypeOf(await space.increment(t.union(['c', 1], ['c', 2]), 1)).toEqualTypeOf<
-    unknown[] | undefined
+  expectTypeOf(await space.increment(['counter', t.int], 1)).toEqualTypeOf<
+    number | bigint | undefined
   >();
   expectTypeOf(space.notify(['a', t.int])).toEqualTypeOf<Subscription<['a', number]>>();
   for await (const event of space.notify(['order', t.int, 'new'])) {
@@ -52,8 +40,6 @@ async function calls(): Promise<void> {
     expectTypeOf(event.tuple).toEqualTypeOf<['a', number]>();
   }
   expectTypeOf(space.notify()).toEqualTypeOf<Subscription<unknown[]>>();
-  const replaced = await space.replace(['a', t.int], ['a', 2]);
-  expectTypeOf(replaced?.replaced).toEqualTypeOf<['a', number] | undefined>();
   expectTypeOf(await space.claim(['a', t.int])).toEqualTypeOf<Claim<['a', number]>>();
   expectTypeOf((await space.claim(['a', t.int], { waitMs: 5 }))?.tuple).toEqualTypeOf<
     ['a', number] | undefined
@@ -137,7 +123,7 @@ async function typedSpaces(untyped: (space: Space) => void): Promise<void> {
   untyped(typed);
   await typed.write(['job', 1, job]);
   const done = ['done', 1, 'yes'] as const;
-  await typed.writeIfAbsent(done, done);
+  await typed.put(done);
   await typed.writeMany([['color', 'red'], done]);
   expectTypeOf((await typed.take(['job', t.int, t.any]))[2]).toEqualTypeOf<Returned>();
   expectTypeOf(await typed.read(['done', t.rest])).toEqualTypeOf<
@@ -209,7 +195,7 @@ async function typedSpaces(untyped: (space: Space) => void): Promise<void> {
   // @ts-expect-error misspelled tag
   await typed.cancel(['colour', t.any]);
   // @ts-expect-error wrong new tuple
-  await typed.replace(['color', t.any], ['color', 'blue']);
+  await typed.put(['color', 'blue']);
 }
 
 type Json = null | boolean | number | string | Json[] | { [key: string]: Json };

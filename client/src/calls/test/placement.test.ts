@@ -1,6 +1,7 @@
 import { Layout, Routing } from '@tuplet/proto';
-import type { CallRequestInit } from '@tuplet/proto/contract';
+import type { CallRequestInit, ChangeInit } from '@tuplet/proto/contract';
 import test from 'ava';
+import { toComplete, toDelete, toIncrement, toPut, toWrites } from '../../transactions/changes.ts';
 import { t as formal, PreparedTemplate } from '../../tuples/template.ts';
 import { Placement } from '../placement.ts';
 import { tupleBytes } from '../request-fields.ts';
@@ -22,18 +23,32 @@ test('a tuple, a pinned template and an id each determine one partition, in ever
     place,
     'the two tuples need different places for this test',
   );
-  for (const kind of ['take', 'read', 'takeMany', 'readMany', 'count', 'increment'] as const)
+  for (const kind of ['take', 'read', 'takeMany', 'readMany', 'count'] as const)
     t.is(placeOf({ kind, value: { template: pinned } }), place);
-  t.is(placeOf({ kind: 'replace', value: { target: { kind: 'template', value: pinned } } }), place);
-  t.is(placeOf({ kind: 'writeIfAbsent', value: { tuple, absent: pinned } }), place);
   const items = [{ tuple }, { tuple: other }];
   t.is(placeOf({ kind: 'writeMany', value: { items } }), place, 'the first tuple decides');
   for (const kind of ['renew', 'cancel'] as const)
     t.is(placeOf({ kind, value: { tupleId: idOf11 } }), 11);
   const claim = { tupleId: idOf11, revision: 9 };
-  t.is(placeOf({ kind: 'settleMany', value: { items: [{ claim }] } }), 11);
+  t.is(placeOf({ kind: 'settle', value: { claim } }), 11);
   t.is(placeOf({ kind: 'watchClaim', value: { claim } }), 11);
-  t.is(placeOf({ kind: 'replace', value: { target: { kind: 'version', value: claim } } }), 11);
+});
+
+test('a commit goes to the partition of its last change', (t) => {
+  const commitOf = (...changes: readonly ChangeInit[]): number =>
+    placeOf({ kind: 'commit', value: { transaction: { changes } } });
+  const place = placeOf({ kind: 'write', value: { tuple } });
+  const complete = toComplete({ id: idOf11, token: 9 });
+  const fields = ['job', 7, 'x'];
+  for (const change of [
+    ...toWrites([fields]),
+    toPut(fields),
+    toDelete('job', 7),
+    toIncrement(fields, 1, 1),
+  ])
+    t.is(commitOf(complete, change), place, change.kind?.kind);
+  t.is(commitOf(complete), 11);
+  t.is(commitOf(), 0);
 });
 
 test('a template that is unpinned or not understood determines no partition', (t) => {

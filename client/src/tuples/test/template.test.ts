@@ -9,11 +9,6 @@ function read(template: Template, tuple: readonly Value[]): unknown[] {
   return valuesOf(encodeTuple(tuple), new PreparedTemplate(template));
 }
 
-/** Returns a matching tuple as the template converts it after an increment of the second field. */
-function readIncremented(template: Template, tuple: readonly Value[]): unknown[] {
-  return valuesOf(encodeTuple(tuple), new PreparedTemplate(template).incremented(1));
-}
-
 const large = 2n ** 60n;
 
 test('an int is read as the type that its matcher promises', (t) => {
@@ -54,20 +49,6 @@ test('a matcher cannot contain a union, a preference or t.rest [2.13]', (t) => {
     t.throws(() => inside(prefer), { message: /^t\.union and t\.prefer combine whole templates/ });
     t.throws(() => inside(m.rest), { message: /^t\.rest can only be the last field/ });
   }
-});
-
-test('an incremented number is read as the type that its template promises', (t) => {
-  for (const field of [m.bigint, 5n, m.atLeast(5n)]) {
-    t.deepEqual(readIncremented(['c', field], ['c', 6]), ['c', 6n]);
-  }
-  for (const field of [m.int, 5, m.number, m.between(1, 5), m.oneOf(1, 5)]) {
-    t.deepEqual(readIncremented(['c', field], ['c', large]), ['c', 2 ** 60]);
-  }
-  for (const field of [m.any, m.not('x'), m.rest]) {
-    t.deepEqual(readIncremented(['c', field], ['c', large]), ['c', large]);
-  }
-  t.deepEqual(readIncremented(['c', 5n], ['c', 5.5]), ['c', 5.5], 'the stored number was 5.0');
-  t.deepEqual(readIncremented(m.union(['c', m.bigint], ['c', 1]), ['c', 6]), ['c', 6]);
 });
 
 test('changing the bytes in a union afterwards does not change how it reads tuples', (t) => {

@@ -25,6 +25,13 @@ const never = (): Promise<never> => new Promise(() => {});
 const claimOf = (id: number) => ({ tupleId: id, revision: 7 });
 const status = (reason: ErrorReason) => statusOf({ reason, message: 'why' });
 
+/** A report with a commit, in the form of the other reports. `changes` has the kinds of the changes after the first. */
+interface Completion {
+  readonly claim: unknown;
+  readonly outcome: { readonly kind: string | undefined };
+  readonly changes: readonly (string | undefined)[];
+}
+
 class FakeNode {
   readonly worker: StreamWorker;
   readonly requests: WorkRequest[] = [];
@@ -52,7 +59,8 @@ class FakeNode {
       chooseNode: () => undefined,
     };
     const template = new PreparedTemplate([m.rest]);
-    const space = { traces: { isOn: false } } as never;
+    const traces = { isOn: false };
+    const space = { traces, calls: { traces } } as never;
     const source = {
       name: 'default',
       space,
@@ -84,11 +92,17 @@ class FakeNode {
   }
 
   /** Waits for the next report, and replies to it, unless `reply` is `lost`. */
-  async next(reply?: ErrorReason | 'lost'): Promise<SettleItem> {
+  async next(reply?: ErrorReason | 'lost'): Promise<SettleItem | Completion> {
     await until(() => this.reports.length > 0);
-    const { id, settle } = this.reports.shift() as Report;
+    const { id, settle, commit } = this.reports.shift() as Report;
     if (reply !== 'lost') await this.send({ replies: [{ id, error: reply && status(reply) }] });
-    return settle as SettleItem;
+    if (settle !== null) return settle;
+    const [first, ...others] = (commit?.changes ?? []).map(({ kind }) => kind);
+    return {
+      claim: first?.value,
+      outcome: { kind: first?.kind },
+      changes: others.map((each) => each?.kind),
+    };
   }
 
   cut(): void {
@@ -121,6 +135,53 @@ test('a completion that finds no claim at its first sending is a failure', async
   await node.assign(1);
   await node.next('CLAIM_LOST');
   t.like(node.failures, [{ reason: 'CLAIM_LOST' }]);
+});
+
+test('a conflict repeats the transaction of a completion, and not the handler [15.8]', async (t) => {
+  const ran: string[] = [];
+  const node = new FakeNode(t, (_, claim) => {
+    ran.push('handler');
+    return claim.complete((tx) => {
+      ran.push('transaction');
+      tx.put(['stock', 1]);
+    });
+  });
+  await node.assign(1);
+  for (const reply of ['CONFLICT', undefined] as const)
+    t.like(await node.next(reply), { outcome: { kind: 'complete' }, changes: ['put'] });
+  t.deepEqual(ran, ['handler', 'transaction', 'transaction']);
+  t.deepEqual(node.failures, []);
+});
+
+test('a handler can answer a failed condition with other results [15.4]', async (t) => {
+  const node = new FakeNode(t, (_, claim) =>
+    claim
+      .complete((tx) => tx.increment(['stock', m.atLeast(1)], 1, -1))
+      .catch(() => [['sold out']]),
+  );
+  await node.assign(1);
+  t.like(await node.next('CONDITION_FAILED'), { changes: ['increment'] });
+  t.like(await node.next(), { outcome: { kind: 'complete' }, changes: ['write'] });
+  t.deepEqual(node.failures, []);
+});
+
+test('a job fails if a key of its results exists, and is released if a tuple is busy', async (t) => {
+  const node = new FakeNode(t, () => [['user', 1]]);
+  await node.assign(1);
+  await node.next('KEY_EXISTS');
+  t.like(await node.next(), { outcome: { kind: 'fail' } });
+  await node.assign(2);
+  await node.next('TUPLE_BUSY');
+  t.like(await node.next(), { outcome: { kind: 'release' } });
+  t.like(node.failures, { length: 1, 0: { reason: 'KEY_EXISTS' } });
+});
+
+test('a completion that the handler does not await keeps its changes', async (t) => {
+  const node = new FakeNode(t, (_, claim) => {
+    void claim.complete((tx) => turn().then(() => tx.put(['stock', 1])));
+  });
+  await node.assign(1);
+  t.like(await node.next(), { outcome: { kind: 'complete' }, changes: ['put'] });
 });
 
 test('a handler is interrupted if no node answers for `offlineTimeoutMs`', async (t) => {

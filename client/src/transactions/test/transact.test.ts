@@ -1,0 +1,366 @@
+/** The loop of a transaction, with servers that the tests play. */
+import { mock } from 'node:test';
+import { setImmediate as turn } from 'node:timers/promises';
+import { type ErrorReason, encodeTuple, type Value } from '@tuplet/proto';
+import { StoredTuple, type TransactionInit } from '@tuplet/proto/contract';
+import test, { type ExecutionContext } from 'ava';
+import type { CallOptions } from '../../calls/options.ts';
+import { SpaceCalls } from '../../calls/space-calls.ts';
+import { errorFor, type TupletError } from '../../error.ts';
+import { Space } from '../../space.ts';
+import { t as m } from '../../tuples/template.ts';
+import type { Transaction } from '../transaction.ts';
+
+interface Sent {
+  readonly name: string;
+  readonly transaction: TransactionInit;
+  readonly options: CallOptions | undefined;
+  readonly waitMs: number;
+}
+
+/** The tuples that a read finds, or the error of a call. */
+type Answer = readonly Value[][] | TupletError;
+
+/** Gives the next of its answers to each call, and then finds nothing. A check is the number of its call. */
+class FakeClient {
+  readonly sent: Sent[] = [];
+  readonly space: Space = this.open('bank');
+  readonly answers: (Answer | Promise<Answer>)[] = [];
+
+  open(name: string): Space {
+    return new Space(this as never, undefined as never, { name, isKnown: true } as never, false);
+  }
+
+  async send<Result>(
+    name: string,
+    request: object,
+    options: CallOptions | undefined,
+    read: (response: never, operation: never) => Result,
+    waitMs = 0,
+  ): Promise<Result> {
+    const { transaction = {} } = request as { transaction?: TransactionInit };
+    const check = Uint8Array.of(this.sent.length);
+    this.sent.push({ name, transaction, options, waitMs });
+    const answer = await (this.answers.shift() ?? []);
+    if (answer instanceof Error) throw answer;
+    const found = answer.map((tuple) =>
+      StoredTuple.decode(StoredTuple.encode({ tuple: encodeTuple(tuple) })),
+    );
+    return read({ found, count: found.length, check } as never, undefined as never);
+  }
+
+  /** Each call as its name, the kinds of its changes, and its checks. */
+  get story(): string[] {
+    return this.sent.map(({ name, transaction: { changes = [], checks = [] } }) =>
+      [name, ...changes.map(({ kind }) => kind?.kind), ...checks.map(String)].join(' '),
+    );
+  }
+}
+
+mock.method(
+  SpaceCalls.prototype,
+  'send',
+  function send(this: SpaceCalls, ...call: Parameters<FakeClient['send']>) {
+    return (this.host as unknown as FakeClient).send(...call);
+  },
+);
+
+function answering(...answers: FakeClient['answers']): FakeClient {
+  const client = new FakeClient();
+  client.answers.push(...answers);
+  return client;
+}
+
+const failure = (reason: ErrorReason, field?: string) => errorFor(reason, 'why', { field });
+const conflict = failure('CONFLICT');
+const seat = ['seat', m.int] as const;
+
+test('reads carry the earlier changes, and one commit has all changes and checks [15.2]', async (t) => {
+  const client = answering([['seat', 4]]);
+  const result = await client.space.transact(async (tx) => {
+    tx.put(['a', 1]);
+    const [, number] = await tx.take(seat);
+    await tx.count(seat);
+    tx.write(['b', number]);
+    return number;
+  });
+  t.is(result, 4);
+  t.deepEqual(client.story, ['readMany put', 'count put take', 'commit put take write 0 1']);
+});
+
+test('a transaction without reads and changes sends nothing', async (t) => {
+  const client = answering();
+  t.is(await client.space.transact(() => 5), 5);
+  t.deepEqual(client.story, []);
+});
+
+test('a take sees a parallel one, so that both cannot get the same tuple', async (t) => {
+  const client = answering([['seat', 1]], [['seat', 2]]);
+  await client.space.transact((tx) => Promise.all([tx.take(seat), tx.take(seat)]));
+  t.deepEqual(client.story, ['readMany', 'readMany take', 'commit take take 0 1']);
+});
+
+test('after a conflict, the function runs again with the same id and nothing of its last run [15.3]', async (t) => {
+  const client = answering([], conflict, conflict, [['seat', 1]]);
+  const result = await client.space.transact(async (tx) => {
+    tx.write(['a']);
+    return await tx.count(seat).catch(() => 'the function has seen a conflict');
+  });
+  t.is(result, 1);
+  t.deepEqual(client.story, [
+    'count write',
+    'commit write 0',
+    'count write',
+    'count write',
+    'commit write 3',
+  ]);
+  const transactions = client.sent.map(({ transaction }) => transaction);
+  t.deepEqual(
+    transactions.map(({ conflicts }) => conflicts),
+    [0, 0, 1, 2, 2],
+  );
+  t.is(new Set(transactions.map(({ id }) => id)).size, 1);
+});
+
+test('the error of a discarded run never reaches the caller [15.3]', async (t) => {
+  const client = answering([], conflict, [['seat', 1]]);
+  const result = await client.space.transact(async (tx) => {
+    tx.write(['a']);
+    if ((await tx.count(seat)) === 0) throw new Error('an outdated read');
+    return 'done';
+  });
+  t.is(result, 'done');
+  t.deepEqual(client.story, ['count write', 'commit 0', 'count write', 'commit write 2']);
+});
+
+test('if the function throws after valid reads, the caller gets that error, and nothing changes [15.1]', async (t) => {
+  const client = answering();
+  const error = new Error('too little money');
+  const transaction = client.space.transact(async (tx) => {
+    await tx.count(seat);
+    tx.write(['a']);
+    throw error;
+  });
+  await t.throwsAsync(transaction, { is: error });
+  t.deepEqual(client.story, ['count', 'commit 0']);
+});
+
+test('a function that returns before its read has an answer changes nothing', async (t) => {
+  const client = answering(turn([]));
+  const transaction = client.space.transact((tx) => {
+    void tx.count(seat).then(() => t.fail('the read belongs to no run'));
+    tx.write(['a']);
+  });
+  const error = await t.throwsAsync(transaction, { message: /await each read/ });
+  t.like(error, { reason: 'REQUEST_INVALID', definite: true });
+  await turn();
+  t.deepEqual(client.story, ['count']);
+});
+
+test('a take that is not awaited causes no unhandled rejection if it fails later', async (t) => {
+  const client = answering(turn(conflict));
+  await t.throwsAsync(
+    client.space.transact((tx) => void tx.take(seat)),
+    { message: /await each read/ },
+  );
+  await turn();
+  t.deepEqual(client.story, ['readMany']);
+});
+
+test('`tx` cannot be used after its function has ended', async (t) => {
+  const client = answering();
+  const [tx] = await client.space.transact((each) => [each] as [Transaction]);
+  t.throws(() => tx.write(['a']), { message: /^write: the transaction has ended/ });
+  await t.throwsAsync(tx.count(seat), { message: /^count: the transaction has ended/ });
+  t.deepEqual(client.story, []);
+});
+
+test('a wait cannot be caught: the function runs again when its reads have changed [15.10]', async (t) => {
+  const client = answering([], conflict, [['seat', 7]]);
+  const ends: unknown[] = [];
+  await client.space.transact(async (tx) => {
+    tx.write(['a']);
+    try {
+      ends.push(await tx.take(seat));
+    } catch (error) {
+      ends.push(error);
+    } finally {
+      ends.push('finally');
+    }
+  });
+  t.deepEqual(ends, [['seat', 7], 'finally']);
+  t.deepEqual(client.story, [
+    'readMany write',
+    'commit 0',
+    'readMany write',
+    'commit write take 2',
+  ]);
+  t.deepEqual(
+    client.sent.map(({ waitMs }) => waitMs),
+    [0, Number.POSITIVE_INFINITY, 0, 0],
+  );
+  t.is(client.sent[2]?.transaction.conflicts, 0, 'a wait is no conflict');
+});
+
+test('a take of too few tuples waits, and its error names the template after `waitMs` [15.10]', async (t) => {
+  const client = answering([['seat', 1]]);
+  const transaction = client.space.transact((tx) => tx.takeMany(seat, { min: 2 }), {
+    waitMs: 60_000,
+  });
+  const error = await t.throwsAsync<TupletError>(transaction, { message: /waited for 60000 ms/ });
+  t.is(error.reason, 'TUPLE_MISSING');
+  t.is(error.condition, seat);
+  t.deepEqual(client.story, ['readMany', 'commit 0']);
+  const { waitMs = 0 } = client.sent[1] ?? {};
+  t.true(waitMs > 0 && waitMs <= 60_000);
+});
+
+test('`retry` without a read is rejected, because it would wait forever', async (t) => {
+  await t.throwsAsync(
+    answering().space.transact((tx) => tx.retry()),
+    { message: /read first/ },
+  );
+});
+
+test('the error of a change has the template or the tuple that the program has passed [15.4]', async (t) => {
+  const conditions = [
+    ['name', 'ann'],
+    ['stock', m.atLeast(1)],
+  ] as const;
+  for (const [at, reason] of (['KEY_EXISTS', 'CONDITION_FAILED'] as const).entries()) {
+    const client = answering(failure(reason, `transaction.changes[${at + 1}]`));
+    const transaction = client.space.transact((tx) => {
+      tx.delete('a', 1);
+      tx.write(conditions[0]);
+      tx.increment(conditions[1], 1, -1);
+    });
+    const error = await t.throwsAsync<TupletError>(transaction);
+    t.is(error.reason, reason);
+    t.is(error.condition, conditions[at]);
+    t.is(client.sent.length, 1);
+  }
+});
+
+test('a commit with an unknown outcome is not repeated', async (t) => {
+  const client = answering(failure('OUTCOME_UNKNOWN'));
+  const error = await t.throwsAsync(client.space.transact((tx) => tx.write(['a'])));
+  t.like(error, { reason: 'OUTCOME_UNKNOWN', definite: false });
+  t.deepEqual(client.story, ['commit write']);
+});
+
+test('a call of the space inside its transaction is rejected, also after an await [15.11]', async (t) => {
+  const client = answering();
+  const { space } = client;
+  const sameSpace = client.open('bank');
+  const mistakes: Record<string, () => unknown> = {
+    write: () => space.write(['a']),
+    put: () => sameSpace.put(['a', 1]),
+    get: () => space.get('a', 1),
+    take: () => space.take(seat),
+    claim: () => space.claim(seat),
+    increment: () => space.increment(seat, 1),
+    readEach: () => space.readEach(seat).next(),
+    transact: () => space.transact(() => {}),
+  };
+  for (const [name, mistake] of Object.entries(mistakes)) {
+    const transaction = space.transact(async (tx) => {
+      tx.write(['a']);
+      await turn();
+      await mistake();
+    });
+    const message = new RegExp(`space\\.${name} was called inside a transaction.* use \`tx\``);
+    t.like(await t.throwsAsync(transaction, { message }, name), { reason: 'REQUEST_INVALID' });
+  }
+  t.deepEqual(client.story, []);
+});
+
+test('other spaces, other tasks and later callbacks can make calls while a transaction runs', async (t) => {
+  const client = answering();
+  const counts: Promise<number>[] = [];
+  const transaction = client.space.transact(async () => {
+    counts.push(client.open('other').count(seat));
+    await turn();
+    counts.push(turn().then(() => client.space.count(seat)));
+  });
+  counts.push(client.space.count(seat));
+  await transaction;
+  t.deepEqual(await Promise.all(counts), [0, 0, 0]);
+});
+
+/** Stops the clock of `performance`. Returns a function that moves it by some ms. */
+function handClock(t: ExecutionContext): (ms: number) => void {
+  let nowMs = 0;
+  const now = mock.method(performance, 'now', () => nowMs);
+  t.teardown(() => now.mock.restore());
+  return (ms) => {
+    nowMs += ms;
+  };
+}
+
+test.serial(
+  'a transaction that still conflicts at its timeout says what to do [15.11]',
+  async (t) => {
+    const pass = handClock(t);
+    const client = answering(
+      conflict,
+      conflict,
+      turn()
+        .then(() => pass(400))
+        .then(() => conflict),
+    );
+    const transaction = client.space.transact(
+      (tx) => {
+        pass(300);
+        tx.write(['a']);
+      },
+      { timeoutMs: 1_000 },
+    );
+    const error = await t.throwsAsync(transaction, {
+      message: /after 3 conflicts: why; .*tx\.increment/,
+    });
+    t.like(error, { reason: 'CONFLICT', definite: true });
+    t.deepEqual(
+      client.sent.map(({ options }) => options?.timeoutMs),
+      [700, 400, 100],
+    );
+  },
+);
+
+test.serial('a function that outlasts the timeout commits nothing [15.11]', async (t) => {
+  const pass = handClock(t);
+  const client = answering();
+  const transaction = client.space.transact((tx) => {
+    tx.write(['a']);
+    pass(30_000);
+  });
+  t.like(await t.throwsAsync(transaction), { code: 'DEADLINE_EXCEEDED', definite: true });
+  t.deepEqual(client.story, []);
+});
+
+test.serial(
+  'a wait renews the default timeout, but not one that the program has passed',
+  async (t) => {
+    const pass = handClock(t);
+    const waitLong = (options: CallOptions): Promise<unknown> => {
+      const changed = turn()
+        .then(() => pass(60_000))
+        .then(() => conflict);
+      return answering([], changed, [['seat', 1]]).space.transact((tx) => tx.take(seat), options);
+    };
+    t.deepEqual(await waitLong({}), ['seat', 1]);
+    t.like(await t.throwsAsync(waitLong({ timeoutMs: 50_000 })), {
+      code: 'DEADLINE_EXCEEDED',
+      definite: true,
+    });
+  },
+);
+
+test('the signal of a transaction reaches its reads, its wait and its commit', async (t) => {
+  const client = answering([], conflict, [['seat', 1]]);
+  const { signal } = new AbortController();
+  await client.space.transact((tx) => tx.take(seat), { signal });
+  t.deepEqual(
+    client.sent.map(({ options }) => options?.signal === signal),
+    [true, true, true, true],
+  );
+});
