@@ -48,7 +48,9 @@ function isTupletError(error: unknown): error is TupletError {
 /** Replaces SDK calls in an error message by the matching command. */
 function messageOf({ message, operation }: TupletError): string {
   const text = operation === undefined ? message : message.replace(`${operation}: `, '');
-  return text.replace(/client\.admin\.createSpace\(.*\)/, '`tuplet space create`');
+  return text
+    .replace(/client\.admin\.createSpace\(.*\)/, '`tuplet space create`')
+    .replace(/`?tx\.put`?/, '`tuplet put`');
 }
 
 /**

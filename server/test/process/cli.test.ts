@@ -273,19 +273,27 @@ test('tags share a definition, unless that would drop one of two', async (t) => 
 test('records are put, found and deleted by their keys', async (t) => {
   const space = await spaceFor(t, 'keys');
   await tuplet(space, 'define', 'stock', '--key', '1,2', '--unique');
-  done(t, await tuplet(space, 'put', 'stock,rome,fig,1', '--if-revision', '0'), /^written/);
-  const again = await tuplet(space, 'put', 'stock,rome,fig,2', '--if-revision', '0');
-  t.regex(again.said.join(), /REVISION_CHANGED/);
+  done(t, await tuplet(space, 'put', 'stock,rome,fig,1'), /^written/);
+  const again = await tuplet(space, 'write', 'stock,rome,fig,2');
+  t.regex(again.said.join(), /KEY_EXISTS/);
   const put = await tuplet(space, 'put', 'stock,rome,fig,3', '--lease', '1h', '-o', 'json');
-  const { revision, leaseEnd } = JSON.parse(put.out);
-  t.truthy(leaseEnd);
+  t.truthy(JSON.parse(put.out).leaseEnd);
   done(t, await tuplet(space, 'get', 'stock', 'rome,fig'), 'stock,rome,fig,3');
   const some = await tuplet(space, 'get', 'stock', 'oslo,fig', 'rome,fig');
   t.like(some, { code: exitCodes.nothing, out: 'stock,rome,fig,3\n' });
   const remove = ['delete', 'stock', 'rome,fig'];
-  t.regex((await tuplet(space, ...remove, '--if-revision', '0')).said.join(), /REVISION_CHANGED/);
-  done(t, await tuplet(space, ...remove, '--if-revision', String(revision)), 'deleted');
+  done(t, await tuplet(space, ...remove), 'deleted');
   t.is((await tuplet(space, ...remove)).code, exitCodes.nothing);
+});
+
+test('a put with a delay debounces a job, which reads find meanwhile [15.7]', async (t) => {
+  const space = await spaceFor(t, 'debounced');
+  await tuplet(space, 'define', 'index', '--key', '1', '--unique');
+  done(t, await tuplet(space, 'put', 'index,home,1', '--delay', '1h'), /^written/);
+  done(t, await tuplet(space, 'read', 'index,...'), 'index,home,1');
+  t.is((await tuplet(space, 'take', 'index,...')).code, exitCodes.nothing);
+  await tuplet(space, 'put', 'index,away,2', '--delay', '1h', '--max-delay', '1ms');
+  done(t, await tuplet(space, 'take', 'index,...', '--wait'), 'index,away,2');
 });
 
 test('tuples are sorted and added up by a field', async (t) => {

@@ -60,7 +60,7 @@ async function work(space: Space): Promise<void> {
   await space.take(['pay', 'ann', 1]);
   await (await space.claim(['pay', 'ann', 2])).fail('never', { retry: false });
   const head = await space.claim(['pay', 'ann', 3]);
-  await head.save(['pay', 'ann', 3, 'half']);
+  await head.transact('half', (tx) => tx.write(['job', 'half paid']));
   await head.fail('no bank', { retryInMs: hourMs });
   await space.jobs.redrive(['pay', 'ann', 2]);
 }
@@ -218,15 +218,16 @@ test('the steps of a copy answer the same waits [3.38, 5.34]', async (t) => {
   await target.take(['done']);
 });
 
-test('the copy of a replaced job does not run beside its newer version [3.35, 3.38]', async (t) => {
+test('the copy of a job that was debounced while it ran waits for its delay [3.38, 15.7]', async (t) => {
   const { from, to, source, target } = await newClusters(t);
-  const job = ['version', m.int] as const;
-  await source.write(['version', 1]);
+  const job = ['index', 'home', m.int] as const;
+  await source.define('index', { key: 1, unique: true });
+  await source.put(['index', 'home', 1]);
   await source.claim(job);
-  await source.write(['version', 2], { replaces: job, delayMs: hourMs });
+  await source.put(['index', 'home', 2], { delayMs: hourMs });
   await imported(t, to, await exported(t, from));
   t.is(await target.claim(job, { waitMs: 0 }), undefined);
-  t.deepEqual(await target.readMany(job, { states: ['delayed'] }), [['version', 2]]);
+  t.deepEqual(await target.readMany(job, { states: ['delayed'] }), [['index', 'home', 2]]);
 });
 
 test('only an administrator can write a copy [3.38]', async (t) => {

@@ -1,17 +1,18 @@
 /** `tuplet put`, `get` and `delete`: work with the tuples of a tag that has a unique key. */
 import type { Writable } from '@tuplet/client';
-import { type Command, Option } from 'commander';
+import type { Command } from 'commander';
 import { clientCommand, examples, withClient } from '../client-command.ts';
 import { defined } from '../defined.ts';
-import { parseCount, parseLimit } from '../duration.ts';
+import { parseDuration, parseLimit } from '../duration.ts';
 import { exitCodes } from '../exit.ts';
 import { parseTuple } from '../language/language.ts';
 import { instant, showTuple } from '../output.ts';
 
-interface ChangeOptions {
-  readonly ifRevision?: number;
-  /** In ms. */
+/** In ms. */
+interface PutTimes {
   readonly lease?: number;
+  readonly delay?: number;
+  readonly maxDelay?: number;
 }
 
 export function addKeyCommands(program: Command): void {
@@ -25,13 +26,22 @@ export function addKeyCommands(program: Command): void {
     'write a tuple in place of the one with the same key',
     "put 'user,42,{name: Ann}'",
     "put --lease 30m 'session,f3a9,42'",
-    "put --if-revision 0 'user,43,{name: Bob}'    # only if the key is new",
+    "put --delay 5s --max-delay 1m 'index,home'    # debounces a job",
   )
     .option('--lease <duration>', 'delete the tuple after this time (default: never)', parseLimit)
-    .addOption(revisionOption())
+    .option(
+      '--delay <duration>',
+      'start the job over after this time, which can be 0',
+      parseDuration,
+    )
+    .option(
+      '--max-delay <duration>',
+      'with --delay: start the job after this time at the latest, even if more puts follow',
+      parseDuration,
+    )
     .action(
-      withClient(async ({ space, show }, text: string, { lease, ifRevision }: ChangeOptions) => {
-        const options = defined({ leaseMs: lease, ifRevision });
+      withClient(async ({ space, show }, text: string, { lease, delay, maxDelay }: PutTimes) => {
+        const options = defined({ leaseMs: lease, delayMs: delay, maxDelayMs: maxDelay });
         const { id, partition, revision, leaseEnd } = await space.put(parseTuple(text), options);
         show({ id, partition, revision, leaseEnd: instant(leaseEnd) }, `written ${id}`);
       }),
@@ -49,22 +59,13 @@ export function addKeyCommands(program: Command): void {
       return found.includes(undefined) ? exitCodes.nothing : exitCodes.ok;
     }),
   );
-  add('delete <tag> <key>', 'remove the tuple with a key', 'delete user 42')
-    .addOption(revisionOption())
-    .action(
-      withClient(async ({ space, show }, tag: string, key: string, options: ChangeOptions) => {
-        const condition = defined({ ifRevision: options.ifRevision });
-        const deleted = await space.delete(parseValue(tag) as string, parseValue(key), condition);
-        show({ deleted }, deleted ? 'deleted' : 'no tuple has this key');
-        return deleted ? exitCodes.ok : exitCodes.nothing;
-      }),
-    );
-}
-
-function revisionOption(): Option {
-  const description =
-    'fail unless the tuple has this revision, as in `get -o json`; 0: unless there is no tuple';
-  return new Option('--if-revision <revision>', description).argParser(parseCount(0));
+  add('delete <tag> <key>', 'remove the tuple with a key', 'delete user 42').action(
+    withClient(async ({ space, show }, tag: string, key: string) => {
+      const deleted = await space.delete(parseValue(tag) as string, parseValue(key));
+      show({ deleted }, deleted ? 'deleted' : 'no tuple has this key');
+      return deleted ? exitCodes.ok : exitCodes.nothing;
+    }),
+  );
 }
 
 /** Several values become a list. */

@@ -75,7 +75,11 @@ function addWrite(program: Command): void {
       'delete the tuples after this time, such as 30s (default: never)',
       parseLimit,
     )
-    .option('--delay <duration>', 'hide the tuples for this time, such as 5m', parseDuration)
+    .option(
+      '--delay <duration>',
+      'the tuples cannot be taken for this time, such as 5m',
+      parseDuration,
+    )
     .addHelpText(
       'after',
       examples(
@@ -208,7 +212,7 @@ async function printTaken(
 /** `usual` describes the default. */
 export function statesOption(
   known: readonly TupleState[] = tupleStates,
-  usual = 'ready,claimed',
+  usual = 'all but handed',
 ): Option {
   const description = `tuples in these states: ${known.join(',')} (default: ${usual})`;
   return new Option('--states <list>', description).argParser(parseNames(known));
@@ -217,7 +221,7 @@ export function statesOption(
 function addCount(program: Command): void {
   const description = 'count matching tuples, or all tuples';
   clientCommand(program, 'count [template]', description, { hasSpace: true })
-    .addOption(statesOption(tupleStates, 'all but handed'))
+    .addOption(statesOption())
     .addOption(new Option('--handed', 'same as --states handed').implies({ states: ['handed'] }))
     .addHelpText(
       'after',
@@ -237,7 +241,7 @@ function addAggregate(program: Command, name: 'sum' | 'min' | 'max', description
   clientCommand(program, name, description, { hasSpace: true })
     .argument('<template>')
     .argument('<field>', 'such as 2 or 4.age; the tag is field 0', parseField)
-    .addOption(statesOption(tupleStates, 'all but handed'))
+    .addOption(statesOption())
     .addHelpText('after', examples(`${name} 'player,...' 2`, `${name} 'order,*,eu,...' 3.price`))
     .addHelpText('after', languageHelp)
     .action(

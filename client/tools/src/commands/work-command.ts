@@ -37,7 +37,7 @@ interface WorkOptions extends ClientOptions {
 
 /** A command exits with this code to have its tuple retried later: EX_TEMPFAIL of sysexits.h. */
 const laterCode = 75;
-/** How long the tuple is then hidden, in ms. */
+/** How long the tuple is then delayed, in ms. */
 const laterMs = 10_000;
 /** A command exits with this code if a retry would not help: EX_DATAERR of sysexits.h. */
 const uselessCode = 65;

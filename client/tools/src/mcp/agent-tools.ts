@@ -122,7 +122,7 @@ function addTupleTools(host: Host): void {
     description: 'Writes tuples, so that other agents and programs can find them.',
     input: {
       tuples,
-      delaySeconds: z.number().min(0).optional().describe('Hide the tuples for this time.'),
+      delaySeconds: z.number().min(0).optional().describe('They cannot be claimed for this time.'),
       expireSeconds: z.number().positive().optional().describe('Delete them after this time.'),
     },
     output: { written: z.number() },
@@ -144,13 +144,14 @@ function addTupleTools(host: Host): void {
     input: {
       template,
       max: z.int().min(1).max(tuplesMax).default(20),
-      state: z.enum(tupleStates).default('ready').describe('See count_tuples.'),
+      state: z.enum(tupleStates).optional().describe('See count_tuples. Default: all but handed.'),
       waitSeconds,
     },
     output: { tuples: z.array(z.object({ tuple: fields, failures })), more: z.boolean() },
     hints: { readOnlyHint: true },
     run: async ({ template: text, max, state, waitSeconds: seconds }, space, signal) => {
-      const options = { states: [state], limit: max + 1, waitMs: seconds * 1_000, signal };
+      const states = state && { states: [state] };
+      const options = { ...states, limit: max + 1, waitMs: seconds * 1_000, signal };
       const found = (await space.readMany(parseTemplate(text), options)) as Tuple[];
       const shown = found.slice(0, max).map(shownTuple);
       let characters = 0;

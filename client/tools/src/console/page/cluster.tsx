@@ -100,7 +100,7 @@ function Nodes({ nodes }: { readonly nodes: readonly ShownNode[] }): JSX.Element
 const work = {
   sync: 'writes to the disk',
   loop: 'how late the event loop was: a busy machine has a high value',
-  write: 'writes, replacements and increments',
+  write: 'writes and commits',
   take: 'takes and claims that did not wait for a tuple',
   read: 'reads and counts that did not wait for a tuple',
   settle: 'calls that end or extend claims',
