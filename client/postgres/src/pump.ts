@@ -1,7 +1,7 @@
 /**
  * `pump`: moves the rows of a table into a space, each exactly once. The tuple
  * `['tuplet/pump', table, database, ids]` lists the rows that were written last. The server writes
- * their tuples and this list in one step. The rows are deleted after that, and before any others are
+ * their tuples and this list in one commit. The rows are deleted after that, and before any others are
  * written.
  */
 import {
@@ -38,8 +38,8 @@ export interface PumpOptions<Tuple, Columns> extends TransferOptions {
 }
 
 const tag = 'tuplet/pump';
-/** Servers of all levels write 100 results in one step. One of them is the list. */
-const rowsMax = 99;
+/** Maximum number of rows in one commit. More would make the search for a rejected row longer. */
+const rowsMax = 100;
 /** Pause before the next poll of an empty table, in ms. */
 const idleMs = 50;
 
@@ -53,8 +53,8 @@ const idleMs = 50;
  * const moving = pump(space, { database: new pg.Pool(), table: 'outbox' });
  * ```
  *
- * If the server rejects a tuple, its row moves to the table `tuplet_rejected`, and the others
- * continue. If several processes call this for a table, one of them does the work.
+ * If the server rejects a tuple, for example because its unique key exists, its row moves to the table
+ * `tuplet_rejected`, and the others continue. If several processes call this for a table, one of them does the work.
  */
 export function pump<Tuple extends readonly unknown[], Columns = Row>(
   space: Space<Tuple>,
@@ -95,7 +95,9 @@ class Pump {
         [this.#name],
       );
       this.#head = [tag, String(rows[0]?.['name']), String(rows[0]?.['id'])];
-      await this.#space.writeIfAbsent([...this.#head, []], [...this.#head, t.any]);
+      await this.#space.transact(async (tx) => {
+        if (!(await tx.read([...this.#head, t.any]))) tx.write([...this.#head, []]);
+      });
     });
     for (let isOpen = true; isOpen; ) isOpen = (await retry(() => this.#claimAndMove())) ?? false;
   }
@@ -163,7 +165,7 @@ class Pump {
       this.#max = Math.min(2 * this.#max, rowsMax);
       return true;
     } catch (error) {
-      if (error instanceof TupletError && error.code !== 'INVALID_ARGUMENT') throw error;
+      if (!isAboutRow(error)) throw error;
       if (rows.length === 1) await this.#run.retry(() => this.#reject(rows[0]?.['id'], error));
       else this.#max = Math.ceil(rows.length / 2);
       return false;
@@ -178,4 +180,10 @@ class Pump {
       [id, this.#options.table, reasonOf(error)],
     );
   }
+}
+
+/** Whether a row has caused the error: the program cannot convert it, or the server rejects its tuple. */
+function isAboutRow(error: unknown): boolean {
+  if (!(error instanceof TupletError)) return true;
+  return error.code === 'INVALID_ARGUMENT' || error.reason === 'KEY_EXISTS';
 }

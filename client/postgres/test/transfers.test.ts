@@ -1,12 +1,22 @@
 /** The package `@tuplet/postgres`. */
 import { randomBytes } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
-import { type Client, connect, t as m, metaOf, type Space, Timestamp } from '@tuplet/client';
+import {
+  type Claim,
+  type Client,
+  connect,
+  t as m,
+  metaOf,
+  type Space,
+  Timestamp,
+} from '@tuplet/client';
 import { mirror, pump, type Transfer } from '@tuplet/postgres';
 import test, { type ExecutionContext } from 'ava';
 import { Pool } from 'pg';
 import { type RealTimeNode, startRealTimeNode } from 'tuplet/test/example';
 import { Postgres } from './postgres.ts';
+
+const hourMs = 3_600_000;
 
 let postgres: Postgres;
 let node: RealTimeNode;
@@ -15,7 +25,7 @@ let database: Pool;
 
 test.before(async () => {
   postgres = new Postgres();
-  node = await startRealTimeNode();
+  node = await startRealTimeNode(undefined, 4);
   client = await connect(node.url);
   database = new Pool({ host: postgres.env['PGHOST'] ?? '', user: 'postgres' });
 });
@@ -47,6 +57,7 @@ async function until(t: ExecutionContext, sql: string, expected: string): Promis
 test('a mirror begins with the tuples that are there, and follows each change', async (t) => {
   const space = await newSpace('prices');
   postgres.sql('create table prices (tuple_id bigint primary key, name text, price int)');
+  await space.define('price', { key: 1, unique: true });
   await space.write(['price', 'apple', 3]);
   await space.write(['other', 'apple', 3]);
   const copying = mirror(space, ['price', m.string, m.int], {
@@ -56,16 +67,129 @@ test('a mirror begins with the tuples that are there, and follows each change', 
   const rows = "select string_agg(name || price, ' ' order by name) from prices";
   await until(t, rows, 'apple3');
   await space.write(['price', 'pear', 4]);
-  await space.replace(['price', 'apple', m.int], ['price', 'apple', 5]);
+  await space.put(['price', 'apple', 5]);
   await until(t, rows, 'apple5 pear4');
   await space.take(['price', 'pear', m.int]);
   // Only the old tuple matches.
-  await space.replace(['price', 'apple', m.int], ['price', 'apple', null]);
+  await space.put(['price', 'apple', null]);
   await space.write(['price', 'plum', 6], { leaseMs: 200 });
   await space.write(['price', 'fig', 7]);
   await until(t, rows, 'fig7');
   await copying.close();
   await copying.done;
+});
+
+/** Mirrors the tag `stock` to a table whose rows have a note, and an invoice that refers to them. */
+async function annotated(t: ExecutionContext, table: string, items: readonly string[]) {
+  const space = await newSpace(table);
+  postgres.sql(`create table ${table} (tuple_id bigint primary key, item text unique, amount int, note text);
+    create table ${table}_invoices (item text references ${table} (item) on delete cascade)`);
+  await space.define('stock', { key: 1, unique: true });
+  await space.writeMany(items.map((item) => ['stock', item, 1]));
+  const copying = mirror(space, ['stock', m.string, m.int], {
+    ...{ database, table },
+    row: ([, item, amount]) => ({ item, amount }),
+  });
+  t.teardown(() => copying.close());
+  const copied = (amount: number): Promise<void> =>
+    until(t, `select count(*)::text from ${table} where amount = ${amount}`, `${items.length}`);
+  await copied(1);
+  postgres.sql(
+    `update ${table} set note = 'keep'; insert into ${table}_invoices select item from ${table}`,
+  );
+  /** Waits until all rows have this amount. Resolves with the items that have lost their note or invoice. */
+  const lostAt = async (amount: number): Promise<unknown> => {
+    await copied(amount);
+    return await answerTo(
+      `select string_agg(item, ', ') from ${table} where note is null or item not in (table ${table}_invoices)`,
+    );
+  };
+  return { space, lostAt };
+}
+
+type Changed = ['stock', string, 2];
+const stockOf = (item: string) => ['stock', item, m.int] as const;
+const claimOf = (space: Space, item: string): Promise<Claim<unknown>> => space.claim(stockOf(item));
+
+/** Each function changes the amount of an item from 1 to 2. */
+const waysToChange: Record<string, (space: Space, next: Changed) => Promise<unknown>> = {
+  put: (space, next) => space.put(next),
+  'put with a delay': (space, next) => space.put(next, { delayMs: hourMs }),
+  increment: (space, [, item]) => space.increment(stockOf(item), 2),
+  'tx.put': (space, next) => space.transact((tx) => tx.put(next)),
+  'tx.increment': (space, [, item]) => space.transact((tx) => tx.increment(stockOf(item), 2)),
+  'tx.take and tx.write': (space, next) =>
+    space.transact(async (tx) => {
+      await tx.take(stockOf(next[1]));
+      tx.write(next);
+    }),
+  'tx.delete and tx.write': (space, next) =>
+    space.transact((tx) => {
+      tx.delete('stock', next[1]);
+      tx.write(next);
+    }),
+  'the completion of another job': async (space, next) => {
+    await space.write(['order']);
+    await (await space.claim(['order'])).complete((tx) => tx.put(next));
+  },
+  'its own completion': async (space, next) => (await claimOf(space, next[1])).complete([next]),
+  'its own step': async (space, next) =>
+    (await claimOf(space, next[1])).transact('count', (tx) => tx.put(next)),
+  'its own worker': async (space, next) => {
+    await using _ = space.worker(['stock', next[1], 1], () => [next]);
+    await space.read(next, { waitMs: hourMs });
+  },
+};
+
+test('a record keeps its row and its other columns, however it is changed [15.5]', async (t) => {
+  const { space, lostAt } = await annotated(t, 'ways', Object.keys(waysToChange));
+  for (const [item, change] of Object.entries(waysToChange))
+    await change(space, ['stock', item, 2]);
+  t.is(await lostAt(2), null);
+});
+
+/** Each function brings the job of an item into a state. */
+const jobStates: Record<string, (space: Space, item: string) => Promise<unknown>> = {
+  delayed: (space, item) => space.put(['stock', item, 1], { delayMs: hourMs }),
+  released: async (space, item) => (await claimOf(space, item)).release(),
+  failed: async (space, item) => (await claimOf(space, item)).fail('no', { retryInMs: hourMs }),
+  dead: async (space, item) => (await claimOf(space, item)).fail('no', { retry: false }),
+  crashed: async (space, item) => {
+    await space.claim(stockOf(item), { claimTimeoutMs: 1 });
+    await space.read(stockOf(item), { states: ['ready', 'delayed'], waitMs: hourMs });
+  },
+  sleeping: async (space, item) => {
+    await using _ = space.worker(stockOf(item), (_, claim) => claim.sleep('rest', hourMs));
+    await space.read(stockOf(item), { states: ['delayed'], waitMs: hourMs });
+  },
+};
+
+test('a record keeps its row and its other columns in each state of its job [15.6]', async (t) => {
+  const items = Object.keys(jobStates);
+  const { space, lostAt } = await annotated(t, 'states', items);
+  for (const [item, enter] of Object.entries(jobStates)) await enter(space, item);
+  for (const item of items) await space.increment(stockOf(item), 2);
+  t.is(await lostAt(2), null);
+  for (const item of items) await space.put(['stock', item, 3]);
+  t.is(await lostAt(3), null);
+});
+
+test('a job that is debounced while it runs keeps its row, however that run ends [15.7]', async (t) => {
+  const ends: Record<string, (claim: Claim<unknown>) => Promise<void>> = {
+    completed: (claim) => claim.complete(),
+    failed: (claim) => claim.fail('no', { retry: false }),
+    released: (claim) => claim.release(),
+  };
+  const { space, lostAt } = await annotated(t, 'debounced', Object.keys(ends));
+  for (const [item, end] of Object.entries(ends)) {
+    const claim = await claimOf(space, item);
+    await space.put(['stock', item, 2], { delayMs: hourMs });
+    await end(claim);
+  }
+  t.is(await lostAt(2), null);
+  // These changes follow the ends of the runs, so the mirror has seen those, too.
+  for (const item of Object.keys(ends)) await space.increment(stockOf(item), 2);
+  t.is(await lostAt(3), null);
 });
 
 test('a mirror continues after the last stored change, and begins again for another space or template', async (t) => {
@@ -193,12 +317,12 @@ test('rows that the database or the program rejects are listed with the reason, 
   const type = 'invalid input syntax for type integer: "text"';
   await until(t, rejected, `100: ${check}\ntext: ${type}\n2: no 2`);
   t.is(await answerTo(rows), '1');
-  await space.replace(['n', 100], ['n', 99]);
+  await space.increment(['n', 100], 1, -1);
   await space.take(['n', 'text']);
   await until(t, rejected, '2: no 2');
   await until(t, rows, '1 99');
   // This row was there, and its new content is rejected.
-  await space.replace(['n', 1], ['n', 100]);
+  await space.increment(['n', 1], 1, 99);
   await until(t, rows, '99');
   await copying.close();
 });
@@ -284,6 +408,35 @@ test('a pump writes the tuples of all rows in order, except those that the serve
   const reasons = `select id, reason from tuplet_rejected where name = 'lines' order by id`;
   t.regex(postgres.sql(reasons), /^120\|.* limit 1048576.*\n200\|it is wrong$/);
   t.true(moving.lagMs < 60_000);
+});
+
+test('a pump rejects a row whose unique key exists, and replaces no record', async (t) => {
+  const space = await newSpace('keyed');
+  await space.define('user', { key: 1, unique: true });
+  await space.put(['user', 'ann', 0]);
+  postgres.sql(`create table users (id serial primary key, tuple jsonb not null);
+    insert into users (tuple) values
+      ('["user", "bob", 1]'), ('["user", "ann", 2]'), ('["user", "bob", 3]'), ('["user"]'), ('["user", "cy", 5]')`);
+  await using _ = pump(space, { database, table: 'users' });
+  await until(t, 'select count(*)::text from users', '0');
+  const users = await space.getMany('user', ['ann', 'bob', 'cy']);
+  t.deepEqual(
+    users.map((user) => user?.[2]),
+    [0, 1, 5],
+  );
+  t.is(postgres.sql("select id from tuplet_rejected where name = 'users' order by id"), '2\n3\n4');
+});
+
+test('pumps that start at once share one list, and write each row once', async (t) => {
+  const space = await newSpace('rivals');
+  postgres.sql(`create table rivals (id serial primary key, tuple jsonb not null);
+    insert into rivals (tuple) select jsonb_build_array('n', n) from generate_series(1, 300) as n`);
+  const pumps = [1, 2, 3, 4].map(() => pump(space, { database, table: 'rivals' }));
+  await until(t, 'select count(*)::text from rivals', '0');
+  await Promise.all(pumps.map((each) => each.close()));
+  await Promise.all(pumps.map((each) => each.done));
+  t.is(await space.count(['tuplet/pump', m.rest]), 1);
+  t.is(await space.count(['n', m.int]), 300);
 });
 
 test('a pump waits until its space has room, and until the pool has a free connection', async (t) => {
