@@ -30,6 +30,7 @@ import { processes } from './processes.ts';
 import { calibrated, jsonRows, machine } from './report.ts';
 import { restart } from './restart.ts';
 import { cases } from './rounds.ts';
+import { sale } from './sale/comparison.ts';
 import { scale } from './scale.ts';
 import { type ScaleLoad, scaleLoads } from './scale-loads.ts';
 import { start } from './start.ts';
@@ -119,6 +120,11 @@ const inspections: readonly Inspection[] = [
     name: 'transactions',
     says: 'move money between two tuples, and jobs that change a second tuple, compared with PostgreSQL and Redis',
     run: (folder, { rounds, peer }) => transactions(folder, { rounds, peer }),
+  },
+  {
+    name: 'sale',
+    says: '32 handlers take an order, lower a stock and write a shipment, compared with PostgreSQL',
+    run: (folder, { rounds, peer, jobs: orders }) => sale(folder, { rounds, peer, orders }),
   },
   {
     name: 'grid',
@@ -233,6 +239,7 @@ Examples:
   $ npm run bench -- backlog --content random          # and RabbitMQ; needs 10 GB of disk
   $ npm run bench -- everyday                          # 15 minutes, or 6 with --minutes 1
   $ npm run bench -- transactions                      # and PostgreSQL, Redis; 3 minutes
+  $ npm run bench -- sale --rounds 3                   # and PostgreSQL; exit code 1 if books are wrong
   $ npm run bench -- grid                              # Hazelcast needs JDK 17 and Maven; 8 minutes
   $ npm run bench -- grids                             # needs JDK 17 and Maven; 25 minutes
   $ npm run bench -- waiting --jobs 20000
@@ -307,7 +314,7 @@ const program = new Command('bench')
   .option('--races <count>', 'number of races in waiters', positive, 10_000)
   .option(
     '--jobs <count>',
-    'number of jobs in backlog (default: 430000) and waiting (1000000)',
+    'number of jobs in backlog (default: 430000), waiting (1000000) and sale (5000)',
     positive,
   )
   .option('--memory-mb <count>', 'memory of each node in backlog', positive, 400)

@@ -1,4 +1,4 @@
-import { connect, type Space, t } from '@tuplet/client';
+import { connect, type Space, type Transaction, t } from '@tuplet/client';
 import { startTupletNodes } from '../cluster/tuplet.ts';
 import { Latency } from '../latency.ts';
 import { MeasuredServer } from '../server-process.ts';
@@ -37,6 +37,7 @@ export async function startTupletLedger(folder: string, nodes: number): Promise<
 }
 
 async function fill(space: Space): Promise<void> {
+  for (const tag of [here, there]) await space.define(tag, { key: 1, unique: true });
   const numbers = Array.from({ length: accounts }, (_, at) => at);
   const written = await Promise.all([
     space.writeMany(numbers.map((at) => [here, at, 0])),
@@ -51,17 +52,17 @@ async function transfer(space: Space, isApart: boolean): Promise<void> {
   const half = accounts / 2;
   const [from, to] = isApart ? [anyAccount(0, half), anyAccount(half)] : twoAccounts();
   const other = isApart ? there : here;
-  const written = await space.transact(
-    [
-      [here, from, t.int],
-      [other, to, t.int],
-    ],
-    ([[, , left], [, , right]]) => [
-      [here, from, left - 1],
-      [other, to, right + 1],
-    ],
-  );
-  if (written === undefined) throw new Error('an account was locked for 5 s');
+  await space.transact(async (tx) => {
+    const [left, right] = await Promise.all([balanceOf(tx, here, from), balanceOf(tx, other, to)]);
+    tx.put([here, from, left - 1]);
+    tx.put([other, to, right + 1]);
+  });
+}
+
+async function balanceOf(tx: Transaction, tag: string, account: number): Promise<number> {
+  const found = await tx.get(tag, account);
+  if (found === undefined) throw new Error(`there is no ${tag} ${account}`);
+  return Number(found[2]);
 }
 
 async function work(space: Space, { lanes, seconds }: Lanes): Promise<Measured> {
@@ -77,12 +78,11 @@ async function work(space: Space, { lanes, seconds }: Lanes): Promise<Measured> 
       // A lane takes its next job when the last one has ended.
       if (starts.length === lanes) latency.record(now - (starts.shift() ?? now));
       starts.push(now);
-      const [, , balance] = await claim.take([here, account, t.int]);
+      await claim.complete(async (tx) => {
+        tx.put([here, account, (await balanceOf(tx, here, account)) + 1]);
+        tx.write([job, anyAccount()]);
+      });
       operations += 1;
-      return [
-        [here, account, balance + 1],
-        [job, anyAccount()],
-      ];
     },
     { concurrency: lanes },
   );

@@ -1,0 +1,88 @@
+/** Runs the servers of PostgreSQL for the comparisons of transactions. */
+import { spawnSync } from 'node:child_process';
+import { chmodSync, chownSync, existsSync, mkdtempSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import type { Client, Result } from 'pg';
+import { eventually, freePorts, Processes } from './cluster/processes.ts';
+
+/** Where Debian installs PostgreSQL, in a folder for each version. */
+const versions = '/usr/lib/postgresql';
+/** PostgreSQL refuses to run as root. This is the user `nobody`. */
+const user = process.getuid?.() === 0 ? { uid: 65_534 } : {};
+
+/** Running servers of PostgreSQL. */
+export interface Postgres {
+  /** Where a transaction is when its caller gets the answer. */
+  readonly durable: string;
+  /** Connects to the primary. */
+  open(): Promise<Client>;
+  close(): Promise<void>;
+}
+
+/**
+ * Starts PostgreSQL with its default options, and runs the statements of `setUp`. With several nodes, the others are
+ * standbys, and each commit waits for one of them. Undefined if it is not installed.
+ */
+export async function startPostgres(
+  folder: string,
+  nodes: number,
+  setUp: string,
+): Promise<Postgres | undefined> {
+  const version = existsSync(versions) ? readdirSync(versions).sort().at(-1) : undefined;
+  if (version === undefined) return undefined;
+  const programs = join(versions, version, 'bin');
+  const ports = await freePorts(nodes);
+  const [port = 0] = ports;
+  const started: Processes[] = [];
+  const close = async (): Promise<void> => {
+    for (const each of started.reverse()) await each.close();
+  };
+  const open = async (): Promise<Client> => {
+    // Loaded only now, so that the other workloads run without this package.
+    const { Client } = (await import('pg')).default;
+    const client = new Client({ host: '127.0.0.1', port, user: 'bench', database: 'postgres' });
+    await client.connect();
+    return client;
+  };
+  try {
+    for (const [at, own] of ports.entries()) {
+      const data = ownFolder(folder);
+      const source = ['-h', '127.0.0.1', '-p', `${port}`, '-U', 'bench'];
+      if (at === 0) runNow(join(programs, 'initdb'), ['-D', data, '-U', 'bench', '-A', 'trust']);
+      else runNow(join(programs, 'pg_basebackup'), ['-D', data, '-R', '-c', 'fast', ...source]);
+      const sync = at === 0 && nodes > 1 ? ['-c', 'synchronous_standby_names=ANY 1 (*)'] : [];
+      const place = ['-D', data, '-h', '127.0.0.1', '-p', `${own}`, '-k', ''];
+      const server = { path: join(programs, 'postgres'), args: [...place, ...sync], ...user };
+      started.push(new Processes([server]));
+      if (at === 0) await (await eventually(open)).end();
+    }
+    const first = await open();
+    await first.query(setUp);
+    await first.end();
+  } catch (error) {
+    await close();
+    throw error;
+  }
+  return { durable: nodes === 1 ? 'on disk' : 'on the disks of two servers', open, close };
+}
+
+/** Runs statements, and returns the rows of the last one. */
+export async function query<Row>(client: Client, statements: string): Promise<readonly Row[]> {
+  const results = [await client.query<Row>(statements)].flat() as readonly Result<Row>[];
+  return results.at(-1)?.rows ?? [];
+}
+
+/** Creates a folder that the server can use. */
+function ownFolder(parent: string): string {
+  const folder = mkdtempSync(join(parent, 'postgres-'));
+  if (user.uid !== undefined) {
+    chmodSync(parent, 0o711);
+    chownSync(folder, user.uid, user.uid);
+  }
+  return folder;
+}
+
+function runNow(path: string, args: readonly string[]): void {
+  const { status, stderr } = spawnSync(path, args, { ...user, encoding: 'utf8' });
+  if (status !== 0) throw new Error(`${path} failed: ${stderr}`);
+}
