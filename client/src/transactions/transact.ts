@@ -47,7 +47,7 @@ export async function transact(
       return outcome.kind === 'returned' ? outcome.result : undefined;
     }
     conflicts = outcome.kind === 'waits' ? 0 : conflicts + 1;
-    if (time.isOver) throw keepsConflicting(conflicts, conflict);
+    if (conflicts > 0 && time.isOver) throw keepsConflicting(conflicts, conflict);
   }
 }
 
