@@ -67,6 +67,24 @@ test('an agent completes the job of a killed one, whose late result is rejected'
   t.deepEqual(await second.call('read_tuples', { template: '...' }), all);
 });
 
+test('an agent keeps its claim if the key of a result exists, and reads claimed tuples [15.8]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.define('done', { key: 1, unique: true });
+  await space.writeMany([
+    ['task', 7],
+    ['done', 7],
+  ]);
+  const agent = await agentOf(t, space);
+  const { claim } = (await agent.call('claim_tuple', task)) as Claimed;
+  t.regex(
+    String(await agent.call('complete_claim', { claim, results: [['done', 7]] })),
+    /^KEY_EXISTS/,
+  );
+  t.like(await agent.call('read_tuples', task), { tuples: [{ tuple: ['task', 7] }] });
+  t.like(await agent.call('read_tuples', { ...task, state: 'ready' }), { tuples: { length: 0 } });
+  t.deepEqual(await agent.call('complete_claim', { claim }), { written: 0 });
+});
+
 test('an agent can start before the server of Tuplet, and its tools say what is missing', async (t) => {
   const server = await ServerProcess.start();
   t.teardown(() => server.dispose());

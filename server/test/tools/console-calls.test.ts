@@ -56,6 +56,19 @@ test('the console and `tuplet job` say what a job waits for [5.32]', async (t) =
   t.true(typeof story === 'object' && story.text.includes(wait));
 });
 
+test('the console and `tuplet job` say that a job waits in a transaction [15.10]', async (t) => {
+  const { client, jobs, list } = await start(t);
+  const { id } = await jobs.write(['pay', 7]);
+  await using _worker = jobs.worker(['pay', 7], async (_, claim) => {
+    await claim.complete((tx) => tx.take(['part', m.int]));
+  });
+  await jobs.read(['pay', 7], { states: ['delayed'], waitMs: 60_000 });
+  const wait = 'a transaction waits until something that it has read changes';
+  t.like((await list({ state: 'delayed' })).shown, [{ wait }]);
+  const story = await storyOf(client, jobs, id);
+  t.true(typeof story === 'object' && story.text.includes(wait));
+});
+
 test('`Not` also leaves out a reason, and a period can begin at a fixed time', async (t) => {
   const { jobs, list } = await start(t);
   await fail(jobs, 'card declined', 'connection reset');
