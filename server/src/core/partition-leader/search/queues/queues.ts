@@ -380,10 +380,11 @@ export class Queues implements RowObserver {
     return this.#unread.size + this.#builds.size > 0;
   }
 
-  /** Reads more tuples into the queues and indexes that are being built, for about `bytesMax`. */
+  /** Reads more tuples into the queues and indexes that are being built, for about `bytesMax` each. Spaces take turns. */
   resume(bytesMax: number): void {
     const { rows } = this.#context.state.tuples;
-    const end = matching.bytes + bytesMax;
+    const [first] = this.#unread.keys();
+    let end = matching.bytes + bytesMax;
     for (const space of this.#unread.keys()) {
       if (!this.#countBegun(space, end)) continue;
       let row = this.#unread.get(space) ?? noRow;
@@ -400,6 +401,8 @@ export class Queues implements RowObserver {
       for (const queue of this.of(space)) queue.isBuilt = true;
       this.rebuilt.add(space);
     }
+    const [firstIndexed] = this.#builds.values();
+    end = matching.bytes + bytesMax;
     for (const [each, queue] of this.#builds) {
       while (each.unread !== noRow && matching.bytes < end) {
         const row = each.unread;
@@ -412,6 +415,9 @@ export class Queues implements RowObserver {
       this.#builds.delete(each);
       this.rebuilt.add(queue.defined.space);
     }
+    if (bytesMax === 0) return;
+    moveToEnd(this.#unread, (space) => space === first);
+    moveToEnd(this.#builds, (_, { defined }) => defined.space === firstIndexed?.defined.space);
   }
 
   /** Call it at each tick. Drops the indexes of templates that are unused, or need too much memory. */
@@ -440,6 +446,11 @@ export class Queues implements RowObserver {
         assert(this.#columns.status(row) === status, 'a queue must know the status of each job');
       }
   }
+}
+
+function moveToEnd<K, V>(map: Map<K, V>, isMoved: (key: K, value: V) => boolean): void {
+  for (const [key, value] of [...map])
+    if (isMoved(key, value) && map.delete(key)) map.set(key, value);
 }
 
 function isCrowded({ all, templates }: Queue): boolean {

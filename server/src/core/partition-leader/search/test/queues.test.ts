@@ -2,13 +2,14 @@
 import { decodeTuple, FieldOffsets, type FieldPath, fieldPaths, matchTuple } from '@tuplet/proto';
 import test from 'ava';
 import { Prng } from '../../../../../test/prng.ts';
-import type { LogIndex, TupleId } from '../../../../base/ids.ts';
+import type { LogIndex, SpaceId, TupleId } from '../../../../base/ids.ts';
 import type { Change, Query } from '../../../../schema/gen/coordination.ts';
 import type { Command, Definition, Limit, Settlement } from '../../../../schema/gen/log.ts';
 import type { TupleState } from '../../../../schema/gen/results.ts';
 import { noLimit, plainDefinition } from '../../../partition/grid/definition.ts';
 import {
   any,
+  applyDirectly,
   define,
   handed,
   mutate,
@@ -323,3 +324,33 @@ test('a take with an order waits until a new leader has built its queue [3.39, 7
     t.is(handed(group.take('result')[0])[0]?.id, ids.at(-1), `after ${turns} turns`);
   }
 });
+
+/** Two spaces with a queue of the jobs `['job', key, kind]`. The one with few jobs is returned. */
+function withTwoSpaces(): { group: TestingPartition; space: SpaceId } {
+  const group = newGroup(1, { searchSliceRows: 2, tupleIndexRowsMin: 1_000 });
+  const space = (testSpace + 1) as SpaceId;
+  const jobs = (length: number) =>
+    Array.from({ length }, (_, key) => newTuple('job', key, Number(key === length - 1)));
+  put(group, ...jobs(900));
+  const plain = { operation: undefined, absence: undefined, handOvers: [] };
+  applyDirectly(group, { kind: 'write', space, tuples: jobs(10), ...plain });
+  define(group, 'job', { isOrdered: true });
+  const key = fieldPaths.slice(1, 2);
+  const definition = { ...plainDefinition(['job'], 1), key, isOrdered: true };
+  applyDirectly(group, { kind: 'define', space, definition, isPreparation: false });
+  return { group, space };
+}
+
+for (const built of ['queue', 'index of a template'])
+  test(`a space does not wait until another one has built its ${built} [7.12]`, (t) => {
+    const { group, space } = withTwoSpaces();
+    const session = withSession(group);
+    if (built !== 'queue') while (group.leader?.hasSlices) group.commit();
+    const last = template('job', any, 1);
+    for (const [at, each] of [testSpace, space].entries()) {
+      const more = { query: query(last, { space: each }) };
+      group.receive(1, take(group, operation(session, at + 1), last, more));
+    }
+    for (let turns = 0; turns < 50; turns += 1) group.commit();
+    t.like(group.take('result'), [{ call: 2 }]);
+  });
