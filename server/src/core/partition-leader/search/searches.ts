@@ -6,7 +6,7 @@ import type { Search } from './search.ts';
 
 /**
  * How many searches of a partition run in turn. Every change of a tuple is reported to each of
- * them. Additional searches wait.
+ * them. Additional searches wait, except for the first one of each space.
  */
 const searchesAtOnceMax = 8;
 
@@ -103,7 +103,7 @@ export class Searches {
   #move(search: Search, from: SearchQueue): void {
     const queue = this.#queueOf(search);
     from.delete(search);
-    if (queue.isBusy) {
+    if (queue.isBusy(search.space)) {
       this.#observers.delete(search);
       search.restart();
     }
@@ -115,45 +115,61 @@ export class Searches {
   }
 }
 
-/** Running and waiting searches. When one ends, the next space in turn starts one. */
+/** Running and waiting searches. Spaces take turns, both to get a slice and to start a search. */
 class SearchQueue {
-  /** The one that gets the next slice comes first. */
-  readonly #running = new Set<Search>();
-  /** The space whose turn is next comes first. None is empty. */
+  /** In both maps, the space whose turn is next comes first, and so does its next search. No set is empty. */
+  readonly #running = new Map<SpaceId, Set<Search>>();
   readonly #waiting = new Map<SpaceId, Set<Search>>();
 
-  /** Whether a new search must wait. */
-  get isBusy(): boolean {
-    return this.#running.size >= searchesAtOnceMax;
+  /** Whether a new search of this space must wait. */
+  isBusy(space: SpaceId): boolean {
+    if (!this.#running.has(space)) return false;
+    let count = 0;
+    for (const { size } of this.#running.values()) count += size;
+    return count >= searchesAtOnceMax;
   }
 
   add(search: Search): void {
     const { space } = search;
-    if (this.isBusy) this.#waiting.set(space, (this.#waiting.get(space) ?? new Set()).add(search));
-    else this.#running.add(search);
+    const spaces = this.isBusy(space) ? this.#waiting : this.#running;
+    spaces.set(space, (spaces.get(space) ?? new Set()).add(search));
   }
 
   delete(search: Search): void {
-    const waiting = this.#waiting.get(search.space);
-    if (waiting?.delete(search) && waiting.size === 0) this.#waiting.delete(search.space);
-    if (this.#running.delete(search)) this.#startNext();
+    const { space } = search;
+    remove(this.#waiting, search);
+    if (!remove(this.#running, search)) return;
+    if (!this.#running.has(space)) this.#startNext(space);
+    const [first] = this.#waiting.keys();
+    if (first !== undefined && !this.isBusy(first)) this.#startNext(first);
   }
 
   /** Returns the running searches in turn. */
   next(): Search | undefined {
-    const search = shift(this.#running);
-    if (search !== undefined) this.#running.add(search);
+    const [first] = this.#running;
+    if (first === undefined) return undefined;
+    const [space, running] = first;
+    const search = present(shift(running), 'a running space must have a search');
+    this.#running.delete(space);
+    this.#running.set(space, running.add(search));
     return search;
   }
 
-  #startNext(): void {
-    const [first] = this.#waiting;
-    if (first === undefined) return;
-    const [space, waiting] = first;
-    this.#running.add(present(shift(waiting), 'a waiting space must have a search'));
+  #startNext(space: SpaceId): void {
+    const waiting = this.#waiting.get(space);
+    if (waiting === undefined) return;
+    this.add(present(shift(waiting), 'a waiting space must have a search'));
     this.#waiting.delete(space);
     if (waiting.size > 0) this.#waiting.set(space, waiting);
   }
+}
+
+/** Returns whether the search was there. */
+function remove(spaces: Map<SpaceId, Set<Search>>, search: Search): boolean {
+  const searches = spaces.get(search.space);
+  if (!searches?.delete(search)) return false;
+  if (searches.size === 0) spaces.delete(search.space);
+  return true;
 }
 
 function shift(searches: Set<Search>): Search | undefined {

@@ -380,6 +380,19 @@ test('a backlog of searches does not delay the search of another space', (t) => 
   t.true(calls.indexOf(100) < 20, calls.join());
 });
 
+test('a search gets half of the slices, however many slow searches another space has', (t) => {
+  const group = newGroup(1, { searchSliceRows: 10 });
+  const tuples = Array.from({ length: 500 }, (_, value) => newTuple('job', value + 1));
+  const space = (testSpace + 1) as SpaceId;
+  put(group, ...tuples);
+  const plain = { operation: undefined, absence: undefined, handOvers: [] };
+  applyDirectly(group, { kind: 'write', space, tuples: tuples.slice(0, 50), ...plain });
+  for (let call = 1; call < 20; call += 1) count(group, call, upTo(0));
+  group.receive(3, { kind: 'count', call: 100, space, template: upTo(0), states: ['ready'] });
+  t.true(turnsUntil(group, 'counted') <= 12);
+  t.like(group.take('counted'), [{ call: 100 }]);
+});
+
 test('a sum pauses between large records in which it must find its field', (t) => {
   const group = newGroup(1);
   const record = new Map(Array.from({ length: 10_000 }, (_, at) => [`a${at}`, 1]));
