@@ -100,7 +100,7 @@ export function applyCommand(state: PartitionParts, command: Command): Outcome {
     case 'cancel':
       return applyCancel(state, command);
     case 'change-jobs':
-      return { kind: 'changed', tuples: changeJobs(state, command) };
+      return { kind: 'changed', ...changeJobs(state, command) };
     case 'match': {
       const send = command.tuples.length > 0 ? sendMatches : sendUnmatched; // A2, A4
       return { kind: send(state, command) ? 'done' : 'miss' };

@@ -28,8 +28,12 @@ export type Outcome =
   | { readonly kind: 'miss'; readonly busy?: TupleId }
   | DefineOutcome
   | { readonly kind: 'received' }
-  /** The jobs that were cancelled, stopped or retried. */
-  | { readonly kind: 'changed'; readonly tuples: readonly TupleId[] }
+  /** The jobs that were cancelled, stopped or retried, and those that need another entry. */
+  | {
+      readonly kind: 'changed';
+      readonly tuples: readonly TupleId[];
+      readonly unreached: readonly TupleId[];
+    }
   | { readonly kind: 'session-opened'; readonly session: SessionId; readonly leaseMs: number }
   /**
    * TOUCH: whether the session is open at its home. KNOW: whether the partition now knows the

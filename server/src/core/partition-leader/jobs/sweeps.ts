@@ -10,9 +10,7 @@ import { matching } from '@tuplet/proto';
 import { callKey, type RouterId, type SpaceId, type TupleId } from '../../../base/ids.ts';
 import type { Answer, Sweep as SweepMessage } from '../../../schema/gen/coordination.ts';
 import { namesTupleState } from '../../../schema/gen/results.ts';
-import { isSelectable, selectsWait } from '../../partition/jobs/cancel.ts';
-import { jobsWork } from '../../partition/jobs/job-work.ts';
-import { batches } from '../../partition/store/batches.ts';
+import { firstJobs, isSelectable, selectsWait } from '../../partition/jobs/cancel.ts';
 import { noRow, type Row, stateNumbers } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
 import { isDropped, spaceDropped } from '../context/admission.ts';
@@ -185,20 +183,23 @@ export class Sweeps implements RowObserver {
       wanted.kind === 'stop'
         ? { ...wanted, reason: budgets.fittingReason(selection.space, wanted.reason) }
         : wanted;
-    // The entry compares each tuple again, with each alternative.
-    const passes = 1 + selection.template.alternatives.length;
     const next = ids.slice(-limits.batchTuplesMax).reverse();
-    const [tuples = []] = batches(limits, next, (id) => passes * jobsWork(state, [id]));
+    const tuples = firstJobs(state, next, selection);
     ids.length -= tuples.length;
     sweep.proposed += 1;
     this.#context.propose({ kind: 'change-jobs', selection, tuples, change }, (outcome) => {
       sweep.applied += 1;
       for (const id of outcome.kind === 'changed' ? outcome.tuples : []) sweep.done.add(id);
-      // A job that was completed first may have written its next stage. One that is returning, or belongs to
-      // a transaction, needs another entry.
+      // Entries ahead of this one can have made its tuples too large for one entry.
+      for (const id of outcome.kind === 'changed' ? outcome.unreached : []) sweep.arrived.add(id);
+      // A job that was completed first may have written its next stage. One that is returning, belongs to
+      // a transaction, or must be compared again, needs another entry.
       const hasEscaped = (id: TupleId): boolean =>
         !sweep.done.has(id) &&
-        (state.tuples.rowOf(id) === noRow || state.returns.count > 0 || this.#hasJoined(id));
+        (state.tuples.rowOf(id) === noRow ||
+          state.returns.count > 0 ||
+          this.#hasJoined(id) ||
+          sweep.arrived.has(id));
       if (Number.isFinite(sweep.answerAt) && tuples.some(hasEscaped)) sweep.answerAt = undefined;
       if (change.kind !== 'cancel') return;
       for (const id of tuples) if (this.#hasJoined(id)) sweep.busy.add(id);

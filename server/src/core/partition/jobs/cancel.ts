@@ -2,10 +2,12 @@
 
 import type { TupleId } from '../../../base/ids.ts';
 import type { CancelCommand, ChangeJobsCommand, JobSelection } from '../../../schema/gen/log.ts';
+import { batches } from '../store/batches.ts';
 import type { Row } from '../store/rows.ts';
 import { noRow, stateNumbers } from '../store/rows.ts';
 import { awaitsTuples, cancelJob, canRevive, redriveWait, reviveJob, stopJob } from './job-life.ts';
 import type { JobParts } from './job-parts.ts';
+import { jobsWork } from './job-work.ts';
 
 /**
  * Removes a tuple, unless a client has taken it. A claimed tuple needs a reason, and a joined claim
@@ -43,10 +45,25 @@ export function selectsWait(state: JobParts, row: Row, { states }: JobSelection)
   return states === 1 << stateNumbers.delayed && awaitsTuples(state, row);
 }
 
-/** B1: cancels, stops or retries jobs, and returns them. Each is compared again, because it can have changed meanwhile. */
-export function changeJobs(state: JobParts, command: ChangeJobsCommand): TupleId[] {
+/** The first of these jobs that one entry can compare with each alternative, and change. At least one. */
+export function firstJobs(
+  state: JobParts,
+  ids: readonly TupleId[],
+  { template }: JobSelection,
+): TupleId[] {
+  const passes = 1 + template.alternatives.length;
+  const [batch = []] = batches(state.limits, ids, (id) => passes * jobsWork(state, [id]));
+  return batch;
+}
+
+/** B1: cancels, stops or retries jobs. Each is priced and compared again, because it can have changed meanwhile. */
+export function changeJobs(
+  state: JobParts,
+  command: ChangeJobsCommand,
+): { tuples: TupleId[]; unreached: TupleId[] } {
   const { selection, change } = command;
-  return command.tuples.filter((id) => {
+  const batch = firstJobs(state, command.tuples, selection);
+  const tuples = batch.filter((id) => {
     const row = state.tuples.rowOf(id);
     if (!isSelectable(state, row, selection) || !state.tuples.matches(row, selection.template))
       return false;
@@ -59,4 +76,5 @@ export function changeJobs(state: JobParts, command: ChangeJobsCommand): TupleId
     else return false;
     return true;
   });
+  return { tuples, unreached: command.tuples.slice(batch.length) };
 }

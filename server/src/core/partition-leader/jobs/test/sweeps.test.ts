@@ -1,5 +1,5 @@
 import test from 'ava';
-import type { SessionId } from '../../../../base/ids.ts';
+import type { SessionId, TupleId } from '../../../../base/ids.ts';
 import { namesTupleState, type TupleState } from '../../../../schema/gen/results.ts';
 import { stateNumbers } from '../../../partition/store/rows.ts';
 import { totalOf } from '../../../partition/store/tuple-store.ts';
@@ -71,4 +71,36 @@ test('a cancel also waits for a returning job that has appeared while it lasted 
   group.leader?.flush();
   group.leader?.logCommand({ kind: 'end', session }, () => undefined);
   t.is(tuplesAtAnswer(group), 1);
+});
+
+/** Logs an entry that makes a job too large for a batch of 10,000. */
+function grow(group: TestingPartition, tuple: TupleId): void {
+  const target = { kind: 'template', template: template('job', any) } as const;
+  const large = newTuple('job', new Uint8Array(10_000));
+  const change = { ...large, kind: 'replace', space: testSpace, target } as const;
+  group.leader?.logCommand(
+    { kind: 'replace', operation: undefined, tuple, change },
+    () => undefined,
+  );
+}
+
+test('a cancel uses additional entries for jobs that have grown since it logged its entry [5.29, 10.15]', (t) => {
+  const group = newGroup(1, { batchWorkMax: 10_000 });
+  const ids = put(group, ...[1, 2, 3].map((number) => newTuple('job', number)));
+  for (const tuple of ids.slice(0, 2)) grow(group, tuple);
+  cancelJobs(group, ['ready']);
+  const left = new Set<number>();
+  group.onApplied = ({ kind }) => kind === 'change-jobs' && left.add(group.state.tuples.count);
+  t.is(tuplesAtAnswer(group), 0);
+  t.deepEqual([...left], [2, 1, 0]);
+});
+
+test('a cancel also waits for a new job that its last entry did not reach [5.29]', (t) => {
+  const group = newGroup(1, { batchWorkMax: 10_000 });
+  const [first = 0] = put(group, newTuple('job', 1));
+  group.receive(1, write(group, undefined, newTuple('job', 2), newTuple('job', 3)));
+  cancelJobs(group, ['ready']);
+  group.leader?.flush();
+  grow(group, (first + 1) as TupleId);
+  t.is(tuplesAtAnswer(group), 0);
 });
