@@ -1,512 +1,411 @@
-/** Changes of several tuples in one step (semantics §5). */
+/** Transactions (semantics §15). Most tests run on one partition, and with their records in four. */
 
-import { once } from 'node:events';
-import { type CallOptions, type Claim, float, t as m, metaOf, type Space } from '@tuplet/client';
+import { setTimeout as pause } from 'node:timers/promises';
+import { t as m, metaOf, type Space, TupletError } from '@tuplet/client';
 import * as contract from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
-import { any, template, tuple } from '../router/bench.ts';
-import { advanceUntil, type House, ifExists, splitTag, startHouse } from './house.ts';
+import { advanceUntil, type House, startHouse } from './house.ts';
 
 const { methods } = contract.TupleSpaceService;
 const bank = { name: 'bank' };
+const range = (length: number): number[] => Array.from({ length }, (_, at) => at);
 
-const names = Array.from({ length: 20 }, (_, at) => `account-${at}`);
-
-/** Writes accounts whose tuples are in many partitions. */
-async function accounts(
-  t: ExecutionContext,
-): Promise<{ house: Awaited<ReturnType<typeof startHouse>>; space: Space }> {
-  const house = await startHouse(t);
-  await house.client.admin.createSpace('bank');
-  await splitTag(house.client, 'bank', 'account');
-  const space = house.client.space('bank');
-  await space.writeMany(names.map((name) => ['account', name, 100]));
-  return { house, space };
+interface Bank extends House {
+  /** Has the unique tag `record`. */
+  readonly space: Space;
 }
 
-async function total(space: Space): Promise<number> {
-  const states = ['ready', 'claimed', 'delayed', 'dead'] as const;
-  const all = await space.readMany(['account', m.string, m.int], { states });
-  return all.reduce((sum, [, , amount]) => sum + amount, 0);
-}
-
-test('complete removes the tuples that have joined a claim, wherever they are [5.13, 5.14]', async (t) => {
-  const { space } = await accounts(t);
-  await space.write(['order', 1]);
-  const order = await space.claim(['order', m.int]);
-  const left: unknown[][] = [];
-  for (const name of names) left.push(await order.take(['account', name, m.int]));
-  t.is(await space.count(['account', m.string, m.int], { states: ['ready'] }), 0);
-  await order.complete(left.map(([, name]) => ['account', name as string, 1]));
-  t.is(await total(space), names.length);
-  t.is(await space.count(['account', m.string, m.int]), names.length);
-  t.is(await space.count(undefined, { states: ['claimed'] }), 0);
-});
-
-test('joined tuples return unchanged if the claim fails, and this does not count as their failure [5.15]', async (t) => {
-  const { space } = await accounts(t);
-  for (const end of [(claim: Claim) => claim.fail('no'), (claim: Claim) => claim.release()]) {
-    await space.write(['order', 1]);
-    const order = await space.claim(['order', m.int]);
-    for (const name of names) await order.take(['account', name, m.int]);
-    await end(order as Claim);
-    for (const name of names) {
-      const claim = await space.claim(['account', name, m.int]);
-      t.is(claim.failures, 0);
-      await claim.release();
-    }
-    t.is(await total(space), 100 * names.length);
-  }
-});
-
-test('joined tuples return after their worker has died [5.15]', async (t) => {
-  const { house, space } = await accounts(t);
-  await space.write(['order', 1]);
-  const worker = await house.sdkClient({ sessionLeaseMs: 10_000 });
-  const order = await worker.space('bank').claim(['order', m.int]);
-  for (const name of names) await order.take(['account', name, m.int]);
-  await worker.close();
-  const again = await advanceUntil(house.node, space.claim(['order', m.int]));
-  t.is(again.failures, 1);
-  for (let poll = 0; (await space.count(['account', m.string, m.int])) < names.length; poll += 1) {
-    t.true(poll < 100, 'the accounts do not return');
-    await house.node.advance(100);
-  }
-  t.is(await total(space), 100 * names.length);
-});
-
-test('a transaction changes all tuples or none, also beside others [5.16]', async (t) => {
-  const { house, space } = await accounts(t);
-  const transfer = async (from: string, to: string): Promise<void> => {
-    const written = await space.transact(
-      [
-        ['account', from, m.int],
-        ['account', to, m.int],
-      ],
-      ([[, , a], [, , b]]) => [
-        ['account', from, a - 1],
-        ['account', to, b + 1],
-      ],
-      // Up to 30 transfers wait for the same account, and the machine may be busy.
-      { waitMs: 60_000 },
+function testInLayouts(
+  title: string,
+  body: (t: ExecutionContext, house: Bank) => Promise<void>,
+): void {
+  for (const isSplit of [false, true])
+    test(
+      title.replace(/ \[/, `, ${isSplit ? 'after splits' : 'in one partition'} [`),
+      async (t) => {
+        const house = await startHouse(t);
+        const { admin } = house.client;
+        await admin.createSpace(bank.name, { together: !isSplit });
+        const space = house.client.space(bank.name);
+        await space.define('record', { key: 1, unique: true });
+        if (isSplit) {
+          await space.writeMany(range(100).map((key) => ['record', key]));
+          for (const _ of range(3)) await admin.splitPartition({ space: bank.name, tag: 'record' });
+          await space.cancel(['record', m.int]);
+        }
+        // Holds and pauses end only while time passes.
+        await advanceUntil(house.node, body(t, { ...house, space }));
+      },
     );
-    t.is(written.length, 2);
-  };
-  const random = (below: number): number => Math.floor(Math.random() * below);
-  const pairs = Array.from({ length: 30 }, () => {
-    const from = random(5);
-    return [names[from] as string, names[(from + 1 + random(4)) % 5] as string] as const;
-  });
-  await Promise.all(pairs.map(([from, to]) => transfer(from, to)));
-  t.is(await total(space), 100 * names.length);
-  const error = new Error('changed my mind');
-  const change = () => {
-    throw error;
-  };
-  t.is(await t.throwsAsync(space.transact([['account', 'account-1', m.int]], change)), error);
-  const missing = [
-    ['account', 'account-1', m.int],
-    ['account', 'nobody', m.int],
-  ] as const;
-  // A program cannot overlook that nothing has happened.
-  for (const options of [{ waitMs: 0 }, {}]) {
-    const failed = space.transact(missing, change, options).catch((failure) => failure);
-    const { reason, message } = await advanceUntil(house.node, failed);
-    t.is(reason, 'TUPLE_MISSING');
-    t.regex(message, /nobody/);
-  }
-  t.is(await space.count(['account', m.string, m.int]), names.length);
-});
-
-test('two jobs that wait for each other are both done, without a failure [5.13]', async (t) => {
-  const { house, space } = await accounts(t);
-  await space.writeMany([
-    ['swap', 'account-1', 'account-2'],
-    ['swap', 'account-2', 'account-1'],
-  ]);
-  const failed: unknown[] = [];
-  let both = 0;
-  const worker = space.worker(
-    ['swap', m.string, m.string],
-    async ([, first, second], claim) => {
-      await claim.update(['account', first, m.int], (account) => account);
-      // Each job has its first account before one of them asks for its second.
-      both += 1;
-      while (both < 2) await new Promise((resolve) => setTimeout(resolve, 1));
-      await claim.update(['account', second, m.int], (account) => account);
-      return [['swapped']];
-    },
-    { concurrency: 2, onFailure: (error) => failed.push(error) },
-  );
-  for (let poll = 0; (await space.count(['swapped'])) < 2; poll += 1) {
-    t.true(poll < 500, 'the jobs are not done');
-    await house.node.advance(100);
-  }
-  t.deepEqual(failed, []);
-  await worker.close();
-});
-
-/** Claims an account with a bare gRPC call, without a session. */
-async function claimAccount(
-  { bare }: House,
-  name: string,
-  claim: contract.ClaimOptionsInit = { timeout: { seconds: 600 } },
-): Promise<contract.TupleVersion> {
-  const sought = template('account', name, any);
-  const request = { space: bank, template: sought, wait: ifExists, claim };
-  const { found } = await bare.call(methods.take, request);
-  if (found === null) throw new Error(`${name} was not found`);
-  return { tupleId: found.tupleId, revision: found.revision };
 }
 
-test('a joined claim ends only with the one that it has joined, whatever a client calls [5.13]', async (t) => {
-  const { house, space } = await accounts(t);
-  const { bare, node } = house;
-  const first = await claimAccount(house, 'account-0');
-  const stranger = await claimAccount(house, 'account-1');
-  // Some are in the partition of the first claim, or of the stranger.
-  const joined: contract.TupleVersion[] = [];
-  for (const name of names.slice(2)) joined.push(await claimAccount(house, name, { joins: first }));
-  const claimed = () => space.count(undefined, { states: ['claimed'] });
-  const outcomes: readonly contract.SettleRequestOutcomeInit[] = [
-    { kind: 'complete', value: { results: [{ tuple: tuple('account', 'account-2', 200) }] } },
-    { kind: 'fail', value: { reason: 'no' } },
-    { kind: 'release', value: {} },
-    { kind: 'extend', value: { seconds: 1 } },
-    { kind: 'step', value: { name: 'paid' } },
-  ];
-  for (const [at, claim] of joined.entries()) {
-    for (const outcome of outcomes) {
-      const alone = await bare.failure(methods.settle, { space: bank, claim, outcome });
-      t.like(alone, { reason: 'REQUEST_INVALID' });
-      t.regex(alone.message, /has joined another one and ends only with it/);
-      const items = [{ claim, outcome }];
-      t.is((await bare.failure(methods.settleMany, { space: bank, items })).reason, alone.reason);
+function amountOf(record: readonly unknown[] | undefined): number {
+  return Number(record?.[2] ?? 0);
+}
+
+async function errorOf(t: ExecutionContext, call: Promise<unknown>): Promise<TupletError> {
+  return await t.throwsAsync(call, { instanceOf: TupletError });
+}
+
+async function until(isTrue: () => Promise<boolean>): Promise<void> {
+  while (!(await isTrue())) await pause(10);
+}
+
+testInLayouts(
+  'transfers in opposite orders all end, and getMany never sees half of one [15.1, 15.3]',
+  async (t, { space }) => {
+    const keys = range(6);
+    await space.writeMany(keys.map((key) => ['record', key, 100]));
+    const transfer = (from: number, to: number): Promise<void> =>
+      space.transact(async (tx) => {
+        tx.put(['record', from, amountOf(await tx.get('record', from)) - 1]);
+        tx.put(['record', to, amountOf(await tx.get('record', to)) + 1]);
+      });
+    let isDone = false;
+    const transfers = Promise.all(range(60).map((at) => transfer(at % 6, 5 - (at % 6)))).finally(
+      () => {
+        isDone = true;
+      },
+    );
+    while (!isDone)
+      t.is(
+        (await space.getMany('record', keys)).reduce((sum, each) => sum + amountOf(each), 0),
+        600,
+      );
+    await transfers;
+    t.deepEqual(
+      (await space.getMany('record', keys)).map(amountOf),
+      keys.map(() => 100),
+    );
+  },
+);
+
+testInLayouts(
+  'of two doctors who each leave only if the other stays, one stays [15.2]',
+  async (t, { space }) => {
+    const wards = range(10);
+    const leave = (ward: number, doctor: number): Promise<void> =>
+      space.transact(async (tx) => {
+        if ((await tx.count(['record', m.int, ward])) === 2) tx.delete('record', 2 * ward + doctor);
+      });
+    await space.writeMany(range(20).map((key) => ['record', key, key >> 1]));
+    await Promise.all(wards.flatMap((ward) => [leave(ward, 0), leave(ward, 1)]));
+    for (const ward of wards) t.is(await space.count(['record', m.int, ward]), 1);
+  },
+);
+
+testInLayouts(
+  'a key that a transaction has found free is free at its commit [15.2]',
+  async (t, { space }) => {
+    const deposit = (key: number): Promise<void> =>
+      space.transact(async (tx) => {
+        const old = await tx.get('record', key);
+        if (old === undefined) tx.write(['fee', key]);
+        tx.put(['record', key, amountOf(old) + 10]);
+      });
+    await Promise.all(range(32).map((at) => deposit(at % 4)));
+    t.deepEqual((await space.getMany('record', range(4))).map(amountOf), [80, 80, 80, 80]);
+    t.is(await space.count(['fee', m.int]), 4);
+  },
+);
+
+testInLayouts(
+  'reads see the earlier changes of their transaction, and nobody else does [15.2]',
+  async (t, { space, sdkClient }) => {
+    const other = (await sdkClient()).space(bank.name);
+    await space.writeMany(range(4).map((key) => ['record', key, 1]));
+    const all = ['record', m.int, m.int] as const;
+    await space.transact(async (tx) => {
+      tx.delete('record', 0);
+      tx.put(['record', 1, 20]);
+      tx.increment(['record', 2, m.int], 2, 5);
+      tx.write(['record', 9, 3]);
+      t.deepEqual((await tx.getMany('record', [0, 1, 2, 3, 9])).map(amountOf), [0, 20, 6, 1, 3]);
+      t.deepEqual(
+        [await tx.count(all), await tx.sum(all, 2), await tx.min(all, 2), await tx.max(all, 2)],
+        [4, 30, 1, 20],
+      );
+      t.deepEqual((await tx.readMany(all, { orderBy: 2 })).map(amountOf), [1, 3, 6, 20]);
+      t.deepEqual(await tx.take(['record', 9, m.int]), ['record', 9, 3]);
+      t.is(await tx.read(['record', 9, m.int]), undefined);
+      t.is(await other.sum(all, 2), 4);
+    });
+    t.is(await other.sum(all, 2), 27);
+  },
+);
+
+testInLayouts(
+  'an error reaches the caller only if the reads that led to it are still valid [15.3]',
+  async (t, { space, sdkClient }) => {
+    const other = (await sdkClient()).space(bank.name);
+    await space.writeMany([
+      ['record', 1, 0],
+      ['stock', 0],
+    ]);
+    for (const fail of ['throw', 'condition']) {
+      let runs = 0;
+      await space.put(['record', 1, 0]);
+      await space.transact(async (tx) => {
+        runs += 1;
+        if (amountOf(await tx.get('record', 1)) > 0) return;
+        await other.put(['record', 1, 1]);
+        if (fail === 'throw') throw new Error('outdated');
+        tx.increment(['stock', m.atLeast(1)], 1, -1);
+      });
+      t.is(runs, 2);
     }
-    const target = { kind: 'claim', value: claim } as const;
-    const changed = tuple('account', names[at + 2] as string, 500);
-    const replaced = { space: bank, target, tuple: changed };
-    t.is((await bare.failure(methods.replace, replaced)).reason, 'REQUEST_INVALID');
-    const cancel = { space: bank, tupleId: claim.tupleId, claim: { reason: 'no' } };
-    t.false((await bare.call(methods.cancel, cancel)).cancelled);
-  }
-  // Ending another claim together with them does not end them either.
-  const release = { kind: 'release', value: {} } as const;
-  await bare.call(methods.settle, { space: bank, claim: stranger, outcome: release, joined });
-  await node.advance(3_000);
-  t.is(await claimed(), names.length - 1);
-  t.is(await total(space), 100 * names.length);
-  const complete = { kind: 'complete', value: {} } as const;
-  await bare.call(methods.settle, { space: bank, claim: first, outcome: complete, joined });
-  t.is(await total(space), 100, 'only the account of the stranger is left');
-});
+  },
+);
 
-test('a claim that joins a joined one ends with both [5.13]', async (t) => {
-  for (const kind of ['complete', 'release'] as const) {
-    const { house, space } = await accounts(t);
-    const joined: contract.TupleVersion[] = [];
-    const claim = await claimAccount(house, 'account-0');
-    for (const name of names.slice(1))
-      joined.push(await claimAccount(house, name, { joins: joined.at(-1) ?? claim }));
-    await house.node.advance(3_000);
-    t.is(await space.count(undefined, { states: ['claimed'] }), names.length);
-    const request = { space: bank, claim, outcome: { kind, value: {} }, joined } as const;
-    await house.bare.call(methods.settle, request);
-    t.is(await total(space), kind === 'complete' ? 0 : 100 * names.length);
-    t.is(await space.count(undefined, { states: ['claimed'] }), 0);
-  }
-});
-
-test('a claim cannot join one of a partition that does not exist [5.13]', async (t) => {
-  const { house, space } = await accounts(t);
-  const { tupleId } = await claimAccount(house, 'account-0');
-  const joins = { tupleId: tupleId + 200 * 2 ** 44, revision: 1 };
-  const sought = template('account', 'account-1', any);
-  const request = { space: bank, template: sought, wait: ifExists, claim: { joins } };
-  const failure = await house.bare.failure(methods.take, request);
-  t.like(failure, { reason: 'REQUEST_INVALID' });
-  t.regex(failure.message, /no tuple can have the id/);
-  t.is(await space.count(undefined, { states: ['claimed'] }), 1);
-});
-
-test('an error that a worker catches leaves the tuples that it has updated as they were [5.22]', async (t) => {
-  const { space } = await accounts(t);
-  await space.write(['price', 'tea', float(2)]);
-  const worker = space.worker(['order', m.string, m.int], async ([, name, price], claim) => {
-    const pay = ([, , left]: [string, string, number]) => {
-      if (left < price) throw new Error('too little');
-      return ['account', name, left - price];
-    };
-    try {
-      await claim.update(['price', m.string, m.float], (tea) => tea);
-      await claim.update(['account', name, m.int], pay as never);
-      return [['accepted', price]];
-    } catch {
-      return [['rejected', price]];
-    }
-  });
-  await space.write(['order', 'account-1', 101]);
-  await space.take(['rejected', 101]);
-  t.deepEqual(await space.read(['account', 'account-1', m.int]), ['account', 'account-1', 100]);
-  await space.write(['order', 'account-1', 40]);
-  await space.take(['accepted', 40]);
-  t.deepEqual(await space.read(['account', 'account-1', m.int]), ['account', 'account-1', 60]);
-  // It is still a float, although the SDK returns floats as numbers.
-  t.is(await space.count(['price', 'tea', m.not(m.bigint)], { states: ['ready'] }), 1);
-  await worker.close();
-});
-
-test('an updated tuple keeps its id, age and lease, and can be updated again in the same work [5.22]', async (t) => {
-  const { space } = await accounts(t);
-  await space.write(['stock', 'tea', 5], { leaseMs: 3_600_000 });
-  await space.write(['stock', 'milk', 5]);
-  const before = metaOf(await space.read(['stock', 'tea', m.int]));
-  await space.write(['order', 1]);
-  const order = await space.claim(['order', m.int]);
-  const sell = ([tag, name, left]: [string, string, number]): [string, string, number] => [
-    tag,
-    name,
-    left - 1,
-  ];
-  const seen: number[] = [];
-  for (let sold = 0; sold < 3; sold += 1) {
-    const [, , left] = await order.update(['stock', 'tea', m.int], sell);
-    seen.push(left);
-  }
-  t.deepEqual(seen, [5, 4, 3]);
-  // Other calls see the old tuple until the work is done.
-  t.deepEqual(await space.read(['stock', 'tea', m.int]), ['stock', 'tea', 5]);
-  await order.complete();
-  const [first] = await space.readMany(['stock', m.string, m.int]);
-  t.deepEqual(first, ['stock', 'tea', 2]);
-  const { id, leaseEnd, state } = metaOf(first) ?? {};
-  t.deepEqual([id, leaseEnd, state], [before?.id, before?.leaseEnd, 'ready']);
-});
-
-test('updates of one tuple that overlap in the same work all count [5.22]', async (t) => {
-  const { space } = await accounts(t);
-  await space.write(['order', 1]);
-  const order = await space.claim(['order', m.int]);
-  const account = ['account', 'account-1', m.int] as const;
-  await order.update(account, (same) => same);
-  const buy = async ([tag, name, left]: [string, string, number]): Promise<unknown[]> => {
-    await new Promise(setImmediate);
-    return [tag, name, left - 1];
-  };
-  const seen = await Promise.all([1, 2, 3].map(() => order.update(account, buy as never)));
-  t.deepEqual(new Set(seen.map(([, , left]) => left)), new Set([100, 99, 98]));
-  await order.complete();
-  t.deepEqual(await space.read(account), ['account', 'account-1', 97]);
-});
-
-test('a transaction keeps, changes, removes and adds tuples, each where it belongs [5.16, 5.22]', async (t) => {
-  const { space } = await accounts(t);
-  const ids = async (): Promise<unknown> =>
-    Promise.all(
-      ['account-1', 'account-2'].map(async (name) => {
-        const account = await space.read(['account', name, m.int]);
-        return [metaOf(account)?.id, account?.[2]];
+testInLayouts(
+  'a failed condition is named, changes nothing, and leaves the claim open [15.4, 15.8]',
+  async (t, { space }) => {
+    await space.writeMany([
+      ...range(8).map((key) => ['record', key, key === 5 ? 0 : 1]),
+      ['order', 1],
+    ]);
+    const claim = await space.claim(['order', m.int]);
+    const templates = range(8).map((key) => ['record', key, m.atLeast(1)] as const);
+    const soldOut = await errorOf(
+      t,
+      claim.complete((tx) => {
+        for (const template of templates) tx.increment(template, 2, -1);
+        tx.write(['shipment', 1]);
       }),
     );
-  const [one, two] = (await ids()) as [number, number][];
-  const templates = [
-    ['account', 'account-1', m.int],
-    ['account', 'account-2', m.int],
-    ['account', 'account-3', m.int],
-    ['account', 'account-4', m.int],
-  ] as const;
-  await space.transact(templates, ([first, , , [, name]]) => [
-    first,
-    ['account', 'account-2', 7],
-    null,
-    ['closed', name],
-    ['audit', 1],
-  ]);
-  t.deepEqual(await ids(), [one, [two?.[0], 7]]);
-  t.is(await space.count(['account', m.string, m.int]), names.length - 2);
-  t.is(await space.count(['closed', 'account-4']), 1);
-  t.is(await space.count(['audit', 1]), 1);
-  // A list that is too short would remove tuples by mistake.
-  const short = space.transact([['account', 'account-1', m.int]], (() => []) as never);
-  await t.throwsAsync(short, { message: /returns 1 tuples/ });
-  t.is(await space.count(['account', 'account-1', m.int], { states: ['ready'] }), 1);
-});
+    t.is(soldOut.reason, 'CONDITION_FAILED');
+    t.is(soldOut.condition, templates[5]);
+    const taken = await errorOf(
+      t,
+      claim.complete([
+        ['shipment', 1],
+        ['record', 3, 9],
+      ]),
+    );
+    t.is(taken.reason, 'KEY_EXISTS');
+    t.regex(taken.message, /tx\.put/);
+    await claim.complete([['sold out', 1]]);
+    t.is(await space.sum(['record', m.int, m.int], 2), 7);
+    t.deepEqual(await space.readMany([m.string, m.int]), [['sold out', 1]]);
+  },
+);
 
-test('reads, counts and views see each tuple until the transaction that changes it is complete [3.16]', async (t) => {
-  const { space } = await accounts(t);
-  const view = await space.view(['account', m.string, m.int], { key: ([, name]) => name });
-  const watched = names.slice(0, 3);
-  let isOver = false;
-  const transfers = (async () => {
-    for (let round = 0; round < 40; round += 1) {
-      const templates = watched.map((name) => ['account', name, m.int] as const);
-      await space.transact(
-        templates,
-        (all) => all.map(([, name, amount]) => ['account', name, amount + 1]) as never,
+testInLayouts(
+  'workers sell a stock exactly once, without conflicts [15.4, 15.8]',
+  async (t, { space }) => {
+    await space.writeMany([['record', 'book', 70], ...range(100).map((id) => ['order', id])]);
+    let runs = 0;
+    const worker = space.worker(
+      ['order', m.int],
+      async ([, id], claim) => {
+        const sell = claim.complete((tx) => {
+          runs += 1;
+          tx.increment(['record', 'book', m.atLeast(1)], 2, -1);
+          tx.write(['result', id, 'sold']);
+        });
+        await sell.catch(() => claim.complete([['result', id, 'sold out']]));
+      },
+      { concurrency: 16 },
+    );
+    await until(async () => (await space.count(['result', m.int, m.string])) === 100);
+    await worker.close();
+    t.deepEqual(
+      [runs, await space.count(['result', m.int, 'sold']), await space.count(['order', m.int])],
+      [100, 70, 0],
+    );
+    t.is(amountOf(await space.get('record', 'book')), 0);
+  },
+);
+
+testInLayouts(
+  'a record keeps its id and has one event, however it is changed [15.5]',
+  async (t, { space }) => {
+    const record = ['record', 1, m.int] as const;
+    const { id } = await space.write(['record', 1, 0], { leaseMs: 3_600_000 });
+    const events = await space.notify(record);
+    const ways = [
+      () => space.increment(record, 2),
+      () => space.put(['record', 1, 2]),
+      () =>
+        space.transact(async (tx) => tx.write(['record', 1, amountOf(await tx.take(record)) + 1])),
+      () =>
+        space.transact((tx) => {
+          tx.delete('record', 1);
+          tx.write(['record', 1, 0]);
+          tx.increment(record, 2, 4);
+        }),
+      async () => (await space.claim(record)).complete([['record', 1, 5]]),
+    ];
+    for (const [at, change] of ways.entries()) {
+      await change();
+      const found = await space.read(record);
+      t.deepEqual(
+        [found?.[2], metaOf(found)?.id, metaOf(found)?.leaseEnd !== undefined],
+        [at + 1, id, at === 0],
       );
     }
-    isOver = true;
-  })();
-  let reads = 0;
-  while (!isOver) {
-    const found = await Promise.all(watched.map((name) => space.read(['account', name, m.int])));
-    t.false(found.includes(undefined), `account ${found.indexOf(undefined)} is missing`);
-    t.is(await space.count(['account', m.string, m.int]), names.length);
-    t.is(view.size, names.length);
-    reads += 1;
-  }
-  await transfers;
-  t.true(reads > 10, `only ${reads} reads`);
-  await view.close();
-});
+    await space.delete('record', 1);
+    const kinds: string[] = [];
+    for await (const { kind } of events) {
+      if (kind !== 'claimed' && kind !== 'completed') kinds.push(kind);
+      if (kind === 'cancelled') break;
+    }
+    t.deepEqual(kinds, [...ways.map(() => 'replaced'), 'cancelled']);
+  },
+);
 
-test('replace and increment wait for a tuple that a transaction has, and say so if it takes too long [3.16]', async (t) => {
-  const { house, space } = await accounts(t);
-  const account = ['account', 'account-1', m.int] as const;
-  const [one, two] = await Promise.all(
-    [1, 2].map(async (id) => {
-      await space.write(['order', id]);
-      return space.claim(['order', id]);
-    }),
-  );
-  await one?.update(account, ([tag, name]) => [tag, name, 50]);
-  const waiting = space.increment(account, 2, 5);
-  await house.node.advance(100);
-  await one?.complete();
-  t.deepEqual(await advanceUntil(house.node, waiting), ['account', 'account-1', 55]);
-  await two?.update(account, (same) => same);
-  const busy = space.replace(account, ['account', 'account-1', 0]).catch((error) => error);
-  t.is((await advanceUntil(house.node, busy)).reason, 'TUPLE_BUSY');
-  t.is(await space.increment(['account', 'nobody', m.int], 2), undefined);
-});
-
-test('a job with a probable mistake fails, and changes nothing [5.22]', async (t) => {
-  const { house, space } = await accounts(t);
-  const [one, two] = names as [string, string];
-  const minus = ([tag, name, left]: [string, string, number]): [string, string, number] => [
-    tag,
-    name,
-    left - 1,
-  ];
-  const of = (name: string) => ['account', name, m.int] as const;
-  const reject = (): never => {
-    throw new Error('too little');
-  };
-  const mistakes: Record<string, (claim: Claim) => Promise<unknown>> = {
-    'too little; let the error end': async (claim) => {
-      await claim.update(of(one), minus);
-      await claim.update(of(two), reject).catch(() => undefined);
-      return claim.complete([['sold']]);
-    },
-    'still running': (claim) => {
-      void claim.update(of(one), minus);
-      return claim.complete([['sold']]);
-    },
-    'a retry skips it': (claim) => claim.step('sell', () => claim.update(of(one), minus) as never),
-    'an update keeps this one': async (claim) => {
-      const [, , left] = await claim.update(of(one), minus);
-      return claim.complete([['account', one, left - 1]]);
-    },
-    'because an update keeps': async (claim) => {
-      const account = await claim.update(of(one), (same) => same);
-      return claim.complete([['sold'], account]);
-    },
-    'read only': async (claim) => {
-      const account = await claim.update(of(one), (same) => same);
-      (account as [string, string, number])[2] -= 1;
-      return claim.complete([['sold']]);
-    },
-    'other claims have had all tuples': async (claim) => {
-      const other = await space.claim(of(two));
-      try {
-        await claim.update(of(two), minus, { waitMs: 1 });
-      } finally {
-        await other.release();
-      }
-    },
-    'without NaN': (claim) => claim.update(of(one), ([tag, name]) => [tag, name, Number('x')]),
-    'already has the tuple': async (claim) => {
-      await claim.take(of(one));
-      await claim.update(of(one), minus);
-    },
-    'take or update it only once': async () => {
-      const both = [of(one), ['account', one, m.atLeast(0)]] as const;
-      await space.transact(both, ([a, b]) => [a, b]);
-    },
-  };
-  for (const [message, mistake] of Object.entries(mistakes)) {
-    await space.write(['order', message]);
-    const order = await space.claim(['order', message]);
-    const error = await advanceUntil(
-      house.node,
-      mistake(order as Claim).catch((reason: Error) => reason),
+testInLayouts(
+  'all reads find a record while it waits as a job, and a put keeps its wait [15.5, 15.6]',
+  async (t, { space }) => {
+    await space.write(['record', 1, 10]);
+    const worker = space.worker(['record', m.int, m.int], async ([, key, amount], claim) => {
+      await claim.waitFor('payment', ['payment', key]);
+      return [['paid', amount]];
+    });
+    await until(
+      async () => (await space.count(['record', m.int, m.int], { states: ['delayed'] })) === 1,
     );
-    t.regex(String((error as Error).message), new RegExp(message), message);
-    await order.release();
-    t.is(await space.count(['sold']), 0);
-    t.is(await total(space), 100 * names.length, message);
-  }
-});
+    await space.put(['record', 1, 20]);
+    const record = ['record', 1, 20];
+    t.deepEqual(
+      [
+        await space.get('record', 1),
+        await space.read(record),
+        await space.readMany(record),
+      ],
+      [record, record, [record]],
+    );
+    await space.write(['payment', 1]);
+    t.deepEqual(await space.take(['paid', m.int]), ['paid', 20]);
+    await worker.close();
+  },
+);
 
-test('updates of one tuple at the same time count all, and `undo` takes them back [5.22]', async (t) => {
-  const { space } = await accounts(t);
-  const account = ['account', 'account-1', m.int] as const;
-  for (const isUndone of [true, false]) {
-    await space.write(['order', 1]);
-    const order = await space.claim(['order', 1]);
-    const sell = () => order.update(account, async ([tag, name, left]) => [tag, name, left - 1]);
-    await Promise.all([sell(), sell(), sell()]);
-    await order.take(['account', 'account-2', m.int]);
-    if (isUndone) order.undo();
-    await order.complete();
-    t.is((await space.read(account))?.[2], isUndone ? 100 : 97);
-    t.is(await space.count(['account', 'account-2', m.int]), isUndone ? 1 : 0);
-  }
-});
+testInLayouts(
+  'a change of a claimed record waits for the claim, and says so if that takes too long [15.6]',
+  async (t, { space }) => {
+    await space.write(['record', 1, 0]);
+    const claim = await space.claim(['record', 1, m.int]);
+    const both = (): Promise<void> =>
+      space.transact((tx) => {
+        tx.write(['note', 1]);
+        tx.put(['record', 1, 1]);
+      });
+    t.is((await errorOf(t, both())).reason, 'TUPLE_BUSY');
+    t.is(await space.count(['note', 1]), 0);
+    await Promise.all([both(), claim.release()]);
+    t.is(amountOf(await space.get('record', 1)), 1);
+  },
+);
 
-test('transactions and joined tuples can be as large as their space allows [1.19]', async (t) => {
-  const { client, space: small } = await startHouse(t);
-  await client.admin.createSpace('docs', { tupleBytesMax: 1_500_000 });
-  const space = client.space('docs');
-  const large = new Uint8Array(1_100_000);
-  await space.writeMany([['doc', 0], ['job']]);
-  await space.transact([['doc', 0]], () => [['doc', large]]);
-  const claim = await space.claim(['job']);
-  await claim.update(['doc', m.bytes], () => ['doc', large, 1]);
-  await claim.complete([['job', large]]);
-  const next = await space.claim(['job', m.bytes]);
-  await next.take(['doc', m.bytes, 1]);
-  await next.complete();
-  t.is(await space.count(), 0);
-  await small.write(['doc', 0]);
-  const tooLarge = small.transact([['doc', 0]], () => [['doc', large]]);
-  t.like(await t.throwsAsync(tooLarge), { reason: 'TUPLE_TOO_LARGE' });
-});
+testInLayouts(
+  'the changes of a step happen once, however often its job runs [15.9]',
+  async (t, { space }) => {
+    await space.writeMany([
+      ...range(3).map((seat) => ['record', seat]),
+      ...range(3).map((id) => ['booking', id]),
+    ]);
+    const worker = space.worker(['booking', m.int], async ([, id], claim) => {
+      const seat = await claim.transact(
+        'hold',
+        async (tx) => (await tx.take(['record', m.int]))[1],
+      );
+      await claim.waitFor('payment', ['payment', id]);
+      return [['ticket', seat]];
+    });
+    await until(async () => (await space.count(['booking', m.int], { states: ['delayed'] })) === 3);
+    t.is(await space.count(['record', m.int]), 0);
+    await space.writeMany(range(3).map((id) => ['payment', id]));
+    for (const seat of range(3)) await space.take(['ticket', seat]);
+    await worker.close();
+    t.is(await space.count(), 0);
+  },
+);
 
-test('calls that wait for a busy tuple end at their timeout, and when their signal aborts [3.18]', async (t) => {
-  const { space } = await startHouse(t);
-  const stock = ['stock', m.int] as const;
-  await space.writeMany([['stock', 5], ['job'], ['free']]);
-  await space.claim(stock);
-  const job = await space.claim(['job']);
-  // The next call of this job waits behind this one.
-  job.take(stock, { waitMs: Number.POSITIVE_INFINITY }).catch(() => undefined);
-  const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
-    increment: (options) => space.increment(stock, 1, 1, options),
-    replace: (options) => space.replace(stock, ['stock', 9], options),
-    transact: (options) => space.transact([stock], () => [null], options),
-    update: (options) => job.update(stock, (tuple) => tuple, options),
-  };
-  for (const [operation, call] of Object.entries(calls)) {
-    t.like(await t.throwsAsync(call({ timeoutMs: 50 })), { operation, reason: 'DEADLINE' });
-    const aborted = call({ signal: AbortSignal.timeout(50) });
-    t.like(await t.throwsAsync(aborted), { operation, reason: 'CANCELLED' });
-  }
-  const slow = async (): Promise<[null]> => {
-    await once(AbortSignal.timeout(60), 'abort');
-    return [null];
-  };
-  const late = space.transact([['free']], slow, { timeoutMs: 50 });
-  t.like(await t.throwsAsync(late), { reason: 'DEADLINE' });
-  t.deepEqual(await space.take(['free']), ['free']);
+testInLayouts(
+  'a transaction waits for several things, and locks none meanwhile [15.10]',
+  async (t, { space }) => {
+    await space.write(['record', 'gpu']);
+    const both = space.transact(async (tx) => [
+      await tx.take(['record', m.string]),
+      await tx.take(['licence', m.int]),
+    ]);
+    await pause(50);
+    await space.write(await space.take(['record', 'gpu']));
+    await space.write(['licence', 7]);
+    t.deepEqual(await both, [
+      ['record', 'gpu'],
+      ['licence', 7],
+    ]);
+    t.is(await space.count(), 0);
+    const never = space.transact((tx) => tx.take(['licence', m.int]), { waitMs: 50 });
+    t.is((await errorOf(t, never)).reason, 'TUPLE_MISSING');
+  },
+);
+
+testInLayouts(
+  'transactions that take from one pool each get another tuple [15.10]',
+  async (t, { space }) => {
+    const taken = Promise.all(
+      range(40).map(() => space.transact(async (tx) => (await tx.take(['record', m.int]))[1])),
+    );
+    await space.writeMany(range(20).map((seat) => ['record', seat]));
+    for (const seat of range(20)) await space.write(['record', 20 + seat]);
+    t.deepEqual(
+      (await taken).sort((a, b) => a - b),
+      range(40),
+    );
+  },
+);
+
+testInLayouts(
+  'jobs that wait in a transaction give up their worker [15.10]',
+  async (t, { space }) => {
+    await space.writeMany([
+      ['record', 'pen', 1],
+      ['record', 'book', 0],
+    ]);
+    await space.writeMany([...range(4).map(() => ['order', 'book']), ['order', 'pen']]);
+    const worker = space.worker(['order', m.string], ([, item], claim) =>
+      claim.complete(async (tx) => {
+        const stock = amountOf(await tx.get('record', item));
+        if (stock === 0) await tx.retry();
+        tx.put(['record', item, stock - 1]);
+        tx.write(['shipment', item]);
+      }),
+    );
+    await space.take(['shipment', 'pen']);
+    await space.put(['record', 'book', 4]);
+    for (const _ of range(4)) await space.take(['shipment', 'book']);
+    await worker.close();
+    t.is(await space.count(['order', m.string]), 0);
+  },
+);
+
+testInLayouts(
+  'a transaction that is too large, or calls its space, changes nothing [15.11]',
+  async (t, { space }) => {
+    const many = space.transact((tx) => tx.writeMany(range(10_002).map((key) => ['record', key])));
+    t.is((await errorOf(t, many)).reason, 'REQUEST_TOO_LARGE');
+    const mistaken = space.transact(async (tx) => {
+      tx.write(['record', 1]);
+      await space.write(['record', 2]);
+    });
+    t.regex((await errorOf(t, mistaken)).message, /tx/);
+    t.is(await space.count(), 0);
+    await space.transact((tx) => tx.writeMany(range(10_000).map((key) => ['record', key])));
+    t.is(await space.count(), 10_000);
+  },
+);
+
+test('a check that no server has made is rejected, or counts as a conflict [15.11]', async (t) => {
+  const { bare } = await startHouse(t);
+  const commit = (...check: number[]): Promise<unknown> =>
+    bare.call(methods.commit, {
+      space: { name: 'jobs' },
+      transaction: { checks: [Uint8Array.from(check)] },
+    });
+  await t.throwsAsync(commit(255, 1), { message: /is not a check/ });
+  await t.throwsAsync(commit(10, 2, 8, 99), { message: /partition 99/ });
+  await t.throwsAsync(commit(10, 2, 8, 1), { message: /no longer valid/ });
 });
