@@ -127,7 +127,16 @@ function waitOf(
 ): Settlement | Failure {
   if (reads !== undefined) {
     const partitions = [...new Set(reads.map(({ partition }) => partition))];
-    const wait = { kind, name, timeoutMs, template: '', count, partitions, reads };
+    const wait = {
+      kind,
+      name,
+      timeoutMs,
+      template: '',
+      count,
+      partitions,
+      reads,
+      layout: space.layout,
+    };
     return space.rejectionOfReads(reads, 'wait.checks') ?? wait;
   }
   const field = 'wait.template';
