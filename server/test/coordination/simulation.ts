@@ -218,7 +218,6 @@ class Simulation {
         operation: undefined,
         space: testSpace,
         tuples: [tuple],
-        absence: undefined,
         handOvers: [],
       },
     };

@@ -490,7 +490,6 @@ test('numbers out of range are rejected', (t) => {
     kind: 'write',
     operation: undefined,
     space: 1 as SpaceId,
-    absence: undefined,
   } as const;
   const good: NewTuple = { slot: 1 as Slot, bytes: new Uint8Array(1), leaseMs: undefined };
   const to = { kind: 'session', session: 1, sequence: 1, lowWatermark: 1 } as SessionOperation;

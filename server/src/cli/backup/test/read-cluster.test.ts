@@ -61,7 +61,7 @@ function partitionState(): Uint8Array {
     if (each === tuples / 2) for (const id of gone) d.cancel(id);
     const bytes = encodeTuple(['tuple', each, 'x'.repeat(50)]);
     const written = { slot: 0 as Slot, bytes, leaseMs: undefined };
-    const conditions = { operation: undefined, absence: undefined, handOvers: [] };
+    const conditions = { operation: undefined, handOvers: [] };
     d.do({ kind: 'write', space: home, tuples: [written], ...conditions });
   }
   return stateOf(d);
@@ -274,7 +274,7 @@ test('an export has each tuple of a transaction once, even while it is on its wa
   const written = (bytes: Uint8Array): NewTuple => ({ slot: 0 as Slot, bytes, leaseMs: 60_000 });
   const claimed = (d: Driver, text: string, anchor?: ClaimKey): ClaimKey => {
     d.know(away);
-    const conditions = { operation: undefined, absence: undefined, handOvers: [] };
+    const conditions = { operation: undefined, handOvers: [] };
     d.do({ kind: 'write', space: home, tuples: [written(texts(text))], ...conditions });
     const tuple = d.state.tuples.idOf(d.state.tuples.oldestReady(home));
     const claim = { timeoutMs: undefined, failuresMax: 0, detached: false, anchor };

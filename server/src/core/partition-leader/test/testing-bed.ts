@@ -31,6 +31,7 @@ import type { StateLimits } from '../../../base/limits.ts';
 import type {
   BetweenLeaders,
   Change,
+  CommitChange,
   FromLeader,
   Full,
   Mutate,
@@ -52,6 +53,8 @@ import { levels } from '../../../schema/levels.ts';
 import type { RequestRejection } from '../../../schema/rejections.ts';
 import { plainDefinition } from '../../partition/grid/definition.ts';
 import { PartitionState } from '../../partition/partition-state.ts';
+import { numbered, type TestChange } from '../../partition/test/testing-changes.ts';
+import type { Growth } from '../context/growth.ts';
 import type { LeaderPorts, MapInfo, Settle } from '../context/ports.ts';
 import { Leader } from '../leader.ts';
 import { beginWork } from '../search/comparison-budget.ts';
@@ -83,8 +86,8 @@ export class TestingPartition {
   otherRequestBytes = 0;
   mayGetRoom = false;
   overQuota: RequestRejection | undefined;
-  /** The size of the tuples that the last change with a quota has replaced. */
-  replacedBytes = 0;
+  /** The last growth that was compared with the quotas. */
+  growth: Growth | undefined;
   /** What other partitions of the node hold for each space, in bytes. */
   heldElsewhere = 0;
   readonly map: MapInfo & {
@@ -241,12 +244,11 @@ export class TestingPartition {
       mayGetRoom: () => this.mayGetRoom,
       requestBytesFor: (space) => this.state.requests.heldFor(space) + this.otherRequestBytes,
       exceedsQuota: () => false,
-      overQuota: (_, replacedBytes) => {
-        this.replacedBytes = replacedBytes;
+      overQuota: (growth) => {
+        this.growth = growth;
         return this.overQuota;
       },
-      heldFor: (space) =>
-        this.heldElsewhere + this.state.heldFor(space) + (this.leader?.reservedFor(space) ?? 0),
+      heldFor: (space) => this.heldElsewhere + this.state.heldFor(space),
       map: this.map,
       hasRoom: () => this.pending.length < this.inFlightMax,
       nowMs: () => this.nowMs,
@@ -408,6 +410,12 @@ export function write(
   ...tuples: readonly NewTuple[]
 ): Mutate {
   return mutate(group, op, { kind: 'write', space: testSpace, tuples });
+}
+
+/** A transaction without reads whose changes are all in partition 1. */
+export function transaction(...changes: readonly TestChange[]): CommitChange {
+  const part = { partition: 1 as PartitionId, changes: numbered(changes), reads: [] };
+  return { kind: 'commit', space: testSpace, age: 1, parts: [part] };
 }
 
 export function read(call: number, matching: Template, more: Partial<Read> = {}): Read {

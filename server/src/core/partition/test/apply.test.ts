@@ -93,7 +93,6 @@ test('E2: a write takes effect once, and a resend gets the first outcome', (t) =
     kind: 'write',
     space: home,
     tuples: [tuple('a'), tuple('b', 50)],
-    absence: undefined,
     handOvers: [],
   } as const;
   const first = d.do({ ...write, operation: op(away, 1) });
@@ -116,7 +115,6 @@ test('E2: a write takes effect even if one of its hand-overs is not admitted', (
     operation: op(away, 1),
     space: home,
     tuples: [tuple('a'), tuple('b'), tuple('c')],
-    absence: undefined,
     handOvers: [
       { tuple: 2, to: op(away, 2) },
       { tuple: 0, to: op(other, 7) },
@@ -138,7 +136,6 @@ test('E2: a write that is not admitted hands over nothing', (t) => {
     operation: op(away, 1),
     space: home,
     tuples: [tuple('a')],
-    absence: undefined,
     handOvers: [{ tuple: 0, to: op(other, 1) }],
   });
   t.deepEqual(outcome, { kind: 'stop', why: 'unknown-session' });
@@ -178,7 +175,7 @@ test('increments of one tuple in flight build on each other, and a changed tuple
   const d = new Driver();
   const bytes = encodeTuple(['counter', 5]);
   const tuples = [{ slot: 0 as Slot, bytes, leaseMs: undefined }];
-  const write = { kind: 'write', operation: undefined, space: home, absence: undefined } as const;
+  const write = { kind: 'write', operation: undefined, space: home } as const;
   d.do({ ...write, tuples, handOvers: [] });
   const id = d.state.tuples.idOf(d.state.tuples.oldest(home));
   const increment = (template: Template, delta: number) => {
@@ -277,7 +274,6 @@ test('§2: every entry of a session raises its low watermark, and unacknowledged
     operation: op(other, 1),
     space: home,
     tuples: [tuple('d')],
-    absence: undefined,
     handOvers: [{ tuple: 0, to: op(away, 5, 4) }],
   });
   t.is(d.state.sessions.admit(op(away, 3)), 'closed');
@@ -534,7 +530,7 @@ test('a dropped space accepts no writes, even after a snapshot, but resent ones 
   const d = new Driver();
   d.know(away);
   const write = (sequence: number): Command => ({
-    ...{ kind: 'write', operation: op(away, sequence), space: home, absence: undefined },
+    ...{ kind: 'write', operation: op(away, sequence), space: home },
     ...{
       tuples: [{ slot: 0 as Slot, bytes: Buffer.from('a'), leaseMs: undefined }],
       handOvers: [],
@@ -567,7 +563,7 @@ test('a dropped space loses its tuples in one batch, including its claims', (t) 
   d.know(away);
   const tuples = Array.from({ length: 500 }, () => tuple('a'));
   const write = { kind: 'write', operation: undefined, space: home, tuples } as const;
-  d.do({ ...write, absence: undefined, handOvers: [] });
+  d.do({ ...write, handOvers: [] });
   const claim = { timeoutMs: undefined, failuresMax: 0, detached: false };
   const [id] = [d.state.tuples.idOf(d.state.tuples.oldestReady(home))];
   d.do({ kind: 'hand', operation: op(away, 1), tuples: [id], claim });

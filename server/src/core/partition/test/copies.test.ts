@@ -26,7 +26,7 @@ function copy(d: Driver, original: Partial<Original>): string[] {
   ];
   const before = d.allEvents().length;
   const command = { kind: 'write', operation: undefined, space: home, tuples } as const;
-  d.do({ ...command, absence: undefined, handOvers: [] });
+  d.do({ ...command, handOvers: [] });
   const events = d.allEvents().slice(before);
   return events.map(({ kind, tuple }) => `${kind} ${tuple.state} ${tuple.deliveries}`);
 }

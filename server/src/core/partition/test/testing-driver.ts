@@ -2,13 +2,16 @@
 
 import {
   compileTemplate,
+  decodeTuple,
   encodeTemplate,
+  encodeTuple,
+  fieldPaths,
   isProblem,
   type MatcherSpec,
   type Template,
   type Value,
 } from '@tuplet/proto';
-import { assert } from '../../../base/assert.ts';
+import { assert, present } from '../../../base/assert.ts';
 import type {
   LogIndex,
   PartitionId,
@@ -21,19 +24,24 @@ import type {
 } from '../../../base/ids.ts';
 import type { StateLimits } from '../../../base/limits.ts';
 import type {
+  AttemptId,
+  Checks,
+  ClaimKey,
+  ClaimOptions,
   Command,
   NewTuple,
   Operation,
-  ReplaceCommand,
   SessionOperation,
 } from '../../../schema/gen/log.ts';
 import type { Rejection, Result } from '../../../schema/gen/results.ts';
 import { levels } from '../../../schema/levels.ts';
 import { earlierOf } from '../apply.ts';
 import type { SpaceEvent } from '../events/event-codec.ts';
+import { plainDefinition } from '../grid/definition.ts';
 import type { Outcome } from '../outcome.ts';
 import { PartitionState } from '../partition-state.ts';
 import { SnapshotLoader } from '../snapshot/snapshot-load.ts';
+import { committing, partOf, putting, type TestChange } from './testing-changes.ts';
 import { readEvents } from './testing-events.ts';
 
 /** A session whose home is another partition. */
@@ -98,7 +106,6 @@ export class Driver {
       operation: undefined,
       space: (more.space ?? home) as SpaceId,
       tuples: [tuple(text, more.leaseMs, more.slot)],
-      absence: undefined,
       handOvers: [],
     });
     assert(outcome.kind === 'result', 'an unconditional write has a result');
@@ -141,6 +148,54 @@ export class Driver {
     return this.do({ kind: 'cancel', operation, tuple: id, space: home });
   }
 
+  /** Makes field 1 the unique key of a tag. */
+  defineKey(tag: Value): void {
+    const definition = {
+      ...plainDefinition([tag], 1),
+      key: fieldPaths.slice(1, 2),
+      isUnique: true,
+    };
+    this.do({ kind: 'define', space: home, definition, isPreparation: false });
+  }
+
+  /** Puts a tuple whose tag has a unique key, and returns its id. */
+  put(fields: readonly Value[], more: Partial<NewTuple> = {}): TupleId {
+    const outcome = this.commit([putting(record(fields, more))]);
+    assert(outcome.kind === 'result' && outcome.result.kind === 'committed', 'the put succeeds');
+    return present(outcome.result.written, 'a put has a tuple').id;
+  }
+
+  commit(changes: readonly TestChange[], operation?: Operation): Outcome {
+    return this.do({ ...committing(this.state, ...changes), operation });
+  }
+
+  prepare(attempt: AttemptId, changes: readonly TestChange[], checks?: Partial<Checks>): Outcome {
+    return this.do({ kind: 'prepare', attempt, age: 1, part: partOf(this.state, changes, checks) });
+  }
+
+  /** Delivers the outcome of an attempt from its home. */
+  resolve(attempt: AttemptId, commits: boolean): void {
+    const number = this.state.outbox.receivedFrom(attempt.home) + 1;
+    const message = { number, space: home, tuples: [], resolution: { attempt, commits } };
+    this.do({ kind: 'deliver', from: attempt.home, outboxMessages: [message] });
+  }
+
+  /** Claims a ready tuple. */
+  claim(operation: SessionOperation, id: TupleId, more: Partial<ClaimOptions> = {}): ClaimKey {
+    const claim = { timeoutMs: undefined, failuresMax: 0, detached: false, ...more };
+    this.do({ kind: 'hand', operation, tuples: [id], claim });
+    return { tuple: id, revision: this.state.appliedIndex };
+  }
+
+  /** The fields of the ready tuples, the oldest first. */
+  records(): unknown[] {
+    const { tuples } = this.state;
+    const found: unknown[] = [];
+    for (let row = tuples.oldestReady(home); row >= 0; row = tuples.nextReady(row))
+      found.push(decodeTuple(tuples.bytesOf(row)));
+    return found;
+  }
+
   /** The ready tuples of a space as text, the oldest first. */
   ready(space: SpaceId = home): string[] {
     const found: string[] = [];
@@ -180,18 +235,9 @@ export function templateOf(...fields: readonly (Value | MatcherSpec)[]): Templat
   return template;
 }
 
-/** Replaces this revision of a tuple of the default space with the text. */
-export function replacing(
-  id: TupleId,
-  revision: number,
-  text: string | Uint8Array,
-  { operation, leaseMs }: { operation?: Operation; leaseMs?: number } = {},
-): ReplaceCommand {
-  const target = { kind: 'version', tuple: id, revision: revision as LogIndex } as const;
-  const bytes = typeof text === 'string' ? new Uint8Array(Buffer.from(text)) : text;
-  const slot = 0 as Slot;
-  const change = { kind: 'replace', space: home, target, slot, bytes, leaseMs } as const;
-  return { kind: 'replace', operation, tuple: id, change };
+/** Creates a tuple with these fields. */
+export function record(fields: readonly Value[], more: Partial<NewTuple> = {}): NewTuple {
+  return { slot: 0 as Slot, bytes: encodeTuple(fields), leaseMs: undefined, ...more };
 }
 
 /**

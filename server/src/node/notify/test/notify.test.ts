@@ -49,7 +49,6 @@ class Bench {
         operation: undefined,
         space: 1 as SpaceId,
         tuples: Array.from({ length: count }, () => ({ slot, bytes, leaseMs: undefined })),
-        absence: undefined,
         handOvers: [],
       },
     });

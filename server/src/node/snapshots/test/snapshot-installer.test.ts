@@ -174,7 +174,6 @@ test.serial(
     const write = {
       kind: 'write',
       operation: undefined,
-      absence: undefined,
       handOvers: [],
     } as const;
     for (let index = 1; index <= 10; index += 1) {

@@ -332,7 +332,7 @@ function withTwoSpaces(): { group: TestingPartition; space: SpaceId } {
   const jobs = (length: number) =>
     Array.from({ length }, (_, key) => newTuple('job', key, Number(key === length - 1)));
   put(group, ...jobs(900));
-  const plain = { operation: undefined, absence: undefined, handOvers: [] };
+  const plain = { operation: undefined, handOvers: [] };
   applyDirectly(group, { kind: 'write', space, tuples: jobs(10), ...plain });
   define(group, 'job', { isOrdered: true });
   const key = fieldPaths.slice(1, 2);

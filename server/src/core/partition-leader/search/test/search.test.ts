@@ -370,7 +370,7 @@ test('a backlog of searches does not delay the search of another space', (t) => 
   const tuples = Array.from({ length: 50 }, (_, value) => newTuple('job', value + 1));
   const space = (testSpace + 1) as SpaceId;
   put(group, ...tuples);
-  const plain = { operation: undefined, absence: undefined, handOvers: [] };
+  const plain = { operation: undefined, handOvers: [] };
   applyDirectly(group, { kind: 'write', space, tuples, ...plain });
   for (let call = 1; call < 100; call += 1) count(group, call, upTo(0));
   group.receive(3, { kind: 'count', call: 100, space, template: upTo(0), states: ['ready'] });
@@ -385,7 +385,7 @@ test('a search gets half of the slices, however many slow searches another space
   const tuples = Array.from({ length: 500 }, (_, value) => newTuple('job', value + 1));
   const space = (testSpace + 1) as SpaceId;
   put(group, ...tuples);
-  const plain = { operation: undefined, absence: undefined, handOvers: [] };
+  const plain = { operation: undefined, handOvers: [] };
   applyDirectly(group, { kind: 'write', space, tuples: tuples.slice(0, 50), ...plain });
   for (let call = 1; call < 20; call += 1) count(group, call, upTo(0));
   group.receive(3, { kind: 'count', call: 100, space, template: upTo(0), states: ['ready'] });

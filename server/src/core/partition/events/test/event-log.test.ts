@@ -14,7 +14,7 @@ function place(revision: number, position: number): EventPlace {
 test('each kind of event appears in commit order, and the last one of an entry is marked [8.4, 8.5]', (t) => {
   const d = new Driver();
   d.know(away);
-  const write = { kind: 'write', operation: undefined, space: home, absence: undefined } as const;
+  const write = { kind: 'write', operation: undefined, space: home } as const;
   d.do({
     ...write,
     tuples: [tuple('a'), tuple('b', 20), tuple('c')],
@@ -125,7 +125,6 @@ test('memory blocks are freed when all their events are cut', (t) => {
         operation: undefined,
         space: home,
         tuples: [tuple('y'.repeat(300))],
-        absence: undefined,
         handOvers: [],
       },
     });

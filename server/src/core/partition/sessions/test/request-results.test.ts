@@ -19,7 +19,6 @@ function write(d: Driver, operation: Operation, afterMs = 0) {
       operation,
       space: home,
       tuples: [tuple('a')],
-      absence: undefined,
       handOvers: [],
     },
     afterMs,

@@ -66,7 +66,7 @@ test('a copy keeps the id of its original in snapshots and backups [3.38]', (t) 
   const counts = { deliveries: 0, failures: 0, crashes: 0, isDead: false };
   const job = { reasons: [], steps: [], failedAtMs: undefined, stop: undefined };
   const tuples = [{ ...tuple('a'), original: { id: 77, ...times, ...counts, ...job } }];
-  const write = { kind: 'write', operation: undefined, absence: undefined, handOvers: [] } as const;
+  const write = { kind: 'write', operation: undefined, handOvers: [] } as const;
   const originalIn = ({ tuples }: PartitionState): unknown =>
     tuples.stored(tuples.oldest(home)).originalId;
   d.do({ ...write, space: home, tuples });
@@ -174,7 +174,7 @@ test('a job of a restored space is still stopped [5.26]', (t) => {
 test('a trace survives a restore and counts towards quotas [5.30]', (t) => {
   const before = new Driver();
   const trace = `00-${'a'.repeat(32)}-${'b'.repeat(16)}-01`;
-  const write = { kind: 'write', operation: undefined, absence: undefined, handOvers: [] } as const;
+  const write = { kind: 'write', operation: undefined, handOvers: [] } as const;
   before.do({ ...write, space: home, tuples: [{ ...tuple('job'), trace }] });
   const d = restored(chunksOf(before.state));
   const row = d.state.tuples.rowOf((2 ** 44 + 1) as TupleId);
@@ -189,7 +189,7 @@ test('while 50,000 tuples have a trace, new ones get none [5.30]', (t) => {
   // The driver would verify all tuples after each entry.
   d.state.verify = () => {};
   const traced = { ...tuple('job'), trace: `00-${'a'.repeat(32)}-${'b'.repeat(16)}-01` };
-  const write = { kind: 'write', operation: undefined, absence: undefined, handOvers: [] } as const;
+  const write = { kind: 'write', operation: undefined, handOvers: [] } as const;
   const tuples = Array.from({ length: 1_000 }, () => traced);
   for (let count = 0; count < 51; count += 1) d.do({ ...write, space: home, tuples });
   t.is(d.state.keptIn(home).tuples, 51_000);

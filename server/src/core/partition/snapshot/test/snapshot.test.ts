@@ -72,7 +72,6 @@ function full(): Driver {
     operation: { kind: 'request', requestId: 'bb', space: home },
     space: home,
     tuples: [tuple('x')],
-    absence: undefined,
     handOvers: [],
   });
   d.cancel(d.write('gone'), { kind: 'request', requestId: 'cc', space: home });
@@ -308,7 +307,6 @@ test('tuples of 3 MiB and their replacements fit in a snapshot with small chunks
     operation: undefined,
     space: home,
     tuples: [{ ...tuple('a'), bytes: big }],
-    absence: undefined,
     handOvers: [],
   });
   const id = (2 ** 44 + 1) as TupleId;

@@ -91,7 +91,7 @@ test('a child knows the results of request ids [6.17]', (t) => {
   const parent = new Driver();
   const operation = { kind: 'request', requestId: 'abcd', space: home } as const;
   const tuples = [tuple('once', undefined, slot)];
-  parent.do({ kind: 'write', operation, space: home, tuples, absence: undefined, handOvers: [] });
+  parent.do({ kind: 'write', operation, space: home, tuples, handOvers: [] });
   t.is(resultIn(split(parent).state, operation)?.kind, 'written');
 });
 

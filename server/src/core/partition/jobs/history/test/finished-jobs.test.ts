@@ -26,7 +26,7 @@ function write(driver: Driver, afterMs = 0): TupleId {
     bytes: encodeTuple(['job', 'x'.repeat(200)]),
     leaseMs: undefined,
   };
-  const command = { operation: undefined, space: home, absence: undefined, handOvers: [] };
+  const command = { operation: undefined, space: home, handOvers: [] };
   driver.do({ kind: 'write', ...command, tuples: [tuple] }, afterMs);
   return (2 ** 44 + driver.state.tupleCounter) as TupleId;
 }
