@@ -107,17 +107,12 @@ const one = <K extends 'know' | 'end' | 'forget-session'>(kind: K) =>
 const reason = fc.option(fc.string({ minLength: 1 }), { nil: undefined });
 const pause = fc.option(fc.nat({ max: 1e9 }), { nil: undefined });
 const claimKey = fc.record({ tuple: as<TupleId>(wide), revision: as<LogIndex>(wide) });
-const joined = fc.option(
-  fc.record({ claims: fc.array(claimKey, { minLength: 1, maxLength: 3 }) }),
-  { nil: undefined },
-);
 const claim = fc.option(
   fc.record({
     timeoutMs: lease,
     failuresMax: fc.nat({ max: 250 }),
     crashesMax: fc.constantFrom(undefined, 0, 7),
     detached: fc.boolean(),
-    anchor: fc.option(claimKey, { nil: undefined }),
   }),
   { nil: undefined },
 );
@@ -128,10 +123,6 @@ const write = written.chain((news) =>
     operation,
     space,
     tuples: fc.constant(news),
-    absence: fc.option(
-      fc.record({ template, since: fc.nat(), changing: fc.array(as<TupleId>(wide)) }),
-      { nil: undefined },
-    ),
     handOvers: fc
       .uniqueArray(fc.nat({ max: news.length - 1 }), { maxLength: 3 })
       .map((at) => at.filter((i) => !news[i]?.delayMs))
@@ -142,27 +133,17 @@ const write = written.chain((news) =>
 );
 
 const partition = as<PartitionId>(fc.integer({ min: 1, max: 256 }));
-const outboxMessages = fc.array(
-  fc.record({ number: wide, space, tuples: written, completed: joined, returned: joined }),
-  {
-    minLength: 1,
-    maxLength: 3,
-  },
-);
+const attempt = fc.record({ home: partition, leadership: wide, counter: wide });
+const resolution = fc.option(fc.record({ attempt, commits: fc.boolean() }), { nil: undefined });
+const outboxMessages = fc.array(fc.record({ number: wide, space, tuples: written, resolution }), {
+  minLength: 1,
+  maxLength: 3,
+});
 
 const settledClaim = fc.record({
-  joined,
   tuple,
   revision: as<LogIndex>(wide),
   settlement: fc.oneof(
-    fc.record({
-      kind: fc.constant('complete' as const),
-      tuples: fc.array(newTuple, { maxLength: 5 }),
-      outboxMessages: fc.array(
-        fc.record({ partition, tuples: fc.array(newTuple, { maxLength: 2 }) }),
-        { maxLength: 3 },
-      ),
-    }),
     fc.record({
       ...{ kind: fc.constant('fail' as const), reason: fc.string() },
       ...{ retryMs: pause, isFinal: fc.boolean() },
@@ -186,7 +167,49 @@ const definition = fc.record({
   weights: fc.array(fc.record({ key: fc.string(), weight: fc.integer({ min: 1, max: 1_000 }) })),
   ...{ total: limit, perKey: limit, version: fc.nat() },
 });
-const expectedRevision = fc.option(fc.nat(), { nil: undefined });
+
+const key = fc.nat().map((value) => encodeTuple(['user', value]));
+const record = fc.record({ slot, bytes: key, leaseMs: fc.constantFrom(undefined, 9) });
+const action = fc.oneof(
+  fc.record({ kind: fc.constant('write' as const), tuple: record }),
+  fc.record({
+    kind: fc.constant('put' as const),
+    tuple: record,
+    restarts: fc.boolean(),
+    delayMsMax: pause,
+  }),
+  fc.record({ kind: fc.constant('delete' as const), key }),
+  fc.record({
+    ...{ kind: fc.constant('increment' as const), template, field: fc.nat() },
+    delta: fc.nat().map((value) => encodeValue(value)),
+  }),
+  fc.record({ kind: fc.constant('take' as const) }),
+  fc.record({ kind: fc.constant('claim' as const), claim: claimKey, holders: fc.nat(3) }),
+);
+const checks = fc.record({
+  since: as<LogIndex>(wide),
+  tuples,
+  absent: fc.array(key),
+  templates: fc.array(template),
+});
+const part = fc.record({
+  space,
+  changes: fc.array(
+    fc.record({ position: fc.nat(), target: fc.option(tuple, { nil: undefined }), action }),
+  ),
+  checks: fc.option(checks, { nil: undefined }),
+  locked: fc.array(tuple),
+});
+const abort = fc.record({
+  kind: fc.constant('abort' as const),
+  attempt,
+  space,
+  partitions: fc.array(partition),
+});
+const rejection = fc.option(
+  fc.record({ cause: fc.constantFrom('conflict', 'not-a-number'), values: fc.array(fc.string()) }),
+  { nil: undefined },
+);
 
 /** One generator for each kind. A missing kind is a compile error. */
 const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind: K }> } = {
@@ -198,23 +221,6 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
   define: fc.record({
     ...{ kind: fc.constant('define' as const), space },
     ...{ definition, isPreparation: fc.boolean() },
-  }),
-  keyed: fc.record({
-    ...{ kind: fc.constant('keyed' as const), operation: session },
-    change: fc.oneof(
-      fc.record({
-        ...{ kind: fc.constant('put' as const), space, revision: expectedRevision },
-        tuple: fc.record({
-          slot,
-          bytes: fc.constant(encodeTuple(['user', 1])),
-          leaseMs: fc.constant(9),
-        }),
-      }),
-      fc.record({
-        ...{ kind: fc.constant('delete' as const), space, revision: expectedRevision },
-        key: fc.constant(encodeTuple(['user', 1])),
-      }),
-    ),
   }),
   'change-jobs': fc.record({
     ...{ kind: fc.constant('change-jobs' as const), tuples },
@@ -242,39 +248,15 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
     receipts: fc.array(fc.record({ sequence: as<Sequence>(wide), tuple })),
     returned: fc.array(as<Sequence>(wide)),
   }),
-  replace: fc.record({
-    kind: fc.constant('replace'),
-    operation,
-    tuple,
-    change: fc.oneof(
-      fc.record({
-        ...{ kind: fc.constant('replace' as const), space, slot },
-        target: fc.oneof(
-          fc.record({ kind: fc.constant('template' as const), template }),
-          fc.record({ kind: fc.constant('version' as const), tuple, revision: as<LogIndex>(wide) }),
-        ),
-        bytes: fc.nat().map((value) => encodeTuple([value])),
-        leaseMs: fc.constantFrom(undefined, 5),
-      }),
-      fc.record({
-        ...{ kind: fc.constant('increment' as const), space, template, field: fc.nat() },
-        delta: fc.nat().map((value) => encodeValue(value)),
-      }),
-    ),
+  commit: fc.record({
+    ...{ kind: fc.constant('commit' as const), operation, part, veto: rejection },
+    prepared: fc.option(abort, { nil: undefined }),
   }),
+  prepare: fc.record({ kind: fc.constant('prepare'), attempt, age: wide, part }),
+  abort,
   cancel: fc.record({ kind: fc.constant('cancel'), operation, tuple, space, reason }),
   renew: fc.record({ kind: fc.constant('renew'), operation, tuple, leaseMs: lease, space }),
-  unchanged: fc.record({
-    kind: fc.constant('unchanged'),
-    operation,
-    rejection: fc.option(
-      fc.record({
-        cause: fc.constantFrom('other-slot', 'not-a-number'),
-        values: fc.array(fc.string()),
-      }),
-      { nil: undefined },
-    ),
-  }),
+  unchanged: fc.record({ kind: fc.constant('unchanged'), operation, rejection }),
   expire: fc.record({ kind: fc.constant('expire'), tuples }),
   'open-session': fc.record({
     kind: fc.constant('open-session'),
@@ -381,7 +363,6 @@ test('each field has the name given in log.proto', (t) => {
       },
       space: 21 as SpaceId,
       tuples: [{ slot: 22 as Slot, bytes: new Uint8Array([1, 2]), leaseMs: 23 }],
-      absence: { template: templateOf(1), since: 24, changing: [25 as TupleId] },
       handOvers: [
         {
           tuple: 0,
@@ -403,7 +384,6 @@ test('each field has the name given in log.proto', (t) => {
       operation: { session: { session: 11, sequence: 12, lowWatermark: 10 } },
       space: 21,
       tuples: [{ slot: 22, bytes: Buffer.from([1, 2]), leaseMs: 23 }],
-      absence: { template: Buffer.from(encoded(1)), since: 24, changing: [25] },
       handOvers: [{ to: { session: 31, sequence: 32, lowWatermark: 30 } }],
     },
   });

@@ -1,17 +1,18 @@
 /** A key can be as large as its tuple, so work on many keys must pause or stop by their size. */
+
 import { type FieldPath, fieldPaths, matching } from '@tuplet/proto';
 import test from 'ava';
 import { present } from '../../../base/assert.ts';
 import { addressOf } from '../../../base/file-address.ts';
-import type { LogIndex, PartitionId, Slot, TupleId } from '../../../base/ids.ts';
+import type { LogIndex, PartitionId, TupleId } from '../../../base/ids.ts';
 import type { Cut } from '../../../schema/gen/map.ts';
 import { noLimit } from '../../partition/grid/definition.ts';
-import { findByKey } from '../../partition/grid/key-checks.ts';
+import { encodeKey } from '../../partition/grid/key-checks.ts';
 import { SnapshotCut } from '../../partition/snapshot/snapshot.ts';
 import { SnapshotLoader } from '../../partition/snapshot/snapshot-load.ts';
-import { canCut } from '../../partition/splits/blockers.ts';
 import { divide } from '../../partition/splits/division.ts';
 import { noFiles } from '../../partition/store/file-references.ts';
+import { committing, incrementing } from '../../partition/test/testing-changes.ts';
 import {
   any,
   applyDirectly,
@@ -39,10 +40,14 @@ const claim = { timeoutMs: undefined, failuresMax: 0, detached: false };
 const order = { field: fieldPaths[1] as FieldPath, isDescending: false };
 const byKey = query(template('job', any), { order });
 
-function withLargeKeys(): { group: TestingPartition; ids: readonly TupleId[] } {
+function withLargeKeys(...more: readonly number[]): {
+  group: TestingPartition;
+  ids: readonly TupleId[];
+} {
   const group = newGroup(1);
   define(group, 'job', {});
-  const write = (_: unknown, at: number) => put(group, newTuple('job', `${at}`.padEnd(keyBytes)));
+  const write = (_: unknown, at: number) =>
+    put(group, newTuple('job', `${at}`.padEnd(keyBytes), ...more));
   return { group, ids: Array.from({ length: jobCount }, write).flat() };
 }
 
@@ -75,7 +80,7 @@ test('a new queue reads the running jobs in slices, and admits no job until it k
 });
 
 test('a job that changes while a queue counts the running ones keeps to the limit, and runs later [7.8]', (t) => {
-  const { group, ids } = withLargeKeys();
+  const { group, ids } = withLargeKeys(0);
   const [holder, taker] = [withSession(group), withSession(group, 2)];
   applyDirectly(group, {
     kind: 'hand',
@@ -84,18 +89,11 @@ test('a job that changes while a queue counts the running ones keeps to the limi
     claim,
   });
   define(group, 'job', { isFair: true, total: { ...noLimit, atOnce: jobCount - 1 } });
-  const { bytes, slot } = newTuple('job', '0'.padEnd(keyBytes));
-  const target = { kind: 'template', template: template('job', any) } as const;
-  const change = {
-    kind: 'replace',
-    space: testSpace,
-    target,
-    bytes,
-    slot,
-    leaseMs: undefined,
-  } as const;
-  applyDirectly(group, { kind: 'replace', operation: undefined, tuple: ids[0] as TupleId, change });
-  group.receive(1, take(group, operation(taker, 1), template('job', any)));
+  applyDirectly(
+    group,
+    committing(group.state, incrementing(template('job', any, any), 2, 1, ids[0])),
+  );
+  group.receive(1, take(group, operation(taker, 1), template('job', any, any)));
   while (group.leader?.hasSlices) group.settle();
   t.is(group.take('result').length, 0);
   applyDirectly(group, { kind: 'end', session: holder });
@@ -150,8 +148,8 @@ test('neither a change of state nor a snapshot reads files to find the definitio
   for (let chunk = snapshot.next(); chunk !== undefined; chunk = snapshot.next()) loader.add(chunk);
   const loaded = loader.finish();
   t.deepEqual(loaded.tuples.tags.loads(testSpace, 0), [], 'the stub of a long tag is not a tag');
-  const found = findByKey(loaded, testSpace, newTuple(defined, 1).bytes);
-  t.is('all' in found && found.all.length, 1);
+  const key = encodeKey(loaded, testSpace, newTuple(defined, 1).bytes);
+  t.is('keys' in key && loaded.tuples.idOf(key.keys.rowWith(key.bytes)), ids[0]);
 });
 
 test('the plan of a split samples fewer keys if they are large', (t) => {
@@ -178,20 +176,4 @@ test('a split pauses between the definitions that it copies', (t) => {
   const group = newGroup(1);
   for (let tag = 0; tag < 20; tag += 1) define(group, tag, {});
   t.true(countSplitSlices(group, { slot: testSlot }) >= 20);
-});
-
-test('a split waits while its entry would have to compare too many versions', (t) => {
-  const { group, ids } = withLargeKeys();
-  const { jobs, tuples } = group.state;
-  const [newer, ...older] = ids;
-  const verdicts = [2, jobCount].map((count) => {
-    for (const row of older.slice(0, count).map((id) => tuples.rowOf(id)))
-      jobs.set(row, { ...jobs.of(row), newer });
-    return canCut(group.state, keyCut);
-  });
-  t.deepEqual(verdicts, [true, false]);
-  t.true(
-    canCut(group.state, { ...keyCut, slot: (testSlot + 1) as Slot }),
-    'other slots do not count',
-  );
 });

@@ -1,27 +1,35 @@
-import { decodeTuple, encodeTuple, encodeValue, Float, limits, type Value } from '@tuplet/proto';
+import {
+  decodeTuple,
+  decodeValue,
+  encodeTuple,
+  encodeValue,
+  Float,
+  limits,
+  type Value,
+} from '@tuplet/proto';
 import test from 'ava';
-import type { LogIndex, TupleId } from '../../../base/ids.ts';
+import type { TupleId } from '../../../base/ids.ts';
 import type { Change } from '../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
 import { describeRejection } from '../../../schema/rejections.ts';
 import { incremented } from '../../partition/grid/increment.ts';
+import { incrementing, putting, writing } from '../../partition/test/testing-changes.ts';
 import {
   any,
+  define,
   handed,
   mutate,
   newGroup,
   newTuple,
-  noQuotas,
   operation,
   put,
   register,
   type Said,
-  storedInt,
   type TestingPartition,
   take,
   template,
-  testSlot,
   testSpace,
+  transaction,
   withSession,
   write,
 } from './testing-bed.ts';
@@ -29,35 +37,25 @@ import {
 const lock = template('lock', any);
 const counter = template('counter', any);
 
-function ifAbsent(group: TestingPartition, op: SessionOperation, value: Value = op.sequence): void {
-  const tuple = newTuple('lock', value);
-  const change = { kind: 'write-if-absent', space: testSpace, tuple, absent: lock } as const;
-  group.receive(1, mutate(group, op, change));
+/** A partition in which each lock has a unique key. */
+function keyedGroup(): TestingPartition {
+  const group = newGroup();
+  define(group, 'lock', { isUnique: true });
+  return group;
 }
 
-function ifKeyAbsent(group: TestingPartition, key: number): void {
-  const [tuple, absent] = [newTuple('lock', key), template('lock', key)];
-  const change = { kind: 'write-if-absent', space: testSpace, tuple, absent } as const;
-  group.receive(1, mutate(group, undefined, change));
+function writeLock(group: TestingPartition, op: SessionOperation | undefined, key = 1): void {
+  group.receive(1, write(group, op, newTuple('lock', key)));
 }
 
-function increment(
-  group: TestingPartition,
-  op: SessionOperation,
-  delta: Uint8Array = storedInt(1),
-): void {
-  const change = {
-    kind: 'increment',
-    space: testSpace,
-    template: counter,
-    field: 1,
-    delta,
-  } as const;
-  group.receive(1, mutate(group, op, change));
+function increment(group: TestingPartition, op: SessionOperation, matching = counter): void {
+  group.receive(1, mutate(group, op, transaction(incrementing(matching, 1, 1))));
 }
 
-function newForm(said: Said<'result'> | undefined): readonly Value[] {
-  return said?.result.kind === 'replaced' ? decodeTuple(said.result.new.bytes) : [];
+function sumOf(said: Said<'result'> | undefined): Value | undefined {
+  return said?.result.kind === 'committed'
+    ? said.result.sum && decodeValue(said.result.sum)
+    : undefined;
 }
 
 /** Removes the results that were sent, and returns what each change did or why it was rejected. */
@@ -94,19 +92,19 @@ test('a request that was answered "nothing" never acts later, even under a new l
     });
     group.settle();
   };
-  const tuple = newTuple('lock', 1);
-  const absent = { kind: 'write-if-absent', space: testSpace, tuple, absent: lock } as const;
-  const delta = storedInt(1);
-  const sum = { kind: 'increment', space: testSpace, template: lock, delta } as const;
-  send('01', { ...sum, field: 1 });
+  define(group, 'lock', { isUnique: true });
+  const absent = transaction(writing(newTuple('lock', 1, 0)));
+  const sum = (field: number): Change =>
+    transaction(incrementing(template('lock', 1, any), field, 1));
+  send('01', sum(2));
   send('02', absent);
   send('03', absent);
   // The tag is not a number, so this is always rejected.
-  send('04', { ...sum, field: 0 });
+  send('04', sum(0));
   const first = group.take('result').map(({ result }) => result);
   t.deepEqual(
     first.map(({ kind }) => kind),
-    ['unchanged', 'written', 'unchanged', 'unchanged'],
+    ['unchanged', 'committed', 'unchanged', 'unchanged'],
   );
   t.like(first[3], { rejection: { cause: 'not-a-number' } });
   const row = group.state.tuples.oldest(testSpace);
@@ -116,33 +114,33 @@ test('a request that was answered "nothing" never acts later, even under a new l
   send('03', absent);
   t.is(group.state.tuples.counts().ready, 0);
   send('06', absent);
-  send('01', { ...sum, field: 1 });
-  send('04', { ...sum, field: 1 });
+  send('01', sum(2));
+  send('04', sum(2));
   const later = group.take('result').map(({ result }) => result);
   t.deepEqual([later[0], later[2], later[3]], [first[2], first[0], first[3]]);
   const left = group.state.tuples.bytesOf(group.state.tuples.oldest(testSpace));
-  t.deepEqual(decodeTuple(left), ['lock', 1]);
+  t.deepEqual(decodeTuple(left), ['lock', 1, 0]);
 });
 
 test('a delayed tuple whose lease is over is absent, even before it is removed [4.25]', (t) => {
-  const group = newGroup();
+  const group = keyedGroup();
   put(group, { ...newTuple('lock', 1), delayMs: 40, leaseMs: 50 });
   group.nowMs += 60;
   put(group, newTuple('other', 1));
   t.is(group.state.tuples.counts().delayed, 1);
-  ifKeyAbsent(group, 1);
+  writeLock(group, undefined);
   group.settle();
   t.deepEqual(results(group), ['written']);
 });
 
-test('of two writes-if-absent in one turn, the second finds the tuple of the first', (t) => {
-  const group = newGroup();
+test('of two writes of one unique key in one turn, the second finds the tuple of the first', (t) => {
+  const group = keyedGroup();
   const session = withSession(group);
-  ifAbsent(group, operation(session, 1));
-  ifAbsent(group, operation(session, 2));
+  writeLock(group, operation(session, 1));
+  writeLock(group, operation(session, 2));
   t.is(group.pending.length, 2);
   group.settle();
-  t.deepEqual(results(group), ['written', 'unchanged']);
+  t.deepEqual(results(group), ['written', 'KEY_EXISTS']);
   t.is(group.state.tuples.counts().ready, 1);
 });
 
@@ -163,22 +161,12 @@ test('concurrent sends of one request id all get the first outcome [4.16]', (t) 
     t.deepEqual(results[1], results[0]);
     t.deepEqual(results[2], results[0]);
   };
-  const tuple = newTuple('lock', 1);
-  again('0a', { kind: 'write-if-absent', space: testSpace, tuple, absent: lock });
-  const [row] = [group.state.tuples.oldest(testSpace)];
-  const version = {
-    kind: 'version',
-    tuple: group.state.tuples.idOf(row),
-    revision: group.state.tuples.rows.revision(row),
-  } as const;
-  const form = { space: testSpace, slot: testSlot, leaseMs: undefined } as const;
-  again('0b', { kind: 'replace', target: version, bytes: newTuple('lock', 2).bytes, ...form });
-  const two = { kind: 'template', template: template('lock', 2) } as const;
-  again('0c', { kind: 'replace', target: two, bytes: newTuple('lock', 3).bytes, ...form });
-  const three = template('lock', 3);
-  const delta = storedInt(1);
-  again('0d', { kind: 'increment', space: testSpace, template: three, field: 1, delta });
-  t.deepEqual(decodeTuple(group.state.tuples.bytesOf(row)), ['lock', 4]);
+  define(group, 'lock', { isUnique: true });
+  again('0a', transaction(writing(newTuple('lock', 1, 1))));
+  const row = group.state.tuples.oldest(testSpace);
+  again('0b', transaction(putting(newTuple('lock', 1, 3))));
+  again('0c', transaction(incrementing(template('lock', 1, 3), 2, 1)));
+  t.deepEqual(decodeTuple(group.state.tuples.bytesOf(row)), ['lock', 1, 4]);
 });
 
 test('a full disk rejects new data before it is logged [10.2]', (t) => {
@@ -203,26 +191,6 @@ test('a full disk rejects new data before it is logged [10.2]', (t) => {
   group.receive(1, mutate(group, operation(session, 9), cancel));
   group.settle();
   t.deepEqual(results(group), ['cancelled']);
-});
-
-const overQuota = { reason: 'SPACE_FULL', message: 'space jobs is full' } as const;
-
-test('a write-if-absent in a full space finds a match [10.10]', (t) => {
-  const group = newGroup();
-  const session = withSession(group);
-  put(group, newTuple('lock', 1));
-  group.overQuota = overQuota;
-  group.map.quotas = new Map([[testSpace, noQuotas]]);
-  const send = (sequence: number, absent: typeof lock): unknown[] => {
-    const tuple = newTuple('lock', 2);
-    const change = { kind: 'write-if-absent', space: testSpace, tuple, absent } as const;
-    group.receive(1, mutate(group, operation(session, sequence), change));
-    group.settle();
-    return [...results(group), ...group.kinds()];
-  };
-  t.deepEqual(send(1, lock), ['unchanged']);
-  t.deepEqual(send(3, template('lock', 2)), ['rejected']);
-  t.is(group.state.tuples.counts().ready, 1);
 });
 
 test('without free memory, writes are rejected and takes continue [10.2]', (t) => {
@@ -283,65 +251,33 @@ test('while a replica with room may take over, a full disk only asks for a retry
   );
 });
 
-test('a write-if-absent and an unrelated write are both proposed at once', (t) => {
-  const group = newGroup();
-  const session = withSession(group);
-  group.receive(1, write(group, undefined, newTuple('other', 1)));
-  ifAbsent(group, operation(session, 1));
-  t.is(group.pending.length, 2);
-  group.settle();
-  t.is(group.take('result').length, 2);
-});
-
-test('a write-if-absent finds a matching tuple whose write is in flight', (t) => {
-  const group = newGroup();
-  const session = withSession(group);
-  group.receive(1, write(group, undefined, newTuple('lock', 0)));
-  ifAbsent(group, operation(session, 1));
-  t.is(group.pending.length, 2);
-  group.settle();
-  t.deepEqual(results(group), ['written', 'unchanged']);
-});
-
-test('a write-if-absent finds a tuple that an increment in flight makes match', (t) => {
-  const group = newGroup();
-  const session = withSession(group);
-  put(group, newTuple('counter', 5));
-  increment(group, operation(session, 1));
-  const tuple = newTuple('counter', 0);
-  const absent = template('counter', 6);
-  const change = { kind: 'write-if-absent', space: testSpace, tuple, absent } as const;
-  group.receive(1, mutate(group, operation(session, 2), change));
-  group.settle();
-  t.deepEqual(results(group), ['replaced', 'unchanged']);
-});
-
-test('writes-if-absent of several keys do not wait for each other', (t) => {
-  const group = newGroup();
-  for (const key of [1, 2, 3]) ifKeyAbsent(group, key);
+test('writes of several unique keys do not wait for each other', (t) => {
+  const group = keyedGroup();
+  for (const key of [1, 2, 3]) writeLock(group, undefined, key);
   t.is(group.commit(), 3);
   t.deepEqual(results(group), ['written', 'written', 'written']);
 });
 
-test('§3: a match that is handed over for 5 s counts as present [3.17]', (t) => {
-  const group = newGroup();
+test('a write fails if the tuple with its key stays handed over for 5 s [7.4]', (t) => {
+  const group = keyedGroup();
   const session = withSession(group);
   put(group, newTuple('lock', 1));
   group.receive(1, take(group, operation(session, 1), lock));
   group.settle();
   group.kinds();
-  ifAbsent(group, operation(session, 2));
+  writeLock(group, operation(session, 2));
+  group.settle();
   group.pass(4_999);
   group.settle();
   t.deepEqual(results(group), []);
   group.pass(1);
   group.settle();
-  t.deepEqual(results(group), ['unchanged']);
+  t.like(group.take('rejected'), [{ reason: 'TUPLE_BUSY' }]);
 });
 
 for (const order of ['before', 'after'])
-  test(`a write-if-absent waits for a receipt that arrives ${order} it [3.17]`, (t) => {
-    const group = newGroup();
+  test(`a write of a unique key waits for a receipt that arrives ${order} it [7.4]`, (t) => {
+    const group = keyedGroup();
     const session = withSession(group);
     const taking = operation(session, 1);
     const { sequence, lowWatermark } = taking;
@@ -350,52 +286,41 @@ for (const order of ['before', 'after'])
     group.settle();
     group.kinds();
     const receipt = { session, lowWatermark, receipts, returned: [] };
-    if (order === 'after') ifAbsent(group, operation(session, 2));
+    if (order === 'after') writeLock(group, operation(session, 2));
     group.receive(1, { kind: 'acknowledge', canWait: true, call: 9, ...receipt });
-    if (order === 'before') ifAbsent(group, operation(session, 2));
+    if (order === 'before') writeLock(group, operation(session, 2));
     group.settle();
     t.deepEqual(results(group), ['written']);
   });
 
-test('a write-if-absent does not wait for a receipt if another match is ready [3.17]', (t) => {
-  const group = newGroup();
-  const session = withSession(group);
-  put(group, newTuple('lock', 1), newTuple('lock', 2));
-  group.receive(1, take(group, operation(session, 1), lock));
-  group.settle();
-  group.kinds();
-  ifAbsent(group, operation(session, 2));
-  group.settle();
-  t.deepEqual(results(group), ['unchanged']);
-});
-
 test('§3: for a new leader, tuples that were handed over before it count as present', (t) => {
-  const group = newGroup();
+  const group = keyedGroup();
   const session = withSession(group);
   put(group, newTuple('lock', 1));
   group.receive(1, take(group, operation(session, 1), lock));
   group.settle();
   group.elect();
   group.kinds();
-  ifAbsent(group, operation(session, 2));
+  writeLock(group, operation(session, 2));
+  group.settle();
   group.pass(5_000);
   group.settle();
-  t.deepEqual(results(group), ['unchanged']);
+  t.like(group.take('rejected'), [{ reason: 'TUPLE_BUSY' }]);
 });
 
 test('a tuple whose lease is over does not count as present', (t) => {
-  const group = newGroup();
+  const group = keyedGroup();
   const session = withSession(group);
   put(group, { ...newTuple('lock', 1), leaseMs: 50 });
   group.pass(60);
   group.settle();
-  ifAbsent(group, operation(session, 1));
+  writeLock(group, operation(session, 1));
   group.settle();
   t.deepEqual(results(group), ['written']);
 });
 
 test('a tuple whose renewal is in flight stays, even if its old lease ends meanwhile', (t) => {
-  const group = newGroup();
+  const group = keyedGroup();
   const session = withSession(group);
   const [tuple] = put(group, { ...newTuple('lock', 1), leaseMs: 50 });
   const renewal = {
@@ -406,16 +331,16 @@ test('a tuple whose renewal is in flight stays, even if its old lease ends meanw
   } as const;
   group.receive(1, mutate(group, undefined, renewal));
   group.nowMs += 60;
-  ifAbsent(group, operation(session, 1));
+  writeLock(group, operation(session, 1));
   // A take that arrives now waits for the decision, and then gets the tuple.
   group.receive(1, take(group, operation(session, 2), lock));
   group.settle();
-  t.deepEqual(results(group), ['renewed', 'unchanged', 'handed']);
+  t.deepEqual(results(group), ['renewed', 'KEY_EXISTS', 'handed']);
   t.is(group.state.tuples.counts().handed, 1);
 });
 
 test('a second renewal also takes effect if the lease seemed over when it was sent', (t) => {
-  const group = newGroup();
+  const group = keyedGroup();
   const session = withSession(group);
   const [oldest] = put(group, { ...newTuple('lock', 1), leaseMs: 50 });
   const tuple = oldest as TupleId;
@@ -426,9 +351,9 @@ test('a second renewal also takes effect if the lease seemed over when it was se
   group.nowMs += 600;
   group.commit(1);
   group.kinds();
-  ifAbsent(group, operation(session, 1));
+  writeLock(group, operation(session, 1));
   group.settle();
-  t.deepEqual(results(group), ['renewed', 'unchanged']);
+  t.deepEqual(results(group), ['renewed', 'KEY_EXISTS']);
   t.true(group.state.tuples.rows.isReady(group.state.tuples.rowOf(tuple)));
 });
 
@@ -472,10 +397,7 @@ test('of two increments in one turn, the second builds on the first', (t) => {
   increment(group, operation(session, 1));
   increment(group, operation(session, 2));
   t.is(group.commit(), 2);
-  t.deepEqual(group.take('result').map(newForm), [
-    ['counter', 6],
-    ['counter', 7],
-  ]);
+  t.deepEqual(group.take('result').map(sumOf), [6, 7]);
 });
 
 test('a take gets a tuple that other clients keep changing', (t) => {
@@ -515,42 +437,19 @@ test('a repeated increment in flight does not disturb later ones', (t) => {
   const [tuple] = put(group, newTuple('counter', 5));
   for (const sequence of [1, 1, 2, 3]) increment(group, operation(session, sequence));
   t.is(group.commit(), 4);
-  t.deepEqual(results(group), ['replaced', 'replaced', 'replaced', 'replaced']);
+  t.deepEqual(results(group), ['committed', 'committed', 'committed', 'committed']);
   const row = group.state.tuples.rowOf(tuple as TupleId);
   t.deepEqual(decodeTuple(group.state.tuples.bytesOf(row)), ['counter', 8]);
-});
-
-test('concurrent replaces of a template take different tuples if the new ones do not match', (t) => {
-  const group = newGroup();
-  put(group, newTuple('task', 1, 'new'), newTuple('task', 2, 'new'));
-  const begin = (worker: string): void => {
-    const target = { kind: 'template', template: template('task', any, 'new') } as const;
-    const { bytes } = newTuple('task', 0, worker);
-    const form = { space: testSpace, slot: testSlot, leaseMs: undefined } as const;
-    group.receive(1, mutate(group, undefined, { kind: 'replace', target, bytes, ...form }));
-  };
-  for (const worker of ['a', 'b', 'c']) begin(worker);
-  t.is(group.commit(), 2);
-  group.settle();
-  t.deepEqual(results(group), ['replaced', 'replaced', 'unchanged']);
 });
 
 test('a change whose tuple no longer matches is tried again with another tuple', (t) => {
   const group = newGroup();
   const session = withSession(group);
   put(group, newTuple('counter', 5), newTuple('counter', 5));
-  const five = template('counter', 5);
-  const change = {
-    kind: 'increment',
-    space: testSpace,
-    template: five,
-    field: 1,
-    delta: storedInt(1),
-  } as const;
   for (const sequence of [1, 2, 3])
-    group.receive(1, mutate(group, operation(session, sequence), change));
+    increment(group, operation(session, sequence), template('counter', 5));
   group.settle();
-  t.deepEqual(results(group), ['replaced', 'replaced', 'unchanged']);
+  t.deepEqual(results(group), ['committed', 'committed', 'CONDITION_FAILED']);
 });
 
 test('an increment finds nothing if its tuple is cancelled before it', (t) => {
@@ -564,10 +463,10 @@ test('an increment finds nothing if its tuple is cancelled before it', (t) => {
   );
   increment(group, operation(session, 2));
   group.settle();
-  t.deepEqual(results(group), ['replaced', 'cancelled', 'unchanged']);
+  t.deepEqual(results(group), ['committed', 'cancelled', 'CONDITION_FAILED']);
 });
 
-test('§3: "unchanged" waits until the change that hides a match is decided [3.28]', (t) => {
+test('§3: "no match" waits until the change that hides a match is decided [3.28]', (t) => {
   const group = newGroup();
   const session = withSession(group);
   put(group, newTuple('counter', 5));
@@ -585,7 +484,7 @@ test('§3: "unchanged" waits until the change that hides a match is decided [3.2
     offer: offer?.offer ?? 0,
   });
   group.settle();
-  t.deepEqual(results(group), ['handed', 'unchanged']);
+  t.deepEqual(results(group), ['handed', 'CONDITION_FAILED']);
 });
 
 test('a copy of a change that arrives after its answer does nothing', (t) => {
@@ -596,48 +495,7 @@ test('a copy of a change that arrives after its answer does nothing', (t) => {
   put(group, newTuple('counter', 5));
   increment(group, operation(session, 1));
   group.settle();
-  t.deepEqual(results(group), ['unchanged', 'unchanged']);
-});
-
-test('replace by version keeps id and position, and an outdated revision is rejected', (t) => {
-  const group = newGroup();
-  const [tuple] = put(group, newTuple('counter', 5));
-  if (tuple === undefined) return;
-  const revision = group.state.tuples.rows.revision(group.state.tuples.rowOf(tuple));
-  const change = {
-    kind: 'replace',
-    space: testSpace,
-    target: { kind: 'version', tuple, revision },
-    slot: testSlot,
-    bytes: newTuple('counter', 6).bytes,
-    leaseMs: undefined,
-  } as const;
-  group.receive(1, mutate(group, undefined, change));
-  group.receive(1, { ...mutate(group, undefined, change), call: 7 });
-  group.settle();
-  t.deepEqual(results(group), ['replaced', 'REVISION_CHANGED']);
-  const stale = { ...change, target: { kind: 'version', tuple, revision: 1 as LogIndex } as const };
-  group.receive(1, mutate(group, undefined, stale));
-  group.settle();
-  t.deepEqual(results(group), ['REVISION_CHANGED']);
-});
-
-test('a replace with a tuple of another slot is rejected', (t) => {
-  const group = newGroup();
-  put(group, newTuple('counter', 5));
-  const { bytes } = newTuple('counter', 6);
-  const slot = (testSlot + 1) as typeof testSlot;
-  const change = {
-    kind: 'replace',
-    space: testSpace,
-    target: { kind: 'template', template: counter },
-    slot,
-    bytes,
-    leaseMs: undefined,
-  } as const;
-  group.receive(1, mutate(group, undefined, change));
-  group.settle();
-  t.deepEqual(results(group), ['ROUTE_CHANGES']);
+  t.deepEqual(results(group), ['CONDITION_FAILED', 'CONDITION_FAILED']);
 });
 
 test('a replaced tuple wakes the calls that match its new form', (t) => {
@@ -677,7 +535,7 @@ test('an overflowing increment is rejected', (t) => {
   increment(group, operation(session, 1));
   increment(group, operation(session, 2));
   group.settle();
-  t.deepEqual(results(group), ['replaced', 'INCREMENT_OVERFLOW']);
+  t.deepEqual(results(group), ['committed', 'INCREMENT_OVERFLOW']);
 });
 
 test('cancel and renew write an entry whether they find the tuple or not', (t) => {
@@ -725,11 +583,11 @@ test('when a tuple becomes free, the calls that wait for it continue as the pipe
     group.commit();
   }
   t.deepEqual(counts, [2, 2, 1]);
-  t.deepEqual(newForm(group.take('result').at(-1)), ['counter', 10]);
+  t.deepEqual(sumOf(group.take('result').at(-1)), 10);
 });
 
 test('a tuple whose hand-over is in flight counts as present, even if its lease ends meanwhile', (t) => {
-  const group = newGroup();
+  const group = keyedGroup();
   const session = withSession(group);
   group.receive(1, write(group, undefined, { ...newTuple('lock', 1), leaseMs: 1_000 }));
   group.settle();
@@ -737,9 +595,9 @@ test('a tuple whose hand-over is in flight counts as present, even if its lease 
   t.is(group.pending.length, 1);
   // Neither disk nor majority answers until the lease is over.
   group.nowMs += 2_000;
-  ifAbsent(group, operation(session, 2));
+  writeLock(group, operation(session, 2));
   group.settle();
-  t.deepEqual(results(group), ['written', 'handed', 'unchanged']);
+  t.deepEqual(results(group), ['written', 'handed']);
   t.is(group.state.tuples.counts().handed, 1);
   t.is(group.state.tuples.counts().ready, 0);
 });

@@ -1,4 +1,4 @@
-import { decodeTuple, encodeTuple, encodeValue, type Template } from '@tuplet/proto';
+import { decodeValue, encodeTuple, type Template } from '@tuplet/proto';
 import test from 'ava';
 import type {
   LogIndex,
@@ -13,6 +13,7 @@ import { levels } from '../../../schema/levels.ts';
 import { described } from '../jobs/described.ts';
 import { SnapshotCut } from '../snapshot/snapshot.ts';
 import { tupleWork } from '../store/work-meter.ts';
+import { committing, incrementing, putting, taking } from './testing-changes.ts';
 import {
   away,
   Driver,
@@ -20,7 +21,7 @@ import {
   loadState,
   op,
   other,
-  replacing,
+  record,
   resultIn,
   taken,
   templateOf,
@@ -143,34 +144,6 @@ test('E2: a write that is not admitted hands over nothing', (t) => {
   t.like(d.state.tuples.counts(), { ready: 0, handed: 0 });
 });
 
-test('E2: a write-if-absent compares only tuples that are newer than the decision, or may have changed', (t) => {
-  const d = new Driver();
-  const template = templateOf('lock', { kind: 'any' });
-  const lock = (key: number) => ({
-    slot: 7 as Slot,
-    bytes: encodeTuple(['lock', key]),
-    leaseMs: undefined,
-  });
-  const write = (key: number, since: number, changing: TupleId[] = []) => {
-    const outcome = d.do({
-      ...{ kind: 'write', operation: undefined, space: home, tuples: [lock(key)], handOvers: [] },
-      absence: { template, since, changing },
-    });
-    return outcome.kind === 'result' ? outcome.result.kind : outcome.kind;
-  };
-  t.is(write(1, 0), 'written');
-  const first = d.state.tuples.idOf(d.state.tuples.oldest(home));
-  t.is(write(2, 0), 'unchanged');
-  t.is(write(3, 1), 'written');
-  t.is(write(4, 2, [first]), 'unchanged');
-  // A tuple counts in every state, until it is gone.
-  d.know(away);
-  d.hand(op(away, 1), first);
-  t.is(write(5, 2, [first]), 'unchanged');
-  d.receipt(away, 1, first);
-  t.is(write(6, 2, [first]), 'written');
-});
-
 test('increments of one tuple in flight build on each other, and a changed tuple can be missed', (t) => {
   const d = new Driver();
   const bytes = encodeTuple(['counter', 5]);
@@ -179,16 +152,9 @@ test('increments of one tuple in flight build on each other, and a changed tuple
   d.do({ ...write, tuples, handOvers: [] });
   const id = d.state.tuples.idOf(d.state.tuples.oldest(home));
   const increment = (template: Template, delta: number) => {
-    const change = {
-      kind: 'increment',
-      space: home,
-      template,
-      field: 1,
-      delta: encodeValue(delta),
-    } as const;
-    const outcome = d.do({ kind: 'replace', operation: undefined, tuple: id, change });
-    if (outcome.kind !== 'result' || outcome.result.kind !== 'replaced') return outcome.kind;
-    return decodeTuple(outcome.result.new.bytes)[1];
+    const outcome = d.commit([incrementing(template, 1, delta, id)]);
+    if (outcome.kind !== 'result' || outcome.result.kind !== 'committed') return outcome.kind;
+    return outcome.result.sum && decodeValue(outcome.result.sum);
   };
   const [every, five] = [templateOf('counter', { kind: 'any' }), templateOf('counter', 5)];
   t.deepEqual([increment(five, 1), increment(every, 2), increment(five, 1)], [6, 8, 'miss']);
@@ -444,13 +410,11 @@ test('a tuple whose deadline equals the timestamp is invisible forever [4.25]', 
   const d = new Driver();
   d.know(away);
   const id = d.write('a', { leaseMs: 10 });
-  const { revision } = d.state.tuples.stored(d.state.tuples.rowOf(id));
+  const commit = committing(d.state, taking(id));
   d.do({ kind: 'lead' }, 10);
   t.false(d.state.tuples.rows.visible(d.state.tuples.rowOf(id), d.state.timestampMs));
   t.is(taken(d.hand(op(away, 1), id)), 'miss');
-  t.like(d.do(replacing(id, revision, 'A', { leaseMs: 99 })), {
-    result: { kind: 'unchanged', rejection: { cause: 'tuple-changed' } },
-  });
+  t.is(d.do(commit).kind, 'miss');
   t.like(d.cancel(id), { result: { kind: 'cancelled', found: false } });
   const renewed = d.do({
     kind: 'renew',
@@ -476,34 +440,34 @@ test("a lease starts at the entry's timestamp, and a renewal replaces it, even w
   t.is(d.state.tuples.deadlines.nextMs, Number.POSITIVE_INFINITY);
 });
 
-test('a replacement keeps id, age and lease, and its revision is its log position [3.8, 3.15]', (t) => {
+test('a put keeps id and age, sets the lease, and its revision is its log position [3.15, 15.5]', (t) => {
   const d = new Driver();
-  const id = d.write('a', { leaseMs: 50 });
-  d.write('b');
-  const before = d.state.tuples.stored(d.state.tuples.rowOf(id));
-  t.like(d.do(replacing(id, 99, 'A')), { result: { kind: 'unchanged' } });
-  d.do(replacing(id, before.revision, 'A'), 7);
+  d.defineKey('k');
+  const id = d.put(['k', 'a', 1], { leaseMs: 50 });
+  d.put(['k', 'b', 1]);
+  t.is(d.put(['k', 'a', 2]), id);
   const after = d.state.tuples.stored(d.state.tuples.rowOf(id));
-  t.deepEqual(d.ready(), ['A', 'b']);
-  t.is(after.leaseEndMs, before.leaseEndMs);
-  t.is(after.writtenAtMs, before.writtenAtMs);
-  t.is(after.revision, d.state.appliedIndex);
-  d.do(replacing(id, after.revision, 'A', { leaseMs: 5 }));
+  t.deepEqual(d.records(), [
+    ['k', 'a', 2],
+    ['k', 'b', 1],
+  ]);
+  t.like(after, { leaseEndMs: undefined, revision: d.state.appliedIndex });
+  d.commit([putting(record(['k', 'a', 3], { leaseMs: 5 }))]);
   t.is(d.state.tuples.stored(d.state.tuples.rowOf(id)).leaseEndMs, (d.timestampMs + 5) as never);
   const [event] = d.allEvents().slice(-1);
   t.is(event?.kind, 'replaced');
-  t.deepEqual(event?.old, { revision: after.revision, bytes: new Uint8Array(Buffer.from('A')) });
+  t.deepEqual(event?.old, { revision: after.revision, bytes: encodeTuple(['k', 'a', 2]) });
 });
 
-test('a remembered replacement keeps no other memory alive', (t) => {
+test('a remembered sum keeps no other memory alive', (t) => {
   const d = new Driver();
   d.know(away);
-  const id = d.write('a');
-  const { revision } = d.state.tuples.stored(d.state.tuples.rowOf(id));
-  d.do(replacing(id, revision, 'A', { operation: op(away, 1) }));
+  d.defineKey('k');
+  const id = d.put(['k', 'x'.repeat(1_000), 1]);
+  d.commit([incrementing(templateOf('k', { kind: 'any' }, 1), 2, 1, id)], op(away, 1));
   const result = resultIn(d.state, op(away, 1));
-  if (result?.kind !== 'replaced') return t.fail(result?.kind);
-  t.deepEqual([result.old.bytes.buffer.byteLength, result.new.bytes.buffer.byteLength], [1, 1]);
+  if (result?.kind !== 'committed') return t.fail(result?.kind);
+  t.is(result.sum?.buffer.byteLength, result.sum?.length);
 });
 
 test('a dropped space loses its ready tuples in batches, and the others when they are given back', (t) => {

@@ -4,7 +4,7 @@ import { matching } from '@tuplet/proto';
 import test from 'ava';
 import fc from 'fast-check';
 import type { LogIndex, Sequence, SpaceId, TupleId } from '../../../base/ids.ts';
-import type { NewTuple, Operation, SessionOperation } from '../../../schema/gen/log.ts';
+import type { Entry, Operation, SessionOperation } from '../../../schema/gen/log.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import { described } from '../jobs/described.ts';
 import { PartitionState } from '../partition-state.ts';
@@ -12,7 +12,7 @@ import { SnapshotCut } from '../snapshot/snapshot.ts';
 import { stateHashOf } from '../snapshot/state-hash.ts';
 import type { Row } from '../store/rows.ts';
 import { WorkMeter } from '../store/work-meter.ts';
-import { loadState, resultIn } from './testing-driver.ts';
+import { comparable, loadState, resultIn } from './testing-driver.ts';
 import { readEvents } from './testing-events.ts';
 import {
   type Choice,
@@ -67,17 +67,27 @@ function compare(state: PartitionState, model: StateModel): void {
   }
   const outboxMessages = state.outbox.receivers().flatMap((to) => state.outbox.to(to));
   deepStrictEqual(
-    outboxMessages.map(({ number, tuples }) => [number, tuples.map(valuesOf)]),
+    outboxMessages.map(({ number, resolution }) => [number, resolution]),
     model.outbox
       .toSorted((a, b) => a.to - b.to || a.number - b.number)
-      .map(({ number, tuples }) => [number, tuples.map(valuesOf)]),
+      .map(({ number, resolution }) => [number, resolution]),
+  );
+  deepStrictEqual(
+    state.intents.all().map(({ attempt }) => JSON.stringify(attempt)),
+    [...model.intents.keys()],
   );
   compareSessions(state, model);
   compareHistory(state, model);
 }
 
-function valuesOf({ slot, bytes, leaseMs, delayMs }: NewTuple): readonly unknown[] {
-  return [slot, Buffer.from(bytes), leaseMs, delayMs];
+/** Applies the next entry to both, and compares the outcomes. The model does not say which intent is in the way. */
+function applyBoth(state: PartitionState, model: StateModel, entry: Entry): void {
+  const index = (state.appliedIndex + 1) as LogIndex;
+  const outcome = state.apply(index, entry);
+  deepStrictEqual(
+    outcome.kind === 'miss' ? { kind: 'miss' } : comparable(outcome),
+    comparable(model.apply(index, entry)),
+  );
 }
 
 function compareLists(state: PartitionState, model: StateModel, id: SpaceId): void {
@@ -131,7 +141,7 @@ function compareSessions(state: PartitionState, model: StateModel): void {
 }
 
 function compareOperation(state: PartitionState, model: StateModel, operation: Operation): void {
-  deepStrictEqual(resultIn(state, operation), model.result(operation));
+  deepStrictEqual(comparable(resultIn(state, operation)), comparable(model.result(operation)));
 }
 
 function compareHistory(state: PartitionState, model: StateModel): void {
@@ -164,10 +174,8 @@ function behavesLikeModel(history: readonly Choice[]): void {
   const state = new PartitionState({ partition: testPartition, limits });
   const model = new StateModel(testPartition, testLimits);
   const heard = mirror(state);
-  for (const [i, choice] of history.entries()) {
-    const entry = entryOf(model, choice);
-    const index = (i + 1) as LogIndex;
-    deepStrictEqual(state.apply(index, entry), model.apply(index, entry));
+  for (const choice of history) {
+    applyBoth(state, model, entryOf(model, choice));
     if (choice.d % 10 === 0) compare(state, model);
     if (choice.d % 15 === 0) state.verify();
     if (choice.d % 5 === 0) state.tuples.compactSlice(10);
@@ -181,7 +189,7 @@ function behavesLikeModel(history: readonly Choice[]): void {
   strictEqual(heard.present.size, model.tuples.size);
 }
 
-test('a space behaves like its model for every command (E1 to E5)', (t) => {
+test('a space behaves like its model for every command (E1 to E5, T2 to T6)', (t) => {
   fc.assert(fc.property(choices(100), behavesLikeModel), { numRuns });
   t.pass();
 });
@@ -223,10 +231,7 @@ test('a snapshot that is cut while entries continue equals the state at its inde
       const step = (choice: Choice) => {
         index += 1;
         const entry = entryOf(model, choice);
-        deepStrictEqual(
-          state.apply(index as LogIndex, entry),
-          model.apply(index as LogIndex, entry),
-        );
+        applyBoth(state, model, entry);
         return { index: index as LogIndex, entry };
       };
       const first = (choice: Choice): void => {
@@ -251,14 +256,9 @@ test('a snapshot that is cut while entries continue equals the state at its inde
       loaded.verify();
       strictEqual(stateHashOf(loaded), hash);
       compare(loaded, twin);
-      for (const { index: at, entry } of during2) {
-        deepStrictEqual(loaded.apply(at, entry), twin.apply(at, entry));
-      }
+      for (const { entry } of during2) applyBoth(loaded, twin, entry);
       strictEqual(stateHashOf(loaded), stateHashOf(state));
-      for (const choice of after) {
-        const { index: at, entry } = step(choice);
-        deepStrictEqual(loaded.apply(at, entry), twin.apply(at, entry));
-      }
+      for (const choice of after) applyBoth(loaded, twin, step(choice).entry);
       compare(loaded, model);
       compare(state, model);
       state.verify();

@@ -8,6 +8,7 @@ import {
   fieldPaths,
   isProblem,
   type MatcherSpec,
+  limits as sharedLimits,
   type Template,
   type Value,
 } from '@tuplet/proto';
@@ -237,7 +238,12 @@ export function templateOf(...fields: readonly (Value | MatcherSpec)[]): Templat
 
 /** Creates a tuple with these fields. */
 export function record(fields: readonly Value[], more: Partial<NewTuple> = {}): NewTuple {
-  return { slot: 0 as Slot, bytes: encodeTuple(fields), leaseMs: undefined, ...more };
+  return {
+    slot: 0 as Slot,
+    bytes: encodeTuple(fields, { tupleBytesMax: sharedLimits.tupleBytesMax }),
+    leaseMs: undefined,
+    ...more,
+  };
 }
 
 /**
@@ -258,4 +264,12 @@ export function taken(outcome: Outcome): string[] | Rejection | Outcome['kind'] 
 export function resultIn(state: PartitionState, operation: Operation): Result | undefined {
   const earlier = earlierOf(state, operation);
   return earlier?.kind === 'result' ? earlier.result : undefined;
+}
+
+/** Copies an outcome or a result without the fields that are undefined, which only decoding adds. */
+export function comparable(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(comparable);
+  if (typeof value !== 'object' || value === null || value instanceof Uint8Array) return value;
+  const fields = Object.entries(value).filter(([, each]) => each !== undefined);
+  return Object.fromEntries(fields.map(([name, each]) => [name, comparable(each)]));
 }

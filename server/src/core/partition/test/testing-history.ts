@@ -2,7 +2,8 @@
  * Creates random sequences of commands for tests. Each command depends on random numbers and on the
  * state of the model.
  */
-import { encodeTuple, encodeValue } from '@tuplet/proto';
+
+import { encodeTuple, encodeValue, fieldPaths } from '@tuplet/proto';
 import fc from 'fast-check';
 import type {
   LogIndex,
@@ -15,19 +16,36 @@ import type {
   TupleId,
 } from '../../../base/ids.ts';
 import type {
+  AbortCommand,
+  AttemptId,
+  Checks,
   ClaimOptions,
   Command,
-  ContentChange,
   Entry,
   NewTuple,
   Operation,
+  Part,
   RequestOperation,
   SessionOperation,
   Settlement,
+  Step,
 } from '../../../schema/gen/log.ts';
 import { levels } from '../../../schema/levels.ts';
+import { plainDefinition } from '../grid/definition.ts';
+import {
+  attemptOf,
+  completing,
+  deleting,
+  incrementing,
+  numbered,
+  putting,
+  type TestChange,
+  taking,
+  writing,
+} from './testing-changes.ts';
 import { templateOf } from './testing-driver.ts';
-import type { ModelLimits, StateModel } from './testing-model.ts';
+import type { ModelLimits, ModelTuple, StateModel } from './testing-model.ts';
+import { keyedTag, keyIn, planOf } from './testing-model-plan.ts';
 
 export const testPartition: PartitionId = 3 as PartitionId;
 /**
@@ -65,6 +83,7 @@ export interface Choice {
   readonly stepMs: number;
 }
 
+const any = { kind: 'any' } as const;
 const number: fc.Arbitrary<number> = fc.nat({ max: 1_000_000 });
 
 /** Creates sequences of up to `commands` commands. */
@@ -81,9 +100,11 @@ const makers: readonly Make[] = [
   ...repeat(6, makeWrite),
   ...repeat(6, makeHand),
   ...repeat(4, makeReceipt),
-  ...repeat(2, makeReplace),
+  ...repeat(9, makeCommit),
+  ...repeat(5, makePrepare),
+  (m, c): Command => abortOf(m, c),
   ...repeat(5, makeSettle),
-  makeDeliver,
+  ...repeat(3, makeDeliver),
   makeDelivered,
   ...repeat(2, makeCancel),
   makeRenew,
@@ -110,7 +131,15 @@ const makers: readonly Make[] = [
 /** Creates the entry for some random numbers. It also depends on the state of the model. */
 export function entryOf(model: StateModel, choice: Choice): Entry {
   const timestampMs = (Math.max(model.timestampMs, 1_000) + choice.stepMs) as TimestampMs;
-  return { level: levels.levelMax, timestampMs, command: pick(makers, choice.kind)(model, choice) };
+  const make = model.index < testSpaces.length ? makeDefine : pick(makers, choice.kind);
+  return { level: levels.levelMax, timestampMs, command: make(model, choice) };
+}
+
+/** The first entries give each space its unique key. */
+function makeDefine({ index }: StateModel): Command {
+  const key = fieldPaths.slice(1, 2);
+  const definition = { ...plainDefinition([keyedTag], 1), key, isUnique: true };
+  return { kind: 'define', space: pick(testSpaces, index), definition, isPreparation: false };
 }
 
 function repeat(times: number, make: Make): Make[] {
@@ -152,8 +181,14 @@ function anyTuple(model: StateModel, by: number): TupleId {
   return by % 7 === 0 || ids.length === 0 ? gone : pick(ids, by);
 }
 
-function newTuple(by: number): NewTuple {
-  const bytes = encodeTuple([by % 5, 'x'.repeat((by % 5) * (by % 11 === 0 ? 9_000 : 7))]);
+/** With a key, its tag is the one with the unique key. */
+function newTuple(by: number, key?: number): NewTuple {
+  const bytes = encodeTuple([
+    key === undefined ? by % 5 : keyedTag,
+    key ?? 0,
+    by % 2,
+    'x'.repeat((by % 5) * (by % 11 === 0 ? 9_000 : 7)),
+  ]);
   return {
     slot: (by % 3) as Slot,
     bytes,
@@ -162,32 +197,17 @@ function newTuple(by: number): NewTuple {
   };
 }
 
-function makeWrite(model: StateModel, choice: Choice): Command {
+function makeWrite(_model: StateModel, choice: Choice): Command {
   const tuples = [newTuple(choice.a)];
   for (let i = 1; i < 1 + (choice.d % 3); i += 1) tuples.push(newTuple(choice.a + i * 13));
   const space = pick(testSpaces, choice.b);
-  const since = Math.max(0, model.tupleCounter - (choice.c % 9));
-  const changing = choice.b % 3 === 0 ? [anyTuple(model, choice.d)] : [];
-  const isDebounced = choice.a % 5 === 1;
   const handOvers = tuples
     .map((_, tuple) => ({ tuple, to: sessionOperation({ ...choice, b: choice.d + tuple * 17 }) }))
     .filter(({ tuple }) => {
-      const isPlain = tuples[tuple]?.delayMs === undefined && !isDebounced;
+      const isPlain = tuples[tuple]?.delayMs === undefined;
       return isPlain && (choice.a >> tuple) % 3 === 0;
     });
-  const others = { template: templateOf(choice.d % 5, { kind: 'any' }), since, changing };
-  const old = model.tuples.get(anyTuple(model, choice.c));
-  return {
-    kind: 'write',
-    operation: operation(choice),
-    space,
-    tuples,
-    absence: choice.a % 5 === 0 ? others : undefined,
-    debounce: isDebounced
-      ? { others, matches: old?.space === space ? [old.id] : [], surplus: [] }
-      : undefined,
-    handOvers,
-  };
+  return { kind: 'write', operation: operation(choice), space, tuples, handOvers };
 }
 
 function makeHand(model: StateModel, choice: Choice): Command {
@@ -218,14 +238,8 @@ function makeSettle(model: StateModel, choice: Choice): Command {
   );
   const tuple = known.length === 0 ? anyTuple(model, choice.a) : pick(known, choice.a).id;
   const now = model.tuples.get(tuple)?.revision ?? (1 as LogIndex);
-  const tuples = [newTuple(choice.c), newTuple(choice.d)].slice(0, choice.b % 3);
-  const outboxMessages = [1, 2]
-    .map((n) => ({ partition: n as PartitionId, tuples: [newTuple(choice.a + n)] }))
-    .slice(0, choice.c % 3);
   const settlement = pick<Settlement>(
     [
-      { kind: 'complete', tuples, outboxMessages },
-      { kind: 'complete', tuples, outboxMessages: [] },
       {
         ...{ kind: 'fail', reason: `r${choice.d % 9}`, isFinal: choice.a % 5 === 0 },
         retryMs: (choice.d % 3) * (choice.a % 50),
@@ -242,13 +256,13 @@ function makeSettle(model: StateModel, choice: Choice): Command {
   const other = known.find((each) => each.space === space && each.id !== tuple);
   const claims = [{ tuple, revision, settlement }];
   if (other !== undefined && choice.a % 3 === 0) {
-    const done: Settlement = { kind: 'complete', tuples: [], outboxMessages: [] };
+    const done: Settlement = { kind: 'release', retryMs: 0 };
     claims.push({ tuple: other.id, revision: other.revision, settlement: done });
   }
   return { kind: 'settle', operation: operation(choice), space, claims };
 }
 
-function stepOf({ a, b, d }: Choice): Settlement {
+function stepOf({ a, b, d }: Choice): Step {
   const result = a % 3 === 0 ? undefined : encodeValue(d);
   return {
     kind: 'step',
@@ -268,6 +282,10 @@ function makeDeliver(model: StateModel, choice: Choice): Command {
     number,
     space: pick(testSpaces, choice.c),
     tuples: [newTuple(choice.d + number)],
+    ...(choice.d % 4 > 0 && {
+      ...{ space: abortOf(model, choice).space, tuples: [] },
+      resolution: { attempt: abortOf(model, choice).attempt, commits: choice.c % 4 > 0 },
+    }),
   }));
   return { kind: 'deliver', from, outboxMessages };
 }
@@ -298,30 +316,77 @@ function makeReceipt(model: StateModel, choice: Choice): Command {
   };
 }
 
-function makeReplace(model: StateModel, choice: Choice): Command {
-  const tuple = anyTuple(model, choice.a);
-  const { revision = 1, slot = 0 } = model.tuples.get(tuple) ?? {};
-  const space = spaceOf(model, tuple, choice);
-  const template = templateOf(choice.c % 5, { kind: 'any' });
-  const isOld = choice.b % 5 === 0;
-  const isClaimed = model.tuples.get(tuple)?.state === 'claimed';
-  const version = {
-    kind: isClaimed ? 'claim' : 'version',
-    tuple,
-    revision: (isOld ? revision + 1 : revision) as LogIndex,
-  } as const;
-  const change: ContentChange =
-    choice.b % 3 === 0
-      ? { kind: 'increment', space, template, field: 0, delta: encodeValue(choice.d % 3) }
-      : {
-          kind: 'replace',
-          space,
-          target: choice.b % 3 === 1 ? { kind: 'template', template } : version,
-          slot: (choice.d % 7 === 0 ? slot + 1 : slot) as Slot,
-          bytes: newTuple(choice.b).bytes,
-          leaseMs: choice.d % 2 === 0 ? undefined : 1 + (choice.d % 200),
-        };
-  return { kind: 'replace', operation: operation(choice), tuple, change };
+/** Usually names an attempt that has an intent. */
+function abortOf(model: StateModel, { a, b, c }: Choice): AbortCommand {
+  const [name, intent] = pick([...model.intents], b) ?? [];
+  const attempt: AttemptId = name === undefined ? attemptOf(1, a % 9) : JSON.parse(name);
+  const partitions = ([1, 2, testPartition] as PartitionId[]).filter((_, at) => (c >> at) % 2 > 0);
+  return { kind: 'abort', attempt, space: intent?.space ?? pick(testSpaces, a), partitions };
+}
+
+function makeCommit(model: StateModel, choice: Choice): Command {
+  const part = partOf(model, choice);
+  const prepared = choice.d % 7 === 0 ? abortOf(model, choice) : undefined;
+  const veto = choice.d % 19 === 0 ? ({ cause: 'conflict', values: ['k'] } as const) : undefined;
+  return {
+    kind: 'commit',
+    operation: choice.a % 3 === 0 ? operation(choice) : undefined,
+    part,
+    prepared,
+    veto,
+  };
+}
+
+function makePrepare(model: StateModel, choice: Choice): Command {
+  const attempt = attemptOf(1 + (choice.a % 2), choice.c % 9);
+  return { kind: 'prepare', attempt, age: choice.b, part: partOf(model, choice) };
+}
+
+/** Often continues a claim, and changes the same record. */
+function partOf(model: StateModel, choice: Choice): Part {
+  const { a, b, c, d } = choice;
+  const claimed = [...model.tuples.values()].filter(({ state }) => state === 'claimed');
+  const job = a % 4 > 0 ? pick<ModelTuple | undefined>(claimed, b) : undefined;
+  const space = job?.space ?? pick(testSpaces, b % 4);
+  const chosen = model.tuples.get(pick(model.listed(space), c));
+  const changes =
+    d % 5 > 1 && job
+      ? [completing({ ...job, tuple: job.id }, d % 3 === 0 ? stepOf(choice) : undefined)]
+      : [];
+  const first = job && c % 2 === 0 ? job : chosen;
+  const key = Number((first && keyIn(first.bytes)) ?? c % 4);
+  if (changes.length === 0 || b % 3 > 0) changes.push(changeOf(Math.floor(a / 4), key, first));
+  if (b % 4 === 0) changes.push(changeOf(Math.floor(d / 5), (key + 1) % 4, undefined));
+  const checks = c % 3 === 0 ? checksOf(model, space, choice) : undefined;
+  const part = { space, changes: numbered(changes), checks };
+  const effects = d % 23 === 0 ? [] : (planOf(model, part)?.effects ?? []);
+  return { ...part, locked: effects.flatMap(({ tuple }) => tuple ?? []) };
+}
+
+function changeOf(by: number, key: number, tuple: ModelTuple | undefined): TestChange {
+  const keyed = newTuple(Math.floor(by / 9), key);
+  const debounced = putting({ ...keyed, delayMs: (by % 4) * 30 }, by % 5 < 2 ? 40 : undefined);
+  const changes = [
+    writing(newTuple(by)),
+    writing(keyed),
+    putting(keyed),
+    putting(keyed),
+    debounced,
+    debounced,
+    deleting(keyedTag, key),
+  ];
+  const template = templateOf(any, any, by % 4 === 0 ? 1 : any, any);
+  if (tuple) changes.push(incrementing(template, 2, (by % 3) * 1_000, tuple.id), taking(tuple.id));
+  return pick(changes, by);
+}
+
+function checksOf(model: StateModel, space: SpaceId, { a, b, d }: Choice): Checks {
+  return {
+    since: Math.max(0, model.index - (d % 4 === 0 ? 3 : 0)) as LogIndex,
+    tuples: model.listed(space).slice(a % 5, (a % 5) + (b % 3)),
+    absent: a % 3 === 0 ? [encodeTuple([keyedTag, d % 6])] : [],
+    templates: b % 2 === 0 ? [templateOf(d % 3 === 0 ? keyedTag : d % 5, any, any, any)] : [],
+  };
 }
 
 function makeCancel(model: StateModel, choice: Choice): Command {
@@ -350,7 +415,7 @@ function spaceOf(model: StateModel, tuple: TupleId, { d }: Choice): SpaceId {
 
 function makeUnchanged(_model: StateModel, choice: Choice): Command {
   const rejection =
-    choice.b % 2 === 0 ? undefined : ({ cause: 'other-slot', values: ['1', '2'] } as const);
+    choice.b % 2 === 0 ? undefined : ({ cause: 'no-such-field', values: ['1', '2'] } as const);
   return { kind: 'unchanged', operation: operation(choice), rejection };
 }
 

@@ -3,14 +3,7 @@
  * code, uses plain maps, and finds everything by scanning. Limits in bytes have other tests.
  */
 
-import {
-  decodeTuple,
-  decodeValue,
-  encodeTuple,
-  FieldOffsets,
-  matchTuple,
-  type Template,
-} from '@tuplet/proto';
+import { decodeTuple, encodeValue } from '@tuplet/proto';
 import { unreachable } from '../../../base/assert.ts';
 import type {
   LogIndex,
@@ -23,13 +16,14 @@ import type {
   TupleId,
 } from '../../../base/ids.ts';
 import type {
-  Absence,
+  AbortCommand,
   CancelCommand,
   ClaimOptions,
   Command,
-  Debounce,
+  CommitCommand,
   DeliverCommand,
   DropSpaceCommand,
+  Effect,
   EndCommand,
   EndingCause,
   Entry,
@@ -41,25 +35,33 @@ import type {
   NewTuple,
   OpenSessionCommand,
   Operation,
+  OutboxMessage,
+  Part,
+  PrepareCommand,
   ReceiptCommand,
-  RejectionCause,
   RenewCommand,
-  ReplaceCommand,
   RequestOperation,
   SessionOperation,
   SettleCommand,
   SettledClaim,
   Step,
-  TemplateTarget,
   TouchCommand,
   UnchangedCommand,
   WriteCommand,
 } from '../../../schema/gen/log.ts';
-import type { Rejection, Result, StoredTuple, TupleState } from '../../../schema/gen/results.ts';
+import type {
+  CommittedResult,
+  OutboxMessagePlace,
+  Rejection,
+  Result,
+  StoredTuple,
+  TupleState,
+} from '../../../schema/gen/results.ts';
 import type { SpaceEvent } from '../events/event-codec.ts';
 import type { OperationOutcome, Outcome } from '../outcome.ts';
+import { isBlocked, isExpired, isProtected, type ModelPlan, planOf } from './testing-model-plan.ts';
 
-interface ModelTuple {
+export interface ModelTuple {
   id: TupleId;
   revision: LogIndex;
   space: SpaceId;
@@ -83,15 +85,13 @@ interface ModelTuple {
   stop: { cause: EndingCause; reason: string; isEnding: boolean } | undefined;
   /** Whether the worker of its last claim can end it. */
   canEnd: boolean;
-  /** The version that waits for it. */
-  newer: TupleId | undefined;
+  /** Set if it starts over when this run has ended. */
+  restart: { sinceMs: TimestampMs; dueMs: number } | undefined;
 }
 
 interface ModelOperation {
   handed: TupleId[];
   change: Result | undefined;
-  /** When the result was stored. */
-  atMs?: number | undefined;
 }
 
 interface ModelSession {
@@ -110,10 +110,8 @@ export interface ModelLimits {
 
 const replaced = 'a newer tuple has replaced it';
 const perPartition = 2 ** 44;
-
-function matches(template: Template, bytes: Uint8Array): boolean {
-  return matchTuple(template, bytes, new FieldOffsets().scan(bytes));
-}
+/** How much later a lease or a claim ends under an intent, in ms. */
+const graceMs = 50;
 
 /** The state of a partition. */
 export class StateModel {
@@ -134,7 +132,9 @@ export class StateModel {
   > = new Map();
   readonly dropped: Set<SpaceId> = new Set();
   returns: TupleId[] = [];
-  readonly outbox: { to: PartitionId; number: number; space: SpaceId; tuples: NewTuple[] }[] = [];
+  readonly outbox: (OutboxMessage & { to: PartitionId })[] = [];
+  /** By the JSON of their attempts. */
+  readonly intents: Map<string, ModelPlan> = new Map();
   readonly sent: Map<PartitionId, number> = new Map();
   readonly received: Map<PartitionId, number> = new Map();
   requests: { key: string; timestampMs: number; result: Result }[] = [];
@@ -159,6 +159,7 @@ export class StateModel {
     this.timestampMs = Math.max(this.timestampMs, entry.timestampMs) as TimestampMs;
     const before = this.events.length;
     this.#returned = 0;
+    this.#postponeDeadlines(lastMs);
     const outcome = this.#command(entry.command);
     const last = this.events.at(-1);
     if (this.events.length > before && last !== undefined) {
@@ -167,30 +168,19 @@ export class StateModel {
     const { endedMarkMs, requestResultMs, eventAgeMs } = this.limits;
     const now = this.timestampMs;
     for (const [id, at] of this.ended) if (at + endedMarkMs <= now) this.ended.delete(id);
-    this.#forgetContents(lastMs);
     if (this.ledSinceMs + requestResultMs <= now)
       this.requests = this.requests.filter((r) => r.timestampMs + requestResultMs > now);
     this.events = this.events.filter((e) => e.timestampMs + eventAgeMs > now);
     return outcome;
   }
 
-  /** Semantics 4.32: once in each period, old results of sessions lose their tuples. */
-  #forgetContents(lastMs: number): void {
-    const periodMs = this.limits.requestResultMs;
-    const oldMs = this.timestampMs - periodMs;
-    const isNewPeriod = Math.floor(lastMs / periodMs) < Math.floor(this.timestampMs / periodMs);
-    const bytes = new Uint8Array();
-    for (const { operations } of this.known.values())
-      for (const record of operations.values()) {
-        const { change, atMs = this.timestampMs } = record;
-        if (!isNewPeriod || Math.max(atMs, this.ledSinceMs) > oldMs) continue;
-        if (change?.kind === 'replaced')
-          record.change = {
-            ...change,
-            old: { ...change.old, bytes },
-            new: { ...change.new, bytes },
-          };
-      }
+  #postponeDeadlines(lastMs: number): void {
+    const laterMs = (this.timestampMs + graceMs) as TimestampMs;
+    for (const tuple of this.tuples.values()) {
+      if (isExpired(tuple, lastMs) || !isProtected(this, tuple.id)) continue;
+      if (isExpired(tuple, this.timestampMs)) tuple.leaseEndMs = laterMs;
+      if (tuple.state === 'claimed' && tuple.dueMs <= this.timestampMs) tuple.dueMs = laterMs;
+    }
   }
 
   #blank(space: SpaceId): void {
@@ -240,7 +230,7 @@ export class StateModel {
       steps,
       ...(stop && { stopReason: stop.reason, cause: stop.cause }),
       ...(tuple.canEnd && { canEnd: true }),
-      ...(tuple.newer && { isReplaced: true }),
+      ...(tuple.restart && { isReplaced: true }),
       ...(failedAtMs !== undefined && { failedAtMs }),
     };
     return { ...this.stored(id), job };
@@ -258,7 +248,7 @@ export class StateModel {
   result(operation: Operation): Result | undefined {
     if (operation.kind === 'request') {
       const key = keyOf(operation);
-      return this.#withContent(this.requests.find((r) => r.key === key)?.result);
+      return this.requests.find((r) => r.key === key)?.result;
     }
     const record = this.known.get(operation.session)?.operations.get(operation.sequence);
     if (record === undefined) return undefined;
@@ -274,8 +264,13 @@ export class StateModel {
         return this.#hand(command);
       case 'receipt':
         return this.#receipt(command);
-      case 'replace':
-        return this.#replace(command);
+      case 'commit':
+        return this.#commit(command);
+      case 'prepare':
+        return this.#prepare(command);
+      case 'abort':
+        this.#decide(command, false);
+        return { kind: 'done' };
       case 'cancel':
         return this.#cancel(command);
       case 'renew':
@@ -296,6 +291,8 @@ export class StateModel {
         return this.#forgetSession(command);
       case 'drop-space':
         return this.#dropSpace(command);
+      // The model knows its only definition in advance.
+      case 'define':
       // In this model, named readers change no tuples.
       case 'reader':
       // Nor do histories: see finished-jobs.test.ts.
@@ -323,8 +320,6 @@ export class StateModel {
         return { kind: 'done' };
       case 'change-jobs':
       case 'match':
-      case 'define':
-      case 'keyed':
       case 'skip':
       case 'split':
         throw new Error(`the model lacks ${command.kind}`);
@@ -334,16 +329,15 @@ export class StateModel {
   }
 
   #write(command: WriteCommand): Outcome {
-    const { space, absence } = command;
+    const { space, tuples } = command;
     const early = this.#begin(command.operation);
     if (early !== undefined) return early;
-    if (this.dropped.has(space)) return { kind: 'miss' };
-    if (absence && this.#newMatches(space, absence).length > 0)
-      return this.#finish(command.operation, { kind: 'unchanged', rejection: undefined });
-    const older = command.debounce ? this.#debounce(space, command.debounce) : [];
-    const ids = command.tuples.map((tuple, at) =>
-      this.#writeOne(space, tuple, at > 0 ? [] : older),
-    );
+    const changes = tuples.map((tuple, position) => ({
+      position,
+      action: { kind: 'write', tuple } as const,
+    }));
+    if (this.#plan({ space, changes, locked: [] }) === undefined) return { kind: 'miss' };
+    const ids = tuples.map((tuple) => this.#writeOne(space, tuple));
     const result: Result = { kind: 'written', tuples: ids.map((id) => this.#written(id)) };
     this.#remember(command.operation, result);
     const handOvers = command.handOvers.map(({ tuple, to, claim }): OperationOutcome => {
@@ -358,62 +352,36 @@ export class StateModel {
     return { kind: 'result', result, ...(handOvers.length > 0 && { handOvers }) };
   }
 
-  /** Removes or stops the versions that a write replaces. Returns those that it must wait for. */
-  #debounce(space: SpaceId, { matches: known, others }: Debounce): ModelTuple[] {
-    const ids = new Set([...known, ...this.#newMatches(space, others)]);
-    const versions = [...ids].flatMap((id) => this.tuples.get(id) ?? []);
-    return versions.filter((tuple) => {
-      if (tuple.state === 'handed' || tuple.state === 'claimed') return true;
-      if (mustBeEnded(tuple)) {
-        this.#stop(tuple, replaced);
-        return tuple.state !== 'dead';
-      }
-      this.#event('cancelled', tuple.id);
-      this.#remove(tuple.id);
-      return false;
-    });
+  #writeOne(space: SpaceId, tuple: NewTuple): TupleId {
+    return this.#reveal(this.#add(space, tuple), tuple);
   }
 
-  #newMatches(space: SpaceId, { template, since, changing }: Absence): TupleId[] {
-    const written = this.listed(space).filter((id) => id % perPartition > since);
-    return [...written, ...changing].filter((id) => {
-      const tuple = this.tuples.get(id);
-      if (tuple?.space !== space || (tuple.state === 'ready' && this.#over(tuple))) return false;
-      return matches(template, tuple.bytes);
-    });
-  }
-
-  #writeOne(space: SpaceId, tuple: NewTuple, older: readonly ModelTuple[] = []): TupleId {
+  #add(space: SpaceId, tuple: NewTuple): ModelTuple {
     this.tupleCounter += 1;
     const id = (this.partition * perPartition + this.tupleCounter) as TupleId;
-    const dueMs = tuple.delayMs === undefined ? Infinity : this.timestampMs + tuple.delayMs;
-    this.tuples.set(id, {
+    const { slot, bytes } = tuple;
+    const times = { writtenAtMs: this.timestampMs, leaseEndMs: undefined, dueMs: Infinity };
+    const added: ModelTuple = {
+      ...newJob(),
+      ...times,
       id,
       revision: this.index,
       space,
-      slot: tuple.slot,
-      bytes: tuple.bytes.slice(),
-      state: dueMs < Infinity || older.length > 0 ? 'delayed' : 'ready',
-      deliveries: 0,
-      failures: undefined,
-      writtenAtMs: this.timestampMs,
-      leaseEndMs: this.#leaseEnd(tuple.leaseMs),
-      dueMs,
-      claim: undefined,
-      lost: undefined,
-      crashes: 0,
-      reasons: [],
-      steps: [],
-      stop: undefined,
-      canEnd: false,
-      newer: undefined,
-    });
-    this.#event('written', id);
-    for (const version of older) {
-      this.#releaseNewer(version);
-      version.newer = id;
-    }
-    return id;
+      slot,
+      bytes,
+      state: 'prepared',
+    };
+    this.tuples.set(id, added);
+    return added;
+  }
+
+  #reveal(tuple: ModelTuple, { leaseMs, delayMs = Infinity }: NewTuple): TupleId {
+    tuple.revision = this.index;
+    tuple.leaseEndMs = this.#leaseEnd(leaseMs);
+    tuple.dueMs = this.timestampMs + delayMs;
+    tuple.state = delayMs < Infinity ? 'delayed' : 'ready';
+    this.#event('written', tuple.id);
+    return tuple.id;
   }
 
   #written(id: TupleId): { id: TupleId; revision: LogIndex; leaseEndMs: TimestampMs | undefined } {
@@ -423,19 +391,8 @@ export class StateModel {
 
   #becomeReady(tuple: ModelTuple): void {
     tuple.dueMs = Infinity;
-    if (tuple.stop === undefined && this.#hasOlder(tuple)) return;
     tuple.state = 'ready';
     this.#event('ready', tuple.id);
-  }
-
-  #hasOlder({ id }: ModelTuple): boolean {
-    return [...this.tuples.values()].some(({ newer }) => newer === id);
-  }
-
-  #releaseNewer(tuple: ModelTuple): void {
-    const next = tuple.newer && this.tuples.get(tuple.newer);
-    tuple.newer = undefined;
-    if (next?.state === 'delayed' && next.dueMs === Infinity) this.#becomeReady(next);
   }
 
   #stop(tuple: ModelTuple, reason: string, cause: EndingCause = 'stopped'): void {
@@ -445,33 +402,26 @@ export class StateModel {
   }
 
   #settle(command: SettleCommand): Outcome {
-    const early = this.#begin(command.operation);
+    const early = this.#begin(
+      command.operation,
+      command.claims.map(({ tuple }) => tuple),
+    );
     if (early !== undefined) return early;
     if (this.dropped.has(command.space)) return { kind: 'miss' };
     const lost: number[] = [];
     const stopped: number[] = [];
-    const outboxMessages = command.claims.flatMap((claimed, position) => {
+    for (const [position, claimed] of command.claims.entries()) {
       const { state, revision, space, stop } = this.tuples.get(claimed.tuple) ?? {};
       const isOpen =
         state === 'claimed' && revision === claimed.revision && space === command.space;
-      const isStopped = isOpen && stop?.isEnding === false;
-      if (isStopped) stopped.push(position);
-      const isRejected = isStopped && claimed.settlement.kind === 'complete';
-      const released = { ...claimed, settlement: { kind: 'release', retryMs: 0 } } as const;
-      const sent = this.#settleOne(command.space, isRejected ? released : claimed);
-      if (sent === undefined || isRejected) lost.push(position);
-      return sent ?? [];
-    });
-    const result: Result = { kind: 'settled', lost, outboxMessages, stopped };
-    this.#remember(command.operation, result);
-    return { kind: 'result', result };
+      if (isOpen && stop?.isEnding === false) stopped.push(position);
+      if (!this.#settleOne(command.space, claimed)) lost.push(position);
+    }
+    return this.#finish(command.operation, { kind: 'settled', lost, stopped });
   }
 
-  /** The places of results for other partitions. Undefined if the claim has ended. */
-  #settleOne(
-    space: SpaceId,
-    { tuple: id, revision, settlement }: SettledClaim,
-  ): { partition: PartitionId; number: number }[] | undefined {
+  /** Returns false if the claim has ended. */
+  #settleOne(space: SpaceId, { tuple: id, revision, settlement }: SettledClaim): boolean {
     const tuple = this.tuples.get(id);
     const isCurrent = tuple?.revision === revision && tuple.space === space;
     const hasFailed =
@@ -479,13 +429,9 @@ export class StateModel {
       (tuple.state === 'dead' || (tuple.state === 'delayed' && tuple.failures !== undefined));
     const revives = hasFailed && !this.#over(tuple) && settlement.kind === 'release';
     if (revives) {
-      Object.assign(tuple, { failures: undefined, revision: this.index, reasons: [], crashes: 0 });
-      tuple.failedAtMs = undefined;
-      const { retryMs } = settlement;
-      tuple.dueMs = retryMs > 0 ? this.timestampMs + retryMs : Infinity;
-      tuple.state = retryMs > 0 ? 'delayed' : 'ready';
+      this.#forgetFailures(tuple, this.timestampMs + settlement.retryMs);
       this.#event('returned', tuple.id);
-    } else if (!isCurrent || tuple.state !== 'claimed') return undefined;
+    } else if (!isCurrent || tuple.state !== 'claimed') return false;
     else if (settlement.kind === 'extend') tuple.dueMs = this.timestampMs + settlement.timeoutMs;
     else if (settlement.kind === 'step') {
       tuple.steps = [...tuple.steps.filter(({ name }) => name !== settlement.name), settlement];
@@ -493,28 +439,23 @@ export class StateModel {
       this.#forgetTake(tuple);
       if (settlement.kind === 'fail') this.#fail(tuple, settlement);
       else if (settlement.kind === 'release') this.#release(tuple, settlement.retryMs);
-      else if (settlement.kind === 'complete') {
-        const outcome = tuple.stop?.cause === 'stopped' ? 'stopped' : 'failed';
-        if (tuple.stop === undefined) this.#event('completed', tuple.id);
-        else this.#event('cancelled', tuple.id, { outcome });
-        this.#remove(tuple.id);
-        for (const each of settlement.tuples) this.#writeOne(tuple.space, each);
-        return settlement.outboxMessages.map(({ partition, tuples: sent }) => {
-          const number = (this.sent.get(partition) ?? 0) + 1;
-          this.sent.set(partition, number);
-          this.outbox.push({ to: partition, number, space: tuple.space, tuples: [...sent] });
-          return { partition, number };
-        });
-      }
     }
-    return [];
+    return true;
+  }
+
+  #forgetFailures(tuple: ModelTuple, dueMs: number): void {
+    Object.assign(tuple, { failures: undefined, reasons: [], crashes: 0, failedAtMs: undefined });
+    tuple.revision = this.index;
+    tuple.dueMs = dueMs > this.timestampMs ? dueMs : Infinity;
+    tuple.state = dueMs > this.timestampMs ? 'delayed' : 'ready';
   }
 
   #deliver({ from, outboxMessages }: DeliverCommand): Outcome {
-    for (const { number, space, tuples } of outboxMessages) {
+    for (const { number, space, tuples, resolution } of outboxMessages) {
       if (number <= (this.received.get(from) ?? 0)) continue;
       this.received.set(from, number);
       if (!this.dropped.has(space)) for (const tuple of tuples) this.#writeOne(space, tuple);
+      if (resolution) this.#resolve(JSON.stringify(resolution.attempt), resolution.commits);
     }
     return { kind: 'done' };
   }
@@ -540,7 +481,7 @@ export class StateModel {
   ): void {
     const isCrash = how.isCrash === true;
     const { failuresMax = 0, crashesMax } = tuple.claim?.options ?? tuple.lost ?? {};
-    if (this.#removeIfOver(tuple)) return;
+    if (this.#endsRun(tuple)) return;
     tuple.deliveries += 1;
     tuple.failures = (tuple.failures ?? 0) + 1;
     if (isCrash) tuple.crashes += 1;
@@ -556,7 +497,6 @@ export class StateModel {
       tuple.revision = this.index;
       tuple.state = 'dead';
       this.#event('dead', tuple.id, { reason });
-      this.#releaseNewer(tuple);
       return;
     }
     if (isOver) this.#stop(tuple, reason, 'failed');
@@ -564,7 +504,7 @@ export class StateModel {
   }
 
   #release(tuple: ModelTuple, retryMs: number): void {
-    if (this.#removeIfOver(tuple)) return;
+    if (this.#endsRun(tuple)) return;
     tuple.deliveries += 1;
     this.#retry(tuple, retryMs, 'returned');
   }
@@ -578,22 +518,23 @@ export class StateModel {
     this.#event(kind, tuple.id, { reason });
   }
 
-  #removeIfOver(tuple: ModelTuple): boolean {
-    const isReplaced = tuple.newer !== undefined;
-    const isKept = !this.dropped.has(tuple.space) && (!isReplaced || mustBeEnded(tuple));
-    if (isKept && !this.#over(tuple)) {
-      if (isReplaced) this.#stop(tuple, replaced);
+  /** Returns true if the tuple is removed or starts over, instead of returning. */
+  #endsRun(tuple: ModelTuple): boolean {
+    if (!this.dropped.has(tuple.space) && !this.#over(tuple)) {
+      if (tuple.restart && !mustBeEnded(tuple)) return this.#restart(tuple);
+      if (tuple.restart) this.#stop(tuple, replaced);
       return false;
     }
     this.#event(this.#over(tuple) ? 'expired' : 'cancelled', tuple.id);
-    this.#remove(tuple.id);
+    this.tuples.delete(tuple.id);
     return true;
   }
 
   #hand(command: HandCommand): Outcome {
     const early = this.#begin(command.operation);
     if (early !== undefined) return early;
-    if (command.tuples.some((id) => !this.#visible(id))) return { kind: 'miss' };
+    if (command.tuples.some((id) => !this.#visible(id) || isProtected(this, id)))
+      return { kind: 'miss' };
     const stopped = command.tuples
       .flatMap((id) => this.tuples.get(id) ?? [])
       .filter(({ stop }) => stop);
@@ -614,7 +555,7 @@ export class StateModel {
       if (!record.handed.includes(tuple)) continue;
       record.handed = record.handed.filter((id) => id !== tuple);
       const held = this.tuples.get(tuple);
-      if (held?.claim === undefined) this.#remove(tuple);
+      if (held?.claim === undefined) this.tuples.delete(tuple);
       else {
         held.claim.sequence = 0;
         if (held.claim.options.detached) held.claim.session = 0;
@@ -631,46 +572,139 @@ export class StateModel {
     return { kind: 'received' };
   }
 
-  #replace(command: ReplaceCommand): Outcome {
-    const early = this.#begin(command.operation);
-    if (early !== undefined) return early;
-    const { operation, change } = command;
-    const tuple = this.tuples.get(command.tuple);
-    const isHere = tuple?.space === change.space;
-    const reject = (cause: RejectionCause, ...values: string[]): Outcome =>
-      this.#finish(operation, { kind: 'unchanged', rejection: { cause, values } });
-    if (change.kind === 'replace' && change.target.kind === 'version') {
-      if (!isHere || tuple.revision !== change.target.revision) return reject('tuple-changed');
-      if (tuple.state !== 'ready') return reject('not-ready', tuple.state);
-      if (!this.#visible(tuple.id)) return reject('tuple-changed');
-    } else if (change.kind === 'replace' && change.target.kind === 'claim') {
-      const isClaimed = isHere && tuple.state === 'claimed';
-      if (!isClaimed || tuple.revision !== change.target.revision) return reject('claim-ended');
-    } else {
-      const { template } = change.kind === 'replace' ? (change.target as TemplateTarget) : change;
-      if (!isHere || !this.#visible(tuple.id) || !matches(template, tuple.bytes))
-        return { kind: 'miss' };
+  #commit({ operation, part, prepared, veto }: CommitCommand): Outcome {
+    const failed =
+      this.#begin(operation) ??
+      (veto && this.#finish(operation, { kind: 'unchanged', rejection: veto }));
+    if (failed !== undefined) {
+      this.#decide(prepared, false);
+      return failed;
     }
-    const old = this.stored(tuple.id);
-    if (change.kind === 'increment') {
-      const [first, ...others] = decodeTuple(tuple.bytes);
-      const sum = Number(first) + Number(decodeValue(change.delta));
-      const bytes = encodeTuple([sum, ...others]);
-      tuple.bytes = bytes;
-    } else {
-      if (change.slot !== tuple.slot)
-        return reject('other-slot', `${change.slot}`, `${tuple.slot}`);
-      tuple.bytes = change.bytes.slice();
-      if (change.leaseMs !== undefined) tuple.leaseEndMs = this.#leaseEnd(change.leaseMs);
+    const isLate = part.checks?.templates.length && part.checks.since + 1 !== this.index;
+    const plan = isLate ? undefined : this.#plan(part);
+    if (plan === undefined) return { kind: 'miss' };
+    const [id] = plan.effects.map((effect) => this.#carryOut(part.space, effect));
+    const outboxMessages = this.#decide(prepared, true);
+    return this.#finish(operation, {
+      kind: 'committed',
+      ...this.#resultOf(part, id),
+      outboxMessages,
+    });
+  }
+
+  #resultOf({ changes }: Part, id: TupleId | undefined): Partial<CommittedResult> {
+    const action = changes.length === 1 ? changes[0]?.action : undefined;
+    if (action?.kind === 'delete') return { found: id !== undefined };
+    if (action === undefined || id === undefined) return {};
+    if (action.kind !== 'increment') return 'tuple' in action ? { written: this.#written(id) } : {};
+    return { sum: encodeValue(decodeTuple(this.stored(id).bytes)[action.field] ?? null) };
+  }
+
+  /** Undefined unless the part can commit now. */
+  #plan(part: Part): ModelPlan | undefined {
+    const plan = this.dropped.has(part.space) ? undefined : planOf(this, part);
+    const changed = plan?.effects.flatMap(({ tuple }) => tuple ?? []);
+    return plan && `${changed}` === `${part.locked}` && !isBlocked(this, plan) ? plan : undefined;
+  }
+
+  #prepare({ attempt, part }: PrepareCommand): Outcome {
+    if (this.intents.has(JSON.stringify(attempt)))
+      return { kind: this.dropped.has(part.space) ? 'miss' : 'done' };
+    const plan = this.#plan(part);
+    if (plan === undefined) return { kind: 'miss' };
+    const effects = plan.effects.map((effect) =>
+      effect.tuple || !effect.contents
+        ? effect
+        : { ...effect, tuple: this.#add(part.space, effect.contents).id },
+    );
+    this.intents.set(JSON.stringify(attempt), { ...plan, effects });
+    return { kind: 'done' };
+  }
+
+  #decide(prepared: AbortCommand | undefined, commits: boolean): OutboxMessagePlace[] {
+    if (prepared === undefined) return [];
+    const { attempt, space, partitions } = prepared;
+    if (partitions.includes(this.partition)) this.#resolve(JSON.stringify(attempt), commits);
+    return partitions
+      .filter((to) => to !== this.partition)
+      .map((to) => {
+        const number = (this.sent.get(to) ?? 0) + 1;
+        this.sent.set(to, number);
+        this.outbox.push({ to, number, space, tuples: [], resolution: { attempt, commits } });
+        return { partition: to, number };
+      });
+  }
+
+  #resolve(name: string, commits: boolean): void {
+    const intent = this.intents.get(name);
+    if (intent === undefined) return;
+    this.intents.delete(name);
+    for (const effect of intent.effects)
+      if (commits) this.#carryOut(intent.space, effect);
+      else if (effect.kind === 'insert') this.tuples.delete(effect.tuple as TupleId);
+  }
+
+  #carryOut(space: SpaceId, effect: Effect): TupleId {
+    const { kind, contents, step, completes } = effect;
+    const tuple =
+      this.tuples.get(effect.tuple as TupleId) ?? this.#add(space, contents as NewTuple);
+    if (step) tuple.steps = [...tuple.steps, step];
+    if (completes || kind === 'remove') this.#forgetTake(tuple);
+    if (contents && kind === 'insert') this.#reveal(tuple, contents);
+    else if (contents) this.#replace(tuple, effect, contents);
+    else if (completes && tuple.restart && kind !== 'remove') this.#restart(tuple);
+    else if (completes || kind === 'remove') this.#remove(tuple, effect);
+    return tuple.id;
+  }
+
+  #remove({ id, stop }: ModelTuple, { completes, isTaken }: Effect): void {
+    const outcome = stop?.cause === 'stopped' ? 'stopped' : 'failed';
+    if (!completes) this.#event(isTaken ? 'taken' : 'cancelled', id);
+    else if (stop === undefined) this.#event('completed', id);
+    else this.#event('cancelled', id, { outcome });
+    this.tuples.delete(id);
+  }
+
+  #replace(tuple: ModelTuple, { kind, completes, delayMsMax }: Effect, contents: NewTuple): void {
+    const old = { revision: tuple.revision, bytes: tuple.bytes };
+    const dueMs = this.timestampMs + (contents.delayMs ?? 0);
+    tuple.bytes = contents.bytes;
+    if (kind !== 'increment') tuple.leaseEndMs = this.#leaseEnd(contents.leaseMs);
+    if (tuple.state !== 'claimed') tuple.revision = this.index;
+    if (completes) this.#startOver(tuple, dueMs);
+    else if (kind === 'debounce') this.#debounce(tuple, dueMs, delayMsMax);
+    else if (kind === 'put' && tuple.state !== 'claimed') {
+      if (tuple.stop) this.#debounce(tuple, dueMs, undefined);
+      else if (tuple.steps.length === 0) this.#startOver(tuple, dueMs);
+      else this.#forgetFailures(tuple, dueMs);
     }
-    if (tuple.claim === undefined) tuple.revision = this.index;
-    else {
-      this.#forgetTake(tuple);
-      tuple.claim = { ...tuple.claim, sequence: 0 };
-      if (tuple.claim.options.detached) tuple.claim.session = 0;
-    }
-    this.#event('replaced', tuple.id, { old: { revision: old.revision, bytes: old.bytes } });
-    return this.#finish(operation, { kind: 'replaced', old, new: this.stored(tuple.id) });
+    this.#event('replaced', tuple.id, { old });
+  }
+
+  #debounce(tuple: ModelTuple, wantedMs: number, delayMsMax: number | undefined): void {
+    const isClaimed = tuple.state === 'claimed';
+    const isNew = !isClaimed && tuple.deliveries === 0 && !tuple.stop;
+    const firstMs = tuple.restart?.sinceMs ?? (isNew ? tuple.writtenAtMs : this.timestampMs);
+    const sinceMs = delayMsMax === undefined ? this.timestampMs : firstMs;
+    const dueMs = Math.min(wantedMs, sinceMs + (delayMsMax ?? Infinity));
+    tuple.restart = { sinceMs, dueMs };
+    if (isClaimed) return;
+    if (mustBeEnded(tuple)) this.#stop(tuple, replaced);
+    else this.#startOver(tuple, dueMs, sinceMs);
+    if (tuple.state === 'dead') this.#forgetFailures(tuple, 0);
+  }
+
+  #startOver(tuple: ModelTuple, dueMs: number, sinceMs: number = this.timestampMs): void {
+    const hasRun = tuple.state === 'claimed' || tuple.deliveries > 0;
+    const writtenAtMs = Math.max(sinceMs, hasRun ? tuple.writtenAtMs + 1 : 0);
+    Object.assign(tuple, newJob(), { writtenAtMs });
+    this.#forgetFailures(tuple, dueMs);
+  }
+
+  #restart(tuple: ModelTuple): true {
+    this.#startOver(tuple, tuple.restart?.dueMs ?? 0, tuple.restart?.sinceMs);
+    this.#event('returned', tuple.id);
+    return true;
   }
 
   #finish(operation: Operation | undefined, result: Result): Outcome {
@@ -679,11 +713,12 @@ export class StateModel {
   }
 
   #cancel(command: CancelCommand): Outcome {
-    const early = this.#begin(command.operation);
+    const early = this.#begin(command.operation, [command.tuple]);
     if (early !== undefined) return early;
     const tuple = this.tuples.get(command.tuple);
     if (command.stop !== undefined) {
       const found = tuple?.space === command.space && !this.#over(tuple);
+      if (found) tuple.restart = undefined;
       if (found) this.#stop(tuple, command.stop);
       return this.#finish(command.operation, { kind: 'cancelled', found });
     }
@@ -693,31 +728,25 @@ export class StateModel {
     if (found) {
       this.#forgetTake(tuple);
       this.#event('cancelled', command.tuple);
-      this.#remove(command.tuple);
+      this.tuples.delete(command.tuple);
     }
-    const result: Result = { kind: 'cancelled', found };
-    this.#remember(command.operation, result);
-    return { kind: 'result', result };
+    return this.#finish(command.operation, { kind: 'cancelled', found });
   }
 
   #renew(command: RenewCommand): Outcome {
-    const early = this.#begin(command.operation);
+    const early = this.#begin(command.operation, [command.tuple]);
     if (early !== undefined) return early;
     const tuple = this.tuples.get(command.tuple);
     const found = tuple?.space === command.space && !this.#over(tuple);
     if (found) tuple.leaseEndMs = this.#leaseEnd(command.leaseMs);
     const leaseEndMs = found ? tuple.leaseEndMs : undefined;
-    const result: Result = { kind: 'renewed', found, leaseEndMs };
-    this.#remember(command.operation, result);
-    return { kind: 'result', result };
+    return this.#finish(command.operation, { kind: 'renewed', found, leaseEndMs });
   }
 
   #unchanged(command: UnchangedCommand): Outcome {
     const early = this.#begin(command.operation);
     if (early !== undefined) return early;
-    const result: Result = { kind: 'unchanged', rejection: command.rejection };
-    this.#remember(command.operation, result);
-    return { kind: 'result', result };
+    return this.#finish(command.operation, { kind: 'unchanged', rejection: command.rejection });
   }
 
   #expire(command: ExpireCommand): Outcome {
@@ -731,7 +760,7 @@ export class StateModel {
         this.#fail(tuple, { reason: 'the claim has timed out', isCrash: true });
       } else if (this.#over(tuple)) {
         this.#event('expired', id);
-        this.#remove(id);
+        this.tuples.delete(id);
       } else if (tuple.state === 'delayed' && isDue) this.#becomeReady(tuple);
     }
     return { kind: 'done' };
@@ -777,6 +806,7 @@ export class StateModel {
         tuple.claim = { ...tuple.claim, session: 0, sequence: 0 };
         continue;
       }
+      if (this.#outlastsClient(tuple.id)) continue;
       tuple.lost = tuple.claim.options;
       Object.assign(tuple, { state: 'handed', claim: undefined, dueMs: Infinity });
       lost.push(tuple.id);
@@ -797,6 +827,8 @@ export class StateModel {
 
   #dropSpace(command: DropSpaceCommand): Outcome {
     this.dropped.add(command.space);
+    for (const [name, { space }] of this.intents)
+      if (space === command.space) this.#resolve(name, false);
     const ready = this.listed(command.space, 'ready');
     const others = this.listed(command.space).filter((id) => {
       const state = this.tuples.get(id)?.state;
@@ -805,7 +837,7 @@ export class StateModel {
     for (const id of [...ready, ...others].slice(0, this.limits.batchTuplesMax)) {
       this.#forgetTake(this.tuples.get(id) as ModelTuple);
       this.#event('cancelled', id);
-      this.#remove(id);
+      this.tuples.delete(id);
     }
     const isEmpty = this.listed(command.space).every(
       (id) => this.tuples.get(id)?.state === 'handed',
@@ -814,16 +846,17 @@ export class StateModel {
     return { kind: 'done' };
   }
 
-  #begin(operation: Operation | undefined): Outcome | undefined {
-    if (operation === undefined) return undefined;
-    if (operation.kind === 'session') {
+  /** An entry misses if an intent relies on one of the tuples that it changes. */
+  #begin(operation: Operation | undefined, changed: readonly TupleId[] = []): Outcome | undefined {
+    if (operation?.kind === 'session') {
       if (operation.opens) this.#know(operation);
       this.#lowWatermark(operation);
       const admitted = this.admit(operation);
       if (admitted !== 'ok') return { kind: 'stop', why: admitted };
     }
-    const result = this.result(operation);
-    return result && { kind: 'result', result };
+    const result = operation && this.result(operation);
+    if (result !== undefined) return { kind: 'result', result };
+    return changed.some((id) => isProtected(this, id)) ? { kind: 'miss' } : undefined;
   }
 
   #sorted(known: ModelSession | undefined): [number, ModelOperation][] {
@@ -848,13 +881,23 @@ export class StateModel {
   }
 
   /** Tuples that their client did not get. If they are claimed, the claims end. */
-  #unreceived(handed: readonly TupleId[]): void {
+  #unreceived(all: readonly TupleId[]): void {
+    const handed = all.filter((id) => !this.#outlastsClient(id));
     for (const id of handed) {
       const tuple = this.tuples.get(id);
       if (tuple?.claim === undefined) continue;
       Object.assign(tuple, { state: 'handed', claim: undefined, dueMs: Infinity });
     }
     this.#letGo(handed);
+  }
+
+  /** A claim under an intent loses its client, and times out after the intent. */
+  #outlastsClient(id: TupleId): boolean {
+    const tuple = this.tuples.get(id);
+    if (tuple?.claim === undefined || !isProtected(this, id)) return false;
+    tuple.claim = { ...tuple.claim, session: 0, sequence: 0 };
+    tuple.dueMs = this.timestampMs + 1;
+    return true;
   }
 
   /**
@@ -913,28 +956,8 @@ export class StateModel {
 
   #remember(operation: Operation | undefined, result: Result): void {
     if (operation === undefined) return;
-    if (operation.kind === 'session') {
-      const record = this.#record(operation);
-      record.change = result;
-      record.atMs = this.timestampMs;
-    } else {
-      this.requests.push({ key: keyOf(operation), timestampMs: this.timestampMs, result });
-    }
-  }
-
-  /** A request's result has a large tuple only if the tuple is still the same. */
-  #withContent(result: Result | undefined): Result | undefined {
-    if (result?.kind !== 'replaced') return result;
-    const small = ({ bytes }: StoredTuple): Uint8Array =>
-      bytes.length <= 256 ? bytes : new Uint8Array();
-    const { old, new: now } = result;
-    const tuple = this.tuples.get(now.id);
-    const isSame = now.bytes.length > 256 && tuple?.revision === now.revision;
-    return {
-      ...result,
-      old: { ...old, bytes: small(old) },
-      new: { ...now, bytes: isSame ? tuple.bytes : small(now) },
-    };
+    if (operation.kind === 'session') this.#record(operation).change = result;
+    else this.requests.push({ key: keyOf(operation), timestampMs: this.timestampMs, result });
   }
 
   #over(tuple: ModelTuple): boolean {
@@ -948,11 +971,6 @@ export class StateModel {
 
   #leaseEnd(leaseMs: number | undefined): TimestampMs | undefined {
     return leaseMs === undefined ? undefined : ((this.timestampMs + leaseMs) as TimestampMs);
-  }
-
-  #remove(id: TupleId): void {
-    this.#releaseNewer(this.tuples.get(id) as ModelTuple);
-    this.tuples.delete(id);
   }
 
   #event(kind: SpaceEvent['kind'], id: TupleId, details: Partial<SpaceEvent> = {}): void {
@@ -976,6 +994,12 @@ export class StateModel {
       ...details,
     });
   }
+}
+
+function newJob() {
+  const failed = { failures: undefined, crashes: 0, reasons: [] };
+  const claimed = { deliveries: 0, claim: undefined, lost: undefined, canEnd: false };
+  return { ...failed, ...claimed, steps: [], stop: undefined, restart: undefined };
 }
 
 function keyOf({ space, requestId, user }: RequestOperation): string {

@@ -23,7 +23,7 @@ import type {
   Read,
   ToLeader,
 } from '../../../schema/gen/coordination.ts';
-import type { NewTuple, Operation } from '../../../schema/gen/log.ts';
+import type { NewTuple, Operation, PartChange } from '../../../schema/gen/log.ts';
 import type { MapCommand } from '../../../schema/gen/map.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import { levels } from '../../../schema/levels.ts';
@@ -152,33 +152,28 @@ const writesMany = (count: number): CoordinationItem =>
   change({ kind: 'write', space: 1 as SpaceId, tuples: new Array(count).fill(tuple) });
 bound('tuples of a write', [writesMany(1), writesMany(1_000)], [writesMany(0), writesMany(1_001)]);
 
-const replaces = (part: Partial<Extract<Change, { kind: 'replace' }>>): CoordinationItem =>
-  change({
-    kind: 'replace',
-    space: 1 as SpaceId,
-    target: { kind: 'template', template: query.template },
-    slot: 1 as Slot,
-    bytes: canonical,
-    leaseMs: undefined,
-    ...part,
-  });
+const commits = (action: PartChange['action']): CoordinationItem => {
+  const parts = [{ partition: 1 as PartitionId, changes: [{ position: 0, action }], reads: [] }];
+  return change({ kind: 'commit', space: 1 as SpaceId, age: 1, parts });
+};
+const puts = (part: Partial<NewTuple>): CoordinationItem =>
+  commits({ kind: 'put', tuple: { ...tuple, ...part }, restarts: false });
 bound(
-  'a replacement',
-  [replaces({}), replaces({ leaseMs: years })],
+  'a put',
+  [puts({}), puts({ leaseMs: years })],
   [
-    replaces({ slot: 4_096 as Slot }),
-    replaces({ bytes: longer }),
-    replaces({ leaseMs: years + 1 }),
-    replaces({ leaseMs: 0 }),
+    puts({ slot: 4_096 as Slot }),
+    puts({ bytes: longer }),
+    puts({ leaseMs: years + 1 }),
+    puts({ leaseMs: 0 }),
   ],
 );
 const renews = (leaseMs: number): CoordinationItem =>
   change({ kind: 'renew', space: 1 as SpaceId, tuple: 1 as TupleId, leaseMs });
 bound('a lease', [renews(1), renews(years)], [renews(0), renews(years + 1)]);
 const adds = (...delta: readonly number[]): CoordinationItem =>
-  change({
+  commits({
     kind: 'increment',
-    space: 1 as SpaceId,
     template: query.template,
     field: 1,
     delta: Uint8Array.from(delta),

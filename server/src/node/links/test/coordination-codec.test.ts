@@ -12,6 +12,7 @@ import test from 'ava';
 import { Prng } from '../../../../test/prng.ts';
 import type { NodeId, PartitionId, Slot, SpaceId, Term } from '../../../base/ids.ts';
 import { frameBytesMax } from '../../../base/limits.ts';
+import { incrementing, numbered, putting } from '../../../core/partition/test/testing-changes.ts';
 import type {
   Answer,
   Change,
@@ -212,29 +213,15 @@ test('the largest items fit in a batch, and are decoded unchanged', (t) => {
   const largest: CoordinationItem[] = [
     change({ kind: 'write', space: space as SpaceId, tuples: many }),
     change({
-      kind: 'write-if-absent',
-      space: space as SpaceId,
-      tuple: { slot: 4_095 as Slot, bytes: tuple, leaseMs: 1_000_000_000 },
-      absent: compiled(prefixTemplate(shared.messageBytesMax - 20)),
-    }),
-    change({
-      kind: 'replace',
-      space: space as SpaceId,
-      target: {
-        kind: 'template',
-        template: compiled(prefixTemplate(shared.messageBytesMax - 20)),
-      },
-      slot: 4_095 as Slot,
-      bytes: tuple,
-      leaseMs: undefined,
-    }),
-    answer({
-      kind: 'result',
-      result: {
-        kind: 'replaced',
-        old: { ...stored, state: 'ready' },
-        new: { ...stored, state: 'ready' },
-      },
+      ...{ kind: 'commit', space: space as SpaceId, age: 1 },
+      parts: [
+        putting({ slot: 4_095 as Slot, bytes: tuple, leaseMs: 1_000_000_000 }),
+        incrementing(compiled(prefixTemplate(shared.messageBytesMax - 20)), 1, 1),
+      ].map((each, at) => ({
+        partition: (at + 1) as PartitionId,
+        changes: numbered([each]),
+        reads: [],
+      })),
     }),
     answer({
       kind: 'found',

@@ -45,18 +45,25 @@ import type {
   MapOutcome,
   Query,
   ReaderOperation,
+  Reading,
+  RequestedPart,
   RpcRequest,
   RpcResponse,
   ToLeader,
+  Verdict,
 } from '../../../schema/gen/coordination.ts';
 import type {
+  AttemptId,
   ClaimKey,
   Definition,
   NewTuple,
   Operation,
+  PartChange,
   ReaderOptions,
+  ReadId,
   SessionOperation,
   Settlement,
+  StoredRejection,
 } from '../../../schema/gen/log.ts';
 import type {
   BootstrapCommand,
@@ -218,11 +225,15 @@ export const results: Makers<Result> = {
       leaseEndMs: maybe(inner, orZero) as TimestampMs | undefined,
     })),
   }),
-  replaced: (prng) => {
-    const old: StoredTuple = { ...storedTuple(prng), state: 'ready' };
-    const now: StoredTuple = { ...storedTuple(prng), state: 'ready' };
-    return { kind: 'replaced', old, new: now };
-  },
+  committed: (prng) => ({
+    kind: 'committed',
+    found: maybe(prng, flag),
+    sum: maybe(prng, () => encodeValue(prng.below(1e6))),
+    outboxMessages: several(prng, 0, (inner) => ({
+      partition: partition(inner),
+      number: 1 + inner.uint32(),
+    })),
+  }),
   cancelled: (prng) => ({ kind: 'cancelled', found: flag(prng) }),
   renewed: (prng) => ({
     kind: 'renewed',
@@ -231,29 +242,17 @@ export const results: Makers<Result> = {
   }),
   unchanged: (prng) => ({
     kind: 'unchanged',
-    rejection: maybe(prng, () => ({ cause: 'other-slot', values: ['1', '2'] })),
+    rejection: maybe(prng, veto),
   }),
   settled: (prng) => ({
     kind: 'settled',
     lost: several(prng, 0, (inner) => inner.below(1_000)),
     stopped: several(prng, 1, (inner) => inner.below(1_000)),
-    outboxMessages: several(prng, 0, (inner) => ({
-      partition: partition(inner),
-      number: 1 + inner.uint32(),
-    })),
   }),
 };
 
 function settlement(prng: Prng): Settlement {
   return prng.pick<Settlement>([
-    {
-      kind: 'complete',
-      tuples: several(prng, 0, newTuple),
-      outboxMessages: several(prng, 0, (inner) => ({
-        partition: partition(inner),
-        tuples: several(inner, 1, newTuple),
-      })),
-    },
     { kind: 'fail', reason: 'no', retryMs: maybe(prng, duration), isFinal: flag(prng) },
     { kind: 'release', retryMs: prng.pick([0, 5]) },
     { kind: 'extend', timeoutMs: duration(prng) },
@@ -274,43 +273,61 @@ function definition(prng: Prng): Definition {
   };
 }
 
+function veto(prng: Prng): StoredRejection {
+  return { cause: 'no-such-field', values: ['1', '2'], position: maybe(prng, () => prng.below(9)) };
+}
+
+function attempt(prng: Prng): AttemptId {
+  return { home: partition(prng), leadership: wide(prng), counter: wide(prng) };
+}
+
+function readId(prng: Prng): ReadId {
+  return {
+    partition: partition(prng),
+    leadership: wide(prng),
+    counter: wide(prng),
+    taken: prng.below(9),
+  };
+}
+
+function partChange(prng: Prng): PartChange {
+  const delta = encodeValue(prng.chance(1, 2) ? prng.below(1e6) : floatOf(0.5));
+  const action = prng.pick<PartChange['action']>([
+    { kind: 'write', tuple: newTuple(prng) },
+    { kind: 'put', tuple: newTuple(prng), restarts: flag(prng), delayMsMax: maybe(prng, duration) },
+    { kind: 'delete', key: key(prng) },
+    { kind: 'increment', template: template(prng), field: prng.below(64), delta },
+    { kind: 'take', read: readId(prng) },
+    { kind: 'claim', claim: claimKey(prng), holders: prng.below(3) },
+  ]);
+  return { position: prng.below(10_000), action };
+}
+
+function part(prng: Prng): RequestedPart {
+  return {
+    partition: partition(prng),
+    changes: several(prng, 0, partChange),
+    reads: several(prng, 0, readId),
+  };
+}
+
+function reading(prng: Prng): Reading {
+  return {
+    age: wide(prng),
+    conflicts: prng.below(9),
+    changes: several(prng, 0, partChange),
+    takes: flag(prng),
+  };
+}
+
 /** Changes by kind. */
 export const changes: Makers<Change> = {
-  put: (prng) => ({
-    kind: 'put',
-    space: space(prng),
-    tuple: newTuple(prng),
-    revision: maybe(prng, orZero),
-  }),
-  delete: (prng) => ({
-    kind: 'delete',
-    space: space(prng),
-    key: key(prng),
-    revision: maybe(prng, orZero),
-  }),
   write: (prng) => ({ kind: 'write', space: space(prng), tuples: several(prng, 1, newTuple) }),
-  'write-if-absent': (prng) => ({
-    kind: 'write-if-absent',
+  commit: (prng) => ({
+    kind: 'commit',
     space: space(prng),
-    tuple: newTuple(prng),
-    absent: template(prng),
-  }),
-  replace: (prng) => ({
-    kind: 'replace',
-    space: space(prng),
-    target: prng.chance(1, 2)
-      ? { kind: 'template', template: template(prng) }
-      : { kind: 'version', tuple: wide<TupleId>(prng), revision: wide<LogIndex>(prng) },
-    slot: prng.below(4_096) as Slot,
-    bytes: tupleBytes(prng),
-    leaseMs: prng.chance(1, 2) ? undefined : duration(prng),
-  }),
-  increment: (prng) => ({
-    kind: 'increment',
-    space: space(prng),
-    template: template(prng),
-    field: prng.below(64),
-    delta: encodeValue(prng.chance(1, 2) ? prng.below(1e6) : floatOf(0.5)),
+    age: wide(prng),
+    parts: several(prng, 1, part),
   }),
   cancel: (prng) => ({
     kind: 'cancel',
@@ -349,6 +366,17 @@ export const toLeaders: Makers<ToLeader> = {
     call: call(prng),
     space: space(prng),
     keys: several(prng, 1, key),
+    transaction: maybe(prng, reading),
+  }),
+  validate: (prng) => ({
+    ...{ kind: 'validate', call: call(prng), space: space(prng), age: wide(prng) },
+    ...{ reads: several(prng, 0, readId), waits: flag(prng) },
+  }),
+  'end-reads': (prng) => ({
+    kind: 'end-reads',
+    call: call(prng),
+    space: space(prng),
+    reads: several(prng, 0, readId),
   }),
   sweep: (prng) => ({
     kind: 'sweep',
@@ -565,24 +593,26 @@ export const betweenLeaders: Makers<BetweenLeaders> = {
       number: 1 + inner.uint32(),
       space: space(inner),
       tuples: several(inner, 0, newTuple),
-      ...(flag(inner) && { completed: { claims: several(inner, 1, claimKey) } }),
-      ...(flag(inner) && { returned: { claims: several(inner, 1, claimKey) } }),
+      resolution: maybe(inner, () => ({ attempt: attempt(inner), commits: flag(inner) })),
     })),
   }),
   delivered: (prng) => ({ kind: 'delivered', from: partition(prng), number: 1 + prng.uint32() }),
-  'claims-query': (prng) => ({
-    kind: 'claims-query',
-    from: partition(prng),
-    claims: several(prng, 1, (inner) => ({
-      claim: claimKey(inner),
-      anchor: claimKey(inner),
-      others: several(inner, 0, anyPartition),
-    })),
+  prepare: (prng) => ({
+    ...{ kind: 'prepare', attempt: attempt(prng), age: wide(prng), space: space(prng) },
+    ...{ part: part(prng), isWork: flag(prng) },
   }),
-  'claims-ended': (prng) => ({
-    kind: 'claims-ended',
-    from: partition(prng),
-    claims: several(prng, 1, claimKey),
+  vote: (prng) => ({
+    ...{ kind: 'vote', attempt: attempt(prng), from: partition(prng) },
+    verdict: prng.pick<Verdict>([
+      { kind: 'prepared', missing: several(prng, 0, () => prng.below(9)) },
+      { kind: 'veto', rejection: veto(prng) },
+      { kind: 'busy', tuple: wide<TupleId>(prng) },
+      { kind: 'moved', child: partition(prng) },
+    ]),
+  }),
+  'outcome-query': (prng) => ({
+    ...{ kind: 'outcome-query', attempt: attempt(prng), space: space(prng) },
+    ...{ from: partition(prng), wounds: flag(prng) },
   }),
 };
 

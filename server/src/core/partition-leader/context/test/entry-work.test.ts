@@ -1,15 +1,16 @@
-import { decodeTuple, encodeTuple, fieldPaths } from '@tuplet/proto';
+import { fieldPaths } from '@tuplet/proto';
 import test from 'ava';
 import { addressOf } from '../../../../base/file-address.ts';
 import type { PartitionId, SessionId } from '../../../../base/ids.ts';
+import type { Change } from '../../../../schema/gen/coordination.ts';
 import type { ClaimKey, ClaimOptions, Settlement } from '../../../../schema/gen/log.ts';
 import { describeRejection } from '../../../../schema/rejections.ts';
 import { plainDefinition } from '../../../partition/grid/definition.ts';
+import { attemptOf, completing, partOf, putting } from '../../../partition/test/testing-changes.ts';
 import {
   any,
   applyDirectly,
   define,
-  deliverBetween,
   handed,
   mutate,
   newGroup,
@@ -22,8 +23,8 @@ import {
   take,
   template,
   testSpace,
+  transaction,
   withSession,
-  write,
 } from '../../test/testing-bed.ts';
 
 const jobs = template('job', any);
@@ -31,7 +32,6 @@ const job = newTuple('job', new Uint8Array(10_000));
 const options: ClaimOptions = { timeoutMs: undefined, failuresMax: 3, detached: false };
 /** Room for three jobs. */
 const limits = {
-  joinedBytesMax: 30_000,
   batchWorkMax: 35_000,
   largeBytesMin: 20_000,
   batchBytesMax: 35_000,
@@ -56,10 +56,13 @@ function held(
 function settle(
   group: TestingPartition,
   keys: readonly ClaimKey[],
-  settlement: Settlement,
+  settlement: Settlement | 'complete',
 ): string {
-  const claims = keys.map((key) => ({ ...key, settlement }));
-  group.receive(1, mutate(group, undefined, { kind: 'settle', space: testSpace, claims }));
+  const change: Change =
+    settlement === 'complete'
+      ? transaction(...keys.map((key) => completing(key)))
+      : { kind: 'settle', space: testSpace, claims: keys.map((key) => ({ ...key, settlement })) };
+  group.receive(1, mutate(group, undefined, change));
   group.settle();
   const result = group.take('result')[0]?.result;
   return result?.kind === 'unchanged'
@@ -70,11 +73,10 @@ function settle(
 test('one request cannot end claims whose tuples are too large together [10.15]', (t) => {
   const { group, keys } = held(options);
   Object.assign(group.state.limits, { entryWorkMax: 35_000 });
-  const complete = { kind: 'complete', tuples: [], outboxMessages: [] } as const;
-  t.is(settle(group, keys, complete), 'REQUEST_TOO_LARGE');
+  t.is(settle(group, keys, 'complete'), 'REQUEST_TOO_LARGE');
   t.is(settle(group, keys, { kind: 'release', retryMs: 0 }), 'REQUEST_TOO_LARGE');
   t.is(settle(group, keys, { kind: 'extend', timeoutMs: 1_000 }), 'settled');
-  t.is(settle(group, keys.slice(0, 3), complete), 'settled');
+  t.is(settle(group, keys.slice(0, 3), 'complete'), 'committed');
   t.is(group.state.tuples.count, 7);
 });
 
@@ -90,24 +92,23 @@ test('receipts for large tuples use several entries, and no tuple returns', (t) 
   t.is(group.state.tuples.count, 0);
 });
 
-test('joined claims of large tuples end in several entries', (t) => {
-  const anchor = { tuple: 2 ** 44 + 1_000, revision: 2 } as ClaimKey;
-  const { group, keys } = held({ ...options, anchor });
+test('the outcomes of transactions with large tuples use several entries [10.15]', (t) => {
+  const { group, keys } = held(options);
   const from = 2 as PartitionId;
-  const outboxMessages = keys.map((key, at) => ({
-    number: at + 1,
-    space: testSpace,
-    tuples: [],
-    completed: { claims: [anchor, key] },
-  }));
+  const outboxMessages = keys.map((key, at) => {
+    const attempt = attemptOf(from, at);
+    applyDirectly(group, {
+      kind: 'prepare',
+      attempt,
+      age: 1,
+      part: partOf(group.state, [completing(key)]),
+    });
+    return { number: at + 1, space: testSpace, tuples: [], resolution: { attempt, commits: true } };
+  });
   group.receiveLeader({ kind: 'deliver', from, outboxMessages });
   group.settle();
   t.is(group.state.tuples.count, 7);
   t.like(group.between, [{ message: { kind: 'delivered', number: 3 } }]);
-  group.receiveLeader({ kind: 'claims-ended', from, claims: keys });
-  t.is(group.proposed.length, 3);
-  group.settle();
-  t.is(group.state.tuples.counts().ready, 7);
 });
 
 for (const cause of ['their claims time out', 'their session ends'])
@@ -150,27 +151,6 @@ test('a large tuple answers waiting reads in several turns', (t) => {
   t.is(group.take('found').length, 6);
 });
 
-for (const when of ['after', 'before'])
-  test(`only a few large tuples can join a claim, if the takes come ${when} them [5.13]`, (t) => {
-    const group = newGroup(1, limits);
-    const session = withSession(group);
-    const anchor = { tuple: 2 * 2 ** 44 + 1, revision: 2 } as ClaimKey;
-    const join = (sequence: number, to = anchor): void => {
-      const more = { query: query(jobs, { claim: { ...options, anchor: to } }) };
-      group.receive(1, take(group, operation(session, sequence), jobs, more));
-    };
-    if (when === 'after') put(group, job, job, job, job, job);
-    for (const sequence of [1, 2, 3, 4, 5]) join(sequence);
-    if (when === 'before') group.receive(2, write(group, undefined, job, job, job, job, job));
-    group.settle();
-    join(6);
-    const reasons = group.take('rejected').map(({ reason }) => reason);
-    t.deepEqual(reasons, new Array(3).fill('REQUEST_TOO_LARGE'));
-    join(7, { ...anchor, revision: 3 } as ClaimKey);
-    group.settle();
-    t.is(group.state.tuples.counts().claimed, 4);
-  });
-
 /** Ten large records, of which one entry can replace three. */
 function withRecords(): TestingPartition {
   const group = newGroup(1, { ...limits, entryWorkMax: 35_000 });
@@ -179,64 +159,16 @@ function withRecords(): TestingPartition {
   return group;
 }
 
-test('results from another partition are written in order, however much they replace [10.15]', (t) => {
+test('one transaction cannot replace records that are too large together [10.15]', (t) => {
   const group = withRecords();
-  const sender = 2 as PartitionId;
-  const older = Array.from({ length: 10 }, (_, key) => newTuple('doc', key, 'older'));
-  const outboxMessages = [older, [newTuple('doc', 9, 'newer')]].map((tuples, at) => ({
-    number: at + 1,
-    space: testSpace,
-    tuples,
-  }));
-  const freed: number[] = [];
-  let bytes = group.state.tuples.bytesIn(testSpace);
-  group.onApplied = () => {
-    freed.push(bytes - group.state.tuples.bytesIn(testSpace));
-    bytes = group.state.tuples.bytesIn(testSpace);
-  };
-  for (const _ of outboxMessages)
-    group.receiveLeader({ kind: 'deliver', from: sender, outboxMessages });
-  group.settle();
-  t.false(
-    group.between.some(({ to }) => to === sender),
-    'unwritten results are not confirmed',
-  );
-  deliverBetween(group);
-  t.true(Math.max(...freed) < 35_000);
-  const keys = older.map((_, key) => encodeTuple(['doc', key]));
-  group.receive(1, { kind: 'get', call: 1, space: testSpace, keys });
-  const found = group.take('found')[0]?.tuples.map((tuple) => decodeTuple(tuple.bytes)[2]);
-  t.deepEqual(found, [...new Array(9).fill('older'), 'newer']);
-});
-
-test('the large versions that wait for small jobs become ready in several entries [10.15]', (t) => {
-  const group = newGroup(1, limits);
-  const session = withSession(group);
-  const keys = [1, 2, 3, 4, 5].flatMap((key) => {
-    const replaces = template('doc', key, any);
-    put(group, newTuple('doc', key, 'small'));
-    group.receive(
-      1,
-      take(group, operation(session, key), replaces, {
-        query: query(replaces, { claim: options }),
-      }),
-    );
-    const tuples = [newTuple('doc', key, new Uint8Array(10_000))];
-    group.receive(
-      1,
-      mutate(group, undefined, { kind: 'write', space: testSpace, tuples, replaces }),
-    );
+  const commit = (count: number): unknown => {
+    const puts = Array.from({ length: count }, (_, key) => putting(newTuple('doc', key, 'small')));
+    group.receive(1, mutate(group, undefined, transaction(...puts)));
     group.settle();
-    return group
-      .take('result')
-      .flatMap(handed)
-      .map(({ id, revision }) => ({ tuple: id, revision }));
-  });
-  t.is(settle(group, keys, { kind: 'release', retryMs: 0 }), 'settled');
-  t.is(group.state.tuples.counts().ready, 4);
-  group.pass(1);
-  group.settle();
-  t.is(group.state.tuples.counts().ready, 5);
+    return group.take('result')[0]?.result;
+  };
+  t.like(commit(10), { rejection: { cause: 'too-much-work' } });
+  t.like(commit(2), { kind: 'committed' });
 });
 
 test('a replica that has missed the preparations of a unique key repeats them in slices', (t) => {

@@ -3,8 +3,8 @@ import type { SessionId } from '../../../../base/ids.ts';
 import type { Change } from '../../../../schema/gen/coordination.ts';
 import type { Settlement } from '../../../../schema/gen/log.ts';
 import { noJob } from '../../../partition/jobs/job.ts';
-import { SnapshotCut } from '../../../partition/snapshot/snapshot.ts';
-import { loadState } from '../../../partition/test/testing-driver.ts';
+import { writtenTupleBytes } from '../../../partition/sessions/sessions.ts';
+import { completing, incrementing } from '../../../partition/test/testing-changes.ts';
 import {
   any,
   applyDirectly,
@@ -21,24 +21,39 @@ import {
   take,
   template,
   testSpace,
+  transaction,
   withSession,
 } from '../../test/testing-bed.ts';
 
 const mebibyte = 2 ** 20;
 const budget = 16 * mebibyte;
 
-/** A partition whose space has a quota of 2 MB, a large counter and a small one. */
+/** A partition whose space has a quota of 2 MB, and a counter. */
 function limitedGroup(): TestingPartition {
   const group = newGroup(1, { eventBytesMax: 0 });
   group.map.quotas = new Map([[testSpace, { ...noQuotas, bytesMax: 2e6 }]]);
-  put(group, newTuple('large', 0, new Uint8Array(1e6)), newTuple('small', 0, 0));
+  put(group, newTuple('small', 0, 0));
+  return group;
+}
+
+/** The results of nine large changes fill the rest of the budget. */
+function tightGroup(): TestingPartition {
+  const group = limitedGroup();
+  group.map.partitions = 256;
+  group.heldElsewhere = budget - 8.5 * 1_000 * writtenTupleBytes;
   return group;
 }
 
 function increment(tag: string): Change {
-  const counter = template(tag, any, any);
-  return { kind: 'increment', space: testSpace, template: counter, field: 1, delta: storedInt(1) };
+  return transaction(incrementing(template(tag, any, any), 1, 1));
 }
+
+/** A change whose result has a part for each of its 1,000 tuples. */
+const large: Change = {
+  kind: 'write',
+  space: testSpace,
+  tuples: Array(1_000).fill(newTuple('many')),
+};
 
 /** Sends a change. Returns the reason of its rejection, or `result`. */
 function send(
@@ -51,41 +66,26 @@ function send(
   return group.take('rejected')[0]?.reason ?? group.kinds().join();
 }
 
-test('the results of all sessions, also those in flight, share the budget of a space [10.13]', (t) => {
-  const group = limitedGroup();
-  const sessions = Array.from({ length: 40 }, (_, at) => withSession(group, at + 1));
-  for (const session of sessions)
-    group.receive(1, mutate(group, operation(session, 1), increment('large')));
-  group.settle();
-  t.is(group.take('result').length, 9);
-  t.deepEqual(
-    new Set(group.take('rejected').map(({ reason }) => reason)),
-    new Set(['SESSION_BUSY']),
-  );
-  const cut = new SnapshotCut(group.state);
-  const chunks: Uint8Array[] = [];
-  for (let chunk = cut.next(mebibyte); chunk !== undefined; chunk = cut.next(mebibyte))
-    chunks.push(chunk.slice());
-  t.is(loadState(chunks).heldFor(testSpace), group.state.heldFor(testSpace));
+test('the results of all sessions share the budget of a space [10.13]', (t) => {
+  const group = tightGroup();
+  const sessions = Array.from({ length: 12 }, (_, at) => withSession(group, at + 1));
+  const answers = sessions.map((session) => send(group, [session, 1, 1], large));
+  t.deepEqual(answers, [...Array(9).fill('result'), ...Array(3).fill('SESSION_BUSY')]);
   for (const session of sessions) applyDirectly(group, { kind: 'end', session });
   t.is(group.state.heldFor(testSpace), 0);
 });
 
 test('over the budget, each session can still make one small change at a time [10.13]', (t) => {
-  const group = limitedGroup();
+  const group = tightGroup();
   const [filler, other] = [withSession(group, 1), withSession(group, 2)];
   for (let sequence = 2; sequence <= 10; sequence += 1)
-    t.is(send(group, [filler, sequence, 1], increment('large')), 'result');
-  t.is(send(group, [other, 1, 1], increment('large')), 'SESSION_BUSY');
+    t.is(send(group, [filler, sequence, 1], large), 'result');
+  t.is(send(group, [other, 1, 1], large), 'SESSION_BUSY');
   t.is(send(group, [other, 2, 1], increment('small')), 'SESSION_BUSY');
   t.is(send(group, [other, 2, 2], increment('small')), 'result');
-  t.is(
-    send(group, [filler, 1, 1], increment('large')),
-    'result',
-    'its low watermark must be able to rise',
-  );
-  t.is(send(group, [filler, 11, 11], increment('large')), 'result');
-  t.is(send(group, [other, 3, 2], increment('large')), 'result');
+  t.is(send(group, [filler, 1, 1], large), 'result', 'its low watermark must be able to rise');
+  t.is(send(group, [filler, 11, 11], large), 'result');
+  t.is(send(group, [other, 3, 2], large), 'result');
 });
 
 test('results in other partitions leave a partition its share, which failed searches use too [10.13]', (t) => {
@@ -104,7 +104,7 @@ test('steps and failures that fill the budget do not block large changes [10.13]
   const { jobs, tuples } = group.state;
   const steps = [{ kind: 'step', name: 'render', result: new Uint8Array(budget) } as const];
   jobs.set(tuples.oldest(testSpace), { ...noJob, steps });
-  t.is(send(group, [withSession(group), 1, 1], increment('large')), 'result');
+  t.is(send(group, [withSession(group), 1, 1], large), 'result');
 });
 
 test('far over the budget, jobs can be claimed, failed and completed, but not grow [10.13]', (t) => {
@@ -131,7 +131,9 @@ test('far over the budget, jobs can be claimed, failed and completed, but not gr
       const claims = [{ tuple: tuple.id, revision: tuple.revision, settlement }];
       return send(group, next(), { kind: 'settle', space: testSpace, claims });
     };
-    return { reasons: tuple.job?.reasons, settle };
+    const complete = (): string =>
+      send(group, next(), transaction(completing({ ...tuple, tuple: tuple.id })));
+    return { reasons: tuple.job?.reasons, settle, complete };
   };
   const first = claimJob();
   t.is(first.settle({ kind: 'step', name: 'pay', result: storedInt(1) }), 'SPACE_FULL');
@@ -142,7 +144,7 @@ test('far over the budget, jobs can be claimed, failed and completed, but not gr
   t.true(group.state.jobs.heldFor(testSpace) > 0);
   const second = claimJob();
   t.deepEqual(second.reasons, [`${'x'.repeat(16)}...`]);
-  t.is(second.settle({ kind: 'complete', tuples: [], outboxMessages: [] }), 'result');
+  t.is(second.complete(), 'result');
   t.is(group.state.jobs.heldFor(testSpace), 0);
 });
 

@@ -1,22 +1,18 @@
 import { decodeTuple } from '@tuplet/proto';
 import test from 'ava';
-import type {
-  LogIndex,
-  PartitionId,
-  Sequence,
-  SessionId,
-  SpaceId,
-  TupleId,
-} from '../../../../base/ids.ts';
+import type { PartitionId, Sequence, SessionId, TupleId } from '../../../../base/ids.ts';
 import { limits } from '../../../../base/limits.ts';
 import type { Change, ToLeader } from '../../../../schema/gen/coordination.ts';
-import type {
-  ClaimKey,
-  ClaimOptions,
-  SettledClaim,
-  Settlement,
-} from '../../../../schema/gen/log.ts';
+import type { ClaimOptions, NewTuple, Settlement } from '../../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../../schema/gen/results.ts';
+import { describeRejection } from '../../../../schema/rejections.ts';
+import {
+  completing,
+  numbered,
+  putting,
+  type TestChange,
+  writing,
+} from '../../../partition/test/testing-changes.ts';
 import {
   any,
   applyDirectly,
@@ -26,7 +22,6 @@ import {
   mutate,
   newGroup,
   newTuple,
-  noQuotas,
   operation,
   put,
   query,
@@ -35,12 +30,11 @@ import {
   take,
   template,
   testSpace,
+  transaction,
   union,
   withSession,
   write,
 } from '../../test/testing-bed.ts';
-
-type ReplaceChange = Extract<Change, { readonly kind: 'replace' }>;
 
 const job = template('job', any);
 const options: ClaimOptions = { timeoutMs: undefined, failuresMax: 3, detached: false };
@@ -84,25 +78,67 @@ function acknowledge(
   group.take('done');
 }
 
-/** Settles a claim. Returns nothing, or the reason of the rejection. */
-function settle(
-  group: TestingPartition,
-  { id, revision }: StoredTuple,
-  settlement: Settlement,
-  joined?: StoredTuple,
-): string | undefined {
-  const others = joined && { claims: [{ tuple: joined.id, revision: joined.revision }] };
-  const claims = [{ tuple: id, revision, settlement, ...(others && { joined: others }) }];
-  const change = { kind: 'settle', space: testSpace, claims } as const;
-  group.receive(2, mutate(group, undefined, change));
-  group.settle();
-  const [said] = group.take('result');
-  if (said === undefined) return 'silent';
-  return said.result.kind === 'settled' && said.result.lost.length > 0 ? 'CLAIM_LOST' : undefined;
+/** Completes a claim with these changes. `far` has the results for each other partition. */
+interface Completion {
+  readonly kind: 'complete';
+  readonly changes: readonly TestChange[];
+  readonly far?: Readonly<Record<number, NewTuple>>;
 }
 
-function complete(...tuples: ReturnType<typeof newTuple>[]): Settlement {
-  return { kind: 'complete', tuples, outboxMessages: [] };
+function complete(...tuples: NewTuple[]): Completion {
+  return { kind: 'complete', changes: tuples.map(writing) };
+}
+
+function changeOf(
+  { id: tuple, revision }: StoredTuple,
+  settlement: Settlement | Completion,
+): Change {
+  if (settlement.kind !== 'complete')
+    return { kind: 'settle', space: testSpace, claims: [{ tuple, revision, settlement }] };
+  const change = transaction(completing({ tuple, revision }), ...settlement.changes);
+  const others = Object.entries(settlement.far ?? {}).map(([partition, result]) => ({
+    partition: Number(partition) as PartitionId,
+    changes: numbered([writing(result)]),
+    reads: [],
+  }));
+  return { ...change, parts: [...change.parts, ...others] };
+}
+
+/** Settles or completes a claim. Returns nothing, or the reason of the rejection. */
+function settle(
+  group: TestingPartition,
+  tuple: StoredTuple,
+  settlement: Settlement | Completion,
+): string | undefined {
+  settleTogether(group, tuple, settlement);
+  const result = group.take('result')[0]?.result;
+  if (result === undefined) return 'silent';
+  if (result.kind === 'unchanged')
+    return result.rejection && describeRejection(result.rejection).reason;
+  return result.kind === 'settled' && result.lost.length > 0 ? 'CLAIM_LOST' : undefined;
+}
+
+/** Settles a claim whose answer comes together with another result. */
+function settleTogether(
+  group: TestingPartition,
+  tuple: StoredTuple,
+  settlement: Settlement | Completion,
+): void {
+  group.receive(2, mutate(group, undefined, changeOf(tuple, settlement)));
+  group.settle();
+}
+
+/** Completes a claim with one result for another partition. */
+function completeFar(value: number, partition = 2): Completion {
+  return { ...complete(), far: { [partition]: newTuple('far', value) } };
+}
+
+/** Lets a transaction commit at its home, but holds back the outcome. */
+function exchangeVotes(here: TestingPartition, there: TestingPartition): void {
+  for (const { message } of here.between.splice(0)) there.receiveLeader(message);
+  there.settle();
+  for (const { message } of there.between.splice(0)) here.receiveLeader(message);
+  here.settle();
 }
 
 /** The tuples in a state, as their last field. */
@@ -304,8 +340,7 @@ test('results for another partition arrive once, even if every message is lost o
   for (const sequence of [1, 2]) {
     claim(here, session, sequence);
     const tuple = claimed(here);
-    const outboxMessages = [{ partition: 2 as PartitionId, tuples: [newTuple('far', sequence)] }];
-    t.is(settle(here, tuple, { kind: 'complete', tuples: [], outboxMessages }), 'silent');
+    t.is(settle(here, tuple, completeFar(sequence)), 'silent');
   }
   // The first messages are lost. Later ones arrive twice.
   here.between.splice(0);
@@ -356,9 +391,9 @@ test('a new leader delivers the pending results of the old one, and repeats none
   const session = withSession(here);
   put(here, newTuple('job', 1));
   claim(here, session, 1);
-  const outboxMessages = [{ partition: 2 as PartitionId, tuples: [newTuple('far', 1)] }];
-  settle(here, claimed(here), { kind: 'complete', tuples: [], outboxMessages });
-  // The receiver has written the outbox message, but its answer is lost with the old leader.
+  settle(here, claimed(here), completeFar(1));
+  exchangeVotes(here, there);
+  // The receiver has applied the outcome, but its answer is lost with the old leader.
   for (const { message } of here.between.splice(0)) there.receiveLeader(message);
   there.settle();
   there.between.splice(0);
@@ -376,17 +411,10 @@ test('while a receiver is down, few calls can wait for it, and no result is lost
   const session = withSession(here);
   put(here, newTuple('job', 1));
   claim(here, session, 1);
-  const { id, revision } = claimed(here);
-  const outboxMessages = [1, 2].map((n) => ({
-    partition: 2 as PartitionId,
-    tuples: [newTuple('far', n)],
-  }));
-  const settlement: Settlement = { kind: 'complete', tuples: [], outboxMessages };
-  const claims = [{ tuple: id, revision, settlement }];
+  const change = changeOf(claimed(here), completeFar(1));
   for (let call = 1; call <= 3; call += 1) {
-    const change = { kind: 'settle', space: testSpace, claims } as const;
     here.receive(2, mutate(here, operation(session, 2), change, { call }));
-    here.settle();
+    if (call === 1) exchangeVotes(here, there);
   }
   t.like(here.take('rejected'), [{ reason: 'WAITERS_EXHAUSTED', inDoubt: true, call: 3 }]);
   deliverBetween(here, there);
@@ -394,30 +422,28 @@ test('while a receiver is down, few calls can wait for it, and no result is lost
     here.take('result').map(({ call }) => call),
     [1, 2],
   );
-  t.is(there.state.tuples.counts(testSpace).ready, 2);
+  t.is(there.state.tuples.counts(testSpace).ready, 1);
 });
 
-test('a repeated call whose results have arrived is answered, however many calls wait [9.3]', (t) => {
+test('a repeated call whose results have arrived is answered, however many calls wait [15.8]', (t) => {
   const [here, there] = [newGroup(1, { waitersMax: 1 }), newGroup(2)];
   const session = withSession(here);
   put(here, newTuple('job', 1), newTuple('job', 2));
-  const completing = (sequence: number, partition: number): ToLeader => {
+  const completion = (sequence: number, partition: number): ToLeader => {
     claim(here, session, sequence);
-    const { id: tuple, revision } = claimed(here);
-    const outboxMessages = [{ partition: partition as PartitionId, tuples: [newTuple('far', 1)] }];
-    const claims = [
-      { tuple, revision, settlement: { ...complete(), outboxMessages } as Settlement },
-    ];
-    const change = { kind: 'settle', space: testSpace, claims } as const;
-    return mutate(here, operation(session, sequence + 2), change);
+    return mutate(
+      here,
+      operation(session, sequence + 2),
+      changeOf(claimed(here), completeFar(1, partition)),
+    );
   };
-  const arrived = completing(1, 2);
+  const arrived = completion(1, 2);
   here.receive(2, arrived);
   here.settle();
   deliverBetween(here, there);
-  // Partition 3 has no leader.
-  here.receive(2, completing(2, 3));
-  here.settle();
+  // Partition 3 loses its leader after its vote.
+  here.receive(2, completion(2, 3));
+  exchangeVotes(here, newGroup(3));
   here.take('result');
   here.receive(2, arrived);
   here.settle();
@@ -487,23 +513,23 @@ test('when half of the reserve is used, a worker for two stages gets the newest 
   t.deepEqual([next(), next(), next()].map(fields), ['job,part,3', 'job,part,2', 'job,split,3']);
 });
 
-test('on a full node, a save can grow a tuple, and other replacements cannot [10.4]', (t) => {
+test('on a full node, a step can grow its tuple, and other puts cannot [10.4]', (t) => {
   const group = newGroup();
   const session = withSession(group);
-  put(group, newTuple('job', 'ab'), newTuple('job', 'cd'));
-  claim(group, session, 1);
+  define(group, 'job', { isUnique: true });
+  put(group, newTuple('job', 1, 'ab'), newTuple('job', 2, 'cd'));
+  claim(group, session, 1, template('job', 1, any));
   const { id: tuple, revision } = claimed(group);
   group.full = 'disk';
-  const replace = (target: ReplaceChange['target'], text: string): unknown => {
-    const { bytes, slot } = newTuple('job', text);
-    const change = { kind: 'replace', space: testSpace, target, bytes, slot, leaseMs: undefined };
-    group.receive(2, mutate(group, undefined, change as ReplaceChange));
+  const commit = (...changes: TestChange[]): unknown => {
+    group.receive(2, mutate(group, undefined, transaction(...changes)));
     group.settle();
     return group.take('rejected')[0]?.reason ?? group.take('result')[0]?.result.kind;
   };
-  t.is(replace({ kind: 'claim', tuple, revision }, 'longer'), 'replaced');
-  t.is(replace({ kind: 'template', template: job }, 'longer'), 'DISK_FULL');
-  t.is(replace({ kind: 'template', template: job }, 'ef'), 'replaced');
+  const step = completing({ tuple, revision }, { kind: 'step', name: 'save', result: undefined });
+  t.is(commit(step, putting(newTuple('job', 1, 'longer'))), 'committed');
+  t.is(commit(putting(newTuple('job', 2, 'longer'))), 'DISK_FULL');
+  t.is(commit(putting(newTuple('job', 2, 'ef'))), 'committed');
 });
 
 test('without room, the result of a step is rejected, and its claim can still end [5.20]', (t) => {
@@ -542,33 +568,34 @@ test('a tuple can have about 1,000 small steps, because each new one costs time 
   group.state.verify();
 });
 
-test('a full receiver writes results while less than twice its reserve is used [9.1]', (t) => {
+test('a completion fails while the partition of a result has used up its reserve [10.4]', (t) => {
   const [here, there] = [newGroup(1), newGroup(2)];
   const session = withSession(here);
   put(here, newTuple('job', 1));
   claim(here, session, 1);
-  const outboxMessages = [{ partition: 2 as PartitionId, tuples: [newTuple('far', 1)] }];
   there.full = 'disk';
-  there.usedReserveBytes = 2 * limits.workReserveBytes;
-  settle(here, claimed(here), { kind: 'complete', tuples: [], outboxMessages });
-  deliverBetween(here, there);
-  t.is(there.state.tuples.counts(testSpace).ready, 0);
   there.usedReserveBytes = limits.workReserveBytes;
-  pass(here, 300);
+  const tuple = claimed(here);
+  settle(here, tuple, completeFar(1));
+  deliverBetween(here, there);
+  t.like(here.take('rejected'), [{ reason: 'DISK_FULL' }]);
+  t.is(there.state.tuples.counts(testSpace).ready, 0);
+  there.usedReserveBytes = 0;
+  settle(here, tuple, completeFar(1));
   deliverBetween(here, there);
   t.is(there.state.tuples.counts(testSpace).ready, 1);
 });
 
-test('results of a dropped space are dropped too, and their sender is notified [9.4]', (t) => {
+test('a completion fails if the partition of a result has dropped the space [6.7]', (t) => {
   const [here, there] = [newGroup(1), newGroup(2)];
   const session = withSession(here);
   put(here, newTuple('job', 1));
   claim(here, session, 1);
-  const outboxMessages = [{ partition: 2 as PartitionId, tuples: [newTuple('far', 1)] }];
   there.receive(1, { kind: 'drop-space', call: 5, space: testSpace });
   there.settle();
-  settle(here, claimed(here), { kind: 'complete', tuples: [], outboxMessages });
+  settle(here, claimed(here), completeFar(1));
   deliverBetween(here, there);
+  t.like(here.take('rejected'), [{ reason: 'STALE_MAP' }]);
   t.is(there.state.tuples.counts(testSpace).ready, 0);
   pass(here, 100);
   t.is(here.state.outbox.count, 0);
@@ -587,7 +614,7 @@ test('settling a claim of a dropped space fails, and is not logged repeatedly', 
     { kind: 'fail', reason: 'no', retryMs: 0, isFinal: false },
     { kind: 'release', retryMs: 0 },
     { kind: 'extend', timeoutMs: 100 },
-  ] satisfies Settlement[]) {
+  ] satisfies (Settlement | Completion)[]) {
     t.is(settle(group, tuple, settlement), 'silent');
     t.like(group.take('rejected'), [{ reason: 'STALE_MAP' }]);
   }
@@ -616,249 +643,14 @@ function pass(group: TestingPartition, ms: number): void {
   }
 }
 
-/** Settles a claim whose answer comes together with another result. */
-function settleTogether(
-  group: TestingPartition,
-  { id, revision }: StoredTuple,
-  settlement: Settlement,
-): void {
-  const claims = [{ tuple: id, revision, settlement }];
-  const change = { kind: 'settle', space: testSpace, claims } as const;
-  group.receive(2, mutate(group, undefined, change));
-  group.settle();
-}
-
-/** A claim in one partition that a claim in another one has joined. */
-function withJoined(): {
-  readonly here: TestingPartition;
-  readonly there: TestingPartition;
-  readonly session: SessionId;
-  readonly anchor: StoredTuple;
-  readonly joined: StoredTuple;
-} {
-  const [here, there] = [newGroup(1), newGroup(2)];
-  const session = withSession(here);
-  put(here, newTuple('job', 1));
-  put(there, newTuple('job', 2));
-  claim(here, session, 1);
-  const anchor = claimed(here);
-  withSession(there);
-  const joins = { tuple: anchor.id, revision: anchor.revision };
-  claim(there, session, 2, job, { anchor: joins, timeoutMs: 10 });
-  return { here, there, session, anchor, joined: claimed(there) };
-}
-
-test('J1: a joined claim is completed with its anchor, in one entry of its partition', (t) => {
-  const { here, there, session, anchor, joined } = withJoined();
-  const outboxMessages = [{ partition: 2 as PartitionId, tuples: [newTuple('far', 1)] }];
-  settle(here, anchor, { kind: 'complete', tuples: [], outboxMessages }, joined);
-  // The client's session ends before the outbox message arrives.
-  there.receiveLeader({ kind: 'deliver-end', session, home: 1 as PartitionId });
-  there.settle();
-  t.is(found(there, 'claimed'), 1);
-  const { appliedIndex } = there.state;
-  deliverBetween(here, there);
-  t.is(there.state.appliedIndex - appliedIndex, 1);
-  t.deepEqual([found(there, 'ready'), found(there, 'claimed')], [1, 0]);
-});
-
-test('J2: a joined claim whose anchor has ended returns, but not before an outbox message that may complete it', (t) => {
-  for (const isCompleted of [true, false]) {
-    const { here, there, anchor, joined } = withJoined();
-    if (isCompleted) settle(here, anchor, complete(), joined);
-    else settle(here, anchor, { kind: 'release', retryMs: 0 });
-    // The outbox message is lost.
-    here.between.splice(0);
-    pass(there, 2_000);
-    const asked = there.between.splice(0).filter(({ message }) => message.kind === 'claims-query');
-    t.true(asked.length > 0);
-    for (const { message } of asked) here.receiveLeader(message);
-    here.settle();
-    const answers = here.between.splice(0);
-    for (const { message } of answers) there.receiveLeader(message);
-    there.settle();
-    t.deepEqual([found(there, 'ready'), found(there, 'claimed')], isCompleted ? [0, 1] : [1, 0]);
-    pass(here, 300);
-    deliverBetween(here, there);
-    t.deepEqual([found(there, 'ready'), found(there, 'claimed')], isCompleted ? [0, 0] : [1, 0]);
-  }
-});
-
-test('J1: a result cannot replace a tuple of another space', (t) => {
-  const group = newGroup();
-  const session = withSession(group);
-  const other = 2 as SpaceId;
-  const stock = template('stock', any);
-  group.receive(
-    9,
-    mutate(group, undefined, { kind: 'write', space: other, tuples: [newTuple('stock', 1)] }),
-  );
-  put(group, newTuple('job', 1));
-  group.kinds();
-  claim(group, session, 1);
-  const anchor = claimed(group);
-  const joins = { tuple: anchor.id, revision: anchor.revision };
-  const asked = { ...query(stock, { claim: { ...options, anchor: joins } }), space: other };
-  group.receive(1, take(group, operation(session, 2), stock, { query: asked }));
-  group.settle();
-  const joined = claimed(group);
-  const result = { ...newTuple('stock', 1_000), replaces: joined.id };
-  t.is(settle(group, anchor, complete(result), joined), 'CLAIM_LOST');
-  t.deepEqual(group.state.tuples.stored(group.state.tuples.rowOf(joined.id)).bytes, joined.bytes);
-});
-
-test('a write-if-absent finds a tuple that a result in flight replaces [3.17]', (t) => {
+test('for quotas, a completion makes room for the tuple that it removes [10.10]', (t) => {
   const group = newGroup();
   const session = withSession(group);
   put(group, newTuple('job', 1));
   claim(group, session, 1);
-  const { id, revision } = claimed(group);
-  const settlement = complete({ ...newTuple('job', 2), replaces: id });
-  const claims = [{ tuple: id, revision, settlement }];
-  group.receive(2, mutate(group, undefined, { kind: 'settle', space: testSpace, claims }));
-  const [tuple, absent] = [newTuple('job', 2), template('job', 2)];
-  const change = { kind: 'write-if-absent', space: testSpace, tuple, absent } as const;
-  group.receive(1, mutate(group, operation(session, 2), change));
-  t.is(group.pending.length, 2);
-  group.settle();
-  t.deepEqual(
-    group.take('result').map(({ result }) => result.kind),
-    ['settled', 'unchanged'],
-  );
-  t.is(found(group, 'ready'), 1);
-});
-
-test('J2: a tuple that has joined an earlier claim of itself returns', (t) => {
-  const group = newGroup();
-  const session = withSession(group);
-  put(group, newTuple('job', 1));
-  claim(group, session, 1);
-  const lost = claimed(group);
-  settle(group, lost, { kind: 'release', retryMs: 0 });
-  // The worker does not know yet that it has lost its claim.
-  claim(group, session, 2, job, { anchor: { tuple: lost.id, revision: lost.revision } });
-  t.is(found(group, 'claimed'), 1);
-  pass(group, 2_000);
-  t.is(found(group, 'ready'), 1);
-});
-
-test('J2: a tuple that has joined one which is not claimed returns', (t) => {
-  const group = newGroup();
-  const session = withSession(group);
-  const [tuple] = put(group, newTuple('ready', 1)) as [TupleId];
-  const { revision } = group.state.tuples.stored(group.state.tuples.rowOf(tuple));
-  put(group, newTuple('job', 1));
-  claim(group, session, 1, job, { anchor: { tuple, revision } });
-  t.is(found(group, 'claimed'), 1);
-  pass(group, 2_000);
-  t.is(found(group, 'ready'), 2);
-});
-
-test('J2: claims that have joined each other, or themselves, return', (t) => {
-  const group = newGroup();
-  const session = withSession(group);
-  const [tuple] = put(group, newTuple('job', 1)) as [TupleId];
-  const next = (each: TestingPartition): LogIndex => (each.state.appliedIndex + 1) as LogIndex;
-  claim(group, session, 1, job, { anchor: { tuple, revision: next(group) } });
-  t.is(claimed(group).revision, group.state.appliedIndex);
-  pass(group, 2_000);
-  t.is(found(group, 'ready'), 1);
-
-  const [here, there] = [newGroup(1), newGroup(2)];
-  withSession(here);
-  withSession(there);
-  put(here, newTuple('job', 1));
-  const [other] = put(there, newTuple('job', 2)) as [TupleId];
-  claim(here, session, 1, job, { anchor: { tuple: other, revision: next(there) } });
-  const { id, revision } = claimed(here);
-  claim(there, session, 2, job, { anchor: { tuple: id, revision } });
-  t.deepEqual([found(here, 'claimed'), found(there, 'claimed')], [1, 1]);
-  for (let round = 0; round < 4; round += 1) {
-    pass(here, 1_000);
-    pass(there, 1_000);
-    deliverBetween(here, there);
-  }
-  t.deepEqual([found(here, 'ready'), found(there, 'ready')], [1, 1]);
-});
-
-test('J2: claims that have joined each other in a ring through several partitions return', (t) => {
-  for (const order of [
-    [1, 2, 3],
-    [3, 2, 1],
-    [2, 1, 1, 3],
-    [1, 1, 2, 2],
-  ]) {
-    const groups = [1, 2, 3].map((partition) => newGroup(partition));
-    const session = withSession(groups[0] as TestingPartition);
-    for (const group of groups.slice(1)) withSession(group);
-    const ring = order.map((partition) => groups[partition - 1] as TestingPartition);
-    const tuples = ring.map((group, at) => put(group, newTuple('job', at))[0] as TupleId);
-    // The first claim joins the last one, which does not exist yet.
-    const last = ring.at(-1) as TestingPartition;
-    const entries = ring.filter((group) => group === last).length;
-    const revision = (last.state.appliedIndex + entries) as LogIndex;
-    const closing: ClaimKey = { tuple: tuples.at(-1) as TupleId, revision };
-    let anchor = closing;
-    for (const [at, group] of ring.entries()) {
-      claim(group, session, at + 1, template('job', at), { anchor });
-      anchor = { tuple: tuples[at] as TupleId, revision: group.state.appliedIndex };
-    }
-    t.deepEqual(anchor, closing);
-    for (let round = 0; round < 6; round += 1) {
-      for (const group of groups) pass(group, 1_000);
-      deliverBetween(...groups);
-    }
-    t.deepEqual(
-      groups.map((group) => found(group, 'claimed')),
-      [0, 0, 0],
-      `${order}`,
-    );
-  }
-});
-
-test('J2: a joined claim whose anchor has ended returns, however many others are older', (t) => {
-  const { here, there, session, anchor } = withJoined();
-  const joins = { tuple: anchor.id, revision: anchor.revision };
-  put(there, ...Array.from({ length: 1_000 }, (_, at) => newTuple('part', at)));
-  const part = template('part', any);
-  const many = query(part, { max: 1_000, claim: { ...options, anchor: joins } });
-  there.receive(1, take(there, operation(session, 3), part, { query: many }));
-  there.settle();
-  put(here, newTuple('job', 3));
-  claim(here, session, 4);
-  const ending = claimed(here);
-  put(there, newTuple('last', 1));
-  claim(there, session, 5, template('last', any), {
-    anchor: { tuple: ending.id, revision: ending.revision },
-  });
-  settle(here, ending, { kind: 'release', retryMs: 0 });
-  t.is(found(there, 'ready'), 0);
-  for (let round = 0; round < 5; round += 1) {
-    pass(there, 1_000);
-    deliverBetween(here, there);
-  }
-  t.is(found(there, 'ready'), 1);
-});
-
-test('for quotas, completed work makes room only for tuples that it removes, each once [10.10]', (t) => {
-  const group = newGroup();
-  group.map.quotas = new Map([[testSpace, { ...noQuotas, bytesMax: 1_000 }]]);
-  const session = withSession(group);
-  put(group, newTuple('job', 1), newTuple('job', 2));
-  claim(group, session, 1);
-  const { id: tuple, revision, bytes } = claimed(group);
-  claim(group, session, 2);
-  const other = claimed(group);
-  const joined = { claims: Array(5).fill({ tuple: other.id, revision: other.revision }) };
-  const returned = { claims: [{ tuple, revision }] };
-  const settlement = complete();
-  const makesRoom = (claims: readonly SettledClaim[]): number => {
-    group.receive(2, mutate(group, undefined, { kind: 'settle', space: testSpace, claims }));
-    return group.replacedBytes / bytes.length;
-  };
-  t.is(makesRoom([{ tuple, revision, settlement, returned }]), 0);
-  t.is(makesRoom([{ tuple, revision, settlement, joined }]), 2);
-  t.is(makesRoom(Array(3).fill({ tuple, revision, settlement })), 1);
+  const tuple = claimed(group);
+  settle(group, tuple, complete(newTuple('out', 1), newTuple('out', 2)));
+  t.like(group.growth, { tuples: 1, bytes: tuple.bytes.length, writes: 2, isWork: true });
 });
 
 test('a take that is repeated after a stop is not told to end the job [5.26]', (t) => {

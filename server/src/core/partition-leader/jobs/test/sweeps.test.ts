@@ -3,8 +3,10 @@ import type { SessionId, TupleId } from '../../../../base/ids.ts';
 import { namesTupleState, type TupleState } from '../../../../schema/gen/results.ts';
 import { stateNumbers } from '../../../partition/store/rows.ts';
 import { totalOf } from '../../../partition/store/tuple-store.ts';
+import { committing, putting } from '../../../partition/test/testing-changes.ts';
 import {
   any,
+  define,
   newGroup,
   newTuple,
   operation,
@@ -14,6 +16,7 @@ import {
   take,
   template,
   testSpace,
+  union,
   withSession,
   write,
 } from '../../test/testing-bed.ts';
@@ -38,7 +41,14 @@ function claim(group: TestingPartition, session: SessionId, number: number): voi
 
 function cancelJobs(group: TestingPartition, states: readonly TupleState[]): void {
   const bits = states.reduce((sum, state) => sum | (1 << stateNumbers[state]), 0);
-  const selection = { space: testSpace, template: template('job', any), states: bits };
+  const selection = {
+    space: testSpace,
+    template: union([
+      ['job', any],
+      ['job', any, any],
+    ]),
+    states: bits,
+  };
   const change = { kind: 'cancel', reason: 'no' } as const;
   group.receive(2, { kind: 'sweep', call: 20, selection, change, round: 'only' });
 }
@@ -74,20 +84,25 @@ test('a cancel also waits for a returning job that has appeared while it lasted 
 });
 
 /** Logs an entry that makes a job too large for a batch of 10,000. */
-function grow(group: TestingPartition, tuple: TupleId): void {
-  const target = { kind: 'template', template: template('job', any) } as const;
-  const large = newTuple('job', new Uint8Array(10_000));
-  const change = { ...large, kind: 'replace', space: testSpace, target } as const;
+function grow(group: TestingPartition, tuple: TupleId, key: number): void {
+  const command = committing(group.state, putting(newTuple('job', key, new Uint8Array(10_000))));
   group.leader?.logCommand(
-    { kind: 'replace', operation: undefined, tuple, change },
+    { ...command, part: { ...command.part, locked: [tuple] } },
     () => undefined,
   );
 }
 
-test('a cancel uses additional entries for jobs that have grown since it logged its entry [5.29, 10.15]', (t) => {
+/** Each job has a unique key, and a batch has room for the work of one large job. */
+function keyedGroup(): TestingPartition {
   const group = newGroup(1, { batchWorkMax: 10_000 });
+  define(group, 'job', { isUnique: true });
+  return group;
+}
+
+test('a cancel uses additional entries for jobs that have grown since it logged its entry [5.29, 10.15]', (t) => {
+  const group = keyedGroup();
   const ids = put(group, ...[1, 2, 3].map((number) => newTuple('job', number)));
-  for (const tuple of ids.slice(0, 2)) grow(group, tuple);
+  for (const [at, tuple] of ids.slice(0, 2).entries()) grow(group, tuple, at + 1);
   cancelJobs(group, ['ready']);
   const left = new Set<number>();
   group.onApplied = ({ kind }) => kind === 'change-jobs' && left.add(group.state.tuples.count);
@@ -96,11 +111,11 @@ test('a cancel uses additional entries for jobs that have grown since it logged 
 });
 
 test('a cancel also waits for a new job that its last entry did not reach [5.29]', (t) => {
-  const group = newGroup(1, { batchWorkMax: 10_000 });
+  const group = keyedGroup();
   const [first = 0] = put(group, newTuple('job', 1));
   group.receive(1, write(group, undefined, newTuple('job', 2), newTuple('job', 3)));
   cancelJobs(group, ['ready']);
   group.leader?.flush();
-  grow(group, (first + 1) as TupleId);
+  grow(group, (first + 1) as TupleId, 2);
   t.is(tuplesAtAnswer(group), 0);
 });

@@ -9,11 +9,12 @@ import {
   type Value,
 } from '@tuplet/proto';
 import test from 'ava';
-import type { SpaceId } from '../../../../base/ids.ts';
 import { limits, type StateLimits } from '../../../../base/limits.ts';
-import type { Change, ToLeader } from '../../../../schema/gen/coordination.ts';
+import type { ToLeader } from '../../../../schema/gen/coordination.ts';
+import { incrementing, putting, writing } from '../../../partition/test/testing-changes.ts';
 import {
   any,
+  define,
   handed,
   mutate,
   newGroup,
@@ -24,13 +25,12 @@ import {
   range,
   read,
   register,
-  storedInt,
   type TestingPartition,
   take,
   testSpace,
+  transaction,
   union,
   withSession,
-  write,
 } from '../../test/testing-bed.ts';
 
 /** A tuple with 20,000 values in nested lists. */
@@ -186,59 +186,25 @@ test('a write of many tuples is compared with a limited number of waiting calls 
 });
 
 test('a change that must compare much is decided after several turns [2.14]', (t) => {
-  const { bytes, slot } = newTuple('job', 1);
-  const changes: readonly Change[] = [
-    {
-      kind: 'replace',
-      space: testSpace,
-      target: { kind: 'template', template: costly('x') },
-      slot,
-      bytes,
-      leaseMs: undefined,
-    },
-    { kind: 'write-if-absent', space: testSpace, absent: costly('x'), tuple: newTuple('job') },
-    { kind: 'increment', space: testSpace, template: costly('x'), field: 1, delta: storedInt(1) },
-  ];
-  for (const change of changes) {
-    const group = groupWith(20);
-    const message = mutate(group, operation(withSession(group), 1), change);
-    const cost = costOf(() => group.receive(3, message));
-    t.true(cost <= costMax, `${change.kind}: ${cost}`);
-    t.deepEqual(group.kinds(), []);
-    t.true(highestCost(group) <= costMax, change.kind);
-    t.is(group.kinds().length, 1, change.kind);
-  }
-});
-
-test('a write-if-absent is compared with a limited number of tuples in flight [2.14]', (t) => {
-  for (const last of ['x', 'y']) {
-    const group = newGroup();
-    const session = withSession(group);
-    for (let at = 0; at < 20; at += 1)
-      group.receive(9, write(group, undefined, largeTuple(at === 19 ? last : 'x')));
-    const absent = { space: testSpace, absent: costly('x'), tuple: newTuple('job') };
-    const change: Change = { kind: 'write-if-absent', ...absent };
-    group.receive(3, mutate(group, operation(session, 1), change));
-    group.commit(20);
-    group.take('result');
-    const cost = highestCost(group);
-    t.true(cost <= costMax, `${cost}`);
-    t.is(group.take('result')[0]?.result.kind, last === 'x' ? 'written' : 'unchanged');
-  }
+  const group = groupWith(20);
+  const change = transaction(incrementing(costly('x'), 1, 1));
+  const message = mutate(group, operation(withSession(group), 1), change);
+  const cost = costOf(() => group.receive(3, message));
+  t.true(cost <= costMax, `${cost}`);
+  t.deepEqual(group.kinds(), []);
+  t.true(highestCost(group) <= costMax);
+  t.is(group.kinds().length, 1);
 });
 
 test('tuples that are not ready are compared a few per turn as well', (t) => {
   const tuples = Array.from({ length: 20 }, (_, at) => largeTuple(at === 9 ? 'y' : 'x'));
   const delayed = tuples.map((tuple) => ({ ...tuple, delayMs: 60_000 }));
   const states = ['ready', 'delayed'] as const;
-  const absent = costly('x');
   const calls: readonly ((group: TestingPartition) => ToLeader)[] = [
     () => ({ kind: 'count', call: 1, space: testSpace, template: costly('x'), states }),
     () => read(1, costly('x'), { states }),
-    (group) => {
-      const change = { kind: 'write-if-absent', space: testSpace, absent, tuple: newTuple('job') };
-      return mutate(group, operation(withSession(group), 1), change as Change);
-    },
+    (group) =>
+      mutate(group, operation(withSession(group), 1), transaction(incrementing(costly('x'), 1, 1))),
   ];
   for (const call of calls) {
     const group = newGroup();
@@ -307,10 +273,7 @@ test('no call scans very many tuples in one turn, in whatever state they are [2.
     const delayed = tuples(from).map((each) => ({ ...each, delayMs: 3_600_000 }));
     put(group, ...delayed);
   }
-  const absent: Change = {
-    kind: 'write-if-absent',
-    ...{ space: testSpace, tuple: newTuple('job', -1), absent: none },
-  };
+  const absent = transaction(incrementing(none, 1, 1));
   const calls: ToLeader[] = [
     take(group, operation(session, 1), none, { waitEnded: true }),
     read(2, none, { states: ['ready', 'delayed'], waitEnded: true }),
@@ -335,19 +298,15 @@ test('no call scans very many tuples in one turn, in whatever state they are [2.
 test('large changes with long searches do not block changes that wait for an entry in flight', (t) => {
   const group = newGroup(1, { parkedBytesMax: 100_000, comparedBytesMax: 1_000 });
   const session = withSession(group);
+  define(group, 'lock', { isUnique: true });
   put(group, ...Array.from({ length: 1_000 }, (_, at) => newTuple('job', at)));
-  const target = { kind: 'template', template: union([['job', range(-1, -1)]]) } as const;
-  const large = { ...newTuple('job', 'x'.repeat(10_000)), leaseMs: undefined };
-  for (let at = 1; at <= 20; at += 1) {
-    const change: Change = { kind: 'replace', space: testSpace, target, ...large };
-    group.receive(3, mutate(group, operation(session, at), change));
-  }
+  const search = incrementing(union([['job', range(-1, -1)]]), 1, 1);
+  const large = writing(newTuple('job', 'x'.repeat(10_000)));
+  for (let at = 1; at <= 20; at += 1)
+    group.receive(3, mutate(group, operation(session, at), transaction(search, large)));
   t.true(group.take('rejected').length > 0);
-  const absent = union([['lock', any]]);
   for (let at = 21; at <= 22; at += 1) {
-    const tuple = newTuple('lock', 'x'.repeat(20_000));
-    const lock = { space: 2 as SpaceId, tuple, absent };
-    const change: Change = { kind: 'write-if-absent', ...lock };
+    const change = transaction(putting(newTuple('lock', 1, 'x'.repeat(20_000))));
     group.receive(4, mutate(group, operation(session, at), change));
   }
   t.deepEqual(group.take('rejected'), []);

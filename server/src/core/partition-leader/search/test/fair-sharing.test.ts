@@ -4,6 +4,7 @@ import { Prng } from '../../../../../test/prng.ts';
 import type { SessionId } from '../../../../base/ids.ts';
 import type { Definition } from '../../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../../schema/gen/results.ts';
+import { committing, incrementing } from '../../../partition/test/testing-changes.ts';
 import {
   any,
   applyDirectly,
@@ -18,7 +19,6 @@ import {
   type TestingPartition,
   take,
   template,
-  testSpace,
   union,
   withSession,
   write,
@@ -102,18 +102,13 @@ test('a take gets a tuple of the tenant with the least work in progress [7.11]',
 
 test('a tuple that is replaced while it waits counts with its new content [7.11]', (t) => {
   const bed = new Bed();
-  const wanted = template('job', any, 'new');
-  bed.add('a', 5, 'new');
-  for (const tenant of ['b', 'c', 'd']) bed.add(tenant, 1, 'new');
+  const wanted = template('job', any, 0);
+  bed.add('a', 5, 0);
+  for (const tenant of ['b', 'c', 'd']) bed.add(tenant, 1, 0);
   t.is(bed.run(1, { wanted }), 'a');
-  const { tuples } = bed.group.state;
-  const replace = (age: number, ...fields: Value[]): void => {
-    const tuple = tuples.idOf(tuples.rowOfCounter(age));
-    const target = { kind: 'template', template: jobs } as const;
-    const change = { ...newTuple(...fields), kind: 'replace', space: testSpace, target } as const;
-    applyDirectly(bed.group, { kind: 'replace', operation: undefined, tuple, change });
-  };
-  replace(6, 'job', 'b', 'done');
+  const { state } = bed.group;
+  const tuple = state.tuples.idOf(state.tuples.rowOfCounter(6));
+  applyDirectly(bed.group, committing(state, incrementing(jobs, 2, 1, tuple)));
   t.is(bed.run(7, { wanted }), 'cdaaaa');
 });
 

@@ -1,4 +1,5 @@
 /** What indexes cost and save. Work is counted in reads of tuples, and never in time. */
+
 import {
   decodeTuple,
   type FieldPath,
@@ -14,6 +15,7 @@ import type { StateLimits } from '../../../../base/limits.ts';
 import type { Order, Query } from '../../../../schema/gen/coordination.ts';
 import { comparePositions } from '../../../partition/store/order.ts';
 import { noRow, type Row } from '../../../partition/store/rows.ts';
+import { committing, incrementing } from '../../../partition/test/testing-changes.ts';
 import {
   any,
   mutate,
@@ -27,6 +29,7 @@ import {
   take,
   template,
   testSpace,
+  transaction,
   withSession,
 } from '../../test/testing-bed.ts';
 
@@ -181,8 +184,7 @@ test('a reader cannot make writes arbitrarily expensive, and its unused indexes 
   table.sortInWays(300);
   t.is(table.indexes, 64);
   t.true(table.cost(() => table.write(1)) < 70);
-  const target = { kind: 'template', template: all } as const;
-  const change = { kind: 'replace', space: testSpace, target, ...newTuple('row', 0, 0) } as const;
+  const change = transaction(incrementing(all, 2, 1));
   for (const _ of upTo(400)) {
     table.group.receive(1, mutate(table.group, undefined, change));
     table.group.commit();
@@ -289,17 +291,10 @@ test('a sorted search is exact at its end, while tuples change and indexes lag [
       while (!group.said.some(({ message }) => message.call === call)) {
         for (const tuple of victims.splice(0, 3)) {
           const next = newTuple('row', ...fields());
-          const target = {
-            kind: 'version',
-            tuple,
-            revision: tuples.stored(tuples.rowOf(tuple)).revision,
-          } as const;
-          if (prng.chance(1, 2))
-            group.receive(
-              1,
-              mutate(group, undefined, { kind: 'replace', space: testSpace, target, ...next }),
-            );
-          else {
+          if (prng.chance(1, 2)) {
+            const change = incrementing(all, 1, prng.between(-300, 300), tuple);
+            group.leader?.logCommand(committing(group.state, change), () => undefined);
+          } else {
             group.receive(1, mutate(group, undefined, { kind: 'cancel', space: testSpace, tuple }));
             group.receive(
               1,

@@ -1,4 +1,5 @@
 /** Compares the queues of a leader with a plain model that reads all tuples for each decision. */
+
 import { decodeTuple, FieldOffsets, type FieldPath, fieldPaths, matchTuple } from '@tuplet/proto';
 import test from 'ava';
 import { Prng } from '../../../../../test/prng.ts';
@@ -7,6 +8,7 @@ import type { Change, Query } from '../../../../schema/gen/coordination.ts';
 import type { Command, Definition, Limit, Settlement } from '../../../../schema/gen/log.ts';
 import type { TupleState } from '../../../../schema/gen/results.ts';
 import { noLimit, plainDefinition } from '../../../partition/grid/definition.ts';
+import { completing, incrementing } from '../../../partition/test/testing-changes.ts';
 import {
   any,
   applyDirectly,
@@ -22,8 +24,8 @@ import {
   type TestingPartition,
   take,
   template,
-  testSlot,
   testSpace,
+  transaction,
   union,
   withSession,
   write,
@@ -247,26 +249,30 @@ class Model {
     if (jobs.length === 0) return;
     const { id: tuple, revision } = random.pick(jobs);
     const settlement = random.pick<Settlement>([
-      { kind: 'complete', tuples: [], outboxMessages: [] },
-      { kind: 'complete', tuples: [], outboxMessages: [] },
       { kind: 'fail', reason: 'no', retryMs: 60, isFinal: random.chance(1, 2) },
       { kind: 'release', retryMs: 0 },
     ]);
-    this.#change({ kind: 'settle', space: testSpace, claims: [{ tuple, revision, settlement }] });
+    const claims = [{ tuple, revision, settlement }];
+    this.#change(
+      random.chance(1, 2)
+        ? transaction(completing({ tuple, revision }))
+        : { kind: 'settle', space: testSpace, claims },
+    );
   }
 
-  /** Cancels a job, or gives it another priority and kind. */
+  /** Cancels a job, or gives it another priority or kind. */
   #changeJob(): void {
     const random = this.#random;
     const jobs = this.#jobs().filter(({ key }) => key >= 0);
     if (jobs.length === 0) return;
-    const { id: tuple, revision, key } = random.pick(jobs);
-    const { bytes } = newTuple('job', key, random.below(3), random.below(2));
-    const target = { kind: 'version', tuple, revision } as const;
+    const { id: tuple, key } = random.pick(jobs);
+    const [priority, kind] = [random.below(3), random.below(2)];
+    const matching = template('job', key, priority, kind);
+    const change = random.chance(1, 2)
+      ? incrementing(matching, 2, random.below(3) - priority)
+      : incrementing(matching, 3, 1 - 2 * kind);
     this.#change(
-      random.chance(1, 2)
-        ? { kind: 'cancel', space: testSpace, tuple }
-        : { kind: 'replace', space: testSpace, target, slot: testSlot, bytes, leaseMs: undefined },
+      random.chance(1, 2) ? { kind: 'cancel', space: testSpace, tuple } : transaction(change),
     );
   }
 

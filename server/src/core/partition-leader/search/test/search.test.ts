@@ -14,6 +14,7 @@ import type { StateLimits } from '../../../../base/limits.ts';
 import type { Read } from '../../../../schema/gen/coordination.ts';
 import type { NewTuple } from '../../../../schema/gen/log.ts';
 import { levels } from '../../../../schema/levels.ts';
+import { incrementing } from '../../../partition/test/testing-changes.ts';
 import {
   any,
   applyDirectly,
@@ -25,12 +26,11 @@ import {
   query,
   range,
   read,
-  storedInt,
   type TestingPartition,
   take,
   template,
-  testSlot,
   testSpace,
+  transaction,
   union,
   withSession,
   write,
@@ -93,7 +93,7 @@ class Schedule {
     const choice = prng.below(16);
     if (choice < 3) this.#write();
     else if (choice < 5) this.#take();
-    else if (choice === 5) this.#replace();
+    else if (choice === 5) this.#increment();
     else if (choice === 6 && prng.below(3) === 0) this.#endSession();
     else if (choice === 7) group.pass(10 * prng.between(1, 3));
     else if (choice === 14) this.#renew();
@@ -146,19 +146,11 @@ class Schedule {
     this.group.receive(2, take(this.group, op, more.query.template, more));
   }
 
-  #replace(): void {
+  #increment(): void {
     const template = this.#prng.pick(this.#templates);
-    const target = { kind: 'template', template } as const;
-    const { bytes } = this.#tuple();
-    const leaseMs = undefined;
-    const change = {
-      kind: 'replace',
-      space: testSpace,
-      target,
-      slot: testSlot,
-      bytes,
-      leaseMs,
-    } as const;
+    const change = transaction(
+      incrementing(template, this.#prng.between(1, 2), this.#prng.pick([-1, 1])),
+    );
     this.group.receive(1, mutate(this.group, undefined, change));
   }
 
@@ -470,14 +462,8 @@ test('a search ends while many of the tuples that it has read change in each tur
   let turns = 0;
   for (; turns < 100 && group.take('counted').length === 0; turns += 1) {
     for (let value = 0; value < 10; value += 1) {
-      const change = {
-        kind: 'increment',
-        space: testSpace,
-        field: 2,
-        delta: storedInt(1),
-      } as const;
-      const matching = template('job', value, any);
-      group.receive(1, mutate(group, undefined, { ...change, template: matching }));
+      const change = transaction(incrementing(template('job', value, any), 2, 1));
+      group.receive(1, mutate(group, undefined, change));
     }
     group.commit();
   }

@@ -1,32 +1,27 @@
 /** What the leader of a parent does for the tuples that its child may have (protocol Y5 to Y7). */
 
 import test from 'ava';
-import type { LogIndex, PartitionId, Slot, TupleId } from '../../../../base/ids.ts';
-import type { ClaimKey } from '../../../../schema/gen/log.ts';
-import { claimExists } from '../../../partition/jobs/job-life.ts';
+import type { LogIndex, PartitionId, TupleId } from '../../../../base/ids.ts';
 import {
-  applyDirectly,
+  attemptOf,
+  incrementing,
+  numbered,
+  writing,
+} from '../../../partition/test/testing-changes.ts';
+import {
   define,
   mutate,
   newGroup,
   newTuple,
-  operation,
   put,
   type TestingPartition,
   template,
   testSlot,
   testSpace,
-  withSession,
+  transaction,
 } from '../../test/testing-bed.ts';
 
 const [other, child] = [2, 3] as [PartitionId, PartitionId];
-
-function claimIn(partition: number): ClaimKey {
-  return { tuple: (partition * 2 ** 44 + 9) as TupleId, revision: 1 as LogIndex };
-}
-
-/** The anchor began in the parent, and has moved to the child. */
-const [anchor, joined] = [claimIn(1), claimIn(other)];
 
 function split(group: TestingPartition): TestingPartition {
   const { partition: parent, state } = group;
@@ -40,25 +35,22 @@ function split(group: TestingPartition): TestingPartition {
   return group;
 }
 
-test('a release does not return joined claims if its anchor can be in a child [6.17]', (t) => {
-  const group = newGroup(1);
-  const tuples = put(group, { ...newTuple('joined'), slot: 0 as Slot });
-  const claim = { timeoutMs: undefined, failuresMax: 0, detached: true, anchor };
-  applyDirectly(group, {
-    kind: 'hand',
-    operation: operation(withSession(group), 1),
-    tuples,
-    claim,
+test('a parent does not prepare a part that was routed before its split [6.17]', (t) => {
+  const group = split(newGroup(1));
+  const part = {
+    partition: group.partition,
+    changes: numbered([writing(newTuple('job'))]),
+    reads: [],
+  };
+  group.receiveLeader({
+    kind: 'prepare',
+    attempt: attemptOf(other),
+    age: 1,
+    space: testSpace,
+    part,
+    isWork: false,
   });
-  const own = { tuple: tuples[0] as TupleId, revision: group.state.appliedIndex };
-  split(group);
-  const settlement = { kind: 'release', retryMs: 0 } as const;
-  const claims = [{ ...anchor, settlement, joined: { claims: [own] } }];
-  const settle = mutate(group, undefined, { kind: 'settle', space: testSpace, claims });
-  group.receive(1, { ...settle, layout: child });
-  group.settle();
-  t.true(claimExists(group.state, own));
-  t.deepEqual(group.kinds(), ['result']);
+  t.like(group.between, [{ to: other, message: { verdict: { kind: 'moved', child } } }]);
 });
 
 test('a parent confirms a message only after its child has the forwarded part [6.17]', (t) => {
@@ -75,23 +67,30 @@ test('a parent confirms a message only after its child has the forwarded part [6
   t.deepEqual(sent(), [`delivered ${other}`]);
 });
 
-test('the question about an anchor that is gone goes on to the child [6.17]', (t) => {
+test('a parent reports a claim as missing if it can be in a child [6.17]', (t) => {
   const group = split(newGroup(1));
-  group.receiveLeader({ kind: 'claims-query', from: other, claims: [{ claim: joined, anchor }] });
+  const claim = { tuple: (2 ** 44 + 9) as TupleId, revision: 1 as LogIndex };
+  const changes = numbered([{ action: { kind: 'claim', claim, holders: 2 } }]);
+  const part = { partition: group.partition, changes, reads: [] };
+  group.receiveLeader({
+    kind: 'prepare',
+    attempt: attemptOf(other),
+    age: 1,
+    space: testSpace,
+    part,
+    isWork: true,
+    layout: child,
+  });
   group.settle();
-  t.like(group.between[0], { to: child, message: { kind: 'claims-query', from: other } });
+  t.like(group.between, [{ message: { verdict: { kind: 'prepared', missing: [0] } } }]);
 });
 
-test('a replace cannot move a tuple to another key that has the same hash', (t) => {
+test('an increment cannot move a tuple to another key that has the same hash', (t) => {
   const group = newGroup(1);
   define(group, 'job', {});
   Object.assign(group.state.definitions.ofTag(testSpace, 'job') ?? {}, { hashKey: () => 1 });
   put(group, newTuple('job', 1));
-  const target = { kind: 'template', template: template('job', 1) } as const;
-  group.receive(
-    1,
-    mutate(group, undefined, { kind: 'replace', space: testSpace, target, ...newTuple('job', 2) }),
-  );
+  group.receive(1, mutate(group, undefined, transaction(incrementing(template('job', 1), 1, 1))));
   group.settle();
   t.like(group.take('result'), [{ result: { rejection: { cause: 'other-key' } } }]);
 });

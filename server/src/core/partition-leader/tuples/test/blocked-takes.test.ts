@@ -90,7 +90,7 @@ test('calls that wait for a tuple with several changes in flight are woken once'
   const woken = { freed: [], awake: new Fifo<() => void>(), queues: {} as Queues };
   const locks = new Locks(woken);
   const tuple = 1 as TupleId;
-  for (let count = 0; count < 3; count += 1) locks.enterChange(tuple, undefined);
+  for (let count = 0; count < 3; count += 1) locks.enterChange(tuple);
   locks.block(tuple, () => undefined);
   const awake = [1, 2, 3].map(() => {
     locks.gone(tuple);

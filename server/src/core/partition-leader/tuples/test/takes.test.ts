@@ -3,6 +3,7 @@ import test from 'ava';
 import type { CallId, Term } from '../../../../base/ids.ts';
 import { idleTimestampMs, limits } from '../../../../base/limits.ts';
 import type { SessionOperation } from '../../../../schema/gen/log.ts';
+import { incrementing } from '../../../partition/test/testing-changes.ts';
 import {
   any,
   define,
@@ -16,11 +17,11 @@ import {
   read,
   register,
   type Said,
-  storedInt,
   type TestingPartition,
   take,
   template,
   testSpace,
+  transaction,
   withSession,
   write,
 } from '../../test/testing-bed.ts';
@@ -176,8 +177,7 @@ test('W4: accepting a lapsed offer is a MISS if its tuple no longer matches', (t
   group.receive(1, register(group, op, template(any, 5)));
   const [offer] = group.take('offer');
   group.pass(210);
-  const change = { space: testSpace, template: template('count', any), field: 1 } as const;
-  const increment = { kind: 'increment', ...change, delta: storedInt(1) } as const;
+  const increment = transaction(incrementing(template('count', any), 1, 1));
   group.receive(2, mutate(group, undefined, increment));
   group.settle();
   accept(group, op, offer);

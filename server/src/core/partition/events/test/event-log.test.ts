@@ -4,7 +4,17 @@ import { limits } from '../../../../base/limits.ts';
 import type { EventPlace } from '../../../../schema/gen/results.ts';
 import { levels } from '../../../../schema/levels.ts';
 import { SnapshotCut } from '../../snapshot/snapshot.ts';
-import { away, Driver, home, loadState, op, replacing, tuple } from '../../test/testing-driver.ts';
+import { committing, incrementing } from '../../test/testing-changes.ts';
+import {
+  away,
+  Driver,
+  home,
+  loadState,
+  op,
+  record,
+  templateOf,
+  tuple,
+} from '../../test/testing-driver.ts';
 import { beforeAllEvents, readEvents } from '../../test/testing-events.ts';
 
 function place(revision: number, position: number): EventPlace {
@@ -17,12 +27,12 @@ test('each kind of event appears in commit order, and the last one of an entry i
   const write = { kind: 'write', operation: undefined, space: home } as const;
   d.do({
     ...write,
-    tuples: [tuple('a'), tuple('b', 20), tuple('c')],
+    tuples: [record(['a', 1], { leaseMs: 9 }), tuple('b', 20), tuple('c')],
     handOvers: [{ tuple: 1, to: op(away, 1) }],
   });
   const ids = d.allEvents().map((event) => event.tuple.id);
   const [a, b, c] = ids as [TupleId, TupleId, TupleId];
-  d.do(replacing(a, 2, 'A', { leaseMs: 9 }), 3);
+  d.do(committing(d.state, incrementing(templateOf('a', 1), 1, 1, a)), 3);
   d.cancel(c);
   d.end(away);
   d.do({ kind: 'expire', tuples: [a, b] }, 50);

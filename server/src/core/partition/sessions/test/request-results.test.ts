@@ -5,7 +5,16 @@ import type { Operation, RequestOperation } from '../../../../schema/gen/log.ts'
 import type { PartitionState } from '../../partition-state.ts';
 import { SnapshotCut } from '../../snapshot/snapshot.ts';
 import { stateHashOf } from '../../snapshot/state-hash.ts';
-import { Driver, home, loadState, replacing, resultIn, tuple } from '../../test/testing-driver.ts';
+import { putting } from '../../test/testing-changes.ts';
+import {
+  comparable,
+  Driver,
+  home,
+  loadState,
+  record,
+  resultIn,
+  tuple,
+} from '../../test/testing-driver.ts';
 import { RequestResults } from '../request-results.ts';
 
 function request(n: number, space: SpaceId = home): RequestOperation {
@@ -138,22 +147,13 @@ test('a user with many requests does not shorten the memory of other users and s
 test('changes of a large tuple do not shorten the memory of requests [4.16]', (t) => {
   const d = new Driver();
   write(d, request(0));
-  const tuple = d.write('a');
-  const change = (n: number, size: number) => {
-    const { revision } = d.state.tuples.stored(d.state.tuples.rowOf(tuple));
-    const bytes = new Uint8Array(size).fill(n);
-    return d.do(replacing(tuple, revision, bytes, { operation: request(n) }));
-  };
-  const first = change(1, 100);
-  for (let n = 2; n <= 20; n += 1) change(n, 1_000_000);
+  d.defineKey('k');
+  const change = (n: number) =>
+    d.commit([putting(record(['k', 1, new Uint8Array(1_000_000).fill(n)]))], request(n));
+  const first = change(1);
+  for (let n = 2; n <= 20; n += 1) change(n);
   t.like(resultIn(d.state, request(0)), { kind: 'written' });
-  t.deepEqual(change(1, 9), first, 'a small tuple is remembered');
-  const contentOf = (n: number) => {
-    const result = resultIn(d.state, request(n));
-    return result?.kind === 'replaced' ? result.new.bytes : undefined;
-  };
-  t.deepEqual(contentOf(20), new Uint8Array(1_000_000).fill(20), 'the tuple is still there');
-  t.deepEqual(contentOf(19), new Uint8Array());
+  t.deepEqual(comparable(change(1)), comparable(first));
 });
 
 test('a replica with a snapshot forgets the same results as the others', (t) => {
@@ -168,9 +168,10 @@ test('a replica with a snapshot forgets the same results as the others', (t) => 
   }
 });
 
-test('renewals, cancels and replacements are remembered like writes', (t) => {
+test('renewals, cancels and commits are remembered like writes', (t) => {
   const d = new Driver();
-  const a = d.write('a', { leaseMs: 100 });
+  d.defineKey('k');
+  const a = d.put(['k', 1, 'a'], { leaseMs: 100 });
   const renew = {
     kind: 'renew',
     operation: request(1),
@@ -180,11 +181,13 @@ test('renewals, cancels and replacements are remembered like writes', (t) => {
   } as const;
   const first = d.do(renew, 5);
   t.deepEqual(d.do(renew, 50), first);
-  const { revision } = d.state.tuples.stored(d.state.tuples.rowOf(a));
-  const replaced = d.do(replacing(a, revision, 'B', { operation: request(2) }));
-  t.like(replaced, { result: { kind: 'replaced' } });
-  t.deepEqual(d.do(replacing(a, revision, 'C', { operation: request(2) })), replaced);
-  t.deepEqual(d.ready(), ['B']);
+  const committed = d.commit([putting(record(['k', 1, 'b']))], request(2));
+  t.like(committed, { result: { kind: 'committed' } });
+  t.deepEqual(
+    comparable(d.commit([putting(record(['k', 1, 'c']))], request(2))),
+    comparable(committed),
+  );
+  t.deepEqual(d.records(), [['k', 1, 'b']]);
   t.like(d.cancel(a, request(3)), { result: { kind: 'cancelled', found: true } });
   t.like(d.cancel(a, request(3)), { result: { kind: 'cancelled', found: true } });
   t.like(d.cancel(a, request(4)), { result: { kind: 'cancelled', found: false } });

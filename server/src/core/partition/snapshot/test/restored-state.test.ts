@@ -1,9 +1,10 @@
 import { DecodeError, Reader } from '@tuplet/proto';
 import test from 'ava';
-import type { LogIndex, PartitionId, SessionId, SpaceId, TupleId } from '../../../../base/ids.ts';
+import type { PartitionId, SessionId, SpaceId, TupleId } from '../../../../base/ids.ts';
 import { described } from '../../jobs/described.ts';
 import type { PartitionState } from '../../partition-state.ts';
-import { away, Driver, home, loadState, op, tuple } from '../../test/testing-driver.ts';
+import { attemptOf, committing, completing, putting, writing } from '../../test/testing-changes.ts';
+import { away, Driver, home, loadState, op, record, tuple } from '../../test/testing-driver.ts';
 import { RestoredState } from '../restored-state.ts';
 import { SnapshotCut } from '../snapshot.ts';
 import { stateHashOf } from '../state-hash.ts';
@@ -88,65 +89,56 @@ test('a restored space skips the ids that the original cluster may have used sin
   t.true(id(opened) > id(opening));
 });
 
-test('results on their way to another partition continue, with numbers that no receiver knows [9.2]', (t) => {
+test('outcomes on their way to another partition continue, with numbers that no receiver knows [15.1]', (t) => {
   const before = held();
-  const claim = { timeoutMs: undefined, failuresMax: 0, detached: false };
-  const complete = (sequence: number, text: string): void => {
-    const id = before.write(text);
-    before.do({ kind: 'hand', operation: op(away, sequence), tuples: [id], claim });
-    before.do({
-      kind: 'settle',
-      operation: undefined,
+  const complete = (counter: number): void => {
+    const partitions = [7 as PartitionId];
+    const prepared = {
+      kind: 'abort',
+      attempt: attemptOf(1, counter),
       space: home,
-      claims: [
-        {
-          tuple: id,
-          revision: before.state.tuples.rows.revision(before.state.tuples.rowOf(id)),
-          settlement: {
-            kind: 'complete',
-            tuples: [],
-            outboxMessages: [{ partition: 7 as PartitionId, tuples: [tuple(`for ${text}`)] }],
-          },
-        },
-      ],
-    });
+      partitions,
+    } as const;
+    before.do({ ...committing(before.state), prepared });
   };
-  complete(50, 'a');
+  complete(50);
   const d = restored(chunksOf(before.state));
   const sent = (state: PartitionState): number[] =>
     state.outbox.to(7 as PartitionId).map(({ number }) => number);
   t.deepEqual(sent(d.state), [1]);
-  for (let sequence = 51; sequence < 60; sequence += 1) complete(sequence, 'b');
+  for (let sequence = 51; sequence < 60; sequence += 1) complete(sequence);
   const { sent: given } = d.state.outbox.numbers();
   const [newest] = sent(before.state).slice(-1);
   t.true((given.find(({ partition }) => partition === 7)?.number ?? 0) > (newest ?? 0));
 });
 
-test('a claim that has joined another one continues, so that an outbox message can complete it [5.14]', (t) => {
-  const before = new Driver();
-  before.know(away);
-  const joined = before.write('stock');
-  const worked = before.write('job');
-  const anchor = { tuple: (2 * 2 ** 44 + 1) as TupleId, revision: 5 as LogIndex };
-  const options = { timeoutMs: undefined, failuresMax: 0, detached: false };
-  const hand = { kind: 'hand', claim: { ...options, anchor }, tuples: [joined] } as const;
-  before.do({ ...hand, operation: op(away, 1) });
-  before.do({ ...hand, operation: op(away, 2), tuples: [worked], claim: options });
-  const d = restored(chunksOf(before.state));
-  t.deepEqual(d.ready(), ['job']);
-  const { revision } = d.state.tuples.stored(d.state.tuples.rowOf(joined));
-  const completed = { claims: [anchor, { tuple: joined, revision }] };
-  const outboxMessage = {
-    number: 1,
-    space: home,
-    tuples: [tuple('less')],
-    completed,
-    returned: undefined,
-  };
-  d.do({ kind: 'deliver', from: 2 as PartitionId, outboxMessages: [outboxMessage] });
-  t.deepEqual(d.ready(), ['job', 'less']);
-  t.like(d.state.tuples.counts(), { ready: 2, claimed: 0 });
-});
+for (const commits of [true, false])
+  test(`an intent survives a restore, until its transaction ${commits ? 'commits' : 'aborts'} [15.1]`, (t) => {
+    const before = new Driver();
+    before.know(away);
+    before.defineKey('stock');
+    before.put(['stock', 'tea', 9]);
+    const claim = before.claim(op(away, 1), before.put(['stock', 'job']));
+    const changes = [
+      completing(claim),
+      putting(record(['stock', 'tea', 8])),
+      writing(record(['sold'])),
+    ];
+    before.prepare(attemptOf(2), changes);
+    const d = restored(chunksOf(before.state));
+    t.is(d.commit([putting(record(['stock', 'tea', 0]))]).kind, 'miss');
+    d.resolve(attemptOf(2), commits);
+    t.deepEqual(
+      d.records(),
+      commits
+        ? [['stock', 'tea', 8], ['sold']]
+        : [
+            ['stock', 'tea', 9],
+            ['stock', 'job'],
+          ],
+    );
+    t.is(d.state.intents.count, 0);
+  });
 
 test('a job of a restored space keeps its finished steps [5.20]', (t) => {
   const before = held();

@@ -5,10 +5,11 @@ import { loadSync, type MessageTypeDefinition } from '@grpc/proto-loader';
 import { DecodeError, Reader } from '@tuplet/proto';
 import test from 'ava';
 import { nextLevel, supportLevelsUpTo } from '../../../../../test/supported-levels.ts';
-import type { PartitionId, SessionId, TupleId } from '../../../../base/ids.ts';
+import type { PartitionId, SessionId, SpaceId, TupleId } from '../../../../base/ids.ts';
 import { levels } from '../../../../schema/levels.ts';
 import { decodeEvent } from '../../events/event-codec.ts';
 import type { PartitionState } from '../../partition-state.ts';
+import { attemptOf, partOf, putting, taking, writing } from '../../test/testing-changes.ts';
 import {
   away,
   Driver,
@@ -16,7 +17,7 @@ import {
   loadState,
   op,
   other,
-  replacing,
+  record,
   resultIn,
   tuple,
 } from '../../test/testing-driver.ts';
@@ -58,8 +59,7 @@ function full(): Driver {
   const [a, b, c, e] = ids as [TupleId, TupleId, TupleId, TupleId];
   d.hand(op(away, 2), c, a);
   d.giveBack(away, 3);
-  const { revision } = d.state.tuples.stored(d.state.tuples.rowOf(b));
-  d.do(replacing(b, revision, 'B', { operation: op(session, 1) }));
+  d.commit([taking(b), writing(record(['B']))], op(session, 1));
   d.do({
     kind: 'renew',
     operation: { kind: 'request', requestId: 'aa', space: home },
@@ -82,6 +82,13 @@ function full(): Driver {
   d.know(third);
   d.hand(op(third, 1), ...['k', 'l', 'm', 'n', 'o'].map((text) => d.write(text, { space: 3 })));
   d.end(third);
+  const changes = [writing(record(['prepared']))];
+  d.do({
+    kind: 'prepare',
+    attempt: attemptOf(2),
+    age: 1,
+    part: partOf(d.state, changes, {}, 3 as SpaceId),
+  });
   return d;
 }
 
@@ -301,16 +308,11 @@ test('a loaded space assigns new ids, remembers requests, and gives back unackno
 
 test('tuples of 3 MiB and their replacements fit in a snapshot with small chunks', (t) => {
   const d = new Driver();
-  const big = new Uint8Array(3 * 1024 * 1024).fill(1);
-  d.do({
-    kind: 'write',
-    operation: undefined,
-    space: home,
-    tuples: [{ ...tuple('a'), bytes: big }],
-    handOvers: [],
-  });
-  const id = (2 ** 44 + 1) as TupleId;
-  d.do(replacing(id, 1, big.slice(1)));
+  const big = new Uint8Array(3 * 1024 * 1024 - 20).fill(1);
+  d.defineKey('k');
+  d.put(['k', 1, big]);
+  d.put(['k', 1, big.slice(1)]);
+  d.prepare(attemptOf(2), [putting(record(['k', 1, big.slice(2)]))]);
   const chunks = chunksOf(d.state, 262_144);
   t.true(chunks.every((chunk) => chunk.length <= 262_144));
   t.is(stateHashOf(loadState(chunks)), stateHashOf(d.state));

@@ -1,11 +1,13 @@
 /** The mechanisms of a split whose races the simulator seldom reaches. */
+
 import test from 'ava';
 import { present } from '../../../../base/assert.ts';
 import type { LogIndex, PartitionId, Slot, TupleId } from '../../../../base/ids.ts';
 import { toByteString } from '../../../../schema/fields.ts';
-import type { ClaimKey, OutboxMessage } from '../../../../schema/gen/log.ts';
+import type { OutboxMessage } from '../../../../schema/gen/log.ts';
 import { earlierOf } from '../../apply.ts';
 import { readNext } from '../../notify-listing.ts';
+import { attemptOf, writing } from '../../test/testing-changes.ts';
 import {
   away,
   Driver,
@@ -46,20 +48,6 @@ function deliver(to: Driver, message: Partial<OutboxMessage>): void {
   const number = to.state.outbox.receivedFrom(elsewhere) + 1;
   const outboxMessages = [{ number, space: home, tuples: [], ...message }];
   to.do({ kind: 'deliver', from: elsewhere, outboxMessages });
-}
-
-/** Claims a new tuple in the child's slot, without a session. */
-function claim(driver: Driver, anchor?: ClaimKey): ClaimKey {
-  const id = driver.write('job', { slot });
-  const options = { timeoutMs: undefined, failuresMax: 0, detached: false, anchor };
-  driver.know(away);
-  driver.do({
-    kind: 'hand',
-    operation: op(away, driver.state.appliedIndex),
-    tuples: [id],
-    claim: options,
-  });
-  return { tuple: id, revision: driver.state.appliedIndex };
 }
 
 const foreignClaim = { tuple: (elsewhere * 2 ** 44 + 1) as TupleId, revision: 1 as LogIndex };
@@ -112,21 +100,18 @@ test('a child rejects the operations and sessions that have ended in its parent 
   t.deepEqual([sessions.admit(op(away, 1)), sessions.admit(op(other, 1))], ['closed', 'ended']);
 });
 
-test('a parent forwards the completion of a joined claim that has moved [6.17]', (t) => {
+test('a partition does not split while it has an intent [6.17]', (t) => {
   const parent = new Driver();
-  const completed = { claims: [foreignClaim, claim(parent, foreignClaim)] };
-  split(parent);
-  deliver(parent, { completed });
-  t.like(parent.state.outbox.to(child), [{ completed }]);
+  parent.prepare(attemptOf(2), [writing(tuple('prepared'))]);
+  t.is(parent.do(command).kind, 'miss');
 });
 
-test('a completion goes to each partition that the router has named for its joined claims [6.17]', (t) => {
-  const driver = new Driver();
-  const outboxMessages = [elsewhere, child].map((partition) => ({ partition, tuples: [] }));
-  const settlement = { kind: 'complete', tuples: [], outboxMessages, layout: child } as const;
-  const claims = [{ ...claim(driver), settlement, joined: { claims: [foreignClaim] } }];
-  driver.do({ kind: 'settle', operation: undefined, space: home, claims });
-  t.deepEqual(driver.state.outbox.receivers(), [elsewhere, child]);
+test('a parent forwards the tuples of a message that belong to its child [6.17]', (t) => {
+  const parent = new Driver();
+  split(parent);
+  deliver(parent, { tuples: [tuple('stays'), tuple('moves', undefined, slot)] });
+  t.deepEqual(parent.ready(), ['stays']);
+  t.like(parent.state.outbox.to(child), [{ tuples: [{ slot }] }]);
 });
 
 test('a forwarded request does not replace a later wait of its job [6.17]', (t) => {

@@ -4,6 +4,7 @@ import type { Slot, TimestampMs, TupleId } from '../../../../../base/ids.ts';
 import type { Settlement } from '../../../../../schema/gen/log.ts';
 import { SnapshotCut } from '../../../snapshot/snapshot.ts';
 import { stateHashOf } from '../../../snapshot/state-hash.ts';
+import { completing } from '../../../test/testing-changes.ts';
 import { away, Driver, home, loadState, op } from '../../../test/testing-driver.ts';
 import type { SpaceHistory } from '../space-history.ts';
 
@@ -160,11 +161,9 @@ test('a job ends although its last step has a result that is not a value', (t) =
   const claim = { timeoutMs: undefined, failuresMax: 0, detached: false };
   driver.do({ kind: 'hand', operation: op(away, 1), tuples: [tuple], claim });
   const revision = driver.state.appliedIndex;
-  const settlements: Settlement[] = [
-    { kind: 'step', name: 'tuplet/end', result: Uint8Array.of(0xff) },
-    { kind: 'complete', tuples: [], outboxMessages: [] },
-  ];
-  const claims = settlements.map((settlement) => ({ tuple, revision, settlement }));
+  const settlement: Settlement = { kind: 'step', name: 'tuplet/end', result: Uint8Array.of(0xff) };
+  const claims = [{ tuple, revision, settlement }];
   driver.do({ kind: 'settle', operation: op(away, 2), space: home, claims });
+  driver.commit([completing({ tuple, revision })]);
   t.is(historyOf(driver).count, 1);
 });

@@ -1,0 +1,350 @@
+/** Transactions between the leaders of two partitions, with each message under the control of the test. */
+import { decodeTuple, encodeTuple, type Value } from '@tuplet/proto';
+import test from 'ava';
+import { present } from '../../../../base/assert.ts';
+import type { TupleId } from '../../../../base/ids.ts';
+import type { Reading, RequestedPart } from '../../../../schema/gen/coordination.ts';
+import type { ReadId } from '../../../../schema/gen/log.ts';
+import { describeRejection } from '../../../../schema/rejections.ts';
+import {
+  incrementing,
+  numbered,
+  putting,
+  type TestChange,
+  writing,
+} from '../../../partition/test/testing-changes.ts';
+import {
+  any,
+  define,
+  deliverBetween,
+  handed,
+  mutate,
+  newGroup,
+  newTuple,
+  operation,
+  put,
+  read,
+  type TestingPartition,
+  take,
+  template,
+  testSpace,
+  withSession,
+} from '../../test/testing-bed.ts';
+
+const accounts = template('account', any, any);
+
+/** Two partitions. Each has the account `a` with 0. */
+function newPair(): [TestingPartition, TestingPartition] {
+  const [here, there] = [newGroup(1), newGroup(2)];
+  for (const group of [here, there]) {
+    define(group, 'account', { isUnique: true });
+    put(group, newTuple('account', 'a', 0));
+  }
+  return [here, there];
+}
+
+function setting(value: number, key = 'a'): TestChange {
+  return putting(newTuple('account', key, value));
+}
+
+function part(
+  { partition }: TestingPartition,
+  changes: TestChange[],
+  ...reads: ReadId[]
+): RequestedPart {
+  return { partition, changes: numbered(changes), reads };
+}
+
+/** Sends a transaction to its home. Its age is also its call and its request id. */
+function commit(home: TestingPartition, age: number, ...parts: RequestedPart[]): void {
+  const request = {
+    kind: 'request',
+    requestId: `${age}`.padStart(4, '0'),
+    space: testSpace,
+  } as const;
+  const change = { kind: 'commit', space: testSpace, age, parts } as const;
+  home.receive(1, mutate(home, undefined, change, { call: age, operation: request }));
+  home.settle();
+}
+
+/** Delivers the messages that one partition has sent so far. */
+function send(from: TestingPartition, to: TestingPartition): void {
+  for (const { message } of from.between.splice(0)) to.receiveLeader(message);
+  to.settle();
+}
+
+function pass(ms: number, ...groups: TestingPartition[]): void {
+  for (let left = ms; left > 0; left -= 50) {
+    for (const group of groups) group.pass(50);
+    deliverBetween(...groups);
+  }
+}
+
+/** Removes the answers of commits, and returns each with its call. */
+function answers(group: TestingPartition): string[] {
+  const results = group.take('result').map(({ call, result }) => {
+    const rejection = result.kind === 'unchanged' ? result.rejection : undefined;
+    return `${call} ${rejection ? describeRejection(rejection).reason : result.kind}`;
+  });
+  return [...results, ...group.take('rejected').map(({ call, reason }) => `${call} ${reason}`)];
+}
+
+/** Asks for an account, inside a transaction or outside. */
+function ask(group: TestingPartition, reading?: Partial<Reading>, key = 'a'): void {
+  const transaction = reading && { age: 1, conflicts: 0, changes: [], takes: false, ...reading };
+  const keys = [encodeTuple(['account', key])];
+  group.receive(1, { kind: 'get', call: 900, space: testSpace, keys, transaction });
+  group.settle();
+}
+
+function checkOf(group: TestingPartition, reading: Partial<Reading> = {}, key = 'a'): ReadId {
+  ask(group, reading, key);
+  return present(group.take('found')[0]?.read, 'the read has a check');
+}
+
+function found(group: TestingPartition): Value[] {
+  return group
+    .take('found')
+    .flatMap(({ tuples }) => tuples.map(({ bytes }) => decodeTuple(bytes)[2] ?? null));
+}
+
+function balances(...groups: TestingPartition[]): Value[] {
+  return groups.flatMap((group) => {
+    ask(group);
+    return found(group);
+  });
+}
+
+/** Transaction 10 sets both accounts to 1. `there` has prepared, and its vote is on its way. */
+function prepared(): [TestingPartition, TestingPartition] {
+  const [here, there] = newPair();
+  commit(here, 10, part(here, [setting(1)]), part(there, [setting(1)]));
+  send(here, there);
+  return [here, there];
+}
+
+test('T3: a commit is answered when every partition has made its changes [15.1]', (t) => {
+  const [here, there] = prepared();
+  send(there, here);
+  t.deepEqual(answers(here), []);
+  deliverBetween(here, there);
+  t.deepEqual(answers(here), ['10 committed']);
+  t.deepEqual(balances(here, there), [1, 1]);
+});
+
+test('T4: a get, a take and a put wait for an intent [15.1]', (t) => {
+  const [here, there] = prepared();
+  send(there, here);
+  ask(there);
+  there.receive(1, take(there, operation(withSession(there), 1), template('account', 'a', 0)));
+  commit(there, 20, part(there, [incrementing(accounts, 2, 5)]));
+  t.deepEqual(there.kinds(), []);
+  deliverBetween(here, there);
+  t.deepEqual(found(there), [1]);
+  t.deepEqual(answers(there), ['20 committed'], 'the take does not get the old contents');
+  t.deepEqual(balances(there), [6]);
+});
+
+test('T4: a read does not answer "nothing" while an intent may have added a match [15.1]', (t) => {
+  const [here, there] = newPair();
+  commit(here, 10, part(here, [setting(1)]), part(there, [writing(newTuple('mail', 1, 7))]));
+  send(here, there);
+  send(there, here);
+  there.receive(1, read(5, template('mail', any, any), { waitEnded: true }));
+  there.settle();
+  t.deepEqual(there.kinds(), []);
+  deliverBetween(here, there);
+  t.deepEqual(found(there), [7]);
+});
+
+test('T4: a take gets a tuple again after the abort of its intent [15.3]', (t) => {
+  const [here, there] = prepared();
+  there.receive(1, take(there, operation(withSession(there), 1), accounts));
+  here.elect();
+  pass(1_000, here, there);
+  t.deepEqual(
+    there
+      .take('result')
+      .flatMap(handed)
+      .map(({ bytes }) => decodeTuple(bytes)[2]),
+    [0],
+  );
+});
+
+test('T5: a new leader of the home aborts the attempts of the old one when it is asked [15.1]', (t) => {
+  const [here, there] = prepared();
+  here.elect();
+  pass(1_000, here, there);
+  t.is(there.state.intents.count, 0);
+  t.deepEqual(balances(here, there), [0, 0]);
+});
+
+for (const kept of [0, 1])
+  test(`T5: after a leader change, an intent ${kept ? 'commits if the log has' : 'aborts if the log has lost'} the commit [15.1]`, (t) => {
+    const [here, there] = prepared();
+    for (const { message } of there.between.splice(0)) here.receiveLeader(message);
+    t.like(here.proposed, [{ kind: 'commit' }]);
+    here.elect(kept);
+    there.elect();
+    // The query overtakes the outcome.
+    there.pass(1_000);
+    pass(1_000, here, there);
+    t.deepEqual(balances(here, there), [kept, kept]);
+    commit(here, 10, part(here, [setting(1)]), part(there, [incrementing(accounts, 2, 1)]));
+    pass(1_000, here, there);
+    t.deepEqual(answers(here), ['10 committed']);
+    t.deepEqual(balances(here, there), [1, 1], 'the retry commits only if the first call did not');
+  });
+
+test('T5: an intent does not time out while its home is silent [15.1]', (t) => {
+  const [here, there] = prepared();
+  send(there, here);
+  there.pass(60_000);
+  there.settle();
+  t.is(there.state.intents.count, 1);
+  deliverBetween(here, there);
+  t.deepEqual(balances(here, there), [1, 1]);
+});
+
+test('T5: a request to prepare that arrives after the abort leaves no intent for long', (t) => {
+  const [here, there] = newPair();
+  commit(here, 10, part(here, [setting(1)]), part(there, [setting(1)]));
+  const late = here.between.splice(0);
+  here.pass(3_500);
+  here.between.splice(0);
+  pass(500, here, there);
+  t.deepEqual(answers(here), ['10 NO_LEADER']);
+  here.between.push(...late);
+  send(here, there);
+  t.is(there.state.intents.count, 1);
+  pass(1_000, here, there);
+  t.deepEqual(balances(here, there), [0, 0]);
+});
+
+test('T3: a new leader of a participant votes for the intent of the old one', (t) => {
+  const [here, there] = prepared();
+  there.between.splice(0);
+  there.elect();
+  pass(1_000, here, there);
+  t.deepEqual(answers(here), ['10 committed']);
+  t.deepEqual(balances(here, there), [1, 1]);
+});
+
+test('T6: a veto of another partition changes nothing, and a late copy gets it again [15.4]', (t) => {
+  const [here, there] = newPair();
+  const parts = [
+    part(here, [setting(1)]),
+    part(there, [incrementing(template('account', 'a', 5), 2, 1)]),
+  ];
+  commit(here, 10, ...parts);
+  deliverBetween(here, there);
+  commit(there, 20, part(there, [setting(5)]));
+  commit(here, 10, ...parts);
+  deliverBetween(here, there);
+  t.deepEqual(answers(here), ['10 CONDITION_FAILED', '10 CONDITION_FAILED']);
+  t.deepEqual(balances(here, there), [0, 5]);
+});
+
+for (const key of ['a', 'absent'])
+  test(`T1: a commit conflicts if another one has set the key "${key}" that it has read [15.2]`, (t) => {
+    const [here, there] = newPair();
+    const check = checkOf(there, {}, key);
+    commit(there, 20, part(there, [setting(5, key)]));
+    commit(here, 10, part(here, [setting(1)]), part(there, [], check));
+    deliverBetween(here, there);
+    t.deepEqual(answers(here), ['10 CONFLICT']);
+    t.deepEqual(balances(here), [0]);
+  });
+
+test('T1: a new leader knows no reads, so their transactions conflict [15.3]', (t) => {
+  const [here] = newPair();
+  const check = checkOf(here);
+  here.elect();
+  checkOf(here);
+  commit(here, 10, part(here, [setting(1)], check));
+  t.deepEqual(answers(here), ['10 CONFLICT']);
+});
+
+test('T2: of two transactions that each read what the other one sets, only one commits [15.1]', (t) => {
+  const [here, there] = newPair();
+  const checks = [checkOf(there, { age: 10 }), checkOf(here, { age: 20 })] as const;
+  commit(here, 10, part(here, [setting(1)]), part(there, [], checks[0]));
+  commit(there, 20, part(there, [setting(1)]), part(here, [], checks[1]));
+  pass(1_000, here, there);
+  t.deepEqual([...answers(here), ...answers(there)], ['10 committed', '20 CONFLICT']);
+  t.deepEqual(balances(here, there), [1, 0]);
+});
+
+test('T10: of two transactions that each have what the other one needs, the older one goes first [15.3]', (t) => {
+  const [here, there] = newPair();
+  commit(here, 20, part(here, [setting(20)]), part(there, [setting(20)]));
+  commit(there, 10, part(there, [setting(10)]), part(here, [setting(10)]));
+  // No time passes, so no timeout can end the deadlock.
+  deliverBetween(here, there);
+  t.deepEqual([...answers(there), ...answers(here)], ['10 committed', '20 committed']);
+  t.deepEqual(balances(here, there), [20, 20]);
+});
+
+test('T10: a newer transaction waits for an intent, and does not wound it [15.3]', (t) => {
+  const [here, there] = prepared();
+  commit(there, 20, part(there, [setting(20)]));
+  t.deepEqual(
+    there.between.map(({ message }) => message.kind),
+    ['vote'],
+  );
+  deliverBetween(here, there);
+  t.deepEqual(balances(here, there), [1, 20]);
+});
+
+test('T11: after a conflict, a read keeps newer transactions away until its commit [15.3]', (t) => {
+  const [here] = newPair();
+  const check = checkOf(here, { age: 10, conflicts: 1 });
+  commit(here, 20, part(here, [setting(20)]));
+  t.deepEqual(answers(here), []);
+  commit(here, 10, part(here, [setting(10)], check));
+  t.deepEqual(answers(here), ['10 committed', '20 committed']);
+});
+
+test('T11: a hold does not delay an older transaction [15.3]', (t) => {
+  const [here] = newPair();
+  checkOf(here, { age: 20, conflicts: 1 });
+  commit(here, 10, part(here, [setting(10)]));
+  t.deepEqual(answers(here), ['10 committed']);
+});
+
+test('T11: the hold of a client that hangs lapses after 200 ms [15.3]', (t) => {
+  const [here] = newPair();
+  const check = checkOf(here, { age: 10, conflicts: 1 });
+  commit(here, 20, part(here, [setting(20)]));
+  pass(150, here);
+  t.deepEqual(answers(here), []);
+  pass(50, here);
+  commit(here, 10, part(here, [setting(10)], check));
+  t.deepEqual(answers(here), ['20 committed', '10 CONFLICT']);
+});
+
+test('T9: a waiting transaction is answered when one of its reads changes [15.10]', (t) => {
+  const [here] = newPair();
+  const reads = [checkOf(here)];
+  here.receive(1, { kind: 'validate', call: 5, space: testSpace, age: 10, reads, waits: true });
+  commit(here, 20, part(here, [setting(1, 'other')]));
+  here.pass(60_000);
+  t.deepEqual(answers(here), ['20 committed']);
+  commit(here, 30, part(here, [setting(1)]));
+  t.deepEqual(answers(here), ['30 committed', '5 CONFLICT']);
+});
+
+test('T4: a cancel waits for an intent, and then removes the new contents [15.1]', (t) => {
+  const [here, there] = prepared();
+  const tuple: TupleId = there.state.tuples.idOf(there.state.tuples.oldest(testSpace));
+  send(there, here);
+  there.receive(
+    1,
+    mutate(there, undefined, { kind: 'cancel', space: testSpace, tuple }, { call: 5 }),
+  );
+  there.settle();
+  t.deepEqual(answers(there), []);
+  deliverBetween(here, there);
+  t.deepEqual(answers(there), ['5 cancelled']);
+  t.deepEqual(balances(here, there), [1]);
+});

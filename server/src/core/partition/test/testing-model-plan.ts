@@ -1,0 +1,185 @@
+/**
+ * The model's view of transactions: what their changes do, and what their intents lock. Only a claim and one other
+ * change can name the same tuple.
+ */
+
+import {
+  decodeTuple,
+  decodeValue,
+  encodeTuple,
+  FieldOffsets,
+  matchTuple,
+  type Template,
+} from '@tuplet/proto';
+import { unreachable } from '../../../base/assert.ts';
+import type { SpaceId, TupleId } from '../../../base/ids.ts';
+import type { Checks, ClaimAction, Effect, Part, PartChange } from '../../../schema/gen/log.ts';
+import type { ModelTuple, StateModel } from './testing-model.ts';
+
+/** The tag whose field 1 is a unique key. */
+export const keyedTag = 'k';
+
+export interface ModelPlan {
+  readonly space: SpaceId;
+  readonly effects: Effect[];
+  readonly changedKeys: unknown[];
+  readonly readTuples: readonly TupleId[];
+  readonly readKeys: readonly unknown[];
+  readonly templates: readonly Template[];
+}
+
+/** The unique key of a tuple, or of `[tag, key]`. */
+export function keyIn(bytes: Uint8Array): unknown {
+  const [tag, key] = decodeTuple(bytes);
+  return tag === keyedTag ? key : undefined;
+}
+
+function matches(template: Template, bytes: Uint8Array | undefined): boolean {
+  return bytes !== undefined && matchTuple(template, bytes, new FieldOffsets().scan(bytes));
+}
+
+export function isExpired(
+  { state, leaseEndMs = Infinity as number }: ModelTuple,
+  nowMs: number,
+): boolean {
+  return leaseEndMs <= nowMs && state !== 'handed' && state !== 'claimed';
+}
+
+function isPresent(model: StateModel, tuple: ModelTuple | undefined): tuple is ModelTuple {
+  if (tuple === undefined || isExpired(tuple, model.timestampMs)) return false;
+  return tuple.state !== 'handed' && tuple.state !== 'prepared';
+}
+
+function withKey(model: StateModel, space: SpaceId, key: unknown): ModelTuple | undefined {
+  return [...model.tuples.values()].find(
+    (tuple) =>
+      tuple.space === space && !isExpired(tuple, model.timestampMs) && keyIn(tuple.bytes) === key,
+  );
+}
+
+/** Undefined if a change is not possible, or a read has changed. Ignores intents. */
+export function planOf(
+  model: StateModel,
+  { space, changes, checks }: Omit<Part, 'locked'>,
+): ModelPlan | undefined {
+  if (checks !== undefined && !areUnchanged(model, space, checks)) return undefined;
+  const { tuples: readTuples = [], absent = [], templates = [] } = checks ?? {};
+  const readKeys = absent.map(keyIn);
+  const plan = { space, effects: [], changedKeys: [], readTuples, readKeys, templates };
+  return changes.every((change) => addChange(model, plan, change)) ? plan : undefined;
+}
+
+function areUnchanged(
+  model: StateModel,
+  space: SpaceId,
+  { since, tuples, absent }: Checks,
+): boolean {
+  return (
+    tuples
+      .map((id) => model.tuples.get(id))
+      .every((tuple) => isPresent(model, tuple) && tuple.revision <= since) &&
+    absent.every((key) => withKey(model, space, keyIn(key)) === undefined)
+  );
+}
+
+function addChange(model: StateModel, plan: ModelPlan, change: PartChange): boolean {
+  const { action, target } = change;
+  const key =
+    'tuple' in action
+      ? keyIn(action.tuple.bytes)
+      : action.kind === 'delete'
+        ? keyIn(action.key)
+        : undefined;
+  const id = action.kind === 'claim' ? action.claim.tuple : target;
+  const tuple = key === undefined ? id && model.tuples.get(id) : withKey(model, plan.space, key);
+  if (key !== undefined) plan.changedKeys.push(key);
+  if (tuple === undefined) {
+    if ('tuple' in action)
+      plan.effects.push({ kind: 'insert', tuple: undefined, contents: action.tuple });
+    return id === undefined;
+  }
+  if (!isPresent(model, tuple) || tuple.space !== plan.space) return false;
+  const claim = plan.effects.find((effect) => effect.tuple === tuple.id);
+  const effect = effectOn(tuple, change, claim);
+  if (effect === undefined) return false;
+  if (claim !== undefined) Object.assign(claim, effect);
+  else plan.effects.push({ kind: 'none', tuple: tuple.id, contents: undefined, ...effect });
+  return true;
+}
+
+/** `claim` is the effect of the same transaction on the claim of the tuple. */
+function effectOn(
+  tuple: ModelTuple,
+  { action }: PartChange,
+  claim: Effect | undefined,
+): Partial<Effect> | undefined {
+  const isBusy = tuple.state === 'claimed' && claim === undefined;
+  switch (action.kind) {
+    case 'write':
+      return claim?.completes && !tuple.restart
+        ? { kind: 'rewrite', contents: action.tuple }
+        : undefined;
+    case 'put':
+      if (action.restarts)
+        return { kind: 'debounce', contents: action.tuple, delayMsMax: action.delayMsMax };
+      return isBusy ? undefined : { kind: 'put', contents: action.tuple };
+    case 'delete':
+      return isBusy ? undefined : { kind: 'remove' };
+    case 'increment': {
+      if (isBusy || !matches(action.template, tuple.bytes)) return undefined;
+      const fields = decodeTuple(tuple.bytes);
+      const sum = Number(fields[action.field]) + Number(decodeValue(action.delta));
+      const bytes = encodeTuple(fields.with(action.field, sum));
+      return { kind: 'increment', contents: { slot: tuple.slot, bytes, leaseMs: undefined } };
+    }
+    case 'take':
+      return tuple.state === 'ready' && !tuple.stop ? { kind: 'remove', isTaken: true } : undefined;
+    case 'claim':
+      return effectOnClaim(tuple, action);
+    default:
+      return unreachable(action);
+  }
+}
+
+function effectOnClaim(
+  { state, revision, stop, steps }: ModelTuple,
+  { claim, step }: ClaimAction,
+): Partial<Effect> | undefined {
+  if (state !== 'claimed' || revision !== claim.revision || stop?.isEnding === false)
+    return undefined;
+  if (step === undefined) return { completes: true };
+  return steps.some(({ name }) => name === step.name) ? undefined : { step };
+}
+
+/** Whether one plan changes something that the other one changes or has read. */
+function disturbs(model: StateModel, one: ModelPlan, other: ModelPlan): boolean {
+  const tuples = [...other.readTuples, ...other.effects.flatMap(({ tuple }) => tuple ?? [])];
+  const isMatch = (bytes: Uint8Array | undefined): boolean =>
+    other.templates.some((template) => matches(template, bytes));
+  return (
+    one.changedKeys.some((key) => [...other.changedKeys, ...other.readKeys].includes(key)) ||
+    one.effects.some(({ tuple, contents }) => {
+      if (isMatch(contents?.bytes)) return true;
+      return (
+        tuple !== undefined && (tuples.includes(tuple) || isMatch(model.tuples.get(tuple)?.bytes))
+      );
+    })
+  );
+}
+
+/** Whether an intent is in the way of a plan. */
+export function isBlocked(model: StateModel, plan: ModelPlan): boolean {
+  return [...model.intents.values()].some(
+    (intent) =>
+      intent.space === plan.space &&
+      (disturbs(model, plan, intent) || disturbs(model, intent, plan)),
+  );
+}
+
+/** Whether an intent keeps a tuple from changing. */
+export function isProtected(model: StateModel, id: TupleId): boolean {
+  const space = model.tuples.get(id)?.space;
+  const effects: Effect[] = [{ kind: 'remove', tuple: id, contents: undefined }];
+  const nothing = { changedKeys: [], readTuples: [], readKeys: [], templates: [] };
+  return space !== undefined && isBlocked(model, { space, effects, ...nothing });
+}
