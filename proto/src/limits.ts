@@ -42,8 +42,8 @@ export interface TupleLimits {
 export const defaultTupleLimits: TupleLimits = { tupleBytesMax: limits.tupleBytesDefault };
 
 /**
- * Maximum number of tuples in a write-many, take-many or read-many (semantics 3.2, 3.6), of results
- * in a settle-many (semantics 5.12), and of items in other lists.
+ * Maximum number of tuples in a write-many, take-many or read-many (semantics 3.2, 3.6), of the
+ * reads of a transaction (semantics 15.11), and of items in other lists.
  */
 export const manyMax = 1_000;
 /** Maximum lease or wait, in ms: 100 years. Longer ones are rejected. */

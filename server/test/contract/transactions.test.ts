@@ -136,7 +136,7 @@ testInLayouts(
 
 testInLayouts(
   'an error reaches the caller only if the reads that led to it are still valid [15.3]',
-  async (t, { space, sdkClient }) => {
+  async (t, { client, space, sdkClient }) => {
     const other = (await sdkClient()).space(bank.name);
     await space.writeMany([
       ['record', 1, 0],
@@ -154,6 +154,11 @@ testInLayouts(
       });
       t.is(runs, 2);
     }
+    const { spaces } = await client.admin.describeCluster();
+    t.regex(
+      spaces.find(({ name }) => name === bank.name)?.contended[0]?.record ?? '',
+      /record.* 1/,
+    );
   },
 );
 
@@ -268,11 +273,7 @@ testInLayouts(
     await space.put(['record', 1, 20]);
     const record = ['record', 1, 20];
     t.deepEqual(
-      [
-        await space.get('record', 1),
-        await space.read(record),
-        await space.readMany(record),
-      ],
+      [await space.get('record', 1), await space.read(record), await space.readMany(record)],
       [record, record, [record]],
     );
     await space.write(['payment', 1]);

@@ -13,7 +13,7 @@ import { countedTagsMax } from '../../core/partition/store/tag-counts.ts';
 import { totalOf } from '../../core/partition/store/tuple-store.ts';
 import type { Leader } from '../../core/partition-leader/leader.ts';
 import type { Queue } from '../../core/partition-leader/search/queues/queue.ts';
-import type { SpaceLoad, TagLoad } from '../../schema/gen/coordination.ts';
+import type { ContendedRecord, SpaceLoad, TagLoad } from '../../schema/gen/coordination.ts';
 import type { SpaceQuotas } from '../../schema/gen/map.ts';
 import { type Metric, values } from './metric.ts';
 
@@ -33,7 +33,7 @@ export interface SpaceSources {
       PartitionState,
       'tuples' | 'readySinceMs' | 'eventLog' | 'readers' | 'finished'
     >;
-    readonly leader?: Pick<Leader, 'queuesOf'> | undefined;
+    readonly leader?: Pick<Leader, 'queuesOf' | 'conflictsOf'> | undefined;
   }[];
   /** Returns the number of waiting calls from this node's clients, by space. */
   readonly waiting: () => ReadonlyMap<SpaceId, number>;
@@ -50,6 +50,8 @@ interface Totals {
   oldestReadyMs: number;
   waiting: number;
   reads: number;
+  conflicts: number;
+  readonly contended: ContendedRecord[];
   quotas: SpaceQuotas | undefined;
   /** For each named reader, the highest share of the limit that it uses. 1 if it has overflowed. */
   readonly readers: Map<string, number>;
@@ -92,6 +94,8 @@ export class SpaceTotals {
         oldestReadyMs: 0,
         waiting: waitingNow.get(id) ?? 0,
         reads: readsNow.get(id) ?? 0,
+        conflicts: 0,
+        contended: [],
       });
     }
     for (const id of this.#events.keys()) if (!found.has(id)) this.#events.delete(id);
@@ -109,6 +113,7 @@ export class SpaceTotals {
           withQueued(state.tuples.tags.loads(id, clockMs), queues, clockMs);
         addTuples(totals, state, id, clockMs, queues.length > 0 ? loads() : undefined);
         totals.tags.push(loads);
+        addConflicts(totals, leader?.conflictsOf(id));
         addReaders(totals, state.readers.spaces.get(id));
         addHistory(totals, state.finished.spaces.get(id), clockMs);
       }
@@ -132,6 +137,25 @@ function addEvents(
     const seen = before?.[loggedEventKinds[event]] ?? 0;
     totals.events[event] += count < seen ? count : count - seen;
   }
+}
+
+function addConflicts(totals: Totals, found: ReturnType<Leader['conflictsOf']>): void {
+  totals.conflicts += found?.total ?? 0;
+  for (const [record, conflicts] of found?.byRecord ?? [])
+    totals.contended.push({ record, conflicts });
+}
+
+/** Number of records with conflicts that are reported for each space. */
+const contendedMax = 5;
+
+export function mostContended(records: readonly ContendedRecord[]): ContendedRecord[] {
+  // Tuples without a key have only their tag as a name, so several partitions can report it.
+  const sums = new Map<string, number>();
+  for (const { record, conflicts } of records)
+    sums.set(record, (sums.get(record) ?? 0) + conflicts);
+  return Array.from(sums, ([record, conflicts]) => ({ record, conflicts }))
+    .sort((one, other) => other.conflicts - one.conflicts)
+    .slice(0, contendedMax);
 }
 
 function addReaders({ readers }: Totals, kept: SpaceReaders | undefined): void {
@@ -214,8 +238,12 @@ export function summedTags(loads: readonly TagLoad[]): TagLoad[] {
 export function loadsOf(totals: ReadonlyMap<string, Readonly<Totals>>): SpaceLoad[] {
   const tagsMax = Math.ceil(toldTagsMax / totals.size);
   return [...totals].map(
-    ([name, { tuples, events: counts, bytes, oldestReadyMs, waiting, reads, tags }]) => ({
+    ([
       name,
+      { tuples, events: counts, bytes, oldestReadyMs, waiting, reads, tags, contended },
+    ]) => ({
+      name,
+      contended: mostContended(contended),
       tags: summedTags(tags.flatMap((read) => read())).slice(0, tagsMax),
       ...tuples,
       tupleBytes: bytes,
@@ -273,6 +301,20 @@ export function spaceMetrics(totals: ReadonlyMap<string, Readonly<Totals>>): rea
       'tuplet_space_reader_backlog_ratio',
       'Share of the limit that the events of a named reader use, in the fullest partition that this node leads. 1 if it has lost events.',
       all('reader', ({ readers }) => Object.fromEntries(readers)),
+    ),
+    values(
+      'tuplet_space_conflicts_total',
+      'Number of conflicts of transactions, in the partitions that this node leads, since it leads them.',
+      each(({ conflicts }) => conflicts),
+    ),
+    values(
+      'tuplet_space_record_conflicts',
+      'Recent conflicts of the 5 records with the most, in the partitions that this node leads. Halved each minute.',
+      all('record', ({ contended }) =>
+        Object.fromEntries(
+          mostContended(contended).map(({ record, conflicts }) => [record, conflicts]),
+        ),
+      ),
     ),
     ...historyMetrics(totals),
     values(

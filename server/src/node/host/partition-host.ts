@@ -381,7 +381,7 @@ export class PartitionHost {
     readonly partition: PartitionId;
     readonly clockMs: TimestampMs | undefined;
     readonly state: PartitionState;
-    readonly leader: Pick<Leader, 'queuesOf'> | undefined;
+    readonly leader: Pick<Leader, 'queuesOf' | 'conflictsOf'> | undefined;
   }[] {
     const { nowMs } = this.#parts.loop;
     return this.#parts.groups.partitions.map((group) => ({

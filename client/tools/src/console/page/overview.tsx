@@ -70,6 +70,7 @@ export function Overview({
       </p>
       <Kinds sample={sample} />
       <Records sample={sample} />
+      <Conflicts sample={sample} />
       {answer !== undefined && answer.series.times.length > 0 && (
         <Charts series={answer.series} space={space} />
       )}
@@ -77,6 +78,23 @@ export function Overview({
         <Spaces sample={sample} trends={answer?.trends ?? {}} />
       )}
     </>
+  );
+}
+
+function Conflicts({ sample }: { readonly sample: Sample }): JSX.Element | null {
+  const records = sample.spaces.flatMap(({ name, contended }) =>
+    contended.map((each) => ({ ...each, space: name })),
+  );
+  if (records.length === 0) return null;
+  return (
+    <p class="records">
+      <span class="hint">Records that make transactions run again:</span>{' '}
+      {records.map(({ space, record, conflicts }) => (
+        <span key={`${space} ${record}`} class="count">
+          <bdi>{record}</bdi> in {space} ({some(conflicts, 'conflict')})
+        </span>
+      ))}
+    </p>
   );
 }
 

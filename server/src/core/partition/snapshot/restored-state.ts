@@ -1,8 +1,8 @@
 /**
  * Creates a partition of a new cluster from a snapshot in a backup. Contains the tuples of the old
  * cluster, and the finished steps of their work. Tuples that were handed over or claimed are returned
- * to the space. Claims that have joined others continue, because an outbox message may complete
- * them (J2). Sessions, request results and events are left out, because they belong to clients of
+ * to the space. Intents stay, because an outbox message may commit
+ * them (T5). Sessions, request results and events are left out, because they belong to clients of
  * the old cluster. Named readers keep their events, and spaces their history. Jobs that wait for tuples
  * begin their waits again, because the snapshots of other partitions can be older or newer.
  */

@@ -31,7 +31,7 @@ import type {
   ReplicaRole,
 } from '../../../schema/gen/map.ts';
 import type { Caller } from '../../access/caller.ts';
-import { summedTags } from '../../monitoring/space-metrics.ts';
+import { mostContended, summedTags } from '../../monitoring/space-metrics.ts';
 import { positive } from '../decode.ts';
 import { RejectedError } from '../rejected.ts';
 import type { AdminMethods } from './admin.ts';
@@ -189,7 +189,9 @@ function visibleTo(
     spaces: spaces
       .filter(({ name = '' }) => caller.has('observe', name))
       // A tag is a field of tuples.
-      .map((load) => (caller.has('read', load.name ?? '') ? load : { ...load, tags: [] })),
+      .map((load) =>
+        caller.has('read', load.name ?? '') ? load : { ...load, tags: [], contended: [] },
+      ),
     waiting: waiting
       .filter(({ space = '' }) => caller.has('observe', space))
       // A template contains values of the tuple that the call waits for.
@@ -371,8 +373,9 @@ function sumOf(one: SpaceLoad, other: SpaceLoad | undefined): SpaceLoad {
   if (other === undefined) return one;
   const sum: { -readonly [K in keyof SpaceLoad]: SpaceLoad[K] } = { ...one };
   sum.tags = summedTags([...one.tags, ...other.tags]);
+  sum.contended = mostContended([...one.contended, ...other.contended]);
   for (const [name, count] of Object.entries(other) as [keyof SpaceLoad, number][]) {
-    if (name === 'name' || name === 'tags') continue;
+    if (name === 'name' || name === 'tags' || name === 'contended') continue;
     sum[name] = name === 'oldestReadyMs' ? Math.max(sum[name], count) : sum[name] + count;
   }
   return sum;
