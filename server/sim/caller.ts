@@ -10,13 +10,13 @@ import type { Recorder } from './check/recorder.ts';
 import { type AnyAsked, bodyOf, type Told } from './client.ts';
 import type { Link, Net } from './network.ts';
 import type { SimProcess } from './scheduler.ts';
-import { answerOf, reasonOf, spaceReference } from './wire.ts';
+import { type AnswerJson, answerOf, reasonOf, spaceReference } from './wire.ts';
 
 /** Milliseconds after which it abandons a change with an unknown outcome. */
 const sendingsMax = 30;
 const pauseMsMax = 1_000;
 
-const { take, takeMany, write, writeIfAbsent, replace, increment, settle, cancel } =
+const { take, takeMany, write, commit, settle, cancel } =
   contract.TupleSpaceService.methods;
 
 /** The method of each operation, and for takes the field with the wait. */
@@ -28,14 +28,12 @@ const methods: {
   claim: { path: take.path, wait: 4 },
   'claim-many': { path: takeMany.path, wait: 6 },
   write,
-  'write-if-absent': writeIfAbsent,
-  increment,
-  complete: settle,
+  increment: commit,
+  complete: commit,
   fail: settle,
   release: settle,
   extend: settle,
   step: settle,
-  replace,
   cancel,
 };
 
@@ -135,10 +133,12 @@ export class SimCaller {
     call.link?.close();
     if (bytes[0] === 1) {
       const { reason, definite } = reasonOf(bytes.subarray(1));
-      this.#failed(call, reason, definite);
-      return;
-    }
-    const { outcome, result } = answerOf(call.name, bytes, 1, bytes.length);
+      if (reason === 'CONDITION_FAILED') this.#succeeded(call, { outcome: 'nothing', result: {} });
+      else this.#failed(call, reason, definite);
+    } else this.#succeeded(call, answerOf(call.name, bytes, 1, bytes.length));
+  }
+
+  #succeeded(call: OpenCall, { outcome, result }: AnswerJson): void {
     const foundNothing = outcome === 'nothing' || result.cancelled === false;
     // An earlier attempt may have removed or changed what this one did not find.
     if (foundNothing && call.isInDoubt && !this.#options.isExact)
@@ -148,9 +148,9 @@ export class SimCaller {
 
   #failed(call: OpenCall, reason: string, isDefinite: boolean): void {
     call.link = undefined;
-    // An earlier attempt may have ended the claim or changed the tuple, and its result may have been
+    // An earlier attempt may have ended the claim, and its result may have been
     // forgotten. Servers retry, too, when a leader changes.
-    const isLost = reason === 'CLAIM_LOST' || reason === 'REVISION_CHANGED';
+    const isLost = reason === 'CLAIM_LOST';
     call.isInDoubt ||= !isDefinite || (isLost && !this.#options.isExact);
     if (!call.isInDoubt) this.#end(call, 'failed', { reason });
     else if (call.takes || isLost) this.#end(call, 'unknown', { reason });

@@ -35,12 +35,10 @@ import { allSpaces } from './workload.ts';
 export type Asked =
   | 'write'
   | 'write-many'
-  | 'write-if-absent'
   | 'read'
   | 'take'
   | 'read-many'
   | 'take-many'
-  | 'replace'
   | 'increment'
   | 'count'
   | 'renew'
@@ -52,66 +50,56 @@ export type Settling = 'complete' | 'fail' | 'release' | 'extend' | 'step';
 /** All operations, including those of workers. */
 export type AnyAsked = Asked | 'claim' | 'claim-many' | Settling;
 
+const noClaim = { id: 0, revision: 0 };
+
 const kindOf: Readonly<Record<AnyAsked, CallName & keyof typeof TupleSpaceService.methods>> = {
   write: 'write',
   'write-many': 'writeMany',
-  'write-if-absent': 'writeIfAbsent',
   read: 'read',
   take: 'take',
   'read-many': 'readMany',
   'take-many': 'takeMany',
-  replace: 'replace',
-  increment: 'increment',
+  increment: 'commit',
   count: 'count',
   renew: 'renew',
   cancel: 'cancel',
   claim: 'take',
   'claim-many': 'takeMany',
-  complete: 'settleMany',
-  fail: 'settleMany',
-  release: 'settleMany',
-  extend: 'settleMany',
-  step: 'settleMany',
+  complete: 'commit',
+  fail: 'settle',
+  release: 'settle',
+  extend: 'settle',
+  step: 'settle',
 };
 
-function isSettling(operation: AnyAsked): operation is Settling {
-  return kindOf[operation] === 'settleMany';
-}
-
-/** Writes a claim as field `first`, and its outcome as one of the next four. */
-function settle(request: Request, first: number, operation: Settling, asked: ArgumentsJson) {
-  const { version = { id: 0, revision: 0 }, tuples = [], retryMs, timeoutMs } = asked;
-  request.version(first, version);
+/** The body of a Settle. */
+function settle(operation: Exclude<Settling, 'complete'>, asked: ArgumentsJson): Request {
+  const { version = noClaim, retryMs, timeoutMs } = asked;
+  const request = new Request().version(3, version);
   switch (operation) {
-    case 'complete':
-      request.nested(first + 1, () => request.items(1, tuples, asked));
-      break;
     case 'fail':
-      request.nested(first + 2, () => request.text(1, 'no').duration(2, retryMs));
-      break;
+      return request.nested(5, () => request.text(1, 'no').duration(2, retryMs));
     case 'release':
-      request.nested(first + 3, () => request.duration(1, retryMs));
-      break;
+      return request.nested(6, () => request.duration(1, retryMs));
     case 'extend':
-      request.duration(first + 4, timeoutMs);
-      break;
+      return request.duration(7, timeoutMs);
     case 'step':
-      request.nested(first + 6, () => request.text(1, asked.step ?? ''));
-      break;
+      return request.nested(9, () => request.text(1, asked.step ?? ''));
     default:
-      unreachable(operation);
+      return unreachable(operation);
   }
-  for (const joined of asked.joined ?? []) request.version(first + 5, joined);
-  for (const returned of asked.returned ?? []) request.version(first + 7, returned);
-  return request;
 }
 
-/**
- * The body of the request: everything except space, identity and wait. A claim is settled in its
- * own way.
- */
+/** The body of a Commit. Each function writes one change. */
+function commit(changes: readonly ((request: Request) => void)[]): Request {
+  const request = new Request();
+  return request.nested(3, () => {
+    for (const change of changes) request.nested(3, () => change(request));
+  });
+}
+
+/** The body of the request: everything except space, identity and wait. */
 export function bodyOf(operation: AnyAsked, asked: ArgumentsJson): Request {
-  if (isSettling(operation)) return settle(new Request(), 3, operation, asked);
   const { tuple = [], template = null, leaseMs, timeoutMs } = asked;
   const request = new Request();
   switch (operation) {
@@ -119,11 +107,6 @@ export function bodyOf(operation: AnyAsked, asked: ArgumentsJson): Request {
       return request.tuple(3, tuple).duration(4, leaseMs).duration(5, asked.delayMs);
     case 'write-many':
       return request.items(3, asked.tuples ?? [], asked);
-    case 'write-if-absent':
-      return request
-        .tuple(3, tuple)
-        .duration(4, leaseMs)
-        .template(5, asked.absent ?? []);
     case 'read':
     case 'count':
       return request.template(2, template);
@@ -136,10 +119,7 @@ export function bodyOf(operation: AnyAsked, asked: ArgumentsJson): Request {
     case 'take':
       return request.template(3, template);
     case 'claim':
-      return request.template(3, template).nested(5, () => {
-        request.duration(1, timeoutMs);
-        if (asked.joins !== undefined) request.version(3, asked.joins);
-      });
+      return request.template(3, template).nested(5, () => request.duration(1, timeoutMs));
     case 'take-many':
       return request
         .template(3, template)
@@ -151,29 +131,21 @@ export function bodyOf(operation: AnyAsked, asked: ArgumentsJson): Request {
         .uint(4, asked.max ?? 1)
         .uint(5, asked.min ?? 0)
         .nested(7, () => request.duration(1, timeoutMs));
-    case 'replace':
-      if (asked.version === undefined) request.template(3, template);
-      else request.version(asked.claimed === true ? 7 : 4, asked.version);
-      return request.tuple(5, tuple).duration(6, leaseMs);
     case 'increment':
-      return request
-        .template(3, template)
-        .uint(4, asked.field ?? 0)
-        .int(5, Number(asked.delta ?? 1));
+      return commit([(change) => change.increment(4, asked)]);
+    case 'complete':
+      return commit([
+        (change) => change.version(6, asked.version ?? noClaim),
+        ...(asked.tuples ?? []).map((each) => (change: Request) => change.items(1, [each], asked)),
+      ]);
     case 'renew':
       return request.uint(3, asked.tupleId ?? 0).duration(4, leaseMs);
     case 'cancel':
       request.uint(3, asked.tupleId ?? 0);
       return asked.claimed === true ? request.nested(4, () => request) : request;
     default:
-      return unreachable(operation);
+      return settle(operation, asked);
   }
-}
-
-/** The body of a SettleMany with one claim, as the SDK sends it. */
-function settleManyBody(operation: Settling, asked: ArgumentsJson): Request {
-  const request = new Request();
-  return request.nested(3, () => settle(request, 1, operation, asked));
 }
 
 /** Called when an operation ends. `cancelled`: it had been cancelled before. */
@@ -222,7 +194,8 @@ class RecordedOperation extends Operation {
     }
     const { reason, definite } = error;
     const cancelled = reason === 'CANCELLED' && definite;
-    this.#tell(this, cancelled ? 'cancelled' : definite ? 'failed' : 'unknown', { reason });
+    if (reason === 'CONDITION_FAILED') this.#tell(this, 'nothing', {});
+    else this.#tell(this, cancelled ? 'cancelled' : definite ? 'failed' : 'unknown', { reason });
   }
 }
 
@@ -326,7 +299,7 @@ export class SimClient {
   /** Starts an operation. `told` is called when it ends. `waitMs` null: waits forever. */
   start(name: AnyAsked, asked: ArgumentsJson, timeoutMs: number, told: Told): void {
     const id = this.#recorder.invoke(this.process.name, name, asked);
-    const body = isSettling(name) ? settleManyBody(name, asked) : bodyOf(name, asked);
+    const body = bodyOf(name, asked);
     const kind = kindOf[name];
     const value = TupleSpaceService.methods[kind].request.decode(body.finish(), 'reject');
     const waitMs = asked.waitMs === null ? Number.POSITIVE_INFINITY : (asked.waitMs ?? 0);
@@ -346,13 +319,9 @@ export class SimClient {
         this.#onClosed(session, ended.sequence);
       }
       if (name.startsWith('claim')) this.#hold(ended, result.found ?? []);
-      const isEnding = isSettling(name) && name !== 'extend' && name !== 'step';
-      const isEnded = isEnding && outcome === 'ok';
-      const { version, joined = [], returned = [] } = asked;
-      if (version !== undefined && (isEnded || result.reason === 'CLAIM_LOST'))
-        this.#claims.get(tokenOf(version))?.();
-      if (isEnded)
-        for (const claimed of [...joined, ...returned]) this.#claims.get(tokenOf(claimed))?.();
+      const isEnded = outcome === 'ok' && name !== 'extend' && name !== 'step';
+      if (asked.version !== undefined && (isEnded || result.reason === 'CLAIM_LOST'))
+        this.#claims.get(tokenOf(asked.version))?.();
       const isOver = ended.cancelError !== undefined || this.#closed;
       told(outcome, result, isOver || this.#cancelled.has(ended));
     });

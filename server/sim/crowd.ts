@@ -11,7 +11,6 @@ import { Follower } from './notify-client.ts';
 import type { RunRecord } from './run-record.ts';
 import { type Scheduler, SimProcess } from './scheduler.ts';
 import type { Settings } from './settings.ts';
-import { Transfers } from './transfers.ts';
 import {
   type Application,
   jobDefinitions,
@@ -41,8 +40,6 @@ interface Live {
 /** A worker. */
 interface Worker extends Live {
   readonly client: SimClient;
-  /** Whether it transfers money. */
-  readonly isBank: boolean;
 }
 
 /** Number of workers with a session that do jobs, and of the open operations of each worker. */
@@ -56,14 +53,12 @@ const jobKinds: readonly EventKindJson[] = ['CLAIMED', 'COMPLETED', 'FAILED', 'D
 
 /** The behaviour of callers without a session, as far as it differs. */
 const callerWeights: Weights = {
-  write: 30,
+  write: 35,
   'write-many': 0,
-  'write-if-absent': 5,
   read: 0,
   take: 45,
   'read-many': 0,
   'take-many': 10,
-  replace: 0,
   increment: 10,
   count: 0,
   renew: 0,
@@ -74,7 +69,7 @@ const callerWeights: Weights = {
  * Their results are kept for five minutes of the partition's clock (semantics 4.16). If that clock
  * can jump, retries are not exact.
  */
-const noChanges = { write: 0, 'write-if-absent': 0, increment: 0 } as const;
+const noChanges = { write: 0, increment: 0 } as const;
 
 /** What clients need from their world. */
 export interface CrowdPlace {
@@ -103,8 +98,6 @@ export class Crowd {
   readonly #restarts: () => number;
   readonly #closed: (session: number, sequence: number) => void;
   readonly #clients: LiveClient[] = [];
-  /** The workers that transfer money. */
-  readonly #banks: Worker[] = [];
   readonly #following = new Set<Follower>();
   #clientsMade = 0;
   #followers = 0;
@@ -161,15 +154,6 @@ export class Crowd {
     for (let lane = 0; lane < this.#settings.lanes; lane++) this.#think(live);
   }
 
-  /** Pauses a worker that transfers money until its session is over. */
-  pauseBank(random: Prng): void {
-    if (this.#banks.length === 0) return;
-    const { process } = random.pick(this.#banks).client;
-    const forMs = Math.ceil(1.3 * this.#settings.leaseMs);
-    process.pause(forMs);
-    this.#record.recorder.fault('pause', { process: process.name, forMs });
-  }
-
   #newClient(name: string, random: Prng): SimClient {
     // Never slower than the node's clock, so that a lease ends at the client first (S2).
     const driftPpm = random.below(200);
@@ -215,21 +199,17 @@ export class Crowd {
   }
 
   #startWorkers(): void {
-    for (let each = 0; each < workers; each++) this.#addWorker(false);
-    for (let each = 0; each < this.#settings.banks; each++) this.#addWorker(true);
+    for (let each = 0; each < workers; each++) this.#addWorker();
     const options = { hasSession: false, writes: !this.#settings.wallJumps };
     this.#addCaller((name, random) => new JobApplication(name, random, options));
   }
 
-  #addWorker(isBank: boolean): void {
+  #addWorker(): void {
     const name = `w${++this.#workers}`;
     const random = new Prng(this.#settings.seed, `worker/${name}`);
     const client = this.#newClient(name, random);
-    const workload = isBank
-      ? new Transfers(name, random.fork('transfers'))
-      : new JobApplication(name, random.fork('jobs'), { hasSession: true, writes: true });
-    const worker: Worker = { client, workload, random, isOther: true, isBank };
-    if (isBank) this.#banks.push(worker);
+    const workload = new JobApplication(name, random.fork('jobs'), { hasSession: true, writes: true });
+    const worker: Worker = { client, workload, random, isOther: true };
     const last = (): void => {
       if (!client.open || !this.#working) return;
       this.#record.count('a worker died as it received a claim');
@@ -271,15 +251,14 @@ export class Crowd {
 
   /** It is killed, or sometimes closed normally, and another one replaces it. */
   #endWorker(worker: Worker): void {
-    const { client, random, isBank } = worker;
-    if (isBank) this.#banks.splice(this.#banks.indexOf(worker), 1);
+    const { client, random } = worker;
     const { process } = client;
     if (random.chance(1, 4)) client.close();
     else {
       client.kill();
       this.#network.processGone(process);
     }
-    this.#after(random.between(1, 500), () => this.#addWorker(isBank));
+    this.#after(random.between(1, 500), () => this.#addWorker());
   }
 
   /** It abandons calls, and its connections break. */

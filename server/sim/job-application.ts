@@ -3,7 +3,7 @@
  * time, late, twice, or not at all.
  */
 import type { Prng } from '../test/prng.ts';
-import type { ArgumentsJson, FoundJson, OutcomeJson, ResultJson } from './check/history.ts';
+import type { ArgumentsJson, OutcomeJson, ResultJson } from './check/history.ts';
 import type { MatcherJson, TemplateJson, TupleJson } from './check/values.ts';
 import type { AnyAsked } from './client.ts';
 import { type Application, isPinned, jobSpace, type Plan } from './workload.ts';
@@ -18,7 +18,6 @@ const keysCount = 3;
 const timeoutMsMax = 2_500;
 
 type Version = NonNullable<ArgumentsJson['version']>;
-type Held = Version & Pick<FoundJson, 'tuple'>;
 
 /** The preferences of the workers of one run. */
 export interface JobOptions {
@@ -34,7 +33,7 @@ export class JobApplication implements Application {
   readonly #random: Prng;
   readonly #options: JobOptions;
   /** This worker's claims, including some that it has ended or lost. */
-  readonly #held: Held[] = [];
+  readonly #held: Version[] = [];
   readonly #dead: Version[] = [];
   #uniques = 0;
 
@@ -63,20 +62,15 @@ export class JobApplication implements Application {
   }
 
   saw(_asked: ArgumentsJson, _outcome: OutcomeJson, { found = [] }: ResultJson): void {
-    for (const { id, revision, state, tuple } of found) {
-      if (state === 'claimed') this.#held.push({ id, revision, tuple });
+    for (const { id, revision, state } of found) {
+      if (state === 'claimed') this.#held.push({ id, revision });
       if (state === 'dead') this.#dead.push({ id, revision });
     }
   }
 
   #write(): Plan<AnyAsked> {
-    const tag = this.#random.pick(jobTags);
-    const tuple = this.#tuple(tag);
-    if (!this.#random.chance(1, 8)) {
-      return this.#plan('write', { space, tuple, ...this.#times() });
-    }
-    const absent = [{ matchers: [{ actual: tag }, { actual: tuple[1] ?? 0 }], rest: true }];
-    return this.#plan('write-if-absent', { space, tuple, absent });
+    const tuple = this.#tuple(this.#random.pick(jobTags));
+    return this.#plan('write', { space, tuple, ...this.#times() });
   }
 
   #claim(): Plan<AnyAsked> {
@@ -103,7 +97,7 @@ export class JobApplication implements Application {
     return this.#plan('take', { space, template, pinned: isPinned(template), waitMs });
   }
 
-  #settle(held: Held): Plan<AnyAsked> {
+  #settle(held: Version): Plan<AnyAsked> {
     const random = this.#random;
     // Some claims are ended twice. The second call must change nothing.
     if (random.chance(1, 6)) this.#held.push(held);
@@ -115,7 +109,7 @@ export class JobApplication implements Application {
     }
     if (random.chance(1, 5) && this.#options.writes) {
       this.#held.push(held);
-      return this.#progress(held, asked);
+      return this.#plan('step', { ...asked, step: String(this.#tuple('')[2]) });
     }
     const at = random.below(100);
     if (at < 60 && this.#options.writes) {
@@ -128,14 +122,6 @@ export class JobApplication implements Application {
     if (at < 87) return this.#plan('release', { ...asked, ...this.#retry() });
     this.#held.push(held);
     return this.#plan('extend', { ...asked, timeoutMs: random.between(50, timeoutMsMax) });
-  }
-
-  /** Stores a step, or saves new content with the same tag and key. */
-  #progress({ tuple: [tag, key = 0] }: Held, asked: ArgumentsJson): Plan<AnyAsked> {
-    const [, , unique, amount] = this.#tuple('');
-    if (this.#random.chance(1, 2)) return this.#plan('step', { ...asked, step: String(unique) });
-    const tuple = [tag ?? '', key, unique ?? '', amount ?? 0];
-    return this.#plan('replace', { ...asked, claimed: true, tuple });
   }
 
   /** A dead tuple is revived or removed. */

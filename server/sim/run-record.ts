@@ -90,6 +90,8 @@ export class RunRecord {
       for (const partition of seen.partitions) {
         const state = seen.stateOfPartition(partition);
         state.verify();
+        const { count } = state.intents;
+        if (count > 0) this.say('intents', `partition ${partition} still has ${count} intent(s)`);
         if (state.outbox.count === 0) continue;
         this.say(
           'outbox',
@@ -131,6 +133,7 @@ export class RunRecord {
       const state = seen.stateOfPartition(partition);
       for (let row = state.tuples.oldest(record.id); row >= 0; row = state.tuples.rows.next(row)) {
         const stored = state.tuples.stored(row);
+        if (stored.state === 'prepared') this.say('intents', `tuple ${stored.id} is still prepared`);
         found.push({
           id: stored.id,
           partition,

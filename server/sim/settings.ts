@@ -36,7 +36,7 @@ export interface Settings {
   readonly clients: number;
   /** Concurrent operations of one client. */
   readonly lanes: number;
-  /** Workers that transfer money. */
+  /** Clients that run transactions. */
   readonly banks: number;
   readonly thinkMsMax: number;
   /** The work ends after so many operations, or after `workMs`. */
@@ -119,7 +119,6 @@ const shapes: Readonly<Record<Profile, Shape>> = {
           write: 34,
           take: isCalm ? 68 : 34,
           'write-many': isCalm ? 0 : 8,
-          replace: 2,
         },
       },
     };
@@ -163,7 +162,7 @@ const shapes: Readonly<Record<Profile, Shape>> = {
       foreverPercent: 50,
       unpinnedPercent: random.pick([15, 60]),
       leasePercent: random.pick([15, 60]),
-      weights: { ...base.workload.weights, write: 34, 'write-if-absent': 10, take: 30 },
+      weights: { ...base.workload.weights, write: 44, take: 30 },
     },
   }),
   // Snapshots are written all the time, with slow syncs, while everything else happens.

@@ -197,7 +197,7 @@ export class Tap {
     const { ready } = this.#knownOf(partition);
     if (ready === undefined) return;
     const states = descendants(seen.map.splits, partition).map(seen.stateOfPartition);
-    const names = [...this.#streams.keys(), ...this.#followed.keys()];
+    const names = [...new Set([...this.#streams.keys(), ...this.#followed.keys()])];
     const ids = names.flatMap((name) => seen.map.space(name)?.id ?? []);
     let count = 0;
     for (const [id, state] of ids.flatMap((id) => states.map((state) => [id, state] as const))) {
@@ -339,12 +339,16 @@ export class Tap {
       return;
     }
     if (event.kind === 'dead' || removes.has(event.kind)) known.ends.push(event);
+    // A record outlasts its job if it starts over, so the event is not that of an end.
+    if (event.kind === 'replaced' || (event.kind === 'returned' && event.tuple.deliveries === 0))
+      for (const outcome of ['completed', 'cancelled'] as const)
+        this.removable.add(endText({ tuple: event.tuple, outcome, endedAtMs: event.timestampMs }));
     const space = this.#nameOf(host, event.space);
     const json = eventOf(partition, space, event);
     const text = this.#textOf(host, partition, event);
     known.events.set(keyOf(event.place), { atMs: event.timestampMs, text });
     const { id, state } = event.tuple;
-    if (state === 'ready' && !removes.has(event.kind)) ready?.set(id, formOf(event.tuple));
+    if (state === 'ready' && event.kind !== 'taken' && !removes.has(event.kind)) ready?.set(id, formOf(event.tuple));
     else ready?.delete(id);
     this.#followed.get(space)?.(partition, event);
     const stream = this.#streams.get(space);

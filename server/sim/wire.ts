@@ -6,6 +6,7 @@
 import type { WriteOutcome } from '@tuplet/client';
 import {
   decodeTuple,
+  decodeValue,
   Float,
   Kind,
   type MatcherSpec,
@@ -17,7 +18,7 @@ import {
   writeTemplate,
   writeTuple,
 } from '@tuplet/proto';
-import { assert } from '../src/base/assert.ts';
+import { assert, present } from '../src/base/assert.ts';
 import type { TupleState } from '../src/schema/gen/results.ts';
 import type {
   ArgumentsJson,
@@ -130,16 +131,19 @@ export class Request {
   items(
     field: number,
     tuples: readonly TupleJson[],
-    { leaseMs, delayMs, replaces }: Pick<ArgumentsJson, 'leaseMs' | 'delayMs' | 'replaces'>,
+    { leaseMs, delayMs }: Pick<ArgumentsJson, 'leaseMs' | 'delayMs'>,
   ): this {
-    for (const [at, tuple] of tuples.entries())
-      this.nested(field, () =>
-        this.tuple(1, tuple)
-          .duration(2, leaseMs)
-          .duration(3, delayMs)
-          .uint(4, replaces?.[at] ?? 0),
-      );
+    for (const tuple of tuples)
+      this.nested(field, () => this.tuple(1, tuple).duration(2, leaseMs).duration(3, delayMs));
     return this;
+  }
+
+  increment(field: number, asked: Pick<ArgumentsJson, 'template' | 'field' | 'delta'>): this {
+    return this.nested(field, () =>
+      this.template(1, asked.template ?? null)
+        .uint(2, asked.field ?? 0)
+        .int(3, Number(asked.delta ?? 1)),
+    );
   }
 
   /** A message, empty if `write` writes nothing. */
@@ -148,7 +152,7 @@ export class Request {
     return this;
   }
 
-  /** The states that a read finds; none: ready and claimed. */
+  /** The states that a read finds; none: all but handed. */
   states(field: number, states: readonly TupleState[]): this {
     if (states.length === 0) return this;
     return this.nested(field, () => {
@@ -372,24 +376,15 @@ export function answerOf(
 ): AnswerJson {
   const fields = fieldsOf(bytes, start, end);
   switch (operation) {
-    case 'write':
-    case 'write-if-absent': {
+    case 'write': {
       const written = writtenOf(message(fields, 1));
       return written === undefined
         ? { outcome: 'nothing', result: {} }
         : { outcome: 'ok', result: { written } };
     }
-    case 'replace': {
-      const written = writtenOf(message(fields, 1));
-      const replaced = message(fields, 2);
-      if (written === undefined || replaced === undefined)
-        return { outcome: 'nothing', result: {} };
-      return { outcome: 'ok', result: { written, replaced: foundOf(replaced) } };
-    }
     case 'increment': {
-      const found = message(fields, 1);
-      if (found === undefined) return { outcome: 'nothing', result: {} };
-      return { outcome: 'ok', result: { found: [foundOf(found)] } };
+      const sum = present(message(fields, 3), 'an increment has a sum');
+      return { outcome: 'ok', result: { sum: Number(decodeValue(sum)) } };
     }
     case 'count':
       return { outcome: 'ok', result: { count: number(fields, 1) } };
@@ -408,10 +403,7 @@ export function answerOf(
     case 'release':
     case 'extend':
     case 'step':
-      // The positions of lost claims; an answer about a single claim has none.
-      return fields.has(1)
-        ? { outcome: 'failed', result: { reason: 'CLAIM_LOST' } }
-        : { outcome: 'ok', result: {} };
+      return { outcome: 'ok', result: {} };
     default:
       return waited(fields);
   }

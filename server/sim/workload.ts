@@ -36,11 +36,11 @@ const keyLimit = { tag: 'errand', fields: [1], atOnce: 2, max: 3, perMs: 700 };
 /** The space of the workers. */
 export const jobSpace: SimSpace = { name: 'jobs', failuresMax: 3, ordered, keyLimit };
 
-/** The space of transfers between accounts. */
+/** The space of transactions. */
 export const bankSpace: SimSpace = { name: 'bank', failuresMax: 0 };
 
 /** With several tags, most transfers span two partitions. */
-export const accountTags: readonly string[] = ['account', 'deposit', 'loan', 'wallet'];
+export const accountTags: readonly string[] = ['account a', 'account b', 'account c', 'account d'];
 
 /** The spaces of every run. */
 export const allSpaces: readonly SimSpace[] = [...simSpaces, jobSpace, bankSpace];
@@ -102,14 +102,12 @@ export type Weights = Readonly<Record<Asked, number>>;
 
 /** A mixture of all operations. */
 export const usualWeights: Weights = {
-  write: 26,
+  write: 32,
   'write-many': 4,
-  'write-if-absent': 6,
   read: 8,
   take: 26,
   'read-many': 3,
   'take-many': 5,
-  replace: 5,
   increment: 7,
   count: 5,
   renew: 3,
@@ -125,8 +123,10 @@ export class Workload implements Application {
   readonly #options: WorkloadOptions;
   readonly #weights: readonly [Asked, number][];
   readonly #weightSum: number;
-  /** Recently seen tuples, which the application renews, cancels and replaces by version. */
+  /** Recently seen tuples, which the application renews and cancels. */
   readonly #seen: { readonly space: string; readonly found: FoundJson }[] = [];
+  /** Recently seen counters, which it increments. */
+  readonly #counters: { readonly space: string; readonly found: FoundJson }[] = [];
   #uniques = 0;
 
   constructor(name: string, random: Prng, options: WorkloadOptions) {
@@ -159,6 +159,7 @@ export class Workload implements Application {
   }
 
   #remember(space: string, found: FoundJson): void {
+    if (found.tuple[0] === 'count' && this.#counters.push({ space, found }) > 3) this.#counters.shift();
     this.#seen.push({ space, found });
     if (this.#seen.length > 8) this.#seen.shift();
   }
@@ -170,18 +171,6 @@ export class Workload implements Application {
   writeMany(): Plan {
     const tuples = Array.from({ length: this.#random.between(2, 6) }, () => this.#tuple());
     return this.#plan('write-many', { space: this.#space(), tuples, ...this.#lease() });
-  }
-
-  /** A lock, a new counter, or a tuple whose key is free. */
-  writeIfAbsent(): Plan {
-    const space = this.#space();
-    const key = this.#random.below(keysCount);
-    const counter = this.#random.chance(1, 3);
-    const tag = counter ? 'count' : 'lock';
-    const tuple: TupleJson = [tag, key, this.#unique(), counter ? 0 : this.#random.below(100)];
-    const absent = [{ matchers: [{ actual: tag }, { actual: key }], rest: true }];
-    const lease = counter ? {} : this.#lease();
-    return this.#plan('write-if-absent', { space, tuple, absent, ...lease });
   }
 
   read(): Plan {
@@ -204,27 +193,16 @@ export class Workload implements Application {
     return this.#plan('take-many', asked);
   }
 
-  replace(): Plan {
-    const seen = this.#pickSeen();
-    if (seen !== undefined && this.#random.chance(1, 2)) {
-      const { space, found } = seen;
-      const tuple = this.#sameRoute(found.tuple);
-      const version = { id: found.id, revision: found.revision };
-      return this.#plan('replace', { space, version, tuple });
-    }
-    const space = this.#space();
-    const tag = this.#random.pick(tags);
-    const key = this.#random.below(keysCount);
-    const template = [{ matchers: [{ actual: tag }, { actual: key }], rest: true }];
-    const tuple: TupleJson = [tag, key, this.#unique(), this.#random.below(100)];
-    return this.#plan('replace', { space, template, tuple });
-  }
-
+  /** Writes a counter if it knows none, and sometimes in any case, because takes remove them. */
   increment(): Plan {
-    const key = this.#random.below(keysCount);
-    const template = [{ matchers: [{ actual: 'count' }, { actual: key }], rest: true }];
-    const asked = { space: this.#space(), template, field: 3, delta: 1, pinned: true };
-    return this.#plan('increment', asked);
+    const counter = this.#counters.length > 0 && this.#random.pick(this.#counters);
+    if (!counter || this.#random.chance(1, 8)) {
+      const tuple = ['count', this.#random.below(keysCount), this.#unique(), 0];
+      return this.#plan('write', { space: this.#space(), tuple });
+    }
+    const matchers = counter.found.tuple.slice(0, 3).map((actual) => ({ actual }));
+    const template = [{ matchers, rest: true }];
+    return this.#plan('increment', { space: counter.space, template, field: 3, delta: 1, pinned: true });
   }
 
   count(): Plan {
@@ -279,11 +257,6 @@ export class Workload implements Application {
     const { paddingBytes } = this.#options;
     if (paddingBytes === 0 || !this.#random.chance(1, 4)) return fields;
     return [...fields, 'x'.repeat(this.#random.between(1, paddingBytes))];
-  }
-
-  /** A new tuple that may replace an old one. */
-  #sameRoute(old: TupleJson): TupleJson {
-    return [old[0] ?? null, old[1] ?? null, this.#unique(), this.#random.below(100)];
   }
 
   #lease(): { readonly leaseMs?: number } {
@@ -344,12 +317,10 @@ export function isPinned(template: TemplateJson): boolean {
 const plans: Readonly<Record<Asked, (workload: Workload) => Plan>> = {
   write: (workload) => workload.write(),
   'write-many': (workload) => workload.writeMany(),
-  'write-if-absent': (workload) => workload.writeIfAbsent(),
   read: (workload) => workload.read(),
   take: (workload) => workload.take(),
   'read-many': (workload) => workload.readMany(),
   'take-many': (workload) => workload.takeMany(),
-  replace: (workload) => workload.replace(),
   increment: (workload) => workload.increment(),
   count: (workload) => workload.count(),
   renew: (workload) => workload.renew(),

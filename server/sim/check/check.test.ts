@@ -1,6 +1,6 @@
 import test from 'ava';
 import { checkers, checkLines } from './check.ts';
-import { type EventJson, type FoundJson, parseLines, type WrittenJson } from './history.ts';
+import { type EventJson, type FoundJson, parseLines } from './history.ts';
 import { any, Story } from './testing-story.ts';
 
 const read = { template: any('a'), waitMs: 0, pinned: true };
@@ -191,58 +191,6 @@ test('a count that was never true fails', (t) => {
   t.deepEqual(story.complaints, ['empty']);
 });
 
-test('a second write-if-absent fails, and so does one that is rejected without a reason', (t) => {
-  const story = new Story();
-  const written = story.write('1');
-  const lone = story.write('2');
-  story.lines.pop();
-  const invoked = story.lines.findLast((line) => line.kind === 'invoke');
-  t.is(invoked?.kind, 'invoke');
-  if (invoked?.kind !== 'invoke') return;
-  Object.assign(invoked, { operation: 'write-if-absent' });
-  Object.assign(invoked.arguments, { absent: any('a') });
-  story.recorder.complete(invoked.id, 'ok', {});
-  story.lines.push({
-    kind: 'complete',
-    id: invoked.id,
-    process: 'w',
-    operation: 'write-if-absent',
-    outcome: 'ok',
-    result: { written: { id: lone.id, partition: 1, revision: lone.revision, leaseEndMs: null } },
-    time: story.nowMs * 1_000_000,
-  });
-  t.deepEqual(story.rest([written, lone]).complaints, ['empty']);
-  const rejected = new Story();
-  rejected.call('w', 'write-if-absent', { tuple: ['a', 'u:9'], absent: any('a') }, 'nothing');
-  rejected.write('1', { tag: 'b' });
-  t.deepEqual(rejected.complaints, ['empty']);
-});
-
-test('a write-if-absent fails if it succeeds beside a tuple that its taker has not received yet', (t) => {
-  const complaintsOf = (order: 'written first' | 'received first'): readonly string[] => {
-    const story = new Story();
-    const held = story.write('1');
-    const take = story.invoke('c1', 'take', { template: any('a'), waitMs: 0, pinned: true });
-    story.event('TAKEN', held);
-    story.nowMs += 5;
-    const receive = (): void => story.recorder.complete(take, 'ok', { found: [held] });
-    if (order === 'received first') receive();
-    story.nowMs += 5;
-    const found: FoundJson = { ...held, id: 500, revision: ++story.revision, tuple: ['a', 'u:2'] };
-    const id = story.invoke('w', 'write-if-absent', { tuple: found.tuple, absent: any('a') });
-    story.event('WRITTEN', found);
-    story.nowMs += 5;
-    const { partition, revision, leaseEndMs } = found;
-    const written: WrittenJson = { id: found.id, partition, revision, leaseEndMs };
-    story.recorder.complete(id, 'ok', { written });
-    story.nowMs += 5;
-    if (order === 'written first') receive();
-    return story.complaints;
-  };
-  t.deepEqual(complaintsOf('received first'), []);
-  t.deepEqual(complaintsOf('written first'), ['empty']);
-});
-
 test('two reads of many must be consistent with one instant', (t) => {
   const story = new Story();
   const first = story.write('1');
@@ -254,22 +202,11 @@ test('two reads of many must be consistent with one instant', (t) => {
 });
 
 test('increments that are lost or applied twice fail', (t) => {
-  const counter = (revision: number, value: number): FoundJson => ({
-    id: 5,
-    partition: 1,
-    revision,
-    deliveries: 0,
-    leaseEndMs: null,
-    state: 'ready',
-    tuple: ['n', 'u:n', value],
-  });
   const complaintsOf = (values: readonly number[], unknown = 0): readonly string[] => {
     const story = new Story();
-    const asked = { template: any('n'), field: 2, delta: 1 };
+    const asked = { template: [{ matchers: [{ actual: 'n' }, { actual: 'u:n' }], rest: true }], field: 2, delta: 1 };
     for (let each = 0; each < unknown; each++) story.invoke('c', 'increment', asked);
-    for (const [at, value] of values.entries()) {
-      story.call('c', 'increment', asked, 'ok', { found: [counter(20 + at, value)] });
-    }
+    for (const sum of values) story.call('c', 'increment', asked, 'ok', { sum });
     return story.complaints.filter((name) => name === 'increments');
   };
   t.deepEqual(complaintsOf([1, 2, 3]), []);

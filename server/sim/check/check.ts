@@ -24,10 +24,7 @@ import { transfers } from './transfers.ts';
 import { views } from './views.ts';
 import { firstCome, starved, waitEnds, waiters } from './waiters.ts';
 
-/**
- * In the order in which their violations are printed, the simplest first. They do not know claims that
- * join others: `transfers` checks the space with these.
- */
+/** In the order in which their violations are printed, the simplest first. */
 export const checkers: readonly Checker[] = [
   conservation,
   handOver,
@@ -49,6 +46,7 @@ export const checkers: readonly Checker[] = [
   starved,
   waitEnds,
   firstCome,
+  transfers,
 ];
 
 /**
@@ -56,6 +54,9 @@ export const checkers: readonly Checker[] = [
  * between them.
  */
 const comparingTimestamps: ReadonlySet<Checker> = new Set([timestamps, delays, keyLimits]);
+
+/** A history has no transactions, so only these can judge the space with them. */
+const judgingBank: ReadonlySet<Checker> = new Set([timestamps, notify, views, transfers]);
 
 /** Checks a parsed history, with all checkers by default. */
 export function checkHistory(
@@ -66,7 +67,7 @@ export function checkHistory(
   const valid = hasSetClock(history)
     ? chosen.filter((checker) => !comparingTimestamps.has(checker))
     : chosen;
-  return [...valid.flatMap((checker) => checker.check(others)), ...transfers.check(history)];
+  return valid.flatMap((checker) => checker.check(judgingBank.has(checker) ? history : others));
 }
 
 /** Checks the lines of a history. */

@@ -19,8 +19,8 @@ export function settlingsOf(history: History): ReadonlyMap<string, Settlings> {
   if (before !== undefined) return before;
   const settlings = new Map<string, Operation[]>();
   for (const operation of history.operations) {
-    const { operation: name, arguments: asked, outcome } = operation;
-    if (asked.version === undefined || name === 'replace' || outcome === 'failed') continue;
+    const { arguments: asked, outcome } = operation;
+    if (asked.version === undefined || outcome === 'failed') continue;
     const token = tokenOf(asked.version);
     settlings.set(token, [...(settlings.get(token) ?? []), operation]);
   }

@@ -86,27 +86,6 @@ test('a claimed tuple that another worker gets fails', (t) => {
   t.deepEqual(shift.complaints, ['hand-over', 'claims']);
 });
 
-test('a claimed tuple that was replaced is found with its new fields, although its revision is the same', (t) => {
-  for (const [read, complaints] of [
-    ['u:2', []],
-    ['u:3', ['conservation', 'linearizable']],
-  ] as const) {
-    const shift = new Shift();
-    const held = shift.claim('w1', shift.write('1'));
-    const tuple = ['a', 'u:2'];
-    const { id, revision } = held;
-    const asked = { version: { id, revision }, claimed: true, tuple };
-    const call = shift.invoke('w1', 'replace', asked);
-    shift.nowMs += 5;
-    shift.event('REPLACED', { ...held, tuple }, { state: 'claimed', old: held.tuple });
-    shift.nowMs += 5;
-    shift.recorder.complete(call, 'ok', { written: held, replaced: held });
-    const found = [{ ...held, tuple: ['a', read] }];
-    shift.call('r', 'read-each', { template: any('a') }, 'ok', { found });
-    t.deepEqual(shift.complaints, complaints);
-  }
-});
-
 test('a claim can be lost with its session or by its timeout', (t) => {
   const shift = new Shift();
   const held = shift.claim('w1', shift.write('1'));

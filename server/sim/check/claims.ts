@@ -37,7 +37,7 @@ class Claims {
   /** Tokens of claims that were completed. */
   readonly #completed = new Set<string>();
   readonly #written = new Set<string>();
-  /** By token: the event that started the claim. Saved progress begins a new interval. */
+  /** By token: the event that started the claim. An increment begins a new interval. */
   readonly #began = new Map<string, number>();
   readonly violations: Violation[] = [];
 

@@ -7,7 +7,7 @@ import { heldUntil } from './claim-ends.ts';
 import type { Checker, FoundJson, History, Operation, Violation } from './history.ts';
 import { claimedBy, receivedBy } from './history.ts';
 import { receivedAt, sessionEndOf } from './session-ends.ts';
-import { matches, type TupleJson, uniqueOf } from './values.ts';
+import { type TupleJson, uniqueOf } from './values.ts';
 
 interface Fate {
   readonly unique: string;
@@ -35,7 +35,7 @@ function fatesOf(history: History): Map<string, Fate> {
   ): void => {
     const unique = uniqueOf(tuple);
     if (unique === undefined) return;
-    const leased = writer.arguments.leaseMs !== undefined || writer.operation === 'replace';
+    const leased = writer.arguments.leaseMs !== undefined;
     const ids = new Set(id === undefined ? [] : [id]);
     fates.set(unique, {
       unique,
@@ -95,8 +95,7 @@ class Conservation {
 
   #observe(operation: Operation): void {
     const { result, operation: name } = operation;
-    const seen = [...(result.found ?? []), ...(result.replaced ? [result.replaced] : [])];
-    for (const found of seen) {
+    for (const found of result.found ?? []) {
       const unique = uniqueOf(found.tuple);
       const fate = unique === undefined ? undefined : this.#fates.get(unique);
       if (fate === undefined) {
@@ -120,7 +119,6 @@ class Conservation {
     if (outcome === 'failed' || outcome === 'nothing') return;
     if (name === 'cancel' && asked.tupleId !== undefined && result.cancelled !== false) {
       for (const fate of this.#fates.values()) {
-        // If an id had several forms, this means the newest. The older ones are marked already.
         if (fate.ids.has(asked.tupleId)) fate.removed = true;
       }
     }
@@ -137,20 +135,6 @@ class Conservation {
       for (const fate of this.#fates.values()) {
         if (asked.tupleId !== undefined && fate.ids.has(asked.tupleId)) fate.leased = true;
       }
-    }
-    if (name === 'replace') {
-      const replaced = result.replaced && this.#fates.get(uniqueOf(result.replaced.tuple) ?? '');
-      if (replaced) replaced.removed = true;
-      if (outcome === 'unknown') this.#mayRemove(operation);
-    }
-  }
-
-  #mayRemove(operation: Operation): void {
-    const { template, version } = operation.arguments;
-    for (const fate of this.#fates.values()) {
-      const meant =
-        version === undefined ? matches(template ?? null, fate.tuple) : fate.ids.has(version.id);
-      if (meant) fate.removed = true;
     }
   }
 
@@ -181,7 +165,7 @@ class Conservation {
   }
 }
 
-/** Every written tuple still exists, or was received, expired, cancelled or replaced. */
+/** Every written tuple still exists, or was received, completed, cancelled or has expired. */
 export const conservation: Checker = {
   name: 'conservation',
   check: (history) => new Conservation(history).run(),

@@ -1,14 +1,14 @@
 /**
- * Answers that imply that no other tuple matched: "nothing", lists, counts, write-if-absent. At
+ * Answers that imply that no other tuple matched: "nothing", lists and counts. At
  * some instant of the call, each partition must have held exactly the matches that the answer
  * implies.
  */
 import type { TupleState } from '../../src/schema/gen/results.ts';
 import { heldKeyOf, isTake, mayBeHeldBack } from './held-back.ts';
 import type { Checker, EventKindJson, History, Operation, Violation } from './history.ts';
-import { handOverOf, homeOf, receivedBy, waiting } from './history.ts';
+import { homeOf, waiting } from './history.ts';
 import { type Interval, instantsOf, type Line, timelineOf } from './timeline.ts';
-import { matches, type TemplateJson, uniqueOf } from './values.ts';
+import { matches, type TemplateJson } from './values.ts';
 
 interface Span {
   readonly fewest: number;
@@ -18,14 +18,12 @@ interface Span {
   readonly maybe: Int32Array;
 }
 
-/** The states that reads and counts find, unless they name others. All other calls need a ready tuple. */
-const visible: readonly TupleState[] = ['ready', 'claimed'];
-const unfinished: readonly TupleState[] = [...visible, 'delayed', 'dead'];
+/** The states that reads, counts and increments find, unless they name others. Takes need a ready tuple. */
+const visible: readonly TupleState[] = ['ready', 'claimed', 'delayed', 'dead'];
 const readyOnly: readonly TupleState[] = ['ready'];
 
-function statesOf({ operation, arguments: { states } }: Operation): readonly TupleState[] {
-  if (operation === 'count') return states ?? unfinished;
-  return states ?? (operation.startsWith('read') ? visible : readyOnly);
+function statesOf(operation: Operation): readonly TupleState[] {
+  return operation.arguments.states ?? (isTake(operation) ? readyOnly : visible);
 }
 
 /** After these events, it is sure that the tuple was claimed until then. */
@@ -44,12 +42,12 @@ function isSure({ events }: Line, { state, to }: Interval): boolean {
   return state !== 'handed';
 }
 
-/** The number of matches in one partition during a call, in the given states or in any. */
+/** The number of matches in one partition during a call, in the given states. */
 function matchesOver(
   line: Line,
   operation: Operation,
   template: TemplateJson | null,
-  states: readonly TupleState[] | undefined,
+  states: readonly TupleState[],
   isHeldBack = (_: Interval): boolean => false,
 ): Span {
   const { first, last } = instantsOf(line, operation);
@@ -58,14 +56,13 @@ function matchesOver(
   const maybe = new Int32Array(count + 1);
   for (const interval of line.intervals) {
     if (interval.to <= first || interval.from > last) continue;
-    if (states !== undefined && !states.includes(interval.state)) continue;
+    if (!states.includes(interval.state)) continue;
     if (interval.space !== operation.arguments.space || !matches(template, interval.tuple))
       continue;
     const from = Math.max(interval.from, first) - first;
     const to = Math.min(interval.to, last + 1) - first;
     add(maybe, from, to);
-    const hasState = states?.includes(interval.state) ?? true;
-    const isKnown = hasState && isSure(line, interval) && !isHeldBack(interval);
+    const isKnown = isSure(line, interval) && !isHeldBack(interval);
     const sureTo = isKnown ? Math.min(to, interval.hiddenFrom - first) : from;
     if (sureTo > from) add(sure, from, sureTo);
   }
@@ -199,79 +196,20 @@ function counted(history: History, operation: Operation, violations: Violation[]
   violations.push({ checker: 'empty', message, operations: [operation.id] });
 }
 
-/** Rejected: a tuple matched, in whatever state. */
-function metMatch(history: History, operation: Operation, violations: Violation[]): void {
-  const template = operation.arguments.absent ?? [];
-  for (const line of timelineOf(history).lines.values()) {
-    if (matchesOver(line, operation, template, undefined).most > 0) return;
-  }
-  const message = 'write-if-absent was rejected without a match';
-  violations.push({ checker: 'empty', message, operations: [operation.id] });
-}
-
-/** Written: when the entry was applied, no tuple matched, not even a handed-over one. */
-function wroteIfAbsent(
-  history: History,
-  operation: Operation,
-  receipts: Receipts,
-  violations: Violation[],
-): void {
-  const { tuple, absent, space } = operation.arguments;
-  const { written } = operation.result;
-  const line = timelineOf(history).lines.get(written ? homeOf(history, written) : 0);
-  const unique = uniqueOf(tuple ?? []);
-  const own = line?.intervals.find((each) => uniqueOf(each.tuple) === unique);
-  if (line === undefined || own === undefined || absent === undefined) return;
-  const stood = (each: Interval): boolean =>
-    each.state !== 'handed'
-      ? each.hiddenFrom >= own.from
-      : // Given back, or expired as it was: until then no receipt had come.
-        Number.isFinite(each.to) || (receipts.get(handOverOf(each)) ?? 0) > operation.completed;
-  const other = line.intervals.find(
-    (each) =>
-      each.from < own.from &&
-      each.to >= own.from &&
-      each.space === space &&
-      stood(each) &&
-      matches(absent, each.tuple),
-  );
-  if (other === undefined) return;
-  const message = `write-if-absent wrote although tuple ${other.id} (${other.state}) matches`;
-  violations.push({ checker: 'empty', message, operations: [operation.id] });
-}
-
-/** By tuple and delivery: when its receiver had it. Until then it was handed over. */
-type Receipts = ReadonlyMap<string, number>;
-
-function receiptsOf(history: History): Receipts {
-  const receipts = new Map<string, number>();
-  for (const operation of history.operations) {
-    if (operation.arguments.session === false) continue;
-    for (const found of receivedBy(operation)) receipts.set(handOverOf(found), operation.completed);
-  }
-  return receipts;
-}
-
-/** Finds wrong "nothing" answers, incomplete lists, wrong counts, and repeated write-if-absent. */
+/** Finds wrong "nothing" answers, incomplete lists and wrong counts. */
 export const empty: Checker = {
   name: 'empty',
   check(history) {
     const violations: Violation[] = [];
     if (history.committed === undefined) return violations;
-    const receipts = receiptsOf(history);
     for (const operation of history.operations) {
       const { operation: name, outcome } = operation;
       if (waiting.has(name) && outcome === 'nothing') nothingFound(history, operation, violations);
       else if ((name === 'read-many' || name === 'read-each') && outcome === 'ok')
         leftOut(history, operation, violations);
       else if (name === 'count' && outcome === 'ok') counted(history, operation, violations);
-      else if (name === 'write-if-absent' && outcome === 'nothing') {
-        metMatch(history, operation, violations);
-      } else if (name === 'write-if-absent' && outcome === 'ok') {
-        wroteIfAbsent(history, operation, receipts, violations);
-      } else if (name === 'increment' && outcome === 'nothing') {
+      else if (name === 'increment' && outcome === 'nothing')
         nothingFound(history, operation, violations);
-      }
     }
     reappeared(history, violations);
     return violations;

@@ -39,17 +39,8 @@ export interface ArgumentsJson {
   readonly tuples?: readonly TupleJson[];
   readonly leaseMs?: number;
   readonly delayMs?: number;
-  readonly absent?: TemplateJson;
   readonly template?: TemplateJson | null;
   readonly version?: VersionJson;
-  /** The claim that a claim joins. */
-  readonly joins?: VersionJson;
-  /** The claims that have joined `version`. */
-  readonly joined?: readonly VersionJson[];
-  /** Those whose tuples return unchanged. */
-  readonly returned?: readonly VersionJson[];
-  /** For each of `tuples`: the id of the tuple that it replaces. */
-  readonly replaces?: readonly number[];
   readonly states?: readonly TupleState[];
   readonly step?: string;
   readonly timeoutMs?: number;
@@ -81,9 +72,8 @@ export interface ResultJson {
   readonly found?: readonly FoundJson[];
   /** The ids of tuples that a take has delivered after a pause, so its session may have ended. */
   readonly late?: readonly number[];
-  /** The tuples that a backup contains. */
-  readonly restored?: readonly TupleJson[];
-  readonly replaced?: FoundJson;
+  /** The field after an increment. */
+  readonly sum?: number;
   readonly count?: number;
   readonly renewed?: boolean;
   readonly cancelled?: boolean;

@@ -16,6 +16,7 @@ import {
   tokenOf,
   type Violation,
 } from './history.ts';
+import { counterOf } from './increments.ts';
 import { type TupleJson, uniqueOf } from './values.ts';
 
 /** A tuple in one form and state, between two events of its partition. */
@@ -101,7 +102,7 @@ const expectedStates: Readonly<Record<EventKindJson, readonly (TupleState | 'non
   TAKEN: ['ready'],
   // From `dead`, a release revives the tuple.
   RETURNED: ['handed', 'claimed', 'dead'],
-  REPLACED: ['ready', 'claimed'],
+  REPLACED: ['ready', 'claimed', 'delayed', 'dead'],
   EXPIRED: ['ready', 'handed', 'claimed', 'delayed', 'dead'],
   CANCELLED: ['ready', 'claimed', 'delayed', 'dead'],
   CLAIMED: ['ready'],
@@ -255,9 +256,8 @@ class Bounds {
     }
     if (event.kind === 'CANCELLED') deeds.push(`cancelled ${event.id}`);
     if (event.kind === 'REPLACED') {
-      // A claimed tuple keeps its revision.
-      if (event.state !== 'claimed') deeds.push(`formed ${event.id}@${event.tupleRevision}`);
-      if (event.old === null || uniqueOf(event.old) !== unique) deeds.push(`replaced ${unique}`);
+      const sum = event.tuple.find((field, position) => field !== event.old?.[position]);
+      deeds.push(`summed ${unique} ${sum}`);
     }
     for (const deed of deeds) {
       if (this.#byDeed.has(deed)) this.#say(`${deed} occurs twice in the committed history`, []);
@@ -269,23 +269,20 @@ class Bounds {
   #mutation(operation: Operation): void {
     const { operation: name, arguments: asked, result, outcome } = operation;
     const sure = outcome === 'ok';
-    if (name === 'write' || name === 'write-if-absent') {
+    if (name === 'write') {
       this.#deed(operation, `written ${uniqueOf(asked.tuple ?? []) ?? ''}`, sure, result.written);
     } else if (name === 'write-many') {
       for (const [at, tuple] of (asked.tuples ?? []).entries()) {
         const written = result.outcomes?.[at]?.written;
         this.#deed(operation, `written ${uniqueOf(tuple) ?? ''}`, written !== undefined, written);
       }
-    } else if (name === 'replace') {
-      this.#deed(operation, `replaced ${uniqueOf(asked.tuple ?? []) ?? ''}`, sure, result.written);
     } else if (asked.version !== undefined) {
       for (const tuple of asked.tuples ?? []) {
         this.#deed(operation, `written ${uniqueOf(tuple) ?? ''}`, sure, undefined);
       }
       if (sure) this.#settled(operation, tokenOf(asked.version));
     } else if (name === 'increment' && sure) {
-      const found = result.found?.[0];
-      this.#deed(operation, `formed ${found?.id}@${found?.revision}`, true, found);
+      this.#deed(operation, `summed ${counterOf(operation)} ${result.sum}`, true, undefined);
     } else if (name === 'cancel' && sure && result.cancelled === true) {
       this.#deed(operation, `cancelled ${asked.tupleId}`, true, undefined);
     }

@@ -47,11 +47,7 @@ function leasesOf(history: History): Map<number, Lease[]> {
         grant(asked.tupleId, asked.leaseMs, operation);
         if (outcome === 'unknown') grant(asked.tupleId, 0, operation);
       }
-    } else if (outcome === 'ok' && name !== 'replace')
-      grant(result.written?.id, asked.leaseMs, operation);
-    else if (name === 'replace' && result.written !== undefined) {
-      grant(result.written.id, undefined, operation);
-    }
+    } else if (outcome === 'ok') grant(result.written?.id, asked.leaseMs, operation);
     for (const each of result.outcomes ?? []) grant(each.written?.id, asked.leaseMs, operation);
   }
   // If the answer to a write was lost, its lease is unknown, and a renewal may have changed it.

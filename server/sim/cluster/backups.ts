@@ -29,19 +29,15 @@ export class Backups {
   readonly random: Prng;
   readonly #cluster: MeshCluster;
   readonly #record: RunRecord;
-  readonly #nowNs: () => number;
 
   constructor(place: {
     readonly random: Prng;
     readonly cluster: MeshCluster;
     readonly record: RunRecord;
-    /** The clock of the history. */
-    readonly nowNs: () => number;
   }) {
     this.random = place.random;
     this.#cluster = place.cluster;
     this.#record = place.record;
-    this.#nowNs = place.nowNs;
   }
 
   /** Takes a snapshot through any node, and checks it. */
@@ -53,15 +49,10 @@ export class Backups {
   }
 
   async #run(node: ClusterNode): Promise<void> {
-    const { recorder } = this.#record;
-    const beganNs = this.#nowNs();
     const snapshots = this.#cluster.meshOf(node)?.snapshotCluster();
     const first = await snapshots?.next();
     const restored = first?.done === false ? await this.#restoredAll(first.value) : undefined;
-    if (restored !== undefined) {
-      const id = recorder.invoke('operator', 'backup', { space: bankSpace.name }, beganNs);
-      recorder.complete(id, 'ok', { restored: this.#check(restored) });
-    }
+    if (restored !== undefined) this.#check(restored);
     // Some clients stop without a word.
     if (this.random.chance(3, 4)) await snapshots?.return(undefined as never);
   }

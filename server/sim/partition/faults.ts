@@ -61,10 +61,6 @@ function strike(world: ClusterWorld, kind: ClusterFaultKind): void {
     case 'cut one way':
       cutOneWay(world, world.random.between(100, 5 * electionMs));
       return;
-    case 'late end of a session':
-      world.crowd.pauseBank(world.random);
-      cutOneWay(world, 2 * world.settings.base.leaseMs);
-      return;
     case 'isolate leader':
       isolate(world, leaderOfSome(world)?.node);
       return;

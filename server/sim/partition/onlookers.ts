@@ -25,12 +25,10 @@ const looking: Partial<WorkloadOptions> = {
   weights: {
     write: 0,
     'write-many': 0,
-    'write-if-absent': 0,
     read: 10,
     take: 2,
     'read-many': 5,
     'take-many': 0,
-    replace: 0,
     increment: 0,
     count: 10,
     renew: 0,

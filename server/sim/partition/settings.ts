@@ -42,7 +42,6 @@ export const clusterFaultKinds = [
   'kill-client',
   'pause-client',
   'pause-client-beyond-lease',
-  'late end of a session',
   'break',
   'stall',
   'kill-gateway',
@@ -126,8 +125,8 @@ function focused(settings: ClusterSettings, profile: ClusterProfile): ClusterSet
   if (profile === 'transfers') {
     const few = { ...base, workMs: 20_000, clients: 1, lanes: 3, banks: 6, leaseMs: 2_500 };
     const size = { nodes: 3, initialMembers: 3, replicaCount: 3, partitions: 3 };
-    const late = { ...faults, 'late end of a session': 10 };
-    return { ...settings, ...size, base: few, faultEveryMs: 500, faults: late };
+    const mixed = { ...faults, 'cut one way': 4, transfer: 4 };
+    return { ...settings, ...size, base: few, faultEveryMs: 500, faults: mixed };
   }
   if (profile === 'backups') {
     const busy = { ...base, clients: 0, banks: 4, workMs: 15_000, thinkMsMax: 20 };
@@ -285,7 +284,6 @@ function mixedSettingsOf(seed: number): ClusterSettings {
       'kill-client': often(1, 3),
       'pause-client': often(1, 2),
       'pause-client-beyond-lease': often(1, 2),
-      'late end of a session': 0,
       break: often(1, 4),
       stall: often(1, 3),
       'kill-gateway': often(1, 2),

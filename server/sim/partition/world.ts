@@ -213,7 +213,6 @@ export class ClusterWorld {
         cluster,
         record,
         random: new Prng(seed, 'backups'),
-        nowNs: () => this.#scheduler.nowUs * 1000,
       }),
       splits: new Splits(this, cluster, () => this.#gateways.all),
     };

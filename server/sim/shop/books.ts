@@ -34,8 +34,8 @@ export class Books {
   readonly events: ShopEvent[] = [];
   /** By the unique text of the tuple, whatever the outcome was. */
   readonly writes: Map<string, Written> = new Map();
-  /** The unique texts of the jobs that were written without a delay. */
-  readonly undelayed: Set<string> = new Set();
+  /** By the unique text of a job: the delay with which it was written, in ms. */
+  readonly delays: Map<string, number> = new Map();
   readonly claims: Claimed[] = [];
   /** Jobs that a client has tried to stop, and when the first stop was confirmed: Infinity if none was. */
   readonly stops: Map<TupleId, number> = new Map();
@@ -82,5 +82,5 @@ export function fieldsOf({ bytes }: Pick<StoredTuple, 'bytes'>): {
 
 /** Such an event shows the state that the tuple had. */
 export function isRemoval({ kind }: SpaceEvent): boolean {
-  return kind === 'completed' || kind === 'cancelled' || kind === 'expired';
+  return kind === 'taken' || kind === 'completed' || kind === 'cancelled' || kind === 'expired';
 }

@@ -12,6 +12,7 @@ import {
   atOnceMax,
   failuresMax,
   finalReason,
+  longDelayMs,
   messageRate,
   resultTag,
   type ShopOptions,
@@ -45,7 +46,7 @@ export function checkShop(shop: ShopAtRest): void {
     const events = shop.books.events.filter((event) => homeOf(shop.map, event) === state.partition);
     checkCompletions(shop, events);
     if (!shop.hasAllEvents) continue;
-    checkDebouncing(shop, state, events);
+    checkDebouncing(shop, events);
     checkLimits(shop, events);
     countStops(shop, events);
   }
@@ -162,77 +163,55 @@ function checkOutcomes({ books, record, space }: ShopAtRest, state: PartitionSta
   }
 }
 
-/** A digest that exists. */
-interface Version {
+/** The digest of a key. */
+interface Digest {
   readonly id: TupleId;
-  readonly key: number;
   state: StoredTuple['state'];
-  /** False if it has had no claim, or if the last one could not end it. */
-  canEnd: boolean;
-  isReplaced: boolean;
+  /** Whether a put has come after the last claim that did its work. */
+  isNew: boolean;
 }
 
-/** Semantics 3.35. Only debounced writes remove digests without a worker. */
-function checkDebouncing(
-  { books, record }: ShopAtRest,
-  { tuples }: PartitionState,
-  all: readonly ShopEvent[],
-): void {
-  const events = all.filter(({ tag }) => tag === 'digest');
-  const there = new Map<TupleId, Version>();
-  const olderThan = ({ id, key }: Version): Version[] =>
-    [...there.values()].filter((each) => each.key === key && each.id < id);
-  const blockerOf = (version: Version): Version | undefined =>
-    olderThan(version).find(({ state }) => state !== 'dead');
-  for (const event of events) {
-    const { kind, tuple, key, place } = event;
+/** Semantics 15.7: a key has one digest, which is only gone after a worker has seen its last put. */
+function checkDebouncing({ books, record }: ShopAtRest, all: readonly ShopEvent[]): void {
+  const digests = new Map<number, Digest>();
+  for (const event of all.filter(({ tag }) => tag === 'digest')) {
+    const { kind, tuple, key } = event;
     const { id, state } = tuple;
     const say = (text: string): void => record.say('debouncing', `job ${id} ${text}`);
-    const known = there.get(id) ?? { id, key, state, canEnd: false, isReplaced: false };
-    there.set(id, known);
-    if (kind === 'written') {
-      for (const older of olderThan(known)) {
-        older.isReplaced = true;
-        if (older.state === 'claimed') record.count('a write left a started job alone');
-        else if (!older.canEnd) say(`has not removed job ${older.id}, which is ${older.state}`);
-      }
-    } else if (kind === 'claimed') {
-      const claim = books.claimOf(tuple);
-      known.canEnd = claim?.canEnd ?? true;
-      if (claim !== undefined && outcomeOf(claim.tuple) === 'completed') {
-        const blocker = blockerOf(known);
-        if (known.isReplaced) say('was started again after a write had replaced it');
-        if (blocker) say(`was started while the older job ${blocker.id} was ${blocker.state}`);
-      } else if (claim !== undefined && isEndedAsReplaced(claim.tuple)) {
-        if (known.isReplaced) record.count('a claim ended a replaced job');
-        else say('was stopped without a write of its key');
-      }
-    } else if (kind === 'cancelled' && event.outcome === undefined) {
-      const by = events.find(
-        (each) => each.kind === 'written' && each.place.revision === place.revision,
-      );
-      const isDue = tuple.deliveries === 0 && books.undelayed.has(fieldsOf(tuple).unique);
-      const hadOlder = events.some(
-        (each) => each.key === key && each.tuple.id < id && each.place.revision === place.revision,
-      );
-      if (isDue && state === 'delayed' && !hadOlder && blockerOf(known) === undefined)
-        say('has waited for an older one that had ended');
-      if (known.state !== 'claimed' && by?.key === key)
-        record.count('a write replaced a waiting job');
-      else if (by?.key === key) say('was removed during its claim');
-      else if (known.isReplaced) record.count('a replaced job was removed when it returned');
-      else say('was removed without a write of its key');
-    } else if (known.state === 'claimed' && known.isReplaced && !known.canEnd && !isRemoval(event))
-      say('has returned after a write had replaced it');
+    const known = digests.get(key) ?? { id, state, isNew: true };
+    digests.set(key, known);
+    if (known.id !== id) say(`has the key of job ${known.id}`);
+    if (kind === 'replaced') {
+      known.isNew = true;
+      if (known.state === 'claimed' && state !== 'claimed') say('has lost its claim to a put');
+      else if (state === 'claimed') record.count('a put left a started job alone');
+      else if (state === 'delayed') record.count('a put postponed a waiting job');
+    } else if (kind === 'claimed') known.isNew = checkStart({ books, record }, known, tuple);
+    else if (isRemoval(event)) {
+      if (known.isNew) say('is gone, but no worker has seen its last put');
+      digests.delete(key);
+    } else if (known.isNew && known.state === 'claimed' && tuple.deliveries === 0)
+      record.count('a replaced job started over');
     known.state = state;
-    if (isRemoval(event)) there.delete(id);
   }
-  for (const version of there.values()) {
-    const row = tuples.rowOf(version.id);
-    if (row < 0 || tuples.rows.state(row) !== 'delayed') continue;
-    if (!Number.isFinite(tuples.rows.dueMs(row)) && blockerOf(version) === undefined)
-      record.say('debouncing', `job ${version.id} waits for an older one that has ended`);
+}
+
+/** Returns whether the digest still needs a claim that does its work. */
+function checkStart(
+  { books, record }: Pick<ShopAtRest, 'books' | 'record'>,
+  { id, isNew }: Digest,
+  tuple: StoredTuple,
+): boolean {
+  const say = (text: string): void => record.say('debouncing', `job ${id} ${text}`);
+  const claimed = books.claimOf(tuple)?.tuple;
+  if (claimed === undefined) return false;
+  if (outcomeOf(claimed) !== 'completed') {
+    if (isEndedAsReplaced(claimed)) record.count('a claim ended a replaced job');
+    return isNew;
   }
+  if (books.delays.get(fieldsOf(tuple).unique) === longDelayMs) say('was started during its delay');
+  if (isNew && tuple.deliveries > 0) say('was retried after a put had replaced it');
+  return false;
 }
 
 /** Semantics 7.8, 7.9 and 7.13. */
@@ -244,6 +223,7 @@ function checkLimits({ record, options }: ShopAtRest, events: readonly ShopEvent
     const name = `${isMessage ? 'mail and text' : tag} ${key}`;
     const group = groups.get(name) ?? { held: new Set(), takes: [] };
     groups.set(name, group);
+    if (kind === 'replaced') continue;
     if (kind !== 'claimed') {
       group.held.delete(tuple.id);
       continue;

@@ -10,8 +10,7 @@ export const accountTag = 'account';
 export const keyedPaths: readonly string[] = [
   'a unique key rejected a write',
   'an account kept its id',
-  'a result waited for the claim of its key',
-  'a put expected the right revision',
+  'a put found what its transaction had read',
   'a job waited for an older one of its key',
   'jobs reached a total limit',
   'jobs reached the limit of their key',
@@ -23,8 +22,8 @@ type Verdicts = Pick<RunRecord, 'say' | 'count'>;
 export class KeyedBooks extends Books {
   /** By rising version. `setAt` is Infinity if the call had no answer. */
   readonly definitions: { definition: Definition; askedAt: number; setAt: number }[] = [];
-  /** By the unique text of a tuple: the revision that its key must have had, or 0 for none. */
-  readonly expected: Map<string, number> = new Map();
+  /** By the unique text of a tuple: the text that its key must have had, or '' for none. */
+  readonly expected: Map<string, string> = new Map();
   /** By the id and revision of a claim: the unique text of the account that it has as its result. */
   readonly accounts: Map<string, string> = new Map();
   /** `unique` is undefined if the key had no tuple. */
@@ -134,43 +133,27 @@ interface Content {
   readonly seenAt: number;
 }
 
-/**
- * Semantics 7.3 to 7.5. After each entry, a key has one present tuple at most, and older ones only while they
- * are claimed. Returns its contents over time.
- */
+/** Semantics 7.3 and 15.5: a key has one tuple at most, which keeps its id. Returns its contents over time. */
 function checkUnique(
   books: KeyedBooks,
   record: Verdicts,
   events: readonly ShopEvent[],
 ): readonly Content[] {
   const contents: Content[] = [{ unique: undefined, seenAt: 0 }];
-  const there = new Map<TupleId, ShopEvent>();
   let present: ShopEvent['tuple'] | undefined;
-  for (const entry of groupBy(events, ({ place }) => place.revision).values()) {
-    const before = present;
-    for (const event of entry) {
-      const { kind, tuple } = event;
-      if (isRemoval(event)) there.delete(tuple.id);
-      else there.set(tuple.id, event);
-      if (kind === 'written' || tuple.id === present?.id) present = there.get(tuple.id)?.tuple;
-      else if (kind === 'claimed') record.say('unique', `the replaced tuple ${tuple.id} ran again`);
-      if (kind === 'replaced') record.count('an account kept its id');
-      const isNew = kind === 'written' || kind === 'replaced';
-      const expected = isNew ? books.expected.get(fieldsOf(tuple).unique) : undefined;
-      if (expected !== undefined && expected !== (before?.revision ?? 0))
-        record.say(
-          'unique',
-          `tuple ${tuple.id} expected revision ${expected}, not ${before?.revision}`,
-        );
-      else if (expected) record.count('a put expected the right revision');
-    }
-    for (const { tuple } of there.values()) {
-      if (tuple.id === present?.id) continue;
-      if (tuple.state === 'claimed' && (present?.state ?? 'delayed') === 'delayed')
-        record.count('a result waited for the claim of its key');
-      else record.say('unique', `tuple ${tuple.id} is ${tuple.state} beside ${present?.id}`);
-    }
-    contents.push({ unique: present && fieldsOf(present).unique, seenAt: entry[0]?.seenAt ?? 0 });
+  for (const event of events) {
+    const { kind, tuple, seenAt } = event;
+    const say = (text: string): void => record.say('unique', `tuple ${tuple.id} ${text}`);
+    if (present?.id !== (kind === 'written' ? undefined : tuple.id))
+      say(`was ${kind}, but its key had tuple ${present?.id}`);
+    if (kind === 'replaced') record.count('an account kept its id');
+    const isNew = kind === 'written' || kind === 'replaced';
+    const expected = isNew ? books.expected.get(fieldsOf(tuple).unique) : undefined;
+    const before = contents.at(-1)?.unique ?? '';
+    if (expected !== undefined && expected !== before) say(`expected "${expected}", not "${before}"`);
+    else if (expected) record.count('a put found what its transaction had read');
+    present = isRemoval(event) ? undefined : tuple;
+    contents.push({ unique: present && fieldsOf(present).unique, seenAt });
   }
   return contents;
 }

@@ -10,11 +10,12 @@ import {
   fieldPaths,
 } from '@tuplet/proto';
 import { noLimit, plainDefinition } from '../../src/core/partition/grid/definition.ts';
-import type { SettleItem } from '../../src/node/router/request.ts';
+import { commitOf, type RequestedChange, type RequestedTransaction, transactionOf } from '../../src/node/router/request.ts';
 import type { Definition } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import { Prng } from '../../test/prng.ts';
 import { fieldsOf } from './books.ts';
+import { type ClaimEnd, endOf } from './ends.ts';
 import { accountTag, checkKeyed, KeyedBooks } from './keyed-checkers.ts';
 import { keysCount } from './settings.ts';
 import type { ShopPlace } from './shop.ts';
@@ -119,7 +120,7 @@ export class Keyed {
     const delayMs = this.#random.chance(1, 4) ? 200 : undefined;
     const tuple = { ...this.#newTuple(tag), delayMs };
     // A write is rejected unless the key is free.
-    this.#books.expected.set(fieldsOf(tuple).unique, 0);
+    this.#books.expected.set(fieldsOf(tuple).unique, '');
     const answer = await this.#clients.call({ kind: 'write', ...request, tuple });
     if (answer && 'reason' in answer && answer.reason === 'KEY_EXISTS')
       this.#place.record.count('a unique key rejected a write');
@@ -129,24 +130,26 @@ export class Keyed {
   async #change(): Promise<void> {
     const random = this.#random;
     const key = random.below(keysCount);
-    const revision = random.chance(1, 3) ? await this.#get(key) : undefined;
-    if (random.chance(1, 4)) {
-      await this.#clients.call({ kind: 'delete', ...request, ...accountOf(key), revision });
-      return;
-    }
+    const read = random.chance(1, 3) ? await this.#get(key, transactionOf([])) : undefined;
     const tuple = this.#newTuple(accountTag, key);
-    if (revision !== undefined) this.#books.expected.set(fieldsOf(tuple).unique, revision);
-    await this.#clients.call({ kind: 'put', ...request, tuple, revision });
+    if (read !== undefined) this.#books.expected.set(fieldsOf(tuple).unique, read.unique ?? '');
+    const change: RequestedChange = random.chance(1, 4)
+      ? { kind: 'delete', tag: encodeValue(accountTag), key: encodeValue(key) }
+      : { kind: 'put', tuple, restarts: false };
+    await this.#clients.call(commitOf(space, transactionOf([change], read?.reads)));
   }
 
-  /** Returns the revision of an account: 0 if there is none, undefined if the call fails. */
-  async #get(key: number): Promise<number | undefined> {
+  /** Undefined if the call fails. */
+  async #get(key: number, transaction?: RequestedTransaction) {
     const askedAt = this.#books.now();
-    const answer = await this.#clients.call({ kind: 'get', space, ...accountOf(key) });
+    const keys = { tag: encodeValue(accountTag), keys: [encodeValue(key)] };
+    const answer = await this.#clients.call({ kind: 'get', space, ...keys, transaction });
     if (answer?.kind !== 'found') return undefined;
     const [found] = answer.tuples;
-    this.#books.gets.push({ askedAt, key, unique: found && fieldsOf(found).unique });
-    return found?.revision ?? 0;
+    const unique = found && fieldsOf(found).unique;
+    // Only its commit confirms what a transaction has read.
+    if (transaction === undefined) this.#books.gets.push({ askedAt, key, unique });
+    return { unique, reads: answer.reads };
   }
 
   async #work(tags: readonly string[]): Promise<void> {
@@ -167,13 +170,13 @@ export class Keyed {
     }
   }
 
-  #outcome(job: StoredTuple): SettleItem['outcome'] {
+  #outcome(job: StoredTuple): ClaimEnd {
     const account = this.#newTuple(accountTag, fieldsOf(job).key);
     this.#books.accounts.set(`${job.id} ${job.revision}`, fieldsOf(account).unique);
-    return this.#random.pick<SettleItem['outcome']>([
-      { kind: 'complete', results: [] },
-      { kind: 'complete', results: [account] },
-      { kind: 'complete', results: [{ ...account, replaces: job.id }] },
+    return this.#random.pick<ClaimEnd>([
+      { kind: 'complete', changes: [] },
+      { kind: 'complete', changes: [{ kind: 'write', tuple: account }] },
+      { kind: 'complete', changes: [{ kind: 'put', tuple: account, restarts: false }] },
       { kind: 'fail', reason: 'no', retryMs: 300, isFinal: this.#random.chance(1, 3) },
       { kind: 'release', retryMs: 0 },
     ]);
@@ -186,14 +189,11 @@ export class Keyed {
       await this.#settle(job, { kind: 'release', retryMs: 0 });
   }
 
-  async #settle({ id, revision }: StoredTuple, outcome: SettleItem['outcome']): Promise<void> {
-    const items = [{ tuple: id, revision, outcome }];
-    await this.#clients.call({ kind: 'settle', ...request, items, many: false });
+  async #settle(job: StoredTuple, end: ClaimEnd): Promise<void> {
+    const answer = await this.#clients.call(endOf(space, job, end));
+    if (answer && 'reason' in answer && answer.reason === 'KEY_EXISTS')
+      await this.#clients.call(endOf(space, job, { kind: 'complete', changes: [] }));
   }
-}
-
-function accountOf(key: number): { tag: Uint8Array; keys: Uint8Array[] } {
-  return { tag: encodeValue(accountTag), keys: [encodeValue(key)] };
 }
 
 function templateOf(tags: readonly string[], key?: number): Uint8Array {

@@ -23,6 +23,8 @@ export const stopReason = 'enough';
 export const finalReason = 'never';
 export const failuresMax = 3;
 export const keysCount = 3;
+/** Longer than any run, so only a stop or a put ends such a delay. In ms. */
+export const longDelayMs = 36_000_000;
 
 /** Limits change during a run. No limit allows more tuples at once than this. */
 export const atOnceMax = 2;
@@ -72,7 +74,7 @@ export function definitionsOf(
     },
     { ...keyed('task'), isOrdered: true },
     { ...keyed('order'), isFair: true, perKey: additional() },
-    { ...keyed('digest'), perKey: additional() },
+    { ...keyed('digest'), isUnique: true, perKey: additional() },
   ];
 }
 
@@ -101,9 +103,9 @@ export const shopPaths: readonly string[] = [
   'a stopped job died in another take',
   'a job was stopped during its claim',
   'a delayed job was stopped',
-  'a write replaced a waiting job',
-  'a write left a started job alone',
-  'a replaced job was removed when it returned',
+  'a put postponed a waiting job',
+  'a put left a started job alone',
+  'a replaced job started over',
   'jobs reached a limit that tags share',
   'the definitions of the shop changed',
   'fair sharing passed over an older job',

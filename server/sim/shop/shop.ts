@@ -8,7 +8,7 @@ import { partitionOf, type TupleId } from '../../src/base/ids.ts';
 import { described } from '../../src/core/partition/jobs/described.ts';
 import { withoutMatches } from '../../src/core/partition/jobs/history/block-search.ts';
 import type { PartitionHost } from '../../src/node/host/partition-host.ts';
-import type { Answer, Request, SettleItem } from '../../src/node/router/request.ts';
+import { type Answer, commitOf, type Request, transactionOf } from '../../src/node/router/request.ts';
 import type { Original } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import { Prng } from '../../test/prng.ts';
@@ -18,6 +18,7 @@ import type { Scheduler } from '../scheduler.ts';
 import { endText, type Tap } from '../tap.ts';
 import { Books, fieldsOf } from './books.ts';
 import { checkShop } from './checkers.ts';
+import { type ClaimEnd, endOf } from './ends.ts';
 import { Keyed } from './keyed.ts';
 import { Readers } from './readers.ts';
 import {
@@ -25,6 +26,7 @@ import {
   finalReason,
   jobTags,
   keysCount,
+  longDelayMs,
   resultTag,
   type ShopOptions,
   shopName,
@@ -37,8 +39,6 @@ import { Workflows } from './workflows.ts';
 
 /** A call without an answer after this time has an unknown outcome, in ms. */
 const answerMs = 3_000;
-/** Longer than any run, so only a stop ends such a delay. In ms. */
-const longDelayMs = 10 * 3_600_000;
 const space = { name: shopName };
 
 /** What the shop needs from its world. */
@@ -193,15 +193,13 @@ export class Shop {
     // A long delay would stop an ordered key.
     const delayMs = random.pick([0, 0, 0, 200, tag === 'task' ? 50 : longDelayMs]);
     const tuple = { ...this.#newTuple(tag, key), delayMs: delayMs || undefined };
-    if (delayMs === 0) this.#books.undelayed.add(fieldsOf(tuple).unique);
-    const replaces = tag === 'digest' ? templateOf(tag, key) : undefined;
-    const answer = await this.#call({
-      kind: 'write',
-      space,
-      operation: undefined,
-      tuple,
-      replaces,
-    });
+    this.#books.delays.set(fieldsOf(tuple).unique, delayMs);
+    if (tag === 'digest') {
+      const put = { kind: 'put', tuple, restarts: true } as const;
+      await this.#call(commitOf(space, transactionOf([put])));
+      return;
+    }
+    const answer = await this.#call({ kind: 'write', space, operation: undefined, tuple });
     if (answer?.kind !== 'written' || answer.tuple === undefined) return;
     this.#recent.push(answer.tuple.id);
   }
@@ -289,8 +287,6 @@ export class Shop {
       const oldMs = before.find((each) => each.id === id && each.revision === revision)?.job?.dueMs;
       if (oldMs === undefined) continue;
       const dueMs = byMs < 0 && deliveries === 0 && writtenAtMs <= toMs ? oldMs : oldMs + byMs;
-      // After its delay, a new version can still wait for an older one.
-      if (dueMs <= led.state.timestampMs && led.state.jobs.hasOlder(id)) continue;
       if (job?.dueMs === dueMs) record.count('a job kept its delay while the clock was set');
       else record.say('set clocks', `job ${id} is due at ${job?.dueMs}, not at ${dueMs}`);
     }
@@ -301,7 +297,8 @@ export class Shop {
     const unique = `${this.#uniques}${'.'.repeat(this.#random.pick([0, 40, this.#options.isTight ? 2_000 : 200]))}`;
     const bytes = encodeTuple([tag, key, unique]);
     const id = String(this.#uniques);
-    const isTraced = this.#random.chance(1, 3);
+    // A put without a trace keeps the old one.
+    const isTraced = tag === 'digest' || this.#random.chance(1, 3);
     const trace = isTraced ? `00-${id.padStart(32, '0')}-${id.padStart(16, '0')}-01` : undefined;
     this.#books.writes.set(unique, { askedAt: this.#books.now(), bytes, trace, original });
     return { bytes, trace, leaseMs: undefined };
@@ -334,16 +331,18 @@ export class Shop {
     await this.#pause(random.pick([20, 400]));
     // The checker expects a copy to have the stop of its original.
     const isCopy = this.#books.originalOf(job) !== undefined;
-    if (!isCopy && random.chance(1, 8)) await this.#stop(job.id);
+    // A put undoes the stop of a digest.
+    if (!isCopy && tag !== 'digest' && random.chance(1, 8)) await this.#stop(job.id);
     if (random.chance(1, 2))
       await this.#settle(job, { kind: 'step', name: 'charge', result: undefined });
     // Then the claim times out.
     if (random.chance(1, 7)) return;
-    const result = { ...this.#newTuple(resultTag, 0), leaseMs: 2_000 };
-    this.#books.results.set(fieldsOf(result).unique, job);
-    const outcome = random.pick<SettleItem['outcome']>([
+    const tuple = { ...this.#newTuple(resultTag, 0), leaseMs: 2_000 };
+    const result = { kind: 'write', tuple } as const;
+    this.#books.results.set(fieldsOf(tuple).unique, job);
+    const outcome = random.pick<ClaimEnd>([
       ...[[], [result], [result], [result]].map(
-        (results) => ({ kind: 'complete', results }) as const,
+        (changes) => ({ kind: 'complete', changes }) as const,
       ),
       { kind: 'fail', reason: finalReason, retryMs: 0, isFinal: true },
       { kind: 'fail', reason: 'no', retryMs: random.pick([0, 300]), isFinal: false },
@@ -367,23 +366,16 @@ export class Shop {
     return tuple;
   }
 
-  async #settle(
-    { id: tuple, revision }: StoredTuple,
-    outcome: SettleItem['outcome'],
-  ): Promise<void> {
-    const items = [{ tuple, revision, outcome }];
-    const answer = await this.#call({
-      kind: 'settle',
-      space,
-      operation: undefined,
-      items,
-      many: false,
-    });
+  async #settle(job: StoredTuple, outcome: ClaimEnd): Promise<void> {
+    const answer = await this.#call(endOf(space, job, outcome));
     if (answer === undefined || !('reason' in answer) || answer.reason !== 'TUPLE_STOPPED') return;
     const { record } = this.#place;
-    if (outcome.kind === 'complete' && this.#books.stops.has(tuple))
-      record.count('a stop rejected a completion');
-    else record.say('stops', `job ${tuple} could not ${outcome.kind} because of a stop`);
+    if (outcome.kind !== 'complete' || !this.#books.stops.has(job.id)) {
+      record.say('stops', `job ${job.id} could not ${outcome.kind} because of a stop`);
+      return;
+    }
+    record.count('a stop rejected a completion');
+    await this.#call(endOf(space, job, { kind: 'release', retryMs: 0 }));
   }
 
   /** Resolves with undefined if there is no answer in time. */

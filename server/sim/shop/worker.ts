@@ -141,11 +141,12 @@ export class SimWorker {
 
   #endOf({ claim, tuple }: contract.Assignment): contract.ReportInit {
     const [, ...fields] = decodeTuple(present(tuple?.tuple ?? undefined, 'a job has a tuple'));
-    const results = [{ tuple: encodeTuple(['done', ...fields]) }];
+    if (claim !== null && this.#random.chance(4, 5)) {
+      const result = { kind: 'write', value: { tuple: encodeTuple(['done', ...fields]) } } as const;
+      return { commit: { changes: [{ kind: { kind: 'complete', value: claim } }, { kind: result }] } };
+    }
     const retryIn = durationOfMs(0);
-    const outcome = this.#random.chance(4, 5)
-      ? ({ kind: 'complete', value: { results } } as const)
-      : { kind: this.#random.pick(['fail', 'release'] as const), value: { retryIn } };
+    const outcome = { kind: this.#random.pick(['fail', 'release'] as const), value: { retryIn } };
     const batchFailed = outcome.kind === 'fail' && this.#random.chance(1, 2);
     return { settle: { claim, outcome }, batchFailed };
   }

@@ -23,7 +23,6 @@ export const workflowPaths = [
   'a wait took a match in its own partition',
   'a wait took a match in another partition',
   'a wait took several matches',
-  'a match returned from a wait that had ended',
   'a take got a tuple that jobs can wait for',
   'a job still waited at rest',
   'a sweep cancelled a job',
@@ -80,17 +79,15 @@ function checkMatches({ books, record, left }: Run): void {
     if (last?.tag !== 'signal') continue;
     const say = (text: string): void => record.say('matches', `signal ${last.tuple.id} ${text}`);
     const its = [...(takers.get(number) ?? [])];
-    const isGone = !left.some(({ id }) => id === last.tuple.id);
+    const state = left.find(({ id }) => id === last.tuple.id)?.state;
+    const isGone = state === undefined;
     if (last.kind === 'completed' && books.claimOf(last.tuple) !== undefined) {
       record.count('a take got a tuple that jobs can wait for');
       its.push('a take');
     }
-    // Takes never release a signal.
-    if (events.some(({ kind }) => kind === 'returned'))
-      record.count('a match returned from a wait that had ended');
     if (its.length > 1) say(`was taken by ${its.join(' and by ')}`);
     else if (!isGone && its.length > 0) say(`was taken by ${its}, but is still there`);
-    else if (!isGone && last.tuple.state !== 'ready') say(`is still ${last.tuple.state}`);
+    else if (!isGone && state !== 'ready') say(`is still ${state}`);
     else if (isGone && its.length === 0) {
       const at = unseen.indexOf(last.owner);
       if (at < 0) say('is gone, but no step and no take has it');

@@ -3,11 +3,12 @@
  * so that a sweep removes no job that the other checkers follow.
  */
 import { encodeTemplate, encodeTuple, type MatcherSpec, type Value } from '@tuplet/proto';
-import type { Answer, Request, SettleItem } from '../../src/node/router/request.ts';
+import type { Answer, Request } from '../../src/node/router/request.ts';
 import type { JobChange } from '../../src/schema/gen/log.ts';
 import { namesTupleState } from '../../src/schema/gen/results.ts';
 import { Prng } from '../../test/prng.ts';
 import type { Seen } from '../run-record.ts';
+import { type ClaimEnd, endOf } from './ends.ts';
 import type { ShopPlace } from './shop.ts';
 import {
   type AskedSweep,
@@ -104,7 +105,7 @@ export class Workflows {
   async #takeSignal(): Promise<void> {
     const template = templateOf(['signal'], { key: undefined, owner: sharedTopic });
     for (const claim of await this.#claim(template, { waitMs: 200 }))
-      await this.#settle(claim, { kind: 'complete', results: [] });
+      await this.#settle(claim, { kind: 'complete', changes: [] });
   }
 
   /** Claims a batch of ordinary jobs, or one job of a key with priorities. */
@@ -131,7 +132,7 @@ export class Workflows {
     if (choice < (job?.stopReason === undefined ? 1 : 4))
       await this.#settle(claim, { kind: 'fail', reason: 'never', retryMs: 0, isFinal: true });
     else if (job?.stopReason !== undefined || choice === 9)
-      await this.#settle(claim, { kind: 'complete', results: [] });
+      await this.#settle(claim, { kind: 'complete', changes: [] });
     else if (choice < 2) {
       claim.batchMax = random.between(1, 2);
       await this.#settle(claim, { kind: 'release', retryMs: 0, batchMax: claim.batchMax });
@@ -145,7 +146,7 @@ export class Workflows {
     claim.result = this.#fields('flow', owner);
     if (this.#random.chance(1, 2)) void this.#clients.pause(4).then(() => this.#sweep(owner));
     await this.#clients.pause(2);
-    await this.#settle(claim, { kind: 'complete', results: [tupleOf(claim.result)] });
+    await this.#settle(claim, { kind: 'complete', changes: [{ kind: 'write', tuple: tupleOf(claim.result) }] });
   }
 
   /** Semantics 5.32. The signals of the job's own topic arrive before or after the wait, and can be too few. */
@@ -216,10 +217,9 @@ export class Workflows {
     return claims;
   }
 
-  async #settle(claim: WorkflowClaim, outcome: SettleItem['outcome']): Promise<void> {
-    const items = [{ tuple: claim.tuple.id, revision: claim.tuple.revision, outcome }];
-    const request = { kind: 'settle', space, operation: undefined, items, many: false } as const;
-    claim.isSettled = (await this.#clients.call(request))?.kind === 'settled';
+  async #settle(claim: WorkflowClaim, end: ClaimEnd): Promise<void> {
+    const answer = await this.#clients.call(endOf(space, claim.tuple, end));
+    claim.isSettled = answer?.kind === 'settled' || answer?.kind === 'committed';
   }
 }
 
