@@ -410,3 +410,15 @@ test('a check that no server has made is rejected, or counts as a conflict [15.1
   await t.throwsAsync(commit(10, 2, 8, 99), { message: /partition 99/ });
   await t.throwsAsync(commit(10, 2, 8, 1), { message: /no longer valid/ });
 });
+
+test('a commit cannot complete a claim twice [15.8]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.write(['order', 1]);
+  const claim = await space.claim(['order', m.int]);
+  const twice = space.transact((tx) => {
+    tx.complete(claim);
+    tx.complete(claim);
+  });
+  t.is((await errorOf(t, twice)).reason, 'CLAIM_LOST');
+  t.is(await space.count(), 1);
+});

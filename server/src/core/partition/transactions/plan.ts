@@ -201,6 +201,8 @@ export class Plan {
     if (!('row' in draft)) return draft;
     if (interruption(state, row, state.timestampMs) !== undefined)
       return veto(rejected('job-stopped'));
+    // A node merges the completions of a worker, which can repeat one.
+    if (draft.completes) return veto(rejected('claim-ended'));
     if (step === undefined) {
       draft.completes = true;
       return undefined;
