@@ -206,9 +206,9 @@ export class SnapshotCut {
       if (address !== undefined) writeRawItem(this.#writer, ItemField.address, address);
       yield* this.#put('history', item);
     }
-    for (const intent of this.#intents) yield* this.#put('intent', intent);
     for (const wait of this.#waits) yield* this.#put('wait', wait);
     for (const item of this.#definitions) yield* this.#put('definition', item);
+    for (const intent of this.#intents) yield* this.#put('intent', intent);
     this.#item((writer) => writeItem(writer, 'end', counts.end()));
   }
 
