@@ -302,6 +302,16 @@ export class Sessions {
     return true;
   }
 
+  /** A tuple that was handed over to this operation has grown by this many bytes, or shrunk. */
+  resize(session: SessionId, sequence: Sequence, row: Row, byBytes: number): void {
+    const known = this.known(session);
+    const record = known?.operations.get(sequence);
+    if (known === undefined || !record?.handed.includes(row)) return;
+    this.beforeChange?.(known);
+    known.bytes += byBytes;
+    known.operations.set(sequence, { ...record, bytes: record.bytes + byBytes });
+  }
+
   /**
    * E3: closes an operation and returns the rows that it had. The caller must return them to the
    * space.

@@ -68,6 +68,10 @@ function replace(state: JobParts, row: Row, effect: Effect, contents: NewTuple):
   const { kind, completes, delayMsMax } = effect;
   const old = tuples.kept(row);
   if (completes) finishJob(state, row);
+  // Until its receipt arrives, a claimed tuple counts towards the load of its session.
+  const { session, sequence } = state.jobs.of(row).claim ?? {};
+  if (session && sequence)
+    state.sessions.resize(session, sequence, row, contents.bytes.length - rows.size(row));
   tuples.replace(row, {
     // The revision of a claimed tuple identifies the claim.
     revision: rows.isClaimed(row) && !completes ? rows.revision(row) : appliedIndex,
