@@ -57,6 +57,7 @@ export class CoordinationGateway {
       epochOf: (partition) => this.#epochs.get(partition),
       answer: (number, answer) => this.#answer(number, answer),
       nowMs: () => world.nowMs,
+      ageOfNow: () => world.nowMs,
     };
   }
 

@@ -35,7 +35,7 @@ export interface Counts {
   written: number;
   unchanged: number;
   incremented: number;
-  /** Write-if-absent calls that found a match only when their entry was applied. */
+  /** Entries of writes whose unique key was not free. */
   presentWhenApplied: number;
 }
 
@@ -53,9 +53,6 @@ export class Invariants implements ApplyWatcher, ClientWatcher {
   incrementsApplied = 0;
   #handedBefore = new Set<string>();
   #presentBefore: TupleId[] = [];
-  /** Partitions and log indexes of void writes. */
-  /** Whether the current entry is a write-if-absent, but a tuple matches. */
-  #isPresentBefore = false;
   /** Results acknowledged to clients. */
   readonly counts: Counts = {
     taken: 0,
@@ -76,7 +73,6 @@ export class Invariants implements ApplyWatcher, ClientWatcher {
     for (const to of receiversOf(command)) {
       if (resultIn(state, to)?.kind === 'handed') this.#handedBefore.add(nameOf(to));
     }
-    this.#isPresentBefore = isPresent(state, command);
     if (command.kind === 'receipt') {
       const tuples = command.receipts.map(({ tuple }) => tuple);
       this.#presentBefore = tuples.filter((tuple) => state.tuples.rowOf(tuple) >= 0);
@@ -91,7 +87,7 @@ export class Invariants implements ApplyWatcher, ClientWatcher {
       }
     }
     if (command.kind === 'receipt') this.#received(state, command);
-    if (outcome.kind === 'result') this.#effect(command, outcome.result, index);
+    if (outcome.kind === 'result') this.#effect(state, command, outcome.result, index);
     this.#checkForEmpty(state);
     for (const client of this.clients) this.#checkOneTuple(client);
   }
@@ -178,7 +174,7 @@ export class Invariants implements ApplyWatcher, ClientWatcher {
   }
 
   /** I6. */
-  #effect(command: Command, result: Result, index: LogIndex): void {
+  #effect(state: PartitionState, command: Command, result: Result, index: LogIndex): void {
     if (
       command.kind === 'write' &&
       result.kind === 'written' &&
@@ -186,7 +182,6 @@ export class Invariants implements ApplyWatcher, ClientWatcher {
     ) {
       for (let i = 0; i < command.tuples.length; i += 1) {
         const content = JSON.stringify(decodeTuple(command.tuples[i]?.bytes ?? new Uint8Array()));
-        check(!this.#isPresentBefore, 'write-if-absent: a tuple matched');
         const ids = [...(this.written.get(content) ?? []), result.tuples[i]?.id as TupleId];
         this.written.set(content, ids);
         check(ids.length === 1, `I6: ${content} was written twice`);
@@ -194,8 +189,10 @@ export class Invariants implements ApplyWatcher, ClientWatcher {
     }
     if (command.kind === 'write' && result.kind === 'unchanged')
       this.counts.presentWhenApplied += 1;
-    if (command.kind === 'replace' && result.kind === 'replaced') {
-      if (result.new.revision === index) this.incrementsApplied += 1;
+    if (command.kind === 'commit' && result.kind === 'committed') {
+      const rows = command.part.locked.map((tuple) => state.tuples.rowOf(tuple));
+      if (rows.some((row) => state.tuples.rows.revision(row) === index))
+        this.incrementsApplied += 1;
     }
   }
 
@@ -268,17 +265,4 @@ function receiversOf(command: Command): SessionOperation[] {
 
 function nameOf({ session, sequence }: Pick<SessionOperation, 'session' | 'sequence'>): string {
   return `${session}.${sequence}`;
-}
-
-/** Whether the entry is a write-if-absent, but a tuple matches, in any state (semantics 3.17). */
-function isPresent(state: PartitionState, command: Command): boolean {
-  if (command.kind !== 'write' || command.absence === undefined) return false;
-  const { template } = command.absence;
-  for (let row = state.tuples.oldest(command.space); row >= 0; row = state.tuples.rows.next(row)) {
-    const bytes = state.tuples.bytesOf(row);
-    const isOver =
-      state.tuples.rows.isReady(row) && !state.tuples.rows.visible(row, state.timestampMs);
-    if (!isOver && matchTuple(template, bytes, offsets.scan(bytes))) return true;
-  }
-  return false;
 }

@@ -3,14 +3,16 @@
  * network whose links break. Each seed is one schedule.
  */
 
-import type { Template, Value } from '@tuplet/proto';
+import { fieldPaths, type Template, type Value } from '@tuplet/proto';
 import type { PartitionId, SessionId, SpaceId, TimestampMs } from '../../src/base/ids.ts';
+import { plainDefinition } from '../../src/core/partition/grid/definition.ts';
+import { incrementing } from '../../src/core/partition/test/testing-changes.ts';
 import {
   any,
   newTuple,
-  storedInt,
   template,
   testSpace,
+  transaction,
 } from '../../src/core/partition-leader/test/testing-bed.ts';
 import type { Change, Query } from '../../src/schema/gen/coordination.ts';
 import type { Entry } from '../../src/schema/gen/log.ts';
@@ -109,8 +111,8 @@ const pinned: Profile = {
   },
 };
 
-/** Write-if-absent calls that depend on each other, after writes that are resent. */
-const absent: Profile = {
+/** Writes of unique keys that depend on each other, after writes that are resent. */
+const keyed: Profile = {
   operations: ['lock', 'lock', 'write'],
   templates: [matchAll],
   partitionsMin: 1,
@@ -119,7 +121,7 @@ const absent: Profile = {
   budget: { repeat: 6, retry: 20 },
 };
 
-const profiles: readonly Profile[] = [mixed, contended, pinned, absent];
+const profiles: readonly Profile[] = [mixed, contended, pinned, keyed];
 
 /** Faults that happen when a message is delivered. */
 const onTheWay: ReadonlySet<string> = new Set(['lose', 'repeat']);
@@ -167,7 +169,7 @@ class Simulation {
     const homes = Array.from({ length: clients }, () => prng.between(1, partitions));
     for (let p = 1; p <= partitions; p += 1) {
       const entries = homes.filter((home) => home === p).map(() => openEntry());
-      if (p === 1) entries.push(this.#writeEntry(['counter', 0]));
+      if (p === 1) entries.push(defineEntry(), this.#writeEntry(['counter', 0]));
       for (let n = prng.below(3); n > 0; n -= 1) entries.push(this.#writeEntry(this.#content()));
       if (prng.chance(1, 4)) entries.push(this.#writeEntry(this.#content('leased'), 500));
       new SimGroup(this.#world, p as PartitionId, entries);
@@ -256,19 +258,13 @@ class Simulation {
   #change(kind: string): Change | undefined {
     if (kind === 'write')
       return { kind: 'write', space: testSpace, tuples: [newTuple(...this.#content())] };
-    if (kind === 'lock') {
-      const key = this.#world.prng.below(3);
-      const [tuple, absent] = [newTuple('lock', key), template('lock', key)];
-      return { kind: 'write-if-absent', space: testSpace, tuple, absent };
-    }
-    if (kind !== 'count') return undefined;
-    return {
-      kind: 'increment',
-      space: testSpace,
-      template: matchCounter,
-      field: 1,
-      delta: storedInt(1),
-    };
+    if (kind === 'lock')
+      return {
+        kind: 'write',
+        space: testSpace,
+        tuples: [newTuple('lock', this.#world.prng.below(3))],
+      };
+    return kind === 'count' ? transaction(incrementing(matchCounter, 1, 1)) : undefined;
   }
 
   #step(): void {
@@ -549,10 +545,23 @@ class Simulation {
     const unsure = this.#clients
       .filter(({ isGivenUp }) => isGivenUp)
       .flatMap(({ operations }) => operations);
-    const mayBe = unsure.filter(({ change }) => change?.kind === 'increment').length;
+    const mayBe = unsure.filter(({ change }) => change?.kind === 'commit').length;
     if (incrementsApplied > counts.incremented + mayBe)
       throw new Violation('an increment acted twice');
   }
+}
+
+/** Each lock has a unique key. */
+function defineEntry(): Entry {
+  const definition = {
+    ...plainDefinition(['lock'], 1),
+    key: fieldPaths.slice(1, 2),
+    isUnique: true,
+  };
+  return {
+    ...openEntry(),
+    command: { kind: 'define', space: testSpace, definition, isPreparation: false },
+  };
 }
 
 function openEntry(): Entry {

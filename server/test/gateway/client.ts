@@ -12,6 +12,7 @@ import {
 import {
   type Codec,
   decodeStatus,
+  encodeValue,
   GrpcCode,
   type Method,
   type ReceivedFailure,
@@ -31,6 +32,19 @@ export interface Pending<Response> {
 }
 
 const { methods } = contract.TupleSpaceService;
+
+/** A request that commits these changes. */
+export function committing(
+  space: contract.SpaceRefInit,
+  ...kinds: contract.ChangeInit['kind'][]
+): contract.CommitRequestInit {
+  return { space, transaction: { changes: kinds.map((kind) => ({ kind })) } };
+}
+
+/** A change that adds 1 to a field. */
+export function adding(template: Uint8Array, field = 1): contract.ChangeInit['kind'] {
+  return { kind: 'increment', value: { template, field, delta: encodeValue(1) } };
+}
 
 /** One connection to a server. */
 export class BareClient {

@@ -7,25 +7,32 @@ import { join } from 'node:path';
 import { type Client, type ClusterSnapshot, TupletError } from '@tuplet/client';
 import { encodeTuple, errorRow } from '@tuplet/proto';
 import test from 'ava';
-import type {
-  LogIndex,
-  NodeId,
-  PartitionId,
-  Slot,
-  TimestampMs,
-  TupleId,
-} from '../../../base/ids.ts';
+import type { LogIndex, NodeId, PartitionId, Slot, TimestampMs } from '../../../base/ids.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
 import { ClusterMap } from '../../../core/cluster/cluster-map.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
 import { SnapshotCut } from '../../../core/partition/snapshot/snapshot.ts';
-import { away, Driver, home, op } from '../../../core/partition/test/testing-driver.ts';
-import type { ClaimKey, NewTuple } from '../../../schema/gen/log.ts';
+import {
+  attemptOf,
+  committing,
+  completing,
+  incrementing,
+  putting,
+  writing,
+} from '../../../core/partition/test/testing-changes.ts';
+import {
+  away,
+  Driver,
+  home,
+  op,
+  record,
+  templateOf,
+} from '../../../core/partition/test/testing-driver.ts';
 import { writeClusterMapState } from '../../../schema/gen/map.ts';
 import { levels } from '../../../schema/levels.ts';
 import { exportCluster } from '../export-file.ts';
 import { openBackup } from '../open-backup.ts';
-import { checkClusterFormat, readCluster, undelivered } from '../read-cluster.ts';
+import { checkClusterFormat, readCluster } from '../read-cluster.ts';
 import { writeBackup } from '../write-backup.ts';
 
 const partition = 1;
@@ -264,32 +271,37 @@ test('if a node has lost the snapshot, everything is read again from a new one',
   t.deepEqual(reads, ['1 of 1', '1 of 2', '0 of undefined']);
 });
 
-test('an export has each tuple of a transaction once, even while it is on its way [9.6]', async (t) => {
+test('an export has the changes of an intent exactly if its transaction has committed [15.1]', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'tuplet-read-'));
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));
   const jobs = new Driver();
   jobs.state = new PartitionState({ partition: 2 as PartitionId });
   const stock = new Driver();
-  const texts = (...values: string[]): Uint8Array => encodeTuple(values);
-  const written = (bytes: Uint8Array): NewTuple => ({ slot: 0 as Slot, bytes, leaseMs: 60_000 });
-  const claimed = (d: Driver, text: string, anchor?: ClaimKey): ClaimKey => {
-    d.know(away);
-    const conditions = { operation: undefined, handOvers: [] };
-    d.do({ kind: 'write', space: home, tuples: [written(texts(text))], ...conditions });
-    const tuple = d.state.tuples.idOf(d.state.tuples.oldestReady(home));
-    const claim = { timeoutMs: undefined, failuresMax: 0, detached: false, anchor };
-    d.do({ kind: 'hand', operation: op(away, d.state.appliedIndex), tuples: [tuple], claim });
-    return { tuple, revision: d.state.appliedIndex };
-  };
-  const done = claimed(jobs, 'job');
-  const open = claimed(jobs, 'open job');
-  const joined = claimed(stock, 'stock 5', done);
-  claimed(stock, 'money', open);
-  const result = { ...written(texts('stock 4')), leaseMs: undefined, replaces: joined.tuple };
-  const outboxMessages = [{ partition: 1 as PartitionId, tuples: [result] }];
-  const settlement = { kind: 'complete', tuples: [], outboxMessages } as const;
-  const claims = [{ ...done, settlement, joined: { claims: [joined] } }];
-  jobs.do({ kind: 'settle', operation: undefined, space: home, claims });
+  stock.defineKey('stock');
+  const tea = stock.put(['stock', 'tea', 5]);
+  for (const name of ['milk', 'rice']) stock.put(['stock', name, 5]);
+  stock.know(away);
+  stock.commit([writing(record(['job']))]);
+  const job = stock.claim(op(away, 1), stock.state.tuples.idOf(stock.state.tuples.rowOfCounter(4)));
+  const less = incrementing(templateOf('stock', 'tea', 5), 2, -1, tea);
+  stock.prepare(attemptOf(2, 1), [completing(job), less, writing(record(['sold']))]);
+  stock.prepare(attemptOf(2, 2), [
+    putting(record(['stock', 'milk', 0])),
+    writing(record(['aborted'])),
+  ]);
+  stock.prepare(attemptOf(2, 3), [
+    putting(record(['stock', 'rice', 0])),
+    writing(record(['undecided'])),
+  ]);
+  const abort = (counter: number) =>
+    ({
+      kind: 'abort',
+      attempt: attemptOf(2, counter),
+      space: home,
+      partitions: [1 as PartitionId],
+    }) as const;
+  jobs.do({ ...committing(jobs.state, writing(record(['invoice']))), prepared: abort(1) });
+  jobs.do(abort(2));
 
   const exported = async (): Promise<readonly string[]> => {
     const { client } = clientOf(0, true, [stock, jobs].map(stateOf));
@@ -297,34 +309,18 @@ test('an export has each tuple of a transaction once, even while it is on its wa
     const count = await exportCluster(client, { file, space: undefined, signal, onGroup });
     const [, ...lines] = readFileSync(file, 'utf8').trimEnd().split('\n');
     t.is(lines.length, count);
-    t.true(lines.every((line) => JSON.parse(line).leaseEnd !== undefined));
-    return lines.map((line) => JSON.parse(line).tuple[0]).sort();
+    return lines.map((line) => JSON.parse(line).tuple.join(' ')).sort();
   };
-  t.deepEqual(await exported(), ['money', 'open job', 'stock 4']);
-  // The receiver has written the outbox message, but not confirmed it yet.
+  const expected = ['invoice', 'sold', 'stock milk 5', 'stock rice 5', 'stock tea 4'];
+  t.deepEqual(await exported(), expected);
+  // The receiver has applied the outcomes, but not confirmed them yet.
   const sent = jobs.state.outbox.to(1 as PartitionId);
   stock.do({ kind: 'deliver', from: 2 as PartitionId, outboxMessages: sent });
-  t.deepEqual(await exported(), ['money', 'open job', 'stock 4']);
+  t.deepEqual(await exported(), expected);
 });
 
 test('reading stops at an error that a retry cannot fix', async (t) => {
   const { client, readings } = clientOf(1, false);
   await t.throwsAsync(readCluster(client, { signal }), { message: 'it leads no more' });
   t.is(readings(), 1);
-});
-
-test('an outbox message completes only the joined claims that still exist', (t) => {
-  const claims = [1, 2, 3].map((partition) => ({
-    tuple: (partition * 2 ** 44 + 1) as TupleId,
-    revision: 7 as LogIndex,
-  }));
-  const outboxMessage = { number: 1, space: home, tuples: [], completed: { claims } };
-  const outbox = [2, 3].map((to) => ({ to: to as PartitionId, outboxMessage }));
-  const received = new Map();
-  const groups = [0, 1, 2, 3].map((group) => ({
-    ...{ group, received, joined: new Set(claims.slice(1, group).map(({ tuple }) => tuple)) },
-    outbox: group === 1 ? outbox : [],
-  }));
-  const left = undelivered({ groups }).map(({ completed }) => completed?.claims);
-  t.deepEqual(left, [claims.slice(1), claims.slice(1)]);
 });

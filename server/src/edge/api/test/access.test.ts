@@ -19,7 +19,7 @@ import { encodeValue } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import test from 'ava';
 import { exportJWK, generateKeyPair, SignJWT } from 'jose';
-import { BareClient, failureOf } from '../../../../test/gateway/client.ts';
+import { adding, BareClient, committing, failureOf } from '../../../../test/gateway/client.ts';
 import { startSecured as start } from '../../../../test/gateway/secured.ts';
 import { any, template, tuple } from '../../../../test/router/bench.ts';
 import type { MethodName } from '../../access/method-rights.ts';
@@ -30,17 +30,17 @@ const job = template('job', any);
 const tag = encodeValue('user');
 const claim = { tupleId: 2 ** 44 + 1, revision: 1 };
 const results = [{ tuple: tuple('done', 1) }];
+const result = { kind: 'write', value: { tuple: tuple('done', 1) } } as const;
 const session = { sessionId: 2 ** 44 + 99 };
+
+function commit(...changes: contract.ChangeInit['kind'][]): contract.CallRequestInit {
+  return { kind: 'commit', value: committing(space, ...changes) };
+}
 
 /** The calls that also exist in Exchange, as far as one user may need other rights than another. */
 const calls: readonly (readonly [Needed, contract.CallRequestInit])[] = [
   [['write'], { kind: 'write', value: { space, tuple: tuple('job', 1) } }],
-  [['take', 'write'], { kind: 'write', value: { space, tuple: tuple('job', 1), replaces: job } }],
   [['write'], { kind: 'writeMany', value: { space, items: results } }],
-  [
-    ['read', 'write'],
-    { kind: 'writeIfAbsent', value: { space, tuple: tuple('job', 1), absent: template('job', 1) } },
-  ],
   [['read'], { kind: 'read', value: { space, template: job, wait: now } }],
   [['read'], { kind: 'readMany', value: { space, template: job, max: 1, wait: now } }],
   [['read'], { kind: 'count', value: { space } }],
@@ -51,9 +51,9 @@ const calls: readonly (readonly [Needed, contract.CallRequestInit])[] = [
     { kind: 'define', value: { space, definition: { tags: [tag], key: ['1'], unique: true } } },
   ],
   ['any', { kind: 'listDefinitions', value: { space } }],
-  [['take', 'write'], { kind: 'put', value: { space, tuple: tuple('user', 1) } }],
+  [['take', 'write'], commit({ kind: 'put', value: { tuple: tuple('user', 1) } })],
   [['read'], { kind: 'get', value: { space, tag, keys: [encodeValue(1)] } }],
-  [['take'], { kind: 'delete', value: { space, tag, key: encodeValue(1) } }],
+  [['take'], commit({ kind: 'delete', value: { tag, key: encodeValue(1) } })],
   [['take'], { kind: 'take', value: { space, template: template('none'), wait: now } }],
   [
     ['take'],
@@ -70,44 +70,22 @@ const calls: readonly (readonly [Needed, contract.CallRequestInit])[] = [
     { kind: 'changeJobs', value: { space, template: job, change: { kind: 'cancel', value: {} } } },
   ],
   [['write'], { kind: 'renew', value: { space, tupleId: claim.tupleId } }],
-  [
-    ['take', 'write'],
-    {
-      kind: 'replace',
-      value: {
-        space,
-        target: { kind: 'template', value: template('job', 1) },
-        tuple: tuple('job', 1),
-      },
-    },
-  ],
-  [
-    ['take', 'write'],
-    {
-      kind: 'increment',
-      value: { space, template: template('job', 1), field: 1, delta: encodeValue(1) },
-    },
-  ],
-  [['take'], { kind: 'settle', value: { space, claim, outcome: { kind: 'release', value: {} } } }],
-  [['take'], { kind: 'settle', value: { space, claim, outcome: { kind: 'complete', value: {} } } }],
-  [
-    ['take', 'write'],
-    { kind: 'settle', value: { space, claim, outcome: { kind: 'complete', value: { results } } } },
-  ],
+  ['any', commit()],
+  [['write'], commit(result)],
+  [['take', 'write'], commit(adding(template('job', 1)))],
+  [['take'], commit({ kind: 'complete', value: claim })],
+  [['take', 'write'], commit({ kind: 'complete', value: claim }, result)],
+  [['take'], commit({ kind: 'step', value: { claim, step: { name: 'pay' } } })],
+  [['read'], { kind: 'readMany', value: { space, template: job, max: 1, transaction: { id: 1 } } }],
   [
     ['take'],
     {
-      kind: 'settleMany',
-      value: { space, items: [{ claim, outcome: { kind: 'fail', value: {} } }] },
+      kind: 'readMany',
+      value: { space, template: template('none'), max: 1, transaction: { id: 1 }, take: true },
     },
   ],
-  [
-    ['take', 'write'],
-    {
-      kind: 'settleMany',
-      value: { space, items: [{ claim, outcome: { kind: 'complete', value: { results } } }] },
-    },
-  ],
+  [['read', 'write'], { kind: 'count', value: { ...committing(space, result), template: job } }],
+  [['take'], { kind: 'settle', value: { space, claim, outcome: { kind: 'release', value: {} } } }],
   [['take'], { kind: 'watchClaim', value: { space, claim } }],
 
   [

@@ -4,7 +4,6 @@ import { once } from 'node:events';
 import { setImmediate as turn } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import { t as field } from '@tuplet/client';
-import { encodeValue } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { BareWorker } from '../../../../test/contract/bare-worker.ts';
@@ -19,7 +18,7 @@ import {
   space,
   workStart,
 } from '../../../../test/fuzz/attacks.ts';
-import { BareClient } from '../../../../test/gateway/client.ts';
+import { adding, BareClient, committing } from '../../../../test/gateway/client.ts';
 import { type SecuredNode, startSecured } from '../../../../test/gateway/secured.ts';
 import { Prng } from '../../../../test/prng.ts';
 import { any, template } from '../../../../test/router/bench.ts';
@@ -191,9 +190,7 @@ test.serial(
       attacker.open(methods.notify).end(allEvents);
       await bare.call(methods.count, counter);
     }
-    await t.notThrowsAsync(
-      bare.call(methods.increment, { ...counter, field: 1, delta: encodeValue(1) }),
-    );
+    await t.notThrowsAsync(bare.call(methods.commit, committing(space, adding(counter.template))));
   },
 );
 

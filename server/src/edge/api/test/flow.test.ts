@@ -6,7 +6,7 @@ import * as contract from '@tuplet/proto/contract';
 import { Outcome } from '@tuplet/proto/contract';
 import test from 'ava';
 import { pino } from 'pino';
-import { failureOf } from '../../../../test/gateway/client.ts';
+import { adding, committing, failureOf } from '../../../../test/gateway/client.ts';
 import { start, turns } from '../../../../test/gateway/start.ts';
 import { any, template, tuple } from '../../../../test/router/bench.ts';
 
@@ -24,13 +24,15 @@ test('an Exchange is not read while its replies are not read, and nothing is los
   exchange.stream.pause();
   const total = 600;
   for (let callId = 1; callId <= total; callId += 1) {
-    const value = {
-      space,
-      template: template('counter', any, any),
-      field: 1,
-      delta: new Uint8Array([0x18, 0x02]),
-    };
-    exchange.send({ callId, request: { kind: 'increment', value } });
+    const counter = template('counter', any, any);
+    exchange.send({
+      callId: total + callId,
+      request: { kind: 'commit', value: committing(space, adding(counter)) },
+    });
+    exchange.send({
+      callId,
+      request: { kind: 'read', value: { space, template: counter, wait: ifExists } },
+    });
   }
   const counted = async (): Promise<number> => {
     const value = template('counter', any, any);
@@ -46,7 +48,7 @@ test('an Exchange is not read while its replies are not read, and nothing is los
   t.true(last < 250, `${last} of ${total} operations ran for a client that does not read`);
   exchange.stream.resume();
   for (let callId = 1; callId <= total; callId += 1)
-    t.is((await exchange.reply(callId))?.kind, 'increment');
+    t.is((await exchange.reply(callId))?.kind, 'read');
   exchange.stream.end();
 });
 

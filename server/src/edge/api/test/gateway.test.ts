@@ -1,8 +1,13 @@
-import { GrpcCode, readStatus } from '@tuplet/proto';
+import { decodeValue, encodeValue, GrpcCode, readStatus } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { Outcome, TupleState } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
-import { BareClient, type CallFailure } from '../../../../test/gateway/client.ts';
+import {
+  adding,
+  BareClient,
+  type CallFailure,
+  committing,
+} from '../../../../test/gateway/client.ts';
 import { any, template, tuple } from '../../../../test/router/bench.ts';
 import { startTestNode, type TestNode, type TestNodeOptions } from '../../../testing.ts';
 
@@ -118,51 +123,46 @@ test('take many takes up to its maximum [3.6]', async (t) => {
   t.is((await client.call(methods.takeMany, ask)).outcome, Outcome.NOTHING);
 });
 
-test('write if absent writes only once [3.3]', async (t) => {
+/** Starts a node on which each job has a unique key. */
+async function startKeyed(t: ExecutionContext): Promise<BareClient> {
   const { client } = await start(t);
-  const request = { space, tuple: tuple('lock', 1), absent: template('lock', any) };
-  t.not((await client.call(methods.writeIfAbsent, request)).written, null);
-  t.is((await client.call(methods.writeIfAbsent, request)).written, null);
+  const definition = { tags: [encodeValue('job')], key: ['1'], unique: true };
+  await client.call(methods.define, { space, definition });
+  return client;
+}
+
+test('a commit names the change whose key is not free [15.4]', async (t) => {
+  const client = await startKeyed(t);
+  const writing = (key: number) =>
+    ({ kind: 'write', value: { tuple: tuple('job', key) } }) as const;
+  await client.call(methods.commit, committing(space, writing(1)));
+  const failure = await client.failure(methods.commit, committing(space, writing(2), writing(1)));
+  t.like(failure, { reason: 'KEY_EXISTS', field: 'transaction.changes[1]' });
+  t.is((await client.call(methods.count, { space })).count, 1);
 });
 
-test('replace keeps the id and gives a new revision; an old revision is rejected [3.8, 3.10]', async (t) => {
-  const { client } = await start(t);
-  const { written } = await client.call(methods.write, { space, tuple: tuple('job', 1) });
-  if (written === null) return t.fail();
-  const byTemplate = await client.call(methods.replace, {
-    space,
-    target: { kind: 'template', value: template('job', any) },
-    tuple: tuple('job', 2),
-  });
-  t.is(byTemplate.written?.tupleId, written.tupleId);
-  t.true((byTemplate.written?.revision ?? 0) > written.revision);
-  t.deepEqual(Buffer.from(byTemplate.replaced?.tuple ?? []), Buffer.from(tuple('job', 1)));
-  const { tupleId, revision } = written;
-  const failure = await client.failure(methods.replace, {
-    space,
-    target: { kind: 'version', value: { tupleId, revision } },
-    tuple: tuple('job', 3),
-  });
-  t.is(failure.reason, 'REVISION_CHANGED');
-  t.is(failure.grpcCode, GrpcCode.ABORTED);
-  const unset = { kind: 'version', value: { tupleId, revision: 0 } } as const;
-  const missing = { space, target: unset, tuple: tuple('job', 3) };
-  t.is((await client.failure(methods.replace, missing)).reason, 'REQUEST_INVALID');
+test('put keeps the id and gives a new revision; an old check conflicts [15.3, 15.5]', async (t) => {
+  const client = await startKeyed(t);
+  const { written } = await client.call(methods.write, { space, tuple: tuple('job', 1, 'a') });
+  const key = { space, tag: encodeValue('job'), keys: [encodeValue(1)] };
+  const { check } = await client.call(methods.get, { ...key, transaction: { id: 1 } });
+  const put = committing(space, { kind: 'put', value: { tuple: tuple('job', 1, 'b') } });
+  const { result } = await client.call(methods.commit, put);
+  if (written === null || result?.kind !== 'written') return t.fail();
+  t.is(result.value.tupleId, written.tupleId);
+  t.true(result.value.revision > written.revision);
+  const transaction = { ...put.transaction, id: 1, checks: [check] };
+  const failure = await client.failure(methods.commit, { space, transaction });
+  t.like(failure, { reason: 'CONFLICT', grpcCode: GrpcCode.ABORTED });
 });
 
-test('increment returns the increased tuple; an overflow changes nothing [3.11, 3.12]', async (t) => {
+test('increment returns the sum; an overflow changes nothing [3.11, 3.12]', async (t) => {
   const { client } = await start(t);
   await client.call(methods.write, { space, tuple: tuple('counter', 2n ** 63n - 2n) });
-  const request = {
-    space,
-    template: template('counter', any),
-    field: 1,
-    delta: new Uint8Array([0x18, 0x02]),
-  };
-  const { found } = await client.call(methods.increment, request);
-  const increased = Buffer.from(tuple('counter', 2n ** 63n - 1n));
-  t.deepEqual(Buffer.from(found?.tuple ?? []), increased);
-  const failure = await client.failure(methods.increment, request);
+  const request = committing(space, adding(template('counter', any)));
+  const { result } = await client.call(methods.commit, request);
+  t.is(result?.kind === 'sum' && decodeValue(result.value), 2n ** 63n - 1n);
+  const failure = await client.failure(methods.commit, request);
   t.is(failure.reason, 'INCREMENT_OVERFLOW');
   t.is(failure.grpcCode, GrpcCode.OUT_OF_RANGE);
 });

@@ -4,6 +4,7 @@ import * as contract from '@tuplet/proto/contract';
 import { EventKind } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import type { NotifyClient } from '../../../../test/gateway/client.ts';
+import { adding, committing } from '../../../../test/gateway/client.ts';
 import { start } from '../../../../test/gateway/start.ts';
 import { any, HandClock, RouterBench, template, tuple } from '../../../../test/router/bench.ts';
 import { readNext } from '../../../core/partition/notify-listing.ts';
@@ -61,8 +62,7 @@ test('a replacement is sent with both forms if either matches [8.2]', async (t) 
   );
   for (const stream of streams) await stream.until(() => stream.cursors.length > 0);
   await client.call(methods.write, { space, tuple: tuple('job', 1) });
-  const target = { kind: 'template', value: template('job', any) } as const;
-  await client.call(methods.replace, { space, target, tuple: tuple('job', 2) });
+  await client.call(methods.commit, committing(space, adding(template('job', any))));
   await client.call(methods.write, { space, tuple: tuple('job', 3) });
   const [one, two, three] = streams;
   if (!one || !two || !three) return t.fail();
@@ -329,8 +329,7 @@ test('events with the largest tuples fit in their messages: both forms, and seve
   const stream = client.notify({ space: large, from: fromNow });
   await stream.until(() => stream.cursors.length > 0);
   await client.call(methods.write, { space: large, tuple: form(1) });
-  const target = { kind: 'template', value: template('l', 1, any) } as const;
-  await client.call(methods.replace, { space: large, target, tuple: form(2) });
+  await client.call(methods.commit, committing(large, adding(template('l', 1, any))));
   await client.call(methods.write, { space: large, tuple: form(3) });
   const { openSession, closeSession } = contract.SessionService.methods;
   const { sessionId } = await client.call(openSession, {});

@@ -1,8 +1,10 @@
 /** The rights and the account of a worker's user. */
+
 import { t as m, type Right } from '@tuplet/client';
 import type { WorkStartInit } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { BareWorker } from '../../../../test/contract/bare-worker.ts';
+import { completion } from '../../../../test/contract/house.ts';
 import { startSecured } from '../../../../test/gateway/secured.ts';
 import { tuple } from '../../../../test/router/bench.ts';
 
@@ -22,8 +24,7 @@ async function setUp(t: ExecutionContext) {
 test('the results of a worker need the right to write [10.8]', async (t) => {
   const { space, user } = await setUp(t);
   const worker = (await user('taker', ['take']))();
-  const outcome = { kind: 'complete', value: { results: [{ tuple: tuple('done') }] } } as const;
-  t.is(await worker.settle(await worker.job(), outcome), 'PERMISSION_DENIED');
+  t.is(await worker.complete(await worker.job(), tuple('done')), 'PERMISSION_DENIED');
   t.is(await space.count(['done']), 0);
   t.is(await space.count(['job', m.rest], { states: ['claimed'] }), 0);
 });
@@ -38,14 +39,14 @@ test('a worker can neither resume nor end the session of another user [10.9]', a
     thief.send({ quit: true });
     await thief.ended;
   }
-  t.is(await worker.settle(job), undefined);
+  t.is(await worker.complete(job), undefined);
 });
 
 test('the messages of a worker leave its account when they are handled [10.14]', async (t) => {
   const { user } = await setUp(t);
   const worker = (await user('alice'))();
   const job = await worker.job();
-  await worker.settle(job);
+  await worker.complete(job);
   const outcome = { kind: 'fail', value: { reason: 'x'.repeat(1e6) } } as const;
   for (let sentMb = 0; sentMb < 40; sentMb += 1)
     t.is(await Promise.race([worker.settle(job, outcome), worker.ended]), 'CLAIM_LOST');
@@ -61,13 +62,11 @@ test('results that wait for room end their stream if they overdraw the account [
   await space.writeMany([large, large]);
   // No result must fit, and results can use as much again as the quota (semantics 10.4).
   await admin.setSpaceQuotas('jobs', { maxBytes: 1e6 });
-  const outcome = { kind: 'complete', value: { results: [{ tuple: tuple(...large) }] } } as const;
   const ended = Promise.race(workers.map((worker) => worker.ended));
   const extend = { kind: 'extend', value: { seconds: 3_600 } } as const;
   for (const [at, job] of jobs.entries())
     for (let each = 0; each < 8; each += 1) {
-      const value = { claim: job.claim, outcome };
-      workers[at]?.send({ reports: [{ settle: value }] });
+      workers[at]?.send({ reports: [{ commit: completion(job.claim, tuple(...large)) }] });
       // Waits until the node has read the report. A burst would exceed the limit for requests first.
       await Promise.race([workers[at]?.settle(job, extend), ended]);
     }

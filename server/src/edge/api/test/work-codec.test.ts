@@ -15,10 +15,14 @@ test('a worker can name as many jobs as it can have [14.3]', (t) => {
 });
 
 test('a report without an id shares no memory with its message [10.14]', (t) => {
-  const outcome = { kind: 'complete', value: { results: [{ tuple: Uint8Array.of(7) }] } } as const;
-  const value = { claim: { tupleId: 1, revision: 1 }, outcome };
-  const message = Report.encode({ settle: value });
+  const changes = [
+    { kind: { kind: 'complete', value: { tupleId: 1, revision: 1 } } },
+    { kind: { kind: 'write', value: { tuple: Uint8Array.of(7) } } },
+  ] as const;
+  const message = Report.encode({ commit: { changes } });
   const report = decodeReport(Report.decode(message));
   message.fill(0);
-  t.like(report, { item: { outcome: { results: [{ bytes: Uint8Array.of(7) }] } } });
+  t.like(report, {
+    item: { outcome: { changes: [{ kind: 'claim' }, { tuple: { bytes: Uint8Array.of(7) } }] } },
+  });
 });

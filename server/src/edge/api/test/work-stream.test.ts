@@ -83,9 +83,8 @@ test('the sessions of a worker are renewed a few at a time [10.14]', (t) => {
 });
 
 const reports = many.map((tupleId) => {
-  const outcome = { kind: 'complete', value: {} } as const;
-  const value = { claim: { tupleId, revision: 1 }, outcome };
-  return { id: 1, settle: value } as const;
+  const kind = { kind: 'complete', value: { tupleId, revision: 1 } } as const;
+  return { id: 1, commit: { changes: [{ kind }] } };
 });
 
 test('open reports count in the account at once, also with an id [10.14]', (t) => {

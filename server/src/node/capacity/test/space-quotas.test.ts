@@ -1,10 +1,12 @@
 /** Quotas of a space whose tuples are on three nodes. */
+
 import test from 'ava';
 import { HostCluster } from '../../../../sim/host-cluster.ts';
 import { defaultSpace } from '../../../../sim/host-world.ts';
 import { present } from '../../../base/assert.ts';
-import { idIn, type PartitionId } from '../../../base/ids.ts';
-import type { Change, MapOutcome } from '../../../schema/gen/coordination.ts';
+import type { PartitionId } from '../../../base/ids.ts';
+import type { Growth } from '../../../core/partition-leader/context/growth.ts';
+import type { MapOutcome } from '../../../schema/gen/coordination.ts';
 import type { SpaceQuotas } from '../../../schema/gen/map.ts';
 import { Quotas, type QuotasOptions } from '../space-quotas.ts';
 
@@ -80,75 +82,30 @@ test('writes on several nodes exceed the rate for about a second, and then keep 
   t.true(sum >= 150 && sum <= 250, rounds.join());
 });
 
-test('each completed claim needs room for its own results, and none is too fast [10.10]', (t) => {
-  const cluster = {
-    quotas: new Map([[defaultSpace, { tuplesMax: 2, bytesMax: 0, writeRateMax: 1 }]]),
-    spaceById: () => ({ id: defaultSpace, name: 'default' }),
-  };
-  const options = { cluster, groups: () => [], nowMs: () => 0, peers: undefined };
-  const quotas = new Quotas(options as unknown as QuotasOptions);
-  const rejectionOf = (...results: readonly number[]): string | undefined => {
-    const claims = results.map((count) => ({
-      tuple: 7,
-      settlement: {
-        kind: 'complete',
-        tuples: Array(count).fill({ bytes: [0] }),
-        outboxMessages: [],
-      },
-    }));
-    const change = { kind: 'settle', space: defaultSpace, claims };
-    return quotas.rejectionOf(change as unknown as Parameters<Quotas['rejectionOf']>[0], 0)?.reason;
-  };
-  quotas.heard(p1, [{ space: defaultSpace, tuples: 0, bytes: 0, writes: 100 }]);
-  t.is(rejectionOf(1, 1, 1, 3), undefined);
-  t.is(rejectionOf(4, 0, 0, 0), 'REQUEST_TOO_LARGE');
-  quotas.heard(p1, [{ space: defaultSpace, tuples: 2, bytes: 0, writes: 0 }]);
-  t.is(rejectionOf(3, 0, 0, 0), undefined);
-  quotas.heard(p1, [{ space: defaultSpace, tuples: 3, bytes: 0, writes: 0 }]);
-  t.is(rejectionOf(3, 0, 0, 0), 'SPACE_FULL');
-  t.is(rejectionOf(1, 1, 1, 1), undefined);
-});
-
-test('completed work that keeps its tuple needs room for each result [10.10]', (t) => {
-  const cluster = {
-    quotas: new Map([[defaultSpace, { ...none, tuplesMax: 2 }]]),
-    spaceById: () => ({ id: defaultSpace, name: 'default' }),
-  };
-  const options = { cluster, groups: () => [], nowMs: () => 0, peers: undefined };
-  const quotas = new Quotas(options as unknown as QuotasOptions);
-  quotas.heard(p1, [{ space: defaultSpace, tuples: 4, bytes: 0, writes: 0 }]);
-  const rejectionOf = (returned?: object): string | undefined => {
-    const settlement = { kind: 'complete', tuples: [{ bytes: [0] }], outboxMessages: [] };
-    const claims = [{ tuple: 7, revision: 1, settlement, returned }];
-    const change = { kind: 'settle', space: defaultSpace, claims };
-    return quotas.rejectionOf(change as unknown as Parameters<Quotas['rejectionOf']>[0], 9)?.reason;
-  };
-  t.is(rejectionOf(), undefined);
-  t.is(rejectionOf({ claims: [{ tuple: 7, revision: 1 }] }), 'SPACE_FULL');
-});
-
-test('a transaction that adds no tuple, and a save, fit into a space that is full and too fast [10.10]', (t) => {
+/** Why a change is rejected in a space that can have 2 tuples, has this many, and was written too fast. */
+function rejectionWith(
+  tuples: number,
+  change: Pick<Growth, 'tuples' | 'isWork'>,
+): string | undefined {
   const cluster = {
     quotas: new Map([[defaultSpace, { ...none, tuplesMax: 2, writeRateMax: 1 }]]),
     spaceById: () => ({ id: defaultSpace, name: 'default' }),
   };
   const options = { cluster, groups: () => [], nowMs: () => 0, peers: undefined };
   const quotas = new Quotas(options as unknown as QuotasOptions);
-  quotas.heard(p1, [{ space: defaultSpace, tuples: 4, bytes: 0, writes: 100 }]);
-  const rejectionOf = (change: object): string | undefined =>
-    quotas.rejectionOf({ space: defaultSpace, ...change } as Change, 9)?.reason;
-  const transaction = (...joined: readonly number[]): object => {
-    const settlement = {
-      kind: 'complete',
-      tuples: Array(2).fill({ bytes: [0] }),
-      outboxMessages: [],
-    };
-    const claims = joined.map((tuple) => ({ tuple, revision: 1 }));
-    return { kind: 'settle', claims: [{ tuple: idIn(p1, 1), settlement, joined: { claims } }] };
-  };
-  t.is(rejectionOf(transaction(idIn(p1, 2))), undefined);
-  t.is(rejectionOf(transaction(idIn(p1, 1))), 'SPACE_FULL', 'a claim counts once');
-  t.is(rejectionOf(transaction(idIn(p2, 2))), 'SPACE_FULL', 'that claim may not exist');
-  t.is(rejectionOf({ kind: 'replace', target: { kind: 'claim' }, bytes: [0] }), undefined);
-  t.is(rejectionOf({ kind: 'replace', target: { kind: 'version' }, bytes: [0] }), 'WRITE_RATE');
+  quotas.heard(p1, [{ space: defaultSpace, tuples, bytes: 0, writes: 100 }]);
+  const sizes = { bytes: 0, addedBytes: 0, fileBytes: 0 };
+  return quotas.rejectionOf({ space: defaultSpace, writes: 1, ...sizes, ...change })?.reason;
+}
+
+test('the results of work can use twice the quota, and are never too fast [10.10]', (t) => {
+  t.is(rejectionWith(2, { tuples: 2, isWork: true }), undefined);
+  t.is(rejectionWith(3, { tuples: 2, isWork: true }), 'SPACE_FULL');
+  t.is(rejectionWith(0, { tuples: 3, isWork: true }), 'REQUEST_TOO_LARGE');
+  t.is(rejectionWith(2, { tuples: 1, isWork: false }), 'SPACE_FULL');
+});
+
+test('a transaction that adds no tuple fits into a space that is full [10.10]', (t) => {
+  t.is(rejectionWith(4, { tuples: 0, isWork: true }), undefined);
+  t.is(rejectionWith(4, { tuples: 0, isWork: false }), 'WRITE_RATE');
 });

@@ -1,13 +1,16 @@
 /** Deleted data leaves the whole data folder, on a simulated disk and clock. */
+
 import { createHash } from 'node:crypto';
-import { decodeTuple, encodeTuple } from '@tuplet/proto';
+import { decodeTuple, encodeTuple, fieldPaths } from '@tuplet/proto';
 import test from 'ava';
 import type { SimDisk } from '../../../../sim/disk.ts';
 import { defaultSpace, HostWorld } from '../../../../sim/host-world.ts';
 import { present } from '../../../base/assert.ts';
 import type { PartitionId, Sequence, SpaceId, TupleId } from '../../../base/ids.ts';
 import { idleTimestampMs } from '../../../base/limits.ts';
+import { plainDefinition } from '../../../core/partition/grid/definition.ts';
 import { jobTestOf, withoutMatches } from '../../../core/partition/jobs/history/block-search.ts';
+import { numbered, putting } from '../../../core/partition/test/testing-changes.ts';
 import type { HostOptions } from '../../host/host-options.ts';
 
 const p1 = 1 as PartitionId;
@@ -111,21 +114,28 @@ test('a job that was removed from a history leaves its file, and the others stay
 });
 
 test('a session that stays open does not keep the tuple that it has replaced [4.32]', async (t) => {
-  const { world, host, router, write } = await started();
-  const tuple = await write('before');
+  const { world, host, router } = await started();
+  await world.answer(router, router.write(p1, ['job', 1, secret('before')]));
+  const definition = {
+    ...plainDefinition(['job'], 1),
+    key: fieldPaths.slice(1, 2),
+    isUnique: true,
+  };
+  const define = { kind: 'define', space: defaultSpace, definition, isPreparation: false } as const;
+  await world.time.until(new Promise((done) => host.logCommand(p1, define, done)));
   const opened = await world.answer(router, router.openSession(p1, 3_600_000));
   if (opened.kind !== 'session-opened') throw new Error(opened.kind);
   const { tuples } = host.stateOfPartition(p1);
-  const [sequence, row] = [1 as Sequence, tuples.rowOf(tuple)];
-  const target = { kind: 'version', tuple, revision: tuples.rows.revision(row) } as const;
-  const after = { slot: tuples.rows.slot(row), bytes: encodeTuple(['job']), leaseMs: undefined };
+  const [sequence, row] = [1 as Sequence, tuples.oldest(defaultSpace)];
+  const after = { slot: tuples.rows.slot(row), bytes: encodeTuple(['job', 1]), leaseMs: undefined };
+  const parts = [{ partition: p1, changes: numbered([putting(after)]), reads: [] }];
   const replace = router.send(p1, {
     kind: 'mutate',
     operation: { kind: 'session', session: opened.session, sequence, lowWatermark: sequence },
     epoch: present(host.epochOf(p1), 'it leads'),
-    change: { kind: 'replace', space: defaultSpace, target, ...after },
+    change: { kind: 'commit', space: defaultSpace, age: 1, parts },
   });
-  t.like(await world.answer(router, replace), { result: { kind: 'replaced' } });
+  t.like(await world.answer(router, replace), { result: { kind: 'committed' } });
   await world.time.run(boundMs);
   t.deepEqual(filesWith(world.disk, 'before'), []);
 });

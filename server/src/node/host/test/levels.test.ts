@@ -14,6 +14,7 @@ import { nextLevel, supportLevelsUpTo } from '../../../../test/supported-levels.
 import { present } from '../../../base/assert.ts';
 import type { CallId, PartitionId, SessionId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
+import { completing, numbered, writing } from '../../../core/partition/test/testing-changes.ts';
 import type { MapOutcome } from '../../../schema/gen/coordination.ts';
 import { writeEntry } from '../../../schema/gen/log.ts';
 import type { MapCommand } from '../../../schema/gen/map.ts';
@@ -183,11 +184,7 @@ test('a leader applies only what the level allows in the log, as its followers d
   if (opened.kind !== 'session-opened') throw new Error(opened.kind);
   const query = { space: defaultSpace, template: taggedWith('job'), max: 1, min: 1 };
   const claim = { timeoutMs: undefined, failuresMax: 0, detached: false };
-  const settlement = {
-    kind: 'complete',
-    tuples: [{ ...tupleOf(p1, ['due']), schedule: 'nightly' }],
-    outboxMessages: [],
-  } as const;
+  const result = writing({ ...tupleOf(p1, ['due']), schedule: 'nightly' });
   for (const sequence of [1, 2]) {
     await cluster.answer(router, router.write(p1, ['job']));
     const operation = operationOf(opened.session, sequence);
@@ -200,12 +197,13 @@ test('a leader applies only what the level allows in the log, as its followers d
       }),
     );
     if (taken.kind !== 'result' || taken.result.kind !== 'handed') throw new Error(taken.kind);
-    const claims = taken.result.tuples.map(({ id: tuple, revision }) => ({
-      ...{ tuple, revision, settlement },
-    }));
+    const claims = taken.result.tuples.map(({ id: tuple, revision }) =>
+      completing({ tuple, revision }),
+    );
+    const parts = [{ partition: p1, changes: numbered([...claims, result]), reads: [] }];
     await cluster.answer(
       router,
-      router.mutate(p1, { kind: 'settle', space: defaultSpace, claims }),
+      router.mutate(p1, { kind: 'commit', space: defaultSpace, age: 1, parts }),
     );
   }
   t.is(new Set(await cluster.agree(p1)).size, 1);

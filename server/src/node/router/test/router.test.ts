@@ -15,7 +15,7 @@ import { TimeSlices } from '../../../base/time-slices.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
 import { leadershipAfter } from '../call.ts';
 import { SessionOwner } from '../kinds/session-owner.ts';
-import type { Answer, Request } from '../request.ts';
+import { type Answer, commitOf, type Request, transactionOf } from '../request.ts';
 import { Account } from '../user-account.ts';
 
 const jobs = { name: 'jobs' };
@@ -357,60 +357,28 @@ test('a result of another kind is reported as a reused identity', (t) => {
   }
 });
 
-test('write if absent needs a template pinned to the slot of the tuple [3.3]', (t) => {
-  const bench = new RouterBench();
-  const request = (absent: Uint8Array): Request => ({
-    kind: 'write-if-absent',
-    space: jobs,
-    operation: undefined,
-    tuple: { bytes: tuple('job', 1), leaseMs: undefined },
-    absent,
-  });
-  for (const absent of [template(any, 1), template('other', any)])
-    t.is(reasonOf(bench.call(request(absent)).answers[0]), 'NOT_PINNED');
-  const { answers } = bench.call(request(template('job', 1)));
-  const sent = bench.one('mutate');
-  const result = { kind: 'unchanged', rejection: undefined } as const;
-  bench.reply(sent, sent.to, { kind: 'result', result });
-  t.deepEqual(answers, [{ kind: 'written', tuple: undefined }]);
-});
+function increment(matching: Uint8Array, field: number, delta = encodeValue(1)): Request {
+  return commitOf(jobs, transactionOf([{ kind: 'increment', template: matching, field, delta }]));
+}
 
-test('a replacement with a tuple of another slot is rejected [3.9]', (t) => {
+test('an increment needs a pinned template [3.11]', (t) => {
   const bench = new RouterBench();
-  const request = (bytes: Uint8Array): Request => ({
-    kind: 'replace',
-    space: jobs,
-    operation: undefined,
-    target: template('job', any),
-    bytes,
-    leaseMs: undefined,
-  });
-  t.is(reasonOf(bench.call(request(tuple('other', 1))).answers[0]), 'ROUTE_CHANGES');
-  bench.call(request(tuple('job', 2)));
-  t.is(bench.one('mutate').change.kind, 'replace');
+  t.is(reasonOf(bench.call(increment(template(any, 1), 1)).answers[0]), 'NOT_PINNED');
 });
 
 test('an increment of a field that determines the slot is rejected', (t) => {
   const bench = new RouterBench();
-  const request = (field: number): Request => ({
-    kind: 'increment',
-    space: { name: 'jobs' },
-    operation: undefined,
-    template: template('job', 1, any),
-    field,
-    delta: new Uint8Array([0x18, 0x02]),
-  });
+  const request = (field: number): Request => increment(template('job', 1, any), field);
   t.is(reasonOf(bench.call(request(0)).answers[0]), 'ROUTE_CHANGES');
   bench.call(request(2));
-  t.is(bench.one('mutate').change.kind, 'increment');
+  t.is(bench.one('mutate').change.kind, 'commit');
 });
 
 test('an increment by something other than a number is rejected before it is sent', (t) => {
   const bench = new RouterBench();
   const large = encodeValue(['x'.repeat(1_000_000)]);
   for (const delta of [encodeValue('1'), encodeValue([1]), large]) {
-    const request = { kind: 'increment', space: { name: 'jobs' }, operation: undefined } as const;
-    const call = bench.call({ ...request, template: template('job', any), field: 1, delta });
+    const call = bench.call(increment(template('job', any), 1, delta));
     t.is(reasonOf(call.answers[0]), 'FIELD_NOT_NUMERIC');
   }
   t.deepEqual(bench.sent(), []);

@@ -1,7 +1,12 @@
 /** The calls that a node makes for a worker. The test plays the worker and its only partition. */
 import test from 'ava';
 import { HandClock } from '../../../../test/router/bench.ts';
-import type { Answer, Request } from '../../router/request.ts';
+import {
+  type Answer,
+  type Request,
+  type RequestedChange,
+  transactionOf,
+} from '../../router/request.ts';
 import type { WorkerOptions } from '../messages.ts';
 import { Worker } from '../worker.ts';
 import type { WorkerPorts } from '../worker-context.ts';
@@ -87,7 +92,8 @@ test('one backlog is taken in two halves [X4]', (t) => {
   const { worker, fill, takeSizes } = start(16);
   while (takeSizes().length > 0) fill();
   for (let tuple = 1; tuple <= 16; tuple += 1) {
-    const item = { tuple, revision: 1, outcome: { kind: 'complete', results: [] } };
+    const claim = { kind: 'claim', claim: { tuple, revision: 1 } } as RequestedChange;
+    const item = { tuple, revision: 1, outcome: { kind: 'complete', ...transactionOf([claim]) } };
     worker.report({ id: 0, item } as never);
   }
   worker.advance();

@@ -177,7 +177,7 @@ test('the protobufjs runtime reads every item, and writes the same bytes', (t) =
     const again = loadedWithoutDefaults.serialize(loadedWithoutDefaults.deserialize(raw));
     t.true(again.equals(raw), item.item);
   }
-  t.is(kinds.size, 10);
+  t.is(kinds.size, 11);
   t.true(events > 10);
 });
 

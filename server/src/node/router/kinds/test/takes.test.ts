@@ -40,6 +40,7 @@ function begin(partitions: readonly PartitionId[], isLed = true): Caller {
     epochOf: () => (isLed ? epoch : undefined),
     afterSplit: () => undefined,
     nowMs: () => nowMs,
+    ageOfNow: () => nowMs,
   };
   const caller: Caller = {
     take: takeCall(ports, 3, {
