@@ -149,7 +149,7 @@ test('neither a change of state nor a snapshot reads files to find the definitio
   const loaded = loader.finish();
   t.deepEqual(loaded.tuples.tags.loads(testSpace, 0), [], 'the stub of a long tag is not a tag');
   const key = encodeKey(loaded, testSpace, newTuple(defined, 1).bytes);
-  t.is('keys' in key && loaded.tuples.idOf(key.keys.rowWith(key.bytes)), ids[0]);
+  t.is('keys' in key && loaded.tuples.idOf(key.keys.rowWith(key.bytes)), ids[0] as TupleId);
 });
 
 test('the plan of a split samples fewer keys if they are large', (t) => {

@@ -38,11 +38,8 @@ function matches(template: Template, bytes: Uint8Array | undefined): boolean {
   return bytes !== undefined && matchTuple(template, bytes, new FieldOffsets().scan(bytes));
 }
 
-export function isExpired(
-  { state, leaseEndMs = Infinity as number }: ModelTuple,
-  nowMs: number,
-): boolean {
-  return leaseEndMs <= nowMs && state !== 'handed' && state !== 'claimed';
+export function isExpired({ state, leaseEndMs }: ModelTuple, nowMs: number): boolean {
+  return (leaseEndMs ?? Infinity) <= nowMs && state !== 'handed' && state !== 'claimed';
 }
 
 function isPresent(model: StateModel, tuple: ModelTuple | undefined): tuple is ModelTuple {
