@@ -190,7 +190,7 @@ export function postponeDeadlines(state: GridParts, lastMs: TimestampMs): void {
   const due = all.flatMap(namedTuples).map((id) => tuples.rowOf(id));
   if (all.some(({ templates }) => templates.length > 0))
     tuples.deadlines.visit(timestampMs, (row) => {
-      if (rows.leaseEndMs(row) > lastMs) due.push(row);
+      if (!rows.isExpired(row, lastMs)) due.push(row);
       return true;
     });
   // Replicas differ in the order of their heaps.
