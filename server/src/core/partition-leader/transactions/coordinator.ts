@@ -98,7 +98,7 @@ export class Coordinator {
     const { changes: requested = [], reads = [] } = parts[0] ?? {};
     const { changes, missing } = withoutMovedClaims(this.#context, requested);
     const isWork = parts.some((part) => part.changes.some(({ action }) => action.kind === 'claim'));
-    const own = { space, age, changes, reads, isWork, isCancelled: false };
+    const own = { space, age, changes, reads, isWork, sent, isCancelled: false };
     const attempt: Attempt = {
       sent,
       change,

@@ -2,6 +2,7 @@
  * Brings the part of a transaction in this partition to the point where it can be logged: its reads are valid, its
  * changes are possible, and nothing is in its way (protocol T2, T4, T10, T11).
  */
+
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import type { RequestedPart, Verdict } from '../../../schema/gen/coordination.ts';
 import type { Checks, Command, Intent, Part, StoredRejection } from '../../../schema/gen/log.ts';
@@ -14,6 +15,7 @@ import { lockedTooLong, rejectionOfGrowth } from '../context/admission.ts';
 import type { Blocker } from '../context/blocked-calls.ts';
 import { growthOfEffects } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
+import type { SentChange } from '../tuples/changes.ts';
 import type { Takes } from '../tuples/takes.ts';
 import type { OpenRead } from './open-reads.ts';
 import { type Planned, planChanges } from './planner.ts';
@@ -26,6 +28,8 @@ export interface PartRequest extends Pick<RequestedPart, 'changes' | 'reads'> {
   readonly age: number;
   /** See Prepare. */
   readonly isWork: boolean;
+  /** In the home: the call. It counts towards the memory of waiting requests. */
+  readonly sent?: SentChange;
   /** Set by the owner when it no longer wants an answer. */
   isCancelled: boolean;
 }
@@ -42,6 +46,8 @@ export interface ReadyPart {
 interface Next {
   readonly again: () => void;
   readonly giveUp: () => void;
+  /** Call it before each wait. If it returns false, the part was rejected. */
+  readonly mayWait: (bytesMax?: number) => boolean;
 }
 
 export class Parts {
@@ -49,6 +55,8 @@ export class Parts {
   readonly #takes: Takes;
   /** The entries in flight that will lock a tuple with an intent. */
   readonly #preparing = new Map<TupleId, Blocker>();
+  /** The parts whose calls count as waiting requests. */
+  readonly #kept = new Set<PartRequest>();
   /** T10: the oldest part that waits for an intent. No newer part that collides with it can overtake it. */
   #first: { readonly request: PartRequest; readonly footprint: Footprint } | undefined;
 
@@ -68,8 +76,19 @@ export class Parts {
       this.#leaveLine(request);
       if (!request.isCancelled) done(verdict);
     };
-    const next = { again: () => this.decide(request, done), giveUp: () => end(lockedTooLong) };
-    planChanges(this.#context, { space, changes, isForRead: false }, (planned) => {
+    const mayWait = (bytesMax?: number): boolean => {
+      if (request.sent === undefined || this.#kept.has(request)) return true;
+      const rejection = this.#context.keep(request.sent.message, bytesMax);
+      if (rejection === undefined) this.#kept.add(request);
+      else end({ kind: 'rejected', ...rejection });
+      return rejection === undefined;
+    };
+    const next = {
+      again: () => this.decide(request, done),
+      giveUp: () => end(lockedTooLong),
+      mayWait,
+    };
+    planChanges(this.#context, { space, changes, isForRead: false, mayWait }, (planned) => {
       const verdict = request.isCancelled ? lockedTooLong : this.#verdict(request, planned, next);
       if (verdict !== undefined) end(verdict);
     });
@@ -121,7 +140,7 @@ export class Parts {
     if (intent !== undefined) return this.#awaitIntent(request, intent, footprint, next);
     const handed = checks && this.#handedWithKey(space, checks);
     if (handed !== undefined) return { kind: 'busy', tuple: handed };
-    if (this.#awaitsOthers(request, footprint, reads, next.again)) return undefined;
+    if (this.#awaitsOthers(request, footprint, reads, next)) return undefined;
     if (!this.#canStillTake(footprint, reads)) return this.conflict(request);
     const rejection = rejectionOfGrowth(
       this.#context,
@@ -141,8 +160,9 @@ export class Parts {
     request: PartRequest,
     intent: Intent,
     known: Footprint | undefined,
-    { again, giveUp }: Next,
+    { again, giveUp, mayWait }: Next,
   ): undefined {
+    if (!mayWait()) return;
     const { space, age, changes } = request;
     const wait = (footprint: Footprint | undefined): void => {
       const first = this.#first;
@@ -165,6 +185,7 @@ export class Parts {
   }
 
   #leaveLine(request: PartRequest): void {
+    if (request.sent && this.#kept.delete(request)) this.#context.release(request.sent.message);
     const first = this.#first;
     if (first?.request !== request) return;
     this.#first = undefined;
@@ -173,10 +194,10 @@ export class Parts {
 
   /** Lets the part wait for an older one, a hold, an entry in flight or a take. Returns false if it need not. */
   #awaitsOthers(
-    { age }: PartRequest,
+    { age, sent }: PartRequest,
     footprint: Footprint,
     reads: readonly OpenRead[],
-    again: () => void,
+    { again, mayWait }: Next,
   ): boolean {
     const { openReads, blocked, locks } = this.#context;
     const changed = footprint.effects.flatMap(({ tuple }) => tuple ?? []);
@@ -188,14 +209,16 @@ export class Parts {
       openReads.holdAgainst(footprint, age) ??
       changed.map((tuple) => this.#preparing.get(tuple)).find(Boolean);
     if (blocker !== undefined) {
-      blocked.wait(blocker, age, again);
+      if (mayWait()) blocked.wait(blocker, age, again);
       return true;
     }
     // T2: a change of a claimed tuple keeps its revision, so the entry would not notice one in flight.
     const locked =
       footprint.readTuples.find((tuple) => locks.isChanging(tuple)) ??
       changed.find((tuple) => !this.#isFree(tuple, reads));
-    if (locked !== undefined) locks.block(locked, again, this.#context.busy.woken);
+    // Only a change that has waited for a worker stays ahead of takes. Otherwise changes could starve them.
+    const resumeIn = sent?.busyEndMs === undefined ? undefined : this.#context.busy.woken;
+    if (locked !== undefined && mayWait()) locks.block(locked, again, resumeIn);
     return locked !== undefined;
   }
 

@@ -30,6 +30,8 @@ export interface Planning {
   readonly changes: readonly PartChange[];
   readonly isForRead: boolean;
   readonly caller?: SearchCaller | undefined;
+  /** Called before a search that needs more turns. If it returns false, the planning ends without a result. */
+  readonly mayWait?: (bytesMax: number) => boolean;
 }
 
 /**
@@ -164,6 +166,8 @@ class Planner {
       return candidates;
     };
     if (search.begin(limits.searchSliceRows * rowBytes)) return keep();
+    // Searches can take long, so they leave room for changes that wait for a tuple.
+    if (this.#planning.mayWait?.(limits.parkedBytesMax / 2) === false) return undefined;
     searches.add(caller, search, () => {
       keep();
       this.run();
