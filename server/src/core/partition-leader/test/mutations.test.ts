@@ -14,6 +14,7 @@ import type { SessionOperation } from '../../../schema/gen/log.ts';
 import { describeRejection } from '../../../schema/rejections.ts';
 import { incremented } from '../../partition/grid/increment.ts';
 import { incrementing, putting, writing } from '../../partition/test/testing-changes.ts';
+import { comparable } from '../../partition/test/testing-driver.ts';
 import {
   any,
   define,
@@ -156,7 +157,7 @@ test('concurrent sends of one request id all get the first outcome [4.16]', (t) 
       group.receive(1, { kind: 'mutate', call, operation: identity, epoch, change });
     }
     group.settle();
-    const results = group.take('result').map(({ result }) => result);
+    const results = group.take('result').map(({ result }) => comparable(result));
     t.is(results.length, 3, change.kind);
     t.deepEqual(results[1], results[0]);
     t.deepEqual(results[2], results[0]);
