@@ -22,9 +22,11 @@ export function writing(tuple: NewTuple): TestChange {
   return { action: { kind: 'write', tuple } };
 }
 
-/** A tuple with a delay is debounced. */
+/** A tuple with a delay is debounced, even if that is 0. */
 export function putting(tuple: NewTuple, delayMsMax?: number): TestChange {
-  return { action: { kind: 'put', tuple, restarts: tuple.delayMs !== undefined, delayMsMax } };
+  const restarts = tuple.delayMs !== undefined;
+  const stored = { ...tuple, delayMs: tuple.delayMs || undefined };
+  return { action: { kind: 'put', tuple: stored, restarts, delayMsMax } };
 }
 
 export function deleting(tag: Value, key: Value): TestChange {

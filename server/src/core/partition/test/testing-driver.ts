@@ -266,10 +266,10 @@ export function resultIn(state: PartitionState, operation: Operation): Result | 
   return earlier?.kind === 'result' ? earlier.result : undefined;
 }
 
-/** Copies an outcome or a result without the fields that are undefined, which only decoding adds. */
+/** Copies an outcome or a result without the fields that are undefined or false, which an encoding leaves out. */
 export function comparable(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(comparable);
   if (typeof value !== 'object' || value === null || value instanceof Uint8Array) return value;
-  const fields = Object.entries(value).filter(([, each]) => each !== undefined);
+  const fields = Object.entries(value).filter(([, each]) => each !== undefined && each !== false);
   return Object.fromEntries(fields.map(([name, each]) => [name, comparable(each)]));
 }

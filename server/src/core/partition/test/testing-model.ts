@@ -604,7 +604,8 @@ export class StateModel {
   #plan(part: Part): ModelPlan | undefined {
     const plan = this.dropped.has(part.space) ? undefined : planOf(this, part);
     const changed = plan?.effects.flatMap(({ tuple }) => tuple ?? []);
-    return plan && `${changed}` === `${part.locked}` && !isBlocked(this, plan) ? plan : undefined;
+    const isLocked = changed?.every((tuple, at) => tuple === part.locked[at]);
+    return plan && isLocked && !isBlocked(this, plan) ? plan : undefined;
   }
 
   #prepare({ attempt, part }: PrepareCommand): Outcome {

@@ -137,7 +137,10 @@ test('a commit names the change whose key is not free [15.4]', async (t) => {
     ({ kind: 'write', value: { tuple: tuple('job', key) } }) as const;
   await client.call(methods.commit, committing(space, writing(1)));
   const failure = await client.failure(methods.commit, committing(space, writing(2), writing(1)));
-  t.like(failure, { reason: 'KEY_EXISTS', field: 'transaction.changes[1]' });
+  t.deepEqual(
+    [failure.reason, failure.metadata.get('field')],
+    ['KEY_EXISTS', 'transaction.changes[1]'],
+  );
   t.is((await client.call(methods.count, { space })).count, 1);
 });
 

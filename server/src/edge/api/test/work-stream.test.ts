@@ -7,7 +7,7 @@ import { WorkStream } from '../work-stream.ts';
 
 function resume(sessions: readonly number[], slices?: object) {
   const ignore = (): void => {};
-  const seen = { bytes: 0, renewals: 0, settles: 0, isPaused: false };
+  const seen = { bytes: 0, renewals: 0, commits: 0, isPaused: false };
   const account = {
     slices,
     rejection: ignore,
@@ -31,7 +31,7 @@ function resume(sessions: readonly number[], slices?: object) {
   const turns: (() => void)[] = [];
   const call = ({ kind }: Request, listener: AnswerListener): void => {
     if (kind === 'keep-session') seen.renewals += 1;
-    if (kind === 'settle') seen.settles += 1;
+    if (kind === 'commit') seen.commits += 1;
     calls.push(listener);
   };
   const ports = {
@@ -100,7 +100,7 @@ test('a message waits undecoded while its user has used up the turn [10.14]', (t
   stream.emit('data', WorkRequest.encode({ reports }));
   t.true(seen.isPaused && seen.bytes < 10_000);
   waiting.shift()?.();
-  t.like(seen, { settles: 1, isPaused: false });
+  t.like(seen, { commits: 1, isPaused: false });
 });
 
 test('a worker that names many jobs starts over several turns, and counts at once [10.14]', (t) => {

@@ -97,7 +97,7 @@ test('the age of ready tuples does not include their delay', async (t) => {
   const jobs = client.space('default');
   const beganMs = performance.now();
   await jobs.write(['job', 1], { delayMs: 1_500 });
-  await jobs.read(['job', 1], { waitMs: 60_000 });
+  await jobs.read(['job', 1], { waitMs: 60_000, states: ['ready'] });
   const { spaces } = await client.admin.describeCluster({ withSpaces: true });
   t.like(spaces, { length: 1, 0: { name: 'default', ready: 1, delayed: 0, waiting: 0 } });
   const readyMs = performance.now() - beganMs - 1_500;

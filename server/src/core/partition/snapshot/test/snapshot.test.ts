@@ -82,7 +82,7 @@ function full(): Driver {
   d.know(third);
   d.hand(op(third, 1), ...['k', 'l', 'm', 'n', 'o'].map((text) => d.write(text, { space: 3 })));
   d.end(third);
-  const changes = [writing(record(['prepared']))];
+  const changes = [taking(d.write('prepared', { space: 3 }))];
   d.do({
     kind: 'prepare',
     attempt: attemptOf(2),
