@@ -222,7 +222,8 @@ export class Search implements RowObserver {
     const wanted = this.#wanted;
     let isOver = false;
     let last = noRow;
-    for (let isExhausted = false; !isOver && matching.bytes < end; ) {
+    // Finding that no candidate is left can use up each slice.
+    for (let isExhausted = false; !isOver && (isExhausted || matching.bytes < end); ) {
       const changed = this.#changed.pop();
       if (changed !== undefined) {
         // The row may be free by now, or have a tuple that the search will reach later.
