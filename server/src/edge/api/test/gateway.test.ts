@@ -144,6 +144,18 @@ test('a commit names the change whose key is not free [15.4]', async (t) => {
   t.is((await client.call(methods.count, { space })).count, 1);
 });
 
+test('a repeated delete that found nothing gets the same answer [4.16]', async (t) => {
+  const client = await startKeyed(t);
+  const value = { tag: encodeValue('job'), key: encodeValue(1) };
+  const operation = { kind: { kind: 'requestId', value: Uint8Array.of(1) } } as const;
+  const request = { ...committing(space, { kind: 'delete', value }), operation };
+  for (let count = 0; count < 2; count += 1)
+    t.deepEqual((await client.call(methods.commit, request)).result, {
+      kind: 'found',
+      value: false,
+    });
+});
+
 test('put keeps the id and gives a new revision; an old check conflicts [15.3, 15.5]', async (t) => {
   const client = await startKeyed(t);
   const { written } = await client.call(methods.write, { space, tuple: tuple('job', 1, 'a') });

@@ -66,8 +66,11 @@ function answerOf(
   { changes, reads }: RequestedTransaction,
 ): Answer {
   if (isFailure(outcome)) return outcome;
-  if (outcome.kind === 'committed')
-    return changes.length === 1 && reads.length === 0 ? outcome : { kind: 'committed' };
+  if (outcome.kind === 'committed') {
+    if (changes.length > 1 || reads.length > 0) return { kind: 'committed' };
+    // An encoded result leaves out a flag that is false.
+    return changes[0]?.kind === 'delete' ? { ...outcome, found: outcome.found === true } : outcome;
+  }
   if (outcome.kind !== 'unchanged' || outcome.rejection === undefined) return identityReused;
   const { position } = outcome.rejection;
   const failure = rejectedBy({
