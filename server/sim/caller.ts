@@ -16,8 +16,7 @@ import { type AnswerJson, answerOf, reasonOf, spaceReference } from './wire.ts';
 const sendingsMax = 30;
 const pauseMsMax = 1_000;
 
-const { take, takeMany, write, commit, settle, cancel } =
-  contract.TupleSpaceService.methods;
+const { take, takeMany, write, commit, settle, cancel } = contract.TupleSpaceService.methods;
 
 /** The method of each operation, and for takes the field with the wait. */
 const methods: {

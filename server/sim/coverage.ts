@@ -3,6 +3,7 @@
  * of seeds. A checker that finds nothing because nothing happened proves nothing.
  */
 
+import { bankPaths } from './bank/checkers.ts';
 import { shopPaths } from './shop/settings.ts';
 
 /** Counts by name. */
@@ -110,7 +111,7 @@ export function floorFor(seeds: number): number {
 /** The coverage that the world with one node must reach. */
 export const nodeCoverage: Coverage = {
   faults: faultNames,
-  paths: [...pathNames, ...callerPaths, ...jobPaths, ...shopPaths],
+  paths: [...pathNames, ...callerPaths, ...jobPaths, ...shopPaths, ...bankPaths],
   floorFor,
   operationsLeast: 500,
 };

@@ -13,6 +13,8 @@ import { type Scheduler, SimProcess } from './scheduler.ts';
 import type { Settings } from './settings.ts';
 import {
   type Application,
+  accountTags,
+  bankSpace,
   jobDefinitions,
   jobSpace,
   type SimSpace,
@@ -50,6 +52,11 @@ const lastClaimOneIn = 30;
 
 /** The events that a follower of jobs can request. */
 const jobKinds: readonly EventKindJson[] = ['CLAIMED', 'COMPLETED', 'FAILED', 'DEAD', 'READY'];
+
+const followedTags = new Map([
+  [jobSpace, ['task', 'chore']],
+  [bankSpace, accountTags],
+]);
 
 /** The behaviour of callers without a session, as far as it differs. */
 const callerWeights: Weights = {
@@ -208,7 +215,10 @@ export class Crowd {
     const name = `w${++this.#workers}`;
     const random = new Prng(this.#settings.seed, `worker/${name}`);
     const client = this.#newClient(name, random);
-    const workload = new JobApplication(name, random.fork('jobs'), { hasSession: true, writes: true });
+    const workload = new JobApplication(name, random.fork('jobs'), {
+      hasSession: true,
+      writes: true,
+    });
     const worker: Worker = { client, workload, random, isOther: true };
     const last = (): void => {
       if (!client.open || !this.#working) return;
@@ -296,6 +306,7 @@ export class Crowd {
     this.#addFollower();
     this.#addFollower();
     this.#addFollower(jobSpace);
+    if (this.#settings.banks > 0) this.#addFollower(bankSpace);
   }
 
   /** If the event log no longer has its cursor, a new follower starts. */
@@ -306,9 +317,9 @@ export class Crowd {
     const process = new SimProcess(this.#scheduler, name, skew);
     const all = random.chance(1, 2);
     const space = only ?? random.pick(simSpaces);
-    const tag = random.pick(only === undefined ? ['job', 'res'] : ['task', 'chore']);
+    const tag = random.pick(followedTags.get(space) ?? ['job', 'res']);
     const from = random.pick(['now', 'now', 'all', 'all', 'list'] as const);
-    const kinds = only === undefined ? (['WRITTEN', 'TAKEN', 'RETURNED'] as const) : jobKinds;
+    const kinds = only === jobSpace ? jobKinds : (['WRITTEN', 'TAKEN', 'RETURNED'] as const);
     const follower: Follower = new Follower({
       process,
       net: this.#network.netOf(process),

@@ -133,7 +133,8 @@ export class RunRecord {
       const state = seen.stateOfPartition(partition);
       for (let row = state.tuples.oldest(record.id); row >= 0; row = state.tuples.rows.next(row)) {
         const stored = state.tuples.stored(row);
-        if (stored.state === 'prepared') this.say('intents', `tuple ${stored.id} is still prepared`);
+        if (stored.state === 'prepared')
+          this.say('intents', `tuple ${stored.id} is still prepared`);
         found.push({
           id: stored.id,
           partition,

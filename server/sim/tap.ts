@@ -348,7 +348,8 @@ export class Tap {
     const text = this.#textOf(host, partition, event);
     known.events.set(keyOf(event.place), { atMs: event.timestampMs, text });
     const { id, state } = event.tuple;
-    if (state === 'ready' && event.kind !== 'taken' && !removes.has(event.kind)) ready?.set(id, formOf(event.tuple));
+    if (state === 'ready' && event.kind !== 'taken' && !removes.has(event.kind))
+      ready?.set(id, formOf(event.tuple));
     else ready?.delete(id);
     this.#followed.get(space)?.(partition, event);
     const stream = this.#streams.get(space);

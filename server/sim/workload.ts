@@ -21,6 +21,8 @@ import type { AnyAsked, Asked } from './client.ts';
 /** A space of the run. */
 export interface SimSpace extends SpaceJson {
   readonly like?: string;
+  /** Its quota. */
+  readonly tuplesMax?: number;
 }
 
 /** The spaces of all clients except the workers. */
@@ -37,7 +39,7 @@ const keyLimit = { tag: 'errand', fields: [1], atOnce: 2, max: 3, perMs: 700 };
 export const jobSpace: SimSpace = { name: 'jobs', failuresMax: 3, ordered, keyLimit };
 
 /** The space of transactions. */
-export const bankSpace: SimSpace = { name: 'bank', failuresMax: 0 };
+export const bankSpace: SimSpace = { name: 'bank', failuresMax: 0, tuplesMax: 100 };
 
 /** With several tags, most transfers span two partitions. */
 export const accountTags: readonly string[] = ['account a', 'account b', 'account c', 'account d'];
@@ -46,9 +48,12 @@ export const accountTags: readonly string[] = ['account a', 'account b', 'accoun
 export const allSpaces: readonly SimSpace[] = [...simSpaces, jobSpace, bankSpace];
 
 /** The settings with which a space is created. */
-export function spaceSettingsOf({ like, failuresMax }: SimSpace, keepsDone = false): SpaceSettings {
-  const quotas = { tuplesMax: 0, bytesMax: 0, writeRateMax: 0, keepDoneMs: 30 * 86_400_000 };
-  return { like, tupleBytesMax: 65_536, failuresMax, quotas: keepsDone ? quotas : undefined };
+export function spaceSettingsOf(space: SimSpace, keepsDone = false): SpaceSettings {
+  const { like, failuresMax, tuplesMax = 0 } = space;
+  const history = keepsDone && { keepDoneMs: 30 * 86_400_000 };
+  const quotas = { tuplesMax, bytesMax: 0, writeRateMax: 0, ...history };
+  const hasQuotas = keepsDone || tuplesMax > 0;
+  return { like, tupleBytesMax: 65_536, failuresMax, quotas: hasQuotas ? quotas : undefined };
 }
 
 /** The definitions of `jobSpace`. */
@@ -159,7 +164,8 @@ export class Workload implements Application {
   }
 
   #remember(space: string, found: FoundJson): void {
-    if (found.tuple[0] === 'count' && this.#counters.push({ space, found }) > 3) this.#counters.shift();
+    if (found.tuple[0] === 'count' && this.#counters.push({ space, found }) > 3)
+      this.#counters.shift();
     this.#seen.push({ space, found });
     if (this.#seen.length > 8) this.#seen.shift();
   }
@@ -202,7 +208,13 @@ export class Workload implements Application {
     }
     const matchers = counter.found.tuple.slice(0, 3).map((actual) => ({ actual }));
     const template = [{ matchers, rest: true }];
-    return this.#plan('increment', { space: counter.space, template, field: 3, delta: 1, pinned: true });
+    return this.#plan('increment', {
+      space: counter.space,
+      template,
+      field: 3,
+      delta: 1,
+      pinned: true,
+    });
   }
 
   count(): Plan {

@@ -1,6 +1,7 @@
 /** One run: a node, its clients and their faults. */
 import type { Cancel } from '../src/base/environment.ts';
 import { Prng } from '../test/prng.ts';
+import { Bank } from './bank/bank.ts';
 import { Crowd } from './crowd.ts';
 import { type DiskCall, SimDisk } from './disk.ts';
 import { inflict, pickFault } from './faults.ts';
@@ -12,7 +13,7 @@ import { type RunListeners, RunRecord, type RunReport } from './run-record.ts';
 import { type ClockSkew, Scheduler, type SimProcess } from './scheduler.ts';
 import { type Profile, type Settings, settingsOf } from './settings.ts';
 import { hasShop } from './shop/settings.ts';
-import { Shop } from './shop/shop.ts';
+import { Shop, type ShopPlace } from './shop/shop.ts';
 import { spillingOf } from './spilling.ts';
 import { Tap } from './tap.ts';
 import { givingsOf, PathWatch } from './watch.ts';
@@ -55,6 +56,7 @@ export class World {
   readonly #nodeSkew: ClockSkew = { driftPpm: 0, wallOriginMs: 1_700_000_000_000 };
   readonly #crowd: Crowd;
   readonly #shop: Shop;
+  readonly #bank: Bank;
   #working = true;
   #booting = false;
   #crashArmed: { readonly at: 'reply' | 'sync'; readonly downMs: number } | undefined;
@@ -93,7 +95,7 @@ export class World {
       restarts: () => this.#restarts,
       closed: (session, sequence) => this.#watch.closed(session, sequence),
     });
-    this.#shop = new Shop({
+    const place: ShopPlace = {
       seed,
       scheduler: this.#scheduler,
       record: this.#record,
@@ -101,7 +103,9 @@ export class World {
       gateways: () => this.#node.gateways,
       leaderOf: () => this.#node.host,
       seen: () => this.#node.seen(),
-    });
+    };
+    this.#shop = new Shop(place);
+    this.#bank = new Bank(place, this.settings);
   }
 
   /** Runs everything. */
@@ -133,6 +137,7 @@ export class World {
     this.#crowd.addWorkers(() => this.#node.gateways);
     this.#crowd.addFollowers();
     if (hasShop(seed)) this.#shop.open();
+    this.#bank.open();
     this.#scheduleFault();
     this.#scheduler.afterEvent = () => this.#verifyOne();
     const untilUs = this.settings.workMs * 1000;
@@ -141,6 +146,7 @@ export class World {
     await this.#scheduler.run(untilUs, enough);
     await this.#settle();
     this.#shop.judge();
+    this.#bank.judge();
     this.#record.judge({ seen: this.#node.seen(), tap: this.#tap, watch: this.#watch });
     // A larger event log could fill this disk by itself.
     if (this.settings.eventBytesMax <= refillEventBytesMax) await this.#refillDisk();
@@ -441,12 +447,14 @@ export class World {
     this.#working = false;
     this.#crowd.stop();
     this.#shop.close();
+    this.#bank.close();
     this.#crashArmed = undefined;
     this.#record.note('settle');
     this.#freeDisk();
     this.#disk.faults.slowSync = 0;
     await this.#scheduler.run(this.#scheduler.nowUs + settleMs * 1000);
     await this.#shop.settle();
+    await this.#bank.settle();
     await drainOutboxes(this.#scheduler, () => this.#node.seen());
     this.#record.recorder.quiet();
     await this.#scheduler.run(this.#scheduler.nowUs + 1000);

@@ -204,7 +204,11 @@ test('two reads of many must be consistent with one instant', (t) => {
 test('increments that are lost or applied twice fail', (t) => {
   const complaintsOf = (values: readonly number[], unknown = 0): readonly string[] => {
     const story = new Story();
-    const asked = { template: [{ matchers: [{ actual: 'n' }, { actual: 'u:n' }], rest: true }], field: 2, delta: 1 };
+    const asked = {
+      template: [{ matchers: [{ actual: 'n' }, { actual: 'u:n' }], rest: true }],
+      field: 2,
+      delta: 1,
+    };
     for (let each = 0; each < unknown; each++) story.invoke('c', 'increment', asked);
     for (const sum of values) story.call('c', 'increment', asked, 'ok', { sum });
     return story.complaints.filter((name) => name === 'increments');

@@ -1,5 +1,5 @@
 /** Snapshots of the whole cluster during the run, each restored and checked. */
-import type { LogIndex, PartitionId, SpaceId } from '../../src/base/ids.ts';
+import type { LogIndex, PartitionId } from '../../src/base/ids.ts';
 import { restoredIdsSkipped } from '../../src/base/limits.ts';
 import { partitionIds } from '../../src/core/cluster/partition-ids.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
@@ -11,10 +11,9 @@ import { FileDamaged, SnapshotDamaged } from '../../src/node/storage/damage.ts';
 import { FileStore, FileWriter } from '../../src/node/storage/file-store.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import type { Prng } from '../../test/prng.ts';
-import type { TupleJson } from '../check/values.ts';
+import type { Bank } from '../bank/bank.ts';
 import type { ClusterNode } from '../partition/cluster-node.ts';
 import type { RunRecord } from '../run-record.ts';
-import { tupleOf } from '../wire.ts';
 import { bankSpace } from '../workload.ts';
 import type { MeshCluster } from './mesh-cluster.ts';
 
@@ -29,15 +28,18 @@ export class Backups {
   readonly random: Prng;
   readonly #cluster: MeshCluster;
   readonly #record: RunRecord;
+  readonly #bank: Bank;
 
   constructor(place: {
     readonly random: Prng;
     readonly cluster: MeshCluster;
     readonly record: RunRecord;
+    readonly bank: Bank;
   }) {
     this.random = place.random;
     this.#cluster = place.cluster;
     this.#record = place.record;
+    this.#bank = place.bank;
   }
 
   /** Takes a snapshot through any node, and checks it. */
@@ -49,10 +51,11 @@ export class Backups {
   }
 
   async #run(node: ClusterNode): Promise<void> {
+    const survey = this.#bank.beginSurvey('backup');
     const snapshots = this.#cluster.meshOf(node)?.snapshotCluster();
     const first = await snapshots?.next();
     const restored = first?.done === false ? await this.#restoredAll(first.value) : undefined;
-    if (restored !== undefined) this.#check(restored);
+    if (restored !== undefined) this.#check(restored, survey);
     // Some clients stop without a word.
     if (this.random.chance(3, 4)) await snapshots?.return(undefined as never);
   }
@@ -105,24 +108,21 @@ export class Backups {
     return state;
   }
 
-  /** Returns the accounts, see `transfers.ts`. */
-  #check(restored: ReadonlyMap<PartitionId, PartitionState>): readonly TupleJson[] {
+  #check(
+    restored: ReadonlyMap<PartitionId, PartitionState>,
+    survey: ReturnType<Bank['beginSurvey']>,
+  ): void {
+    if ([...restored.values()].some(({ intents }) => intents.count > 0))
+      this.#record.count('a snapshot of the cluster had an intent');
     checkOutboxMessages(restored, (message) => this.#record.say('backups', message));
     if (deliverAll(restored) > 0)
       this.#record.count('a snapshot of the cluster had results on their way');
     this.#record.count('a snapshot of the cluster was checked');
-    const accounts: TupleJson[] = [];
     // A node that has just restarted may not know the space yet.
     const ids = this.#cluster.nodes.map(({ host }) => host?.map.cluster.space(bankSpace.name)?.id);
     const id = ids.find((each) => each !== undefined);
-    for (const state of id === undefined ? [] : restored.values())
-      for (
-        let row = state.tuples.oldest(id as SpaceId);
-        row >= 0;
-        row = state.tuples.rows.next(row)
-      )
-        accounts.push(tupleOf(state.tuples.bytesOf(row)));
-    return accounts;
+    // The restored cluster would abort the intents that are left (T5).
+    if (id !== undefined) survey(restored.values(), id);
   }
 }
 

@@ -11,7 +11,6 @@ import { Prng } from '../../test/prng.ts';
 import type { SimGateway } from '../gateway.ts';
 import { strikeNode } from '../partition/faults.ts';
 import type { ClusterWorld } from '../partition/world.ts';
-import { accountTags } from '../workload.ts';
 import type { MeshCluster } from './mesh-cluster.ts';
 
 /** How long the work continues after the last split, in ms. */
@@ -24,7 +23,6 @@ const keyedTags = [
   { name: 'plain', tags: ['count'] },
   { name: 'plain', tags: ['res'] },
   { name: 'jobs', tags: ['chore'] },
-  ...accountTags.map((tag) => ({ name: 'bank', tags: [tag] })),
   { name: 'workflows', tags: ['flow', 'rush', 'signal'] },
   { name: 'work', tags: ['keyed'] },
 ] as const;

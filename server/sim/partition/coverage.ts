@@ -1,4 +1,6 @@
 /** Events that the runs of clusters must reach. */
+
+import { bankPaths } from '../bank/checkers.ts';
 import { type Coverage, callerPaths, jobPaths } from '../coverage.ts';
 import { shopPaths } from '../shop/settings.ts';
 
@@ -63,6 +65,7 @@ const paths = [
   ...callerPaths,
   ...jobPaths,
   ...shopPaths,
+  ...bankPaths,
 ] as const;
 
 /** Each at least 100 times in 2,000 seeds, and proportionally from 200 seeds on. */

@@ -4,6 +4,7 @@ import type { GroupId, PartitionId } from '../../src/base/ids.ts';
 import { partitionIds } from '../../src/core/cluster/partition-ids.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
 import { Prng } from '../../test/prng.ts';
+import { Bank } from '../bank/bank.ts';
 import { Backups } from '../cluster/backups.ts';
 import { judgePlacement } from '../cluster/judge-placement.ts';
 import { MeshCluster } from '../cluster/mesh-cluster.ts';
@@ -15,7 +16,7 @@ import { SimNetwork } from '../network.ts';
 import { drainOutboxes } from '../outboxes.ts';
 import { type RunListeners, RunRecord, type RunReport, type Seen } from '../run-record.ts';
 import { Scheduler } from '../scheduler.ts';
-import { Shop } from '../shop/shop.ts';
+import { Shop, type ShopPlace } from '../shop/shop.ts';
 import { noSpilling, spillingOf } from '../spilling.ts';
 import { Tap } from '../tap.ts';
 import { PathWatch } from '../watch.ts';
@@ -76,6 +77,7 @@ export class ClusterWorld {
   readonly crowd: Crowd;
   readonly #onlookers: Onlookers;
   readonly #shop: Shop;
+  readonly #bank: Bank;
   readonly network: SimNetwork;
   readonly random: Prng;
   readonly #scheduler: Scheduler;
@@ -145,6 +147,7 @@ export class ClusterWorld {
       isOver: (node) => this.#meshed?.operators.isOver(node) === true,
     });
     for (let id = 1; id <= settings.nodes; id += 1) this.machines.add(id);
+    this.#bank = new Bank(this.#placeOf(seed), settings.base);
     if (meshes !== undefined) this.#meshed = this.#operated(meshes, seed);
     const random = new Prng(seed, 'membership');
     this.membership = this.#meshed?.operators ?? this.#changed(random);
@@ -162,7 +165,7 @@ export class ClusterWorld {
       restarts: () => this.machines.restarts,
     });
     this.#onlookers = new Onlookers(place);
-    this.#shop = this.#newShop(seed);
+    this.#shop = new Shop(this.#placeOf(seed));
   }
 
   /** Runs everything. */
@@ -213,13 +216,14 @@ export class ClusterWorld {
         cluster,
         record,
         random: new Prng(seed, 'backups'),
+        bank: this.#bank,
       }),
       splits: new Splits(this, cluster, () => this.#gateways.all),
     };
   }
 
-  #newShop(seed: number): Shop {
-    return new Shop({
+  #placeOf(seed: number): ShopPlace {
+    return {
       seed,
       scheduler: this.#scheduler,
       record: this.record,
@@ -228,7 +232,7 @@ export class ClusterWorld {
       leaderOf: (group) => this.cluster.leaderOf(group as GroupId)?.host,
       seen: () => this.#seen(),
       hasKeys: this.settings.hasKeys,
-    });
+    };
   }
 
   #changed(random: Prng): Changes {
@@ -318,6 +322,7 @@ export class ClusterWorld {
     for (let each = 0; each < callers; each++) this.crowd.addCaller();
     this.crowd.addWorkers(() => this.#gateways.all);
     if (this.settings.hasShop) this.#shop.open();
+    this.#bank.open();
     const isStill =
       this.#isMeshed ||
       (this.settings.nodes === this.settings.initialMembers && this.settings.faults.change === 0);
@@ -334,7 +339,7 @@ export class ClusterWorld {
       asked() >= base.operations || this.#meshed?.splits.isDone === true || this.record.hasFailed;
     await this.#scheduler.run(untilUs, enough);
     await this.#settle();
-    if (!this.record.hasFailed) this.#shop.judge();
+    if (!this.record.hasFailed) for (const each of [this.#shop, this.#bank]) each.judge();
     this.record.judge({ seen: this.#seen(), tap: this.#tap, watch: this.#watch });
   }
 
@@ -421,6 +426,7 @@ export class ClusterWorld {
     this.#working = false;
     this.crowd.stop();
     this.#shop.close();
+    this.#bank.close();
     this.#onlookers.stop();
     this.machines.calm();
     this.wires.calm();
@@ -436,6 +442,7 @@ export class ClusterWorld {
     // The run may have stopped early, when open calls had no time to end.
     if (this.record.hasFailed) return;
     await this.#shop.settle();
+    await this.#bank.settle();
     // With many partitions, the trial takes longer than the run.
     if (this.random.chance(1, this.partitions.length > 8 ? 8 : 2)) await this.#tryRoom();
     await drainOutboxes(this.#scheduler, () => this.#seen());

@@ -13,7 +13,11 @@ export type ClaimEnd =
   | SettleItem['outcome']
   | { readonly kind: 'complete'; readonly changes: readonly RequestedChange[] };
 
-export function endOf(space: SpaceRef, { id: tuple, revision }: StoredTuple, end: ClaimEnd): Request {
+export function endOf(
+  space: SpaceRef,
+  { id: tuple, revision }: StoredTuple,
+  end: ClaimEnd,
+): Request {
   if (end.kind === 'complete') {
     const claim = { kind: 'claim', claim: { tuple, revision } } as const;
     return commitOf(space, transactionOf([claim, ...end.changes]));

@@ -150,7 +150,8 @@ function checkUnique(
     const isNew = kind === 'written' || kind === 'replaced';
     const expected = isNew ? books.expected.get(fieldsOf(tuple).unique) : undefined;
     const before = contents.at(-1)?.unique ?? '';
-    if (expected !== undefined && expected !== before) say(`expected "${expected}", not "${before}"`);
+    if (expected !== undefined && expected !== before)
+      say(`expected "${expected}", not "${before}"`);
     else if (expected) record.count('a put found what its transaction had read');
     present = isRemoval(event) ? undefined : tuple;
     contents.push({ unique: present && fieldsOf(present).unique, seenAt });

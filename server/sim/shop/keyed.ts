@@ -10,7 +10,12 @@ import {
   fieldPaths,
 } from '@tuplet/proto';
 import { noLimit, plainDefinition } from '../../src/core/partition/grid/definition.ts';
-import { commitOf, type RequestedChange, type RequestedTransaction, transactionOf } from '../../src/node/router/request.ts';
+import {
+  commitOf,
+  type RequestedChange,
+  type RequestedTransaction,
+  transactionOf,
+} from '../../src/node/router/request.ts';
 import type { Definition } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import { Prng } from '../../test/prng.ts';

@@ -8,13 +8,12 @@ import { partitionOf, type TupleId } from '../../src/base/ids.ts';
 import { described } from '../../src/core/partition/jobs/described.ts';
 import { withoutMatches } from '../../src/core/partition/jobs/history/block-search.ts';
 import type { PartitionHost } from '../../src/node/host/partition-host.ts';
-import { type Answer, commitOf, type Request, transactionOf } from '../../src/node/router/request.ts';
+import { commitOf, transactionOf } from '../../src/node/router/request.ts';
 import type { Original } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import { Prng } from '../../test/prng.ts';
-import type { SimGateway } from '../gateway.ts';
-import type { RunRecord, Seen } from '../run-record.ts';
-import type { Scheduler } from '../scheduler.ts';
+import { RouterClient, type RouterPlace } from '../router-client.ts';
+import type { Seen } from '../run-record.ts';
 import { endText, type Tap } from '../tap.ts';
 import { Books, fieldsOf } from './books.ts';
 import { checkShop } from './checkers.ts';
@@ -37,17 +36,12 @@ import {
 import { Workers } from './workers.ts';
 import { Workflows } from './workflows.ts';
 
-/** A call without an answer after this time has an unknown outcome, in ms. */
-const answerMs = 3_000;
 const space = { name: shopName };
 
-/** What the shop needs from its world. */
-export interface ShopPlace {
+/** What the shop and the bank need from their world. */
+export interface ShopPlace extends RouterPlace {
   readonly seed: number;
-  readonly scheduler: Scheduler;
-  readonly record: RunRecord;
   readonly tap: Tap;
-  readonly gateways: () => readonly SimGateway[];
   /** The host that leads a partition, or for 0 the cluster map, if any. */
   readonly leaderOf: (group: number) => PartitionHost | undefined;
   /** Undefined while a partition has no leader. */
@@ -67,7 +61,7 @@ export class Shop {
   readonly #keyed: Keyed;
   /** Recent jobs, of which some are stopped. */
   readonly #recent: TupleId[] = [];
-  #isOpen = true;
+  readonly #client: RouterClient;
   #uniques = 0;
   #version = 0;
 
@@ -75,9 +69,9 @@ export class Shop {
     this.#place = place;
     this.#random = new Prng(place.seed, 'shop');
     this.#options = shopOptionsOf(this.#random);
-    const call = this.#call.bind(this);
-    this.#readers = new Readers(this.#books, this.#random, call);
-    const clients = { call, pause: this.#pause.bind(this) };
+    const clients = new RouterClient('shop', place, this.#random);
+    this.#client = clients;
+    this.#readers = new Readers(this.#books, this.#random, (request) => clients.call(request));
     this.#workflows = new Workflows(place, clients);
     this.#workers = new Workers(place, clients);
     this.#keyed = new Keyed(place, clients);
@@ -104,7 +98,7 @@ export class Shop {
 
   /** Starts no more calls. */
   close(): void {
-    this.#isOpen = false;
+    this.#client.isOpen = false;
   }
 
   /** Continues the run until the workers have finished their jobs. Call it after `close`. */
@@ -130,14 +124,12 @@ export class Shop {
   }
 
   async #run(): Promise<void> {
-    while (this.#isOpen && !this.#create()) await this.#pause(100);
-    while (this.#isOpen && !this.#workflows.create()) await this.#pause(100);
-    while (this.#isOpen && !this.#workers.create()) await this.#pause(100);
-    while (this.#isOpen && !(await this.#keyed.create())) await this.#pause(100);
-    while (this.#isOpen && !(await this.#define())) await this.#pause(100);
-    const repeat = async (pauseMsMax: number, step: () => unknown): Promise<void> => {
-      for (await this.#pause(pauseMsMax); this.#isOpen; await this.#pause(pauseMsMax)) await step();
-    };
+    while (this.#client.isOpen && !this.#create()) await this.#client.pause(100);
+    while (this.#client.isOpen && !this.#workflows.create()) await this.#client.pause(100);
+    while (this.#client.isOpen && !this.#workers.create()) await this.#client.pause(100);
+    while (this.#client.isOpen && !(await this.#keyed.create())) await this.#client.pause(100);
+    while (this.#client.isOpen && !(await this.#define())) await this.#client.pause(100);
+    const repeat = this.#client.repeat.bind(this.#client);
     await Promise.all([
       this.#workflows.run(repeat),
       this.#workers.run(repeat),
@@ -174,7 +166,7 @@ export class Shop {
     this.#version += 1;
     const answers = await Promise.all(
       definitionsOf(this.#options, this.#random, this.#version).map((definition) =>
-        this.#call({ kind: 'define', space, definition, canChange: true }),
+        this.#client.call({ kind: 'define', space, definition, canChange: true }),
       ),
     );
     for (const answer of answers)
@@ -196,10 +188,10 @@ export class Shop {
     this.#books.delays.set(fieldsOf(tuple).unique, delayMs);
     if (tag === 'digest') {
       const put = { kind: 'put', tuple, restarts: true } as const;
-      await this.#call(commitOf(space, transactionOf([put])));
+      await this.#client.call(commitOf(space, transactionOf([put])));
       return;
     }
-    const answer = await this.#call({ kind: 'write', space, operation: undefined, tuple });
+    const answer = await this.#client.call({ kind: 'write', space, operation: undefined, tuple });
     if (answer?.kind !== 'written' || answer.tuple === undefined) return;
     this.#recent.push(answer.tuple.id);
   }
@@ -225,7 +217,7 @@ export class Shop {
       stop: random.chance(1, 6) ? stopReason : undefined,
     };
     const tuples = [{ ...this.#newTuple(tag, key, original), original }];
-    await this.#call({ kind: 'write-many', space, operation: undefined, tuples });
+    await this.#client.call({ kind: 'write-many', space, operation: undefined, tuples });
   }
 
   /** The partition of a recent job, while a host leads it. */
@@ -251,7 +243,7 @@ export class Shop {
       if (isMatch) ends.push(endText(job));
       return isMatch;
     });
-    await this.#pause(100);
+    await this.#client.pause(100);
     if (ends.length === 0 || this.#place.leaderOf(led.partition) !== led.host) return;
     for (const end of ends) this.#place.tap.removable.add(end);
     const command = { kind: 'remove-done', space: id, first, closedAt, size, jobs } as const;
@@ -280,7 +272,7 @@ export class Shop {
     const before = delayed();
     record.fault('clock set');
     led.host.setClock(led.partition, byMs);
-    await this.#pause(200);
+    await this.#client.pause(200);
     // Only this entry sets that time.
     if (requests.ledSinceMs !== toMs) return;
     for (const { id, revision, deliveries, writtenAtMs, job } of delayed()) {
@@ -315,7 +307,7 @@ export class Shop {
       tuple,
       stop: stopReason,
     } as const;
-    const answer = await this.#call(request);
+    const answer = await this.#client.call(request);
     if (answer?.kind !== 'removed' || !answer.found) return;
     books.stops.set(tuple, Math.min(books.stoppedAt(tuple), books.now()));
   }
@@ -328,7 +320,7 @@ export class Shop {
     const waitMs = isFair ? 0 : random.pick([0, 200]);
     const job = await this.#claim(tag, waitMs, isFair || random.chance(1, 2));
     if (job === undefined) return;
-    await this.#pause(random.pick([20, 400]));
+    await this.#client.pause(random.pick([20, 400]));
     // The checker expects a copy to have the stop of its original.
     const isCopy = this.#books.originalOf(job) !== undefined;
     // A put undoes the stop of a digest.
@@ -360,14 +352,14 @@ export class Shop {
       ...(canEnd && { canEnd }),
     };
     const take = { template: templateOf(tag), max: 1, min: 1, waitMs, claim };
-    const answer = await this.#call({ kind: 'take', space, operation: undefined, ...take });
+    const answer = await this.#client.call({ kind: 'take', space, operation: undefined, ...take });
     const tuple = answer?.kind === 'found' ? answer.tuples[0] : undefined;
     if (tuple !== undefined) this.#books.claims.push({ askedAt, canEnd, tuple });
     return tuple;
   }
 
   async #settle(job: StoredTuple, outcome: ClaimEnd): Promise<void> {
-    const answer = await this.#call(endOf(space, job, outcome));
+    const answer = await this.#client.call(endOf(space, job, outcome));
     if (answer === undefined || !('reason' in answer) || answer.reason !== 'TUPLE_STOPPED') return;
     const { record } = this.#place;
     if (outcome.kind !== 'complete' || !this.#books.stops.has(job.id)) {
@@ -375,30 +367,7 @@ export class Shop {
       return;
     }
     record.count('a stop rejected a completion');
-    await this.#call(endOf(space, job, { kind: 'release', retryMs: 0 }));
-  }
-
-  /** Resolves with undefined if there is no answer in time. */
-  #call(request: Request): Promise<Answer | undefined> {
-    const { scheduler, record, gateways } = this.#place;
-    if (!this.#isOpen || gateways().length === 0) return Promise.resolve(undefined);
-    return new Promise((resolve) => {
-      const cancel = scheduler.after(answerMs * 1_000, () => resolve(undefined));
-      this.#random.pick(gateways()).call(request, (answer) => {
-        cancel();
-        if (answer.kind === 'found') answer.delivery?.delivered();
-        const what = answer.kind === 'found' ? answer.tuples.map((each) => each.id) : '';
-        record.note(
-          `shop ${request.kind} ${'reason' in answer ? answer.reason : answer.kind} ${what}`,
-        );
-        resolve(answer);
-      });
-    });
-  }
-
-  #pause(msMax: number): Promise<void> {
-    const us = this.#random.between(1, msMax * 1_000);
-    return new Promise((resolve) => this.#place.scheduler.after(us, resolve));
+    await this.#client.call(endOf(space, job, { kind: 'release', retryMs: 0 }));
   }
 }
 

@@ -143,7 +143,9 @@ export class SimWorker {
     const [, ...fields] = decodeTuple(present(tuple?.tuple ?? undefined, 'a job has a tuple'));
     if (claim !== null && this.#random.chance(4, 5)) {
       const result = { kind: 'write', value: { tuple: encodeTuple(['done', ...fields]) } } as const;
-      return { commit: { changes: [{ kind: { kind: 'complete', value: claim } }, { kind: result }] } };
+      return {
+        commit: { changes: [{ kind: { kind: 'complete', value: claim } }, { kind: result }] },
+      };
     }
     const retryIn = durationOfMs(0);
     const outcome = { kind: this.#random.pick(['fail', 'release'] as const), value: { retryIn } };

@@ -146,7 +146,10 @@ export class Workflows {
     claim.result = this.#fields('flow', owner);
     if (this.#random.chance(1, 2)) void this.#clients.pause(4).then(() => this.#sweep(owner));
     await this.#clients.pause(2);
-    await this.#settle(claim, { kind: 'complete', changes: [{ kind: 'write', tuple: tupleOf(claim.result) }] });
+    await this.#settle(claim, {
+      kind: 'complete',
+      changes: [{ kind: 'write', tuple: tupleOf(claim.result) }],
+    });
   }
 
   /** Semantics 5.32. The signals of the job's own topic arrive before or after the wait, and can be too few. */

@@ -1,0 +1,84 @@
+/**
+ * Transactions that take and wait. A customer pays for a seat with a coin. The job of an order holds a seat in a step,
+ * and turns that hold into a ticket when it completes.
+ */
+import type { StoredTuple } from '../../src/schema/gen/results.ts';
+import { outcomeOf } from '../router-client.ts';
+import { endOf } from '../shop/ends.ts';
+import { templateOf } from './books.ts';
+import { space, type Teller } from './teller.ts';
+
+export async function supply(teller: Teller): Promise<void> {
+  const { random, client, books } = teller;
+  const tag = random.pick(['seat', 'seat', 'coin', 'order']);
+  const leaseMs = tag === 'seat' && random.chance(1, 3) ? random.between(10, 150) : undefined;
+  const { tuple } = teller.newTuple({ tag, key: random.below(3), amount: 0, version: 0 }, leaseMs);
+  const answer = await client.call({ kind: 'write', space, operation: undefined, tuple });
+  if (answer?.kind === 'written' && leaseMs === undefined)
+    books.supplied.set(answer.tuple.id, books.now());
+}
+
+export async function claim(
+  { client, random }: Teller,
+  template: Uint8Array,
+): Promise<StoredTuple | undefined> {
+  const options = { timeoutMs: random.pick([150, 800]), failuresMax: undefined, detached: true };
+  const take = { template, max: 1, min: 1, waitMs: 200, claim: options };
+  const answer = await client.call({ kind: 'take', space, operation: undefined, ...take });
+  return answer?.kind === 'found' ? answer.tuples[0] : undefined;
+}
+
+export async function buy(teller: Teller): Promise<void> {
+  const { random, record } = teller;
+  const tags = random.chance(1, 2) ? ['seat', 'coin'] : ['coin', 'seat'];
+  let hasWaited = false;
+  const { outcome } = await teller.transact('purchase', async (tx) => {
+    const ids = new Map<string, number | undefined>();
+    for (const tag of tags) ids.set(tag, (await tx.take(templateOf(tag)))?.id);
+    const [amount, version] = [ids.get('seat'), ids.get('coin')];
+    if (amount && version) tx.set('write', { tag: 'ticket', key: 0, amount, version });
+    else {
+      hasWaited = true;
+      tx.wait = (reads) => teller.watch(reads, 500);
+    }
+  });
+  if (outcome === 'committed' && hasWaited) record.count('a transaction waited for its tuples');
+}
+
+export async function serve(teller: Teller): Promise<void> {
+  const { random, record, client } = teller;
+  const job = await claim(teller, templateOf('order'));
+  if (job === undefined) return;
+  // Some workers repeat the step. It must not commit again.
+  const hasStep = job.job?.steps.length === 1;
+  if ((!hasStep || random.chance(1, 3)) && !(await holdSeat(teller, job)) && !hasStep) return;
+  await client.pause(random.pick([5, 200]));
+  if (random.chance(1, 4)) {
+    await client.call(endOf(space, job, { kind: 'release', retryMs: 0 }));
+    return;
+  }
+  const { outcome, value: hasHold } = await teller.transact('completion', async (tx) => {
+    tx.settle(job);
+    const hold = await tx.take(templateOf('hold', job.id));
+    tx.set('write', { tag: 'ticket', key: 1, amount: hold?.amount ?? 0, version: job.id });
+    return hold !== undefined;
+  });
+  if (outcome !== 'committed') return;
+  if (hasHold) record.count('a job completed with a take');
+  else record.say('steps', `order ${job.id} has its step, but no hold`);
+}
+
+/** Returns whether the step has committed. */
+async function holdSeat(teller: Teller, job: StoredTuple): Promise<boolean> {
+  const { outcome } = await teller.transact('step', async (tx) => {
+    tx.settle(job, 'hold');
+    const seat = await tx.take(templateOf('seat'));
+    const wait = { name: '', template: undefined, count: 0, timeoutMs: undefined };
+    if (seat) tx.set('write', { tag: 'hold', key: job.id, amount: seat.id, version: 0 });
+    else
+      tx.wait = async (reads) =>
+        outcomeOf(await teller.client.call(endOf(space, job, { kind: 'wait', ...wait, reads })));
+  });
+  if (outcome === 'settled') teller.record.count('a job waited in a transaction');
+  return outcome === 'committed';
+}
