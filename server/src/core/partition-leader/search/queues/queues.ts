@@ -77,6 +77,8 @@ export class Queues implements RowObserver {
   #plans = new WeakMap<Template, Plan & { readonly space: SpaceId }>();
   /** The tuples that entries in flight give to waiting jobs. Unlike those of takes, they are not locked. */
   readonly #matched = new Set<TupleId>();
+  /** The last tuple that was removed. It is still in its row while other observers end their locks. */
+  #removed: TupleId | undefined;
   readonly #supposed: Row[] = [];
   readonly #temporary: [Queue, TemplateIndex][] = [];
   /** When rate limits have room again, by the hash of the key or the number of the queue. */
@@ -246,6 +248,7 @@ export class Queues implements RowObserver {
     if (this.#unread.get(space) === row) this.#unread.set(space, tuples.rows.next(row));
     for (const each of this.#builds.keys())
       if (each.unread === row) each.unread = tuples.rows.next(row);
+    this.#removed = tuples.idOf(row);
     const queue = this.#columns.key(row)?.queue;
     queue?.handed.delete(tuples.idOf(row));
     if (queue === undefined) this.#columns.forget(row);
@@ -254,7 +257,8 @@ export class Queues implements RowObserver {
 
   /** Call it when a take has locked or unlocked a tuple. */
   lockChanged(tuple: TupleId): void {
-    const row = this.#spaces.size === 0 ? noRow : this.#context.state.tuples.rowOf(tuple);
+    if (this.#spaces.size === 0 || tuple === this.#removed) return;
+    const row = this.#context.state.tuples.rowOf(tuple);
     const queue = row === noRow ? undefined : this.queueOf(row);
     if (queue !== undefined) this.#move(queue, row, this.#statusOf(queue, row));
   }
