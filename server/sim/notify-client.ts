@@ -138,7 +138,6 @@ export class Follower {
       kinds: isList
         ? [contract.EventKind.PRESENT]
         : kinds.map((kind) => (kindNames.indexOf(kind) + 1) as contract.EventKind),
-      states: isList ? [contract.TupleState.READY, contract.TupleState.CLAIMED] : [],
       from:
         this.#cursor === undefined
           ? { kind: from === 'now' ? from : 'all', value: {} }

@@ -4,8 +4,8 @@ import type { BusOptions } from './bus.ts';
 import type { NetworkOptions } from './network.ts';
 import { simSpaces, usualWeights, type WorkloadOptions } from './workload.ts';
 
-/** The focus of a run: half of the seeds are mixed, the others draw another profile. */
-export const profiles = ['mixed', 'pinned', 'contended', 'sessions', 'snapshots'] as const;
+/** The focus of a run: half of the seeds are mixed, the others draw another profile, but not the last. */
+export const profiles = ['mixed', 'pinned', 'contended', 'sessions', 'snapshots', 'transactions'] as const;
 /** The name of a profile. */
 export type Profile = (typeof profiles)[number];
 
@@ -36,7 +36,7 @@ export interface Settings {
   readonly clients: number;
   /** Concurrent operations of one client. */
   readonly lanes: number;
-  /** Clients that run transactions. */
+  /** How busy the bank is. It has two clients for each, and their pauses shrink, too. */
   readonly banks: number;
   readonly thinkMsMax: number;
   /** The work ends after so many operations, or after `workMs`. */
@@ -62,7 +62,7 @@ export interface Settings {
 /** Draws the settings of a seed, and its profile unless one is given. */
 export function settingsOf(seed: number, given?: Profile): Settings {
   const random = new Prng(seed, 'profile');
-  const drawn = random.chance(1, 2) ? 'mixed' : random.pick(profiles.slice(1));
+  const drawn = random.chance(1, 2) ? 'mixed' : random.pick(profiles.slice(1, -1));
   const profile = given ?? drawn;
   return { ...mixed(seed), profile, ...shapes[profile](mixed(seed), random) };
 }
@@ -101,6 +101,8 @@ function retrying(base: Settings, random: Prng): Partial<Settings> {
 
 const shapes: Readonly<Record<Profile, Shape>> = {
   mixed: () => ({}),
+  // Hardly any other clients, and all events for the checkers.
+  transactions: () => ({ clients: 0, lanes: 1, banks: 5, thinkMsMax: 1_000, workMs: 6_000, wallJumps: false, eventBytesMax: 16_777_216 }),
   // Long pinned waits, with many takes for the same place.
   pinned: (base, random) => {
     const { workload } = base;

@@ -38,10 +38,10 @@ function definitions(): readonly Definition[] {
 export class Bank {
   readonly #place: ShopPlace;
   readonly #teller: Teller;
-  readonly #settings: Pick<Settings, 'banks' | 'thinkMsMax'>;
+  readonly #settings: Pick<Settings, 'banks'>;
   #hasOpened = false;
 
-  constructor(place: ShopPlace, settings: Pick<Settings, 'banks' | 'thinkMsMax' | 'wallJumps'>) {
+  constructor(place: ShopPlace, settings: Pick<Settings, 'banks' | 'wallJumps'>) {
     this.#place = place;
     this.#settings = settings;
     this.#teller = new Teller(place, !settings.wallJumps);
@@ -109,9 +109,9 @@ export class Bank {
     await Promise.all(definitions().map(define));
     // Later, the quota can leave no room for them.
     this.#hasOpened = (await putDesks(teller, accountTags)).outcome === 'committed';
-    const { banks, thinkMsMax } = this.#settings;
+    const { banks } = this.#settings;
     const lane = () =>
-      client.repeat(Math.max(100, thinkMsMax), () => random.pick(programs)(teller));
+      client.repeat(Math.ceil(400 / banks), () => random.pick(programs)(teller));
     await Promise.all(Array.from({ length: 2 * banks }, lane));
   }
 }

@@ -23,6 +23,7 @@ function one(name: string, file: string, find: string, replace: string): Mutant 
 
 const ends: readonly Mutant[] = [
   one('a stale token is accepted', settle, 'rows.revision(row) === revision && ', ''),
+  one('a stale token completes a job', life, ' && tuples.rows.revision(row) === revision', ''),
   several(
     'a claim reuses the token of the previous one',
     {
@@ -38,19 +39,13 @@ const ends: readonly Mutant[] = [
     },
   ),
   one(
-    'results of a lost claim are written',
-    settle,
-    'if (row === noRow) {',
-    "if (row === noRow) {\n        if (state.tuples.rowOf(claimed.tuple) !== noRow && settlement.kind === 'complete')\n            for (const result of settlement.tuples)\n                writeResult(state, space, result);",
-  ),
-  one(
     'a completed tuple returns',
     life,
     "state.finished.add(row, 'completed');",
     "state.finished.add(row, 'completed');\n        return releaseJob(state, row);",
   ),
   one(
-    'a resent completion fails with a lost claim',
+    'a resent release fails with a lost claim',
     apply,
     'return finish(state, command, settle(state, command));',
     'return finish(state, { ...command, operation: undefined }, settle(state, command));',
@@ -75,7 +70,7 @@ const ends: readonly Mutant[] = [
   one(
     'claims do not time out',
     life,
-    "tuples.setState(row, 'claimed', endOf(claimedAtMs, anchor ? undefined : timeoutMs));",
+    "tuples.setState(row, 'claimed', endOf(claimedAtMs, timeoutMs));",
     "tuples.setState(row, 'claimed');",
   ),
 ];
@@ -109,12 +104,6 @@ const steps: readonly Mutant[] = [
     '...job, steps: [], claim: undefined,',
   ),
   one('snapshots omit finished steps', job, 'steps: job.steps,', 'steps: [],'),
-  one(
-    'saving progress ends the claim',
-    apply,
-    'const revision = isClaimed ? tuples.rows.revision(row) : state.appliedIndex;',
-    'const revision = state.appliedIndex;',
-  ),
 ];
 
 const times: readonly Mutant[] = [
@@ -165,12 +154,6 @@ const definitions: readonly Mutant[] = [
     'byAge',
   ),
   one(
-    'the next job of a key begins before the results of the last one are visible',
-    queue,
-    'this.#host.hasUndelivered(key.hash)',
-    'false',
-  ),
-  one(
     'running jobs do not count towards a total limit',
     queue,
     'this.reserved.size + this.#running)',
@@ -191,20 +174,8 @@ const definitions: readonly Mutant[] = [
   one(
     'a write ignores a unique key',
     keyed,
-    'for (const row of defined.keys.versionsWith(key))',
-    'for (const row of [])',
-  ),
-  one(
-    'a result does not replace the tuple with its unique key',
-    'server/dist/src/core/partition/grid/put.js',
-    'versions ?? noRows',
-    'noRows',
-  ),
-  one(
-    'a get finds the old tuple while a result waits for it',
-    keyed,
-    'present: keys.presentOf(all)',
-    'present: all[0] ?? noRow',
+    'const row = key.keys.rowWith(key.bytes);',
+    'const row = noRow;',
   ),
 ];
 
@@ -242,7 +213,7 @@ const elsewhere: readonly Mutant[] = [
   one(
     'a completion is answered before its results have arrived',
     'server/dist/src/core/partition-leader/tuples/changes.js',
-    "if (result?.kind === 'settled' && result.outboxMessages.length > 0)",
+    "if (result?.kind === 'committed' && result.outboxMessages.length > 0)",
     'if (false)',
   ),
   one('snapshots omit the outbox', snapshot, '[...outboxMessageItems(state)]', '[]'),

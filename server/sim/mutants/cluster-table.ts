@@ -250,10 +250,10 @@ export const clusterMutants: readonly Mutant[] = [
   focused(
     'backups',
     one(
-      'a restored cluster returns tuples that an outbox message on its way will complete',
+      'a restored cluster forgets the intents that an outbox message will commit',
       restoredState,
-      'anchor === undefined',
-      'true',
+      'this.#spaces.has(intent.space)',
+      'false',
     ),
   ),
   several(

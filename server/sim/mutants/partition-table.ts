@@ -44,28 +44,6 @@ const returned: readonly Mutant[] = [
   one('snapshots omit closed operations', snapshot, 'closed.push(sequence);', ';'),
 ];
 
-/** J1 and J2. */
-const joined: readonly Mutant[] = [
-  one(
-    'a joined claim ends with its session',
-    life,
-    'isDetached = detached || anchor !== undefined;',
-    'isDetached = detached;',
-  ),
-  one(
-    'a joined claim times out',
-    life,
-    'endOf(claimedAtMs, anchor ? undefined : timeoutMs)',
-    'endOf(claimedAtMs, anchor ? 1_000 : timeoutMs)',
-  ),
-  one(
-    'joined claims are completed although the first claim has ended',
-    settle,
-    "if (settlement.kind === 'release' && !claimExists(state, claimed))",
-    "if (settlement.kind === 'complete')\n            completeTuples(state, space, endingRows(state, space, [claimed, ...joined]), []);\n        if (settlement.kind === 'release' && !claimExists(state, claimed))",
-  ),
-].map((mutant) => focused('transfers', mutant));
-
 /** All mutants of this file. */
 export const partitionMutants: readonly Mutant[] = [
   ...returned,
@@ -204,9 +182,8 @@ export const partitionMutants: readonly Mutant[] = [
     one(
       'a read of many omits partitions that did not answer',
       'server/dist/src/node/router/kinds/reading.js',
-      'super.end(answer);',
-      'super.end("reason" in answer && this.#found.length > 0 ? this.#answer() : answer);',
+      'get #merges() {',
+      'end(answer) {\n        super.end("reason" in answer && this.#found.length > 0 ? this.#answer() : answer);\n    }\n    get #merges() {',
     ),
   ),
-  ...joined,
 ];

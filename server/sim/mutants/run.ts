@@ -17,6 +17,7 @@ import { killsIn, rowStart, tableOf } from './report.ts';
 import { shopMutants } from './shop-table.ts';
 import { splitMutants } from './split-table.ts';
 import { type Mutant, mutants } from './table.ts';
+import { transactionMutants } from './transaction-table.ts';
 import { workflowMutants } from './workflow-table.ts';
 
 /** What killed the mutants before. Most seeds still do, which saves the search. */
@@ -250,6 +251,7 @@ async function main(): Promise<number> {
     ...claimMutants,
     ...shopMutants,
     ...workflowMutants,
+    ...transactionMutants,
     ...raftMutants,
     ...partitionMutants,
     ...clusterMutants,

@@ -27,9 +27,9 @@ export const shopMutants: readonly Mutant[] = [
   ),
   one(
     'a job that was stopped during its claim writes its results',
-    `${partition}/settle.js`,
-    'isRejected ? released(claimed) : claimed',
-    'claimed',
+    `${partition}/transactions/plan.js`,
+    'interruption(state, row, state.timestampMs) !== undefined',
+    'false',
   ),
   one(
     'a job that a worker has only ended has the event of a completion',
@@ -37,31 +37,9 @@ export const shopMutants: readonly Mutant[] = [
     "state.eventLog.add('cancelled', state, row, endedAs(outcome));",
     "state.eventLog.add('completed', state, row);",
   ),
-  one('a write removes a job during its claim', life, 'if (rows.isHeld(row))', 'if (false)'),
-  one(
-    'a write leaves a job that has had an attempt',
-    life,
-    'if (rows.isHeld(row))',
-    'if (rows.isHeld(row) || rows.deliveries(row) > 0)',
-  ),
-  one(
-    'a new version starts beside the running one',
-    `${partition}/jobs/debounce.js`,
-    'firstMs, staying)',
-    'firstMs, [])',
-  ),
-  one(
-    'a new version waits for an older one that is gone',
-    life,
-    'if (!isWaiting || rows.dueMs(next) !== never)',
-    'if (true)',
-  ),
-  one(
-    'a write does not replace a job that was written after its search',
-    `${partition}/jobs/debounce.js`,
-    '[...known, ...newer]',
-    'known',
-  ),
+  one('a put with a delay ends a claim', life, '!rows.isClaimed(row) && !mustBeEnded(job)', 'true'),
+  one('a completion removes a job that must start over', life, 'restart !== undefined && !isDeleted', 'false'),
+  one('a replaced job is retried', life, 'job.restart !== undefined && !mustBeEnded(job)', 'false'),
   one(
     'a named reader finishes one event too many',
     `${partition}/events/named-readers.js`,

@@ -122,19 +122,6 @@ export const splitMutants: readonly Mutant[] = [
     'const tuples = movedBy(cut, staying);',
     'const tuples = new Set();',
   ),
-  // Y7
-  one(
-    'an anchor counts as ended while its completion is in the outbox',
-    `${leader}/jobs/joined-claims.js`,
-    '!ending.has(each.anchor.tuple)',
-    'true',
-  ),
-  one(
-    'a wait counts as ended while its end is in the outbox',
-    `${partition}/tuples/outbox.js`,
-    "wait?.kind === 'end'",
-    'false',
-  ),
   // Y8
   one(
     'the end of a wait does not name the child that has claimed its matches',
@@ -208,18 +195,6 @@ export const splitMutants: readonly Mutant[] = [
       division,
       'child.sessions.know(session, lowWatermark);',
       'child.sessions.know(session);',
-    ),
-    one(
-      'a parent does not forward the end of joined claims',
-      forward,
-      'state.family.heirsOf(claim).includes(child)',
-      'false',
-    ),
-    one(
-      'a completion names its claims only where they have begun',
-      `${partition}/settle.js`,
-      'layout === undefined || elsewhere.size === 0',
-      'true',
     ),
     one(
       'a forwarded request replaces a later wait',
@@ -302,22 +277,10 @@ export const splitMutants: readonly Mutant[] = [
   ]),
   ...killedBy(`${leader}/splits/test/splits.test.js`, [
     one(
-      'a release returns joined claims although its anchor has moved',
-      `${leader}/jobs/claim-settlements.js`,
-      'row === noRow && !state.family.isOnlyHolder(claim)',
-      'false',
-    ),
-    one(
       'a parent confirms a message that it still forwards',
       `${leader}/tuples/outbox-delivery.js`,
       'this.whenDelivered(forwarded,',
       'this.whenDelivered([],',
-    ),
-    one(
-      'an anchor that has moved counts as ended',
-      `${leader}/jobs/joined-claims.js`,
-      'isGone ? [',
-      'false ? [',
     ),
   ]),
   ...killedBy('server/dist/src/core/raft/test/membership.test.js', [

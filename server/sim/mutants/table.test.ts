@@ -8,6 +8,7 @@ import { raftMutants } from './raft-table.ts';
 import { shopMutants } from './shop-table.ts';
 import { splitMutants } from './split-table.ts';
 import { mutants } from './table.ts';
+import { transactionMutants } from './transaction-table.ts';
 import { workflowMutants } from './workflow-table.ts';
 
 const root = fileURLToPath(new URL('../../../../', import.meta.url));
@@ -19,6 +20,7 @@ test('the code that each mutant replaces occurs exactly once in the build', (t) 
     ...claimMutants,
     ...shopMutants,
     ...workflowMutants,
+    ...transactionMutants,
     ...raftMutants,
     ...partitionMutants,
     ...clusterMutants,

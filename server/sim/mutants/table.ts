@@ -274,14 +274,6 @@ const emptiness: readonly Mutant[] = [
     'tuples.expiredIn(space, states, timestampMs)',
     'tuples.expiredIn(space, states, timestampMs + 5000)',
   ),
-  one('two write-if-absent calls both succeed', apply, 'if (found.length > 0)', 'if (false)'),
-  one(
-    'a handed-over tuple counts as absent',
-    'server/dist/src/core/partition-leader/tuples/writes.js',
-    'if (rows.isExpired(row, state.timestampMs))',
-    'if (!rows.visible(row, state.timestampMs))',
-    'sessions',
-  ),
 ];
 
 const changes: readonly Mutant[] = [
@@ -306,9 +298,9 @@ const changes: readonly Mutant[] = [
   ),
   one(
     'an increment is lost',
-    'server/dist/src/core/partition/grid/replace.js',
-    'return incremented(tuples.bytesOf(row), change.field, change.delta);',
-    'return state.appliedIndex % 4 === 0 ? { bytes: tuples.kept(row).bytes } : incremented(tuples.bytesOf(row), change.field, change.delta);',
+    'server/dist/src/core/partition/transactions/plan.js',
+    'const sum = incremented(old, field, delta);',
+    'const sum = this.#state.appliedIndex % 4 === 0 ? { bytes: old.slice() } : incremented(old, field, delta);',
   ),
   one(
     'a write hands its tuple to an operation that is not admitted',
@@ -339,8 +331,8 @@ const time: readonly Mutant[] = [
   one(
     'a tuple that is given back after its lease is ready',
     jobLife,
-    'noticeDeadline(state, row);\n    if (rows.leaseEndMs(row) <= state.timestampMs)',
-    'noticeDeadline(state, row);\n    if (false)',
+    'const job = state.jobs.of(row);\n    if (rows.leaseEndMs(row) <= state.timestampMs)',
+    'const job = state.jobs.of(row);\n    if (false)',
     'sessions',
   ),
   one('nothing expires', housekeeping, 'nextMs > timestampMs', 'true'),

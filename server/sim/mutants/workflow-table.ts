@@ -9,14 +9,14 @@ export const workflowMutants: readonly Mutant[] = [
   one(
     'a wait returns the matches that it has taken',
     waits,
-    'if (claimedIn === takenFrom)',
-    'if (false)',
+    'hasTaken || takenFrom === state.partition',
+    'false',
   ),
   one(
     'a wait that has ended removes its matches',
     waits,
-    'if (claimedIn === takenFrom)',
-    'if (true)',
+    'hasTaken || takenFrom === state.partition',
+    'true',
   ),
   one(
     'a new wait does not search the tuples',

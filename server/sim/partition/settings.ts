@@ -84,15 +84,15 @@ export interface ClusterSettings {
 
 /**
  * The focus of a run, for mutants that other runs seldom find. `moves`: replicas come and go while
- * leaders fail. `reads`: reads of many tuples wait while partitions have no leader. `transfers`: so
- * do transfers between accounts of several partitions. `backups`: one snapshot of the cluster after the
+ * leaders fail. `reads`: reads of many tuples wait while partitions have no leader. `transactions`: the
+ * bank is busy while its partitions lose their leaders. `backups`: one snapshot of the cluster after the
  * other, over slow links. `machines`: as `moves`, with several nodes on a machine. `shop`: hardly any other
  * clients, while leaders fail and replicas move. `splits`: partitions split all the time.
  */
 export const clusterProfiles = [
   'moves',
   'reads',
-  'transfers',
+  'transactions',
   'backups',
   'machines',
   'shop',
@@ -122,11 +122,11 @@ function focused(settings: ClusterSettings, profile: ClusterProfile): ClusterSet
     const mixed = { ...faults, crash: 6, transfer: 6, change: 10 };
     return { ...settings, ...size, base: alone, hasShop: true, faultEveryMs: 1_500, faults: mixed };
   }
-  if (profile === 'transfers') {
-    const few = { ...base, workMs: 20_000, clients: 1, lanes: 3, banks: 6, leaseMs: 2_500 };
+  if (profile === 'transactions') {
+    const few = { ...base, workMs: 12_000, clients: 0, lanes: 1, banks: 5, thinkMsMax: 1_000 };
     const size = { nodes: 3, initialMembers: 3, replicaCount: 3, partitions: 3 };
     const mixed = { ...faults, 'cut one way': 4, transfer: 4 };
-    return { ...settings, ...size, base: few, faultEveryMs: 500, faults: mixed };
+    return { ...settings, ...size, base: few, hasShop: false, faultEveryMs: 1_500, faults: mixed };
   }
   if (profile === 'backups') {
     const busy = { ...base, clients: 0, banks: 4, workMs: 15_000, thinkMsMax: 20 };
@@ -177,7 +177,7 @@ function onMachines(settings: ClusterSettings): ClusterSettings {
   };
 }
 
-/** Half of these runs have all features. The others leave the time to transfers, or to calls that lose their answers. */
+/** Half of these runs have all features. The others leave the time to transactions, or to calls that lose their answers. */
 function forSplits(settings: ClusterSettings, few: ClusterSettings['faults']): ClusterSettings {
   const { seed, workload } = settings.base;
   const base = { ...settings.base, clients: 2, lanes: 3, thinkMsMax: 150, workMs: 10_000 };

@@ -24,8 +24,6 @@ export class KeyedBooks extends Books {
   readonly definitions: { definition: Definition; askedAt: number; setAt: number }[] = [];
   /** By the unique text of a tuple: the text that its key must have had, or '' for none. */
   readonly expected: Map<string, string> = new Map();
-  /** By the id and revision of a claim: the unique text of the account that it has as its result. */
-  readonly accounts: Map<string, string> = new Map();
   /** `unique` is undefined if the key had no tuple. */
   readonly gets: { askedAt: number; key: number; unique: string | undefined }[] = [];
 
@@ -44,8 +42,6 @@ export function checkKeyed(books: KeyedBooks, record: Verdicts, setsClocks: bool
   checkClaims(books, record, jobs);
   if (!setsClocks) checkRates(books, record, jobs);
   const accounts = events.filter(({ tag }) => tag === accountTag);
-  for (const own of groupBy(jobs, ({ key }) => key).values())
-    checkResults(books, record, own, accounts);
   for (const [key, own] of groupBy(accounts, (event) => event.key))
     checkGets(books, record, key, checkUnique(books, record, own));
 }
@@ -85,28 +81,6 @@ function checkClaims(books: KeyedBooks, record: Verdicts, events: readonly ShopE
     if (isOrdered && others.length > 1) record.count('a job waited for an older one of its key');
     if (running.length === total?.atOnce) record.count('jobs reached a total limit');
     if (own === perKey?.atOnce) record.count('jobs reached the limit of their key');
-  }
-}
-
-/** Semantics 7.10: in an ordered key, the result of a job is written before the next job is claimed. */
-function checkResults(
-  books: KeyedBooks,
-  record: Verdicts,
-  events: readonly ShopEvent[],
-  accounts: readonly ShopEvent[],
-): void {
-  const claims = events.filter(({ kind }) => kind === 'claimed');
-  for (const [at, { tuple }] of claims.entries()) {
-    const unique = books.accounts.get(`${tuple.id} ${tuple.revision}`);
-    const written = accounts.find((each) => fieldsOf(each.tuple).unique === unique);
-    const next = claims[at + 1];
-    if (written === undefined || next === undefined || written.seenAt < next.seenAt) continue;
-    const all = books.definitionsIn(books.claimOf(tuple)?.askedAt ?? 0, next.seenAt);
-    if (all.every(({ isOrdered }) => isOrdered))
-      record.say(
-        'order',
-        `job ${next.tuple.id} began before the result of job ${tuple.id} was written`,
-      );
   }
 }
 

@@ -177,7 +177,6 @@ export class Keyed {
 
   #outcome(job: StoredTuple): ClaimEnd {
     const account = this.#newTuple(accountTag, fieldsOf(job).key);
-    this.#books.accounts.set(`${job.id} ${job.revision}`, fieldsOf(account).unique);
     return this.#random.pick<ClaimEnd>([
       { kind: 'complete', changes: [] },
       { kind: 'complete', changes: [{ kind: 'write', tuple: account }] },

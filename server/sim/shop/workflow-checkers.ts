@@ -108,7 +108,7 @@ function unseenMatches(books: WorkflowBooks): number[] {
 }
 
 /** At rest, no job waits beside its matches or beyond its timeout, and no partition keeps a wait that has ended. */
-function checkWaiting({ books, record, states, left }: Run): void {
+function checkWaiting({ books, record, states, space, left }: Run): void {
   const waiting = left.filter(({ job }) => job?.wait !== undefined);
   const signals = left
     .map(({ bytes }) => decodeFields(bytes))
@@ -122,7 +122,7 @@ function checkWaiting({ books, record, states, left }: Run): void {
     if (timeoutMs !== undefined) say('after its timeout');
   }
   for (const { partition, waits } of states)
-    for (const { job } of waits.all())
+    for (const { job } of waits.all().filter((wait) => wait.space === space))
       if (!waiting.some(({ id, revision }) => id === job.tuple && revision === job.revision))
         record.say('wakes', `partition ${partition} keeps an old wait of job ${job.tuple}`);
 }

@@ -1,0 +1,51 @@
+/** Deliberate bugs in transactions, by their rules in docs/reference/protocol.md. See table.ts. */
+import { leader, partition } from './shop-table.ts';
+import type { Edit, Mutant } from './table.ts';
+
+const commit = `${partition}/transactions/commit.js`;
+const effects = `${partition}/transactions/effects.js`;
+const intents = `${partition}/transactions/intents.js`;
+const blockedCalls = `${leader}/context/blocked-calls.js`;
+const coordinator = `${leader}/transactions/coordinator.js`;
+const openReads = `${leader}/transactions/open-reads.js`;
+const participant = `${leader}/transactions/participant.js`;
+const reads = `${leader}/tuples/reads.js`;
+const router = 'server/dist/src/node/router/transactions';
+
+/** Runs on one node, which has many partitions. */
+function one(name: string, file: string, find: string, replace: string, ...more: Edit[]): Mutant {
+  return { name, profile: 'transactions', edits: [{ file, find, replace }, ...more] };
+}
+
+/** The entry no longer checks again what the leader has let pass. */
+const trustsLeader: Edit = {
+  file: commit,
+  find: 'checks !== undefined && !areUnchanged(state, space, checks)',
+  replace: 'false',
+};
+
+export const transactionMutants: readonly Mutant[] = [
+  one('T1: a read stays valid when its tuple changes', openReads, 'isEdit ? this.#byTuple.get(tuples.idOf(row)) : []', '[]'),
+  one('T1: a count stays valid when a match arrives', openReads, 'isEdit || query.template === read.set.lacks', 'query.template === read.set.lacks'),
+  { name: 'T2: an entry does not check its reads again', profile: 'transactions', edits: [trustsLeader] },
+  one('T2: an intent does not lock its templates', intents, 'if (intent.templates.length > 0)', 'if (false)',
+    { file: intents, find: 'part.templates.some((template) => this.changesMatch(intent, template))', replace: 'false' }),
+  one('T3: the home commits after the first vote', coordinator, 'if (attempt.open.size === 0)', 'attempt.open.clear();\nif (true)'),
+  one('T3: an abort commits its intents', effects, 'if (commits)', 'if (true)'),
+  one('T4: reads ignore intents', reads, 'blocked.afterIntents(intents, Number.POSITIVE_INFINITY, run, giveUp)', 'blocked.afterIntents([], Number.POSITIVE_INFINITY, run, giveUp)'),
+  one('T4: takes ignore intents', blockedCalls, 'state.intents.protectorOf(row) ?? ', ''),
+  one('T4: a lease ends under an intent', commit, 'intents.count === 0 || tuples.deadlines.nextMs > timestampMs', 'true'),
+  one('T4: an intent does not lock absent keys', intents, 'locks.readKeys.add(key, intent);', ';',
+    { file: intents, find: 'first(part.readKeys, (key) => changedKeys.get(key))', replace: 'undefined' }),
+  one('T5: a partition never asks about an intent', participant, 'if (askAtMs !== undefined)', 'if (false)'),
+  one('T5: the home aborts an attempt that is still open', coordinator, 'const attempt = this.#attemptOf(id);\n        if (attempt !== undefined) {', 'const attempt = this.#attemptOf(id);\n        if (false) {'),
+  one('T6: a veto is not stored', coordinator, 'operation: sent.message.operation,\n            part,', 'operation: undefined,\n            part,'),
+  one('T7: a commit without changes ignores intents', `${leader}/transactions/validations.js`, 'if (intent !== undefined)', 'if (false)'),
+  one('T7: a failed condition counts although a read has changed', `${router}/commit.js`, 'transaction.reads.length > 0', 'false'),
+  one('T8: a get of several keys ignores the intents that come while it waits', reads, 'intents.length > 0 && keys.length > 1', 'false'),
+  { ...one('T8: a get reads each partition by itself', `${router}/atomic-get.js`, 'this.open.size === 1', 'true'), world: 'cluster', profile: 'splits' },
+  one('T9: a change wakes no transaction', openReads, 'read.onChanged?.();', ''),
+  one('T9: a new tuple wakes no take', openReads, 'this.#waitingTakes.count > 0', 'false'),
+  one('T10: an older transaction waits for a newer one', blockedCalls, 'age <= intent.age', 'false'),
+  one('T11: a conflict leads to no hold', openReads, 'holdAgainst(part, age) {', 'holdAgainst(part, age) {\n        return undefined;'),
+];
