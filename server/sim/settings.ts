@@ -5,7 +5,14 @@ import type { NetworkOptions } from './network.ts';
 import { simSpaces, usualWeights, type WorkloadOptions } from './workload.ts';
 
 /** The focus of a run: half of the seeds are mixed, the others draw another profile, but not the last. */
-export const profiles = ['mixed', 'pinned', 'contended', 'sessions', 'snapshots', 'transactions'] as const;
+export const profiles = [
+  'mixed',
+  'pinned',
+  'contended',
+  'sessions',
+  'snapshots',
+  'transactions',
+] as const;
 /** The name of a profile. */
 export type Profile = (typeof profiles)[number];
 
@@ -102,7 +109,15 @@ function retrying(base: Settings, random: Prng): Partial<Settings> {
 const shapes: Readonly<Record<Profile, Shape>> = {
   mixed: () => ({}),
   // Hardly any other clients, and all events for the checkers.
-  transactions: () => ({ clients: 0, lanes: 1, banks: 5, thinkMsMax: 1_000, workMs: 6_000, wallJumps: false, eventBytesMax: 16_777_216 }),
+  transactions: () => ({
+    clients: 0,
+    lanes: 1,
+    banks: 5,
+    thinkMsMax: 1_000,
+    workMs: 6_000,
+    wallJumps: false,
+    eventBytesMax: 16_777_216,
+  }),
   // Long pinned waits, with many takes for the same place.
   pinned: (base, random) => {
     const { workload } = base;

@@ -110,8 +110,7 @@ export class Bank {
     // Later, the quota can leave no room for them.
     this.#hasOpened = (await putDesks(teller, accountTags)).outcome === 'committed';
     const { banks } = this.#settings;
-    const lane = () =>
-      client.repeat(Math.ceil(400 / banks), () => random.pick(programs)(teller));
+    const lane = () => client.repeat(Math.ceil(400 / banks), () => random.pick(programs)(teller));
     await Promise.all(Array.from({ length: 2 * banks }, lane));
   }
 }

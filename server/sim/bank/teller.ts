@@ -192,7 +192,10 @@ export class Teller {
   async #commit(name: string, tx: Transaction): Promise<Omit<Ended<never>, 'value'>> {
     const { books, record } = this;
     const beganAt = books.now();
-    const operation = { kind: 'request', requestId: beganAt.toString(16).padStart(8, '0') } as const;
+    const operation = {
+      kind: 'request',
+      requestId: beganAt.toString(16).padStart(8, '0'),
+    } as const;
     const request = { ...commitOf(space, tx.request(tx.reads)), operation };
     let outcome = outcomeOf(await this.client.call(request));
     if (unknownOutcomes.includes(outcome) && this.random.chance(1, 2)) {

@@ -38,7 +38,12 @@ export const shopMutants: readonly Mutant[] = [
     "state.eventLog.add('completed', state, row);",
   ),
   one('a put with a delay ends a claim', life, '!rows.isClaimed(row) && !mustBeEnded(job)', 'true'),
-  one('a completion removes a job that must start over', life, 'restart !== undefined && !isDeleted', 'false'),
+  one(
+    'a completion removes a job that must start over',
+    life,
+    'restart !== undefined && !isDeleted',
+    'false',
+  ),
   one('a replaced job is retried', life, 'job.restart !== undefined && !mustBeEnded(job)', 'false'),
   one(
     'a named reader finishes one event too many',
