@@ -1,4 +1,4 @@
-/** What clients have seen of one tag, and its check by Porcupine, a linearizability checker that is not ours. */
+/** What clients have seen of a whole store, and its check by Porcupine, a linearizability checker that is not ours. */
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -7,29 +7,29 @@ import { repositoryRoot } from '../repository.ts';
 const execute = promisify(execFile);
 const checker = join(repositoryRoot, 'build/linearizability-checker');
 
-/** The keys of each tag. The checker has room for three. */
-export const keys = [0, 1, 2] as const;
-/** The value of a key without a tuple. All other values are written only once. */
+/** The value of a record that does not exist. */
 export const absent = 0;
 
-/** Values by key. */
-export type Values = Readonly<Record<number, number>>;
+/** Values by the number of their record, which is below 32. */
+export type Values = Record<number, number>;
 
-/** What an operation has done, at one instant. */
+/** Records had these `values`, or `others` than these, or so many of them existed. */
+export type Fact =
+  | { readonly values: Values }
+  | { readonly others: Values }
+  | { readonly counted: readonly number[]; readonly count: number };
+
+/** What an operation has seen, and then done, at one instant. */
 export interface Effect {
-  /** The keys had these values. */
-  readonly saw?: Values;
-  /** The keys did not have these values. */
-  readonly sawOther?: Values;
+  readonly saw?: readonly Fact[];
   readonly wrote?: Values;
+  readonly added?: Values;
 }
 
 export interface Operation extends Effect {
   readonly calledNs: number;
-  /** Absent if the operation can take effect at any later time. */
+  /** Absent if the outcome is unknown: the operation can take effect at any later time, or never. */
   readonly returnedNs?: number;
-  /** Whether it may also have had no effect. */
-  readonly isUnknown?: boolean;
 }
 
 /** Go downloads Porcupine, and compares it with the hash in `go.sum`. */

@@ -1,115 +1,91 @@
-/** With FULL_LENGTH=on, the test of the cluster has 20 times as many faults. */
+/** With FULL_LENGTH=on, the test of the cluster runs until 100,000 transactions have committed. */
 import { mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import test from 'ava';
-import { ServerCluster } from '../cluster/server-cluster.ts';
-import { connect } from '../patient-client.ts';
 import { Prng } from '../prng.ts';
-import type { ServerProcess } from '../process/server-process.ts';
 import { absent, buildChecker, check, type Effect, type Operation } from './history.ts';
-import { KeyCalls, kinds } from './key-calls.ts';
+import { type Fault, faults, type RoundResult, runRound } from './round.ts';
+import { kinds } from './workload.ts';
 
-const tags = ['ann', 'bob', 'cyd'];
-/** Each round has one fault of each kind. */
-const rounds = process.env['FULL_LENGTH'] === 'on' ? 20 : 1;
-/** Number of calls that each client has under way. */
-const lanes = 3;
-/** Each tag gets this many puts during a fault, and again after it. */
-const putsPerPhase = 15;
+const isFull = process.env['FULL_LENGTH'] === 'on';
+const transactionsMin = isFull ? 100_000 : 1;
+/** Porcupine's memory grows with the square of a history's length, so a long run has several rounds. */
+const plan = isFull
+  ? {
+      faults: [...faults, ...faults.slice(0, -1), ...faults.slice(0, -1)],
+      transactionsPerPhase: 250,
+    }
+  : { faults: ['split', ...faults] satisfies Fault[], transactionsPerPhase: 40 };
+/** Each fault restarts AVA's timeout, in ms, so that a run can be long. */
+const timeoutMs = 400_000;
 
-/** Each begins a fault of one node, and returns the function that ends it. */
-const faults: readonly ((servers: ServerCluster, at: number) => Promise<() => unknown>)[] = [
-  async ({ nodes }, at) => {
-    await nodes[at]?.kill();
-    return () => nodes[at]?.restart();
-  },
-  async ({ nodes }, at) => {
-    nodes[at]?.signal('SIGSTOP');
-    return () => nodes[at]?.signal('SIGCONT');
-  },
-  // Its clients still reach the node.
-  async (servers, at) => servers.cut(at, 'whole') as () => void,
-];
+const random = new Prng(Date.now() % 2 ** 32, 'linearizable');
 
 test.before(buildChecker);
 
-test.serial('calls by key and transactions are linearizable while nodes fail [7.4]', async (t) => {
-  const servers = await ServerCluster.start(3, {
-    isProxied: true,
-    arguments: ['--partitions', '4'],
-  });
-  t.teardown(() => servers.dispose());
-  const { nodes } = servers;
-  const connectAt = async (first: ServerProcess) => {
-    const url = servers.url([first, ...nodes.filter((node) => node !== first)]);
-    // A client that has lost its node must not keep the tuples of its transactions for long.
-    const client = await connect(url, { sessionLeaseMs: 2_000 });
-    t.teardown(() => client.close());
-    return client.space('default');
-  };
-  const spaces = await Promise.all(nodes.map(connectAt));
-  await using client = await connect(servers.url());
-  for (const tag of tags) await client.space('default').define(tag, { key: 1, unique: true });
-
-  const random = new Prng(Date.now() % 2 ** 32, 'linearizable');
-  const workload = new KeyCalls(tags, random);
-  const running = Promise.all(
-    spaces.flatMap((space) => Array.from({ length: lanes }, () => workload.run(space))),
-  );
-  t.teardown(() => workload.stop());
-  const progress = () => Promise.race([workload.progress(putsPerPhase), running]);
-  await progress();
-  for (let round = 0; round < rounds; round += 1)
-    for (const begin of faults) {
-      // Each fault restarts AVA's timeout, so that a run can be long.
-      t.timeout(240_000);
-      const tag = random.pick(tags);
-      const { partition } = await client.space('default').put([tag, 'probe', absent]);
-      const { groups } = await client.admin.describeCluster();
-      const leader = groups.find(({ group }) => group === partition)?.leader || 1;
-      const end = await begin(servers, servers.numbers.indexOf(leader));
-      await progress();
-      await end();
-      await progress();
+test.serial(
+  'all tags have one history while nodes fail and partitions split [7.4, 15.1]',
+  async (t) => {
+    const counts = new Map<string, number>();
+    const add = (name: string, count = 1) => counts.set(name, (counts.get(name) ?? 0) + count);
+    while ((counts.get('transactions') ?? 0) < transactionsMin) {
+      const round = await runRound({ ...plan, random, onPhase: () => t.timeout(timeoutMs) });
+      const { workload, problems, splits } = round;
+      const verdict = await check(workload.history);
+      const isRight = verdict === 'Ok' && problems.length === 0;
+      t.deepEqual(
+        { verdict, problems },
+        { verdict: 'Ok', problems: [] },
+        isRight ? '' : saved(round),
+      );
+      for (const [name, count] of workload.counts) add(name, count);
+      for (const fault of plan.faults) add(`fault: ${fault}`);
+      add('histories');
+      add('operations', workload.history.length);
+      add('partitions added', splits);
+      add('transactions', workload.transactions);
+      if (isFull) process.stderr.write(`${counts.get('transactions')} transactions: ${verdict}\n`);
     }
-  await Promise.all(nodes.map((node) => node.kill()));
-  await Promise.all(nodes.map((node) => node.restart()));
-  await progress();
-  workload.stop();
-  await running;
+    t.log(
+      [...counts]
+        .map(([name, count]) => `${name}: ${count}`)
+        .sort()
+        .join('\n'),
+    );
+    const vetoes = ['transact CONDITION_FAILED', 'transact KEY_EXISTS'];
+    for (const name of [...kinds.map((kind) => `${kind} ok`), ...vetoes, 'partitions added'])
+      t.true((counts.get(name) ?? 0) > 0, `the run has no "${name}"`);
+  },
+);
 
-  t.log(
-    [...workload.counts]
-      .sort()
-      .map(([name, count]) => `${name}: ${count}`)
-      .join('\n'),
-  );
-  for (const name of [...kinds.map((kind) => `${kind} ok`), 'compareAndSet REVISION_CHANGED'])
-    t.true(workload.counts.has(name), `no call has ended with "${name}"`);
-  for (const [tag, history] of workload.histories) {
-    await workload.getMany(client.space('default'), tag);
-    const verdict = await check(history);
-    t.is(verdict, 'Ok', verdict === 'Ok' ? '' : `the history of ${tag} is in ${saved(history)}`);
-    t.is(await check(withStaleRead(history)), 'Illegal');
+test.serial('the checker rejects a server in which reads ignore intents', async (t) => {
+  const script = fileURLToPath(new URL('blind-server.js', import.meta.url));
+  const options = {
+    random,
+    script,
+    faults: ['split', 'split'] as const,
+    transactionsPerPhase: 250,
+  };
+  let verdict = 'Ok';
+  // The bug needs a race, so a round can miss it.
+  for (let rounds = 0; rounds < 5 && verdict === 'Ok'; rounds += 1) {
+    const { workload } = await runRound({ ...options, onPhase: () => t.timeout(timeoutMs) });
+    verdict = await check(workload.history);
   }
+  t.is(verdict, 'Illegal');
 });
 
-/** Adds a read that returns the first value that was surely written, after the next put of its key. */
-function withStaleRead(history: readonly Operation[]): Operation[] {
-  const writes = history.filter(({ returnedNs, wrote }) => returnedNs && wrote?.[0]);
-  const [{ wrote: saw = {}, returnedNs = 0 } = {}] = writes;
-  const calledNs = (writes.find((later) => later.calledNs > returnedNs)?.returnedNs ?? 0) + 1;
-  return [...history, { calledNs, returnedNs: calledNs + 1, saw }];
+function saved({ workload, log }: RoundResult): string {
+  const folder = mkdtempSync(join(tmpdir(), 'tuplet-history-'));
+  writeFileSync(join(folder, 'history.json'), JSON.stringify(workload.history));
+  writeFileSync(join(folder, 'counts.json'), JSON.stringify([...workload.counts]));
+  writeFileSync(join(folder, 'nodes.log'), log);
+  return `see ${folder}, and run: build/linearizability-checker -explain < ${folder}/history.json`;
 }
 
-function saved(history: readonly Operation[]): string {
-  const path = join(mkdtempSync(join(tmpdir(), 'tuplet-history-')), 'history.json');
-  writeFileSync(path, JSON.stringify(history));
-  return path;
-}
-
-/** Operations that follow each other, after keys 1 and 2 have got the values 10 and 20. */
+/** Operations that follow each other, after records 1 and 2 have got the values 10 and 20. */
 function inTurn(...effects: readonly Effect[]): Operation[] {
   return [{ wrote: { 1: 10, 2: 20 } }, ...effects].map((effect, at) => ({
     calledNs: 10 * at + 1,
@@ -118,18 +94,30 @@ function inTurn(...effects: readonly Effect[]): Operation[] {
   }));
 }
 
-const transaction = { saw: { 1: 10, 2: 20 }, wrote: { 1: 11, 2: 21 } };
-const unknown = { calledNs: 3, isUnknown: true, ...transaction };
+function read(values: Record<number, number>): Effect {
+  return { saw: [{ values }] };
+}
+
+const transfer = { ...read({ 1: 10, 2: 20 }), wrote: { 1: 11, 2: 21 } };
+const unknown = { calledNs: 3, ...transfer };
+const leaving = (record: number): Operation => ({
+  calledNs: 3,
+  returnedNs: 4,
+  saw: [{ counted: [1, 2], count: 2 }],
+  wrote: { [record]: absent },
+});
 const illegal: Record<string, readonly Operation[]> = {
-  'a lost put': inTurn({ wrote: { 1: 11 } }, { saw: { 1: 10 } }),
-  'a tuple that returns after a delete': inTurn({ wrote: { 1: absent } }, { saw: { 1: 10 } }),
-  'two winners of a compare-and-set': inTurn(transaction, { saw: { 1: 10 }, wrote: { 1: 12 } }),
-  'a compare-and-set that fails without a change': inTurn({ sawOther: { 1: 10 } }),
-  'half of a transaction': [...inTurn({ saw: { 1: 11, 2: 20 } }), unknown],
-  'a transaction that is undone': [...inTurn({ saw: { 1: 11 } }, { saw: { 1: 10 } }), unknown],
-  'a late result that is lost': [
-    ...inTurn({ saw: { 1: 10 }, wrote: { 1: 12 } }),
-    { calledNs: 3, ...transaction },
+  'a lost put': inTurn({ wrote: { 1: 11 } }, read({ 1: 10 })),
+  'a record that returns after a delete': inTurn({ wrote: { 1: absent } }, read({ 1: 10 })),
+  'a lost update': inTurn(transfer, { ...read({ 1: 10 }), wrote: { 1: 12 } }),
+  'a lost increment': inTurn({ added: { 1: -1 } }, { added: { 1: -1 } }, read({ 1: 9 })),
+  'a condition that fails although it is true': inTurn({ saw: [{ others: { 1: 10 } }] }),
+  'write skew': [...inTurn(), leaving(1), leaving(2)],
+  'half of a transaction': [...inTurn(read({ 1: 11, 2: 20 })), unknown],
+  'a transaction that is undone': [...inTurn(read({ 1: 11 }), read({ 1: 10 })), unknown],
+  'a transaction that reaches one record later': [
+    ...inTurn(read({ 1: 11 }), read({ 2: 20 })),
+    unknown,
   ],
 };
 
@@ -137,6 +125,6 @@ for (const [what, history] of Object.entries(illegal))
   test(`the checker rejects ${what}`, async (t) => t.is(await check(history), 'Illegal'));
 
 test('the checker accepts that an unknown outcome has an effect later, or none', async (t) => {
-  t.is(await check([...inTurn({ saw: { 1: 10 } }, { saw: { 1: 11, 2: 21 } }), unknown]), 'Ok');
-  t.is(await check([...inTurn({ saw: { 1: 10 }, wrote: { 1: 12 } }), unknown]), 'Ok');
+  t.is(await check([...inTurn(read({ 1: 10 }), read({ 1: 11, 2: 21 })), unknown]), 'Ok');
+  t.is(await check([...inTurn({ ...read({ 1: 10 }), wrote: { 1: 12 } }), unknown]), 'Ok');
 });
