@@ -148,7 +148,7 @@ class Round {
     const { random } = this.#options;
     const { nodes, numbers } = this.#servers;
     const { groups } = await client.admin.describeCluster(patiently);
-    const at = Math.max(0, numbers.indexOf(random.pick(groups).leader));
+    const at = Math.max(0, numbers.indexOf(random.pick(groups).leader ?? 0));
     const node = nodes[at] ?? random.pick(nodes);
     switch (fault) {
       case 'split':

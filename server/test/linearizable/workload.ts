@@ -37,8 +37,8 @@ const singleCalls = ['get', 'getMany', 'put', 'delete', 'increment', 'write job'
 const calls = [...singleCalls, 'impatient transact', 'transact'] as const;
 const mixture = [...calls, ...Array.from({ length: 7 }, () => 'transact' as const)];
 /** Each kind of call that must succeed in a run. */
-export const kinds = [...calls, 'step', 'complete', 'return'] as const;
-type Kind = (typeof kinds)[number];
+export const kinds: readonly string[] = [...calls, 'step', 'complete', 'return'];
+type Kind = (typeof calls)[number] | 'step' | 'complete' | 'return';
 const transactionKinds: readonly Kind[] = ['transact', 'impatient transact', 'step', 'complete'];
 
 /** A call that can change records. */
