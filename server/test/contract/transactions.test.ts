@@ -399,6 +399,24 @@ testInLayouts(
   },
 );
 
+testInLayouts(
+  'a completion whose claim has ended is not told to run again [15.8]',
+  async (t, { space, sdkClient }) => {
+    const other = (await sdkClient()).space(bank.name);
+    await space.write(['order', 1]);
+    const claim = await space.claim(['order', m.int]);
+    let runs = 0;
+    const completion = claim.complete(async (tx) => {
+      runs += 1;
+      tx.put(['record', 1, amountOf(await tx.get('record', 1)) + 1]);
+      // For the server, this is like an earlier copy of the same commit whose answer was lost.
+      await other.put(['record', 1, 1]);
+      await other.cancel(claim.id);
+    });
+    t.deepEqual([(await errorOf(t, completion)).reason, runs], ['CLAIM_LOST', 1]);
+  },
+);
+
 test('a check that no server has made is rejected, or counts as a conflict [15.11]', async (t) => {
   const { bare } = await startHouse(t);
   const commit = (...check: number[]): Promise<unknown> =>

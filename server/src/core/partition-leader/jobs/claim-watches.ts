@@ -8,7 +8,7 @@ import { claimExists, deadlineOf, interruption } from '../../partition/jobs/job-
 import type { Outcome } from '../../partition/outcome.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
-import { tooManyWaiters } from '../context/admission.ts';
+import { lockedTooLong, tooManyWaiters } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 
 interface Watch {
@@ -47,8 +47,16 @@ export class ClaimWatches implements RowObserver {
     this.#drop({ from, message });
     if (cancelled) return;
     if (!waits || this.#hasNews(message)) {
-      // Confirm the leadership first: a newer leader may have a later state of the claim.
-      this.#context.ports.confirm(() => this.#answer({ from, message }));
+      const { state, blocked, ports } = this.#context;
+      // T4: an intent can belong to a completion that has already committed.
+      const intent = state.intents.changerOf(state.tuples.rowOf(tuple));
+      blocked.afterIntents(
+        intent ? [intent] : [],
+        Number.POSITIVE_INFINITY,
+        // Confirm the leadership first: a newer leader may have a later state of the claim.
+        () => ports.confirm(() => this.#answer({ from, message })),
+        () => this.#context.answer(from, call, lockedTooLong),
+      );
       return;
     }
     // A watch counts as a call that frees memory, because its worker will settle the claim.

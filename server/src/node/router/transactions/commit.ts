@@ -87,8 +87,9 @@ function conclude(
   const { ports, number, space } = committing;
   const { reads } = request.transaction;
   const isDecided = last !== undefined && !isFailure(last.outcome);
-  if (isDecided && isFailure(answer) && answer.reason !== 'CONFLICT') {
-    confirmVeto(committing, request, answer);
+  const isVeto = isDecided && isFailure(answer);
+  if (isVeto && answer.reason !== 'CONFLICT') {
+    confirmVeto(committing, request.transaction, answer);
     return;
   }
   const home: PartitionId | undefined = isFailure(answer) ? undefined : last?.part.partition;
@@ -99,7 +100,9 @@ function conclude(
       space.id,
       reads.filter(({ partition }) => partition !== home),
     );
-  ports.answer(number, answer);
+  // X5: a repeated completion conflicts with its own first copy, and its function must not run again.
+  if (isVeto) confirmVeto(committing, { ...request.transaction, reads: [] }, answer);
+  else ports.answer(number, answer);
 }
 
 /**
@@ -108,7 +111,7 @@ function conclude(
  */
 function confirmVeto(
   { ports, spaces, number, space }: Committing,
-  { transaction }: CommitRequest,
+  transaction: RequestedTransaction,
   veto: Failure,
 ): void {
   const ref = spaces.refTo(space.id);
