@@ -38,7 +38,7 @@ export function call(
   asked: ArgumentsJson,
   limits: CallLimits,
 ): Promise<Ended> {
-  const { tuple = [], tuples = [], leaseMs, absent = [], waitMs, max = 1, min = 1 } = asked;
+  const { tuple = [], tuples = [], leaseMs, waitMs, max = 1, min = 1 } = asked;
   const template = asked.template ? templateOf(asked.template) : [];
   const lease = leaseMs === undefined ? limits : { ...limits, leaseMs };
   const wait = { ...limits, waitMs: waitMs ?? Number.POSITIVE_INFINITY };
@@ -56,10 +56,6 @@ export function call(
           throw error;
         })
         .then((outcomes) => ok(outcomesJson(outcomes)));
-    case 'write-if-absent':
-      return space
-        .writeIfAbsent(tupleOf(tuple), templateOf(absent), lease)
-        .then((written) => (written ? ok({ written: writtenJson(written) }) : nothing));
     case 'read':
       return space.read(template, wait).then(oneFound);
     case 'take':
@@ -68,18 +64,10 @@ export function call(
       return space.readMany(template, { ...wait, limit: max, min }).then(manyFound);
     case 'take-many':
       return space.takeMany(template, { ...wait, limit: max, min }).then(manyFound);
-    case 'replace':
-      return space
-        .replace(asked.version ?? template, tupleOf(tuple), lease)
-        .then((done) =>
-          done
-            ? ok({ written: writtenJson(done.written), replaced: foundJson(done.replaced) })
-            : nothing,
-        );
     case 'increment':
       return space
         .increment(template, asked.field ?? 0, Number(asked.delta ?? 1), limits)
-        .then(oneFound);
+        .then((sum) => (sum === undefined ? nothing : ok({ sum: Number(sum) })));
     case 'count':
       return space
         .count(asked.template ? template : undefined, limits)

@@ -1,6 +1,12 @@
 /** Records the course of a claim in the history. */
 import { setTimeout as pause } from 'node:timers/promises';
-import { type Claim, type RetryOptions, TupletError } from '@tuplet/client';
+import {
+  type Claim,
+  type RetryOptions,
+  TupletError,
+  type WritableTuple,
+  type WriteManyOptions,
+} from '@tuplet/client';
 import type { ArgumentsJson } from '../sim/check/history.ts';
 import { foundJson, tupleJson } from './convert.ts';
 import { gapNs, type Journal, nowNs } from './journal.ts';
@@ -57,10 +63,11 @@ export class ClaimRecorder {
         throw cause;
       }
     };
-    claim.complete = (results = [], options) => {
+    // The workers of this test complete with a list, never with a function.
+    claim.complete = ((results: readonly WritableTuple[] = [], options?: WriteManyOptions) => {
       const id = invoke('complete', { tuples: results.map(tupleJson) });
       return answered(id, complete(results, options));
-    };
+    }) as typeof complete;
     claim.fail = (reason, options) =>
       answered(invoke('fail', retryOf(options)), fail(reason, options));
     claim.release = (options) => answered(invoke('release', retryOf(options)), release(options));

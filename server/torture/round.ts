@@ -19,7 +19,7 @@ import { LeaderWatch } from './leader-watch.ts';
 import { mergeFolder } from './merge.ts';
 import { replaceAfterMs } from './node-faults.ts';
 import { jobsLeft, survey, undelivered } from './survey.ts';
-import { accountsInUse, openAccounts } from './transfers.ts';
+import { openAccounts } from './transfers.ts';
 import { upgradeAndBack } from './upgrade.ts';
 import { complaint, judge } from './verdict.ts';
 
@@ -207,8 +207,7 @@ class Round {
     await this.#crew.drain(restMsMax);
     await pause(this.#sessionLeaseMs);
     let byMs = performance.now() + restMsMax;
-    const left = async (): Promise<number> =>
-      (await this.#handed()) + (await jobsLeft(client)) + (await accountsInUse(client));
+    const left = async (): Promise<number> => (await this.#handed()) + (await jobsLeft(client));
     // Nodes without the stream `Work` leave a backlog, so the time only runs while that does not shrink.
     for (let least = Infinity, count = await left(); count > 0; count = await left()) {
       if (count < least) [least, byMs] = [count, performance.now() + restMsMax];
