@@ -30,8 +30,12 @@ test.serial(
   async (t) => {
     const counts = new Map<string, number>();
     const add = (name: string, count = 1) => counts.set(name, (counts.get(name) ?? 0) + count);
+    const onPhase = (name: string, transactions: number): void => {
+      t.timeout(timeoutMs);
+      tell(`${(counts.get('transactions') ?? 0) + transactions} transactions after ${name}`);
+    };
     while ((counts.get('transactions') ?? 0) < transactionsMin) {
-      const round = await runRound({ ...plan, random, onPhase: () => t.timeout(timeoutMs) });
+      const round = await runRound({ ...plan, random, onPhase });
       const { workload, problems, splits } = round;
       const verdict = await check(workload.history);
       const isRight = verdict === 'Ok' && problems.length === 0;
@@ -46,7 +50,7 @@ test.serial(
       add('operations', workload.history.length);
       add('partitions added', splits);
       add('transactions', workload.transactions);
-      if (isFull) process.stderr.write(`${counts.get('transactions')} transactions: ${verdict}\n`);
+      tell(`${verdict}. So far: ${JSON.stringify(Object.fromEntries(counts))}`);
     }
     t.log(
       [...counts]
@@ -76,6 +80,11 @@ test.serial('the checker rejects a server in which reads ignore intents', async 
   }
   t.is(verdict, 'Illegal');
 });
+
+/** Shows the progress of a long run. */
+function tell(text: string): void {
+  if (isFull) process.stderr.write(`${Math.round(process.uptime())} s: ${text}\n`);
+}
 
 function saved({ workload, log }: RoundResult): string {
   const folder = mkdtempSync(join(tmpdir(), 'tuplet-history-'));

@@ -28,7 +28,7 @@ export interface RoundOptions {
   /** Replaces the product's command. */
   readonly script?: string;
   /** Called after each phase. */
-  onPhase(): void;
+  onPhase(name: string, transactions: number): void;
 }
 
 export interface RoundResult {
@@ -219,6 +219,6 @@ class Round {
       limit.catch(() => `the round has stopped during ${what}`),
     ]).finally(() => over.abort());
     if (problem !== undefined) throw new Error(problem);
-    this.#options.onPhase();
+    this.#options.onPhase(what, this.workload.transactions);
   }
 }
