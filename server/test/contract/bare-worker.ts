@@ -11,6 +11,7 @@ import { t as m, templateBytes } from '@tuplet/client';
 import { readStatus } from '@tuplet/proto';
 import {
   type Assignment,
+  type ReportInit,
   type SettleItemInit,
   WorkerService,
   WorkRequest,
@@ -19,6 +20,7 @@ import {
   type WorkStartInit,
 } from '@tuplet/proto/contract';
 import type { ExecutionContext } from 'ava';
+import { completion } from './house.ts';
 
 export class BareWorker {
   /** All messages of the node so far. */
@@ -75,12 +77,18 @@ export class BareWorker {
   }
 
   /** Resolves with the reason of the error, if any. */
-  async settle(
-    { claim }: Assignment,
-    outcome: SettleItemInit['outcome'] = { kind: 'complete', value: {} },
-  ): Promise<string | undefined> {
+  complete({ claim }: Assignment, ...results: readonly Uint8Array[]): Promise<string | undefined> {
+    return this.#report({ commit: completion(claim, ...results) });
+  }
+
+  /** Like `complete`, for all other outcomes. */
+  settle({ claim }: Assignment, outcome: SettleItemInit['outcome']): Promise<string | undefined> {
+    return this.#report({ settle: { claim, outcome } });
+  }
+
+  async #report(report: ReportInit): Promise<string | undefined> {
     const id = ++this.#reports;
-    this.send({ reports: [{ id, settle: { claim, outcome } }] });
+    this.send({ reports: [{ ...report, id }] });
     const { error } = await this.first(({ replies }) => replies.find((reply) => reply.id === id));
     return error === null ? undefined : readStatus(error).reason;
   }

@@ -2,9 +2,10 @@
 import { once } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Claim, t as m, metaOf, TupletError } from '@tuplet/client';
-import { TupleSpaceService, type TupleVersionInit } from '@tuplet/proto/contract';
+import { SessionService, TupleSpaceService, type TupleVersionInit } from '@tuplet/proto/contract';
 import test from 'ava';
-import { advanceUntil, ifExists, jobs, startHouse } from './house.ts';
+import { template } from '../router/bench.ts';
+import { advanceUntil, BareSession, ifExists, jobs, startHouse } from './house.ts';
 
 const { methods } = TupleSpaceService;
 const all = { states: ['ready', 'claimed', 'delayed', 'dead'] } as const;
@@ -162,37 +163,17 @@ test('WatchClaim waits until a claim has ended [5.18]', async (t) => {
   t.is((await bare.failure(methods.watchClaim, elsewhere)).reason, 'CLAIM_LOST');
 });
 
-test('a tuple that belongs to a transaction can only be cancelled with its first tuple [5.15, 5.17]', async (t) => {
-  const { node, space } = await startHouse(t);
-  await space.writeMany([
-    ['job', 1],
-    ['account', 5],
-  ]);
-  const claim = await space.claim(job);
-  await claim.take(['account', m.int]);
-  await space.writeMany([6, 7, 8].map((amount) => ['account', amount]));
-  const busy = t.throwsAsync(space.cancel(['account', m.int]));
-  t.like(await advanceUntil(node, busy), { reason: 'TUPLE_BUSY', definite: false });
-  t.is(await space.count(['account', m.int]), 1);
-  t.is(await space.cancel(job), 1);
-  t.like(await t.throwsAsync(claim.complete()), { reason: 'CLAIM_LOST' });
-  const account = space.take(['account', m.int]);
-  await node.advance(2_500);
-  t.deepEqual(await account, ['account', 5]);
-});
-
 test('cancels that wait in one space do not keep out those of another [5.29]', async (t) => {
-  const { client, space } = await startHouse(t);
-  await space.writeMany([
-    ['job', 1],
-    ['account', 5],
-  ]);
-  const claim = await space.claim(job);
-  await claim.take(['account', m.int]);
+  const { bare, client, space } = await startHouse(t);
+  await space.write(['account', 5]);
+  // A tuple that is taken and not acknowledged makes them wait.
+  const session = await BareSession.open(bare);
+  const take = { space: jobs, template: template('account', 5), operation: session.operation(1) };
+  await bare.call(methods.take, take);
   const cancels = Array.from({ length: 256 }, () => space.cancel([m.any, 5]));
   await client.admin.createSpace('other');
   t.is(await client.space('other').cancel([m.rest], { timeoutMs: 30_000 }), 0);
-  await claim.complete();
+  await bare.call(SessionService.methods.closeSession, { sessionId: session.id });
   await Promise.all(cancels);
 });
 

@@ -1,5 +1,5 @@
 /**
- * Semantics §5, §7 and §9 against a real node: claims, delays, ordered jobs, and results in other
+ * Semantics §5 and §7 against a real node: claims, delays, ordered jobs, and results in other
  * partitions.
  */
 import { t as m, metaOf } from '@tuplet/client';
@@ -10,6 +10,7 @@ import { any, template, tuple } from '../router/bench.ts';
 import {
   advanceUntil,
   BareSession,
+  completion,
   countOf,
   fromNow,
   type House,
@@ -71,10 +72,13 @@ function settleRequest(
   return { space: jobs, claim: { tupleId, revision }, outcome };
 }
 
-function complete(
-  ...results: readonly contract.WriteItemInit[]
-): contract.SettleRequestOutcomeInit {
-  return { kind: 'complete', value: { results } };
+function completeRequest(
+  claimed: Claimed | undefined,
+  ...results: readonly Uint8Array[]
+): contract.CommitRequestInit {
+  if (claimed === undefined) throw new Error('nothing was claimed');
+  const { tupleId, revision } = claimed;
+  return { space: jobs, transaction: completion({ tupleId, revision }, ...results) };
 }
 
 async function settle(
@@ -100,8 +104,8 @@ test('a claimed tuple stays in the space, and completing it writes the results a
   t.is(await countOf(bare, CLAIMED), 1);
   t.is(await worker.claim(), undefined, 'no other worker gets the job');
   // Each tag has its own partition, so that most results belong to others.
-  const results = Array.from({ length: 40 }, (_, at) => ({ tuple: tuple(`tag-${at}`, at) }));
-  await settle(house, claimed, complete(...results));
+  const results = Array.from({ length: 40 }, (_, at) => tuple(`tag-${at}`, at));
+  await bare.call(methods.commit, completeRequest(claimed, ...results));
   t.is(await space.count(), 40, 'all results are visible after the answer');
   t.is(await countOf(bare, CLAIMED), 0);
 });
@@ -112,49 +116,12 @@ test('one invalid result rejects the whole completion [5.6]', async (t) => {
   const worker = await Worker.start(house);
   await space.write(['job', 1]);
   const claimed = present(t, await worker.claim());
-  const wrong = complete({ tuple: tuple('done', 1) }, { tuple: new Uint8Array(0) });
-  const failure = await bare.failure(methods.settle, settleRequest(claimed, wrong));
-  t.is(failure.reason, 'TUPLE_ARITY');
-  const many = complete(...Array.from({ length: 10_001 }, () => ({ tuple: tuple('done', 1) })));
-  const tooMany = await bare.failure(methods.settle, settleRequest(claimed, many));
+  const wrong = completeRequest(claimed, tuple('done', 1), new Uint8Array(0));
+  t.is((await bare.failure(methods.commit, wrong)).reason, 'TUPLE_ARITY');
+  const many = completeRequest(claimed, ...new Array(10_001).fill(tuple('done', 1)));
+  const tooMany = await bare.failure(methods.commit, many);
   t.is(tooMany.reason, 'REQUEST_TOO_LARGE');
   t.deepEqual([await countOf(bare, READY), await countOf(bare, CLAIMED)], [0, 1]);
-});
-
-test('several claims are settled independently in one request [5.12]', async (t) => {
-  const house = await startHouse(t);
-  const { bare, space } = house;
-  const worker = await Worker.start(house);
-  await space.writeMany([1, 2, 3].map((n) => ['job', n]));
-  await space.write(['other', 1]);
-  const [a, b, c] = [await worker.claim(), await worker.claim(), await worker.claim()];
-  await settle(house, b, complete());
-  const itemOf = (claimed: Claimed | undefined, outcome: contract.SettleRequestOutcomeInit) => {
-    const { claim } = settleRequest(present(t, claimed), outcome);
-    return { claim, outcome };
-  };
-  const release = { kind: 'release', value: {} } as const;
-  const items = [
-    itemOf(a, complete({ tuple: tuple('done', 1) }, { tuple: tuple('elsewhere', 1) })),
-    itemOf(b, complete({ tuple: tuple('done', 2) })),
-    itemOf(c, release),
-  ];
-  const { lost } = await bare.call(methods.settleMany, { space: jobs, items });
-  t.deepEqual(lost, [1]);
-  t.is(await space.count(), 4, 'the third job, the other tuple and the results of the first');
-  const other = await worker.claim(bySession, template('other', any));
-  const mixed = { space: jobs, items: [itemOf(c, release), itemOf(other, release)] };
-  const failure = await bare.failure(methods.settleMany, mixed);
-  t.is(failure.reason, 'REQUEST_INVALID');
-  const results = Array.from({ length: 910 }, () => ({ tuple: tuple('done', 1) }));
-  const large = Array.from({ length: 11 }, () => itemOf(c, complete(...results)));
-  const tooMany = await bare.failure(methods.settleMany, { space: jobs, items: large });
-  t.is(tooMany.reason, 'REQUEST_TOO_LARGE', '10,010 results');
-  // In one entry, each could cause a message to every other partition.
-  const joined = Array.from({ length: 91 }, () => itemOf(c, release).claim ?? {});
-  const many = Array.from({ length: 11 }, () => ({ ...itemOf(c, release), joined }));
-  const joining = await bare.failure(methods.settleMany, { space: jobs, items: many });
-  t.is(joining.reason, 'REQUEST_TOO_LARGE', '1,001 joined claims');
 });
 
 test('a worker that dies loses its claim, and its late result is rejected [5.2, 5.4, 5.7, 5.9]', async (t) => {
@@ -174,8 +141,9 @@ test('a worker that dies loses its claim, and its late result is rejected [5.2, 
   t.is(again.tupleId, old.tupleId, 'the tuple has its old place');
   t.deepEqual([again.failures, again.deliveries], [1, 1]);
   t.true(again.revision > old.revision);
+  const late = await bare.failure(methods.commit, completeRequest(old, tuple('done', 1)));
+  t.is(late.reason, 'CLAIM_LOST');
   for (const outcome of [
-    complete({ tuple: tuple('done', 1) }),
     { kind: 'fail', value: { reason: 'late' } },
     { kind: 'release', value: {} },
     { kind: 'extend', value: { seconds: 9 } },
@@ -183,7 +151,7 @@ test('a worker that dies loses its claim, and its late result is rejected [5.2, 
     const failure = await bare.failure(methods.settle, settleRequest(old, outcome));
     t.is(failure.reason, 'CLAIM_LOST');
   }
-  await settle(house, again, complete());
+  await bare.call(methods.commit, completeRequest(again));
   t.is(await space.count(), 1);
 });
 
@@ -245,10 +213,6 @@ test('work that cannot succeed is dead after one failure, and its group continue
   const dead = await mail.read(['mail', 'ann', m.int], { states: ['dead'] });
   t.like(metaOf(dead), { failures: 1, job: { reasons: ['no such user'] } });
   t.deepEqual((await mail.claim(['mail', 'ann', m.int])).tuple, ['mail', 'ann', 2]);
-  const { id = 0, revision = 0 } = metaOf(dead) ?? {};
-  await t.throwsAsync(mail.replace({ id, revision }, ['mail', 'ann', 3]), {
-    message: /the tuple is dead, and only ready tuples can be replaced/,
-  });
   t.is(await mail.jobs.redrive(['mail', 'ann', m.int]), 1);
 });
 
@@ -321,58 +285,31 @@ test('an ordered key hands out one tuple at a time, and skips a dead one [7.10]'
   t.is((await worker.claim(bySession, of('a')))?.tupleId, second.tupleId);
 });
 
-test('an increment waits for a claimed match, however many delayed ones are older [3.16]', async (t) => {
+test('an increment waits for a claimed match [15.6]', async (t) => {
   const { node, space } = await startHouse(t);
-  const delayed = Array.from({ length: 1_000 }, () => ['count', 0]);
-  // More than a leader compares in one turn.
-  for (let batch = 0; batch < 70; batch += 1)
-    await space.writeMany(delayed, { delayMs: 3_600_000 });
   await space.write(['count', 1]);
   await space.claim(['count', m.int]);
   const busy = t.throwsAsync(space.increment(['count', m.int], 1));
   t.like(await advanceUntil(node, busy), { reason: 'TUPLE_BUSY' });
 });
 
-test('a replace cannot move a tuple to another key [7.6]', async (t) => {
-  const house = await startHouse(t);
-  const { bare, client } = house;
-  await client.space('jobs').define('job', { key: 1, ordered: true });
-  await client.space('jobs').write(['job', 0, 'old']);
-  const { found } = await bare.call(methods.read, {
-    space: jobs,
-    template: template('job', 0, any),
-    wait: ifExists,
-  });
-  const value = { tupleId: found?.tupleId ?? 0, revision: found?.revision ?? 0 };
-  const reasons = new Set<string | undefined>();
-  for (let customer = 1; customer <= 8; customer += 1) {
-    const request = {
-      space: jobs,
-      target: { kind: 'version', value } as const,
-      tuple: tuple('job', customer, 'new'),
-    };
-    reasons.add((await bare.failure(methods.replace, request)).reason);
-  }
-  t.deepEqual([...reasons], ['ROUTE_CHANGES']);
-});
-
-test('results in other partitions are written once, even after a restart [9.1, 9.2, 9.3]', async (t) => {
+test('results in other partitions are written once, even after a restart [15.8]', async (t) => {
   const first = await startHouse(t);
   const worker = await Worker.start(first);
   await first.space.write(['job', 1]);
   const claimed = present(t, await worker.claim());
-  const results = Array.from({ length: 30 }, (_, at) => ({ tuple: tuple(`tag-${at}`, at) }));
+  const results = Array.from({ length: 30 }, (_, at) => tuple(`tag-${at}`, at));
   const operation = { kind: { kind: 'requestId', value: Buffer.from('once') } } as const;
-  const request = { ...settleRequest(claimed, complete(...results)), operation };
-  await first.bare.call(methods.settle, request);
+  const request = { ...completeRequest(claimed, ...results), operation };
+  await first.bare.call(methods.commit, request);
   await first.client.close();
   await first.node.close();
   const second = await startHouse(t, { disk: first.node.disk });
-  await second.bare.call(methods.settle, request);
+  await second.bare.call(methods.commit, request);
   t.is(await second.space.count(), 30, 'a repeated completion has no additional effect');
 });
 
-test('results in the partition of the claim appear at the moment of its end, others later [9.5]', async (t) => {
+test('results in the partition of the claim are in the log entry of its end [15.8]', async (t) => {
   const house = await startHouse(t);
   const { bare, client, space } = house;
   await client.admin.createSpace('shop', { together: true });
@@ -416,7 +353,7 @@ test('notify reports a claim from its start to its end [8.1]', async (t) => {
   await space.write(['job', 1]);
   const retryIn = { seconds: 0 };
   await settle(house, await worker.claim(), { kind: 'fail', value: { reason: 'no', retryIn } });
-  await settle(house, await worker.claim(), complete());
+  await bare.call(methods.commit, completeRequest(await worker.claim()));
   await events.until(() => events.events.length === 5);
   t.deepEqual(
     events.events.map(({ kind }) => kind),

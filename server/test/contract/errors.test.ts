@@ -5,46 +5,24 @@ import * as contract from '@tuplet/proto/contract';
 import test from 'ava';
 import type { BareClient, CallFailure } from '../gateway/client.ts';
 import { any, template, tuple } from '../router/bench.ts';
-import { BareSession, ifExists, jobs, startHouse } from './house.ts';
+import { BareSession, commitOf, ifExists, jobs, startHouse } from './house.ts';
 
 const { methods } = contract.TupleSpaceService;
 const admin = contract.AdminService.methods;
 const secret = 'the secret of another caller';
 const job = template('job', any);
 const one = Buffer.from([0x18, 0x02]);
+const increment = (template: Uint8Array): contract.CommitRequestInit =>
+  commitOf({ kind: 'increment', value: { template, field: 1, delta: one } });
 
 /** Calls that fail while another client's tuple exists, with the reason of each failure. */
 const failing: readonly (readonly [string, (client: BareClient) => Promise<CallFailure>])[] = [
   ['SPACE_NOT_FOUND', (c) => c.failure(methods.count, { space: { name: 'none' } })],
   ['SPACE_EXISTS', (c) => c.failure(admin.createSpace, { name: 'jobs' })],
   ['TUPLE_ARITY', (c) => c.failure(methods.write, { space: jobs, tuple: new Uint8Array(0) })],
-  [
-    'NOT_PINNED',
-    (c) => {
-      const absent = template(any, any);
-      return c.failure(methods.writeIfAbsent, { space: jobs, tuple: tuple('job', 1), absent });
-    },
-  ],
-  [
-    'FIELD_NOT_NUMERIC',
-    (c) => c.failure(methods.increment, { space: jobs, template: job, field: 1, delta: one }),
-  ],
-  [
-    'REVISION_CHANGED',
-    async (c) => {
-      const { found } = await c.call(methods.read, { space: jobs, template: job, wait: ifExists });
-      const version = { tupleId: found?.tupleId ?? 0, revision: 1_000_000 };
-      const target = { kind: 'version', value: version } as const;
-      return c.failure(methods.replace, { space: jobs, target, tuple: tuple('job', 2) });
-    },
-  ],
-  [
-    'ROUTE_CHANGES',
-    (c) => {
-      const target = { kind: 'template', value: job } as const;
-      return c.failure(methods.replace, { space: jobs, target, tuple: tuple('other', 2) });
-    },
-  ],
+  ['NOT_PINNED', (c) => c.failure(methods.commit, increment(template(any, any)))],
+  ['FIELD_NOT_NUMERIC', (c) => c.failure(methods.commit, increment(job))],
+  ['CONDITION_FAILED', (c) => c.failure(methods.commit, increment(template('job', 7)))],
   [
     'SESSION_EXPIRED',
     (c) => c.failure(contract.SessionService.methods.keepSession, { sessionId: 2 ** 44 }),

@@ -51,19 +51,6 @@ test('a cursor with a partition that cannot exist is rejected [8.7]', async (t) 
   }
 });
 
-test('a claim cannot return itself more than a thousand times [1.21]', async (t) => {
-  const { bare, space } = await startHouse(t);
-  await space.write(['job']);
-  const take = { space: jobs, template: template('job'), claim: { timeout: { seconds: 60 } } };
-  const { found } = await bare.call(methods.take, take);
-  const claim = { tupleId: found?.tupleId, revision: found?.revision };
-  const returned = Array.from({ length: manyMax + 1 }, () => claim);
-  const outcome = { kind: 'complete', value: {} } as const;
-  const failure = await bare.failure(methods.settle, { space: jobs, claim, outcome, returned });
-  t.is(failure.reason, 'REQUEST_TOO_LARGE');
-  t.is(failure.metadata.get('field'), 'returned');
-});
-
 test('a job with the longest timeout can wait for room [14.4]', async (t) => {
   const { node, client, space } = await startHouse(t);
   await space.writeMany([['job'], ['filler', 'x'.repeat(5_000)]]);
@@ -72,10 +59,9 @@ test('a job with the longest timeout can wait for room [14.4]', async (t) => {
   const claim = { timeout: durationOfMs(durationMsMax) };
   const worker = new BareWorker(t, node.address, { claim });
   const job = await worker.job();
-  const results = [{ tuple: tuple('done', 'x'.repeat(500)) }];
-  t.is(await worker.settle(job, { kind: 'complete', value: { results } }), 'SPACE_FULL');
+  t.is(await worker.complete(job, tuple('done', 'x'.repeat(500))), 'SPACE_FULL');
   await node.advance(3_000);
-  t.is(await worker.settle(job), undefined);
+  t.is(await worker.complete(job), undefined);
 });
 
 test('a schedule with an empty name still knows its unfinished run after a restart [11.4]', async (t) => {
@@ -83,7 +69,7 @@ test('a schedule with an empty name still knows its unfinished run after a resta
   await first.space.schedules.set('', { every: 10_000 }, ['import', 0]);
   await first.node.advance(11_000);
   const claim = await first.space.claim(['import', 0]);
-  await claim.save(['import', 500]);
+  await claim.transact('page', (tx) => tx.increment(['import', 0], 1, 500));
   await claim.release();
   await first.client.close();
   await first.node.close();

@@ -60,18 +60,19 @@ test('a key can have several fields, or be inside a record [7.3]', async (t) => 
     t.like(await t.throwsAsync(call, { message: /define\("other"/ }), { reason: 'NO_UNIQUE_KEY' });
 });
 
-test('of simultaneous compare-and-sets, one wins [7.4]', async (t) => {
-  const { space } = await start(t);
-  const race = async (ifRevision: number): Promise<number> => {
-    const puts = Array.from({ length: 20 }, (_, at) => space.put(['user', 1, at], { ifRevision }));
-    return (await Promise.allSettled(puts)).filter(({ status }) => status === 'fulfilled').length;
+test('of simultaneous compare-and-sets, one wins [15.2]', async (t) => {
+  const { node, space } = await start(t);
+  const race = async (expected: number | undefined, round: number): Promise<number> => {
+    const sets = Array.from({ length: 20 }, () =>
+      space.transact(async (tx) => {
+        const wins = (await tx.get('user', 1))?.[2] === expected;
+        if (wins) tx.put(['user', 1, round]);
+        return wins;
+      }),
+    );
+    return (await advanceUntil(node, Promise.all(sets))).filter(Boolean).length;
   };
-  t.is(await race(0), 1);
-  const { revision = 0 } = metaOf(await space.get('user', 1)) ?? {};
-  t.is(await race(revision), 1);
-  t.like(await t.throwsAsync(space.delete('user', 1, { ifRevision: revision })), {
-    reason: 'REVISION_CHANGED',
-  });
+  t.deepEqual([await race(undefined, 1), await race(1, 2)], [1, 1]);
   t.is(await space.count(users), 1);
 });
 
@@ -97,12 +98,11 @@ test('a write cannot repeat a key, in any state of its tuple, unless that was ju
       ['user', 2],
       ['user', 2],
     ]),
-    space.writeIfAbsent(['user', 1, 'x'], ['user', 1, 'x']),
-    space.write(['user', 1, 'x'], { replaces: ['user', m.any, 'x'] }),
+    space.transact((tx) => tx.write(['user', 1, 'x'])),
   ])
     await t.throwsAsync(call, { message: /unique key \d of tag "user"/, code: 'ALREADY_EXISTS' });
   t.is(await space.count(users), 1);
-  await space.write(['user', 1, 0], { replaces: ['user', 1, m.rest] });
+  await space.put(['user', 1, 0]);
   for (let round = 0; round < 10; round += 1) {
     const [, , count] = await space.take(['user', 1, m.int]);
     await space.write(['user', 1, count + 1]);
@@ -111,19 +111,20 @@ test('a write cannot repeat a key, in any state of its tuple, unless that was ju
 });
 
 test('puts and transactions on one key leave one tuple, and neither starves [7.4]', async (t) => {
-  const { space } = await start(t);
+  const { node, space } = await start(t);
   await space.put(['user', 1, 0]);
   let isOn = true;
-  const add = () => space.transact([['user', 1, m.int]], ([[, , sum]]) => [['user', 1, sum + 1]]);
+  const add = () =>
+    space.transact(async (tx) => tx.write(['user', 1, (await tx.take(['user', 1, m.int]))[2] + 1]));
   const adders = Array.from({ length: 6 }, async () => {
     while (isOn) await add();
   });
   for (let at = 0; at < 30; at += 1) {
-    await space.put(['user', 1, 0]);
+    await advanceUntil(node, space.put(['user', 1, 0]));
     t.is(await space.count(users), 1);
   }
   isOn = false;
-  await Promise.all(adders);
+  await advanceUntil(node, Promise.all(adders));
   await space.put(['user', 1, -1]);
   t.deepEqual(await space.readMany(users), [['user', 1, -1]]);
 });
@@ -136,30 +137,6 @@ test('put and delete give up if a worker keeps the tuple [7.4]', async (t) => {
     t.like(await advanceUntil(node, t.throwsAsync(call())), { reason: 'TUPLE_BUSY' });
   t.deepEqual(await space.get('user', 1), ['user', 1]);
 });
-
-for (const together of [false, true])
-  test(`a result replaces the tuple with its key, also a claimed one, ${together ? 'in' : 'from outside'} its partition [7.5]`, async (t) => {
-    const { client } = await startHouse(t);
-    await client.admin.createSpace('shop', { together });
-    const space = client.space('shop');
-    await space.define('user', unique);
-    const finish = async (name: string): Promise<void> => {
-      await space.write(['job']);
-      await (await space.claim(['job'])).complete([['user', 1, name]]);
-    };
-    const { id } = await space.put(['user', 1, 'old']);
-    await finish('first');
-    t.like(metaOf(await space.read(['user', 1, 'first'])), { id });
-    const claim = await space.claim(users);
-    await finish('second');
-    await finish('third');
-    t.deepEqual(await space.get('user', 1), ['user', 1, 'third']);
-    t.is(await space.takeIfExists(users), undefined, 'two clients never have the same key');
-    await claim.release();
-    t.deepEqual(await space.readMany(users, { states: ['ready', 'claimed', 'delayed'] }), [
-      ['user', 1, 'third'],
-    ]);
-  });
 
 test('a put gives a dead job a fresh start [7.4]', async (t) => {
   const { space } = await start(t);
@@ -324,33 +301,24 @@ test('any user can repeat a definition, but a change, a put or a delete needs mo
   t.like(await admin.space('default').definitions(), [{ version: 1 }]);
 });
 
-test('a result without its unique key is dead, and says why [7.5]', async (t) => {
+test('a result without its unique key is rejected [15.8]', async (t) => {
   const { space } = await start(t);
   await space.write(['job']);
-  await (await space.claim(['job'])).complete([['user']]);
-  const dead = await space.read(['user'], { states: ['dead'] });
-  t.regex(metaOf(dead)?.job?.reasons.join() ?? '', /has no field 1/);
+  const claim = await space.claim(['job']);
+  await t.throwsAsync(claim.complete([['user']]), { message: /has no field 1/ });
+  t.is(await space.count(users), 0);
 });
 
-test('counts and sums leave out a claimed tuple that a result has replaced [7.5]', async (t) => {
+test('a copy cannot repeat a key, also if its job has failed [7.3]', async (t) => {
   const { space } = await start(t);
-  await space.put(['user', 1, 100]);
-  await space.write(['job']);
+  await space.put(['user', 1, 'old']);
   await space.claim(users);
-  await (await space.claim(['job'])).complete([['user', 1, 500]]);
-  t.deepEqual([await space.count(users), await space.sum(users, 2)], [1, 500]);
-  t.is(await space.count(users, { states: ['claimed'] }), 1);
+  const copy = space.copies.write([{ tuple: ['user', 1, 'copy'], original: { failures: 1 } }]);
+  t.like(await t.throwsAsync(copy), { reason: 'KEY_EXISTS' });
+  t.deepEqual(await space.readMany(users), [['user', 1, 'old']]);
 });
 
-test('a debounced write cannot replace a tuple with another unique key [7.3]', async (t) => {
-  const { space } = await start(t);
-  await space.put(['user', 1, 'a']);
-  const write = space.write(['user', 2, 'a'], { replaces: ['user', m.any, 'a'] });
-  await t.throwsAsync(write, { message: /another unique key/ });
-  t.deepEqual(await space.readMany(users), [['user', 1, 'a']]);
-});
-
-test('a job whose `onDead` has failed no longer has its key [7.3]', async (t) => {
+test('a job whose `onDead` has failed keeps its key [7.3]', async (t) => {
   const { space } = await start(t);
   await space.put(['user', 1, 'old']);
   const worker = space.worker(users, (_, claim) => claim.fail('no', { retry: false }), {
@@ -358,21 +326,9 @@ test('a job whose `onDead` has failed no longer has its key [7.3]', async (t) =>
   });
   await space.read(users, { states: ['dead'], waitMs: 60_000 });
   await worker.close();
+  t.like(await t.throwsAsync(space.write(['user', 1, 'new'])), { reason: 'KEY_EXISTS' });
+  t.true(await space.delete('user', 1));
   await space.write(['user', 1, 'new']);
-  await space.take(['user', 1, 'new']);
-  t.is(await space.get('user', 1), undefined);
-});
-
-test('a count leaves out a running tuple only if it finds its replacement [7.5]', async (t) => {
-  const { space } = await start(t);
-  await space.put(['user', 1, 'old']);
-  await space.claim(users);
-  await space.write(['user', 1, 'new'], { replaces: ['user', 1, m.any] });
-  t.is(await space.count(users), 1);
-  t.is(await space.count(['user', 1, 'old']), 1);
-  await space.cancel(['user', 1, 'new']);
-  t.is(await space.count(users), 1);
-  t.is(await space.count(['user', m.rest]), 1);
 });
 
 test('a sum is exact for whole floats beyond 2^53 [3.41]', async (t) => {
@@ -393,17 +349,6 @@ test('a sum that was rounded is a float [3.41]', async (t) => {
   t.is(await space.sum(['amount', m.any], 1), 2 ** 60);
 });
 
-test('a redriven copy still waits for the claim of its key [7.5]', async (t) => {
-  const { space } = await start(t);
-  await space.put(['user', 1, 'old']);
-  const claim = await space.claim(users);
-  await space.copies.write([{ tuple: ['user', 1, 'copy'], original: { failures: 1 } }]);
-  t.is(await space.jobs.redrive(users), 1);
-  t.is(await space.takeIfExists(users), undefined);
-  await claim.complete();
-  t.deepEqual(await space.takeIfExists(users), ['user', 1, 'copy']);
-});
-
 test('a put in place starts the deadline again [7.4]', async (t) => {
   const { node, space } = await start(t);
   await space.put(['user', 1, 'old']);
@@ -411,15 +356,6 @@ test('a put in place starts the deadline again [7.4]', async (t) => {
   await space.put(['user', 1, 'new']);
   await using _ = space.worker(users, () => [['done']], { deadlineMs: 4_000 });
   t.truthy(await space.take(['done']));
-});
-
-test('the copy of a retried job runs when the claim of its key has ended [7.5]', async (t) => {
-  const { space } = await start(t);
-  await space.put(['user', 1, 'old']);
-  const claim = await space.claim(users);
-  await space.copies.write([{ tuple: ['user', 1, 'copy'], original: { deliveries: 1 } }]);
-  await claim.complete();
-  t.deepEqual(await space.takeIfExists(users), ['user', 1, 'copy']);
 });
 
 test('a sorted take succeeds although other templates have used up the room for indexes [3.42]', async (t) => {

@@ -143,8 +143,10 @@ test('each way in which a job can end is recorded once [13.2]', async (t) => {
     ['taken', 'dead', 'failed', 'stopped', 'cancelled'].map((is) => ['job', is]),
   );
   await shop.write(['job', 'expired'], { leaseMs: 1_000 });
-  for (const at of [1, 2]) await shop.write(['page', at], { replaces: ['page', f.int] });
-  await shop.transact([['page', 2]], () => [['page', 3]]);
+  await shop.define('page', { key: 1, unique: true });
+  for (const at of [1, 2, 2]) await shop.put(['page', at], { delayMs: 0 });
+  await shop.delete('page', 1);
+  await shop.transact((tx) => tx.take(['page', 2]));
   await shop.schedules.set('never', '0 0 1 6 *', ['report']);
   await shop.schedules.delete('never');
   await shop.take(['job', 'taken']);
@@ -160,14 +162,15 @@ test('each way in which a job can end is recorded once [13.2]', async (t) => {
     maxErrors: 1,
     onDead: () => [['undone']],
   });
-  while ((await found(shop)).length < 8) await node.advance(200);
+  while ((await found(shop)).length < 9) await node.advance(200);
   await worker.close();
   const texts = (await found(shop)).map(
     ({ tuple, outcome, reason = '-', attempts }) =>
       `${tuple[1]} ${outcome} ${reason.split('\n')[0]} ${attempts.length}`,
   );
   t.deepEqual(texts.sort(), [
-    '1 cancelled a newer tuple has replaced it 0',
+    '1 cancelled a client has deleted its key 0',
+    '2 taken - 0',
     'cancelled cancelled not needed 0',
     'dead completed - 2',
     'dead dead no stock 1',

@@ -144,6 +144,20 @@ export class BareSession {
   }
 }
 
+/** The transaction that completes a claim, and writes these tuples. */
+export function completion(
+  claim: contract.TupleVersionInit | null,
+  ...tuples: readonly Uint8Array[]
+): contract.TransactionInit {
+  const writes = tuples.map((tuple) => ({ kind: { kind: 'write', value: { tuple } } }) as const);
+  return { changes: [{ kind: { kind: 'complete', value: claim ?? {} } }, ...writes] };
+}
+
+/** The request of a commit in the test space, without checks. */
+export function commitOf(...kinds: contract.ChangeInit['kind'][]): contract.CommitRequestInit {
+  return { space: jobs, transaction: { changes: kinds.map((kind) => ({ kind })) } };
+}
+
 /** The number of tuples in these states. */
 export async function countOf(
   client: BareClient,

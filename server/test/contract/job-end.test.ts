@@ -111,8 +111,10 @@ test('once a job has ended, no handler gets it again, whatever happens to onDead
   let runs = 0;
   const handler = async (_: unknown, claim: Claim<unknown>): Promise<void> => {
     runs += 1;
-    await claim.update(['stock', m.int], () => ['stock', 0]);
-    throw new Failure('rejected', { retry: false });
+    await claim.complete((tx) => {
+      tx.increment(['stock', m.int], 1, -1);
+      throw new Failure('rejected', { retry: false });
+    });
   };
   const failing = space.worker(job, handler, {
     maxErrors: 2,
@@ -227,8 +229,8 @@ test('a deadline stops a running handler, and without onDead the job is dead [5.
 
 test('a job that misses its deadline while it is ready is late, whatever finds it next [5.24]', async (t) => {
   const { node, space } = await startHouse(t);
-  await space.writeMany(['taken', 'stopped', 'replaced', 'borrowed'].map((how) => ['job', how]));
-  await space.write(['a']);
+  await space.define('job', { key: 1, unique: true });
+  await space.writeMany(['taken', 'stopped', 'replaced', 'transacted'].map((how) => ['job', how]));
   const [isHeld, hold] = event();
   const release = async (_: unknown, claims: readonly Claim<unknown>[]): Promise<void> => {
     void first.close();
@@ -237,11 +239,11 @@ test('a job that misses its deadline while it is ready is late, whatever finds i
   };
   const first = space.worker(job, release, { batch: 4, onDead, deadlineMs: 60_000 });
   await isHeld;
-  await space.transact([['a'], ['job', 'borrowed']], (tuples) => tuples);
   await node.advance(61_000);
   t.is(await space.takeIfExists(['job', 'taken']), undefined);
   await space.jobs.stop(['job', 'stopped'], 'enough');
-  await space.write(['job', 'replaced'], { replaces: ['job', 'replaced'] });
+  t.is(await space.transact((tx) => tx.takeIfExists(['job', 'transacted'])), undefined);
+  await space.put(['job', 'replaced']);
   space.worker(job, () => {}, { onDead: (_, __, { ending }) => [['ended', ending?.cause ?? '']] });
   while ((await space.count(job)) > 0);
   t.deepEqual(await space.readMany(ended), Array(4).fill(['ended', 'late']));

@@ -66,7 +66,10 @@ test('the reader of a changing space has the same tuples at the end, wherever it
         () => space.write([tag, random.below(9)]),
         () => space.write([tag, random.below(9)]),
         () => space.takeIfExists([tag, m.int]),
-        () => space.replace([tag, m.int], [tag, -1]),
+        () =>
+          space.transact(async (tx) => {
+            if (await tx.takeIfExists([tag, m.int])) tx.write([`tag-${random.below(30)}`, -1]);
+          }),
         () => space.increment([tag, m.int], 1),
         async () => (await space.claim([tag, m.int], { waitMs: 0 }))?.release(),
         async () => (await space.claim([tag, m.int], { waitMs: 0 }))?.fail('x', { retryInMs: 1 }),
@@ -201,12 +204,12 @@ test('a view follows its space, and a tuple that no longer matches leaves it [8.
     changes.push([old?.[2], now?.[2]]);
   };
   const key = ([, name]: readonly [string, string, number]): string => name;
-  const prices = await space.view(['price', m.string, m.int], { key, onChange });
+  const prices = await space.view(['price', m.string, m.atLeast(1)], { key, onChange });
   t.deepEqual(prices.get('apple'), ['price', 'apple', 3]);
   const until = async (count: number): Promise<void> => {
     while (changes.length < count) await new Promise(setImmediate);
   };
-  await space.replace(['price', 'apple', m.int], ['price', 'apple', 4]);
+  await space.increment(['price', 'apple', m.int], 2);
   await space.write(['price', 'apple', 5]);
   await until(2);
   t.deepEqual(
@@ -214,7 +217,7 @@ test('a view follows its space, and a tuple that no longer matches leaves it [8.
     [4, 5],
   );
   // No longer matches.
-  await space.replace(['price', 'apple', 4], ['price', 'apple', 'free']);
+  await space.increment(['price', 'apple', 4], 2, -4);
   await until(3);
   const claim = await space.claim(['price', 'apple', 5]);
   await space.write(['price', 'pear', 6]);
@@ -245,6 +248,7 @@ async function caughtUp(space: Space, view: View<unknown, unknown>): Promise<voi
 
 test('a view has the progress that a worker has saved [8.2]', async (t) => {
   const { space } = await startHouse(t);
+  await space.define('job', { key: 2, unique: true });
   await space.write(['job', 'page 1', 1]);
   const changes: unknown[] = [];
   await using view = await space.view(['job', m.string, m.int], {
@@ -252,7 +256,7 @@ test('a view has the progress that a worker has saved [8.2]', async (t) => {
     onChange: (tuple) => changes.push(tuple?.[1]),
   });
   const claim = await space.claim(['job', m.string, 1]);
-  for (const page of ['page 2', 'page 3']) await claim.save(['job', page, 1]);
+  for (const page of ['page 2', 'page 3']) await claim.transact(page, (tx) => tx.put(['job', page, 1]));
   await caughtUp(space, view);
   t.deepEqual(view.get(1), ['job', 'page 3', 1]);
   t.deepEqual(changes, ['page 2', 'page 3', 'marker']);

@@ -265,12 +265,11 @@ test('a reader gets a replacement of large tuples, without the old one if both d
   const { client } = await startHouse(t, { partitions: 2 });
   await client.admin.createSpace('large', { tupleBytesMax: 3 * 2 ** 20 });
   const space = client.space('large');
-  await space.readers.create('billing', ['file', f.string], { kinds: ['replaced'] });
+  await space.readers.create('billing', ['file', f.string, 1], { kinds: ['replaced'] });
+  await space.define('file', { key: 2, unique: true });
   const texts = ['a'.repeat(1_000_000), 'b'.repeat(2_000_000), 'c'.repeat(3 * 2 ** 20 - 20)];
-  await space.write(['file', texts[0] ?? '']);
-  const claim = await space.claim(['file', f.string]);
-  for (const text of texts.slice(1)) await claim.save(['file', text]);
-  const file = f.as<[string, string] | null>();
+  for (const text of texts) await space.put(['file', text, 1]);
+  const file = f.as<[string, string, number] | null>();
   const files = ['tuplet/event', 'billing', 'replaced', file, file, f.any] as const;
   const [, , , first, firstOld] = await space.take(files);
   const [, , , second, secondOld] = await space.take(files);
@@ -319,11 +318,8 @@ test('a space that causes events faster than they become tuples is slowed down, 
   for (let at = 0; at < 50 && errors === ''; at += 1)
     try {
       const { found } = await bare.call(methods.takeMany, take);
-      const items = found.map((claim) => ({
-        claim,
-        outcome: { kind: 'release', value: {} } as const,
-      }));
-      await bare.call(methods.settleMany, { space: take.space, items });
+      const outcome = { kind: 'release', value: {} } as const;
+      for (const claim of found) await bare.call(methods.settle, { space: take.space, claim, outcome });
     } catch (error) {
       errors = String(error);
     }

@@ -25,13 +25,14 @@ test('every kind of event is reported with its tuple, and only for matching tupl
   const stream = bare.notify({ space: jobs, template: template('job', any), from: fromNow });
   await stream.until(() => stream.cursors.length > 0);
   const session = await BareSession.open(bare);
-  await space.write(['job', 1]);
+  const { id } = await space.write(['job', 1]);
   await space.write(['other', 1]);
   const ask = { space: jobs, template: template('job', any), wait: ifExists };
   const operation = session.operation(1);
   t.is((await bare.call(methods.take, { ...ask, operation })).outcome, Outcome.FOUND);
   await bare.call(contract.SessionService.methods.closeSession, { sessionId: session.id });
-  await space.replace(['job', 1], ['job', 2], { leaseMs: 3_000 });
+  await space.increment(['job', 1], 1);
+  await space.renew(id, 3_000);
   await space.cancel((await space.write(['job', 3])).id);
   await node.advance(3_200);
   await stream.until(() => stream.events.length === 7);
@@ -71,7 +72,7 @@ test('a replacement is reported with both forms if one of them matches [8.2]', a
   const [old, young] = [space.notify(['job', 1]), space.notify(['job', 2])];
   await Promise.all([old.ready, young.ready]);
   await space.write(['job', 1]);
-  await space.replace(['job', 1], ['job', 2]);
+  await space.increment(['job', 1], 1);
   for (const event of [(await first(old, 2))[1], (await first(young, 1))[0]]) {
     t.like(event, { kind: 'replaced', tuple: ['job', 2], old: ['job', 1] });
   }
@@ -81,13 +82,14 @@ test('the two forms of a replacement can together exceed a message [8.2]', async
   const { client } = await startHouse(t);
   await client.admin.createSpace('large', { tupleBytesMax: 3 * 1024 * 1024 });
   const space = client.space('large');
+  await space.define('l', { key: 1, unique: true });
   const events = space.notify(['l', m.int, m.bytes]);
   await events.ready;
   const [before, after] = [new Uint8Array(2_900_000).fill(1), new Uint8Array(2_900_000).fill(2)];
   // Read each event before the next write, because together they exceed the event log.
   await space.write(['l', 1, before]);
   const { value: written } = await events.next();
-  await space.replace(['l', 1, m.bytes], ['l', 2, after]);
+  await space.put(['l', 1, after]);
   const { value: replaced } = await events.next();
   await space.write(['l', 3, before]);
   const { value: next } = await events.next();

@@ -75,23 +75,18 @@ test('write many rejects more than 1,000 tuples, and all of them if one is inval
   t.is(await space.count(), 0, 'definite: nothing was written');
 });
 
-test('of many concurrent write-if-absent calls for a lock, exactly one writes [3.3]', async (t) => {
-  const { space, sdkClient } = await startHouse(t);
+test('of many concurrent transactions that write a lock if it is absent, one writes [15.2]', async (t) => {
+  const { node, space, sdkClient } = await startHouse(t);
   const other = (await sdkClient()).space('jobs');
   for (let round = 0; round < 10; round += 1) {
     const lock = `lock-${round}`;
     const tries = Array.from({ length: 20 }, (_, at) =>
-      (at % 2 === 0 ? space : other).writeIfAbsent([lock, at], [lock, m.any]),
+      (at % 2 === 0 ? space : other).transact(async (tx) => {
+        if ((await tx.read([lock, m.any])) === undefined) tx.write([lock, at]);
+      }),
     );
-    const written = (await Promise.all(tries)).filter((each) => each !== undefined);
-    t.is(written.length, 1);
+    await advanceUntil(node, Promise.all(tries));
     t.is(await space.count([lock, m.rest]), 1);
-  }
-  for (const absent of [['other', m.any] as const, [m.any, m.any] as const]) {
-    const error = await t.throwsAsync(space.writeIfAbsent(['lock', 1], absent), {
-      instanceOf: TupletError,
-    });
-    t.is(error.reason, 'NOT_PINNED', "the template must be pinned to the tuple's slot");
   }
 });
 
@@ -189,51 +184,15 @@ test('an unpinned take many takes from one partition, and only an empty list mea
   t.deepEqual(taken.sort(), tags.sort());
 });
 
-test('replace keeps id, age and lease, and gives a new revision [3.8]', async (t) => {
+test('an increment keeps id, age and lease, and gives a new revision [3.11]', async (t) => {
   const { space } = await startHouse(t);
   const first = await space.write(['job', 1], { leaseMs: 60_000 });
   await space.write(['job', 2]);
-  const replaced = await space.replace(['job', 1], ['job', 'new']);
-  t.deepEqual(replaced?.replaced, ['job', 1]);
-  t.is(replaced?.written.id, first.id);
-  t.true((replaced?.written.revision ?? 0) > first.revision);
-  t.deepEqual(replaced?.written.leaseEnd, first.leaseEnd);
-  t.is(await space.replace(['job', 1], ['job', 'again']), undefined);
+  t.is(await space.increment(['job', 1], 1, 10), 11);
   const oldest = await space.read(['job', m.any]);
-  t.deepEqual(oldest, ['job', 'new'], 'the replacement keeps its position');
-  const leased = await space.replace(['job', 'new'], ['job', 3], { leaseMs: 1_000 });
-  const [before, after] = [first.leaseEnd, leased?.written.leaseEnd];
-  t.true(
-    (before?.toNanoseconds() ?? 0n) > (after?.toNanoseconds() ?? 0n),
-    'the replacement has its own lease',
-  );
-});
-
-test('a replace with a tuple of another slot is rejected, by template and by version [3.9]', async (t) => {
-  // With a single partition, so that only the slots differ.
-  const { space } = await startHouse(t, { partitions: 1 });
-  const { id, revision } = await space.write(['job', 1]);
-  for (const target of [['job', m.int] as const, { id, revision }]) {
-    const error = await t.throwsAsync(space.replace(target, ['other', 1]), {
-      instanceOf: TupletError,
-    });
-    t.like(error, { reason: 'ROUTE_CHANGES', code: 'INVALID_ARGUMENT', definite: true });
-  }
-  t.is(metaOf(await space.read(['job', 1]))?.revision, revision);
-});
-
-test('a replace by an outdated revision fails with ABORTED [3.10]', async (t) => {
-  const { space } = await startHouse(t);
-  const version = await space.write(['job', 0]);
-  const tries = Array.from({ length: 10 }, (_, at) => space.replace(version, ['job', at + 1]));
-  const results = await Promise.allSettled(tries);
-  const won = results.filter(({ status }) => status === 'fulfilled');
-  t.is(won.length, 1, 'only one of ten succeeds');
-  for (const result of results) {
-    if (result.status === 'rejected')
-      t.like(result.reason, { reason: 'REVISION_CHANGED', code: 'ABORTED', definite: true });
-  }
-  t.is(await space.count(), 1);
+  t.deepEqual(oldest, ['job', 11]);
+  t.like(metaOf(oldest), { id: first.id, leaseEnd: first.leaseEnd });
+  t.true((metaOf(oldest)?.revision ?? 0) > first.revision);
 });
 
 test('concurrent increments of several clients add up, for ints and floats [3.11]', async (t) => {
@@ -244,10 +203,10 @@ test('concurrent increments of several clients add up, for ints and floats [3.11
   const steps = Array.from({ length: 60 }, (_, at) =>
     (at % 2 === 0 ? space : other).increment(['counter', m.int, m.float], 1),
   );
-  const seen = (await Promise.all(steps)).map((after) => after?.[1]);
+  const seen = await Promise.all(steps);
   t.is(new Set(seen).size, 60, 'each increment returns its own result');
-  t.deepEqual(await space.increment(['counter', m.int, m.float], 2, 0.25), ['counter', 60, 0.75]);
-  t.deepEqual(await space.increment(['counter', m.int, m.float], 1, -70), ['counter', -10, 0.75]);
+  t.is(await space.increment(['counter', m.int, m.float], 2, 0.25), 0.75);
+  t.is(await space.increment(['counter', m.int, m.float], 1, -70), -10);
   t.is(metaOf(await space.read(['counter', m.rest]))?.id, id, 'the tuple keeps its id');
   for (const delta of [0.5, float(1)]) {
     const error = await t.throwsAsync(space.increment(['counter', m.int, m.float], 1, delta), {
@@ -315,7 +274,7 @@ test('renew extends a lease from now on or forever, and cancel removes the tuple
   t.is(await space.renew(id, 1_000), undefined);
 });
 
-test('by default, a count includes delayed and dead tuples, and a read does not [3.16]', async (t) => {
+test('by default, counts and reads include claimed, delayed and dead tuples [3.16]', async (t) => {
   const { client } = await startHouse(t);
   await client.admin.createSpace('limited');
   await client.space('limited').define('job', { concurrency: { total: 1 } });
@@ -328,20 +287,15 @@ test('by default, a count includes delayed and dead tuples, and a read does not 
   for (const state of ['claimed', 'delayed', 'dead'] as const)
     t.is(await space.count(job, { states: [state] }), 1, state);
   t.deepEqual([await space.count(job), await space.count()], [4, 4]);
-  t.deepEqual(
-    await space.readMany(job),
-    [
-      ['job', 2],
-      ['job', 3],
-    ],
-    'a limit hides no job',
-  );
-  t.is(await space.replace(['job', 4], ['job', 5]), undefined, 'a delayed tuple is not busy');
+  t.is((await space.readMany(job)).length, 4);
+  t.deepEqual(await space.readMany(job, { states: ['ready'] }), [['job', 3]], 'a limit hides no job');
+  t.is(await space.increment(['job', 4], 1), 5, 'a delayed tuple is not busy');
 });
 
 test('a handed-over tuple is visible only on request, and is absent only after its receipt [3.16, 3.17]', async (t) => {
   const { bare, space } = await startHouse(t);
   const session = await BareSession.open(bare);
+  await space.define('lock', { key: 1, unique: true });
   await space.write(['lock', 1]);
   const ask = { space: jobs, template: template('lock', any), wait: ifExists };
   const taken = await bare.call(methods.take, { ...ask, operation: session.operation(1) });
@@ -353,7 +307,7 @@ test('a handed-over tuple is visible only on request, and is absent only after i
   t.is(await countOf(bare, TupleState.HANDED, TupleState.READY), 1);
   const read = await bare.call(methods.read, { ...ask, states: [TupleState.HANDED] });
   t.is(read.found?.state, TupleState.HANDED);
-  const second = space.writeIfAbsent(['lock', 2], ['lock', m.any]);
+  const second = space.write(['lock', 1]);
   t.is(await countOf(bare, TupleState.READY), 0, 'the write waits for the receipt');
   const receipts = [{ sequence: 1, tupleId: taken.found?.tupleId ?? 0 }];
   await bare.call(methods.acknowledge, { sessionId: session.id, lowWatermark: 1, receipts });
@@ -366,7 +320,7 @@ test("a tuple's revision is the log position of its last change [3.15]", async (
   const stream = bare.notify({ space: jobs, from: fromNow });
   await stream.until(() => stream.cursors.length > 0);
   await bare.call(methods.write, { space: jobs, tuple: tuple('n', 1) });
-  await space.replace(['n', 1], ['n', 2]);
+  await space.increment(['n', 1], 1);
   await space.increment(['n', m.int], 1);
   await stream.until(() => stream.events.length === 3);
   const places = stream.events.map(({ place }) => place?.revision ?? 0);

@@ -398,16 +398,12 @@ test('the definitions of a space have a limit, and plain ones make room [7.14]',
   t.false((await space.definitions()).some(({ tags }) => tags[0] === 'tag 0'));
 });
 
-test('no call changes the key of a tuple [7.6]', async (t) => {
+test('an increment cannot change the key of a tuple [7.6]', async (t) => {
   const { space } = await startHouse(t);
   await space.define('job', { key: 1 });
   await space.write(['job', 7, 1]);
-  for (const call of [
-    space.replace(['job', 7, 1], ['job', 8, 1]),
-    space.increment(['job', m.int, 1], 1),
-  ])
-    t.like(await t.throwsAsync(call), { reason: 'ROUTE_CHANGES' });
-  t.deepEqual(await space.increment(['job', 7, m.int], 2), ['job', 7, 2]);
+  t.like(await t.throwsAsync(space.increment(['job', m.int, 1], 1)), { reason: 'ROUTE_CHANGES' });
+  t.is(await space.increment(['job', 7, m.int], 2), 2);
 });
 
 for (const limit of [{ ordered: true }, { concurrency: { perKey: 1 } }])

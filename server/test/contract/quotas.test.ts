@@ -32,7 +32,7 @@ test('a full space rejects writes and changes nothing, until a take makes room [
   const told =
     /space jobs is full: it has 3 tuples, and 1 more would exceed its quota of 3; take tuples, or raise the quota with `tuplet space set jobs --max-tuples NUMBER`/;
   await isFull(t, space.write(['job', 6]), told);
-  await isFull(t, space.writeIfAbsent(['new', 1], ['new', m.any]), /quota of 3/);
+  await isFull(t, space.transact((tx) => tx.write(['new', 1])), /quota of 3/);
   await space.take(['job', m.int]);
   const two = space.writeMany([
     ['job', 7],
@@ -71,7 +71,7 @@ test('in a full space, workers can return results, and tuples can be changed [10
   const { node, space } = await limited(t, { maxTuples: 2, maxBytes: 60 });
   await space.write(['job', 1]);
   await space.write(['job', 2]);
-  await space.replace(['job', 2], ['job', 3]);
+  await space.transact(async (tx) => tx.write(['job', (await tx.take(['job', 2]))[1] + 1]));
   await space.increment(['job', 3], 1, 1);
   const results = [1, 2, 3].map((each) => ['done', each]);
   await (await space.claim(['job', 1])).complete(results);
@@ -90,14 +90,15 @@ test('in a full space, workers can return results, and tuples can be changed [10
 test('neither results nor replacements can exceed twice the quota of bytes [10.10]', async (t) => {
   const { space } = await limited(t, { maxBytes: 2_000 });
   const large = 'x'.repeat(900);
+  await space.define('job', { key: 1, unique: true });
   for (let job = 1; job <= 8; job += 1) await space.write(['job', job]);
   for (let job = 1; job <= 4; job += 1)
     await (await space.claim(['job', job])).complete([['done', large]]);
   const told = /has \d+ bytes, and \d+ more would exceed twice its quota of 2000; take tuples, or/;
   const claim = await space.claim(['job', 5]);
   await isFull(t, claim.complete([['done', large]]), told);
-  await isFull(t, space.replace(['job', 6], ['job', large]), told);
-  await space.replace(['done', large], ['done', `${large.slice(1)}y`]);
+  await isFull(t, space.put(['job', 6, large]), told);
+  await space.transact(async (tx) => tx.write(await tx.take(['done', large])));
   await space.take(['done', m.any]);
   await claim.complete([['done', large]]);
 });
@@ -240,16 +241,4 @@ test('simultaneous changes of different quotas all apply [10.10]', async (t) => 
     maxWriteRate: 9,
     maxReaderBytes: 2 ** 16,
   });
-});
-
-test('idle clients do not keep the budget of a space for their large results [10.13]', async (t) => {
-  const { node, space } = await limited(t, { maxBytes: 2e6 });
-  await space.write(['counter', 0, new Uint8Array(900_000)]);
-  // The results of ten are more than the budget.
-  for (let each = 0; each < 12; each += 1) {
-    const client = await connect(node.url);
-    t.teardown(() => client.close());
-    await client.space('jobs').increment(['counter', m.int, m.bytes], 1);
-  }
-  t.is(await space.count(['counter', 12, m.bytes]), 1);
 });

@@ -243,7 +243,7 @@ test('a call to an unknown space fails with NOT_FOUND, and space ids are never r
   t.is(ids.size, 5);
 });
 
-test('a template and a replacement can span the tags of a group [6.13]', async (t) => {
+test('a template can span the tags of a group [6.13]', async (t) => {
   const { client } = await startHouse(t);
   await client.admin.createSpace('shop', { together: [['order', 'account']] });
   const shop = client.space('shop');
@@ -258,9 +258,6 @@ test('a template and a replacement can span the tags of a group [6.13]', async (
     ['order', 7, 'x'],
     ['account', 7],
   ]);
-  const replaced = await shop.replace(['account', 8], ['order', 8, 'y']);
-  t.deepEqual(replaced?.replaced, ['account', 8], 'a replacement can change the tag');
-  t.is(await shop.count(['account', m.int]), 0);
 });
 
 test('an ordered definition with several tags keeps one order for all of them [6.13]', async (t) => {
@@ -306,5 +303,5 @@ test('`increment` changes the tag if all tuples are in one slot [3.11, 6.14]', a
   await client.admin.createSpace('plain', { together: true });
   const plain = client.space('plain');
   await plain.write([1, 'first']);
-  t.deepEqual(await plain.increment([m.int, 'first'], 0, 5), [6, 'first']);
+  t.is(await plain.increment([m.int, 'first'], 0, 5), 6);
 });

@@ -150,7 +150,7 @@ test('only the call that creates schedules can write one [11.9]', async (t) => {
   await t.throwsAsync(space.schedules.set('outer', { every: 1_000 }, planted), {
     message: /a schedule cannot write schedules/,
   });
-  await t.throwsAsync(space.writeIfAbsent(planted, ['tuplet/schedule', 'it', m.rest]), reserved);
+  await t.throwsAsync(space.transact((tx) => tx.write(planted)), reserved);
   await node.advance(3_000);
   t.is(await space.takeIfExists(['tick']), undefined);
 });
@@ -167,12 +167,12 @@ test('a run is skipped while the last one is unfinished, and dead tuples do not 
   await space.take(report);
 });
 
-test('a run is skipped while the worker of the last one saves its progress [5.19, 11.4]', async (t) => {
+test('a run is skipped while the worker of the last one saves its progress [11.4, 15.9]', async (t) => {
   const { node, space } = await startHouse(t);
   await space.schedules.set('it', { every: 10_000 }, ['import', 0]);
   await node.advance(10_200);
   const claim = await space.claim(['import', m.int]);
-  await claim.save(['import', 500]);
+  await claim.transact('page', (tx) => tx.increment(['import', 0], 1, 500));
   await node.advance(30_000);
   t.is(await space.count(['import', m.int], { states: ['ready', 'claimed'] }), 1);
   // It is also unfinished while it waits for another attempt.

@@ -622,11 +622,11 @@ test('tuples and results with a delay appear later [5.6, 7.1]', async (t) => {
   const delayMs = 5_000;
   await space.write(['job', 1], { delayMs });
   await space.writeMany([['job', 2]], { delayMs });
-  await space.writeIfAbsent(['job', 3], ['job', 3], { delayMs });
+  await space.transact((tx) => tx.write(['job', 3], { delayMs }));
   await space.write(['now']);
   await (await space.claim(['now'])).complete([['job', 4]], { delayMs });
   t.is(await space.count(job, { states: ['delayed'] }), 4);
-  t.is(await space.read(job), undefined);
+  t.is(await space.takeIfExists(job), undefined);
   await node.advance(5_150);
   t.is(await space.count(job, { states: ['ready'] }), 4);
 });

@@ -126,24 +126,11 @@ test('§3 many tuples can be written, read and taken at once [3.2, 3.6]', async 
   t.deepEqual(await space.takeMany(['many', m.int], { waitMs: 0 }), []);
 });
 
-test('§3 write if absent, replace, increment, renew and cancel work [3.3, 3.8, 3.10, 3.11, 3.14]', async (t) => {
+test('§3 increment, renew and cancel work [3.11, 3.14]', async (t) => {
   const { space } = await start(t);
-  t.truthy(await space.writeIfAbsent(['lock', 'a'], ['lock', m.any]));
-  t.is(await space.writeIfAbsent(['lock', 'b'], ['lock', m.any]), undefined);
-  const replaced = await space.replace(['lock', 'a'], ['lock', 'c']);
-  t.deepEqual(replaced?.replaced, ['lock', 'a']);
-  const current = (await space.read(['lock', m.string])) ?? [];
-  const meta = metaOf(current);
-  t.is(meta?.id, metaOf(replaced?.replaced ?? [])?.id, 'the tuple keeps its id');
-  if (meta === undefined) return t.fail('no meta');
-  await space.replace(meta, ['lock', 'd']);
-  const error = await t.throwsAsync(space.replace(meta, ['lock', 'e']), {
-    instanceOf: TupletError,
-  });
-  t.like(error, { reason: 'REVISION_CHANGED', code: 'ABORTED', definite: true });
-  t.is(await space.replace(['none', 1], ['none', 2]), undefined);
   await space.write(['counter', 1]);
-  t.deepEqual(await space.increment(['counter', m.int], 1, 41), ['counter', 42]);
+  t.is(await space.increment(['counter', m.int], 1, 41), 42);
+  const current = (await space.read(['counter', m.int])) ?? [];
   t.is(await space.increment(['none', m.int], 1), undefined);
   t.truthy((await space.renew(current, 60_000))?.leaseEnd);
   t.true(await space.cancel(current));
@@ -264,32 +251,13 @@ test('§7 if a space exists with other quotas, a warning says which, and how to 
   t.regex(String(ours()), /use `tuplet space set limited` or setSpaceQuotas/);
 });
 
-test('§3 `replace` with a tuple that was read changes only this one, and only if it is unchanged [3.10]', async (t) => {
-  const { space } = await start(t);
-  await space.writeMany([
-    ['n', 1],
-    ['n', 1],
-  ]);
-  const [, second] = await space.readMany(['n', 1]);
-  await space.replace(second ?? ['n'], ['n', 2]);
-  const left = await space.readMany(['n', m.int]);
-  t.deepEqual(
-    left.map((tuple) => metaOf(tuple)?.id === metaOf(second ?? [])?.id),
-    [false, true],
-  );
-  const big = (await space.read(['n', m.bigint])) ?? ['n', 0n];
-  t.deepEqual((await space.replace(big, ['n', 4]))?.replaced, ['n', big[1]]);
-  const error = await t.throwsAsync(space.replace(second ?? ['n'], ['n', 3]));
-  t.is((error as TupletError).reason, 'REVISION_CHANGED');
-});
-
 test('§8 a notification reports events in order [8.1, 8.4]', async (t) => {
   const { space } = await start(t);
   const subscription = space.notify(['n', m.any]);
   await subscription.ready;
   await space.write(['n', 1]);
   await space.write(['other', 1]);
-  await space.replace(['n', 1], ['n', 2]);
+  await space.increment(['n', 1], 1);
   await space.take(['n', 2]);
   const seen: unknown[] = [];
   for await (const event of subscription) {

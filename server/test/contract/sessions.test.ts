@@ -6,7 +6,7 @@ import { Outcome, TupleState } from '@tuplet/proto/contract';
 import test from 'ava';
 import { turns } from '../gateway/start.ts';
 import { any, template, tuple } from '../router/bench.ts';
-import { BareSession, countOf, type House, ifExists, jobs, startHouse } from './house.ts';
+import { BareSession, commitOf, countOf, type House, ifExists, jobs, startHouse } from './house.ts';
 
 const { methods } = contract.TupleSpaceService;
 const sessions = contract.SessionService.methods;
@@ -160,23 +160,14 @@ test('a resent change returns its first result, even after a restart [4.11]', as
   const changes = (house: House): Promise<unknown>[] => {
     const { bare } = house;
     const operation = (sequence: number) => session.operation(sequence);
-    const at = { kind: 'template', value: template('b', any) } as const;
-    const increment = { template: template('c', any), field: 1, delta: Buffer.from([0x18, 0x02]) };
+    const increment = { template: template('c', any), field: 1, delta: encodeValue(1) };
+    const commit = (sequence: number, ...kinds: contract.ChangeInit['kind'][]) =>
+      bare.call(methods.commit, { ...commitOf(...kinds), operation: operation(sequence) });
     return [
       bare.call(methods.write, { space: jobs, tuple: tuple('a', 1), operation: operation(1) }),
-      bare.call(methods.replace, {
-        space: jobs,
-        target: at,
-        tuple: tuple('b', 2),
-        operation: operation(2),
-      }),
-      bare.call(methods.increment, { space: jobs, ...increment, operation: operation(3) }),
-      bare.call(methods.writeIfAbsent, {
-        space: jobs,
-        tuple: tuple('d', 1),
-        absent: template('d', any),
-        operation: operation(4),
-      }),
+      commit(2, { kind: 'put', value: { tuple: tuple('b', 1, 'new') } }),
+      commit(3, { kind: 'increment', value: increment }),
+      commit(4, ...['d', 'h', 'i'].map((tag) => ({ kind: 'write', value: { tuple: tuple(tag, 1) } }) as const)),
       bare.call(methods.writeMany, {
         space: jobs,
         items: ['e', 'f', 'g'].map((tag) => ({ tuple: tuple(tag, 1) })),
@@ -184,6 +175,7 @@ test('a resent change returns its first result, even after a restart [4.11]', as
       }),
     ];
   };
+  await first.space.define('b', { key: 1, unique: true });
   await first.space.writeMany([
     ['b', 1],
     ['c', 1],
@@ -194,7 +186,7 @@ test('a resent change returns its first result, even after a restart [4.11]', as
   await first.node.close();
   const second = await startHouse(t, { disk: first.node.disk });
   t.deepEqual(await Promise.all(changes(second)), results);
-  t.is(await second.space.count(), 7);
+  t.is(await second.space.count(), 9);
   t.deepEqual(await second.space.read(['c', m.int]), ['c', 2]);
 });
 
@@ -277,40 +269,31 @@ test('changes of a large tuple do not make retries of other requests act twice [
   const write = { space: jobs, tuple: tuple('job', 1), operation: by('write') };
   const first = await bare.call(methods.write, write);
   await bare.call(methods.write, { space: jobs, tuple: tuple('job', 'x'.repeat(1_000_000), 0) });
-  const increment = (count: number) => ({
-    ...{ space: jobs, template: template('job', any, any), field: 2, delta: encodeValue(1) },
-    operation: by(`${count}`),
-  });
-  for (let count = 1; count <= 10; count += 1) await bare.call(methods.increment, increment(count));
+  const value = { template: template('job', any, any), field: 2, delta: encodeValue(1) };
+  const increment = (count: number) =>
+    bare.call(methods.commit, { ...commitOf({ kind: 'increment', value }), operation: by(`${count}`) });
+  const sums = [];
+  for (let count = 0; count < 10; count += 1) sums.push(await increment(count));
   t.deepEqual(await bare.call(methods.write, write), first);
-  const retry = async (count: number) =>
-    (await bare.call(methods.increment, increment(count))).found;
-  t.truthy((await retry(10))?.tuple, 'the tuple is still there');
-  t.like(await retry(9), { tuple: null, tupleId: (await retry(10))?.tupleId });
+  for (const [count, sum] of sums.entries()) t.deepEqual(await increment(count), sum);
 });
 
-test('a request id also remembers that its change found nothing to do [4.16]', async (t) => {
+test('a request id also remembers that its commit has changed nothing [4.16]', async (t) => {
   const { bare, space } = await startHouse(t);
   const by = (id: string): contract.OperationIdInit => ({
     kind: { kind: 'requestId', value: Buffer.from(id) },
   });
-  const request = { space: jobs, tuple: tuple('job', 1), absent: job };
-  const { id } = await space.write(['job', 0]);
+  await space.define('job', { key: 1, unique: true });
+  await space.write(['job', 1]);
+  const request = commitOf({ kind: 'write', value: { tuple: tuple('job', 1) } });
   const first = { ...request, operation: by('if-absent') };
-  t.is((await bare.call(methods.writeIfAbsent, first)).written, null);
-  await space.cancel(id);
-  t.is((await bare.call(methods.writeIfAbsent, first)).written, null);
-  t.is((await bare.failure(methods.write, first)).reason, 'OPERATION_MISMATCH');
-  const next = { ...request, operation: by('once more') };
-  const { written } = await bare.call(methods.writeIfAbsent, next);
-  t.not(written, null);
-  const target: contract.ReplaceRequestInit['target'] = {
-    kind: 'version',
-    value: { tupleId: written?.tupleId ?? 0, revision: (written?.revision ?? 0) + 1 },
-  };
-  const replace = { space: jobs, tuple: tuple('job', 2), target, operation: by('rejected') };
-  for (let each = 0; each < 2; each += 1)
-    t.is((await bare.failure(methods.replace, replace)).reason, 'REVISION_CHANGED');
+  t.is((await bare.failure(methods.commit, first)).reason, 'KEY_EXISTS');
+  await space.delete('job', 1);
+  t.is((await bare.failure(methods.commit, first)).reason, 'KEY_EXISTS');
+  const write = { space: jobs, tuple: tuple('job', 1), operation: first.operation };
+  t.is((await bare.failure(methods.write, write)).reason, 'OPERATION_MISMATCH');
+  const { result } = await bare.call(methods.commit, { ...request, operation: by('once more') });
+  t.is(result?.kind, 'written');
 });
 
 test('a request id counts only in its own space [4.16]', async (t) => {

@@ -247,7 +247,7 @@ test('a tag that cannot split is named with the cure [6.18]', async (t) => {
 test('a tag that a call has needed whole stays so in later definitions, until one allows a split [6.18]', async (t) => {
   const { space, split } = await start(t);
   await space.define('count', { key: 1 });
-  await space.replace(['count', m.int], ['count', 1]);
+  await space.increment(['count', m.int, m.int], 2);
   await space.define('count', { key: 1, ordered: true, version: 2 });
   t.like(await t.throwsAsync(split('count')), { reason: 'CANNOT_SPLIT' });
   await space.define('count', { key: 1, split: true, version: 3 });

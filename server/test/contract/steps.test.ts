@@ -1,11 +1,11 @@
-/** Long work that continues where it stopped: saved progress and steps (semantics 5.19 to 5.21). */
+/** Long work that continues where it stopped: saved progress and steps (semantics 5.20, 5.21 and 15.9). */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type Claim, float, t as m, metaOf, type Space, TupletError } from '@tuplet/client';
 import { decodeValue, encodeValue } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { any, template, tuple } from '../router/bench.ts';
-import { BareSession, ifExists, jobs, startHouse } from './house.ts';
+import { BareSession, commitOf, ifExists, jobs, startHouse } from './house.ts';
 
 const job = ['job', m.rest] as const;
 const { methods } = contract.TupleSpaceService;
@@ -17,67 +17,46 @@ async function retried(space: Space, claim: Claim<unknown>, how?: string): Promi
   return await space.claim(job);
 }
 
-test('saved progress is the new content of the tuple, and the claim continues [5.19]', async (t) => {
+/** Saves progress in the job itself. Its tag must have a unique key. */
+function save(claim: Claim<unknown>, page: number): Promise<void> {
+  return claim.transact(`page ${page}`, (tx) => tx.put(['job', 'a', page]));
+}
+
+test('saved progress is the new content of the tuple, and the claim continues [15.6, 15.9]', async (t) => {
   const { node, space } = await startHouse(t);
+  await space.define('job', { key: 1, unique: true });
   await space.write(['job', 'a', 1]);
   const claim = await space.claim(job, { claimTimeoutMs: 60_000 });
-  await claim.save(['job', 'a', 2]);
-  await claim.save(['job', 'a', { page: 3 }, 'more']);
+  await save(claim, 2);
+  await save(claim, 3);
   const [saved] = await space.readMany(job, { states: ['claimed'] });
-  t.deepEqual(saved, ['job', 'a', { page: 3 }, 'more']);
+  t.deepEqual(saved, ['job', 'a', 3]);
   t.like(metaOf(saved), { id: claim.id, revision: claim.token });
   await node.advance(60_200);
   const next = await space.claim(job);
-  t.deepEqual(next.tuple, ['job', 'a', { page: 3 }, 'more']);
+  t.deepEqual(next.tuple, ['job', 'a', 3]);
   t.is(next.crashes, 1);
-  await t.throwsAsync(claim.save(['job', 'a', 4]), { message: /save: the claim has ended/ });
+  await t.throwsAsync(save(claim, 4), { message: /the claim has ended/ });
   t.true(claim.isLost);
-  await next.save(['job', 'a', 5]);
+  await save(next, 5);
   await next.complete([['done']]);
   t.is(await space.count(job, { states: ['ready', 'claimed', 'delayed'] }), 0);
 });
 
-test('a worker that has lost its claim cannot save, even if the tuple is free again [5.7, 5.19]', async (t) => {
+test('a worker that has lost its claim cannot save, even if the tuple is free again [5.7, 15.9]', async (t) => {
   const { space, bare } = await startHouse(t);
-  await space.write(['job', 1]);
+  await space.define('job', { key: 1, unique: true });
+  await space.write(['job', 'a', 1]);
   const claim = await space.claim(job);
-  const seen = await space.read(job, { states: ['claimed'] });
-  await claim.save(['job', 2]);
+  await save(claim, 2);
   await claim.release();
-  const { id: tupleId, token: revision } = claim;
-  const call = bare.call(methods.replace, {
-    space: jobs,
-    target: { kind: 'claim', value: { tupleId, revision } },
-    tuple: tuple('job', 3),
-  });
-  await t.throwsAsync(call);
-  // The content has changed since the tuple was read.
-  const late = space.replace((seen ?? []) as never, ['job', 3]);
-  t.like(await t.throwsAsync(late), { reason: 'REVISION_CHANGED' });
-  t.deepEqual(await space.read(job), ['job', 2]);
-});
-
-test('saved progress must keep the partition and the key [5.19]', async (t) => {
-  const { client } = await startHouse(t);
-  await client.admin.createSpace('mail');
-  await client.space('mail').define('mail', { key: 1, ordered: true });
-  const mail = client.space('mail');
-  await mail.write(['mail', 'ann', 1]);
-  const claim = await mail.claim(['mail', m.rest]);
-  for (const tuple of [
-    ['post', 'ann', 1],
-    ['mail', 'bob', 1],
-    ['mail', 'cid', 1],
-    ['mail', 'dan', 1],
-  ]) {
-    const error = await t.throwsAsync(claim.save(tuple), { instanceOf: TupletError });
-    t.is(error.reason, 'ROUTE_CHANGES');
-    t.regex(error.message, /complete the claim with the new tuple as its result/);
-  }
-  await t.throwsAsync(claim.save(['mail', new Map()] as never), { message: /instance of Map/ });
-  t.false(claim.isLost);
-  await claim.save(['mail', 'ann', 2]);
-  await claim.complete();
+  const step = { claim: { tupleId: claim.id, revision: claim.token }, step: { name: 'late' } };
+  const late = commitOf(
+    { kind: 'step', value: step },
+    { kind: 'put', value: { tuple: tuple('job', 'a', 3) } },
+  );
+  t.is((await bare.failure(methods.commit, late)).reason, 'CLAIM_LOST');
+  t.deepEqual(await space.read(job), ['job', 'a', 2]);
 });
 
 test('a retry skips finished steps and gets their results [5.20]', async (t) => {

@@ -32,7 +32,10 @@ test('acknowledged writes survive a restart [4.1]', async (t) => {
     ['job', 4],
   ]);
   await space.take(['job', 4]);
-  await space.replace(['other', 3], ['other', 'new']);
+  await space.transact(async (tx) => {
+    await tx.take(['other', 3]);
+    tx.write(['other', 'new']);
+  });
   await space.increment(['job', m.atLeast(2)], 1, 40);
   await first.client.close();
   await first.node.close();
@@ -56,7 +59,7 @@ test('reads of any client see all writes that were answered before, and never go
   const write = (async () => {
     for (let value = 1; value <= 300; value += 1) {
       begun = value;
-      await space.replace(['register', m.int], ['register', value]);
+      await space.increment(['register', m.int], 1);
       answered = value;
     }
     writing = false;
@@ -146,11 +149,10 @@ test('an expired tuple never reappears, whatever happens [4.25, 4.27]', async (t
   await node.advance(2_100);
   t.is(await space.renew(id, 60_000), undefined);
   t.false(await space.cancel(id));
-  t.is(await space.replace(['job', m.int], ['job', 2]), undefined);
+  t.is(await space.transact((tx) => tx.read(['job', m.int])), undefined);
   t.is(await space.increment(['job', m.int], 1), undefined);
   t.is(await space.takeIfExists(['job', m.int]), undefined);
   t.is(await countOf(bare, READY, HANDED), 0);
-  t.truthy(await space.writeIfAbsent(['job', 3], ['job', m.any]));
 });
 
 test('expiry is visible within 100 ms after the deadline, and never before it [4.27]', async (t) => {

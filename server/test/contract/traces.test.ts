@@ -35,7 +35,7 @@ test('a tuple keeps its trace in all states, and does not look like a job [5.30]
   t.like(metaOf(await space.read(job)), { trace: given, job: undefined, failures: 0 });
   const first = await space.claim(job);
   t.like(metaOf(first.tuple), { trace: given, job: undefined });
-  await first.save(['job', 2]);
+  await first.transact('save', (tx) => tx.increment(['job', 1], 1));
   await first.fail('no luck', { retry: false });
   t.is(await space.jobs.redrive(job), 1);
   await (await space.claim(job)).release();
@@ -95,14 +95,14 @@ test('results continue the trace in all partitions, and updated tuples keep thei
   await space.write(['job', 1]);
   const [stock, order] = [await space.read(['stock', 5]), await space.read(job)].map(traceIdOf);
   const claim = await space.claim(job);
-  await claim.update(['stock', m.int], () => ['stock', 4]);
-  await claim.complete(Array.from({ length: 20 }, (_, at) => [`result ${at}`]));
+  await claim.complete((tx) => {
+    tx.increment(['stock', m.int], 1, -1);
+    tx.writeMany(Array.from({ length: 20 }, (_, at) => [`result ${at}`]));
+  });
   const results = await space.readMany([m.string]);
   t.true(new Set(results.map((each) => metaOf(each)?.partition)).size > 1);
   t.deepEqual([...new Set(results.map(traceIdOf))], [order ?? 'a trace']);
   t.is(traceIdOf(await space.read(['stock', 4])), stock);
-  await space.transact([['stock', m.int]], ([old]) => [old, ['copy', 1]]);
-  t.is(traceIdOf(await space.take(['copy', 1])), undefined);
 });
 
 test('a job with a retry is one tree, which shows no field but the tag [5.31]', async (t) => {
@@ -110,7 +110,7 @@ test('a job with a retry is one tree, which shows no field but the tag [5.31]', 
   const worker = space.worker(
     job,
     async (_, claim) => {
-      await claim.step('charge', () => space.writeIfAbsent(['paid', 'secret'], ['paid', m.any]));
+      await claim.step('charge', () => space.write(['paid', 'secret']).then(() => {}));
       if (claim.errors === 0) throw new Failure('secret', { retryInMs: 0 });
       await space.writeMany([['mail', 'secret'], ['mail']]);
       return [['done', 'secret']];

@@ -151,9 +151,10 @@ test('a wait leaves a late job to its own worker [5.24, 5.32]', async (t) => {
   t.deepEqual(await space.take(done), ['done', ['order', 2]]);
 });
 
-test('a transaction cannot make a job too large for its matches [5.22, 5.33]', async (t) => {
+test('a put cannot make a job too large for its matches [5.33, 15.6]', async (t) => {
   const { space } = await startHouse(t);
-  const job = ['order', m.any] as const;
+  const job = ['order', m.rest] as const;
+  await space.define('order', { key: 1, unique: true });
   await space.write(['order', 1]);
   const worker = space.worker(job, async (_, claim) => {
     await claim.waitFor('parts', ['part', m.bytes], { count: 3 });
@@ -161,20 +162,18 @@ test('a transaction cannot make a job too large for its matches [5.22, 5.33]', a
   await waiting(space, 1);
   await worker.close();
   for (const _ of [1, 2, 3]) await space.write(['part', new Uint8Array(900_000)]);
-  await space.read(job, { waitMs: forever });
-  const large = ['order', new Uint8Array(600_000)];
+  await space.read(job, { states: ['ready'], waitMs: forever });
+  const large = ['order', 1, new Uint8Array(600_000)];
+  const tooLarge = { message: /would have more than 3 MiB/ };
+  await t.throwsAsync(space.put(large), tooLarge);
   await t.throwsAsync(
-    space.transact([job], () => [large]),
-    { message: /would have more than 3 MiB/ },
+    space.transact((tx) => {
+      tx.write(['first']);
+      tx.put(large);
+    }),
+    tooLarge,
   );
-  // The partition of the first tuple decides, and does not know the steps.
-  await space.write(['first']);
-  await space.transact([['first'], job], () => [null, large]);
-  const dead = await space.readMany(job, { states: ['dead'] });
-  t.deepEqual(
-    dead.map((tuple) => metaOf(tuple)?.job?.steps.length),
-    [1, 0],
-  );
+  t.is(await space.count(['first']), 0);
 });
 
 test('a wait that could not work is an error [5.32]', async (t) => {
@@ -245,20 +244,6 @@ test('matches that an order or a rate holds back win at the timeout, also after 
     ended,
     ids.map((id) => ['done', id, 2 * (id % 2)]),
   );
-});
-
-test('a match wins although a transaction has it at the timeout [5.32]', async (t) => {
-  const { node, space } = await startHouse(t);
-  await space.writeMany([['order', 1], ['veto'], ['audit']]);
-  const audit = await space.claim(['audit']);
-  await audit.update(['veto'], (veto) => veto);
-  space.worker(order, async (_, claim) => [
-    ['done', (await claim.waitFor('veto', ['veto'], { timeoutMs: 1_000 })) ?? null],
-  ]);
-  await waiting(space, 1);
-  await node.advance(5_000);
-  await audit.complete();
-  t.deepEqual(await advanceUntil(node, space.take(done)), ['done', ['veto']]);
 });
 
 test('a redrive of delayed jobs gives waits their new template, and keeps their timeouts [5.34]', async (t) => {

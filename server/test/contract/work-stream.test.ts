@@ -6,7 +6,7 @@ import { decodeTuple, encodeTuple, readStatus } from '@tuplet/proto';
 import type { Assignment, ReportInit, WorkStartInit } from '@tuplet/proto/contract';
 import test from 'ava';
 import { BareWorker } from './bare-worker.ts';
-import { advanceUntil, splitTag, startHouse } from './house.ts';
+import { advanceUntil, completion, splitTag, startHouse } from './house.ts';
 
 const job = ['job', m.rest] as const;
 const jobs = (count: number, from = 0) =>
@@ -15,9 +15,8 @@ const numberOf = ({ tuple }: Assignment) => decodeTuple(tuple?.tuple as Uint8Arr
 const count = (space: Space, state: TupleState) => space.count(job, { states: [state] });
 
 /** A report without an id. */
-function completion({ claim }: Assignment, tuple?: Uint8Array): ReportInit {
-  const outcome = { kind: 'complete', value: { results: tuple ? [{ tuple }] : [] } } as const;
-  return { settle: { claim, outcome } };
+function completed({ claim }: Assignment, ...tuples: Uint8Array[]): ReportInit {
+  return { commit: completion(claim, ...tuples) };
 }
 
 test('a job keeps its slot until the worker reports its end, also after a cancel [14.1, 14.5]', async (t) => {
@@ -29,7 +28,7 @@ test('a job keeps its slot until the worker reports its end, also after a cancel
   const why = await worker.first(({ interruptions }) => interruptions[0]?.why ?? undefined);
   t.like(readStatus(why), { reason: 'TUPLE_CANCELLED', message: 'not needed' });
   t.is(await count(space, 'ready'), 2);
-  t.is(await worker.settle(first), 'TUPLE_CANCELLED');
+  t.is(await worker.complete(first), 'TUPLE_CANCELLED');
   t.deepEqual([await worker.job(), await worker.job()].map(numberOf), [1, 2]);
   t.is(await count(space, 'ready'), 1);
 });
@@ -53,8 +52,8 @@ test('one slow job does not stop thousands of others [14.1]', async (t) => {
   // Without pongs, the slow job gets no receipt, so its session runs out of sequence numbers.
   worker.answersPings = false;
   for (let done = 1; done < 5_000; done += 1)
-    worker.send({ reports: [completion(await worker.job())], pong: 1 });
-  t.is(await worker.settle(slow), undefined);
+    worker.send({ reports: [completed(await worker.job())], pong: 1 });
+  t.is(await worker.complete(slow), undefined);
   t.is(await space.count(), 0);
 });
 
@@ -82,7 +81,7 @@ test('a new stream keeps the named jobs, and the others return without a failure
   t.deepEqual([numberOf(again), again.tuple?.failures], [1, 0]);
   await space.write(['job', 2]);
   t.is(await count(space, 'ready'), 1, 'the kept job has a slot');
-  t.is(await next.settle(kept), undefined);
+  t.is(await next.complete(kept), undefined);
 });
 
 test('a job that a worker forgets to name returns with the last job of its session [14.3]', async (t) => {
@@ -95,7 +94,7 @@ test('a job that a worker forgets to name returns with the last job of its sessi
   await old.settle(kept, { kind: 'step', value: { name: 'after the pong' } });
   old.cut();
   const next = new BareWorker(t, node.address, { lastSessionId: kept.sessionId, running: [kept] });
-  t.is(await next.settle(kept), undefined);
+  t.is(await next.complete(kept), undefined);
   t.like(await advanceUntil(node, next.job()), { tuple: { failures: 1 } });
 });
 
@@ -105,7 +104,7 @@ test('an invalid result fails only its own job, and the worker gets a warning [1
   const worker = new BareWorker(t, node.address, { concurrency: 2 });
   const results = [new Uint8Array(), encodeTuple(['done'])];
   const both = [await worker.job(), await worker.job()];
-  worker.send({ reports: both.map((each, at) => completion(each, results[at])) });
+  worker.send({ reports: both.map((each, at) => completed(each, ...results.slice(at, at + 1))) });
   t.regex(await worker.first(({ warnings }) => warnings[0]), /results\[0\]/);
   await space.take(['done']);
   t.regex(
@@ -121,9 +120,8 @@ test('the node repeats a report without an id until there is room [14.4]', async
   const worker = new BareWorker(t, node.address);
   const first = await worker.job();
   const tuple = encodeTuple(['done', 'x'.repeat(500)]);
-  const complete = { kind: 'complete', value: { results: [{ tuple }] } } as const;
-  worker.send({ reports: [completion(first, tuple)] });
-  t.is(await worker.settle(first, complete), 'SPACE_FULL');
+  worker.send({ reports: [completed(first, tuple)] });
+  t.is(await worker.complete(first, tuple), 'SPACE_FULL');
   await space.take(['filler', m.any]);
   await space.take(['done', m.any]);
 });
@@ -132,7 +130,7 @@ test('a worker that drains finishes its jobs, and one that quits gives them up [
   const { node, space } = await startHouse(t);
   await space.writeMany(jobs(2));
   const draining = new BareWorker(t, node.address);
-  draining.send({ reports: [completion(await draining.job())], drain: true });
+  draining.send({ reports: [completed(await draining.job())], drain: true });
   t.is((await draining.ended).code, status.OK);
   const quitting = new BareWorker(t, node.address);
   const { claim, tuple } = await quitting.job();
@@ -148,7 +146,7 @@ test('a node that shuts down still accepts the end of a running job [14.6]', asy
   const worker = new BareWorker(t, node.address);
   const running = await worker.job();
   const closed = node.close();
-  t.is(await worker.settle(running), undefined);
+  t.is(await worker.complete(running), undefined);
   t.is((await worker.ended).code, status.UNAVAILABLE);
   await closed;
 });
@@ -221,7 +219,7 @@ test('a job that never arrived also returns from a session before the last one [
   const short = new BareWorker(t, node.address, { template: templateBytes(['none']) });
   const lastSessionId = await short.first(({ sessionId }) => sessionId);
   const next = new BareWorker(t, node.address, { lastSessionId, running: [kept] });
-  await next.settle(kept);
+  await next.complete(kept);
   t.is((await next.job()).tuple?.failures, 0);
 });
 
@@ -250,7 +248,7 @@ test('a new stream keeps a job of a queue that has split [14.3]', async (t) => {
     const start = { space: 'spread', lastSessionId: kept.sessionId, running: [kept] };
     const next = new BareWorker(t, node.address, start);
     next.send({ drain: true });
-    t.is(await next.settle(kept), undefined);
+    t.is(await next.complete(kept), undefined);
   }
 });
 
@@ -302,6 +300,6 @@ test('a busy worker does not continue in a new space with the name of its own [1
   await client.admin.dropSpace('jobs');
   await client.admin.createSpace('jobs');
   await space.writeMany(jobs(1));
-  worker.send({ reports: [completion(running)] });
+  worker.send({ reports: [completed(running)] });
   t.like(await Promise.race([worker.ended, worker.job()]), { code: status.NOT_FOUND });
 });

@@ -5,6 +5,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import { encodeValue } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
+import { completion } from '../contract/house.ts';
 import type { BareClient } from '../gateway/client.ts';
 import type { Prng } from '../prng.ts';
 import { any, template, tuple } from '../router/bench.ts';
@@ -21,7 +22,7 @@ export const counter: { space: typeof space; template: ReturnType<typeof templat
   space,
   template: template('counter', any, any),
 };
-const increment = { ...counter, field: 1, delta: encodeValue(1) };
+const increment = { template: counter.template, field: 1, delta: encodeValue(1) };
 /** Matches many small tuples. */
 const rows: typeof counter = { space, template: template('row', any, any) };
 type Request = NonNullable<contract.CallInit['request']>;
@@ -57,15 +58,11 @@ const pongs = Buffer.concat([
   workStart({ running: invented.slice(0, 1_024) }),
   ...Array.from({ length: 1_000 }, () => frame(work.request.encode({ pong: 1 }))),
 ]);
-const invalidEnd = {
-  kind: 'complete',
-  value: { results: [{ tuple: Uint8Array.of(255) }] },
-} as const;
 const invalidReports = frame(
   work.request.encode({
     reports: invented.slice(0, 1_000).map(({ claim }) => ({
       id: 1,
-      settle: { claim, outcome: invalidEnd },
+      commit: completion(claim, Uint8Array.of(255)),
     })),
   }),
 );
@@ -145,7 +142,20 @@ export class Attacker {
 export const attacks: Readonly<Record<string, (attacker: Attacker) => unknown>> = {
   async results(it) {
     const operation = await it.operation();
-    await it.bare.call(methods.increment, { ...increment, operation }, callMs);
+    const changes = [{ kind: { kind: 'increment', value: increment } }] as const;
+    await it.bare.call(methods.commit, { space, transaction: { changes }, operation }, callMs);
+  },
+  /** The leaders remember each read, and hold its tuples, for a commit that never comes. */
+  openReads: (it) =>
+    it.flood({
+      kind: 'readMany',
+      value: { ...rows, max: 1_000, take: it.random.chance(1, 2), transaction: { conflicts: 9 } },
+    }),
+  async waitingCommits(it) {
+    const read = { space, template: template(any, it.next(), 'none'), transaction: {} };
+    const { check } = await it.bare.call(methods.count, read, callMs);
+    const transaction = { checks: new Array(1_000).fill(check) };
+    it.exchange(10, () => ({ kind: 'commit', value: { space, transaction, wait: hour } }));
   },
   ...Object.fromEntries(
     Object.entries(laborious).map(([name, request]) => [name, (it: Attacker) => it.flood(request)]),

@@ -65,7 +65,9 @@ function largeTuples(space: Space): Promise<never>[] {
       await space.takeIfExists(['large', t.int, t.any]);
     }),
     forever('increments', async () => {
-      await space.writeIfAbsent(['counter', 0, large], ['counter', t.rest]);
+      await space.transact(async (tx) => {
+        if ((await tx.count(['counter', t.rest])) === 0) tx.write(['counter', 0, large]);
+      });
       await space.increment(['counter', t.int, t.any], 1);
     }),
   ];

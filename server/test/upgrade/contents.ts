@@ -24,7 +24,7 @@ export async function fill(client: Client): Promise<void> {
   await orders.define('mail', { key: 1, ordered: true, fair: true, rate: { total: '5/d' } });
   await orders.write(everyKind);
   for (let number = 0; number < tupleCount; number++) await orders.write(['order', number, 'new']);
-  await orders.replace(['order', 0, 'new'], ['order', 0, 'paid']);
+  await orders.put(['order', 0, 'paid']);
   await orders.write(['count', 1]);
   await orders.increment(['count', t.int], 1);
   await orders.take(['order', 2, 'new']);

@@ -41,7 +41,7 @@ function run(line: string, url: string): Promise<Ran> {
   });
 }
 
-/** Leaves data of the features that `fill` does not use. Returns an open transaction. */
+/** Leaves data of the features that `fill` does not use. Returns an open claim. */
 async function useFeatures(client: Client): Promise<Claim<readonly unknown[]>> {
   const { admin } = client;
   await admin.createSpace('together', { together: true });
@@ -76,11 +76,11 @@ async function useFeatures(client: Client): Promise<Claim<readonly unknown[]>> {
     if (name === 'delayed') await job.fail('no stock', { retryInMs: 3_600_000 });
     if (name === 'done') await job.complete([['result', name]]);
   }
-  for (const version of [1, 2])
-    await shop.write(['index', version], { replaces: ['index', f.int], delayMs: 3_600_000 });
-  await shop.jobs.stop(['index', f.int], 'the page is gone');
+  await shop.define('index', { key: 1, unique: true });
+  for (const version of [1, 2]) await shop.put(['index', 'page', version], { delayMs: 3_600_000 });
+  await shop.jobs.stop(['index', f.rest], 'the page is gone');
   const saved = await claimed('saved');
-  await saved.save(['job', 'saved', { progress: 50 }]);
+  await saved.transact('progress', (tx) => tx.write(['progress', 50]));
   await saved.release();
 
   await shop.writeMany([
@@ -88,21 +88,18 @@ async function useFeatures(client: Client): Promise<Claim<readonly unknown[]>> {
     ['account', 'b', 0],
     ['cancelled', 1],
   ]);
-  await shop.transact(
-    [
-      ['account', 'a', f.int],
-      ['account', 'b', f.int],
-    ] as const,
-    ([[, , a], [, , b]]) => [
-      ['account', 'a', a - 1],
-      ['account', 'b', b + 1],
-    ],
-  );
+  await shop.transact(async (tx) => {
+    const [, , balance] = await tx.take(['account', 'a', f.int]);
+    tx.write(['account', 'a', balance - 1]);
+    tx.increment(['account', 'b', f.int], 2);
+    tx.write(['transfer', 1]);
+  });
   await shop.claim(['cancelled', f.int]);
   await shop.cancel(['cancelled', f.int], { reason: 'the customer has left' });
   for await (const _ of shop.readEach(['account', f.string, f.int]));
-  const open = await shop.claim(['account', 'a', f.int]);
-  await open.take(['account', 'b', f.int]);
+  await shop.put(['index', 'running', 1]);
+  const open = await shop.claim(['index', 'running', 1]);
+  await shop.put(['index', 'running', 2], { delayMs: 0 });
   return open;
 }
 
@@ -156,13 +153,13 @@ test('the data of all features survives the way to the next version and back', a
   while (!servers.nodes.every(({ folder }) => existsSync(join(folder, 'files')))) await pause(200);
   for (const use of newFeatures) t.truthy(await use());
   await succeeds('tuplet cluster split --space orders --tag order');
-  const transaction = await useFeatures(client);
+  const claim = await useFeatures(client);
 
   await admin.dropSpace('new');
   await succeeds(`tuplet cluster downgrade --to ${levels.levelMax}`);
-  await transaction.complete();
+  await claim.complete();
   await succeeds('tuplet cluster upgrade --check');
   await restartAll(undefined);
   for (const tuple of large) t.truthy(await client.space('large').takeIfExists(tuple));
-  t.truthy(metaOf(await shop.read(['job', 'saved', f.any]))?.trace);
+  t.truthy(metaOf(await shop.read(['job', 'saved']))?.trace);
 });
