@@ -4,7 +4,7 @@ import { connect, t as m, metaOf, TupletError } from '@tuplet/client';
 import { TupleSpaceService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { template, tuple } from '../router/bench.ts';
-import { BareSession, type House, jobs, startHouse } from './house.ts';
+import { advanceUntil, BareSession, type House, jobs, startHouse } from './house.ts';
 
 const { methods } = TupleSpaceService;
 
@@ -241,4 +241,22 @@ test('simultaneous changes of different quotas all apply [10.10]', async (t) => 
     maxWriteRate: 9,
     maxReaderBytes: 2 ** 16,
   });
+});
+
+test('a transaction that exceeds the quota changes nothing in any partition [10.10, 15.1]', async (t) => {
+  const { node, client, space } = await startHouse(t);
+  const tags = ['a', 'b', 'c', 'd', 'e', 'f'];
+  await space.writeMany([['count', 0], ...tags.map((tag) => [tag, 'x'.repeat(1_000)])]);
+  await client.admin.setSpaceQuotas('jobs', { maxBytes: 3_000 });
+  await node.advance(2_000);
+  const change = (text: string): Promise<void> =>
+    space.transact(async (tx) => {
+      tx.increment(['count', m.int], 1);
+      for (const tag of tags) await tx.take([tag, m.string]);
+      tx.write(['a', text]);
+    });
+  await isFull(t, advanceUntil(node, change('x'.repeat(2_500))), /space jobs is full/);
+  t.deepEqual([await space.count(), await space.read(['count', m.int])], [7, ['count', 0]]);
+  await advanceUntil(node, change('smaller'));
+  t.deepEqual([await space.count(), await space.read(['count', m.int])], [2, ['count', 1]]);
 });

@@ -298,10 +298,10 @@ test('a space can keep all its tuples in one slot [6.14]', async (t) => {
     t.regex((await t.throwsAsync(client.admin.createSpace('bad', settings))).message, message);
 });
 
-test('`increment` changes the tag if all tuples are in one slot [3.11, 6.14]', async (t) => {
+test('`increment` cannot change the tag, even if all tuples are in one slot [3.11, 6.14]', async (t) => {
   const { client } = await startHouse(t);
   await client.admin.createSpace('plain', { together: true });
   const plain = client.space('plain');
   await plain.write([1, 'first']);
-  t.is(await plain.increment([m.int, 'first'], 0, 5), 6);
+  t.like(await t.throwsAsync(plain.increment([m.int, 'first'], 0, 5)), { reason: 'ROUTE_CHANGES' });
 });

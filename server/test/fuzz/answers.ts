@@ -2,6 +2,7 @@
 import { decodeStatus, type ReceivedFailure } from '@tuplet/proto';
 import protobuf from 'protobufjs';
 import { unreachable } from '../../src/base/assert.ts';
+import { Prng } from '../prng.ts';
 import type { Content, Part } from './call.ts';
 import type { Field, Rpc } from './schema.ts';
 
@@ -82,7 +83,9 @@ export class RoundAnswers {
         const byRpc = this.#values.get(content.name);
         // A call from another round can name an RPC that has not answered in this one.
         const kept = byRpc?.get(content.rpc) ?? [...(byRpc?.values() ?? [])].at(-1) ?? [];
-        return kept.at(-1 - ((content.age + copy) % kept.length)) ?? '';
+        const value = kept.at(-1 - ((content.age + copy) % kept.length)) ?? '';
+        const isForged = content.damage !== undefined && value instanceof Uint8Array;
+        return isForged ? damaged(value, new Prng(content.damage + copy)) : value;
       }
       case 'counter':
         return ++this.#counter;
@@ -101,4 +104,12 @@ function writeScalar(writer: protobuf.Writer, field: Field, value: Scalar): void
   else if (type !== 'string' && type !== 'bytes') writer[type](Number(value));
   else if (value instanceof Uint8Array) writer.bytes(value);
   else writer.string(String(value));
+}
+
+/** Cuts a message short, or changes one of its bytes. A small number often leaves it valid. */
+export function damaged(bytes: Uint8Array, random: Prng): Buffer {
+  const at = random.below(bytes.length + 1);
+  if (random.chance(1, 4)) return Buffer.from(bytes.subarray(0, at));
+  const byte = random.below(random.chance(1, 2) ? 8 : 256);
+  return Buffer.concat([bytes.subarray(0, at), Buffer.of(byte), bytes.subarray(at + 1)]);
 }

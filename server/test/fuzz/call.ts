@@ -11,7 +11,14 @@ export type Content =
   | { readonly kind: 'text'; readonly head: string; readonly pad: string; readonly count: number }
   | { readonly kind: 'message'; readonly parts: readonly Part[] }
   /** A field of the last answer of this RPC. If it has several, `age` counts back from the last. */
-  | { readonly kind: 'answer'; readonly rpc: string; readonly name: string; readonly age: number }
+  | {
+      readonly kind: 'answer';
+      readonly rpc: string;
+      readonly name: string;
+      readonly age: number;
+      /** The seed for forging a check or a cursor. */
+      readonly damage?: number;
+    }
   /** A number that is higher each time. */
   | { readonly kind: 'counter' }
   /** The name of the round's space. */
@@ -110,7 +117,8 @@ export function describe({ rpc, parts, damage }: Call): string {
     let value: string = content.kind;
     if (content.kind === 'message') value = `{${content.parts.map(print).join(' ')}}`;
     if (content.kind === 'number') value = String(content.number);
-    if (content.kind === 'answer') value = `${content.rpc}.${content.name}[-${content.age}]`;
+    if (content.kind === 'answer') 
+      value = `${content.rpc}.${content.name}[-${content.age}]${content.damage ? ' (forged)' : ''}`;
     if (content.kind === 'text') {
       const { head, pad, count } = content;
       value = JSON.stringify(head) + (count > 0 ? `+${count}*${JSON.stringify(pad)}` : '');

@@ -4,7 +4,7 @@ import { Client, credentials, type StatusObject, status } from '@grpc/grpc-js';
 import { decodeStatus, type ReceivedFailure, STATUS_TRAILER } from '@tuplet/proto';
 import { present } from '../../src/base/assert.ts';
 import { Prng } from '../prng.ts';
-import { RoundAnswers } from './answers.ts';
+import { damaged, RoundAnswers } from './answers.ts';
 import { type Call, describe, inner } from './call.ts';
 import type { FuzzedNodes } from './nodes.ts';
 import { type Rpc, rpcs } from './schema.ts';
@@ -146,15 +146,4 @@ export class FuzzCaller {
     const ended = new Promise((resolve) => stream.on('end', resolve).on('error', resolve));
     return { stream, ended: ended.then(() => this.#open.delete(stream)) };
   }
-}
-
-/** Cuts a message short, or changes one of its bytes. */
-function damaged(bytes: Buffer, random: Prng): Buffer {
-  const at = random.below(bytes.length + 1);
-  if (random.chance(1, 4)) return bytes.subarray(0, at);
-  return Buffer.concat([
-    bytes.subarray(0, at),
-    Buffer.of(random.below(256)),
-    bytes.subarray(at + 1),
-  ]);
 }

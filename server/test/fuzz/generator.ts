@@ -32,7 +32,8 @@ const answerNames: Readonly<Record<string, string>> = {
   if_revision: 'revision',
   last_session_id: 'session_id',
   sessions: 'session_id',
-  replaces: 'tuple_id',
+  checks: 'check',
+  take: 'check',
 };
 /** Larger messages are not reused, so that most calls stay cheap. */
 const reusedMax = { count: 60, bytes: 4_000 };
@@ -40,7 +41,7 @@ const reusedMax = { count: 60, bytes: 4_000 };
 const space = { name: { kind: 'space' } };
 const pattern = (...first: object[]) => ({ alternatives: { matchers: first, rest: true } });
 
-/** The first calls of each round: they leave tuples, claims, a history and a session for the others. */
+/** The first calls of each round: they leave tuples, claims, a history, a session and checks for the others. */
 export const opening: readonly Call[] = [
   literalCall('OpenSession', { lease: { seconds: 60 } }),
   literalCall('Define', {
@@ -64,6 +65,15 @@ export const opening: readonly Call[] = [
     template: pattern({ actual: { string_value: 'job' } }),
     max: 20,
     claim: { timeout: { seconds: 60 } },
+  }),
+  literalCall('Get', { space, tag: { string_value: 'record' }, keys: { int_value: 1 }, transaction: {} }),
+  literalCall('Count', { space, template: pattern({ any: {} }), transaction: {} }),
+  literalCall('ReadMany', {
+    space,
+    template: pattern({ actual: { string_value: 'row' } }),
+    max: 2,
+    transaction: {},
+    take: true,
   }),
 ];
 
@@ -159,8 +169,9 @@ export class CallGenerator {
     return this.#required.has(field) && this.#random.chance(7, 8);
   }
 
-  /** Repeats a call with a field of its answer, such as a cursor. Undefined: the request has no such field. */
+  /** Uses the check of an answer, or repeats the call with a field of it, such as a cursor. Undefined: it has none. */
   followUp(call: Call, answered: ReadonlySet<string>): Call | undefined {
+    if (answered.has('check')) return this.#useCheck(call);
     const choices = spots(call.parts)
       .filter(({ path }) => path.length === 1)
       .flatMap((spot) =>
@@ -177,6 +188,40 @@ export class CallGenerator {
           }),
       );
     return choices.length === 0 ? undefined : this.#random.pick(choices);
+  }
+
+  /** A commit or a wait that relies on the read of this call. */
+  #useCheck({ rpc }: Call): Call {
+    const random = this.#random;
+    const checks = this.#sometimesForged({ kind: 'answer', rpc: rpc.name, name: 'check', age: 0 });
+    if (random.chance(1, 4))
+      return literalCall('Settle', { space, claim: this.#claim() ?? {}, wait: { checks } });
+    const changes: object[] = Array.from({ length: random.below(4) }, () => this.#message('Change', 2));
+    if (rpc.name === 'ReadMany' && random.chance(1, 2)) changes.unshift({ take: checks });
+    return literalCall('Commit', { space, transaction: { checks, changes } });
+  }
+
+  #sometimesForged(content: Content): Content {
+    const isForged = content.kind === 'answer' && this.#random.chance(1, 4);
+    return isForged ? { ...content, damage: this.#random.uint32() } : content;
+  }
+
+  /** Usually a claim, and otherwise any version of a tuple. */
+  #claim(rpcs = /^(Take|Work)/): object | undefined {
+    const id = this.#answer('tuple_id', this.#random.chance(3, 4) ? rpcs : undefined);
+    return id && { tuple_id: id, revision: { ...id, name: 'revision' } };
+  }
+
+  /** Random fields would rarely make a valid transaction for a read, or one that completes a worker's job. */
+  #transaction(name: string, depth: number): object {
+    const random = this.#random;
+    const changes: object[] = Array.from({ length: random.below(3) }, () => this.#message('Change', depth + 1));
+    if (name !== 'commit') return { changes, conflicts: random.below(3) };
+    const checks = random.chance(1, 2) ? this.#answer('check') : undefined;
+    return {
+      changes: [{ complete: this.#claim(/^Work/) ?? {} }, ...changes],
+      checks: checks ? this.#sometimesForged(checks) : [],
+    };
   }
 
   #part(field: Field, depth: number): Part {
@@ -235,10 +280,14 @@ export class CallGenerator {
         if (name.startsWith('tag')) return tag;
         if (random.chance(1, 30)) return nested(key, limits.valueDepthMax - random.below(2));
         return random.chance(1, 2) ? key : undefined;
-      case 'TupleVersion': {
-        const id = this.#answer('tuple_id', random.chance(3, 4) ? /^(Take|Work)/ : undefined);
-        return id && { tuple_id: id, revision: { ...id, name: 'revision' } };
-      }
+      case 'TupleVersion':
+        return this.#claim();
+      case 'Transaction':
+        return random.chance(2, 3) ? this.#transaction(name, depth) : undefined;
+      case 'Increment':
+        return random.chance(2, 3)
+          ? { template: pattern({ actual: tag }, { actual: key }), field: 2, delta: key }
+          : undefined;
       case 'Duration':
         if (name === 'wait' && random.chance(3, 4)) return {};
         if (random.chance(1, 4)) return { nanos: random.pick([1, 5e7, 999_999_999]) };
@@ -264,6 +313,7 @@ export class CallGenerator {
     // Other answers name the node's own sessions. An administrator can spoil them for all later rounds.
     const sources = name.includes('session') ? /^(OpenSession|Work)/ : undefined;
     const answer = this.#answer(answerNames[name] ?? name, sources);
+    if (answer && answerNames[name] === 'check') return this.#sometimesForged(answer);
     if (answer && random.chance(name.endsWith('_id') ? 7 : 3, 8)) return answer;
     if (isText)
       return text(random.pick(examples.length > 0 && random.chance(7, 8) ? examples : words));

@@ -170,12 +170,7 @@ test.serial(
 const accounts = 100;
 const jobs = 3_000;
 
-/** Each account has its own tag, so that the accounts are in many partitions. */
-function tagOf(account: number): string {
-  return `account-${account}`;
-}
-
-/** Moves money between accounts, and does jobs whose results are in other partitions. */
+/** Moves money between accounts with a receipt, and does jobs whose results are in other partitions. */
 function transferring(client: Client): Load {
   const bank = client.space('bank');
   const stop = new AbortController();
@@ -184,18 +179,14 @@ function transferring(client: Client): Load {
   });
   let transfers = 0;
   const transfer = async (): Promise<void> => {
-    while (!stop.signal.aborted) {
+    for (; !stop.signal.aborted; transfers += 1) {
       const from = Math.floor(Math.random() * accounts);
-      const to = (from + 1 + Math.floor(Math.random() * (accounts - 1))) % accounts;
-      const templates = [
-        [tagOf(from), from, field.int],
-        [tagOf(to), to, field.int],
-      ] as const;
-      const moved = await bank.transact(templates, ([[, , less], [, , more]]) => [
-        [tagOf(from), from, less - 1],
-        [tagOf(to), to, more + 1],
-      ]);
-      if (moved !== undefined) transfers += 1;
+      const to = Math.floor(Math.random() * accounts);
+      await bank.transact(async (tx) => {
+        tx.put(['account', from, Number((await tx.get('account', from))?.[2]) - 1]);
+        tx.increment(['account', to, field.int], 2);
+        tx.write(['receipt', from, to]);
+      });
     }
   };
   const running = Promise.all(Array.from({ length: 8 }, transfer));
@@ -210,7 +201,7 @@ function transferring(client: Client): Load {
 }
 
 test.serial(
-  'a backup during transfers has the right sum, and each job or its result [9.6]',
+  'neither a backup nor an export during transfers has half a transaction [9.6, 15.1]',
   async (t) => {
     t.timeout(400_000);
     const cluster = await ServerCluster.start(3);
@@ -218,51 +209,54 @@ test.serial(
     await using client = await connect(cluster.url());
     await client.admin.createSpace('bank');
     const bank = client.space('bank');
-    for (let each = 0; each < accounts; each += 1) await bank.write([tagOf(each), each, 1_000]);
+    await bank.define('account', { key: 1, unique: true });
+    await bank.writeMany(Array.from({ length: accounts }, (_, each) => ['account', each, 1_000]));
+    for (const _ of [1, 2, 3]) await client.admin.splitPartition({ space: 'bank', tag: 'account' });
     await bank.writeMany(Array.from({ length: 1_000 }, (_, each) => ['job', each]));
     await bank.writeMany(Array.from({ length: 1_000 }, (_, each) => ['job', 1_000 + each]));
     await bank.writeMany(Array.from({ length: 1_000 }, (_, each) => ['job', 2_000 + each]));
     const load = transferring(client);
     const folders: string[] = [];
-    while (folders.length < 4 || load.done() <= 50) folders.push(await backedUp(t, cluster.url()));
-    const exported = await contentsOf(t, cluster.url());
+    while (folders.length < 4 || load.done() <= 50) {
+      folders.push(await backedUp(t, cluster.url()));
+      checkBank(t, tuplesIn(await contentsOf(t, cluster.url())));
+    }
     await load.stop();
-    t.is((await bank.count([field.prefix('account'), field.int, field.int])) as number, accounts);
     await cluster.dispose();
 
-    checkBank(t, tuplesIn(exported));
     for (const folder of folders) {
       const server = await ServerProcess.start({ firstArguments: ['--restore', folder] });
       t.teardown(() => server.dispose());
       await using restored = await connect(`tuplet://${server.address}`);
       const space = restored.space('bank');
-      // The results that were on their way arrive, and transactions that were open are undone.
-      const untilMs = performance.now() + 120_000;
-      const isQuiet = async (): Promise<boolean> =>
-        (await space.count([field.prefix('account'), field.rest])) === accounts &&
-        (await space.count([field.rest])) === manifestOf(folder).tuples;
-      while (!(await isQuiet()) && performance.now() < untilMs) await pause(100);
+      checkBank(t, tuplesIn(await contentsOf(t, `tuplet://${server.address}`)));
+      // This needs each account, so all transactions that were open must have ended.
+      await space.transact((tx) => {
+        for (let each = 0; each < accounts; each += 1) tx.increment(['account', each, field.int], 2, 0);
+      });
       checkBank(t, tuplesIn(await contentsOf(t, `tuplet://${server.address}`)));
       await server.dispose();
     }
   },
 );
 
-type Entry = readonly [tag: string, id: number, balance: number];
+type Entry = readonly [tag: string, number, number];
 
 function tuplesIn(exported: readonly string[]): readonly Entry[] {
   return exported.map((line) => JSON.parse(line).tuple).filter((tuple) => tuple !== undefined);
 }
 
 function checkBank(t: ExecutionContext, tuples: readonly Entry[]): void {
-  const balances = tuples.filter(([tag]) => tag.startsWith('account'));
-  t.is(new Set(balances.map(([, account]) => account)).size, accounts);
-  t.is(balances.length, accounts);
-  t.is(
-    balances.reduce((sum, [, , balance]) => sum + balance, 0),
-    accounts * 1_000,
+  const expected = new Array<number>(accounts).fill(1_000);
+  for (const [, from, to] of tuples.filter(([tag]) => tag === 'receipt')) {
+    expected[from] = (expected[from] ?? 0) - 1;
+    expected[to] = (expected[to] ?? 0) + 1;
+  }
+  t.deepEqual(
+    tuples.filter(([tag]) => tag === 'account').sort((one, other) => one[1] - other[1]),
+    expected.map((balance, account) => ['account', account, balance]),
   );
-  const done = tuples.filter(([tag]) => !tag.startsWith('account')).map(([, job]) => job);
+  const done = tuples.filter(([tag]) => tag === 'job' || tag === 'result').map(([, job]) => job);
   t.is(new Set(done).size, jobs);
   t.is(done.length, jobs);
 }

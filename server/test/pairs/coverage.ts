@@ -19,8 +19,7 @@ const features: Record<string, (moment: Moment) => boolean> = {
     did === 'claim' &&
     model.settings.hasPriority &&
     model.jobs.some((one) => model.state(one) === 'ready' && one.priority < job.priority),
-  'unique keys': ({ job, did, model }) =>
-    model.settings.isUnique && (did === 'put' || did === 'delete' || model.matches(job).length > 1),
+  'unique keys': ({ did }) => did === 'put' || did === 'putAndPay' || did === 'delete',
   'changed definitions': ({ did }) => did === 'define',
   preferences: ({ job }) => job.isUrgent && job.claim?.prefersUrgent === true,
   delays: ({ job }) => job.isDelayed,
@@ -29,12 +28,19 @@ const features: Record<string, (moment: Moment) => boolean> = {
   waits: ({ job }) => job.wait !== undefined,
   deadlines: ({ job }) => job.ending === 'late',
   stops: ({ did }) => did === 'stop' || did === 'cancel' || did === 'redrive',
-  debouncing: ({ job }) => job.isReplaced || job.older.length > 0,
+  debouncing: ({ job }) => job.wasDebounced === true,
   'large tuples': ({ job }) => job.isLarge,
-  transactions: ({ did }) => did === 'join' || did === 'transact',
+  leases: ({ job }) => job.hasLease,
+  transactions: ({ did }) => did === 'transact' || did === 'putAndPay',
+  'failed conditions': ({ did }) => did === 'overdraw',
+  'transactions of workers': ({ job, did }) => did === 'pay' || job.wait?.name === 'takeSignal',
+  splits: ({ did }) => did === 'split',
   'killed workers': ({ did }) => did === 'killWorkers',
   restarts: ({ did }) => did === 'restartServer',
 };
+
+/** A unique key has only one job, which never waits for another one. */
+const impossible = new Set(['order + unique keys', 'order + debouncing']);
 
 /** Whether a job was claimed while another tenant had jobs. */
 function isShared({ job, did, model }: Moment): boolean {
@@ -63,6 +69,6 @@ export class PairCoverage {
         jobs: all.filter((met) => met.has(one) && met.has(other)).length,
       })),
     );
-    return pairs.sort((one, other) => one.jobs - other.jobs);
+    return pairs.filter(({ pair }) => !impossible.has(pair)).sort((one, other) => one.jobs - other.jobs);
   }
 }

@@ -1,15 +1,17 @@
 /** Runs a program against a real server and the model, and compares them after each operation. */
-import { deepEqual, equal } from 'node:assert/strict';
+import { deepEqual, equal, ok } from 'node:assert/strict';
 import {
   type Client,
   type Definition,
   metaOf,
+  type PutOptions,
   type Space,
+  type Transaction,
   type TupleMeta,
   TupletError,
   t,
 } from '@tuplet/client';
-import { HeldWorker, type JobTuple } from './held-worker.ts';
+import { accounts, HeldWorker, type JobTuple, pay } from './held-worker.ts';
 import { type Claim, type Job, Model } from './model.ts';
 import type {
   Operation,
@@ -24,8 +26,8 @@ import type {
 import { takesMax, tickMs, times, weights } from './programs.ts';
 import { RestartingServer } from './restarting-server.ts';
 
-const states = ['ready', 'claimed', 'delayed', 'dead'] as const;
-const account = ['account', t.int] as const;
+/** Each split adds a partition, which makes a program slower. */
+const splitsMax = 3;
 
 /** Called after each operation, with the jobs that it has affected. */
 export type Observer = (operation: Operation, jobs: readonly Job[], model: Model) => void;
@@ -38,8 +40,11 @@ export async function run({ settings, operations }: Program, observe: Observer):
   const log = [JSON.stringify(settings)];
   try {
     await client.admin.createSpace('jobs', { keepDone: '1d', together: settings.isTogether });
-    await client.space('jobs').define('job', toDefinition(settings));
-    await client.space('jobs').write(['account', 0]);
+    const space = client.space('jobs');
+    await space.define('job', toDefinition(settings));
+    await space.define('account', { key: 1, unique: true });
+    await space.define('signal', { key: 1 });
+    await space.writeMany(accounts.map((account) => ['account', account, 0]));
     for (const [number, operation] of operations.entries()) {
       log.push(`${number} ${JSON.stringify(operation)}`);
       const jobs = await driver.apply(operation, number);
@@ -95,6 +100,7 @@ class Driver {
   #running: Running[] = [];
   /** The tuples of the jobs when they were last read. */
   #stored: readonly JobTuple[] = [];
+  #splits = 0;
 
   constructor(server: RestartingServer, client: Client, model: Model) {
     this.#server = server;
@@ -114,6 +120,7 @@ class Driver {
       case 'write':
         return this.#write(number, operation.version);
       case 'put':
+      case 'putAndPay':
       case 'delete':
         return this.#changeByKey(operation.kind, number, operation.version);
       case 'define':
@@ -124,12 +131,13 @@ class Driver {
         return this.#claim(operation.worker);
       case 'step':
         return running && this.#step(running);
-      case 'join':
-        return running && this.#join(running);
+      case 'pay':
+        return running && this.#pay(running);
       case 'finish':
         return running && this.#finish(running, operation.outcome);
       case 'transact':
-        return job && this.#transact(job.tenant);
+      case 'overdraw':
+        return job && this.#transact(number, job.tenant, operation.kind === 'overdraw');
       case 'stop':
       case 'cancel':
         return job && this.#end(operation.kind, job, operation.byId);
@@ -137,6 +145,8 @@ class Driver {
         return failed && this.#redrive(failed);
       case 'killWorkers':
         return running && this.killWorkers();
+      case 'split':
+        return this.#split();
       case 'restartServer':
         return this.#restartServer();
     }
@@ -161,11 +171,11 @@ class Driver {
     );
     deepEqual(actual, expected);
     deepEqual(
-      numbers('signal'),
-      model.signals.map(([, , number]) => number),
+      numbers('signal').sort(),
+      model.signals.map(([, , number]) => number).sort(),
     );
     deepEqual(numbers('result').sort(), model.results.toSorted());
-    deepEqual(numbers('account'), [model.account.balance]);
+    deepEqual(numbers('account'), accounts.map(() => model.balance));
     if (model.settings.isUnique) await this.#compareKeys();
     return model.jobs.map((job) => `${job.number} ${model.state(job)}`).join(', ');
   }
@@ -175,7 +185,7 @@ class Driver {
     const found = await this.#space.getMany('job', keys.map(Object.values));
     deepEqual(
       found.map((tuple) => tuple?.[4]),
-      keys.map((key) => this.model.present(key)?.number),
+      keys.map((key) => this.model.matches(key)[0]?.number),
     );
   }
 
@@ -206,38 +216,49 @@ class Driver {
     return this.model.jobs;
   }
 
-  async #write(number: number, version: Version): Promise<Affected> {
-    const versions = this.model.matches(version);
-    const replaced = version.replaces === 'no' ? [] : versions;
-    const write = this.#space.write(tupleOf({ ...version, number }), {
-      ...(version.isDelayed && { delayMs: times.delayMs }),
-      ...(version.replaces !== 'no' && { replaces: versionsOf(version) }),
-      ...(version.replaces === 'withMaxDelay' && { maxDelayMs: times.maxDelayMs }),
-    });
-    const isDuplicate =
-      this.model.settings.isUnique &&
-      replaced.length === 0 &&
-      this.model.withKey(version).length > 0;
-    equal(await succeeds(write, ['KEY_EXISTS']), !isDuplicate);
-    if (isDuplicate) return versions;
-    this.model.write(number, version);
-    return [...replaced, ...this.model.jobs.slice(-1)];
+  /** Jobs stay in one partition, because only there their order is certain. */
+  async #split(): Promise<Affected> {
+    if (this.model.settings.isTogether || this.#splits === splitsMax) return undefined;
+    this.#splits += 1;
+    const tag = this.#splits === 2 ? 'signal' : 'account';
+    await this.#client.admin.splitPartition({ space: 'jobs', tag });
+    return this.model.jobs;
   }
 
-  async #changeByKey(how: 'put' | 'delete', number: number, version: Version): Promise<Affected> {
+  async #write(number: number, version: Version): Promise<Affected> {
     const { model } = this;
-    const versions = model.withKey(version);
+    const write = this.#space.write(tupleOf({ ...version, number, revision: number }), writeOptions(version));
+    const isDuplicate = model.settings.isUnique && model.matches(version).length > 0;
+    equal(await succeeds(write, ['KEY_EXISTS']), !isDuplicate);
+    if (isDuplicate) return model.matches(version);
+    model.write(number, version);
+    return model.jobs.slice(-1);
+  }
+
+  async #changeByKey(how: 'put' | 'putAndPay' | 'delete', number: number, version: Version): Promise<Affected> {
+    const { model } = this;
+    const jobs = model.matches(version);
+    const [job] = jobs;
     // The call would wait for the claim, and operations run one after the other.
-    if (!model.settings.isUnique || versions.some(({ claim }) => claim)) return undefined;
-    if (how === 'put') {
-      await this.#space.put(tupleOf({ ...version, number }));
-      model.put(number, version);
-    } else {
-      const found = await this.#space.delete('job', [version.tenant, version.page]);
-      equal(found, model.present(version) !== undefined);
-      model.cancel(versions);
+    const waits = job?.claim && (how === 'delete' || version.debounces === 'no');
+    if (!model.settings.isUnique || waits) return undefined;
+    if (how === 'delete') {
+      equal(await this.#space.delete('job', [version.tenant, version.page]), job !== undefined);
+      model.cancel(jobs);
+      return jobs;
     }
-    return [...versions, ...model.matches(version)];
+    const tuple = tupleOf({ ...version, number: job?.number ?? number, revision: number });
+    if (how === 'put') await this.#space.put(tuple, putOptions(version));
+    else {
+      await this.#space.transact(async (tx) => {
+        equal((await tx.get('job', [version.tenant, version.page]))?.[4], job?.number);
+        tx.put(tuple, putOptions(version));
+        pay(tx);
+      });
+      model.balance += 1;
+    }
+    model.put(number, version);
+    return model.matches(version);
   }
 
   async #define(number: number, options: Options): Promise<Affected> {
@@ -300,16 +321,20 @@ class Driver {
     return expected;
   }
 
-  /** The first job of a handler increases the account, if it is completed. */
-  async #join({ worker, claim, jobs: [job] }: Running): Promise<Affected> {
+  /** The first job of a handler pays, once. */
+  async #pay({ worker, claim, jobs: [job] }: Running): Promise<Affected> {
     const its = job && worker.claimOf(job);
-    if (job === undefined || its === undefined || this.model.account.job === job) return undefined;
-    const update = its.update(account, ([, balance]) => ['account', balance + 1], { waitMs: 0 });
-    const hasJoined = await succeeds(update, ['TUPLE_BUSY', 'CLAIM_LOST']);
-    if (!hasJoined) its.undo();
-    // The account can join a claim that has ended. It must then be free again by the next operation.
-    if (job.claim === claim) equal(hasJoined, this.model.join(job));
-    return hasJoined ? [job] : [];
+    if (job === undefined || its === undefined) return undefined;
+    // Whether a step that is skipped fails depends on when the worker learns of a stop.
+    const isSkipped = its.steps.has('pay');
+    const step = its.transact('pay', (tx) => {
+      pay(tx);
+      return job.number;
+    });
+    const hasPaid = await step.then(() => true, () => false);
+    const expected = this.model.pay(claim, job);
+    if (!isSkipped) equal(hasPaid, expected);
+    return expected ? [job] : [];
   }
 
   async #finish(running: Running, outcome: Outcome): Promise<Affected> {
@@ -323,23 +348,33 @@ class Driver {
     return jobs;
   }
 
-  /** The template of the account sorts first, so the claim of the job joins that of the account. */
-  async #transact(tenant: string): Promise<Affected> {
-    const transaction = this.#space.transact(
-      [account, ['job', tenant, t.int, t.bool, t.int, t.string, t.int]],
-      ([[, balance], [, , page, , number, text, priority]]) => [
-        ['account', balance + 1],
-        ['job', tenant, page, true, number, text, priority],
-      ],
-      { waitMs: 0 },
-    );
-    const isDone = await succeeds(transaction, ['TUPLE_BUSY', 'TUPLE_MISSING']);
-    const job = this.model.transact(tenant);
-    equal(isDone, job !== undefined);
-    return job === undefined ? [] : [job];
+  /** Takes the next job of a tenant, writes it as an urgent one, and pays. If it `overdraws`, nothing must change. */
+  async #transact(number: number, tenant: string, overdraws: boolean): Promise<Affected> {
+    const { model } = this;
+    const allowed = model.takeable(tenant);
+    let job: Job | undefined;
+    const change = async (tx: Transaction): Promise<void> => {
+      const found = await tx.takeIfExists(['job', tenant, t.rest]);
+      job = allowed.find((one) => one.number === found?.[4]);
+      ok(found ? job : allowed.length === 0, `the take has found ${found?.[4]}`);
+      if (job === undefined) return;
+      const kept = model.settings.isUnique ? job.number : number;
+      tx.write(tupleOf({ ...job, isUrgent: true, number: kept, revision: number }), writeOptions(job));
+      pay(tx);
+      if (overdraws) tx.increment(['account', 3, t.atLeast(1_000)], 2, -1_000);
+    };
+    // A take that was prepared counts for a rate, even if its transaction fails.
+    if (overdraws && model.settings.rate.length > 0) return undefined;
+    const isDone = await succeeds(this.#space.transact(change), ['CONDITION_FAILED']);
+    if (job === undefined) return [];
+    equal(isDone, !overdraws);
+    const { page, priority, isLarge, isDelayed, hasLease, debounces } = job;
+    const version = { tenant, page, priority, isLarge, isDelayed, hasLease, debounces };
+    if (isDone) model.transact(number, job, { ...version, isUrgent: true });
+    return [job];
   }
 
-  /** Stops or cancels a job by its id, or all its versions by a template. */
+  /** Stops or cancels a job by its id, or all jobs of its page by a template. */
   async #end(how: 'stop' | 'cancel', job: Job, byId: boolean): Promise<Affected> {
     const jobs = byId ? [job] : this.model.matches(job);
     const target = (byId ? this.#meta(job)?.id : versionsOf(job)) as number;
@@ -357,7 +392,7 @@ class Driver {
   }
 
   async #read(): Promise<readonly (readonly unknown[])[]> {
-    const tuples = await this.#space.readMany([t.rest], { states });
+    const tuples = await this.#space.readMany([t.rest]);
     this.#stored = tuples.filter(([tag]) => tag === 'job') as JobTuple[];
     return tuples;
   }
@@ -378,8 +413,18 @@ function pick<Item>(items: readonly Item[], at: number): Item | undefined {
   return items[at % items.length];
 }
 
-function tupleOf(job: Version & { readonly number: number }): JobTuple {
-  const text = `${job.number};`.repeat(job.isLarge ? 1_000 : 1);
+function writeOptions({ isDelayed, hasLease }: Version): PutOptions {
+  return { ...(isDelayed && { delayMs: times.delayMs }), ...(hasLease && { leaseMs: times.leaseMs }) };
+}
+
+function putOptions(version: Version): PutOptions {
+  if (version.debounces === 'no') return writeOptions({ ...version, isDelayed: false });
+  const max = version.debounces === 'withMaxDelay' && { maxDelayMs: times.maxDelayMs };
+  return { delayMs: 0, ...writeOptions(version), ...max };
+}
+
+function tupleOf(job: Version & Pick<Job, 'number' | 'revision'>): JobTuple {
+  const text = `${job.revision};`.repeat(job.isLarge ? 1_000 : 1);
   return ['job', job.tenant, job.page, job.isUrgent, job.number, text, job.priority];
 }
 

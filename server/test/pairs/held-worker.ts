@@ -1,13 +1,21 @@
 /** A real worker whose handler runs once, and does only what the test tells it. */
 import { setImmediate as turn } from 'node:timers/promises';
-import { type BatchSteps, type Claim, Failure, type Space, t, type Worker } from '@tuplet/client';
+import { type BatchSteps, type Claim, Failure, type Space, type Transaction, t, type Worker } from '@tuplet/client';
 import { failuresMax, type Outcome, times, type WorkerSettings } from './programs.ts';
 
-/** The fields of a job: tag, tenant, page, whether it is urgent, its number, a text, and its priority. */
+/** The fields of a job: tag, tenant, page, whether it is urgent, its number, a text with its version, and its priority. */
 export type JobTuple = ['job', string, number, boolean, number, string, number];
 const anyJob = ['job', t.string, t.int, t.bool, t.int, t.string, t.int] as const;
 const urgentJob = ['job', t.string, t.int, true, t.int, t.string, t.int] as const;
 const urgentFirst = t.prefer(urgentJob, anyJob);
+
+/** The keys of the accounts. They are in other partitions than the jobs, unless the space is together. */
+export const accounts: readonly number[] = [0, 1, 2, 3];
+
+/** Adds 1 to each account. */
+export function pay(tx: Transaction): void {
+  for (const account of accounts) tx.increment(['account', account, t.int], 2);
+}
 
 export class HeldWorker {
   /** The claims that the handler or `onDead` has got. */
@@ -84,7 +92,7 @@ export class HeldWorker {
     await stopped;
   }
 
-  async #handle(claim: Claim<JobTuple>): Promise<[string, number][]> {
+  async #handle(claim: Claim<JobTuple>): Promise<[string, number][] | undefined> {
     this.claims.push(claim);
     const [, , , , number] = claim.tuple;
     const signal = ['signal', number, t.int] as const;
@@ -97,6 +105,12 @@ export class HeldWorker {
     if (outcome === 'waitForOne') await claim.waitFor(outcome, signal);
     if (outcome === 'waitForTwo')
       await claim.waitFor(outcome, signal, { count: 2, timeoutMs: times.waitMs + laterMs });
-    return [['result', number]];
+    if (outcome !== 'completeAndPay' && outcome !== 'takeSignal') return [['result', number]];
+    await claim.complete(async (tx) => {
+      if (outcome === 'takeSignal') await tx.take(signal);
+      else pay(tx);
+      tx.write(['result', number]);
+    });
+    return undefined;
   }
 }

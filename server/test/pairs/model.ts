@@ -15,22 +15,25 @@ import type {
 import { failuresMax, takesMax, tickMs, times, weights } from './programs.ts';
 
 export interface Job extends Version {
-  /** The position of its write in the program. */
-  number: number;
+  /** The position of its first write in the program. */
+  readonly number: number;
+  /** The position of the operation that has set its contents. */
+  revision: number;
   writtenMs: number;
-  /** The older versions that must be gone or dead first. */
-  older: Job[];
+  leaseEndMs: number;
+  /** After a debounced put: how it starts over when it has ended. */
+  restart?: { readonly sinceMs: number; readonly dueMs: number } | undefined;
+  wasDebounced?: boolean;
   /** The results of its steps and waits, by name. */
-  readonly steps: Record<string, unknown>;
+  steps: Record<string, unknown>;
   isUrgent: boolean;
   claim?: Claim | undefined;
   /** When its delay, its pause before a retry, or its wait ends. */
   dueMs?: number | undefined;
   wait?: { readonly name: string; readonly count: number } | undefined;
   deadlineMs?: number | undefined;
-  ending?: 'stopped' | 'late' | 'failed';
+  ending?: 'stopped' | 'late' | 'failed' | undefined;
   isDead: boolean;
-  isReplaced: boolean;
   wasTaken: boolean;
   /** Whether it continues after a wait, which a rate does not count. */
   isResuming?: boolean;
@@ -54,14 +57,15 @@ const waits = {
   sleep: { count: 0, ms: times.sleepMs },
   waitForOne: { count: 1, ms: Infinity },
   waitForTwo: { count: 2, ms: times.waitMs },
+  takeSignal: { count: 1, ms: Infinity },
 };
-const transaction = {
-  batch: 1,
-  prefersUrgent: false,
-  hasOnDead: false,
-  hasDeadline: false,
-  hasTimeout: false,
-};
+
+/** What a job has when it is written, or starts over. */
+function fresh(writtenMs: number, dueMs: number) {
+  const flags = { isDead: false, wasTaken: false, hadOnDead: false, isResuming: false };
+  const none = { claim: undefined, wait: undefined, deadlineMs: undefined, ending: undefined };
+  return { ...flags, ...none, ...noFailures, restart: undefined, steps: {}, writtenMs, dueMs };
+}
 
 export class Model {
   /** The jobs in the space, the oldest first. */
@@ -72,8 +76,8 @@ export class Model {
   readonly results: number[] = [];
   /** How the jobs have ended, such as `7 cancelled`. */
   readonly history: string[] = [];
-  /** A counter that transactions increase, and the job that has joined it to its claim. */
-  readonly account: { balance: number; job?: Job | undefined } = { balance: 0 };
+  /** The balance of each account. */
+  balance = 0;
   settings: Settings;
   readonly #takes: { readonly key: string; readonly atMs: number }[] = [];
   #nowMs = 0;
@@ -85,7 +89,7 @@ export class Model {
   state(job: Job): 'dead' | 'claimed' | 'delayed' | 'ready' {
     if (job.isDead) return 'dead';
     if (job.claim !== undefined) return 'claimed';
-    return job.dueMs !== undefined || job.older.length > 0 ? 'delayed' : 'ready';
+    return job.dueMs !== undefined ? 'delayed' : 'ready';
   }
 
   /** Semantics 7.10: whether another job of its key runs, or must run first. */
@@ -113,51 +117,50 @@ export class Model {
     this.settings = { ...this.settings, ...options };
   }
 
-  /** The job that `get` finds (7.4 and 7.5). */
-  present(version: Pick<Version, 'tenant' | 'page'>): Job | undefined {
-    return this.withKey(version).findLast(({ isReplaced }) => !isReplaced);
-  }
-
-  /** Semantics 7.3: a job whose `onDead` has failed no longer has its unique key. */
-  withKey(version: Pick<Version, 'tenant' | 'page'>): Job[] {
-    return this.matches(version).filter((job) => !(job.isDead && job.hadOnDead && job.ending));
-  }
-
   matches({ tenant, page }: Pick<Version, 'tenant' | 'page'>): Job[] {
     return this.jobs.filter((job) => job.tenant === tenant && job.page === page);
   }
 
-  /** Semantics 3.35 and 7.1. */
+  /** Semantics 7.1. */
   write(number: number, version: Version): void {
-    const replaced = version.replaces === 'no' ? [] : this.matches(version);
-    let writtenMs = this.#nowMs;
-    let dueMs = this.#nowMs + (version.isDelayed ? times.delayMs : 0);
-    if (version.replaces === 'withMaxDelay') {
-      for (const old of replaced)
-        if (!old.wasTaken && !old.ending) writtenMs = Math.min(writtenMs, old.writtenMs);
-      dueMs = Math.min(dueMs, writtenMs + times.maxDelayMs);
-    }
-    for (const old of replaced) {
-      old.isReplaced = !old.isDead;
-      if (old.claim === undefined) this.#discard(old);
-    }
-    const fresh = { isDead: false, isReplaced: false, wasTaken: false };
-    const job = { ...version, ...fresh, ...noFailures, hadOnDead: false, number, writtenMs, dueMs };
-    this.jobs.push({ ...job, older: replaced, steps: {} });
+    const dueMs = this.#nowMs + (version.isDelayed ? times.delayMs : 0);
+    const contents = this.#contents(number, version);
+    this.jobs.push({ ...contents, ...fresh(this.#nowMs, dueMs), number });
     this.#settle();
   }
 
-  /** Semantics 7.4. A ready job that has left no traces keeps its id and its age. */
+  /** Semantics 15.5 to 15.7. */
   put(number: number, version: Version): void {
-    const [job, ...others] = this.withKey(version);
-    const isFresh =
-      job !== undefined &&
-      this.state(job) === 'ready' &&
-      job.errors + job.crashes + Object.keys(job.steps).length + others.length === 0 &&
-      !job.ending &&
-      !job.isReplaced;
-    if (isFresh) Object.assign(job, version, { number, isDelayed: false, writtenMs: this.#nowMs });
-    else this.write(number, { ...version, isDelayed: false, replaces: 'yes' });
+    const [job] = this.matches(version);
+    const { debounces } = version;
+    const isDelayed = version.isDelayed && debounces !== 'no';
+    if (job === undefined) {
+      this.write(number, { ...version, isDelayed });
+      return;
+    }
+    Object.assign(job, this.#contents(number, { ...version, isDelayed }));
+    job.wasDebounced ||= debounces !== 'no';
+    if (debounces !== 'no' || job.ending) this.#debounce(job);
+    else if (job.wait === undefined && Object.keys(job.steps).length === 0)
+      Object.assign(job, fresh(this.#nowMs, this.#nowMs));
+    else if (job.wait === undefined) this.#revive(job);
+    this.#settle();
+  }
+
+  #contents(revision: number, version: Version) {
+    const leaseEndMs = version.hasLease ? this.#nowMs + times.leaseMs : Infinity;
+    return { ...version, revision, leaseEndMs };
+  }
+
+  #debounce(job: Job): void {
+    const hasMax = job.debounces === 'withMaxDelay';
+    const firstMs = job.restart?.sinceMs ?? (job.wasTaken || job.ending ? this.#nowMs : job.writtenMs);
+    const sinceMs = hasMax ? firstMs : this.#nowMs;
+    const dueMs = this.#nowMs + (job.isDelayed ? times.delayMs : 0);
+    job.restart = { sinceMs, dueMs: Math.min(dueMs, hasMax ? sinceMs + times.maxDelayMs : dueMs) };
+    if (job.claim !== undefined) return;
+    this.#return(job);
+    if (job.isDead) this.#revive(job);
   }
 
   signal(number: number, job: Job): void {
@@ -172,7 +175,7 @@ export class Model {
   claim(worker: WorkerSettings, found: readonly Job[], kept: readonly Job[]): Claim {
     // A take ends with the jobs that it keeps, so it has found the others first.
     const inOrder = [...found.filter((job) => !kept.includes(job)), ...kept];
-    const claim = this.#take(worker, inOrder, this.jobs);
+    const claim = this.#take(worker, inOrder);
     const batch = this.claimed(claim);
     const size = Math.min(...batch.map(({ batchMax }) => batchMax));
     for (const job of batch)
@@ -198,24 +201,32 @@ export class Model {
     return true;
   }
 
-  /** Returns whether the account has joined the claim of the job (5.13). */
-  join(job: Job): boolean {
-    if (this.account.job !== undefined) return false;
-    this.account.job = job;
+  /** Semantics 15.9: a step that pays. Returns whether it has a result now. */
+  pay(claim: Claim, job: Job): boolean {
+    if (job.claim !== claim || this.#isInterrupted(job)) return false;
+    if (!('pay' in job.steps)) this.balance += 1;
+    job.steps['pay'] = job.number;
     return true;
   }
 
-  /** Makes the next job of a tenant urgent, and increases the account, or does neither (5.22). */
-  transact(tenant: string): Job | undefined {
-    if (this.account.job !== undefined) return undefined;
-    const jobs = this.jobs.filter((job) => job.tenant === tenant);
-    const [job] = this.claimed(this.#take(undefined, [], jobs));
-    if (job === undefined) return undefined;
-    job.isUrgent = true;
-    this.account.balance += 1;
-    this.#return(job);
-    this.#settle();
-    return job;
+  /** Semantics 15.10: the jobs of a tenant that a transaction can take next. */
+  takeable(tenant: string): Job[] {
+    const isOpen = ({ ending, deadlineMs = Infinity }: Job) => !ending && deadlineMs > this.#nowMs;
+    return this.#next(false, this.jobs.filter((job) => job.tenant === tenant && isOpen(job)));
+  }
+
+  /** A transaction takes a job, writes it again, and pays. Only a record keeps its place (15.5). */
+  transact(number: number, job: Job, version: Version): void {
+    this.balance += 1;
+    if (!job.isResuming) this.#takes.push({ key: this.#key(job), atMs: this.#nowMs });
+    if (this.settings.isUnique) {
+      const dueMs = this.#nowMs + (version.isDelayed ? times.delayMs : 0);
+      Object.assign(job, this.#contents(number, version), fresh(this.#nowMs, dueMs));
+      this.#settle();
+    } else {
+      this.#remove(job, 'taken');
+      this.write(number, version);
+    }
   }
 
   /** `aborted`: the jobs whose worker knows that they were stopped. It reports no failure for these. */
@@ -228,6 +239,7 @@ export class Model {
       const wasCrossed = failsAlone && this.#isInterrupted(job) && unfailed.includes(job);
       if (aborted.includes(job) || wasCrossed) this.#return(job);
       else if (outcome === 'retry') this.#fail(job, 'errors', this.#nowMs + times.retryMs);
+      else if (outcome === 'completeAndPay' || outcome === 'takeSignal') this.#commit(job, outcome, together);
       else if (outcome !== 'complete' && together > 1) {
         // The batch fails as a whole, or a job with a wait of its own must run alone (5.25).
         job.batchMax = outcome === 'giveUp' ? Math.ceil(together / 4) : 1;
@@ -247,7 +259,10 @@ export class Model {
   }
 
   stop(jobs: readonly Job[]): void {
-    for (const job of jobs) this.#end(job, 'stopped');
+    for (const job of jobs) {
+      job.restart = undefined;
+      this.#end(job, 'stopped');
+    }
     this.#settle();
   }
 
@@ -261,8 +276,7 @@ export class Model {
     const failed = jobs.filter(
       (job) => job.isDead || (this.state(job) === 'delayed' && job.errors + job.crashes > 0),
     );
-    for (const job of failed)
-      Object.assign(job, { isDead: false, dueMs: undefined, ...noFailures });
+    for (const job of failed) this.#revive(job);
     this.#settle();
     return failed;
   }
@@ -278,15 +292,15 @@ export class Model {
     }
   }
 
-  /** Claims jobs for a worker, or one for a transaction (5.24 and 5.27). Prefers `found`, in its order. */
-  #take(worker: WorkerSettings | undefined, found: readonly Job[], matches: Job[]): Claim {
-    const timeoutMs = worker?.hasTimeout ? this.#nowMs + times.claimMs : Infinity;
-    const claim: Claim = { ...(worker ?? transaction), timeoutMs, handled: [] };
+  /** Claims jobs for a worker (5.24 and 5.27). Prefers `found`, in its order. */
+  #take(worker: WorkerSettings, found: readonly Job[]): Claim {
+    const timeoutMs = worker.hasTimeout ? this.#nowMs + times.claimMs : Infinity;
+    const claim: Claim = { ...worker, timeoutMs, handled: [] };
     const isReserved = (job: Job) => job.ending !== undefined && job.hadOnDead && !claim.hasOnDead;
     // The server may have noticed only now that such a job is late.
-    let wanted = matches.filter((job) => !isReserved(job) || found.includes(job));
+    let wanted = this.jobs.filter((job) => !isReserved(job) || found.includes(job));
     while (this.claimed(claim).length < claim.batch) {
-      const allowed = this.#next(claim, wanted);
+      const allowed = this.#next(claim.prefersUrgent, wanted);
       const [choice] = found.flatMap((one) => allowed.filter((job) => job === one));
       // A batch need not be full if a job is ending, or needs a smaller one.
       const isDue = this.claimed(claim).some((job) => job.ending || job.batchMax < Infinity);
@@ -295,8 +309,7 @@ export class Model {
       const deadlineMs = claim.hasDeadline ? job.writtenMs + times.deadlineMs : Infinity;
       if (deadlineMs <= this.#nowMs) this.#end(job, 'late');
       if (job.ending === undefined || claim.hasOnDead) {
-        Object.assign(job, { claim, wasTaken: true });
-        if (worker) Object.assign(job, { deadlineMs, hadOnDead: worker.hasOnDead });
+        Object.assign(job, { claim, wasTaken: true, deadlineMs, hadOnDead: worker.hasOnDead });
         if (!job.isResuming) this.#takes.push({ key: this.#key(job), atMs: this.#nowMs });
       } else if (isReserved(job)) wanted = wanted.filter((other) => other !== job);
       else this.#fail(job, 'errors', 'never');
@@ -306,10 +319,10 @@ export class Model {
   }
 
   /** The jobs that a take may find next (3.24, 7.7 to 7.11). Keys with equal loads can come in any order. */
-  #next(worker: WorkerSettings, wanted: Job[]): Job[] {
+  #next(prefersUrgent: boolean, wanted: Job[]): Job[] {
     const { hasPriority, fairness } = this.settings;
     let jobs = wanted.filter((job) => this.#canRun(job));
-    if (worker.prefersUrgent) jobs = highest(jobs, ({ isUrgent }) => Number(isUrgent));
+    if (prefersUrgent) jobs = highest(jobs, ({ isUrgent }) => Number(isUrgent));
     if (hasPriority) jobs = highest(jobs, ({ priority }) => priority);
     if (fairness === 'none') return jobs.slice(0, 1);
     const oldest = jobs.filter(
@@ -344,20 +357,38 @@ export class Model {
     return job.ending !== undefined && job.claim?.handled.includes(job) === true;
   }
 
+  /** Semantics 15.8 and 15.10: a handler completes its job with a transaction. */
+  #commit(job: Job, outcome: 'completeAndPay' | 'takeSignal', together: number): void {
+    const signal = this.signals.find(([, number]) => number === job.number);
+    if (outcome === 'takeSignal' && signal === undefined && together > 1) {
+      job.batchMax = 1;
+      this.#return(job);
+    } else if (this.#isInterrupted(job)) this.#return(job);
+    else if (outcome === 'takeSignal' && signal === undefined) this.#wait(job, outcome);
+    else {
+      if (outcome === 'completeAndPay') this.balance += 1;
+      else this.signals = this.signals.filter((other) => other !== signal);
+      this.#complete(job);
+    }
+  }
+
   #complete(job: Job): void {
-    if (this.account.job === job) this.account.balance += 1;
     this.results.push(job.number);
-    if (job.ending === undefined) this.#remove(job, 'completed');
-    else this.#remove(job, job.ending === 'stopped' ? 'stopped' : 'failed');
+    const ended = job.ending === 'stopped' ? 'stopped' : 'failed';
+    const outcome = job.ending === undefined ? 'completed' : ended;
+    if (job.restart === undefined) this.#remove(job, outcome);
+    else {
+      this.history.push(`${job.number} ${outcome}`);
+      Object.assign(job, fresh(job.restart.sinceMs, job.restart.dueMs));
+    }
   }
 
   /** Semantics 5.32. */
   #wait(job: Job, name: Wait): void {
     const { count, ms } = waits[name];
     const { ending } = job;
-    this.#return(job);
     // A job that was replaced does not wait.
-    if (job.ending !== ending) return;
+    if (!this.#return(job) || job.ending !== ending) return;
     Object.assign(job, { wait: { name, count }, dueMs: this.#nowMs + ms, ...noFailures });
     job.isResuming = true;
     if (name === 'sleep') job.steps[name] = [];
@@ -370,18 +401,28 @@ export class Model {
     if (kind === 'crashes' && job.claim?.batch !== 1) job.batchMax = 1;
     job[kind] += 1;
     job.isResuming = false;
-    this.#return(job);
-    if (!this.jobs.includes(job)) return;
+    if (!this.#return(job)) return;
     if (retryAt !== 'never' && (isInOnDead || job[kind] < failuresMax)) {
       if (isInOnDead || job.ending === undefined) job.dueMs = retryAt;
     } else if (job.hadOnDead && !isInOnDead) job.ending ??= 'failed';
     else this.#die(job);
   }
 
-  /** Ends a claim without completing its job. */
-  #return(job: Job): void {
+  /** Ends a claim without completing its job. Returns false if that has expired, or starts over (15.7). */
+  #return(job: Job): boolean {
+    const { restart, hadOnDead, ending, steps } = job;
     job.claim = undefined;
-    if (job.isReplaced) this.#discard(job);
+    if (job.leaseEndMs <= this.#nowMs) this.#remove(job, 'expired');
+    else if (restart === undefined) return true;
+    else if (hadOnDead && (ending || Object.keys(steps).length > 0)) {
+      this.#end(job, 'stopped');
+      return true;
+    } else Object.assign(job, fresh(restart.sinceMs, restart.dueMs));
+    return false;
+  }
+
+  #revive(job: Job): void {
+    Object.assign(job, { isDead: false, dueMs: undefined, ...noFailures });
   }
 
   /** Returns a job as if no take had counted for it. */
@@ -391,22 +432,14 @@ export class Model {
     this.#return(job);
   }
 
-  /** Gets rid of an older version (3.35). */
-  #discard(job: Job): void {
-    if (job.hadOnDead && (job.ending || Object.keys(job.steps).length > 0))
-      this.#end(job, 'stopped');
-    else this.#remove(job, 'cancelled');
-  }
-
   /** Semantics 5.26 and 5.33. */
   #end(job: Job, cause: 'stopped' | 'late'): void {
     if (job.ending !== undefined) return;
-    Object.assign(job, { ending: cause, dueMs: undefined, wait: undefined, older: [] });
+    Object.assign(job, { ending: cause, dueMs: undefined, wait: undefined });
   }
 
   #die(job: Job): void {
-    // A version whose `onDead` has failed stays, and is no longer tied to a newer one.
-    Object.assign(job, { isDead: true, isReplaced: false });
+    job.isDead = true;
     this.history.push(`${job.number} dead`);
   }
 
@@ -416,11 +449,10 @@ export class Model {
     this.history.push(`${job.number} ${outcome}`);
   }
 
-  /** Does all that follows from a change: ends delays and waits. */
+  /** Does all that follows from a change: ends leases, delays and waits. */
   #settle(): void {
-    if (this.account.job?.claim === undefined) this.account.job = undefined;
     for (const job of this.jobs)
-      job.older = job.older.filter((old) => this.jobs.includes(old) && !old.isDead);
+      if (job.claim === undefined && job.leaseEndMs <= this.#nowMs) this.#remove(job, 'expired');
     for (const job of this.jobs) this.#wake(job);
   }
 
@@ -429,8 +461,11 @@ export class Model {
     const found = this.signals.filter(([, number]) => number === job.number).slice(0, count);
     const taken = found.length === count ? found : [];
     if (taken.length === 0 && (job.dueMs ?? Infinity) > this.#nowMs) return;
-    this.signals = this.signals.filter((signal) => !taken.includes(signal));
-    if (job.wait !== undefined) job.steps[job.wait.name] = taken;
+    // A transaction takes its signal only when it runs again.
+    if (job.wait !== undefined && job.wait.name !== 'takeSignal') {
+      this.signals = this.signals.filter((signal) => !taken.includes(signal));
+      job.steps[job.wait.name] = taken;
+    }
     job.wait = undefined;
     job.dueMs = undefined;
   }

@@ -13,6 +13,7 @@ export const times = {
   periodMs: 46_000,
   claimMs: 77_000,
   maxDelayMs: 38_000,
+  leaseMs: 99_000,
 } as const;
 /** A job is exhausted after this many errors, or this many crashes. */
 export const failuresMax = 2;
@@ -43,7 +44,7 @@ export interface Settings extends Options {
   readonly isTogether: boolean;
 }
 
-/** Jobs with the same tenant and page are versions of each other. */
+/** The contents of a job, and how it is written. */
 export interface Version {
   readonly tenant: string;
   readonly page: number;
@@ -51,7 +52,9 @@ export interface Version {
   readonly priority: number;
   readonly isLarge: boolean;
   readonly isDelayed: boolean;
-  readonly replaces: 'no' | 'yes' | 'withMaxDelay';
+  readonly hasLease: boolean;
+  /** Only for a put. */
+  readonly debounces: 'no' | 'yes' | 'withMaxDelay';
 }
 
 export interface WorkerSettings {
@@ -63,25 +66,26 @@ export interface WorkerSettings {
   readonly hasTimeout: boolean;
 }
 
-export type Wait = 'sleep' | 'waitForOne' | 'waitForTwo';
+/** `takeSignal` waits in the transaction that completes the job. */
+export type Wait = 'sleep' | 'waitForOne' | 'waitForTwo' | 'takeSignal';
 /** How a handler ends. If an earlier attempt has finished the wait, the handler completes its job. */
-export type Outcome = 'complete' | 'retry' | 'giveUp' | Wait;
+export type Outcome = 'complete' | 'completeAndPay' | 'retry' | 'giveUp' | Wait;
 
 /** `at` picks one of the running handlers, or one of the jobs. */
 export type Operation =
-  | { readonly kind: 'write' | 'put' | 'delete'; readonly version: Version }
+  | { readonly kind: 'write' | 'put' | 'putAndPay' | 'delete'; readonly version: Version }
   | { readonly kind: 'define'; readonly options: Options }
   | { readonly kind: 'claim'; readonly worker: WorkerSettings }
-  | { readonly kind: 'step' | 'join' | 'signal' | 'transact' | 'redrive'; readonly at: number }
+  | { readonly kind: 'step' | 'pay' | 'signal' | 'transact' | 'overdraw' | 'redrive'; readonly at: number }
   | { readonly kind: 'finish'; readonly at: number; readonly outcome: Outcome }
   | { readonly kind: 'stop' | 'cancel'; readonly at: number; readonly byId: boolean }
-  | { readonly kind: 'killWorkers' | 'restartServer' };
+  | { readonly kind: 'killWorkers' | 'restartServer' | 'split' };
 
 const { constantFrom: oneOf, record } = fc;
 const flag = fc.boolean();
 const rarely = oneOf(false, false, true);
 const at = fc.nat(11);
-const outcome = oneOf('complete', 'retry', 'retry', 'giveUp', 'sleep', 'waitForOne', 'waitForTwo');
+const outcome = oneOf('complete', 'completeAndPay', 'retry', 'retry', 'giveUp', 'sleep', 'waitForOne', 'waitForTwo', 'takeSignal');
 
 const limited = oneOf<Scope[]>(['perKey'], ['total'], ['perKey', 'total']);
 const unlimited = oneOf<Scope[]>([]);
@@ -100,7 +104,8 @@ const version = record({
   priority: oneOf(-1, 0, 0, 5),
   isLarge: flag,
   isDelayed: rarely,
-  replaces: oneOf('no', 'no', 'no', 'no', 'yes', 'withMaxDelay'),
+  hasLease: rarely,
+  debounces: oneOf('no', 'no', 'yes', 'withMaxDelay'),
 });
 
 const worker = record({
@@ -113,21 +118,21 @@ const worker = record({
 
 const operation: fc.Arbitrary<Operation> = fc.oneof(
   { weight: 14, arbitrary: record({ kind: oneOf('write'), version }) },
-  { weight: 8, arbitrary: record({ kind: oneOf('put', 'put', 'put', 'put', 'delete'), version }) },
+  { weight: 8, arbitrary: record({ kind: oneOf('put', 'put', 'putAndPay', 'putAndPay', 'delete'), version }) },
   { weight: 1, arbitrary: record({ kind: oneOf('define'), options: record(options) }) },
   { weight: 14, arbitrary: record({ kind: oneOf('claim'), worker }) },
-  { weight: 8, arbitrary: record({ kind: oneOf('step', 'step', 'join'), at }) },
+  { weight: 8, arbitrary: record({ kind: oneOf('step', 'step', 'pay'), at }) },
   { weight: 12, arbitrary: record({ kind: oneOf('finish'), at, outcome }) },
   { weight: 4, arbitrary: record({ kind: oneOf('signal'), at }) },
-  { weight: 4, arbitrary: record({ kind: oneOf('transact', 'redrive'), at }) },
+  { weight: 7, arbitrary: record({ kind: oneOf('transact', 'transact', 'overdraw', 'redrive'), at }) },
   { weight: 3, arbitrary: record({ kind: oneOf('stop', 'stop', 'cancel'), at, byId: flag }) },
-  { weight: 3, arbitrary: record({ kind: oneOf('killWorkers', 'killWorkers', 'restartServer') }) },
+  { weight: 4, arbitrary: record({ kind: oneOf('killWorkers', 'killWorkers', 'restartServer', 'split') }) },
 );
 
 export const programs: fc.Arbitrary<Program> = record({
   settings: record({
     ...options,
-    isUnique: rarely,
+    isUnique: flag,
     rate: fc.oneof(unlimited, limited),
     isTogether: flag,
   }),
