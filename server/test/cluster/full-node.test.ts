@@ -46,29 +46,34 @@ test.serial('a server that has just rejected a write is not healthy', async (t) 
   t.regex(out, /^1 problem:\n.* rejects writes: the memory is full/);
 });
 
-test.serial('a full server rejects a transaction whole, and accepts one that only takes [15.1]', async (t) => {
-  const cluster = await ServerCluster.start(1, { arguments: [...small, ...withoutFiles, '--partitions', '4'] });
-  t.teardown(() => cluster.dispose());
-  await using client = await connect(cluster.url());
-  const space = client.space('default');
-  const tags = ['a', 'b', 'c', 'd', 'e', 'f'];
-  await space.write(['count', 0]);
-  let rounds = 0;
-  const fill = async (): Promise<never> => {
-    for (; ; rounds += 1)
-      await space.transact((tx) => {
-        tx.increment(['count', rounds], 1);
-        tx.writeMany(tags.map((tag) => [tag, new Uint8Array(300_000)]));
-      });
-  };
-  t.like(await t.throwsAsync(fill), { reason: 'MEMORY_FULL', definite: true });
-  t.is(await space.count([m.string, m.bytes]), rounds * tags.length);
-  await space.transact(async (tx) => {
-    await tx.take(['count', rounds]);
-    for (const tag of tags) await tx.take([tag, m.bytes]);
-  });
-  t.is(await space.count(), (rounds - 1) * tags.length);
-});
+test.serial(
+  'a full server rejects a transaction whole, and accepts one that only takes [15.1]',
+  async (t) => {
+    const cluster = await ServerCluster.start(1, {
+      arguments: [...small, ...withoutFiles, '--partitions', '4'],
+    });
+    t.teardown(() => cluster.dispose());
+    await using client = await connect(cluster.url());
+    const space = client.space('default');
+    const tags = ['a', 'b', 'c', 'd', 'e', 'f'];
+    await space.write(['count', 0]);
+    let rounds = 0;
+    const fill = async (): Promise<never> => {
+      for (; ; rounds += 1)
+        await space.transact((tx) => {
+          tx.increment(['count', rounds], 1);
+          tx.writeMany(tags.map((tag) => [tag, new Uint8Array(300_000)]));
+        });
+    };
+    t.like(await t.throwsAsync(fill), { reason: 'MEMORY_FULL', definite: true });
+    t.is(await space.count([m.string, m.bytes]), rounds * tags.length);
+    await space.transact(async (tx) => {
+      await tx.take(['count', rounds]);
+      for (const tag of tags) await tx.take([tag, m.bytes]);
+    });
+    t.is(await space.count(), (rounds - 1) * tags.length);
+  },
+);
 
 test.serial('neither missing replicas nor drains overfill a small node [6.25]', async (t) => {
   const cluster = await ServerCluster.start(2, { arguments: withoutFiles });

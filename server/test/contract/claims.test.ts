@@ -143,11 +143,12 @@ test('a worker that dies loses its claim, and its late result is rejected [5.2, 
   t.true(again.revision > old.revision);
   const late = await bare.failure(methods.commit, completeRequest(old, tuple('done', 1)));
   t.is(late.reason, 'CLAIM_LOST');
-  for (const outcome of [
+  const outcomes: contract.SettleRequestOutcomeInit[] = [
     { kind: 'fail', value: { reason: 'late' } },
     { kind: 'release', value: {} },
     { kind: 'extend', value: { seconds: 9 } },
-  ] satisfies contract.SettleRequestOutcomeInit[]) {
+  ];
+  for (const outcome of outcomes) {
     const failure = await bare.failure(methods.settle, settleRequest(old, outcome));
     t.is(failure.reason, 'CLAIM_LOST');
   }

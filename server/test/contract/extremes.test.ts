@@ -1,15 +1,14 @@
 /** Empty and very large values, which the messages between nodes and the log must carry, or never get. */
 import { t as m } from '@tuplet/client';
-import { durationMsMax, durationOfMs, manyMax } from '@tuplet/proto';
+import { durationMsMax, durationOfMs } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import test from 'ava';
 import { present } from '../../src/base/assert.ts';
 import { decodeCursor, encodeCursor } from '../../src/node/notify/cursor.ts';
-import { template, tuple } from '../router/bench.ts';
+import { tuple } from '../router/bench.ts';
 import { BareWorker } from './bare-worker.ts';
 import { fromNow, jobs, startHouse } from './house.ts';
 
-const { methods } = contract.TupleSpaceService;
 const admin = contract.AdminService.methods;
 
 test('the second page of all partitions without an order follows the first [3.40]', async (t) => {

@@ -256,7 +256,8 @@ test('a view has the progress that a worker has saved [8.2]', async (t) => {
     onChange: (tuple) => changes.push(tuple?.[1]),
   });
   const claim = await space.claim(['job', m.string, 1]);
-  for (const page of ['page 2', 'page 3']) await claim.transact(page, (tx) => tx.put(['job', page, 1]));
+  for (const page of ['page 2', 'page 3'])
+    await claim.transact(page, (tx) => tx.put(['job', page, 1]));
   await caughtUp(space, view);
   t.deepEqual(view.get(1), ['job', 'page 3', 1]);
   t.deepEqual(changes, ['page 2', 'page 3', 'marker']);

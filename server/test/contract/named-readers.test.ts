@@ -319,7 +319,8 @@ test('a space that causes events faster than they become tuples is slowed down, 
     try {
       const { found } = await bare.call(methods.takeMany, take);
       const outcome = { kind: 'release', value: {} } as const;
-      for (const claim of found) await bare.call(methods.settle, { space: take.space, claim, outcome });
+      for (const claim of found)
+        await bare.call(methods.settle, { space: take.space, claim, outcome });
     } catch (error) {
       errors = String(error);
     }

@@ -4,7 +4,15 @@ import * as contract from '@tuplet/proto/contract';
 import { Outcome, TupleState } from '@tuplet/proto/contract';
 import test from 'ava';
 import { any, template, tuple } from '../router/bench.ts';
-import { BareSession, countOf, fromNow, ifExists, jobs, startHouse } from './house.ts';
+import {
+  advanceUntil,
+  BareSession,
+  countOf,
+  fromNow,
+  ifExists,
+  jobs,
+  startHouse,
+} from './house.ts';
 
 const { methods } = contract.TupleSpaceService;
 /** Ids contain their partition above this value. */
@@ -288,7 +296,11 @@ test('by default, counts and reads include claimed, delayed and dead tuples [3.1
     t.is(await space.count(job, { states: [state] }), 1, state);
   t.deepEqual([await space.count(job), await space.count()], [4, 4]);
   t.is((await space.readMany(job)).length, 4);
-  t.deepEqual(await space.readMany(job, { states: ['ready'] }), [['job', 3]], 'a limit hides no job');
+  t.deepEqual(
+    await space.readMany(job, { states: ['ready'] }),
+    [['job', 3]],
+    'a limit hides no job',
+  );
   t.is(await space.increment(['job', 4], 1), 5, 'a delayed tuple is not busy');
 });
 

@@ -1,6 +1,6 @@
 /** Quotas of spaces over a real node (semantics 10.10 and 10.11). */
 
-import { connect, t as m, metaOf, TupletError } from '@tuplet/client';
+import { t as m, metaOf, TupletError } from '@tuplet/client';
 import { TupleSpaceService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { template, tuple } from '../router/bench.ts';
@@ -32,7 +32,11 @@ test('a full space rejects writes and changes nothing, until a take makes room [
   const told =
     /space jobs is full: it has 3 tuples, and 1 more would exceed its quota of 3; take tuples, or raise the quota with `tuplet space set jobs --max-tuples NUMBER`/;
   await isFull(t, space.write(['job', 6]), told);
-  await isFull(t, space.transact((tx) => tx.write(['new', 1])), /quota of 3/);
+  await isFull(
+    t,
+    space.transact((tx) => tx.write(['new', 1])),
+    /quota of 3/,
+  );
   await space.take(['job', m.int]);
   const two = space.writeMany([
     ['job', 7],

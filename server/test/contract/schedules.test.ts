@@ -150,7 +150,10 @@ test('only the call that creates schedules can write one [11.9]', async (t) => {
   await t.throwsAsync(space.schedules.set('outer', { every: 1_000 }, planted), {
     message: /a schedule cannot write schedules/,
   });
-  await t.throwsAsync(space.transact((tx) => tx.write(planted)), reserved);
+  await t.throwsAsync(
+    space.transact((tx) => tx.write(planted)),
+    reserved,
+  );
   await node.advance(3_000);
   t.is(await space.takeIfExists(['tick']), undefined);
 });

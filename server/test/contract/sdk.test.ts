@@ -4,7 +4,6 @@ import {
   connect,
   float,
   t as m,
-  metaOf,
   type Space,
   Timestamp,
   TupletError,

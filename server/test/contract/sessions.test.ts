@@ -167,7 +167,12 @@ test('a resent change returns its first result, even after a restart [4.11]', as
       bare.call(methods.write, { space: jobs, tuple: tuple('a', 1), operation: operation(1) }),
       commit(2, { kind: 'put', value: { tuple: tuple('b', 1, 'new') } }),
       commit(3, { kind: 'increment', value: increment }),
-      commit(4, ...['d', 'h', 'i'].map((tag) => ({ kind: 'write', value: { tuple: tuple(tag, 1) } }) as const)),
+      commit(
+        4,
+        ...['d', 'h', 'i'].map(
+          (tag) => ({ kind: 'write', value: { tuple: tuple(tag, 1) } }) as const,
+        ),
+      ),
       bare.call(methods.writeMany, {
         space: jobs,
         items: ['e', 'f', 'g'].map((tag) => ({ tuple: tuple(tag, 1) })),
@@ -271,7 +276,10 @@ test('changes of a large tuple do not make retries of other requests act twice [
   await bare.call(methods.write, { space: jobs, tuple: tuple('job', 'x'.repeat(1_000_000), 0) });
   const value = { template: template('job', any, any), field: 2, delta: encodeValue(1) };
   const increment = (count: number) =>
-    bare.call(methods.commit, { ...commitOf({ kind: 'increment', value }), operation: by(`${count}`) });
+    bare.call(methods.commit, {
+      ...commitOf({ kind: 'increment', value }),
+      operation: by(`${count}`),
+    });
   const sums = [];
   for (let count = 0; count < 10; count += 1) sums.push(await increment(count));
   t.deepEqual(await bare.call(methods.write, write), first);

@@ -1,6 +1,6 @@
 /** Long work that continues where it stopped: saved progress and steps (semantics 5.20, 5.21 and 15.9). */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { type Claim, float, t as m, metaOf, type Space, TupletError } from '@tuplet/client';
+import { type Claim, float, t as m, metaOf, type Space } from '@tuplet/client';
 import { decodeValue, encodeValue } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';

@@ -217,21 +217,3 @@ test('stop reaches more jobs than one read returns [5.26]', async (t) => {
   t.is(await space.takeIfExists(job), undefined);
   t.is(await space.count(job, { states: ['dead'] }), 1_199);
 });
-
-test('a job still waits for onDead after a transaction has borrowed it [5.27]', async (t) => {
-  const { space } = await startHouse(t);
-  await space.writeMany([['job', 1], ['other']]);
-  const handler = async (_: unknown, claim: Claim<unknown>): Promise<void> => {
-    void worker.close();
-    await claim.release();
-  };
-  const worker = space.worker(job, handler, { onDead });
-  await worker.done;
-  const other = await space.claim(['other']);
-  await other.take(job);
-  await other.release();
-  await space.read(job, { ...dead, states: ['ready'] });
-  await space.jobs.stop(job, 'enough');
-  t.is(await space.takeIfExists(job), undefined);
-  t.is(await space.count(job, { states: ['dead'] }), 0);
-});

@@ -1,8 +1,7 @@
 /** Small requests that would cause much work, or a large log entry (semantics 10.15). */
-import { once } from 'node:events';
 import { t as m, metaOf } from '@tuplet/client';
 import { encodeTemplate, encodeTuple, matching } from '@tuplet/proto';
-import { TupleSpaceService, TupleState } from '@tuplet/proto/contract';
+import { TupleSpaceService } from '@tuplet/proto/contract';
 import test from 'ava';
 import { commitOf, startHouse } from './house.ts';
 
@@ -19,11 +18,14 @@ test('small puts cannot replace any number of large records in one step [10.15]'
   for (const key of keys) await space.put(['doc', key, new Uint8Array(1_000_000)]);
   await space.write(['job']);
   const claim = await space.claim(['job']);
-  await t.throwsAsync(claim.complete((tx) => {
- for (const key of keys) tx.put(['doc', key, 'small']);
-}), {
-    message: /would touch at least \d+ bytes .* limit 16777216/,
-  });
+  await t.throwsAsync(
+    claim.complete((tx) => {
+      for (const key of keys) tx.put(['doc', key, 'small']);
+    }),
+    {
+      message: /would touch at least \d+ bytes .* limit 16777216/,
+    },
+  );
   t.is(await space.count(['doc', m.int, m.bytes]), 20);
 });
 

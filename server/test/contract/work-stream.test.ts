@@ -272,7 +272,7 @@ test('a batch does not wait until the deadline of a job [14.5]', async (t) => {
   const start = { claim: { batch: 9, deadline: { seconds: 60 } }, batchWait: { seconds: 90 } };
   const worker = new BareWorker(t, node.address, start);
   await space.read(['job'], { states: ['claimed'], waitMs: Infinity });
-  t.is(await worker.settle(await advanceUntil(node, worker.job())), undefined);
+  t.is(await worker.complete(await advanceUntil(node, worker.job())), undefined);
 });
 
 test('a batch that is full at once has only its own timeout [14.8]', async (t) => {

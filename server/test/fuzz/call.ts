@@ -117,7 +117,7 @@ export function describe({ rpc, parts, damage }: Call): string {
     let value: string = content.kind;
     if (content.kind === 'message') value = `{${content.parts.map(print).join(' ')}}`;
     if (content.kind === 'number') value = String(content.number);
-    if (content.kind === 'answer') 
+    if (content.kind === 'answer')
       value = `${content.rpc}.${content.name}[-${content.age}]${content.damage ? ' (forged)' : ''}`;
     if (content.kind === 'text') {
       const { head, pad, count } = content;

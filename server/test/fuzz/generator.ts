@@ -66,7 +66,12 @@ export const opening: readonly Call[] = [
     max: 20,
     claim: { timeout: { seconds: 60 } },
   }),
-  literalCall('Get', { space, tag: { string_value: 'record' }, keys: { int_value: 1 }, transaction: {} }),
+  literalCall('Get', {
+    space,
+    tag: { string_value: 'record' },
+    keys: { int_value: 1 },
+    transaction: {},
+  }),
   literalCall('Count', { space, template: pattern({ any: {} }), transaction: {} }),
   literalCall('ReadMany', {
     space,
@@ -196,7 +201,9 @@ export class CallGenerator {
     const checks = this.#sometimesForged({ kind: 'answer', rpc: rpc.name, name: 'check', age: 0 });
     if (random.chance(1, 4))
       return literalCall('Settle', { space, claim: this.#claim() ?? {}, wait: { checks } });
-    const changes: object[] = Array.from({ length: random.below(4) }, () => this.#message('Change', 2));
+    const changes: object[] = Array.from({ length: random.below(4) }, () =>
+      this.#message('Change', 2),
+    );
     if (rpc.name === 'ReadMany' && random.chance(1, 2)) changes.unshift({ take: checks });
     return literalCall('Commit', { space, transaction: { checks, changes } });
   }
@@ -215,7 +222,9 @@ export class CallGenerator {
   /** Random fields would rarely make a valid transaction for a read, or one that completes a worker's job. */
   #transaction(name: string, depth: number): object {
     const random = this.#random;
-    const changes: object[] = Array.from({ length: random.below(3) }, () => this.#message('Change', depth + 1));
+    const changes: object[] = Array.from({ length: random.below(3) }, () =>
+      this.#message('Change', depth + 1),
+    );
     if (name !== 'commit') return { changes, conflicts: random.below(3) };
     const checks = random.chance(1, 2) ? this.#answer('check') : undefined;
     return {

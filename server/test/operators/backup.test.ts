@@ -232,7 +232,8 @@ test.serial(
       checkBank(t, tuplesIn(await contentsOf(t, `tuplet://${server.address}`)));
       // This needs each account, so all transactions that were open must have ended.
       await space.transact((tx) => {
-        for (let each = 0; each < accounts; each += 1) tx.increment(['account', each, field.int], 2, 0);
+        for (let each = 0; each < accounts; each += 1)
+          tx.increment(['account', each, field.int], 2, 0);
       });
       checkBank(t, tuplesIn(await contentsOf(t, `tuplet://${server.address}`)));
       await server.dispose();

@@ -45,9 +45,11 @@ async function work(space: Space, seconds: number, times: Times): Promise<void> 
     const taken = space.take(['job', n, formal.any]);
     await times.of(space.write(['job', n, { path: '/a.png' }]));
     await taken;
-    await times.of(space.transact(async (tx) => {
+    await times.of(
+      space.transact(async (tx) => {
         if ((await tx.read(['state', formal.int])) === undefined) tx.write(['state', 0]);
-      }));
+      }),
+    );
     await times.of(space.increment(['state', formal.int], 1));
     await times.of(space.read(['state', formal.int]));
     await next;

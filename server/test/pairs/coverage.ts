@@ -69,6 +69,8 @@ export class PairCoverage {
         jobs: all.filter((met) => met.has(one) && met.has(other)).length,
       })),
     );
-    return pairs.filter(({ pair }) => !impossible.has(pair)).sort((one, other) => one.jobs - other.jobs);
+    return pairs
+      .filter(({ pair }) => !impossible.has(pair))
+      .sort((one, other) => one.jobs - other.jobs);
   }
 }

@@ -170,12 +170,12 @@ class Driver {
       (job) => `${short(tupleOf(job))}: ${model.state(job)}, ${job.errors + job.crashes} failures`,
     );
     deepEqual(actual, expected);
-    deepEqual(
-      numbers('signal').sort(),
-      model.signals.map(([, , number]) => number).sort(),
-    );
+    deepEqual(numbers('signal').sort(), model.signals.map(([, , number]) => number).sort());
     deepEqual(numbers('result').sort(), model.results.toSorted());
-    deepEqual(numbers('account'), accounts.map(() => model.balance));
+    deepEqual(
+      numbers('account'),
+      accounts.map(() => model.balance),
+    );
     if (model.settings.isUnique) await this.#compareKeys();
     return model.jobs.map((job) => `${job.number} ${model.state(job)}`).join(', ');
   }
@@ -227,7 +227,10 @@ class Driver {
 
   async #write(number: number, version: Version): Promise<Affected> {
     const { model } = this;
-    const write = this.#space.write(tupleOf({ ...version, number, revision: number }), writeOptions(version));
+    const write = this.#space.write(
+      tupleOf({ ...version, number, revision: number }),
+      writeOptions(version),
+    );
     const isDuplicate = model.settings.isUnique && model.matches(version).length > 0;
     equal(await succeeds(write, ['KEY_EXISTS']), !isDuplicate);
     if (isDuplicate) return model.matches(version);
@@ -235,7 +238,11 @@ class Driver {
     return model.jobs.slice(-1);
   }
 
-  async #changeByKey(how: 'put' | 'putAndPay' | 'delete', number: number, version: Version): Promise<Affected> {
+  async #changeByKey(
+    how: 'put' | 'putAndPay' | 'delete',
+    number: number,
+    version: Version,
+  ): Promise<Affected> {
     const { model } = this;
     const jobs = model.matches(version);
     const [job] = jobs;
@@ -331,7 +338,10 @@ class Driver {
       pay(tx);
       return job.number;
     });
-    const hasPaid = await step.then(() => true, () => false);
+    const hasPaid = await step.then(
+      () => true,
+      () => false,
+    );
     const expected = this.model.pay(claim, job);
     if (!isSkipped) equal(hasPaid, expected);
     return expected ? [job] : [];
@@ -359,7 +369,10 @@ class Driver {
       ok(found ? job : allowed.length === 0, `the take has found ${found?.[4]}`);
       if (job === undefined) return;
       const kept = model.settings.isUnique ? job.number : number;
-      tx.write(tupleOf({ ...job, isUrgent: true, number: kept, revision: number }), writeOptions(job));
+      tx.write(
+        tupleOf({ ...job, isUrgent: true, number: kept, revision: number }),
+        writeOptions(job),
+      );
       pay(tx);
       if (overdraws) tx.increment(['account', 3, t.atLeast(1_000)], 2, -1_000);
     };
@@ -414,7 +427,10 @@ function pick<Item>(items: readonly Item[], at: number): Item | undefined {
 }
 
 function writeOptions({ isDelayed, hasLease }: Version): PutOptions {
-  return { ...(isDelayed && { delayMs: times.delayMs }), ...(hasLease && { leaseMs: times.leaseMs }) };
+  return {
+    ...(isDelayed && { delayMs: times.delayMs }),
+    ...(hasLease && { leaseMs: times.leaseMs }),
+  };
 }
 
 function putOptions(version: Version): PutOptions {

@@ -1,6 +1,14 @@
 /** A real worker whose handler runs once, and does only what the test tells it. */
 import { setImmediate as turn } from 'node:timers/promises';
-import { type BatchSteps, type Claim, Failure, type Space, type Transaction, t, type Worker } from '@tuplet/client';
+import {
+  type BatchSteps,
+  type Claim,
+  Failure,
+  type Space,
+  type Transaction,
+  t,
+  type Worker,
+} from '@tuplet/client';
 import { failuresMax, type Outcome, times, type WorkerSettings } from './programs.ts';
 
 /** The fields of a job: tag, tenant, page, whether it is urgent, its number, a text with its version, and its priority. */

@@ -154,7 +154,8 @@ export class Model {
 
   #debounce(job: Job): void {
     const hasMax = job.debounces === 'withMaxDelay';
-    const firstMs = job.restart?.sinceMs ?? (job.wasTaken || job.ending ? this.#nowMs : job.writtenMs);
+    const firstMs =
+      job.restart?.sinceMs ?? (job.wasTaken || job.ending ? this.#nowMs : job.writtenMs);
     const sinceMs = hasMax ? firstMs : this.#nowMs;
     const dueMs = this.#nowMs + (job.isDelayed ? times.delayMs : 0);
     job.restart = { sinceMs, dueMs: Math.min(dueMs, hasMax ? sinceMs + times.maxDelayMs : dueMs) };
@@ -212,7 +213,10 @@ export class Model {
   /** Semantics 15.10: the jobs of a tenant that a transaction can take next. */
   takeable(tenant: string): Job[] {
     const isOpen = ({ ending, deadlineMs = Infinity }: Job) => !ending && deadlineMs > this.#nowMs;
-    return this.#next(false, this.jobs.filter((job) => job.tenant === tenant && isOpen(job)));
+    return this.#next(
+      false,
+      this.jobs.filter((job) => job.tenant === tenant && isOpen(job)),
+    );
   }
 
   /** A transaction takes a job, writes it again, and pays. Only a record keeps its place (15.5). */
@@ -239,7 +243,8 @@ export class Model {
       const wasCrossed = failsAlone && this.#isInterrupted(job) && unfailed.includes(job);
       if (aborted.includes(job) || wasCrossed) this.#return(job);
       else if (outcome === 'retry') this.#fail(job, 'errors', this.#nowMs + times.retryMs);
-      else if (outcome === 'completeAndPay' || outcome === 'takeSignal') this.#commit(job, outcome, together);
+      else if (outcome === 'completeAndPay' || outcome === 'takeSignal')
+        this.#commit(job, outcome, together);
       else if (outcome !== 'complete' && together > 1) {
         // The batch fails as a whole, or a job with a wait of its own must run alone (5.25).
         job.batchMax = outcome === 'giveUp' ? Math.ceil(together / 4) : 1;

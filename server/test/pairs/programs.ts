@@ -76,7 +76,10 @@ export type Operation =
   | { readonly kind: 'write' | 'put' | 'putAndPay' | 'delete'; readonly version: Version }
   | { readonly kind: 'define'; readonly options: Options }
   | { readonly kind: 'claim'; readonly worker: WorkerSettings }
-  | { readonly kind: 'step' | 'pay' | 'signal' | 'transact' | 'overdraw' | 'redrive'; readonly at: number }
+  | {
+      readonly kind: 'step' | 'pay' | 'signal' | 'transact' | 'overdraw' | 'redrive';
+      readonly at: number;
+    }
   | { readonly kind: 'finish'; readonly at: number; readonly outcome: Outcome }
   | { readonly kind: 'stop' | 'cancel'; readonly at: number; readonly byId: boolean }
   | { readonly kind: 'killWorkers' | 'restartServer' | 'split' };
@@ -85,7 +88,17 @@ const { constantFrom: oneOf, record } = fc;
 const flag = fc.boolean();
 const rarely = oneOf(false, false, true);
 const at = fc.nat(11);
-const outcome = oneOf('complete', 'completeAndPay', 'retry', 'retry', 'giveUp', 'sleep', 'waitForOne', 'waitForTwo', 'takeSignal');
+const outcome = oneOf(
+  'complete',
+  'completeAndPay',
+  'retry',
+  'retry',
+  'giveUp',
+  'sleep',
+  'waitForOne',
+  'waitForTwo',
+  'takeSignal',
+);
 
 const limited = oneOf<Scope[]>(['perKey'], ['total'], ['perKey', 'total']);
 const unlimited = oneOf<Scope[]>([]);
@@ -118,15 +131,24 @@ const worker = record({
 
 const operation: fc.Arbitrary<Operation> = fc.oneof(
   { weight: 14, arbitrary: record({ kind: oneOf('write'), version }) },
-  { weight: 8, arbitrary: record({ kind: oneOf('put', 'put', 'putAndPay', 'putAndPay', 'delete'), version }) },
+  {
+    weight: 8,
+    arbitrary: record({ kind: oneOf('put', 'put', 'putAndPay', 'putAndPay', 'delete'), version }),
+  },
   { weight: 1, arbitrary: record({ kind: oneOf('define'), options: record(options) }) },
   { weight: 14, arbitrary: record({ kind: oneOf('claim'), worker }) },
   { weight: 8, arbitrary: record({ kind: oneOf('step', 'step', 'pay'), at }) },
   { weight: 12, arbitrary: record({ kind: oneOf('finish'), at, outcome }) },
   { weight: 4, arbitrary: record({ kind: oneOf('signal'), at }) },
-  { weight: 7, arbitrary: record({ kind: oneOf('transact', 'transact', 'overdraw', 'redrive'), at }) },
+  {
+    weight: 7,
+    arbitrary: record({ kind: oneOf('transact', 'transact', 'overdraw', 'redrive'), at }),
+  },
   { weight: 3, arbitrary: record({ kind: oneOf('stop', 'stop', 'cancel'), at, byId: flag }) },
-  { weight: 4, arbitrary: record({ kind: oneOf('killWorkers', 'killWorkers', 'restartServer', 'split') }) },
+  {
+    weight: 4,
+    arbitrary: record({ kind: oneOf('killWorkers', 'killWorkers', 'restartServer', 'split') }),
+  },
 );
 
 export const programs: fc.Arbitrary<Program> = record({
