@@ -342,11 +342,11 @@ class Claim:
     async def _end_in_session(self, commit: Any, outcome: dict[str, Any]) -> Any:
         if commit:
             failure = await error_in(self._space._commit(commit, timeout=_SETTLE_SECONDS))
-            if failure and failure.reason == "TUPLE_STOPPED":
+            if failure and failure.reason == "TUPLE_STOPPED" and _is_loss(failure):
                 await self._space._settle(self._stored, release={})
         else:
             failure = await self._space._settle(self._stored, timeout=_SETTLE_SECONDS, **outcome)
-        if failure and failure.reason not in _LOST:
+        if failure and not _is_loss(failure):
             self._has_ended = False  # The program can still end it in another way.
         else:
             self._space._client._sessions.forget(self._stored)
@@ -354,7 +354,7 @@ class Claim:
 
     async def _confirm(self, reply: Awaitable[TupletError | None]) -> None:
         if error := await asyncio.shield(reply):
-            if error.reason in _LOST and not self.lost:
+            if _is_loss(error) and not self.lost:
                 self.lost = error
             raise error
 
@@ -450,3 +450,8 @@ class SyncBatch(tuple[SyncClaim, ...]):
 
     def step(self, name: str, run: Callable[..., Any]) -> Any:
         return self[0]._block(Batch(each._inner for each in self).step, name, run)
+
+
+def _is_loss(error: TupletError) -> bool:
+    """The later changes of a commit can complete other claims."""
+    return error.reason in _LOST and not error._change

@@ -38,6 +38,7 @@ import type { Claim, SleepOptions, WaitForOptions } from './claim.ts';
 import {
   type ClaimLink,
   type ClaimWorker,
+  isAboutLaterChange,
   leavesClaim,
   shortReason,
   toVersion,
@@ -138,6 +139,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   /** Notes what the error of a call says about the claim, and returns the error for the program. */
   #learn(error: unknown): TupletError {
     const failure = TupletError.from(error);
+    if (isAboutLaterChange(failure)) return failure;
     if (hasEnded(failure) || failure.reason === 'TUPLE_STOPPED') this.interrupt(failure);
     const cause = this.#interruption;
     const isCancelled = cause instanceof TupletError && cause.reason === 'TUPLE_CANCELLED';
@@ -429,7 +431,8 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
       () => this.#link.ended?.(true),
       (error) => {
         const failure = this.#learn(error);
-        const isOver = hasEnded(failure) || failure.reason === 'TUPLE_STOPPED';
+        const isOver =
+          (hasEnded(failure) || failure.reason === 'TUPLE_STOPPED') && !isAboutLaterChange(failure);
         // If the end of a worker's job is rejected, its node fails the job.
         if (isOver || (this.#link.worker !== undefined && !leavesClaim(failure)))
           this.#link.ended?.(false);

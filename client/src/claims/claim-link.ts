@@ -40,6 +40,11 @@ export function leavesClaim({ reason }: TupletError): boolean {
   );
 }
 
+/** Whether a later change of a commit has failed. Its CLAIM_LOST or TUPLE_STOPPED is then about another claim. */
+export function isAboutLaterChange({ field = '' }: TupletError): boolean {
+  return /changes\[[1-9]/.test(field);
+}
+
 /** What only the claim of a worker can do. */
 export interface ClaimWorker {
   /** Whether the servers must know of a step before it begins. */

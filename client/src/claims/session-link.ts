@@ -8,7 +8,7 @@ import type { Session } from '../engine/session.ts';
 import type { TupletError } from '../error.ts';
 import { ActiveClaim, hasEnded } from './active-claim.ts';
 import type { ClaimCalls } from './claim-calls.ts';
-import { type ClaimLink, toVersion } from './claim-link.ts';
+import { type ClaimLink, isAboutLaterChange, toVersion } from './claim-link.ts';
 
 /** Only a claim that lasts longer than this many ms is watched, because that needs a call. */
 const watchAfterMs = 100;
@@ -57,7 +57,7 @@ export class SessionLink implements ClaimLink {
     return this.#explained(this.#space.calls.commit(transaction, options)).then(
       () => undefined,
       async (error: TupletError) => {
-        if (error.reason === 'TUPLE_STOPPED') await this.#release();
+        if (error.reason === 'TUPLE_STOPPED' && !isAboutLaterChange(error)) await this.#release();
         throw error;
       },
     );

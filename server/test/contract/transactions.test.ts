@@ -440,3 +440,35 @@ test('a commit cannot complete a claim twice [15.8]', async (t) => {
   t.is((await errorOf(t, twice)).reason, 'CLAIM_LOST');
   t.is(await space.count(), 1);
 });
+
+test('a claim continues if its completion fails because another claim has ended [15.8]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.writeMany([
+    ['order', 1],
+    ['machine', 1],
+  ]);
+  const [order, machine] = [await space.claim(['order', 1]), await space.claim(['machine', 1])];
+  await space.cancel(['machine', 1]);
+  t.is(
+    (
+      await errorOf(
+        t,
+        order.complete((tx) => tx.complete(machine)),
+      )
+    ).reason,
+    'CLAIM_LOST',
+  );
+  await order.complete();
+  t.is(await space.count(), 0);
+});
+
+testInLayouts(
+  'a job can be replaced by one result, however full its space is [10.10]',
+  async (t, { client, space }) => {
+    await space.writeMany(range(8).map((key) => ['order', key]));
+    await client.admin.setSpaceQuotas(bank.name, { maxTuples: 1 });
+    for (const key of range(8))
+      await (await space.claim(['order', key])).complete([['record', key]]);
+    t.is(await space.count(['record', m.int]), 8);
+  },
+);

@@ -159,7 +159,7 @@ export class Quotas {
     growth: TupleUse,
     share: number,
   ): RequestRejection | undefined {
-    if (growth.tuples + growth.bytes === 0) return undefined;
+    if (growth.tuples <= 0 && growth.bytes <= 0) return undefined;
     const use = this.#useOf(id);
     const groups = this.#options.groups().filter(({ epoch }) => epoch !== undefined);
     const handed = sumOf(groups.map(({ state }) => state.tuples.handedIn(id)));
@@ -172,7 +172,7 @@ export class Quotas {
       // There is room as soon as a take has succeeded, before its client acknowledges the tuples.
       // But clients that never do so must not fill the server.
       const excess = Math.max(0, handed[unit] - max);
-      if (max === 0 || adds === 0) continue;
+      if (max === 0 || adds <= 0) continue;
       const fix = `raise the quota with \`tuplet space set ${name} ${option} NUMBER\``;
       if (adds > max) {
         const message = `${adds} ${unit} can never fit into space ${name}, whose quota is ${max}; write fewer at once, or ${fix}`;

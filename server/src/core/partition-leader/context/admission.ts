@@ -128,12 +128,18 @@ export function rejectionOfChange(
   return rejection ?? (operation?.kind === 'session' ? sessionBusy(context, operation) : undefined);
 }
 
-/** Returns why the node or the space has no room for a change, or undefined. */
+/** Returns why the node or the space has no room for a change, or undefined. `freed`: in other partitions. */
 export function rejectionOfGrowth(
   context: LeaderContext,
   growth: Growth,
+  freed?: Pick<Growth, 'tuples' | 'bytes'>,
 ): RequestRejection | undefined {
-  return lackOfRoomFor(context, growth) ?? context.ports.overQuota(growth);
+  const net = freed && {
+    ...growth,
+    tuples: growth.tuples - freed.tuples,
+    bytes: growth.bytes - freed.bytes,
+  };
+  return lackOfRoomFor(context, growth) ?? context.ports.overQuota(net ?? growth);
 }
 
 /** Returns why a take cannot get tuples here, or undefined. */

@@ -98,7 +98,12 @@ export class Coordinator {
     const { changes: requested = [], reads = [] } = parts[0] ?? {};
     const { changes, missing } = withoutMovedClaims(this.#context, requested);
     const isWork = parts.some((part) => part.changes.some(({ action }) => action.kind === 'claim'));
-    const own = { space, age, changes, reads, isWork, sent, isCancelled: false };
+    // Until the others have voted, they may free any amount.
+    const freed =
+      parts.length > 1
+        ? { tuples: Number.POSITIVE_INFINITY, bytes: Number.POSITIVE_INFINITY }
+        : undefined;
+    const own = { space, age, changes, reads, isWork, sent, freed, isCancelled: false };
     const attempt: Attempt = {
       sent,
       change,
@@ -133,6 +138,7 @@ export class Coordinator {
 
   #askOthers(attempt: Attempt, own: ReadyPart): void {
     const others = attempt.change.parts.slice(1);
+    attempt.own.freed = undefined;
     this.#ask(attempt, others);
     if (own.part.checks?.templates.length && attempt.open.size > 0) this.#prepareOwn(attempt);
   }
@@ -194,6 +200,11 @@ export class Coordinator {
     if (attempt === undefined || !attempt.open.delete(from)) return;
     if (verdict.kind !== 'prepared') this.#refuse(attempt, verdict, from);
     else {
+      const { tuples = 0, bytes = 0 } = attempt.own.freed ?? {};
+      attempt.own.freed = {
+        tuples: tuples + verdict.freedTuples,
+        bytes: bytes + verdict.freedBytes,
+      };
       attempt.missing.push(...verdict.missing);
       if (attempt.open.size === 0) this.#decideOwn(attempt);
     }

@@ -3,6 +3,7 @@ import type { PartitionId } from '../../../base/ids.ts';
 import type { Prepare, Verdict } from '../../../schema/gen/coordination.ts';
 import type { Intent, PartChange } from '../../../schema/gen/log.ts';
 import { noRow } from '../../partition/store/rows.ts';
+import { removesTuple } from '../../partition/transactions/effects.ts';
 import { nameOf } from '../../partition/transactions/intents.ts';
 import { rejectionOfSpace } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
@@ -119,7 +120,20 @@ export class Participant {
     if (hasTemplates && openReads.allOf(request.space, request.reads) === undefined)
       this.#vote(request, this.#parts.conflict(request));
     else if (handed !== undefined) this.#vote(request, { kind: 'busy', tuple: handed });
-    else this.#vote(request, { kind: 'prepared', missing: request.missing });
+    else
+      this.#vote(request, { kind: 'prepared', missing: request.missing, ...this.#freedBy(intent) });
+  }
+
+  #freedBy(intent: Intent | undefined): { freedTuples: number; freedBytes: number } {
+    const { tuples } = this.#context.state;
+    const rows =
+      intent?.effects.flatMap((effect) =>
+        effect.tuple && removesTuple(effect) ? tuples.rowOf(effect.tuple) : [],
+      ) ?? [];
+    return {
+      freedTuples: rows.length,
+      freedBytes: rows.reduce((sum, row) => sum + tuples.rows.size(row), 0),
+    };
   }
 
   /** Such a tuple could return to the space, and no intent can prevent that. */

@@ -30,6 +30,8 @@ export interface PartRequest extends Pick<RequestedPart, 'changes' | 'reads'> {
   readonly isWork: boolean;
   /** In the home: the call. It counts towards the memory of waiting requests. */
   readonly sent?: SentChange;
+  /** In the home: what the other parts remove. Quotas limit the sum of all parts. */
+  freed?: { readonly tuples: number; readonly bytes: number } | undefined;
   /** Set by the owner when it no longer wants an answer. */
   isCancelled: boolean;
 }
@@ -145,6 +147,7 @@ export class Parts {
     const rejection = rejectionOfGrowth(
       this.#context,
       growthOfEffects(state, footprint, request.isWork),
+      request.freed,
     );
     if (rejection !== undefined) return { kind: 'rejected', ...rejection };
     const locked = footprint.effects.flatMap(({ tuple }) => tuple ?? []);
