@@ -58,7 +58,7 @@ const mistakes: { readonly [mistake: string]: Mistake } = {
   },
   'a call of the space in a transaction': {
     code: `await space.transact(async () => { await space.write(['job', 2]); });`,
-    error: /write: .*transaction.*tx/,
+    error: /space.write was called inside a transaction, .*; use `tx`/,
   },
   'a put without a unique key': {
     code: `await space.put(['user', 1]);`,
