@@ -10,8 +10,7 @@ export const accountTag = 'account';
 export const keyedPaths: readonly string[] = [
   'a unique key rejected a write',
   'an account kept its id',
-  'a result waited for the claim of its key',
-  'a put expected the right revision',
+  'a put found what its transaction had read',
   'a job waited for an older one of its key',
   'jobs reached a total limit',
   'jobs reached the limit of their key',
@@ -23,10 +22,8 @@ type Verdicts = Pick<RunRecord, 'say' | 'count'>;
 export class KeyedBooks extends Books {
   /** By rising version. `setAt` is Infinity if the call had no answer. */
   readonly definitions: { definition: Definition; askedAt: number; setAt: number }[] = [];
-  /** By the unique text of a tuple: the revision that its key must have had, or 0 for none. */
-  readonly expected: Map<string, number> = new Map();
-  /** By the id and revision of a claim: the unique text of the account that it has as its result. */
-  readonly accounts: Map<string, string> = new Map();
+  /** By the unique text of a tuple: the text that its key must have had, or '' for none. */
+  readonly expected: Map<string, string> = new Map();
   /** `unique` is undefined if the key had no tuple. */
   readonly gets: { askedAt: number; key: number; unique: string | undefined }[] = [];
 
@@ -45,8 +42,6 @@ export function checkKeyed(books: KeyedBooks, record: Verdicts, setsClocks: bool
   checkClaims(books, record, jobs);
   if (!setsClocks) checkRates(books, record, jobs);
   const accounts = events.filter(({ tag }) => tag === accountTag);
-  for (const own of groupBy(jobs, ({ key }) => key).values())
-    checkResults(books, record, own, accounts);
   for (const [key, own] of groupBy(accounts, (event) => event.key))
     checkGets(books, record, key, checkUnique(books, record, own));
 }
@@ -89,28 +84,6 @@ function checkClaims(books: KeyedBooks, record: Verdicts, events: readonly ShopE
   }
 }
 
-/** Semantics 7.10: in an ordered key, the result of a job is written before the next job is claimed. */
-function checkResults(
-  books: KeyedBooks,
-  record: Verdicts,
-  events: readonly ShopEvent[],
-  accounts: readonly ShopEvent[],
-): void {
-  const claims = events.filter(({ kind }) => kind === 'claimed');
-  for (const [at, { tuple }] of claims.entries()) {
-    const unique = books.accounts.get(`${tuple.id} ${tuple.revision}`);
-    const written = accounts.find((each) => fieldsOf(each.tuple).unique === unique);
-    const next = claims[at + 1];
-    if (written === undefined || next === undefined || written.seenAt < next.seenAt) continue;
-    const all = books.definitionsIn(books.claimOf(tuple)?.askedAt ?? 0, next.seenAt);
-    if (all.every(({ isOrdered }) => isOrdered))
-      record.say(
-        'order',
-        `job ${next.tuple.id} began before the result of job ${tuple.id} was written`,
-      );
-  }
-}
-
 /** Semantics 7.9. All definitions of a run have the same rates, which must hold across their changes. */
 function checkRates(books: KeyedBooks, record: Verdicts, events: readonly ShopEvent[]): void {
   const [{ definition } = {}] = books.definitions;
@@ -134,43 +107,28 @@ interface Content {
   readonly seenAt: number;
 }
 
-/**
- * Semantics 7.3 to 7.5. After each entry, a key has one present tuple at most, and older ones only while they
- * are claimed. Returns its contents over time.
- */
+/** Semantics 7.3 and 15.5: a key has one tuple at most, which keeps its id. Returns its contents over time. */
 function checkUnique(
   books: KeyedBooks,
   record: Verdicts,
   events: readonly ShopEvent[],
 ): readonly Content[] {
   const contents: Content[] = [{ unique: undefined, seenAt: 0 }];
-  const there = new Map<TupleId, ShopEvent>();
   let present: ShopEvent['tuple'] | undefined;
-  for (const entry of groupBy(events, ({ place }) => place.revision).values()) {
-    const before = present;
-    for (const event of entry) {
-      const { kind, tuple } = event;
-      if (isRemoval(event)) there.delete(tuple.id);
-      else there.set(tuple.id, event);
-      if (kind === 'written' || tuple.id === present?.id) present = there.get(tuple.id)?.tuple;
-      else if (kind === 'claimed') record.say('unique', `the replaced tuple ${tuple.id} ran again`);
-      if (kind === 'replaced') record.count('an account kept its id');
-      const isNew = kind === 'written' || kind === 'replaced';
-      const expected = isNew ? books.expected.get(fieldsOf(tuple).unique) : undefined;
-      if (expected !== undefined && expected !== (before?.revision ?? 0))
-        record.say(
-          'unique',
-          `tuple ${tuple.id} expected revision ${expected}, not ${before?.revision}`,
-        );
-      else if (expected) record.count('a put expected the right revision');
-    }
-    for (const { tuple } of there.values()) {
-      if (tuple.id === present?.id) continue;
-      if (tuple.state === 'claimed' && (present?.state ?? 'delayed') === 'delayed')
-        record.count('a result waited for the claim of its key');
-      else record.say('unique', `tuple ${tuple.id} is ${tuple.state} beside ${present?.id}`);
-    }
-    contents.push({ unique: present && fieldsOf(present).unique, seenAt: entry[0]?.seenAt ?? 0 });
+  for (const event of events) {
+    const { kind, tuple, seenAt } = event;
+    const say = (text: string): void => record.say('unique', `tuple ${tuple.id} ${text}`);
+    if (present?.id !== (kind === 'written' ? undefined : tuple.id))
+      say(`was ${kind}, but its key had tuple ${present?.id}`);
+    if (kind === 'replaced') record.count('an account kept its id');
+    const isNew = kind === 'written' || kind === 'replaced';
+    const expected = isNew ? books.expected.get(fieldsOf(tuple).unique) : undefined;
+    const before = contents.at(-1)?.unique ?? '';
+    if (expected !== undefined && expected !== before)
+      say(`expected "${expected}", not "${before}"`);
+    else if (expected) record.count('a put found what its transaction had read');
+    present = isRemoval(event) ? undefined : tuple;
+    contents.push({ unique: present && fieldsOf(present).unique, seenAt });
   }
   return contents;
 }

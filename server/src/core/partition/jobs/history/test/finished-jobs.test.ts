@@ -4,6 +4,7 @@ import type { Slot, TimestampMs, TupleId } from '../../../../../base/ids.ts';
 import type { Settlement } from '../../../../../schema/gen/log.ts';
 import { SnapshotCut } from '../../../snapshot/snapshot.ts';
 import { stateHashOf } from '../../../snapshot/state-hash.ts';
+import { completing } from '../../../test/testing-changes.ts';
 import { away, Driver, home, loadState, op } from '../../../test/testing-driver.ts';
 import type { SpaceHistory } from '../space-history.ts';
 
@@ -26,7 +27,7 @@ function write(driver: Driver, afterMs = 0): TupleId {
     bytes: encodeTuple(['job', 'x'.repeat(200)]),
     leaseMs: undefined,
   };
-  const command = { operation: undefined, space: home, absence: undefined, handOvers: [] };
+  const command = { operation: undefined, space: home, handOvers: [] };
   driver.do({ kind: 'write', ...command, tuples: [tuple] }, afterMs);
   return (2 ** 44 + driver.state.tupleCounter) as TupleId;
 }
@@ -160,11 +161,9 @@ test('a job ends although its last step has a result that is not a value', (t) =
   const claim = { timeoutMs: undefined, failuresMax: 0, detached: false };
   driver.do({ kind: 'hand', operation: op(away, 1), tuples: [tuple], claim });
   const revision = driver.state.appliedIndex;
-  const settlements: Settlement[] = [
-    { kind: 'step', name: 'tuplet/end', result: Uint8Array.of(0xff) },
-    { kind: 'complete', tuples: [], outboxMessages: [] },
-  ];
-  const claims = settlements.map((settlement) => ({ tuple, revision, settlement }));
+  const settlement: Settlement = { kind: 'step', name: 'tuplet/end', result: Uint8Array.of(0xff) };
+  const claims = [{ tuple, revision, settlement }];
   driver.do({ kind: 'settle', operation: op(away, 2), space: home, claims });
+  driver.commit([completing({ tuple, revision })]);
   t.is(historyOf(driver).count, 1);
 });
