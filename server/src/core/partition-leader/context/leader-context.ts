@@ -177,7 +177,6 @@ export class LeaderContext {
     this.busy.tick();
     this.blocked.tick();
     this.openReads.tick();
-    this.conflicts.tick();
     this.queues.tick();
     this.indexes.tick();
     if (this.nowMs >= this.waitEndMs) this.proposeWaiting();

@@ -34,6 +34,7 @@ export class Conflicts {
   }
 
   of(space: SpaceId): SpaceConflicts | undefined {
+    this.#decay();
     return this.#spaces.get(space);
   }
 
@@ -50,6 +51,7 @@ export class Conflicts {
 
   /** Counts that one of these reads is no longer valid, and returns the rejection for their transaction. */
   count(space: SpaceId, reads: readonly ReadId[]): StoredRejection {
+    this.#decay();
     const own = reads.filter(({ leadership }) => leadership === this.#context.leadership);
     const name = own.map(({ counter }) => this.#causes.get(counter)).find(Boolean);
     const conflicts = this.#spaces.get(space) ?? { total: 0, byRecord: new Map() };
@@ -59,12 +61,12 @@ export class Conflicts {
     return name === undefined ? rejected('conflict') : rejected('conflict', name);
   }
 
-  tick(): void {
+  /** An idle leader has no ticks, so this runs whenever the counts are used. */
+  #decay(): void {
     const { nowMs } = this.#context;
     if (nowMs < this.#halvedAtMs + halfLifeMs) return;
     const factor = 2 ** Math.floor((nowMs - this.#halvedAtMs) / halfLifeMs);
     this.#halvedAtMs = nowMs;
-    this.#causes.clear();
     for (const { byRecord } of this.#spaces.values())
       for (const [name, count] of byRecord) {
         if (count < factor) byRecord.delete(name);

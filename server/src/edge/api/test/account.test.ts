@@ -247,5 +247,5 @@ test.serial('a worker can resume while waiting calls fill its account [10.14, 14
   for (let each = 0; each < 4; each += 1) attacks['waitingCalls']?.(attacker);
   while (!rejected.has('waiter')) await turn();
   const next = new BareWorker(t, node.address, { space: space.name, running: [job] }, token);
-  t.is(await Promise.race([next.settle(job), next.ended]), undefined);
+  t.is(await Promise.race([next.complete(job), next.ended]), undefined);
 });
