@@ -154,7 +154,7 @@ testInLayouts(
       });
       t.is(runs, 2);
     }
-    const { spaces } = await client.admin.describeCluster();
+    const { spaces } = await client.admin.describeCluster({ spaces: true });
     t.regex(
       spaces.find(({ name }) => name === bank.name)?.contended[0]?.record ?? '',
       /record.* 1/,
@@ -399,6 +399,24 @@ testInLayouts(
   },
 );
 
+testInLayouts(
+  'a completion whose claim has ended is not told to run again [15.8]',
+  async (t, { space, sdkClient }) => {
+    const other = (await sdkClient()).space(bank.name);
+    await space.write(['order', 1]);
+    const claim = await space.claim(['order', m.int]);
+    let runs = 0;
+    const completion = claim.complete(async (tx) => {
+      runs += 1;
+      tx.put(['record', 1, amountOf(await tx.get('record', 1)) + 1]);
+      // For the server, this is like an earlier copy of the same commit whose answer was lost.
+      await other.put(['record', 1, 1]);
+      await other.cancel(claim.id);
+    });
+    t.deepEqual([(await errorOf(t, completion)).reason, runs], ['CLAIM_LOST', 1]);
+  },
+);
+
 test('a check that no server has made is rejected, or counts as a conflict [15.11]', async (t) => {
   const { bare } = await startHouse(t);
   const commit = (...check: number[]): Promise<unknown> =>
@@ -422,3 +440,35 @@ test('a commit cannot complete a claim twice [15.8]', async (t) => {
   t.is((await errorOf(t, twice)).reason, 'CLAIM_LOST');
   t.is(await space.count(), 1);
 });
+
+test('a claim continues if its completion fails because another claim has ended [15.8]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.writeMany([
+    ['order', 1],
+    ['machine', 1],
+  ]);
+  const [order, machine] = [await space.claim(['order', 1]), await space.claim(['machine', 1])];
+  await space.cancel(['machine', 1]);
+  t.is(
+    (
+      await errorOf(
+        t,
+        order.complete((tx) => tx.complete(machine)),
+      )
+    ).reason,
+    'CLAIM_LOST',
+  );
+  await order.complete();
+  t.is(await space.count(), 0);
+});
+
+testInLayouts(
+  'a job can be replaced by one result, however full its space is [10.10]',
+  async (t, { client, space }) => {
+    await space.writeMany(range(8).map((key) => ['order', key]));
+    await client.admin.setSpaceQuotas(bank.name, { maxTuples: 1 });
+    for (const key of range(8))
+      await (await space.claim(['order', key])).complete([['record', key]]);
+    t.is(await space.count(['record', m.int]), 8);
+  },
+);
