@@ -233,6 +233,8 @@ export class Queues implements RowObserver {
   // What happens to the tuples.
 
   changed(row: Row): void {
+    // New contents are reported as a removal and a change.
+    this.#removed = undefined;
     const queue = this.queueOf(row);
     if (queue === undefined) return;
     const { tuples } = this.#context.state;
