@@ -271,7 +271,7 @@ test('if a node has lost the snapshot, everything is read again from a new one',
   t.deepEqual(reads, ['1 of 1', '1 of 2', '0 of undefined']);
 });
 
-test('an export has the changes of an intent exactly if its transaction has committed [15.1]', async (t) => {
+test('an export has the changes of an intent exactly if its transaction has committed [9.6]', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'tuplet-read-'));
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));
   const jobs = new Driver();
