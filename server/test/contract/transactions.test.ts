@@ -154,7 +154,7 @@ testInLayouts(
       });
       t.is(runs, 2);
     }
-    const { spaces } = await client.admin.describeCluster({ spaces: true });
+    const { spaces } = await client.admin.describeCluster({ withSpaces: true });
     t.regex(
       spaces.find(({ name }) => name === bank.name)?.contended[0]?.record ?? '',
       /record.* 1/,
