@@ -39,7 +39,7 @@ const keyLimit = { tag: 'errand', fields: [1], atOnce: 2, max: 3, perMs: 700 };
 export const jobSpace: SimSpace = { name: 'jobs', failuresMax: 3, ordered, keyLimit };
 
 /** The space of transactions. */
-export const bankSpace: SimSpace = { name: 'bank', failuresMax: 0, tuplesMax: 100 };
+export const bankSpace: SimSpace = { name: 'bank', failuresMax: 0, tuplesMax: 150 };
 
 /** With several tags, most transfers span two partitions. */
 export const accountTags: readonly string[] = ['account a', 'account b', 'account c', 'account d'];

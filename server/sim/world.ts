@@ -136,7 +136,7 @@ export class World {
     this.#crowd.addCaller();
     this.#crowd.addWorkers(() => this.#node.gateways);
     this.#crowd.addFollowers();
-    if (hasShop(seed)) this.#shop.open();
+    if (hasShop(seed) && this.settings.profile !== 'transactions') this.#shop.open();
     this.#bank.open();
     this.#scheduleFault();
     this.#scheduler.afterEvent = () => this.#verifyOne();

@@ -11,8 +11,17 @@ import type { ShopPlace } from '../shop/shop.ts';
 import { accountTags } from '../workload.ts';
 import { itemOf, leaveTags, rivalTags, stockTags } from './books.ts';
 import { checkBank } from './checkers.ts';
-import { audit, checkStock, compete, leave, sell, transfer, transferAsJob } from './records.ts';
-import { buy, serve, supply } from './seats.ts';
+import {
+  audit,
+  checkStock,
+  compete,
+  leave,
+  race,
+  sell,
+  transfer,
+  transferAsJob,
+} from './records.ts';
+import { buy, buyLate, serve, supply } from './seats.ts';
 import { space, Teller } from './teller.ts';
 import { putDesks, runTrials } from './trials.ts';
 
@@ -20,8 +29,8 @@ import { putDesks, runTrials } from './trials.ts';
 const trialsMsMax = 300_000;
 
 const programs = [
-  ...[transfer, transfer, transfer, transfer, transferAsJob, audit, compete, leave],
-  ...[sell, sell, checkStock, supply, supply, supply, supply, buy, serve, serve],
+  ...[transfer, transfer, transfer, race, transferAsJob, audit, compete, leave],
+  ...[sell, sell, checkStock, supply, supply, supply, supply, buy, buyLate, serve, serve],
 ];
 
 function definitions(): readonly Definition[] {
@@ -45,8 +54,7 @@ export class Bank {
     this.#place = place;
     this.#settings = settings;
     this.#teller = new Teller(place, !settings.wallJumps);
-    const { events } = this.#teller.books;
-    place.tap.follow(space.name, (_, { kind, tuple }) => events.push({ kind, ...itemOf(tuple) }));
+    place.tap.follow(space.name, (_, event) => this.#teller.books.committed(event));
   }
 
   /** Starts the clients. Errors are reported as unhandled rejections. */

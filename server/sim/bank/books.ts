@@ -53,17 +53,26 @@ export interface Survey extends Pick<Entry, 'name' | 'beganAt' | 'endedAt'> {
 export class BankBooks {
   readonly entries: Entry[] = [];
   readonly surveys: Survey[] = [];
-  readonly events: (Item & Pick<SpaceEvent, 'kind'>)[] = [];
+  readonly events: (Item & Pick<SpaceEvent, 'kind'> & { readonly seenAt: number })[] = [];
   /** By the id of each seat, coin and order without a lease: when its write was acknowledged. */
   readonly supplied: Map<number, number> = new Map();
   /** The unique texts that a read has returned. */
   readonly seen: Set<string> = new Set();
+  /** By a unique text: what to do when its tuple has its first event. */
+  readonly onEvent: Map<string, () => void> = new Map();
   #now = 0;
 
   /** A number that grows with each call, so that it orders calls and answers. */
   now(): number {
     this.#now += 1;
     return this.#now;
+  }
+
+  committed({ kind, tuple }: SpaceEvent): void {
+    const item = itemOf(tuple);
+    this.events.push({ ...item, kind, seenAt: this.now() });
+    this.onEvent.get(item.unique)?.();
+    this.onEvent.delete(item.unique);
   }
 }
 

@@ -40,7 +40,13 @@ export function checkBank(books: BankBooks, record: Verdicts, hasAllEvents: bool
     const reads = records.map((each) => found.get(nameOf(each)) ?? { ...each, version: 0 });
     return { ...survey, outcome: 'done', reads, writes: [] };
   });
-  const anomaly = anomalyOf([...done, ...surveys]);
+  // The first event of a transaction shows that it has taken effect, often long before its answer.
+  const seenAt = new Map(books.events.toReversed().map((each) => [each.unique, each.seenAt]));
+  const narrowed = done.map((entry) => {
+    const times = entry.writes.map(({ unique }) => seenAt.get(unique) ?? Infinity);
+    return { ...entry, endedAt: Math.min(entry.endedAt, ...times) };
+  });
+  const anomaly = anomalyOf([...narrowed, ...surveys]);
   if (anomaly !== undefined) record.say('serializable', anomaly);
   for (const survey of books.surveys) checkSurvey(books, record, survey);
   if (hasAllEvents) checkEvents(books, record);
@@ -79,7 +85,7 @@ function checkSurvey(books: BankBooks, record: Verdicts, { name, beganAt, items 
     [
       ...withTags('seat', 'coin', 'order').map(({ id }) => id),
       ...withTags('hold', 'ticket').map(({ amount }) => amount),
-      ...withTags('ticket').map(({ version }) => version),
+      ...withTags('ticket').flatMap(({ version }) => version || []),
     ],
     (id) => id,
   );

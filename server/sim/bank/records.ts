@@ -17,9 +17,8 @@ import { getOf, space, states, type Teller, type Transaction } from './teller.ts
 
 type Account = Pick<Item, 'tag' | 'key'>;
 
-/** Two or three different accounts, often of one tag. */
-function pickAccounts({ random }: Teller): readonly Account[] {
-  const tags = random.chance(1, 3) ? [random.pick(accountTags)] : accountTags;
+/** Two or three different accounts. */
+function pickAccounts({ random }: Teller, tags: readonly string[]): readonly Account[] {
   const all = tags.flatMap((tag) => accountKeys.map((key) => ({ tag, key })));
   return Array.from({ length: random.pick([2, 2, 3]) }).flatMap(() =>
     all.splice(random.below(all.length), 1),
@@ -46,35 +45,49 @@ async function move(
   return unique;
 }
 
-export async function transfer(teller: Teller): Promise<void> {
+export async function transfer(
+  teller: Teller,
+  tags: readonly string[] = accountTags,
+): Promise<void> {
   const { random, record } = teller;
-  const accounts = pickAccounts(teller);
+  const accounts = pickAccounts(teller, tags);
   const { outcome } = await teller.transact('transfer', async (tx) => {
     const unique = await move(teller, tx, accounts);
     const { tag = '', key = 0 } = accounts[1] ?? {};
     const [own] = random.chance(1, 6) ? await tx.get(tag, key) : [{ unique }];
     if (own?.unique !== unique) record.say('own changes', `${unique} was read as ${own?.unique}`);
-    if (tx.conflicts === 0 && random.chance(1, 2)) void peek(teller, accounts);
+    // The other partitions still have their intents then.
+    for (const [at, written] of tx.writes.entries())
+      if (random.chance(1, 2))
+        teller.books.onEvent.set(written.unique, () => void peek(teller, accounts[1 - at]));
   });
   if (outcome === 'committed') record.count('a transfer has committed');
   if (outcome === 'KEY_EXISTS') record.say('conditions', 'a key was not free after its removal');
 }
 
-/** Reads accounts outside a transaction, while they are being changed. */
-async function peek(teller: Teller, accounts: readonly Account[]): Promise<void> {
+/** Reads an account outside a transaction. */
+async function peek(teller: Teller, { tag, key }: Account = { tag: '', key: 0 }): Promise<void> {
+  const { random } = teller;
+  const keys = random.chance(2, 3) ? accountKeys : [key];
+  const query = { template: templateOf(tag, key), max: 1, min: 1, waitMs: 0, states };
+  if (random.chance(1, 4)) await teller.look({ kind: 'read', space, ...query }, tag, [key]);
+  else await teller.look(getOf(tag, keys), tag, keys);
+}
+
+/** Reads the accounts of a tag again and again, while a transfer changes some of them. */
+export async function race(teller: Teller): Promise<void> {
   const { random, client } = teller;
-  await client.pause(random.pick([2, 10, 40]));
-  for (const { tag, key } of [...accounts, ...accounts]) {
-    const keys = random.chance(1, 2) ? accountKeys : [key];
-    const query = { template: templateOf(tag, key), max: 1, min: 1, waitMs: 0, states };
-    if (random.chance(1, 4)) await teller.look({ kind: 'read', space, ...query }, tag, [key]);
-    else await teller.look(getOf(tag, keys), tag, keys);
-  }
+  const tag = random.pick(accountTags);
+  const look = async (): Promise<void> => {
+    await client.pause(40);
+    await teller.look(getOf(tag, accountKeys), tag, accountKeys);
+  };
+  await Promise.all([transfer(teller, [tag]), look(), look(), look(), look()]);
 }
 
 /** Claims an account, and ends that claim with a transfer that writes the account again. */
 export async function transferAsJob(teller: Teller): Promise<void> {
-  const [from, to] = pickAccounts(teller);
+  const [from, to] = pickAccounts(teller, accountTags);
   const job = from && (await claim(teller, templateOf(from.tag, from.key)));
   if (job === undefined || to === undefined) return;
   await teller.client.pause(teller.random.pick([5, 100]));
@@ -105,12 +118,14 @@ export async function audit(teller: Teller): Promise<void> {
 /** Write skew through absent keys: each of two transactions writes its record unless the other one exists. */
 export async function compete(teller: Teller): Promise<void> {
   const key = teller.books.now();
+  // With the same tag, both entries can be in flight at once.
+  const tags = teller.random.pick([rivalTags, ['left', 'left']]);
   await Promise.all(
-    rivalTags.map(async (tag, at) => {
+    tags.map(async (tag, at) => {
       await teller.client.pause(teller.random.pick([1, 10]));
       await teller.transact('rival', async (tx) => {
-        const [other] = await tx.get(rivalTags[1 - at] ?? '', key);
-        if (other === undefined) tx.set('write', { tag, key, amount: 0, version: 1 });
+        const [other] = await tx.get(tags[1 - at] ?? '', key);
+        if (other === undefined) tx.set('put', { tag, key, amount: 0, version: 1 });
         else teller.record.count('a transaction found its rival');
       });
     }),

@@ -11,11 +11,9 @@ import { space, type Teller } from './teller.ts';
 export async function supply(teller: Teller): Promise<void> {
   const { random, client, books } = teller;
   const tag = random.pick(['seat', 'seat', 'coin', 'order']);
-  const leaseMs = tag === 'seat' && random.chance(1, 3) ? random.between(10, 150) : undefined;
-  const { tuple } = teller.newTuple({ tag, key: random.below(3), amount: 0, version: 0 }, leaseMs);
+  const { tuple } = teller.newTuple({ tag, key: random.below(3), amount: 0, version: 0 });
   const answer = await client.call({ kind: 'write', space, operation: undefined, tuple });
-  if (answer?.kind === 'written' && leaseMs === undefined)
-    books.supplied.set(answer.tuple.id, books.now());
+  if (answer?.kind === 'written') books.supplied.set(answer.tuple.id, books.now());
 }
 
 export async function claim(
@@ -43,6 +41,19 @@ export async function buy(teller: Teller): Promise<void> {
     }
   });
   if (outcome === 'committed' && hasWaited) record.count('a transaction waited for its tuples');
+}
+
+/** Takes a seat at about the end of its lease, and needs no coin for that. */
+export async function buyLate(teller: Teller): Promise<void> {
+  const { client, random, books } = teller;
+  const [key, leaseMs] = [books.now(), random.pick([15, 40, 120])];
+  const { tuple } = teller.newTuple({ tag: 'seat', key, amount: 0, version: 0 }, leaseMs);
+  await client.call({ kind: 'write', space, operation: undefined, tuple });
+  await teller.transact('late purchase', async (tx) => {
+    const seat = await tx.take(templateOf('seat', key));
+    await client.pause(leaseMs);
+    if (seat) tx.set('write', { tag: 'ticket', key: 2, amount: seat.id, version: 0 });
+  });
 }
 
 export async function serve(teller: Teller): Promise<void> {

@@ -28,6 +28,7 @@ const notByOperators: readonly string[] = [
 
 const byOperators: readonly string[] = [
   'a node joined',
+  'a snapshot of the cluster had an intent',
   'a node was drained',
   'a node was declared gone',
   'a node was removed',

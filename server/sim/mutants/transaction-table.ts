@@ -66,7 +66,11 @@ export const transactionMutants: readonly Mutant[] = [
     'blocked.afterIntents(intents, Number.POSITIVE_INFINITY, run, giveUp)',
     'blocked.afterIntents([], Number.POSITIVE_INFINITY, run, giveUp)',
   ),
-  one('T4: takes ignore intents', blockedCalls, 'state.intents.protectorOf(row) ?? ', ''),
+  one('T4: takes ignore intents', blockedCalls, 'state.intents.protectorOf(row) ?? ', '', {
+    file: `${partition}/apply.js`,
+    find: 'intents.count > 0 ? ids : []',
+    replace: '[]',
+  }),
   one(
     'T4: a lease ends under an intent',
     commit,
