@@ -11,13 +11,15 @@ import { kinds } from './workload.ts';
 
 const isFull = process.env['FULL_LENGTH'] === 'on';
 const transactionsMin = isFull ? 100_000 : 1;
-/** Porcupine's memory grows with the square of a history's length, so a long run has several rounds. */
-const plan = isFull
-  ? {
-      faults: [...faults, ...faults.slice(0, -1), ...faults.slice(0, -1)],
-      transactionsPerPhase: 250,
-    }
-  : { faults: ['split', ...faults] satisfies Fault[], transactionsPerPhase: 40 };
+/**
+ * Porcupine's time and memory grow fast with the length of a history and its concurrent calls. So a long run has
+ * several rounds, and several spaces in each. No transaction can span spaces.
+ */
+const plan = {
+  faults: ['split', 'split', ...faults] satisfies Fault[],
+  lanes: isFull ? [3, 2, 1, 1, 1, 1, 1, 1, 1, 1] : [3],
+  transactionsPerPhase: isFull ? 850 : 40,
+};
 /** Each fault restarts AVA's timeout, in ms, so that a run can be long. */
 const timeoutMs = 400_000;
 
@@ -36,20 +38,20 @@ test.serial(
     };
     while ((counts.get('transactions') ?? 0) < transactionsMin) {
       const round = await runRound({ ...plan, random, onPhase });
-      const { workload, problems, splits } = round;
-      const verdict = await check(workload.history);
-      const isRight = verdict === 'Ok' && problems.length === 0;
-      t.deepEqual(
-        { verdict, problems },
-        { verdict: 'Ok', problems: [] },
-        isRight ? '' : saved(round),
-      );
-      for (const [name, count] of workload.counts) add(name, count);
+      const { workloads, problems, splits } = round;
+      const verdicts = new Set<string>();
+      for (const workload of workloads) {
+        verdicts.add(await check(workload.history));
+        for (const [name, count] of workload.counts) add(name, count);
+        add('histories');
+        add('operations', workload.history.length);
+        add('transactions', workload.transactions);
+      }
+      const verdict = [...verdicts].join();
+      const details = verdict === 'Ok' && problems.length === 0 ? '' : saved(round);
+      t.deepEqual({ verdict, problems }, { verdict: 'Ok', problems: [] }, details);
       for (const fault of plan.faults) add(`fault: ${fault}`);
-      add('histories');
-      add('operations', workload.history.length);
       add('partitions added', splits);
-      add('transactions', workload.transactions);
       tell(`${verdict}. So far: ${JSON.stringify(Object.fromEntries(counts))}`);
     }
     t.log(
@@ -69,14 +71,15 @@ test.serial('the checker rejects a server in which reads ignore intents', async 
   const options = {
     random,
     script,
+    lanes: [3],
     faults: ['split', 'split'] as const,
     transactionsPerPhase: 250,
   };
   let verdict = 'Ok';
   // The bug needs a race, so a round can miss it.
   for (let rounds = 0; rounds < 5 && verdict === 'Ok'; rounds += 1) {
-    const { workload } = await runRound({ ...options, onPhase: () => t.timeout(timeoutMs) });
-    verdict = await check(workload.history);
+    const { workloads } = await runRound({ ...options, onPhase: () => t.timeout(timeoutMs) });
+    verdict = await check(workloads[0]?.history ?? []);
   }
   t.is(verdict, 'Illegal');
 });
@@ -86,12 +89,14 @@ function tell(text: string): void {
   if (isFull) process.stderr.write(`${Math.round(process.uptime())} s: ${text}\n`);
 }
 
-function saved({ workload, log }: RoundResult): string {
+function saved({ workloads, log }: RoundResult): string {
   const folder = mkdtempSync(join(tmpdir(), 'tuplet-history-'));
-  writeFileSync(join(folder, 'history.json'), JSON.stringify(workload.history));
-  writeFileSync(join(folder, 'counts.json'), JSON.stringify([...workload.counts]));
+  for (const [at, { history, counts }] of workloads.entries()) {
+    writeFileSync(join(folder, `history-${at}.json`), JSON.stringify(history));
+    writeFileSync(join(folder, `counts-${at}.json`), JSON.stringify([...counts]));
+  }
   writeFileSync(join(folder, 'nodes.log'), log);
-  return `see ${folder}, and run: build/linearizability-checker -explain < ${folder}/history.json`;
+  return `see ${folder}, and run: build/linearizability-checker -explain < ${folder}/history-0.json`;
 }
 
 /** Operations that follow each other, after records 1 and 2 have got the values 10 and 20. */

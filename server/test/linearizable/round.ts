@@ -1,4 +1,4 @@
-/** One history: three real nodes, their clients and workers, a view, and faults. */
+/** Three real nodes and their faults. Each space has clients, workers, a view, and one history. */
 import { setTimeout as pause } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { type Client, type Space, TupletError, t } from '@tuplet/client';
@@ -10,8 +10,6 @@ import type { Values } from './history.ts';
 import { allKeys, isPermanent, plainTags, tags, valuesIn } from './records.ts';
 import { Workload } from './workload.ts';
 
-/** Number of calls that each of the three clients has under way, beside its worker. */
-const lanes = 3;
 /** A phase that has not ended after this many ms hangs. */
 const phaseMsMax = 180_000;
 const patiently = { timeoutMs: 120_000 };
@@ -21,6 +19,8 @@ export type Fault = (typeof faults)[number];
 
 export interface RoundOptions {
   readonly random: Prng;
+  /** For each space, how many calls each of the three clients has under way, beside its worker. */
+  readonly lanes: readonly number[];
   /** The faults, in their order. */
   readonly faults: readonly Fault[];
   /** Number of transactions during each fault, and again after it. */
@@ -32,7 +32,7 @@ export interface RoundOptions {
 }
 
 export interface RoundResult {
-  readonly workload: Workload;
+  readonly workloads: readonly Workload[];
   /** Number of partitions that splits have added. */
   readonly splits: number;
   /** Crashes, hangs, unexpected errors, and mistakes of the view. */
@@ -57,14 +57,14 @@ export async function runRound(options: RoundOptions): Promise<RoundResult> {
   } catch (error) {
     round.report(error);
   }
-  const { workload, splits } = round;
+  const { workloads, splits } = round;
   const problems = [...round.problems];
   await round.close();
-  return { workload, splits, problems, log };
+  return { workloads, splits, problems, log };
 }
 
 class Round {
-  readonly workload: Workload;
+  readonly workloads: Workload[] = [];
   readonly problems: string[] = [];
   splits = 0;
   readonly #servers: ServerCluster;
@@ -75,7 +75,6 @@ class Round {
   constructor(servers: ServerCluster, options: RoundOptions) {
     this.#servers = servers;
     this.#options = options;
-    this.workload = new Workload(options.random);
   }
 
   readonly report = (problem: unknown): void => {
@@ -84,41 +83,61 @@ class Round {
   };
 
   async run(): Promise<void> {
-    const { workload, report } = this;
     const { nodes } = this.#servers;
     for (const node of nodes) this.#watch(node);
-    const spaces = (await Promise.all(nodes.map((node) => this.#connect(node)))).map((client) =>
-      client.space('default'),
-    );
-    const client = await this.#connect(this.#options.random.pick(nodes));
-    const space = client.space('default');
-    await workload.prepare(space);
-    const viewed = await this.#view(space);
+    const clients = await Promise.all(nodes.map((node) => this.#connect(node)));
+    const observer = await this.#connect(this.#options.random.pick(nodes));
     const groupsCount = async (): Promise<number> =>
-      (await client.admin.describeCluster(patiently)).groups.length;
+      (await observer.admin.describeCluster(patiently)).groups.length;
     const groupsBefore = await groupsCount();
-
-    const workers = spaces.map((each) => workload.work(each, report));
-    for (const { done } of workers) done.catch(report);
-    const running = spaces.flatMap((each) =>
-      Array.from({ length: lanes }, () => workload.run(each).catch(report)),
+    for (const at of this.#options.lanes.keys()) await observer.admin.createSpace(nameOf(at));
+    const finishers = await Promise.all(
+      this.#options.lanes.map((lanes, at) =>
+        this.#begin(
+          observer.space(nameOf(at)),
+          clients.map((client) => client.space(nameOf(at))),
+          lanes,
+        ),
+      ),
     );
     for (const fault of this.#options.faults) {
-      await this.#within(`the ${fault}`, this.#cause(fault, client));
+      await this.#within(`the ${fault}`, this.#cause(fault, observer));
       await this.#within(`the work after the ${fault}`, this.#progress());
     }
-    workload.stop();
-    await this.#within('the last calls', Promise.all(running));
-    await this.#until('the last jobs', async () => (await space.count(['job', t.rest])) === 0);
-    await this.#within('closing', Promise.all(workers.map((worker) => worker.close())));
-    await this.#until('the wait for a view that equals the store', async () =>
-      isDeepStrictEqual(await workload.readAll(space), viewed()),
-    );
+    await Promise.all(finishers.map((finish) => finish()));
     this.splits = (await groupsCount()) - groupsBefore;
   }
 
+  /** Starts the work in one space. Returns a function that finishes it, and compares the view with the store. */
+  async #begin(
+    observed: Space,
+    spaces: readonly Space[],
+    lanes: number,
+  ): Promise<() => Promise<void>> {
+    const { report } = this;
+    const workload = new Workload(this.#options.random);
+    this.workloads.push(workload);
+    await workload.prepare(observed);
+    const viewed = await this.#view(observed);
+    const workers = spaces.map((space) => workload.work(space, report));
+    for (const { done } of workers) done.catch(report);
+    const running = spaces.flatMap((space) =>
+      Array.from({ length: lanes }, () => workload.run(space).catch(report)),
+    );
+    return async () => {
+      workload.stop();
+      await this.#within('the last calls', Promise.all(running));
+      const hasNoJobs = async () => (await observed.count(['job', t.rest])) === 0;
+      await this.#within('the last jobs', this.#until(hasNoJobs));
+      await this.#within('closing', Promise.all(workers.map((worker) => worker.close())));
+      const isEqual = async () => isDeepStrictEqual(await workload.readAll(observed), viewed());
+      await this.#within('the wait for a view that equals the store', this.#until(isEqual));
+    };
+  }
+
   async close(): Promise<void> {
-    this.workload.stop();
+    this.#failure.abort();
+    for (const workload of this.workloads) workload.stop();
     await this.#servers.dispose();
     await Promise.allSettled(this.#clients.map((client) => client.close()));
   }
@@ -143,7 +162,7 @@ class Round {
     return () => valuesIn(allKeys, [...view]);
   }
 
-  /** Resolves when the fault is over. Most faults hit the leader of a tag. */
+  /** Resolves when the fault is over. Most faults hit the leader of a random group. */
   async #cause(fault: Fault, client: Client): Promise<void> {
     const { random } = this.#options;
     const { nodes, numbers } = this.#servers;
@@ -182,7 +201,8 @@ class Round {
   /** A tag that has split several times can have too few keys for another split. A node can also die meanwhile. */
   async #split({ admin }: Client): Promise<void> {
     const tag = this.#options.random.pick([...plainTags, ...tags]);
-    await admin.splitPartition({ space: 'default', tag }, patiently).catch((error) => {
+    const space = nameOf(this.#options.random.below(this.workloads.length));
+    await admin.splitPartition({ space, tag }, patiently).catch((error) => {
       if (!(error instanceof TupletError)) throw error;
     });
   }
@@ -198,15 +218,17 @@ class Round {
     }, this.report);
   }
 
-  #progress(): Promise<void> {
-    return this.workload.progress(this.#options.transactionsPerPhase);
+  get #transactions(): number {
+    return this.workloads.reduce((sum, { transactions }) => sum + transactions, 0);
   }
 
-  async #until(what: string, isTrue: () => Promise<boolean>): Promise<void> {
-    const poll = async (): Promise<void> => {
-      while (this.problems.length === 0 && !(await isTrue())) await pause(50);
-    };
-    await this.#within(what, poll());
+  #progress(): Promise<void> {
+    const goal = this.#transactions + this.#options.transactionsPerPhase;
+    return this.#until(async () => this.#transactions >= goal);
+  }
+
+  async #until(isTrue: () => Promise<boolean>): Promise<void> {
+    while (!(await isTrue())) await pause(50, undefined, { signal: this.#failure.signal });
   }
 
   /** Rejects if a phase hangs, or after the first problem. */
@@ -219,6 +241,10 @@ class Round {
       limit.catch(() => `the round has stopped during ${what}`),
     ]).finally(() => over.abort());
     if (problem !== undefined) throw new Error(problem);
-    this.#options.onPhase(what, this.workload.transactions);
+    this.#options.onPhase(what, this.#transactions);
   }
+}
+
+function nameOf(at: number): string {
+  return `store-${at}`;
 }

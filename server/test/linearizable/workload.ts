@@ -1,5 +1,4 @@
 /** Makes random calls on few records, and keeps one history of what they return. */
-import { EventEmitter, once } from 'node:events';
 import { type Claim, type Space, TupletError, t, type Worker } from '@tuplet/client';
 import type { Prng } from '../prng.ts';
 import { absent, type Effect, type Fact, type Operation, type Values } from './history.ts';
@@ -60,7 +59,6 @@ export class Workload {
   /** Number of transaction functions that have committed. */
   transactions = 0;
   readonly #random: Prng;
-  readonly #events = new EventEmitter();
   readonly #newValue = (): number => ++this.#lastValue;
   #lastValue = absent;
   #isStopped = false;
@@ -96,12 +94,6 @@ export class Workload {
 
   stop(): void {
     this.#isStopped = true;
-  }
-
-  /** Resolves when this many more transactions have committed. */
-  async progress(count: number): Promise<void> {
-    for (const goal = this.transactions + count; this.transactions < goal; )
-      await once(this.#events, 'transaction');
   }
 
   /** Reads all records. */
@@ -245,9 +237,7 @@ export class Workload {
     };
     const committed = (effect: Effect | undefined, outcome: string): void => {
       add(effect, outcome);
-      if (effect === undefined || !transactionKinds.includes(kind)) return;
-      this.transactions += 1;
-      this.#events.emit('transaction');
+      if (effect !== undefined && transactionKinds.includes(kind)) this.transactions += 1;
     };
     try {
       committed((await change.call()) ?? change.effect(), 'ok');
