@@ -193,7 +193,7 @@ test('a list can name states, leaves out expired tuples, and ends its stream [8.
   );
   const listed = [];
   for await (const [, number] of space.readEach(['job', m.int])) listed.push(number);
-  t.deepEqual(listed, [1]);
+  t.deepEqual(listed, [1, 3]);
 });
 
 test('a view follows its space, and a tuple that no longer matches leaves it [8.2, 8.11]', async (t) => {

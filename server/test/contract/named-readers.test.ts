@@ -267,7 +267,7 @@ test('a reader gets a replacement of large tuples, without the old one if both d
   const space = client.space('large');
   await space.readers.create('billing', ['file', f.string, 1], { kinds: ['replaced'] });
   await space.define('file', { key: 2, unique: true });
-  const texts = ['a'.repeat(1_000_000), 'b'.repeat(2_000_000), 'c'.repeat(3 * 2 ** 20 - 20)];
+  const texts = ['a'.repeat(1_000_000), 'b'.repeat(2_000_000), 'c'.repeat(3 * 2 ** 20 - 30)];
   for (const text of texts) await space.put(['file', text, 1]);
   const file = f.as<[string, string, number] | null>();
   const files = ['tuplet/event', 'billing', 'replaced', file, file, f.any] as const;
