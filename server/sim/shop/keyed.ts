@@ -10,7 +10,12 @@ import {
   fieldPaths,
 } from '@tuplet/proto';
 import { noLimit, plainDefinition } from '../../src/core/partition/grid/definition.ts';
-import { commitOf, type RequestedChange, type RequestedTransaction, transactionOf } from '../../src/node/router/request.ts';
+import {
+  commitOf,
+  type RequestedChange,
+  type RequestedTransaction,
+  transactionOf,
+} from '../../src/node/router/request.ts';
 import type { Definition } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import { Prng } from '../../test/prng.ts';
@@ -172,7 +177,6 @@ export class Keyed {
 
   #outcome(job: StoredTuple): ClaimEnd {
     const account = this.#newTuple(accountTag, fieldsOf(job).key);
-    this.#books.accounts.set(`${job.id} ${job.revision}`, fieldsOf(account).unique);
     return this.#random.pick<ClaimEnd>([
       { kind: 'complete', changes: [] },
       { kind: 'complete', changes: [{ kind: 'write', tuple: account }] },
