@@ -264,3 +264,14 @@ test('a transaction that exceeds the quota changes nothing in any partition [10.
   await advanceUntil(node, change('smaller'));
   t.deepEqual([await space.count(), await space.read(['count', m.int])], [2, ['count', 1]]);
 });
+
+test('a job can be replaced by a result in another partition, however full its space is [10.10]', async (t) => {
+  const { node, client, space } = await startHouse(t);
+  const tags = ['a', 'b', 'c', 'd', 'e', 'f'];
+  await space.writeMany(tags.map(() => ['job', 'x'.repeat(100)]));
+  await client.admin.setSpaceQuotas('jobs', { maxTuples: 1, maxBytes: 100 });
+  await node.advance(2_000);
+  for (const tag of tags)
+    await (await space.claim(['job', m.string])).complete([[tag, 'x'.repeat(50)]]);
+  t.deepEqual([await space.count(), await space.count(['job', m.string])], [6, 0]);
+});
