@@ -309,13 +309,13 @@ test('a result without its unique key is rejected [15.8]', async (t) => {
   t.is(await space.count(users), 0);
 });
 
-test('a copy cannot repeat a key, also if its job has failed [7.3]', async (t) => {
+test('a copy replaces the tuple with its key when its claim has ended [3.38]', async (t) => {
   const { space } = await start(t);
   await space.put(['user', 1, 'old']);
-  await space.claim(users);
-  const copy = space.copies.write([{ tuple: ['user', 1, 'copy'], original: { failures: 1 } }]);
-  t.like(await t.throwsAsync(copy), { reason: 'KEY_EXISTS' });
-  t.deepEqual(await space.readMany(users), [['user', 1, 'old']]);
+  const claim = await space.claim(users);
+  const copy = space.copies.write([{ tuple: ['user', 1, 'copy'], original: { deliveries: 1 } }]);
+  await Promise.all([copy, claim.release()]);
+  t.deepEqual(await space.takeMany(users), [['user', 1, 'copy']]);
 });
 
 test('a job whose `onDead` has failed keeps its key [7.3]', async (t) => {

@@ -298,10 +298,10 @@ test('a request id also remembers that its commit has changed nothing [4.16]', a
   t.is((await bare.failure(methods.commit, first)).reason, 'KEY_EXISTS');
   await space.delete('job', 1);
   t.is((await bare.failure(methods.commit, first)).reason, 'KEY_EXISTS');
-  const write = { space: jobs, tuple: tuple('job', 1), operation: first.operation };
-  t.is((await bare.failure(methods.write, write)).reason, 'OPERATION_MISMATCH');
   const { result } = await bare.call(methods.commit, { ...request, operation: by('once more') });
   t.is(result?.kind, 'written');
+  const write = { space: jobs, tuple: tuple('job', 2), operation: by('once more') };
+  t.is((await bare.failure(methods.write, write)).reason, 'OPERATION_MISMATCH');
 });
 
 test('a request id counts only in its own space [4.16]', async (t) => {

@@ -57,8 +57,8 @@ test('a read with an id finds only that tuple, in its own space and the given st
   t.is(await space.read(['pay', 1], { id }), undefined);
   t.is(await client.space('default').read([m.rest], { id }), undefined);
   await (await space.claim(['pay', 2])).fail('declined', { retry: false });
-  t.is(await space.read([m.rest], { id }), undefined);
-  t.deepEqual(await space.read([m.rest], { id, states: ['dead'] }), ['pay', 2]);
+  t.is(await space.read([m.rest], { id, states: ['ready'] }), undefined);
+  t.deepEqual(await space.read([m.rest], { id }), ['pay', 2]);
   await t.throwsAsync(space.read([m.rest], { id, waitMs: 60_000 }), { message: /must be zero/ });
   await t.throwsAsync(space.read([m.rest], { id: 1 }), { message: /tuple_id/ });
 });

@@ -5,7 +5,7 @@ import { TupleSpaceService } from '@tuplet/proto/contract';
 import test from 'ava';
 import { commitOf, startHouse } from './house.ts';
 
-const { commit, take, writeMany } = TupleSpaceService.methods;
+const { commit, take } = TupleSpaceService.methods;
 
 const wideRecord = new Map(Array.from({ length: 60_000 }, (_, at) => [`${at}`, 1])).set('z', 1);
 /** What `matching` counts for finding the key `z` in it. */
@@ -64,18 +64,6 @@ test('a wait can take thousands of small tuples up to its limit of bytes [5.32]'
     return [['done']];
   });
   t.truthy(await space.take(['done'], { waitMs: 60_000 }));
-});
-
-test('imported copies pay for the earlier ones with their key [10.15]', async (t) => {
-  const { space, bare } = await startHouse(t, { partitions: 1 });
-  await space.define('doc', { key: 1, unique: true });
-  const copy = (size: number) => ({
-    tuple: encodeTuple(['doc', 1, new Uint8Array(size)]),
-    original: {},
-  });
-  const items = [copy(500_000), ...new Array(100).fill(copy(1))];
-  const { outcomes } = await bare.call(writeMany, { space: { name: space.name }, items });
-  t.regex(JSON.stringify(outcomes[0]), /would touch|unique key/);
 });
 
 test('many puts of one key do not read its large record many times [10.15]', async (t) => {

@@ -105,7 +105,7 @@ test('an invalid result fails only its own job, and the worker gets a warning [1
   const results = [new Uint8Array(), encodeTuple(['done'])];
   const both = [await worker.job(), await worker.job()];
   worker.send({ reports: both.map((each, at) => completed(each, ...results.slice(at, at + 1))) });
-  t.regex(await worker.first(({ warnings }) => warnings[0]), /results\[0\]/);
+  t.regex(await worker.first(({ warnings }) => warnings[0]), /changes\[1\]\.write/);
   await space.take(['done']);
   t.regex(
     String(metaOf(await space.read(job, { states: ['dead'] }))?.job?.reasons),
@@ -189,7 +189,8 @@ test('very many small results end neither the stream nor the other jobs [14.4]',
   await space.writeMany(jobs(9));
   const results = ([, at]: readonly unknown[]) => Array(at === 0 ? 70_000 : 9_000).fill([true]);
   const worker = space.worker(job, results, { concurrency: 36, onFailure: () => {} });
-  await Promise.race([worker.done, space.read(job, { states: ['dead'], waitMs: 60_000 })]);
+  // A worker that closes returns the jobs whose handlers have not begun.
+  while ((await space.count(job, { states: ['ready', 'claimed'] })) > 0);
   await Promise.all([worker.close(), worker.done]);
   t.deepEqual([await count(space, 'dead'), await space.count([true])], [1, 72_000]);
 });
