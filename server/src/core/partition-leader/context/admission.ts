@@ -5,14 +5,7 @@ import type { Mutate, Take } from '../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
 import type { RequestRejection } from '../../../schema/rejections.ts';
 import { claimExists } from '../../partition/jobs/job-life.ts';
-import {
-  type Freed,
-  type Growth,
-  growthOfSettlements,
-  growthOfWrites,
-  memoryBytes,
-  nothingFreed,
-} from './growth.ts';
+import { type Growth, growthOfSettlements, growthOfWrites, memoryBytes } from './growth.ts';
 import type { LeaderContext } from './leader-context.ts';
 
 /** A rejection without the number of the rejected message, which the caller adds. */
@@ -139,12 +132,8 @@ export function rejectionOfChange(
 export function rejectionOfGrowth(
   context: LeaderContext,
   growth: Growth,
-  { freedTuples, freedBytes }: Freed = nothingFreed,
 ): RequestRejection | undefined {
-  // A quota is for the whole cluster, but other partitions need not be on this node.
-  const tuples = Math.max(0, growth.tuples - freedTuples);
-  const bytes = Math.max(0, growth.bytes - freedBytes);
-  return lackOfRoomFor(context, growth) ?? context.ports.overQuota({ ...growth, tuples, bytes });
+  return lackOfRoomFor(context, growth) ?? context.ports.overQuota(growth);
 }
 
 /** Returns why a take cannot get tuples here, or undefined. */

@@ -1,10 +1,9 @@
 /** How much a change adds to a space, for quotas and full nodes (semantics 10.4, 10.10). */
 import type { SpaceId } from '../../../base/ids.ts';
 import { tupleOverheadBytes } from '../../../base/limits.ts';
-import type { Effect, NewTuple, SettledClaim } from '../../../schema/gen/log.ts';
+import type { NewTuple, SettledClaim } from '../../../schema/gen/log.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { noRow } from '../../partition/store/rows.ts';
-import { removesTuple } from '../../partition/transactions/effects.ts';
 import type { Footprint } from '../../partition/transactions/intents.ts';
 
 export interface Growth {
@@ -23,25 +22,6 @@ export interface Growth {
   readonly isWork: boolean;
   /** Whether it is a copy, to which quotas do not apply. */
   readonly isCopy?: boolean;
-}
-
-/** The tuples that a transaction removes in other partitions. */
-export interface Freed {
-  readonly freedTuples: number;
-  readonly freedBytes: number;
-}
-
-export const nothingFreed: Freed = { freedTuples: 0, freedBytes: 0 };
-
-export function freedBy(
-  { tuples }: Pick<PartitionState, 'tuples'>,
-  effects: readonly Effect[],
-): Freed {
-  const rows = effects
-    .flatMap((effect) => (removesTuple(effect) && effect.tuple ? tuples.rowOf(effect.tuple) : []))
-    .filter((row) => row !== noRow);
-  const freedBytes = rows.reduce((sum, row) => sum + tuples.rows.size(row), 0);
-  return { freedTuples: rows.length, freedBytes };
 }
 
 /** The memory that a change needs, in bytes. Negative if it frees some. */

@@ -21,7 +21,6 @@ import { rejected } from '../../../schema/rejections.ts';
 import { earlierOf } from '../../partition/apply.ts';
 import type { Outcome } from '../../partition/outcome.ts';
 import { nameOf } from '../../partition/transactions/intents.ts';
-import { type Freed, nothingFreed } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
 import type { Changes, SentChange } from '../tuples/changes.ts';
@@ -36,18 +35,6 @@ import type { PartRequest, Parts, ReadyPart, Refusal } from './parts.ts';
 const voteMsMax = 3_000;
 /** Pause before the next attempt if a tuple of another partition is busy, in ms. */
 const busyPauseMs = 50;
-
-/** Before the votes, no quota rejects a transaction that may remove enough elsewhere. */
-const unknownFreed: Freed = {
-  freedTuples: Number.POSITIVE_INFINITY,
-  freedBytes: Number.POSITIVE_INFINITY,
-};
-
-function mayRemove({ changes }: RequestedPart): boolean {
-  return changes.some(
-    ({ action: { kind } }) => kind === 'claim' || kind === 'take' || kind === 'delete',
-  );
-}
 
 /** One attempt to commit a transaction. */
 interface Attempt {
@@ -111,8 +98,7 @@ export class Coordinator {
     const { changes: requested = [], reads = [] } = parts[0] ?? {};
     const { changes, missing } = withoutMovedClaims(this.#context, requested);
     const isWork = parts.some((part) => part.changes.some(({ action }) => action.kind === 'claim'));
-    const freed = parts.slice(1).some(mayRemove) ? unknownFreed : nothingFreed;
-    const own = { space, age, changes, reads, isWork, freed, sent, isCancelled: false };
+    const own = { space, age, changes, reads, isWork, sent, isCancelled: false };
     const attempt: Attempt = {
       sent,
       change,
@@ -147,7 +133,6 @@ export class Coordinator {
 
   #askOthers(attempt: Attempt, own: ReadyPart): void {
     const others = attempt.change.parts.slice(1);
-    attempt.own.freed = nothingFreed;
     this.#ask(attempt, others);
     if (own.part.checks?.templates.length && attempt.open.size > 0) this.#prepareOwn(attempt);
   }
@@ -209,11 +194,6 @@ export class Coordinator {
     if (attempt === undefined || !attempt.open.delete(from)) return;
     if (verdict.kind !== 'prepared') this.#refuse(attempt, verdict, from);
     else {
-      const { freedTuples, freedBytes } = attempt.own.freed ?? nothingFreed;
-      attempt.own.freed = {
-        freedTuples: freedTuples + verdict.freedTuples,
-        freedBytes: freedBytes + verdict.freedBytes,
-      };
       attempt.missing.push(...verdict.missing);
       if (attempt.open.size === 0) this.#decideOwn(attempt);
     }

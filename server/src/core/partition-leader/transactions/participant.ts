@@ -5,7 +5,6 @@ import type { Intent, PartChange } from '../../../schema/gen/log.ts';
 import { noRow } from '../../partition/store/rows.ts';
 import { nameOf } from '../../partition/transactions/intents.ts';
 import { rejectionOfSpace } from '../context/admission.ts';
-import { freedBy } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
 import type { PartRequest, Parts, ReadyPart } from './parts.ts';
@@ -120,10 +119,7 @@ export class Participant {
     if (hasTemplates && openReads.allOf(request.space, request.reads) === undefined)
       this.#vote(request, this.#parts.conflict(request));
     else if (handed !== undefined) this.#vote(request, { kind: 'busy', tuple: handed });
-    else {
-      const freed = freedBy(state, intent?.effects ?? []);
-      this.#vote(request, { kind: 'prepared', missing: request.missing, ...freed });
-    }
+    else this.#vote(request, { kind: 'prepared', missing: request.missing });
   }
 
   /** Such a tuple could return to the space, and no intent can prevent that. */

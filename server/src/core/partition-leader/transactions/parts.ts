@@ -13,7 +13,7 @@ import { footprintOf } from '../../partition/transactions/commit.ts';
 import type { Footprint } from '../../partition/transactions/intents.ts';
 import { lockedTooLong, rejectionOfGrowth } from '../context/admission.ts';
 import type { Blocker } from '../context/blocked-calls.ts';
-import { type Freed, growthOfEffects } from '../context/growth.ts';
+import { growthOfEffects } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { SentChange } from '../tuples/changes.ts';
 import type { Takes } from '../tuples/takes.ts';
@@ -28,8 +28,6 @@ export interface PartRequest extends Pick<RequestedPart, 'changes' | 'reads'> {
   readonly age: number;
   /** See Prepare. */
   readonly isWork: boolean;
-  /** In the home: what the other partitions remove, or at most could before they have voted. */
-  freed?: Freed;
   /** In the home: the call. It counts towards the memory of waiting requests. */
   readonly sent?: SentChange;
   /** Set by the owner when it no longer wants an answer. */
@@ -147,7 +145,6 @@ export class Parts {
     const rejection = rejectionOfGrowth(
       this.#context,
       growthOfEffects(state, footprint, request.isWork),
-      request.freed,
     );
     if (rejection !== undefined) return { kind: 'rejected', ...rejection };
     const locked = footprint.effects.flatMap(({ tuple }) => tuple ?? []);

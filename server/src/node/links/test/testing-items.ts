@@ -604,12 +604,7 @@ export const betweenLeaders: Makers<BetweenLeaders> = {
   vote: (prng) => ({
     ...{ kind: 'vote', attempt: attempt(prng), from: partition(prng) },
     verdict: prng.pick<Verdict>([
-      {
-        kind: 'prepared',
-        missing: several(prng, 0, () => prng.below(9)),
-        freedTuples: prng.below(9),
-        freedBytes: prng.below(999),
-      },
+      { kind: 'prepared', missing: several(prng, 0, () => prng.below(9)) },
       { kind: 'veto', rejection: veto(prng) },
       { kind: 'busy', tuple: wide<TupleId>(prng) },
       { kind: 'moved', child: partition(prng) },
