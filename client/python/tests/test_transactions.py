@@ -183,3 +183,19 @@ def test_each_call_of_a_transaction_exists_without_asyncio(server):
     public = {name for name in dir(tuplet.Transaction) if not name.startswith("_")}
     with tuplet.sync.connect(server) as client:
         assert public - set(client.space("default").transact(dir)) == set()
+
+
+async def test_a_worker_continues_after_another_transaction_has_completed_its_job(space):
+    def complete(tx, claim):
+        tx.complete(claim)
+        tx.write(("done", claim.tuple[1]))
+
+    async def handle(claim):
+        await space.transact(lambda tx: complete(tx, claim))
+
+    errors = []
+    await space.write_many([("order", n) for n in range(3)])
+    async with space.worker(("order", int), handle, on_failure=lambda e, _: errors.append(e)):
+        for n in range(3):
+            assert await space.take(("done", n), wait=30)
+    assert (errors, await space.count()) == ([], 0)

@@ -191,7 +191,7 @@ export const transactionFeatures: Features = {
       t.deepEqual(worker.received('failure'), []);
     },
 
-    async 'after a failed condition, the claim continues'(t, f) {
+    async 'after a failed condition, the claim continues, also on a new connection'(t, f) {
       const { worker, run } = await f.startJob({}, await connectWithStock(f, 0));
       const [completion, tx] = await begin(run, 'claim.complete', { catch: true });
       await tx.call('tx.increment', { template: stock(1), field: 2, delta: -1 });
@@ -199,6 +199,8 @@ export const transactionFeatures: Features = {
       tx.return();
       const { error } = await completion.next('answer');
       t.like(error, { reason: 'CONDITION_FAILED', condition: stock(1) });
+      f.proxy.cut();
+      await allowMistake();
       await f.expect([job], 'claimed');
       await f.space.delete('stock', 'pen');
       await f.finishOnlyRun(worker, run);
