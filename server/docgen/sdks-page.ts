@@ -8,7 +8,7 @@ const head = `# Features of the SDKs
 The SDKs for [TypeScript](../../client/README.md), [Python](../../client/python/README.md) and
 [Java](../../client/java/README.md) all have these features. The names are those of TypeScript: the other languages
 use the same words, with their own spelling and type for durations. Their pages list additional calls, which differ:
-for example, only TypeScript has \`space.increment\`, \`readEach\` and the administration of a cluster, and Python has no views.
+for example, only TypeScript has \`readEach\` and the administration of a cluster, and Python has no views.
 
 Each sentence is a case of the [conformance suite](../../client/conformance/README.md), which runs all cases in all
 languages. This page is generated from it by \`npm run docs\`.

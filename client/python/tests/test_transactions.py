@@ -21,6 +21,12 @@ async def test_concurrent_transactions_lose_no_update(space):
     assert await space.get("account", "ann") == ("account", "ann", 80)
 
 
+async def test_an_increment_returns_the_sum_or_none(space):
+    await space.write(("stock", 1))
+    sums = [await space.increment(("stock", tuplet.at_least(1)), 1, -1) for _ in range(2)]
+    assert sums == [0, None]
+
+
 async def test_takes_that_run_together_get_different_tuples(space):
     await space.write_many([("seat", 1), ("seat", 2)])
     seats = await space.transact(lambda tx: asyncio.gather(*(tx.take(("seat", int)) for _ in "12")))

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from ._awaiting import must_await
-from ._contract import log, number
+from ._contract import TupletError, log, number
 from ._values import (
     Field,
     Fields,
@@ -201,6 +201,15 @@ class Grid(Queries):
         """Removes the tuple with a key, and returns whether there was one. Waits like `put`."""
         return bool((await self._change(delete_of(tag, key))).found)
 
+    async def increment(self, template: Sequence[Any], field: int, delta: float = 1) -> Any:
+        """Adds `delta` to a field of a match. Returns the sum, or None if no tuple matches."""
+        try:
+            return plain((await self._change(increment_of(template, field, delta))).sum)
+        except TupletError as error:
+            if error.reason != "CONDITION_FAILED":
+                raise
+            return None
+
     async def read_page(
         self,
         template: Sequence[Any],
@@ -237,6 +246,12 @@ def put_of(
 def delete_of(tag: Any, key: Any) -> dict[str, Any]:
     """Encodes a delete as a Change."""
     return {"delete": {"tag": value_of(tag), "key": value_of(key)}}
+
+
+def increment_of(template: Sequence[Any], field: int, delta: float) -> dict[str, Any]:
+    """Encodes an increment as a Change."""
+    change = {"template": template_of(template), "field": field, "delta": value_of(delta)}
+    return {"increment": change}
 
 
 def _listed(values: Any) -> Sequence[Any]:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from ._awaiting import all_awaited, must_await
 from ._contract import TupletError
 from ._failure import Discarded
-from ._grid import Queries, delete_of, put_of
+from ._grid import Queries, delete_of, increment_of, put_of
 from ._threads import block_in, blocking, resolved
 from ._values import (
     Field,
@@ -27,7 +27,6 @@ from ._values import (
     seconds_of,
     template_of,
     tuple_of,
-    value_of,
 )
 
 if TYPE_CHECKING:
@@ -144,8 +143,7 @@ class Transaction(Queries):
 
         If no tuple matches at the commit, the transaction raises CONDITION_FAILED.
         """
-        change = {"template": template_of(template), "field": field, "delta": value_of(delta)}
-        self._add({"increment": change}, template)
+        self._add(increment_of(template, field, delta), template)
 
     def complete(self, claim: Claim | SyncClaim) -> None:
         """Completes a claim of this space at the commit. Its tuple goes, unless `tx` changes it."""

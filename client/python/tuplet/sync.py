@@ -78,6 +78,7 @@ class Space(_Blocking):
     get = blocking(tuplet.Space.get)
     get_many = blocking(tuplet.Space.get_many)
     delete = blocking(tuplet.Space.delete)
+    increment = blocking(tuplet.Space.increment)
     read_page = blocking(tuplet.Space.read_page)
     sum = blocking(tuplet.Space.sum)
     min = blocking(tuplet.Space.min)
