@@ -404,22 +404,20 @@ public final class Claim<T extends Record> implements AutoCloseable {
 
   /** Runs a transaction whose first change is a step. */
   <V> V commitStep(Function<Transaction, V> body) {
-    Consumer<dev.tuplet.v1.Transaction> commit =
-        all -> {
-          var sent = space.commit(all, Sender.TIMEOUT_MAX);
-          try {
-            Sender.join(sent.whenComplete((reply, error) -> learn(error)));
-          } catch (TupletException error) {
-            throw worker == null ? error : Failure.ifUnstorable(error);
-          }
-        };
-    var committer = new Committer(space, commit, checks -> steps.leave(checks, 1));
+    return new Committer(space, this::sendStep, checks -> steps.leave(checks, 1))
+        .run(Sender.FOREVER, body);
+  }
+
+  private void sendStep(dev.tuplet.v1.Transaction step) {
     while (true) {
       try {
-        return committer.run(Sender.FOREVER, body);
+        var sent = space.commit(step, Sender.TIMEOUT_MAX);
+        Sender.join(sent.whenComplete((reply, error) -> learn(error)));
+        return;
       } catch (TupletException error) {
+        if (worker == null) throw error;
         // A worker waits for room. Otherwise its handler would run again.
-        if (!error.isFull() || worker == null || !worker.isRunning()) throw error;
+        if (!error.isFull() || !worker.isRunning()) throw Failure.ifUnstorable(error);
         extend(Values.duration(options.getTimeout()).plusMillis(RETRY_MS));
         LockSupport.parkNanos(RETRY_MS * 1_000_000);
         check();
