@@ -71,7 +71,7 @@ for (const tool of ['grpcurl', 'buf']) {
   test(`${tool} commits a transaction, but not with an old check`, async (t) => {
     const script = guideScript(tool, await serve(t), 'commit');
     const output = await run(`exec 2>&1\n${script}\ntrue`);
-    t.regex(output, /("written".*){2}aborted/is);
+    t.regex(output, /"written".*\n{}\n.*aborted/is);
   });
 
   test(`${tool} does the same with TLS and a token`, async (t) => {

@@ -135,9 +135,6 @@ class Shop {
     const unfinished = ['order', m.any, m.any, m.any, m.any, m.oneOf('stock', 'billing')] as const;
     while ((await space.count(unfinished, { states: ['ready', 'claimed', 'delayed'] })) > 0)
       await pause(200);
-    // Tuples in other partitions change a moment after their order.
-    for (const tag of ['stock', 'bill'])
-      while ((await space.count([tag, m.rest], { states: ['claimed'] })) > 0) await pause(200);
     const all = { limit: 1_000 };
     const orders = await space.readMany(
       ['order', m.string, m.string, m.string, m.int, m.string],
