@@ -27,7 +27,8 @@ test.before(async () => {
   postgres = new Postgres();
   node = await startRealTimeNode(undefined, 4);
   client = await connect(node.url);
-  database = new Pool({ host: postgres.env['PGHOST'] ?? '', user: 'postgres' });
+  // The tests run at the same time, and each mirror keeps a connection.
+  database = new Pool({ host: postgres.env['PGHOST'] ?? '', user: 'postgres', max: 30 });
 });
 test.after.always(async () => {
   await client.close();
