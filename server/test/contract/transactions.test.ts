@@ -136,7 +136,7 @@ testInLayouts(
 
 testInLayouts(
   'an error reaches the caller only if the reads that led to it are still valid [15.3]',
-  async (t, { space, sdkClient }) => {
+  async (t, { client, space, sdkClient }) => {
     const other = (await sdkClient()).space(bank.name);
     await space.writeMany([
       ['record', 1, 0],
@@ -154,6 +154,11 @@ testInLayouts(
       });
       t.is(runs, 2);
     }
+    const { spaces } = await client.admin.describeCluster();
+    t.regex(
+      spaces.find(({ name }) => name === bank.name)?.contended[0]?.record ?? '',
+      /record.* 1/,
+    );
   },
 );
 
@@ -268,11 +273,7 @@ testInLayouts(
     await space.put(['record', 1, 20]);
     const record = ['record', 1, 20];
     t.deepEqual(
-      [
-        await space.get('record', 1),
-        await space.read(record),
-        await space.readMany(record),
-      ],
+      [await space.get('record', 1), await space.read(record), await space.readMany(record)],
       [record, record, [record]],
     );
     await space.write(['payment', 1]);
@@ -408,4 +409,16 @@ test('a check that no server has made is rejected, or counts as a conflict [15.1
   await t.throwsAsync(commit(255, 1), { message: /is not a check/ });
   await t.throwsAsync(commit(10, 2, 8, 99), { message: /partition 99/ });
   await t.throwsAsync(commit(10, 2, 8, 1), { message: /no longer valid/ });
+});
+
+test('a commit cannot complete a claim twice [15.8]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.write(['order', 1]);
+  const claim = await space.claim(['order', m.int]);
+  const twice = space.transact((tx) => {
+    tx.complete(claim);
+    tx.complete(claim);
+  });
+  t.is((await errorOf(t, twice)).reason, 'CLAIM_LOST');
+  t.is(await space.count(), 1);
 });
