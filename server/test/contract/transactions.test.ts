@@ -472,3 +472,10 @@ testInLayouts(
     t.is(await space.count(['record', m.int]), 8);
   },
 );
+
+test('the longest delay also limits the first put of a job [15.7]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.define('index', { key: 1, unique: true });
+  await space.put(['index', 1], { delayMs: 3_600_000, maxDelayMs: 0 });
+  t.is(await space.count(['index', 1], { states: ['ready'] }), 1);
+});

@@ -250,12 +250,9 @@ function changeOf(
       if (delayMax !== null && delay === null)
         reject('REQUEST_INVALID', `${at}.delay_max`, 'needs `delay`');
       const delayMsMax = delayMax === null ? undefined : durationMs(delayMax, `${at}.delay_max`, 0);
-      return {
-        kind: 'put',
-        tuple: tupleOf(tuple, lease, delay, `${at}.`, trace),
-        restarts: delay !== null,
-        delayMsMax,
-      };
+      const put = tupleOf(tuple, lease, delay, `${at}.`, trace);
+      const delayMs = Math.min(put.delayMs ?? 0, delayMsMax ?? Infinity) || undefined;
+      return { kind: 'put', tuple: { ...put, delayMs }, restarts: delay !== null, delayMsMax };
     }
     case 'delete':
       return {
