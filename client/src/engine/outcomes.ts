@@ -17,7 +17,9 @@ const largeResultBytes = 16_384;
 
 /** A partition stores these errors as the result of a change. So they also hold for its earlier attempts. */
 const storedReasons: ReadonlySet<string> = new Set([
-  'REVISION_CHANGED',
+  'CONFLICT',
+  'CONDITION_FAILED',
+  'KEY_EXISTS',
   'ROUTE_CHANGES',
   'FIELD_NOT_NUMERIC',
   'INCREMENT_OVERFLOW',
