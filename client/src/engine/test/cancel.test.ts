@@ -268,15 +268,15 @@ test('an error that no retry can fix ends the call at once', (t) => {
 test('a revision conflict is not retried: the same request cannot succeed', (t) => {
   const world = makeWorld();
   world.server.instead = (call) =>
-    call.name === 'write' ? reply(call.callId, 2, status(10, 'REVISION_CHANGED')) : undefined;
+    call.name === 'write' ? reply(call.callId, 2, status(10, 'CONFLICT')) : undefined;
   const write = world.run(writing(['a', 1]));
-  t.is(write.reason, 'REVISION_CHANGED');
+  t.is(write.reason, 'CONFLICT');
 });
 
 for (const [reason, isDefinite] of [
   ['NEEDS_UPGRADE', false],
   // The partition has stored this error as the result of the write.
-  ['REVISION_CHANGED', true],
+  ['CONFLICT', true],
 ] as const) {
   test(`after an unanswered call, ${reason} is ${isDefinite ? '' : 'not '}definite`, (t) => {
     const world = makeWorld();
