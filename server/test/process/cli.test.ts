@@ -292,8 +292,8 @@ test('a put with a delay debounces a job, which reads find meanwhile [15.7]', as
   done(t, await tuplet(space, 'put', 'index,home,1', '--delay', '1h'), /^written/);
   done(t, await tuplet(space, 'read', 'index,...'), 'index,home,1');
   t.is((await tuplet(space, 'take', 'index,...')).code, exitCodes.nothing);
-  await tuplet(space, 'put', 'index,away,2', '--delay', '1h', '--max-delay', '1ms');
-  done(t, await tuplet(space, 'take', 'index,...', '--wait'), 'index,away,2');
+  await tuplet(space, 'put', 'index,home,2', '--delay', '1h', '--max-delay', '1ms');
+  done(t, await tuplet(space, 'take', 'index,...', '--wait', '60s'), 'index,home,2');
 });
 
 test('tuples are sorted and added up by a field', async (t) => {
