@@ -110,7 +110,7 @@ test('a job that was written yesterday and has died today is among the failures 
   ]);
   const selection = { search: { space, q: '', cause: 'broken', from: todayMs } };
   t.is(await calls.change({ space, action: 'redrive', selection }), 1);
-  t.deepEqual(await jobs.readMany([m.rest]), [['pay', 7]]);
+  t.deepEqual(await jobs.readMany([m.rest], { states: ['ready'] }), [['pay', 7]]);
 });
 
 test('the history takes the same texts for templates as the other searches', async (t) => {
