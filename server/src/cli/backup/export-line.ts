@@ -104,7 +104,7 @@ export function withJob(line: string, job: SnapshotJob | undefined): string {
     stopReason: stop?.reason,
     endingCause: stop?.cause,
     canEnd: job.canEnd,
-    replaced: job.restart && true,
+    ...(job.restart && { replaced: true, state: 'delayed', delayEnd: timeOf(job.restart.dueMs) }),
     // After an import, the handler begins the wait again.
     ...(job.wait?.template && { state: undefined, delayEnd: undefined }),
     trace: trace && traceOf(trace),

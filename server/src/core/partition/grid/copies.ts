@@ -24,7 +24,9 @@ export function writeCopy(
 ): WrittenTuple {
   const { tuples, jobs, timestampMs } = state;
   const { leaseEndMs = never, dueMs = 0 } = original;
-  const delayMs = Math.max(0, dueMs - timestampMs);
+  const startMs = Math.max(dueMs, timestampMs);
+  // The delay of a replaced job follows its `onDead`.
+  const delayMs = original.isReplaced ? 0 : startMs - timestampMs;
   const leaseMs = leaseEndMs === never ? undefined : leaseEndMs - timestampMs;
   const timed = { ...tuple, leaseMs, delayMs: delayMs || undefined };
   const key = keyOfTuple(state, space, tuple.bytes, false);
@@ -33,10 +35,10 @@ export function writeCopy(
   const written = writeTuple(state, space, timed, original.writtenAtMs);
   keepOrigin(state, written.id, tuple);
   const row = tuples.rowOf(written.id);
-  const restart = original.isReplaced ? { sinceMs: timestampMs, dueMs: timestampMs } : undefined;
+  const restart = original.isReplaced ? { sinceMs: timestampMs, dueMs: startMs } : undefined;
   jobs.set(row, { ...jobOf(original), restart, origin: jobs.of(row).origin });
   if (original.isDead) makeDead(state, row);
-  else if (restart !== undefined) debounceJob(state, row, timestampMs, undefined);
+  else if (restart !== undefined) debounceJob(state, row, startMs, undefined);
   return written;
 }
 
