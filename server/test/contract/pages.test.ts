@@ -33,7 +33,10 @@ test('the cursor of a page is rejected for any other query [3.40]', async (t) =>
   await space.writeMany(range(5).map((id) => ['user', id, `name ${id}`]));
   const { cursor } = await space.readPage(users, { orderBy: 1, limit: 2 });
   const next = { orderBy: 1, cursor };
-  const same = await space.readPage(users, { ...next, states: ['dead', 'delayed', 'claimed', 'ready'] });
+  const same = await space.readPage(users, {
+    ...next,
+    states: ['dead', 'delayed', 'claimed', 'ready'],
+  });
   t.is(same.tuples.length, 3);
   const others = {
     field: () => space.readPage(users, { ...next, orderBy: 2 }),

@@ -101,6 +101,8 @@ class Driver {
   /** The tuples of the jobs when they were last read. */
   #stored: readonly JobTuple[] = [];
   #splits = 0;
+  /** A handler can run a step only once. */
+  readonly #hasPaid = new Set<object>();
 
   constructor(server: RestartingServer, client: Client, model: Model) {
     this.#server = server;
@@ -331,7 +333,8 @@ class Driver {
   /** The first job of a handler pays, once. */
   async #pay({ worker, claim, jobs: [job] }: Running): Promise<Affected> {
     const its = job && worker.claimOf(job);
-    if (job === undefined || its === undefined) return undefined;
+    if (job === undefined || its === undefined || this.#hasPaid.has(its)) return undefined;
+    this.#hasPaid.add(its);
     // Whether a step that is skipped fails depends on when the worker learns of a stop.
     const isSkipped = its.steps.has('pay');
     const step = its.transact('pay', (tx) => {
@@ -365,8 +368,7 @@ class Driver {
     let job: Job | undefined;
     const change = async (tx: Transaction): Promise<void> => {
       const found = await tx.takeIfExists(['job', tenant, t.rest]);
-      job = allowed.find((one) => one.number === found?.[4]);
-      ok(found ? job : allowed.length === 0, `the take has found ${found?.[4]}`);
+      job = model.jobs.find((one) => one.number === found?.[4]);
       if (job === undefined) return;
       const kept = model.settings.isUnique ? job.number : number;
       tx.write(
@@ -379,6 +381,11 @@ class Driver {
     // A take that was prepared counts for a rate, even if its transaction fails.
     if (overdraws && model.settings.rate.length > 0) return undefined;
     const isDone = await succeeds(this.#space.transact(change), ['CONDITION_FAILED']);
+    // A failed condition is reported without a check of the job's deadline.
+    ok(
+      job ? allowed.includes(job) || (overdraws && job.ending) : allowed.length === 0,
+      `took ${job?.number}`,
+    );
     if (job === undefined) return [];
     equal(isDone, !overdraws);
     const { page, priority, isLarge, isDelayed, hasLease, debounces } = job;
