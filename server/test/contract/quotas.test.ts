@@ -253,15 +253,15 @@ test('a transaction that exceeds the quota changes nothing in any partition [10.
   await space.writeMany([['count', 0], ...tags.map((tag) => [tag, 'x'.repeat(1_000)])]);
   await client.admin.setSpaceQuotas('jobs', { maxBytes: 3_000 });
   await node.advance(2_000);
-  const change = (text: string): Promise<void> =>
+  const change = (taken: readonly string[]): Promise<void> =>
     space.transact(async (tx) => {
       tx.increment(['count', m.int], 1);
-      for (const tag of tags) await tx.take([tag, m.string]);
-      tx.write(['a', text]);
+      for (const tag of taken) await tx.take([tag, m.string]);
+      tx.write(['a', 'x'.repeat(2_500)]);
     });
-  await isFull(t, advanceUntil(node, change('x'.repeat(2_500))), /space jobs is full/);
+  await isFull(t, advanceUntil(node, change(['b', 'c'])), /space jobs is full/);
   t.deepEqual([await space.count(), await space.read(['count', m.int])], [7, ['count', 0]]);
-  await advanceUntil(node, change('smaller'));
+  await advanceUntil(node, change(tags));
   t.deepEqual([await space.count(), await space.read(['count', m.int])], [2, ['count', 1]]);
 });
 
