@@ -120,7 +120,7 @@ test('puts and transactions on one key leave one tuple, and neither starves [7.4
     while (isOn) await add();
   });
   for (let at = 0; at < 30; at += 1) {
-    await advanceUntil(node, space.put(['user', 1, 0]));
+    await space.put(['user', 1, 0]);
     t.is(await space.count(users), 1);
   }
   isOn = false;

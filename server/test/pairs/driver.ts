@@ -334,6 +334,8 @@ class Driver {
   async #pay({ worker, claim, jobs: [job] }: Running): Promise<Affected> {
     const its = job && worker.claimOf(job);
     if (job === undefined || its === undefined || this.#hasPaid.has(its)) return undefined;
+    // A job of a batch cannot have a step of its own (5.25).
+    if (claim.handled.length > 1) return undefined;
     this.#hasPaid.add(its);
     // Whether a step that is skipped fails depends on when the worker learns of a stop.
     const isSkipped = its.steps.has('pay');
