@@ -8,7 +8,7 @@ import { accountTags } from '../workload.ts';
 export const accountKeys: readonly number[] = [0, 1, 2, 3];
 /** The key of the accounts that only the trials use. */
 export const deskKey = 100;
-/** Of the two records with these tags and the same key, only one can exist. */
+/** These records come in pairs, of which only one can exist. */
 export const rivalTags: readonly string[] = ['left', 'right'];
 /** Only one tuple with these tags can exist. It has a lease. */
 export const leaveTags: readonly string[] = ['leave', 'trip'];

@@ -56,17 +56,33 @@ export async function transfer(
     const { tag = '', key = 0 } = accounts[1] ?? {};
     const [own] = random.chance(1, 6) ? await tx.get(tag, key) : [{ unique }];
     if (own?.unique !== unique) record.say('own changes', `${unique} was read as ${own?.unique}`);
-    // The other partitions still have their intents then.
-    for (const [at, written] of tx.writes.entries())
-      if (random.chance(1, 2))
-        teller.books.onEvent.set(written.unique, () => void peek(teller, accounts[1 - at]));
+    const at = random.below(2);
+    const [written, other] = [tx.writes[at], accounts[1 - at]];
+    if (written && other && tx.conflicts === 0) void ambush(teller, written.unique, other);
   });
   if (outcome === 'committed') record.count('a transfer has committed');
   if (outcome === 'KEY_EXISTS') record.say('conditions', 'a key was not free after its removal');
 }
 
+/** Uses an account when the event of another one shows that their transfer has committed. It can still have an intent. */
+async function ambush(teller: Teller, unique: string, account: Account): Promise<void> {
+  const { random, books, client } = teller;
+  const event = new Promise<void>((resolve) => books.onEvent.set(unique, resolve));
+  const way = random.pick(['peek', 'peek', 'claim', 'validate']);
+  if (way === 'validate') {
+    await teller.transact('validation', async (tx) => {
+      if (tx.conflicts > 0) return;
+      await tx.get(account.tag, account.key);
+      await Promise.race([event, client.pause(1_000)]);
+    });
+    return;
+  }
+  await event;
+  await (way === 'claim' ? transferAsJob(teller, account) : peek(teller, account));
+}
+
 /** Reads an account outside a transaction. */
-async function peek(teller: Teller, { tag, key }: Account = { tag: '', key: 0 }): Promise<void> {
+async function peek(teller: Teller, { tag, key }: Account): Promise<void> {
   const { random } = teller;
   const keys = random.chance(2, 3) ? accountKeys : [key];
   const query = { template: templateOf(tag, key), max: 1, min: 1, waitMs: 0, states };
@@ -86,8 +102,10 @@ export async function race(teller: Teller): Promise<void> {
 }
 
 /** Claims an account, and ends that claim with a transfer that writes the account again. */
-export async function transferAsJob(teller: Teller): Promise<void> {
-  const [from, to] = pickAccounts(teller, accountTags);
+export async function transferAsJob(teller: Teller, chosen?: Account): Promise<void> {
+  const accounts = pickAccounts(teller, accountTags);
+  const from = chosen ?? accounts[0];
+  const to = accounts.find(({ tag, key }) => tag !== from?.tag || key !== from.key);
   const job = from && (await claim(teller, templateOf(from.tag, from.key)));
   if (job === undefined || to === undefined) return;
   await teller.client.pause(teller.random.pick([5, 100]));
@@ -117,15 +135,16 @@ export async function audit(teller: Teller): Promise<void> {
 
 /** Write skew through absent keys: each of two transactions writes its record unless the other one exists. */
 export async function compete(teller: Teller): Promise<void> {
-  const key = teller.books.now();
-  // With the same tag, both entries can be in flight at once.
+  // With the same tag, both entries can be in flight in one partition.
   const tags = teller.random.pick([rivalTags, ['left', 'left']]);
+  const keys = tags.map(() => teller.books.now());
   await Promise.all(
     tags.map(async (tag, at) => {
       await teller.client.pause(teller.random.pick([1, 10]));
       await teller.transact('rival', async (tx) => {
-        const [other] = await tx.get(tags[1 - at] ?? '', key);
-        if (other === undefined) tx.set('put', { tag, key, amount: 0, version: 1 });
+        const [other] = await tx.get(tags[1 - at] ?? '', keys[1 - at] ?? 0);
+        if (other === undefined)
+          tx.set('write', { tag, key: keys[at] ?? 0, amount: 0, version: 1 });
         else teller.record.count('a transaction found its rival');
       });
     }),

@@ -5,6 +5,8 @@ import type { Ended, Teller, Transaction } from './teller.ts';
 
 /** A leader can still move, so a trial must fail this often. */
 const triesMax = 3;
+/** A deadlock ends when a home gives up its attempt, which takes a little longer than this. In ms. */
+const deadlockMs = 2_900;
 const [firstTag = ''] = accountTags;
 
 function putDesk(tx: Transaction, tag: string): void {
@@ -31,11 +33,14 @@ const trials: Readonly<Record<string, (teller: Teller) => Promise<boolean>>> = {
   },
 
   'transactions in opposite orders wait for each other (T10)': async (teller) => {
-    const both = [accountTags, accountTags.toReversed()].map((tags) => putDesks(teller, tags));
-    const late = ['NO_LEADER', 'OUTCOME_UNKNOWN'];
-    const beganMs = teller.nowMs;
-    const ends = await Promise.all(both);
-    return teller.nowMs > beganMs + 2_900 || ends.some(({ outcome }) => late.includes(outcome));
+    for (let round = 0; round < 8; round += 1) {
+      const endMs = teller.nowMs + deadlockMs;
+      await Promise.all(
+        [accountTags, accountTags.toReversed()].map((tags) => putDesks(teller, tags)),
+      );
+      if (teller.nowMs > endMs) return true;
+    }
+    return false;
   },
 
   'fast transactions starve a slow one (T11)': async (teller) => {

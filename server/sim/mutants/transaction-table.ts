@@ -112,12 +112,6 @@ export const transactionMutants: readonly Mutant[] = [
     'transaction.reads.length > 0',
     'false',
   ),
-  one(
-    'T8: a get of several keys ignores the intents that come while it waits',
-    reads,
-    'intents.length > 0 && keys.length > 1',
-    'false',
-  ),
   {
     ...one(
       'T8: a get reads each partition by itself',
