@@ -1,6 +1,5 @@
 /** Snapshots of the whole cluster during the run, each restored and checked. */
 import type { LogIndex, PartitionId } from '../../src/base/ids.ts';
-import { restoredIdsSkipped } from '../../src/base/limits.ts';
 import { partitionIds } from '../../src/core/cluster/partition-ids.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
 import { RestoredState } from '../../src/core/partition/snapshot/restored-state.ts';
@@ -20,8 +19,11 @@ import type { MeshCluster } from './mesh-cluster.ts';
 /** Answers can be this late when a snapshot begins, in ms. */
 const heldMs = 600;
 
-/** For each restored partition, the number of its first outbox message to each receiver in the snapshot. */
-const firstMessages = new WeakMap<PartitionState, ReadonlyMap<PartitionId, number>>();
+/** For each restored partition, the numbers of its first and last outbox message to each receiver in the snapshot. */
+const numbers = new WeakMap<
+  PartitionState,
+  Record<'first' | 'last', ReadonlyMap<PartitionId, number>>
+>();
 
 /** See the top of the file. */
 export class Backups {
@@ -85,10 +87,13 @@ export class Backups {
     const files = await FileStore.open(new MemoryDisk());
     const storage = { files, snapshots: { withReserve: <T>(write: () => Promise<T>) => write() } };
     const restoring = new RestoredState(spaces, {}, (address) => files.read(address));
-    // A restore drops the requests of waits, so its outboxes do not show what the snapshot has.
+    // A restore drops the requests of waits and adds their ends, so its outboxes do not show what the snapshot has.
     const first = new Map<PartitionId, number>();
+    const last = new Map<PartitionId, number>();
     const outbox = new TupleReader({
-      begun: () => undefined,
+      begun: (header) => {
+        for (const { partition: to, number } of header.outbox.numbers().sent) last.set(to, number);
+      },
       tuple: () => undefined,
       outboxMessage: ({ to, outboxMessage }) =>
         first.set(to, first.get(to) ?? outboxMessage.number),
@@ -104,7 +109,7 @@ export class Backups {
       throw error;
     }
     const state = restoring.finish();
-    firstMessages.set(state, first);
+    numbers.set(state, { first, last });
     return state;
   }
 
@@ -132,11 +137,9 @@ function checkOutboxMessages(
   say: (message: string) => void,
 ): void {
   for (const [from, sender] of spaces) {
-    const { outbox } = sender;
-    const sent = new Map(outbox.numbers().sent.map(({ partition, number }) => [partition, number]));
     for (const [to, state] of spaces) {
-      const last = (sent.get(to) ?? 0) - restoredIdsSkipped;
-      const first = firstMessages.get(sender)?.get(to) ?? last + 1;
+      const last = numbers.get(sender)?.last.get(to) ?? 0;
+      const first = numbers.get(sender)?.first.get(to) ?? last + 1;
       const received = state.outbox.receivedFrom(from);
       if (received < first - 1 || received > last)
         say(

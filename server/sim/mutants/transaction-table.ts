@@ -124,12 +124,16 @@ export const transactionMutants: readonly Mutant[] = [
   },
   one('T9: a change wakes no transaction', openReads, 'read.onChanged?.();', ''),
   one('T9: a new tuple wakes no take', openReads, 'this.#waitingTakes.count > 0', 'false'),
-  one(
-    'T10: an older transaction waits for a newer one',
-    blockedCalls,
-    'age <= intent.age',
-    'false',
-  ),
+  // On one node, the first transaction reaches all partitions before the second one begins.
+  {
+    ...one(
+      'T10: an older transaction waits for a newer one',
+      blockedCalls,
+      'age <= intent.age',
+      'false',
+    ),
+    world: 'partition',
+  },
   one(
     'T11: a conflict leads to no hold',
     openReads,
