@@ -137,8 +137,23 @@ test('a commit names the change whose key is not free [15.4]', async (t) => {
     ({ kind: 'write', value: { tuple: tuple('job', key) } }) as const;
   await client.call(methods.commit, committing(space, writing(1)));
   const failure = await client.failure(methods.commit, committing(space, writing(2), writing(1)));
-  t.like(failure, { reason: 'KEY_EXISTS', field: 'transaction.changes[1]' });
+  t.deepEqual(
+    [failure.reason, failure.metadata.get('field')],
+    ['KEY_EXISTS', 'transaction.changes[1]'],
+  );
   t.is((await client.call(methods.count, { space })).count, 1);
+});
+
+test('a repeated delete that found nothing gets the same answer [4.16]', async (t) => {
+  const client = await startKeyed(t);
+  const value = { tag: encodeValue('job'), key: encodeValue(1) };
+  const operation = { kind: { kind: 'requestId', value: Uint8Array.of(1) } } as const;
+  const request = { ...committing(space, { kind: 'delete', value }), operation };
+  for (let count = 0; count < 2; count += 1)
+    t.deepEqual((await client.call(methods.commit, request)).result, {
+      kind: 'found',
+      value: false,
+    });
 });
 
 test('put keeps the id and gives a new revision; an old check conflicts [15.3, 15.5]', async (t) => {
