@@ -119,9 +119,14 @@ export const transactionMutants: readonly Mutant[] = [
       'this.open.size === 1',
       'true',
     ),
-    world: 'cluster',
-    profile: 'splits',
+    test: 'server/dist/src/node/router/test/atomic-get.test.js',
   },
+  one(
+    'T8: a get only waits for the intent of its first key',
+    reads,
+    'if (intent)\n                intents.push',
+    'if (intent && position === 0)\n                intents.push',
+  ),
   one('T9: a change wakes no transaction', openReads, 'read.onChanged?.();', ''),
   one('T9: a new tuple wakes no take', openReads, 'this.#waitingTakes.count > 0', 'false'),
   // On one node, the first transaction reaches all partitions before the second one begins.

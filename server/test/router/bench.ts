@@ -16,7 +16,7 @@ import type { SessionOwner } from '../../src/node/router/kinds/session-owner.ts'
 import type { Answer } from '../../src/node/router/request.ts';
 import { type Partitions, Router, type RouterLimits } from '../../src/node/router/router.ts';
 import type { FromLeader, ToLeader } from '../../src/schema/gen/coordination.ts';
-import type { SpaceRecord } from '../../src/schema/gen/map.ts';
+import type { SpaceRecord, Split } from '../../src/schema/gen/map.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 
 /** A clock that only tests advance; `soon` waits for `turn`. */
@@ -111,13 +111,21 @@ export class RouterBench {
   #mapObserver: (() => void) | undefined;
   #port: Parameters<Partitions['attach']>[0] | undefined;
 
-  constructor(options: { partitions?: number; limits?: Partial<RouterLimits> } = {}) {
+  constructor(
+    options: {
+      partitions?: number;
+      limits?: Partial<RouterLimits>;
+      splits?: readonly Split[];
+    } = {},
+  ) {
     const count = options.partitions ?? 4;
-    for (let p = 1; p <= count; p += 1) this.epochs.set(p as PartitionId, 1 as Term);
+    const { splits = [] } = options;
+    for (let p = 1; p <= count + splits.length; p += 1)
+      this.epochs.set(p as PartitionId, 1 as Term);
     this.router = new Router({
       id: 7,
       clock: this.clock,
-      partitions: this.#partitions(count),
+      partitions: this.#partitions(count, splits),
       ...(options.limits === undefined ? {} : { limits: options.limits }),
     });
   }
@@ -199,14 +207,14 @@ export class RouterBench {
     return { number, answers };
   }
 
-  #partitions(count: number): Partitions {
+  #partitions(count: number, splits: readonly Split[]): Partitions {
     const bench = this;
     return {
       map: {
-        partitions: count,
+        partitions: count + splits.length,
         clusterId: '',
         initialPartitions: count,
-        splits: [],
+        splits,
         get epoch() {
           return bench.epoch;
         },
