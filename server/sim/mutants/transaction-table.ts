@@ -112,12 +112,6 @@ export const transactionMutants: readonly Mutant[] = [
     'transaction.reads.length > 0',
     'false',
   ),
-  one(
-    'T8: a get of several keys ignores the intents that come while it waits',
-    reads,
-    'intents.length > 0 && keys.length > 1',
-    'false',
-  ),
   {
     ...one(
       'T8: a get reads each partition by itself',
@@ -125,17 +119,26 @@ export const transactionMutants: readonly Mutant[] = [
       'this.open.size === 1',
       'true',
     ),
-    world: 'cluster',
-    profile: 'splits',
+    test: 'server/dist/src/node/router/test/atomic-get.test.js',
   },
+  one(
+    'T8: a get only waits for the intent of its first key',
+    reads,
+    'if (intent)\n                intents.push',
+    'if (intent && position === 0)\n                intents.push',
+  ),
   one('T9: a change wakes no transaction', openReads, 'read.onChanged?.();', ''),
   one('T9: a new tuple wakes no take', openReads, 'this.#waitingTakes.count > 0', 'false'),
-  one(
-    'T10: an older transaction waits for a newer one',
-    blockedCalls,
-    'age <= intent.age',
-    'false',
-  ),
+  // On one node, the first transaction reaches all partitions before the second one begins.
+  {
+    ...one(
+      'T10: an older transaction waits for a newer one',
+      blockedCalls,
+      'age <= intent.age',
+      'false',
+    ),
+    world: 'partition',
+  },
   one(
     'T11: a conflict leads to no hold',
     openReads,
