@@ -330,6 +330,15 @@ export class Coordinator {
     );
   }
 
+  /**
+   * Y2: ends the attempts that could still commit, because they can be waiting for one that this partition no longer
+   * prepares. Their routers send them again to the next leader.
+   */
+  windDown(): void {
+    this.participant.windDown();
+    for (const attempt of [...this.#open.values()]) if (!attempt.isLogged) this.#abort(attempt);
+  }
+
   tick(): void {
     const { nowMs } = this.#context;
     this.participant.tick();

@@ -21,7 +21,7 @@ interface Preparing extends PartRequest {
 
 export class Participant {
   /** Whether the partition is about to split, and so takes no new intents. */
-  isPaused = false;
+  #isPaused = false;
   readonly #context: LeaderContext;
   readonly #parts: Parts;
   readonly #send: (verdict: Verdict, message: Prepare) => void;
@@ -52,7 +52,7 @@ export class Participant {
     const known = this.#preparing.get(nameOf(attempt));
     if (known !== undefined) known.heardAtMs = nowMs;
     // The home repeats its request.
-    if (known !== undefined || this.isPaused || !ports.hasRoom()) return;
+    if (known !== undefined || this.#isPaused || !ports.hasRoom()) return;
     const { newestChild } = state.family;
     const rejection = rejectionOfSpace(this.#context, space);
     if (newestChild > layout)
@@ -94,10 +94,6 @@ export class Participant {
   }
 
   #log(request: Preparing, ready: ReadyPart): void {
-    if (this.isPaused) {
-      this.cancel(request.message.attempt);
-      return;
-    }
     const { attempt, age } = request.message;
     this.#parts.log(ready, { kind: 'prepare', attempt, age, part: ready.part }, (outcome) => {
       const result = outcome.kind === 'result' ? outcome.result : undefined;
@@ -154,6 +150,13 @@ export class Participant {
     if (request.isCancelled) return;
     this.#preparing.delete(nameOf(request.message.attempt));
     this.#send(verdict, request.message);
+  }
+
+  /** Y2: prepares nothing more, and asks the homes of all intents to end them. */
+  windDown(): void {
+    this.#isPaused = true;
+    for (const { message } of this.#preparing.values()) this.cancel(message.attempt);
+    for (const intent of this.#context.state.intents.all()) this.wound(intent);
   }
 
   /** T10. */
