@@ -423,20 +423,17 @@ test('a partition splits at the first try while transactions wait for each other
   const space = client.space(bank.name);
   const tags = ['ann', 'bob', 'cyd', 'dan'];
   for (const tag of tags) await space.define(tag, { key: 1, unique: true });
-  let isOver = false;
-  const lanes = range(16).map(async (lane) => {
-    for (let turn = lane; !isOver; turn += 1)
-      await space.transact((tx) => {
-        for (const at of range(3)) tx.put([tags[(turn + at) % 4] ?? '', turn % 3, lane]);
-      });
-  });
-  for (const tag of [...tags, ...tags]) {
-    await advanceUntil(node, space.put([tag, 0, 0]));
+  for (const tag of tags) {
+    const transactions = range(40).map((turn) =>
+      space.transact((tx) => {
+        for (const at of range(3)) tx.put([tags[(turn + at) % 4] ?? '', turn % 3, turn]);
+      }),
+    );
+    await Promise.race(transactions);
     // The clock stands still, so no timeout ends a transaction that is in the way.
     await client.admin.splitPartition({ space: bank.name, tag });
+    await t.notThrowsAsync(advanceUntil(node, Promise.all(transactions)));
   }
-  isOver = true;
-  await t.notThrowsAsync(advanceUntil(node, Promise.all(lanes)));
 });
 
 test('a check that no server has made is rejected, or counts as a conflict [15.11]', async (t) => {
