@@ -271,6 +271,7 @@ export class Coordinator {
     const { sent, own, prepared } = attempt;
     this.#stopAsking(attempt);
     attempt.isLogged = true;
+    if (sent.message.operation === undefined) this.#endCopiesOf(attempt);
     const part = { space: own.space, changes: [], locked: [] };
     const command: Command = {
       kind: 'commit',
@@ -280,6 +281,22 @@ export class Coordinator {
       veto,
     };
     this.#context.propose(command, (outcome) => this.#answer(attempt, outcome));
+  }
+
+  /**
+   * X5: a worker repeats a completion without an operation. An earlier copy that is prepared needs no valid reads, so it
+   * could still commit after the worker was told that nothing has happened.
+   */
+  #endCopiesOf(vetoed: Attempt): void {
+    const claim = claimOf(vetoed);
+    const message = 'another copy of this completion has failed; send it again';
+    for (const attempt of claim === undefined ? [] : [...this.#open.values()])
+      if (!attempt.isLogged && claimOf(attempt) === claim)
+        this.#refuse(
+          attempt,
+          { kind: 'rejected', reason: 'NO_LEADER', message },
+          this.#context.partition,
+        );
   }
 
   #answer(attempt: Attempt, outcome: Outcome): void {
@@ -358,4 +375,12 @@ export class Coordinator {
   #attemptOf({ leadership, counter }: AttemptId): Attempt | undefined {
     return leadership === this.#context.leadership ? this.#open.get(counter) : undefined;
   }
+}
+
+/** The name of the claim that a transaction completes with its first change, if it does. */
+function claimOf({ change }: Attempt): string | undefined {
+  for (const { changes } of change.parts)
+    for (const { position, action } of changes)
+      if (position === 0 && action.kind === 'claim') return nameOf(action.claim);
+  return undefined;
 }
