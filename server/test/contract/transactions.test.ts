@@ -417,6 +417,25 @@ testInLayouts(
   },
 );
 
+test('a partition splits at the first try while transactions wait for each other [6.17, 15.3]', async (t) => {
+  const { client, node } = await startHouse(t);
+  await client.admin.createSpace(bank.name);
+  const space = client.space(bank.name);
+  const tags = ['ann', 'bob', 'cyd', 'dan'];
+  for (const tag of tags) await space.define(tag, { key: 1, unique: true });
+  for (const tag of tags) {
+    const transactions = range(40).map((turn) =>
+      space.transact((tx) => {
+        for (const at of range(3)) tx.put([tags[(turn + at) % 4] ?? '', turn % 3, turn]);
+      }),
+    );
+    await Promise.race(transactions);
+    // The clock stands still, so no timeout ends a transaction that is in the way.
+    await client.admin.splitPartition({ space: bank.name, tag });
+    await t.notThrowsAsync(advanceUntil(node, Promise.all(transactions)));
+  }
+});
+
 test('a check that no server has made is rejected, or counts as a conflict [15.11]', async (t) => {
   const { bare } = await startHouse(t);
   const commit = (...check: number[]): Promise<unknown> =>
