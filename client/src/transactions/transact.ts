@@ -4,6 +4,7 @@ import { rejectOption, shown, timeoutOf } from '../calls/options.ts';
 import { openTransaction, type SpaceCalls } from '../calls/space-calls.ts';
 import { timedOut } from '../engine/reasons.ts';
 import { errorFor, TupletError } from '../error.ts';
+import { Matcher, Rest } from '../tuples/matched.ts';
 import { type Interruption, Run } from './run.ts';
 import type { TransactOptions } from './transaction.ts';
 
@@ -126,7 +127,13 @@ function withCondition(
   const [, position] = /changes\[(\d+)]/.exec(error.field ?? '') ?? [];
   const change = changes[Number(position) - firstChange];
   const condition = change && conditions.get(change);
-  return condition === undefined ? error : error.about(condition);
+  if (condition === undefined) return error;
+  // A dead job keeps only the message.
+  const named =
+    error.reason === 'CONDITION_FAILED'
+      ? error.saying(`${error.message}, ${outline(condition)}`)
+      : error;
+  return named.about(condition);
 }
 
 /** The limits for the runs of a transaction, and for its waits. By default, each wait renews the first one. */
@@ -165,6 +172,15 @@ class TimeLimits {
   }
 }
 
+/** The plain values of a template. */
+function outline(template: unknown): string {
+  if (!Array.isArray(template)) return 'its template';
+  const fields = template.map((field) =>
+    field instanceof Matcher || field instanceof Rest ? '…' : shown(field),
+  );
+  return `[${fields.join(', ')}]`;
+}
+
 function unawaited(): TupletError {
   const message = 'the function has returned while a read of `tx` was running; await each read';
   return errorFor('REQUEST_INVALID', message);
@@ -174,7 +190,7 @@ function stillWaits(template: unknown, waitMs: number): TupletError {
   const what =
     template === undefined
       ? 'nothing that it has read has changed'
-      : `too few tuples match ${shown(template)}`;
+      : `too few tuples match ${outline(template)}`;
   const message = `the transaction has waited for ${waitMs} ms, but ${what}`;
   return errorFor('TUPLE_MISSING', message, { condition: template });
 }

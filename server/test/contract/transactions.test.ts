@@ -498,3 +498,35 @@ test('the longest delay also limits the first put of a job [15.7]', async (t) =>
   await space.put(['index', 1], { delayMs: 3_600_000, maxDelayMs: 0 });
   t.is(await space.count(['index', 1], { states: ['ready'] }), 1);
 });
+
+test('a busy tag splits at once, and each handler learns that it has committed [6.17, 15.8]', async (t) => {
+  const { client, node, space } = await startHouse(t);
+  for (const tag of ['order', 'record']) await space.define(tag, { key: 1, unique: true });
+  await space.writeMany(range(200).map((key) => ['record', key, 0]));
+  const errors: unknown[] = [];
+  let commits = 0;
+  const worker = space.worker(
+    ['order', m.int],
+    async ([, id], claim) => {
+      const done = claim.complete(async (tx) => {
+        for (const key of [id % 200, (7 * id + 1) % 200])
+          tx.put(['record', key, amountOf(await tx.get('record', key)) + 1]);
+        tx.write(['order', id + 32]);
+      });
+      await done.then(
+        () => (commits += 1),
+        (error) => errors.push(error),
+      );
+    },
+    { concurrency: 32 },
+  );
+  await space.writeMany(range(32).map((id) => ['order', id]));
+  const split = async (): Promise<void> => {
+    for (const tag of ['record', 'order', 'record', 'record'])
+      await client.admin.splitPartition({ space: 'jobs', tag });
+    await worker.close();
+  };
+  await advanceUntil(node, split());
+  t.deepEqual(errors, []);
+  t.is(await space.sum(['record', m.int, m.int], 2), 2 * commits);
+});

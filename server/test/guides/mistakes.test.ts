@@ -54,7 +54,7 @@ const mistakes: { readonly [mistake: string]: Mistake } = {
   },
   'an unpinned template in increment': {
     code: `await space.increment([t.string, t.int], 1);`,
-    error: /increment: .*first field of the template must be a plain value/,
+    error: /increment: .*plain values for its tag/,
   },
   'a call of the space in a transaction': {
     code: `await space.transact(async () => { await space.write(['job', 2]); });`,

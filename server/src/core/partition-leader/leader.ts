@@ -168,9 +168,9 @@ export class Leader implements RowObserver {
 
   /** Y2: call it in each turn before a split. Returns whether the partition has finished its work for others. */
   windDown(): boolean {
-    this.#mutations.coordinator.windDown();
     this.#context.proposeWaiting();
     this.#outboxMessages.isPaused = true;
+    this.#mutations.coordinator.windDown();
     return isQuiet(this.#context.state) && this.#mutations.coordinator.count === 0;
   }
 

@@ -49,10 +49,10 @@ import type { Replica } from './replica.ts';
 import type { Slice } from './slice.ts';
 
 /**
- * How long a leader waits for its outbox before it rejects a split, in ms. Calls wait meanwhile, so another
+ * How long a leader waits for its outbox and its intents before it rejects a split, in ms. Calls wait meanwhile, so another
  * partition without a leader must not delay them for long.
  */
-const windDownMsMax = 500;
+const windDownMsMax = 1_000;
 
 /** Callbacks from a partition to its host. */
 export interface PartitionHooks {

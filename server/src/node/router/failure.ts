@@ -53,7 +53,7 @@ export function invalid(
 
 /** A call needs all matches of its template in one partition. */
 export function notPinned(field: string, purpose: string): Failure {
-  const message = `${purpose}, the first field of the template must be a plain value; if the tag has split, the template must also have a plain value for its key`;
+  const message = `${purpose}, all matches must be in one partition; give the template plain values for its tag and, if that has split, for the fields of its key`;
   return invalid('NOT_PINNED', field, message);
 }
 

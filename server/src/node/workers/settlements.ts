@@ -8,6 +8,7 @@ import { claimLost, type Failure, isFailure } from '../router/failure.ts';
 import {
   type Answer,
   commitOf,
+  type Identity,
   type Request,
   type RequestedTransaction,
   type SettleItem,
@@ -156,7 +157,13 @@ export class Settlements {
     if (items.length > 1 && (tuples > manyMax || bytes > limits.messageBytesMax))
       this.#sendHalves(settlements);
     else
-      ports.call(requestFor(options.space, items), (answer) => this.#answered(settlements, answer));
+      ports.call(
+        requestFor(
+          options.space,
+          settlements.map(({ report }) => report),
+        ),
+        (answer) => this.#answered(settlements, answer),
+      );
   }
 
   #sendHalves(settlements: readonly Settlement[]): void {
@@ -303,11 +310,12 @@ function onlyWrites({ changes, reads }: RequestedTransaction): boolean {
   return reads.length === 0 && changes.every(({ kind }, at) => at === 0 || kind === 'write');
 }
 
-/** The items are all completions, or none is. */
-function requestFor(space: SpaceRef, items: readonly ReportedItem[]): Request {
+/** The reports are all completions, or none is. */
+function requestFor(space: SpaceRef, reports: readonly Report[]): Request {
+  const items = reports.map(({ item }) => item);
   const completions = items.flatMap(({ outcome }) => (outcome.kind === 'complete' ? outcome : []));
-  const [first] = completions;
-  if (first === undefined)
+  const [first, report] = [completions[0], reports[0]];
+  if (first === undefined || report === undefined)
     return {
       kind: 'settle',
       space,
@@ -315,10 +323,16 @@ function requestFor(space: SpaceRef, items: readonly ReportedItem[]): Request {
       items: items as SettleItem[],
       many: true,
     };
-  return commitOf(
-    space,
-    items.length === 1 ? first : transactionOf(completions.flatMap(({ changes }) => changes)),
-  );
+  if (onlyWrites(first))
+    return commitOf(space, transactionOf(completions.flatMap(({ changes }) => changes)));
+  return { ...commitOf(space, first), operation: operationOf(report) };
+}
+
+/** X5: a handler acts on the outcome of its transaction. So each copy of its report must get the same one (T6). */
+function operationOf({ id, item }: Report): Identity | undefined {
+  if (id === 0) return undefined;
+  const parts = [item.tuple, item.revision, id].map((each) => each.toString(16).padStart(14, '0'));
+  return { kind: 'request', requestId: parts.join('') };
 }
 
 function bytesOf(item: ReportedItem): number {

@@ -25,7 +25,7 @@ import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
 import type { Changes, SentChange } from '../tuples/changes.ts';
 import type { LaterStages } from '../tuples/pipeline-stages.ts';
-import { Participant, withoutMovedClaims } from './participant.ts';
+import { Participant, splitting, withoutMovedClaims } from './participant.ts';
 import type { PartRequest, Parts, ReadyPart, Refusal } from './parts.ts';
 
 /**
@@ -82,6 +82,13 @@ export class Coordinator {
 
   get count(): number {
     return this.#open.size + this.participant.count;
+  }
+
+  /** Y2: ends the attempts that have not committed, and starts no others. Their clients try again after the split. */
+  windDown(): void {
+    this.participant.windDown();
+    for (const attempt of [...this.#open.values()])
+      if (!attempt.isLogged) this.#refuse(attempt, splitting, this.#context.partition);
   }
 
   begin(sent: SentChange, change: CommitChange): void {
@@ -150,6 +157,10 @@ export class Coordinator {
   }
 
   #ask(attempt: Attempt, parts: readonly RequestedPart[]): void {
+    if (this.participant.isPaused) {
+      this.#refuse(attempt, splitting, this.#context.partition);
+      return;
+    }
     const { partition: home, leadership, nowMs } = this.#context;
     const { space, age, isWork } = attempt.own;
     if (attempt.prepared === undefined) {
@@ -271,7 +282,6 @@ export class Coordinator {
     const { sent, own, prepared } = attempt;
     this.#stopAsking(attempt);
     attempt.isLogged = true;
-    if (sent.message.operation === undefined) this.#endCopiesOf(attempt);
     const part = { space: own.space, changes: [], locked: [] };
     const command: Command = {
       kind: 'commit',
@@ -281,22 +291,6 @@ export class Coordinator {
       veto,
     };
     this.#context.propose(command, (outcome) => this.#answer(attempt, outcome));
-  }
-
-  /**
-   * X5: a worker repeats a completion without an operation. An earlier copy that is prepared needs no valid reads, so it
-   * could still commit after the worker was told that nothing has happened.
-   */
-  #endCopiesOf(vetoed: Attempt): void {
-    const claim = claimOf(vetoed);
-    const message = 'another copy of this completion has failed; send it again';
-    for (const attempt of claim === undefined ? [] : [...this.#open.values()])
-      if (!attempt.isLogged && claimOf(attempt) === claim)
-        this.#refuse(
-          attempt,
-          { kind: 'rejected', reason: 'NO_LEADER', message },
-          this.#context.partition,
-        );
   }
 
   #answer(attempt: Attempt, outcome: Outcome): void {
@@ -347,15 +341,6 @@ export class Coordinator {
     );
   }
 
-  /**
-   * Y2: ends the attempts that could still commit, because they can be waiting for one that this partition no longer
-   * prepares. Their routers send them again to the next leader.
-   */
-  windDown(): void {
-    this.participant.windDown();
-    for (const attempt of [...this.#open.values()]) if (!attempt.isLogged) this.#abort(attempt);
-  }
-
   tick(): void {
     const { nowMs } = this.#context;
     this.participant.tick();
@@ -375,12 +360,4 @@ export class Coordinator {
   #attemptOf({ leadership, counter }: AttemptId): Attempt | undefined {
     return leadership === this.#context.leadership ? this.#open.get(counter) : undefined;
   }
-}
-
-/** The name of the claim that a transaction completes with its first change, if it does. */
-function claimOf({ change }: Attempt): string | undefined {
-  for (const { changes } of change.parts)
-    for (const { position, action } of changes)
-      if (position === 0 && action.kind === 'claim') return nameOf(action.claim);
-  return undefined;
 }

@@ -8,10 +8,16 @@ import { nameOf } from '../../partition/transactions/intents.ts';
 import { rejectionOfSpace } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
-import type { PartRequest, Parts, ReadyPart } from './parts.ts';
+import type { PartRequest, Parts, ReadyPart, Refusal } from './parts.ts';
 
 /** A part stops to wait if its home has not repeated the request for this long, in ms. */
 const silenceMsMax = 5 * askAgainMs;
+
+export const splitting: Refusal = {
+  kind: 'rejected',
+  reason: 'NO_LEADER',
+  message: 'a partition of the transaction is splitting',
+};
 
 interface Preparing extends PartRequest {
   readonly message: Prepare;
@@ -21,7 +27,7 @@ interface Preparing extends PartRequest {
 
 export class Participant {
   /** Whether the partition is about to split, and so takes no new intents. */
-  #isPaused = false;
+  isPaused = false;
   readonly #context: LeaderContext;
   readonly #parts: Parts;
   readonly #send: (verdict: Verdict, message: Prepare) => void;
@@ -52,9 +58,9 @@ export class Participant {
     const known = this.#preparing.get(nameOf(attempt));
     if (known !== undefined) known.heardAtMs = nowMs;
     // The home repeats its request.
-    if (known !== undefined || this.#isPaused || !ports.hasRoom()) return;
+    if (known !== undefined || !ports.hasRoom()) return;
     const { newestChild } = state.family;
-    const rejection = rejectionOfSpace(this.#context, space);
+    const rejection = this.isPaused ? splitting : rejectionOfSpace(this.#context, space);
     if (newestChild > layout)
       this.#send({ kind: 'moved', child: newestChild as PartitionId }, message);
     else if (rejection !== undefined) this.#send({ ...rejection, kind: 'rejected' }, message);
@@ -76,6 +82,16 @@ export class Participant {
       if (state.intents.get(attempt) === undefined) this.#decide(request);
       else this.#confirm(request);
     }
+  }
+
+  /** Y2: ends all parts that their homes can still abort. Otherwise they could wait for each other until they time out. */
+  windDown(): void {
+    this.isPaused = true;
+    for (const { message } of [...this.#preparing.values()]) {
+      this.cancel(message.attempt);
+      this.#send(splitting, message);
+    }
+    for (const intent of this.#context.state.intents.all()) this.wound(intent);
   }
 
   /** The attempt has failed, so its part need not wait any longer. */
@@ -150,13 +166,6 @@ export class Participant {
     if (request.isCancelled) return;
     this.#preparing.delete(nameOf(request.message.attempt));
     this.#send(verdict, request.message);
-  }
-
-  /** Y2: prepares nothing more, and asks the homes of all intents to end them. */
-  windDown(): void {
-    this.#isPaused = true;
-    for (const { message } of this.#preparing.values()) this.cancel(message.attempt);
-    for (const intent of this.#context.state.intents.all()) this.wound(intent);
   }
 
   /** T10. */

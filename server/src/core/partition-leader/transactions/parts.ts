@@ -20,6 +20,9 @@ import type { Takes } from '../tuples/takes.ts';
 import type { OpenRead } from './open-reads.ts';
 import { type Planned, planChanges } from './planner.ts';
 
+/** How long a change without reads waits for holds, in ms. */
+const heldMsMax = 2_500;
+
 /** Why a part cannot commit now. */
 export type Refusal = Extract<Verdict, { readonly kind: 'veto' | 'busy' | 'rejected' }>;
 
@@ -32,6 +35,8 @@ export interface PartRequest extends Pick<RequestedPart, 'changes' | 'reads'> {
   readonly sent?: SentChange;
   /** In the home: what the other parts remove. Quotas limit the sum of all parts. */
   freed?: { readonly tuples: number; readonly bytes: number } | undefined;
+  /** When it first had to wait for a hold, in monotonic ms. */
+  heldSinceMs?: number;
   /** Set by the owner when it no longer wants an answer. */
   isCancelled: boolean;
 }
@@ -197,19 +202,20 @@ export class Parts {
 
   /** Lets the part wait for an older one, a hold, an entry in flight or a take. Returns false if it need not. */
   #awaitsOthers(
-    { age, sent }: PartRequest,
+    request: PartRequest,
     footprint: Footprint,
     reads: readonly OpenRead[],
     { again, mayWait }: Next,
   ): boolean {
-    const { openReads, blocked, locks } = this.#context;
+    const { blocked, locks } = this.#context;
+    const { age, sent } = request;
     const changed = footprint.effects.flatMap(({ tuple }) => tuple ?? []);
     const first = this.#first;
     const blocker =
       (first && first.request.age < age && collide(first.footprint, footprint)
         ? first
         : undefined) ??
-      openReads.holdAgainst(footprint, age) ??
+      this.#holdAgainst(request, footprint) ??
       changed.map((tuple) => this.#preparing.get(tuple)).find(Boolean);
     if (blocker !== undefined) {
       if (mayWait()) blocked.wait(blocker, age, again);
@@ -223,6 +229,15 @@ export class Parts {
     const resumeIn = sent?.busyEndMs === undefined ? undefined : this.#context.busy.woken;
     if (locked !== undefined && mayWait()) locks.block(locked, again, resumeIn);
     return locked !== undefined;
+  }
+
+  /** T11. Clients with slow clocks seem older for ever, so a change without reads does not wait for ever. */
+  #holdAgainst(request: PartRequest, footprint: Footprint): OpenRead | undefined {
+    const { openReads, nowMs } = this.#context;
+    const hold = openReads.holdAgainst(footprint, request.age);
+    if (hold === undefined || request.reads.length > 0) return hold;
+    request.heldSinceMs ??= nowMs;
+    return nowMs < request.heldSinceMs + heldMsMax ? hold : undefined;
   }
 
   /**

@@ -61,7 +61,7 @@ export async function splitByHand(
   }
   if (!isOver())
     reject('OUTCOME_UNKNOWN', '', `partition ${parent} is still splitting after ${splitMsMax} ms`);
-  const message = `partition ${parent} has not split, because its definitions have changed, too many replaced jobs are still running, or other partitions have not confirmed its results; try again`;
+  const message = `partition ${parent} has not split, because other partitions have not answered it in time, or a definition has changed; check \`tuplet cluster status\`, and try again`;
   return (
     map.splits.slice(known).find((split) => split.parent === parent) ??
     reject('MOVE_IN_PROGRESS', '', message)
