@@ -307,9 +307,10 @@ test('an export has the changes of an intent exactly if its transaction has comm
     const { client } = clientOf(0, true, [stock, jobs].map(stateOf));
     const file = join(folder, `${stock.state.appliedIndex}.ndjson`);
     const count = await exportCluster(client, { file, space: undefined, signal, onGroup });
-    const [, ...lines] = readFileSync(file, 'utf8').trimEnd().split('\n');
-    t.is(lines.length, count);
-    return lines.map((line) => JSON.parse(line).tuple.join(' ')).sort();
+    const lines = readFileSync(file, 'utf8').trimEnd().split('\n');
+    const found = lines.flatMap((line) => JSON.parse(line).tuple?.join(' ') ?? []);
+    t.is(found.length, count);
+    return found.sort();
   };
   const expected = ['invoice', 'sold', 'stock milk 5', 'stock rice 5', 'stock tea 4'];
   t.deepEqual(await exported(), expected);

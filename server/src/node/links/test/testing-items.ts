@@ -956,7 +956,6 @@ export const rpcResponses: Makers<RpcResponse> = {
         ...{ queued: orZero(its), dead: orZero(its), handed: orZero(its) },
         ...{ tupleBytes: orZero(its), oldestReadyMs: orZero(its), waiting: orZero(its) },
         ...{ written: orZero(its), taken: orZero(its), read: orZero(its), failed: orZero(its) },
-        conflicts: orZero(its),
         contended: some(its, (each) => ({ record: shortWord(each), conflicts: orZero(each) })),
         tags: some(its, (each) => ({
           tag: new Uint8Array([orZero(each) % 256]),

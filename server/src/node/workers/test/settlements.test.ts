@@ -24,7 +24,12 @@ function start(count = 1) {
   const options = { concurrency: 4, claim: { timeoutMs: 6_000 }, batchWaitMs: 1_000 };
   const context = new WorkerContext(options as never, ports as never);
   const jobs = new AssignedJobs(context);
-  const settlements = new Settlements(context, {} as never, jobs, new BatchSizes(1));
+  const settlements = new Settlements(
+    context,
+    { ended: () => {} } as never,
+    jobs,
+    new BatchSizes(1),
+  );
   const claims = Array.from(
     { length: count },
     (_, at) => ({ tuple: at + 1, revision: 1 }) as Assignment,
