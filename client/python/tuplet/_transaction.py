@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from ._space import Space
 
 # The random part of an id decides between transactions that begin in the same millisecond.
-_IDS_PER_MS = 4_096
+_IDS_PER_MS = 1_024
 # The transaction whose function has called the current code.
 _current: ContextVar[Transaction | None] = ContextVar("transaction", default=None)
 

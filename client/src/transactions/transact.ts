@@ -9,7 +9,7 @@ import { type Interruption, Run } from './run.ts';
 import type { TransactOptions } from './transaction.ts';
 
 /** The random part of an id decides between transactions that begin in the same millisecond. */
-const idsPerMs = 4_096;
+const idsPerMs = 1_024;
 
 /** How a transaction commits and waits. Those of a claim also end it, or store its step. */
 export interface Committer {

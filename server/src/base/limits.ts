@@ -328,4 +328,4 @@ export const idleTimestampMs = 3_600_000;
 export const workerBytesMax = 256;
 
 /** The age of a transaction is its start in ms times this, plus a random number. See `id` in tuplet.v1.Transaction. */
-export const agesPerMs = 4_096;
+export const agesPerMs = 1_024;

@@ -530,3 +530,47 @@ test('a busy tag splits at once, and each handler learns that it has committed [
   t.deepEqual(errors, []);
   t.is(await space.sum(['record', m.int, m.int], 2), 2 * commits);
 });
+
+test('reads, takes and increments agree on the tuples that a transaction has changed [15.2]', async (t) => {
+  const { space, sdkClient } = await startHouse(t);
+  const other = (await sdkClient()).space('jobs');
+  const pool = ['pool', m.int, m.int] as const;
+  for (const from of [0, 750])
+    await space.writeMany(range(750).map((at) => ['pool', from + at, 0]));
+  await space.transact(async (tx) => {
+    await tx.takeMany(pool, { limit: 1_000 });
+    tx.increment(pool, 2);
+    t.deepEqual(await tx.take(pool), ['pool', 1_000, 1]);
+    tx.write(['pool', -1, null]);
+    t.is(await tx.min(['pool', m.int, m.any], 2), 0);
+  });
+  const claim = await other.claim(pool);
+  const committed = space.transact(async (tx) => {
+    tx.increment(pool, 2);
+    return await tx.read(['pool', m.int, 1]);
+  });
+  await pause(100);
+  await claim.release();
+  t.deepEqual(await committed, await space.read(['pool', m.int, 1]));
+});
+
+testInLayouts('a part that exceeds a log entry is rejected [10.15]', async (t, { space }) => {
+  const large = space.transact(async (tx) => {
+    for (const at of range(80)) await tx.count(['text', String(at).repeat(30_000)]);
+    for (const key of range(8)) tx.put(['record', key]);
+  });
+  t.is((await errorOf(t, large)).reason, 'REQUEST_TOO_LARGE');
+});
+
+testInLayouts('commits end if their space is dropped [15.1]', async (t, { client, space }) => {
+  const commit = async (): Promise<never> => {
+    for (;;)
+      await space.transact((tx) =>
+        tx.writeMany(range(12).map((key) => ['record', `${key} ${Math.random()}`])),
+      );
+  };
+  const errors = Promise.all(range(16).map(() => errorOf(t, commit())));
+  await until(async () => (await space.count()) > 200);
+  await client.admin.dropSpace(bank.name);
+  t.deepEqual(new Set((await errors).map(({ reason }) => reason)), new Set(['SPACE_NOT_FOUND']));
+});

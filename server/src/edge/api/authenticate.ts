@@ -67,12 +67,12 @@ export function permittedRequestOf(call: RouterCall, caller: Caller | undefined)
     return { ...request, canChange: caller.canChangeDefinitions(request.space) };
   if (
     !('transaction' in request) ||
-    !request.transaction?.conflicts ||
+    request.transaction === undefined ||
     caller.canChangeTuples(request.space)
   )
     return request;
-  // T11: a user who can only read must not keep writers waiting.
-  return { ...request, transaction: { ...request.transaction, conflicts: 0 } };
+  // T10, T11: a user who can only read must not abort writers, or keep them waiting.
+  return { ...request, transaction: { ...request.transaction, age: undefined, conflicts: 0 } };
 }
 
 /** Health checks need no credentials, because load balancers and Kubernetes send none. */

@@ -578,7 +578,8 @@ export class PartitionGroup extends Group<Command, Outcome> {
       this.propose(command, this.#nowMs, settle);
       return command;
     } catch (error) {
-      const isCall = 'operation' in command && command.kind !== 'unchanged';
+      const isCall =
+        ('operation' in command && command.kind !== 'unchanged') || command.kind === 'prepare';
       if (!isCall || !(error instanceof EntryTooLarge || error instanceof ProblemError))
         throw error;
       const rejection =

@@ -53,7 +53,7 @@ export class BlockedCalls {
   ): void {
     const open = intents.filter((intent) => this.#context.state.intents.has(intent));
     const last = open.at(-1);
-    for (const intent of open) if (age <= intent.age) this.wound(intent);
+    for (const intent of open) if (age < intent.age) this.wound(intent);
     if (last === undefined) resume();
     else this.wait(last, age, () => this.afterIntents(open, age, resume, giveUp), giveUp);
   }

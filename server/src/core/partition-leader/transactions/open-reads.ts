@@ -61,7 +61,7 @@ export class OpenRead {
   holdEndMs = 0;
   /** Set while its transaction waits. It can then no longer commit. */
   onChanged: (() => void) | undefined;
-  listeners: readonly Listener[] = [];
+  listeners: Listener[] = [];
 
   constructor(space: SpaceId, age: number, counter: number, set: ReadSet) {
     this.space = space;
@@ -130,8 +130,10 @@ export class OpenReads implements RowObserver {
 
   /** Like `get`, for all reads of a part. Also notices the leases that have ended without an entry. */
   allOf(space: SpaceId, ids: readonly ReadId[]): OpenRead[] | undefined {
-    const reads = ids.flatMap((id) => this.get(space, id) ?? []);
-    if (reads.length < ids.length) return undefined;
+    const found = ids.flatMap((id) => this.get(space, id) ?? []);
+    if (found.length < ids.length) return undefined;
+    // A client can repeat a check.
+    const reads = found.length > 1 ? [...new Set(found)] : found;
     return reads.length > 0 && this.#hasLostTuple(reads) ? undefined : reads;
   }
 
@@ -449,7 +451,7 @@ export class OpenReads implements RowObserver {
         place: undefined,
       };
       index.add(listener);
-      read.listeners = [...read.listeners, listener];
+      read.listeners.push(listener);
     }
   }
 

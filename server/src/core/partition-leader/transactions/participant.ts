@@ -13,7 +13,7 @@ import type { PartRequest, Parts, ReadyPart, Refusal } from './parts.ts';
 /** A part stops to wait if its home has not repeated the request for this long, in ms. */
 const silenceMsMax = 5 * askAgainMs;
 
-export const splitting: Refusal = {
+export const splitting: Extract<Refusal, { kind: 'rejected' }> = {
   kind: 'rejected',
   reason: 'NO_LEADER',
   message: 'a partition of the transaction is splitting',

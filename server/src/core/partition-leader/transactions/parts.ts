@@ -11,7 +11,7 @@ import type { Outcome } from '../../partition/outcome.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import { footprintOf } from '../../partition/transactions/commit.ts';
 import type { Footprint } from '../../partition/transactions/intents.ts';
-import { lockedTooLong, rejectionOfGrowth } from '../context/admission.ts';
+import { isDropped, lockedTooLong, rejectionOfGrowth, spaceDropped } from '../context/admission.ts';
 import type { Blocker } from '../context/blocked-calls.ts';
 import { growthOfEffects } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
@@ -95,10 +95,14 @@ export class Parts {
       giveUp: () => end(lockedTooLong),
       mayWait,
     };
-    planChanges(this.#context, { space, changes, isForRead: false, mayWait }, (planned) => {
-      const verdict = request.isCancelled ? lockedTooLong : this.#verdict(request, planned, next);
-      if (verdict !== undefined) end(verdict);
-    });
+    planChanges(
+      this.#context,
+      { space, changes, isForRead: false, hasReads: request.reads.length > 0, mayWait },
+      (planned) => {
+        const verdict = request.isCancelled ? lockedTooLong : this.#verdict(request, planned, next);
+        if (verdict !== undefined) end(verdict);
+      },
+    );
   }
 
   /** Logs the entry of a part that is ready. Until it is applied, no take gets the tuples that it changes. */
@@ -136,6 +140,8 @@ export class Parts {
   #verdict(request: PartRequest, planned: Planned, next: Next): ReadyPart | Refusal | undefined {
     const { state, openReads } = this.#context;
     const { space } = request;
+    // Its entry would have no effect, again and again.
+    if (isDropped(this.#context, space)) return spaceDropped;
     const reads = openReads.allOf(space, request.reads);
     if (reads === undefined || planned.kind === 'stale') return this.conflict(request);
     if (planned.kind === 'locked')

@@ -29,6 +29,8 @@ export interface Planning {
   readonly space: SpaceId;
   readonly changes: readonly PartChange[];
   readonly isForRead: boolean;
+  /** Whether a read may have seen these changes. */
+  readonly hasReads?: boolean;
   readonly caller?: SearchCaller | undefined;
   /** Called before a search that needs more turns. If it returns false, the planning ends without a result. */
   readonly mayWait?: (bytesMax: number) => boolean;
@@ -119,14 +121,17 @@ class Planner {
     return all;
   }
 
-  /** Prefers the oldest match that is not claimed. Undefined if nothing matches. */
+  /**
+   * Prefers the oldest match that is not claimed. But the reads of a transaction and its commit must agree, so they
+   * ignore claims. Undefined if nothing matches.
+   */
   #withTarget(
     plan: Plan,
     change: PartChange,
     template: Template,
   ): PartChange | undefined | 'searches' {
     const { tuples, appliedIndex } = this.#context.state;
-    const candidates = this.#candidates.get(template) ?? this.#search(template, 1);
+    const candidates = this.#candidates.get(template) ?? this.#search(plan, template, 1);
     if (candidates === undefined) return 'searches';
     const rows = candidates.tuples.map((id) => tuples.rowOf(id));
     matching.bytes += rows.length * rowBytes;
@@ -134,28 +139,37 @@ class Planner {
       row !== noRow &&
       !tuples.rows.isExpired(row, this.#context.state.timestampMs) &&
       plan.matches(row, template);
+    const { isForRead, hasReads } = this.#planning;
     const isFree = (row: Row): boolean =>
-      isMatch(row) && (!tuples.rows.isClaimed(row) || plan.draftOf(row) !== undefined);
+      isMatch(row) &&
+      (isForRead || hasReads || !tuples.rows.isClaimed(row) || plan.draftOf(row) !== undefined);
     const free = rows.find(isFree);
     if (free !== undefined) return { ...change, target: tuples.idOf(free) };
     // "No match" must be true now, and not only when an earlier search ended.
-    if (candidates.index !== appliedIndex || (candidates.isCut && rows.length < manyMax))
-      return this.#search(template, manyMax)
+    const claimed = rows.find(isMatch);
+    const hasMore = candidates.isCut && (rows.length < manyMax || claimed === undefined);
+    if (candidates.index !== appliedIndex || hasMore)
+      return this.#search(plan, template, manyMax)
         ? this.#withTarget(plan, change, template)
         : 'searches';
     matching.bytes += plan.drafts.length * rowBytes;
     const own = plan.drafts.find((draft) => draft.contents && plan.matches(draft, template));
     if (own !== undefined)
       return own.tuple ? { ...change, target: own.tuple } : { ...change, addedBy: own.position };
-    const claimed = rows.find(isMatch);
     return claimed === undefined ? undefined : { ...change, target: tuples.idOf(claimed) };
   }
 
   /** Undefined if the search needs more turns. The whole plan then begins again. */
-  #search(template: Template, max: number): Candidates | undefined {
+  #search(plan: Plan, template: Template, max: number): Candidates | undefined {
     const { state, searches, limits } = this.#context;
     const { space, caller } = this.#planning;
-    const search = this.#context.searchFor({ space, template, states: untakenStates, max });
+    // Rows can be reused while a search lasts, but ids cannot.
+    const filter = (row: Row): boolean => {
+      const draft = plan.draftOf(row);
+      return draft?.tuple !== state.tuples.idOf(row) || plan.matches(draft, template);
+    };
+    const query = { space, template, states: untakenStates, max };
+    const search = this.#context.searchFor(plan.drafts.length > 0 ? { ...query, filter } : query);
     const keep = (): Candidates => {
       const tuples = search
         .rows()

@@ -41,6 +41,8 @@ import { planChanges } from './planner.ts';
 /** A hold lasts this long, in ms. It doubles with each conflict after the first one, up to the maximum. */
 const holdMs = 200;
 const holdMsMax = 2_000;
+/** A read after more increments is no hold, because each commit would be compared with all their templates. */
+const heldGuardsMax = 16;
 /** Pause before a take looks again in a queue that is being built, in ms. */
 const buildPauseMs = 20;
 /** A tuple that the transaction has added gets an id above this counter, so that it is the newest. */
@@ -281,7 +283,8 @@ export class TransactionReads {
     const { space, template, max } = query;
     const own = changedMatches(plan, template).filter((draft) => this.#isReady(draft));
     const all = [...free.map((tuple) => state.tuples.rowOf(tuple)), ...own];
-    const found = query.order ? this.#first(query, all) : all.slice(0, max);
+    const isQueued = this.#context.queues.plan(space, template) !== undefined;
+    const found = query.order || !isQueued ? this.#first(query, all) : all.slice(0, max);
     const more = found.length < max ? findMore() : undefined;
     const isShort = found.length < max && !more?.isEnough;
     if (isShort && this.#awaitsMore(call, more, state.intents.changersOf(space, template))) return;
@@ -336,7 +339,7 @@ export class TransactionReads {
   // Answers
 
   /** The first tuples in the order of a query. */
-  #first({ order, max }: Query, all: readonly Seen[]): readonly Seen[] {
+  #first({ order, max, after }: Query, all: readonly Seen[]): readonly Seen[] {
     const { tuples } = this.#context.state;
     if (all.every((seen) => typeof seen === 'number') && order === undefined)
       return all.slice(0, max);
@@ -350,6 +353,7 @@ export class TransactionReads {
     };
     return all
       .map((seen) => ({ seen, position: positionOf(seen) }))
+      .filter(({ position }) => !after || comparePositions(position, after, order) > 0)
       .sort((one, other) => comparePositions(one.position, other.position, order))
       .slice(0, max)
       .map(({ seen }) => seen);
@@ -413,7 +417,9 @@ export class TransactionReads {
     );
     const set = { ...found, templates: [...found.templates, ...guards] };
     const ms =
-      conflicts > 0 || takes ? Math.min(holdMsMax, holdMs * 2 ** Math.max(0, conflicts - 1)) : 0;
+      (conflicts > 0 || takes) && guards.length <= heldGuardsMax
+        ? Math.min(holdMsMax, holdMs * 2 ** Math.max(0, conflicts - 1))
+        : 0;
     if (call.reservation !== undefined) openReads.close(call.reservation);
     const read = openReads.idOf(openReads.open(space, age, set, ms));
     this.#context.answer(from, message.call, { ...answer, read });

@@ -14,7 +14,7 @@ import java.util.function.Function;
 /** Runs the function of a transaction until it commits. */
 final class Committer {
   /** The random part of an id decides between transactions that begin in the same millisecond. */
-  private static final int IDS_PER_MS = 4_096;
+  private static final int IDS_PER_MS = 1_024;
 
   /** The spaces whose transactions run their functions in this thread. */
   private static final ThreadLocal<List<Space>> OPEN = ThreadLocal.withInitial(ArrayList::new);
