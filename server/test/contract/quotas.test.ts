@@ -91,7 +91,7 @@ test('in a full space, workers can return results, and tuples can be changed [10
   await space.write(['job', 6]);
 });
 
-test('neither results nor replacements can exceed twice the quota of bytes [10.10]', async (t) => {
+test('results cannot exceed twice the quota of bytes, and puts not the quota [10.10]', async (t) => {
   const { space } = await limited(t, { maxBytes: 2_000 });
   const large = 'x'.repeat(900);
   await space.define('job', { key: 1, unique: true });
@@ -101,7 +101,7 @@ test('neither results nor replacements can exceed twice the quota of bytes [10.1
   const told = /has \d+ bytes, and \d+ more would exceed twice its quota of 2000; take tuples, or/;
   const claim = await space.claim(['job', 5]);
   await isFull(t, claim.complete([['done', large]]), told);
-  await isFull(t, space.put(['job', 6, large]), told);
+  await isFull(t, space.put(['job', 6, large]), /would exceed its quota of 2000/);
   await space.transact(async (tx) => tx.write(await tx.take(['done', large])));
   await space.take(['done', m.any]);
   await claim.complete([['done', large]]);
