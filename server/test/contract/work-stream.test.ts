@@ -109,7 +109,7 @@ test('an invalid result fails only its own job, and the worker gets a warning [1
   await space.take(['done']);
   t.regex(
     String(metaOf(await space.read(job, { states: ['dead'] }))?.job?.reasons),
-    /results\[0\]/,
+    /changes\[1\]\.write/,
   );
 });
 
