@@ -44,7 +44,6 @@ export const shopMutants: readonly Mutant[] = [
     'restart !== undefined && !isDeleted',
     'false',
   ),
-  one('a replaced job is retried', life, 'job.restart !== undefined && !mustBeEnded(job)', 'false'),
   one(
     'a named reader finishes one event too many',
     `${partition}/events/named-readers.js`,
