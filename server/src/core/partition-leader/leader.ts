@@ -170,7 +170,7 @@ export class Leader implements RowObserver {
   windDown(): boolean {
     this.#context.proposeWaiting();
     this.#outboxMessages.isPaused = true;
-    this.#mutations.coordinator.participant.isPaused = true;
+    this.#mutations.coordinator.windDown();
     return isQuiet(this.#context.state) && this.#mutations.coordinator.count === 0;
   }
 

@@ -25,7 +25,7 @@ import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
 import type { Changes, SentChange } from '../tuples/changes.ts';
 import type { LaterStages } from '../tuples/pipeline-stages.ts';
-import { Participant, withoutMovedClaims } from './participant.ts';
+import { Participant, splitting, withoutMovedClaims } from './participant.ts';
 import type { PartRequest, Parts, ReadyPart, Refusal } from './parts.ts';
 
 /**
@@ -82,6 +82,13 @@ export class Coordinator {
 
   get count(): number {
     return this.#open.size + this.participant.count;
+  }
+
+  /** Y2: ends the attempts that have not committed, and starts no others. Their clients try again after the split. */
+  windDown(): void {
+    this.participant.windDown();
+    for (const attempt of [...this.#open.values()])
+      if (!attempt.isLogged) this.#refuse(attempt, splitting, this.#context.partition);
   }
 
   begin(sent: SentChange, change: CommitChange): void {
@@ -150,6 +157,10 @@ export class Coordinator {
   }
 
   #ask(attempt: Attempt, parts: readonly RequestedPart[]): void {
+    if (this.participant.isPaused) {
+      this.#refuse(attempt, splitting, this.#context.partition);
+      return;
+    }
     const { partition: home, leadership, nowMs } = this.#context;
     const { space, age, isWork } = attempt.own;
     if (attempt.prepared === undefined) {
