@@ -17,6 +17,7 @@ export const folders: Readonly<Record<string, string>> = {
   'client/src/tuples': 'Values, templates, their types, and the tuples in answers.',
   'client/src/grid': 'Definitions, calls with unique keys, pages and sums.',
   'client/src/calls': 'Checks, encodes and sends single calls.',
+  'client/src/transactions': 'Runs the function of a transaction until it commits.',
   'client/src/claims':
     'What a program can do with a claimed tuple: steps, transactions and its end.',
   'client/src/workers': 'Runs handlers.',
@@ -38,6 +39,8 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/node/router':
     "Sends each client's call to the partitions that it needs, and combines their answers.",
   'server/src/node/router/kinds': 'One state machine for each kind of call.',
+  'server/src/node/router/transactions':
+    'Divides commits and the reads of transactions among partitions.',
   'server/src/node/router/procedures':
     'Calls that consist of several others: schedules and named readers.',
   'server/src/node/notify': 'Sends events to clients, and reads them from the best replica.',
@@ -54,7 +57,9 @@ export const folders: Readonly<Record<string, string>> = {
     'What all parts of a leader share: locks, limits and ports.',
   'server/src/core/partition-leader/sessions': 'Opens, renews and ends sessions.',
   'server/src/core/partition-leader/tuples': 'Decides writes, reads and takes.',
-  'server/src/core/partition-leader/grid': 'Decides definitions, puts and replaces.',
+  'server/src/core/partition-leader/grid': 'Decides definitions.',
+  'server/src/core/partition-leader/transactions':
+    'Answers the reads of transactions, and decides their commits.',
   'server/src/core/partition-leader/jobs': 'Settles claims, and wakes waiting jobs.',
   'server/src/core/partition-leader/events': 'Turns the events of named readers into tuples.',
   'server/src/core/partition-leader/search': 'Finds the tuples that match a template.',
@@ -69,7 +74,9 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/core/partition/sessions': 'Sessions, and the results that retries get.',
   'server/src/core/partition/tuples': 'Writes tuples, and keeps those for other partitions.',
   'server/src/core/partition/store': 'Tuples in memory.',
-  'server/src/core/partition/grid': 'Definitions of tags, and changes by key or by template.',
+  'server/src/core/partition/grid': 'Definitions of tags, unique keys and copies.',
+  'server/src/core/partition/transactions':
+    'Plans, prepares and commits the part of a transaction.',
   'server/src/core/partition/jobs': 'The life of a job: claims, steps, waits and ends.',
   'server/src/core/partition/jobs/history': 'The history of finished jobs.',
   'server/src/core/partition/events': 'Events for `notify` and named readers.',

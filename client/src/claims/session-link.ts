@@ -3,12 +3,12 @@ import { clearTimeout, setTimeout } from 'node:timers';
 import { msOfDuration, type SecondsAndNanos, timerMsMax } from '@tuplet/proto';
 import type { SettleItemInit, SettleResponse, TransactionInit } from '@tuplet/proto/contract';
 import type { CallOptions } from '../calls/options.ts';
+import type { SpaceCalls } from '../calls/space-calls.ts';
 import { claimLost, jobStopped } from '../engine/reasons.ts';
 import type { Session } from '../engine/session.ts';
 import type { TupletError } from '../error.ts';
 import { ActiveClaim, hasEnded } from './active-claim.ts';
-import type { ClaimCalls } from './claim-calls.ts';
-import { type ClaimLink, isAboutLaterChange, toVersion } from './claim-link.ts';
+import { type ClaimKey, type ClaimLink, isAboutLaterChange, toVersion } from './claim-link.ts';
 
 /** Only a claim that lasts longer than this many ms is watched, because that needs a call. */
 const watchAfterMs = 100;
@@ -22,11 +22,18 @@ interface Take {
   readonly claimTimeoutMs: number | undefined;
 }
 
+/** What a link needs from `ClaimCalls`. */
+interface ClaimSpace {
+  readonly calls: SpaceCalls;
+  settle(item: SettleItemInit, options?: CallOptions): Promise<SettleResponse>;
+  watch(claim: ClaimKey, waitMs: number, options?: CallOptions): Promise<TupletError | undefined>;
+}
+
 export class SessionLink implements ClaimLink {
   readonly claim: ActiveClaim;
   readonly hasTimeout: boolean;
   readonly worker = undefined;
-  readonly #space: ClaimCalls;
+  readonly #space: ClaimSpace;
   readonly #take: Take;
   readonly #lose = (): void => this.claim.interrupt(claimLost());
   /** Undefined until the claim is watched. */
@@ -35,7 +42,7 @@ export class SessionLink implements ClaimLink {
   #endMs = Number.POSITIVE_INFINITY;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(tuple: unknown[], space: ClaimCalls, take: Take) {
+  constructor(tuple: unknown[], space: ClaimSpace, take: Take) {
     this.claim = new ActiveClaim(tuple, space.calls, this);
     this.hasTimeout = take.claimTimeoutMs !== undefined;
     this.#space = space;

@@ -59,7 +59,7 @@ interface RunOwner {
 const readManyChecks = { ...orderChecks, limit: manyChecks.limit };
 const takeManyChecks = { ...orderChecks, ...manyChecks };
 
-export class Run implements Record<keyof Transaction, unknown> {
+export class TransactionRun implements Record<keyof Transaction, unknown> {
   readonly checks: Uint8Array[] = [];
   readonly changes: ChangeInit[] = [];
   /** For each change that can fail, the template or the tuple that the program has passed. */
@@ -280,7 +280,7 @@ export class Run implements Record<keyof Transaction, unknown> {
 }
 
 /** The public methods. Errors contain their names. */
-const methods: Run = Run.prototype;
+const methods: TransactionRun = TransactionRun.prototype;
 
 function never(): Promise<never> {
   return new Promise(() => {});

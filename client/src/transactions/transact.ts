@@ -5,7 +5,7 @@ import { openTransaction, type SpaceCalls } from '../calls/space-calls.ts';
 import { timedOut } from '../engine/reasons.ts';
 import { errorFor, TupletError } from '../error.ts';
 import { Matcher, Rest } from '../tuples/matched.ts';
-import { type Interruption, Run } from './run.ts';
+import { type Interruption, TransactionRun } from './run.ts';
 import type { TransactOptions } from './transaction.ts';
 
 /** The random part of an id decides between transactions that begin in the same millisecond. */
@@ -60,15 +60,15 @@ function committerOf(calls: SpaceCalls): Committer {
 }
 
 function runOnce(
-  body: (tx: Run) => unknown,
+  body: (tx: TransactionRun) => unknown,
   { time, ...owner }: { calls: SpaceCalls; id: number; conflicts: number; time: TimeLimits },
-): Promise<{ readonly run: Run; readonly outcome: Outcome }> {
+): Promise<{ readonly run: TransactionRun; readonly outcome: Outcome }> {
   return new Promise((resolve) => {
     const end = (outcome: Outcome): void => {
       run.isOpen = false;
       resolve({ run, outcome });
     };
-    const run = new Run({ ...owner, options: () => time.options(), interrupt: end });
+    const run = new TransactionRun({ ...owner, options: () => time.options(), interrupt: end });
     openTransaction
       .run({ calls: owner.calls, run }, async () => body(run))
       .then(
@@ -86,7 +86,7 @@ function runOnce(
 /** Commits a run, waits for it, or confirms that its error is not the result of inconsistent reads. */
 async function finish(
   { calls, time, committer }: { calls: SpaceCalls; time: TimeLimits; committer: Committer },
-  run: Run,
+  run: TransactionRun,
   outcome: Exclude<Outcome, { readonly kind: 'conflict' }>,
   transaction: TransactionInit,
 ): Promise<void> {
@@ -121,7 +121,7 @@ function withCondition(
   error: unknown,
   changes: readonly ChangeInit[],
   firstChange: number,
-  conditions: Run['conditions'],
+  conditions: TransactionRun['conditions'],
 ): unknown {
   if (!(error instanceof TupletError)) return error;
   const [, position] = /changes\[(\d+)]/.exec(error.field ?? '') ?? [];

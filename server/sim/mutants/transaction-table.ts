@@ -3,11 +3,11 @@ import { leader, partition } from './shop-table.ts';
 import type { Edit, Mutant } from './table.ts';
 
 const commit = `${partition}/transactions/commit.js`;
-const effects = `${partition}/transactions/effects.js`;
-const intents = `${partition}/transactions/intents.js`;
+const effects = `${partition}/jobs/effects.js`;
+const intents = `${partition}/store/intents.js`;
 const blockedCalls = `${leader}/context/blocked-calls.js`;
 const coordinator = `${leader}/transactions/coordinator.js`;
-const openReads = `${leader}/transactions/open-reads.js`;
+const openReads = `${leader}/context/open-reads.js`;
 const participant = `${leader}/transactions/participant.js`;
 const reads = `${leader}/tuples/reads.js`;
 const router = 'server/dist/src/node/router/transactions';
@@ -134,7 +134,7 @@ export const transactionMutants: readonly Mutant[] = [
     ...one(
       'T10: an older transaction waits for a newer one',
       blockedCalls,
-      'age <= intent.age',
+      'age < intent.age',
       'false',
     ),
     world: 'partition',

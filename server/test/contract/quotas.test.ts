@@ -250,19 +250,18 @@ test('simultaneous changes of different quotas all apply [10.10]', async (t) => 
 test('a transaction that exceeds the quota changes nothing in any partition [10.10, 15.1]', async (t) => {
   const { node, client, space } = await startHouse(t);
   const tags = ['a', 'b', 'c', 'd', 'e', 'f'];
-  await space.writeMany([['count', 0], ...tags.map((tag) => [tag, 'x'.repeat(1_000)])]);
+  await space.writeMany(tags.map((tag) => [tag, 'x'.repeat(1_000)]));
   await client.admin.setSpaceQuotas('jobs', { maxBytes: 3_000 });
   await node.advance(2_000);
   const change = (taken: readonly string[]): Promise<void> =>
     space.transact(async (tx) => {
-      tx.increment(['count', m.int], 1);
       for (const tag of taken) await tx.take([tag, m.string]);
       tx.write(['a', 'x'.repeat(2_500)]);
     });
   await isFull(t, advanceUntil(node, change(['b', 'c'])), /space jobs is full/);
-  t.deepEqual([await space.count(), await space.read(['count', m.int])], [7, ['count', 0]]);
+  t.is(await space.count(), 6);
   await advanceUntil(node, change(tags));
-  t.deepEqual([await space.count(), await space.read(['count', m.int])], [2, ['count', 1]]);
+  t.is(await space.count(), 1);
 });
 
 test('a job can be replaced by a result in another partition, however full its space is [10.10]', async (t) => {

@@ -8,7 +8,7 @@ import type { Prng } from '../prng.ts';
 import type { ServerProcess } from '../process/server-process.ts';
 import type { Values } from './history.ts';
 import { allKeys, isPermanent, plainTags, tags, valuesIn } from './records.ts';
-import { Workload } from './workload.ts';
+import { StoreWorkload } from './workload.ts';
 
 /** A phase that has not ended after this many ms hangs. */
 const phaseMsMax = 180_000;
@@ -32,7 +32,7 @@ export interface RoundOptions {
 }
 
 export interface RoundResult {
-  readonly workloads: readonly Workload[];
+  readonly workloads: readonly StoreWorkload[];
   /** Number of partitions that splits have added. */
   readonly splits: number;
   /** Crashes, hangs, unexpected errors, and mistakes of the view. */
@@ -64,7 +64,7 @@ export async function runRound(options: RoundOptions): Promise<RoundResult> {
 }
 
 class Round {
-  readonly workloads: Workload[] = [];
+  readonly workloads: StoreWorkload[] = [];
   readonly problems: string[] = [];
   splits = 0;
   readonly #servers: ServerCluster;
@@ -115,7 +115,7 @@ class Round {
     lanes: number,
   ): Promise<() => Promise<void>> {
     const { report } = this;
-    const workload = new Workload(this.#options.random);
+    const workload = new StoreWorkload(this.#options.random);
     this.workloads.push(workload);
     await workload.prepare(observed);
     const viewed = await this.#view(observed);

@@ -52,7 +52,7 @@ interface Change {
   hasCommitted?(): Promise<boolean>;
 }
 
-export class Workload {
+export class StoreWorkload {
   readonly history: Operation[] = [];
   /** Number of calls by kind and outcome, such as `put ok` or `put DEADLINE`. */
   readonly counts: Map<string, number> = new Map();

@@ -76,8 +76,10 @@ test('no import of the server runs upwards', (t) => {
 
 /** The folders of a partition and of its leader, the lowest first. A dot stands for the files beside them. */
 const folderOrders = {
-  'server/src/core/partition': 'store events tuples sessions jobs grid splits . snapshot',
-  'server/src/core/partition-leader': 'search context sessions tuples events jobs grid splits .',
+  'server/src/core/partition':
+    'store events tuples sessions jobs grid transactions splits . snapshot',
+  'server/src/core/partition-leader':
+    'search context sessions tuples events jobs grid transactions splits .',
 };
 
 for (const [root, order] of Object.entries(folderOrders))

@@ -6,7 +6,7 @@ import type { Client } from '@tuplet/client';
 import { compileTemplate, FieldOffsets, isProblem, Layout, matchTuple } from '@tuplet/proto';
 import type { SpaceId } from '../../base/ids.ts';
 import { routingOf } from '../../core/cluster/space-checks.ts';
-import { removesTuple } from '../../core/partition/transactions/effects.ts';
+import { removesTuple } from '../../core/partition/jobs/effects.ts';
 import { fileMode } from '../../node/system/make-folders.ts';
 import type { Effect, SpaceDefinition } from '../../schema/gen/log.ts';
 import type { ClusterMapState, SpaceRecord } from '../../schema/gen/map.ts';

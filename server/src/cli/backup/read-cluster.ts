@@ -13,7 +13,7 @@ import type { SpaceId } from '../../base/ids.ts';
 import { decodeMessage } from '../../base/wire-fields.ts';
 import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';
 import { TupleReader } from '../../core/partition/snapshot/tuple-reader.ts';
-import { nameOf } from '../../core/partition/transactions/intents.ts';
+import { nameOf } from '../../core/partition/store/intents.ts';
 import { unpackRecord } from '../../node/storage/file-store.ts';
 import type { Intent, OutboxMessage, SpaceDefinition } from '../../schema/gen/log.ts';
 import { type ClusterMapState, readClusterMapState } from '../../schema/gen/map.ts';

@@ -1,7 +1,7 @@
 /** Writes a backup to a folder: a file for each group, and then the manifest. */
 import { type FileHandle, open, readdir, rm, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { removesTuple } from '../../core/partition/transactions/effects.ts';
+import { removesTuple } from '../../core/partition/jobs/effects.ts';
 import { fileMode, makeFolders } from '../../node/system/make-folders.ts';
 import { version } from '../../version.ts';
 import { BackupError } from './backup-error.ts';

@@ -36,6 +36,7 @@ import { applyDefine } from './grid/define.ts';
 import { writeBlocker } from './grid/key-checks.ts';
 import { cancelOrStop, changeJobs } from './jobs/cancel.ts';
 import { handedTuple } from './jobs/described.ts';
+import { resolve } from './jobs/effects.ts';
 import {
   admitsTake,
   cancelJob,
@@ -64,7 +65,6 @@ import { batches } from './store/batches.ts';
 import { endOf, finite } from './store/deadlines.ts';
 import { noRow, type Row } from './store/rows.ts';
 import { commit, decide, footprintOfWrites, prepare } from './transactions/commit.ts';
-import { resolve } from './transactions/effects.ts';
 import { writeTuple } from './tuples/write.ts';
 
 const noRows: readonly Row[] = [];

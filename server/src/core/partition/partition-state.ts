@@ -28,10 +28,10 @@ import { handedBytes, Sessions } from './sessions/sessions.ts';
 import { Family } from './splits/family.ts';
 import type { Division } from './splits/split-parts.ts';
 import { PartitionFiles, type ReadRecord } from './store/file-references.ts';
+import { Intents } from './store/intents.ts';
 import { noRow, type Row } from './store/rows.ts';
 import { TupleStore, type TupleUse } from './store/tuple-store.ts';
 import { postponeDeadlines } from './transactions/commit.ts';
-import { Intents } from './transactions/intents.ts';
 import { DroppedSpaceIds } from './tuples/dropped-space-ids.ts';
 import { Outbox } from './tuples/outbox.ts';
 

@@ -13,6 +13,7 @@ import type {
 } from '../../schema/gen/log.ts';
 import type { SettledResult } from '../../schema/gen/results.ts';
 import type { GridParts } from './grid/definitions.ts';
+import { resolve } from './jobs/effects.ts';
 import {
   awaitsTuples,
   beginWait,
@@ -31,7 +32,6 @@ import { forward } from './splits/forward.ts';
 import type { SplitParts } from './splits/split-parts.ts';
 import { endOf } from './store/deadlines.ts';
 import { noRow, type Row } from './store/rows.ts';
-import { resolve } from './transactions/effects.ts';
 import { writeTuple } from './tuples/write.ts';
 
 type SettleParts = GridParts & Pick<SplitParts, 'family'>;

@@ -1,4 +1,4 @@
-/** The checks of transactions. Clients only pass them on. */
+/** Encodes and decodes the checks of transactions. Clients only pass them on. */
 import { manyMax } from '@tuplet/proto';
 import { decodeMessage, encodeMessage } from '../../base/wire-fields.ts';
 import { type ReadId, readCheck, writeCheck } from '../../schema/gen/log.ts';

@@ -3,8 +3,8 @@ import type { SpaceId } from '../../../base/ids.ts';
 import { tupleOverheadBytes } from '../../../base/limits.ts';
 import type { NewTuple, SettledClaim } from '../../../schema/gen/log.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
+import type { Footprint } from '../../partition/store/intents.ts';
 import { noRow } from '../../partition/store/rows.ts';
-import type { Footprint } from '../../partition/transactions/intents.ts';
 
 export interface Growth {
   readonly space: SpaceId;

@@ -11,13 +11,13 @@ import { Queues } from '../search/queues/queues.ts';
 import { Search, type SearchQuery } from '../search/search.ts';
 import { Searches } from '../search/searches.ts';
 import { TupleMatcher } from '../search/tuple-matcher.ts';
-import { Conflicts } from '../transactions/conflicts.ts';
-import { OpenReads } from '../transactions/open-reads.ts';
 import { BlockedCalls } from './blocked-calls.ts';
 import { BusyTuples } from './busy-tuples.ts';
+import { Conflicts } from './conflicts.ts';
 import { LoadSample } from './load-sample.ts';
 import { Locks } from './locks.ts';
 import { messageBytes } from './message-bytes.ts';
+import { OpenReads } from './open-reads.ts';
 import type { LeaderOptions, LeaderPorts, Settle } from './ports.ts';
 import { Budgets } from './space-budgets.ts';
 

@@ -20,7 +20,7 @@ import type { AbortCommand, AttemptId, Command, StoredRejection } from '../../..
 import { rejected } from '../../../schema/rejections.ts';
 import { earlierOf } from '../../partition/apply.ts';
 import type { Outcome } from '../../partition/outcome.ts';
-import { nameOf } from '../../partition/transactions/intents.ts';
+import { nameOf } from '../../partition/store/intents.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
 import type { Changes, SentChange } from '../tuples/changes.ts';

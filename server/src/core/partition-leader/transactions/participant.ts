@@ -2,9 +2,9 @@
 import type { PartitionId } from '../../../base/ids.ts';
 import type { Prepare, Verdict } from '../../../schema/gen/coordination.ts';
 import type { Intent, PartChange } from '../../../schema/gen/log.ts';
+import { removesTuple } from '../../partition/jobs/effects.ts';
+import { nameOf } from '../../partition/store/intents.ts';
 import { noRow } from '../../partition/store/rows.ts';
-import { removesTuple } from '../../partition/transactions/effects.ts';
-import { nameOf } from '../../partition/transactions/intents.ts';
 import { rejectionOfSpace } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';

@@ -8,16 +8,16 @@ import type { RequestedPart, Verdict } from '../../../schema/gen/coordination.ts
 import type { Checks, Command, Intent, Part, StoredRejection } from '../../../schema/gen/log.ts';
 import { encodeKey } from '../../partition/grid/key-checks.ts';
 import type { Outcome } from '../../partition/outcome.ts';
+import type { Footprint } from '../../partition/store/intents.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import { footprintOf } from '../../partition/transactions/commit.ts';
-import type { Footprint } from '../../partition/transactions/intents.ts';
 import { isDropped, lockedTooLong, rejectionOfGrowth, spaceDropped } from '../context/admission.ts';
 import type { Blocker } from '../context/blocked-calls.ts';
 import { growthOfEffects } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
+import type { OpenRead } from '../context/open-reads.ts';
 import type { SentChange } from '../tuples/changes.ts';
 import type { Takes } from '../tuples/takes.ts';
-import type { OpenRead } from './open-reads.ts';
 import { type Planned, planChanges } from './planner.ts';
 
 /** How long a change without reads waits for holds, in ms. */

@@ -32,10 +32,10 @@ import { noRow, type Row, untakenStates } from '../../partition/store/rows.ts';
 import { type Draft, exists, type Plan } from '../../partition/transactions/plan.ts';
 import { answerTooLarge, lockedTooLong, tooManyWaiters } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
+import type { OpenRead, ReadSet } from '../context/open-reads.ts';
 import { rowBytes } from '../search/comparison-budget.ts';
 import type { Search, SearchQuery } from '../search/search.ts';
 import { Finder } from '../tuples/finder.ts';
-import type { OpenRead, ReadSet } from './open-reads.ts';
 import { planChanges } from './planner.ts';
 
 /** A hold lasts this long, in ms. It doubles with each conflict after the first one, up to the maximum. */

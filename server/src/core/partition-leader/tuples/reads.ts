@@ -20,8 +20,8 @@ import type { RowObserver } from '../../partition/store/tuple-store.ts';
 import { answerTooLarge, lockedTooLong, tooManyWaiters } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { rowBytes } from '../search/comparison-budget.ts';
+import { WaitingIndex } from '../search/waiting-index.ts';
 import { WaitingCall } from './waiter.ts';
-import { WaitingIndex } from './waiting-index.ts';
 
 /** Reads of the same tuple share a copy if it has at least this many bytes. */
 const sharedBytesMin = 16 * 1_024;

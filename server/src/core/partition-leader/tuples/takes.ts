@@ -40,10 +40,10 @@ import type { Settle } from '../context/ports.ts';
 import { rowBytes, work } from '../search/comparison-budget.ts';
 import type { Queue } from '../search/queues/queue.ts';
 import { Search } from '../search/search.ts';
+import { WaitingIndex } from '../search/waiting-index.ts';
 import { Finder, type Found } from './finder.ts';
 import { LaterStages } from './pipeline-stages.ts';
 import { nextStates, noTuples, Waiter, type WaiterState, Waiters } from './waiter.ts';
-import { WaitingIndex } from './waiting-index.ts';
 
 /**
  * An offer expires after this time if no router accepts it, in ms (protocol W3). Much longer than a

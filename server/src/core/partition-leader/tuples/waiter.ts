@@ -5,7 +5,7 @@ import type { SessionOperation } from '../../../schema/gen/log.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { Queue } from '../search/queues/queue.ts';
 import type { Search } from '../search/search.ts';
-import type { Place, Waiting } from './waiting-index.ts';
+import type { Place, Waiting } from '../search/waiting-index.ts';
 
 /**
  * `waiting`: in line. `paused`: gets no tuples until it registers again, its search ends, or it can try

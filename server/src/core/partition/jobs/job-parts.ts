@@ -3,8 +3,8 @@
 import type { StateLimits } from '../../../base/limits.ts';
 import type { Returns } from '../sessions/redelivery.ts';
 import type { Sessions } from '../sessions/sessions.ts';
+import type { Intents } from '../store/intents.ts';
 import type { Row } from '../store/rows.ts';
-import type { Intents } from '../transactions/intents.ts';
 import type { DroppedSpaceIds } from '../tuples/dropped-space-ids.ts';
 import type { Outbox } from '../tuples/outbox.ts';
 import type { TupleParts } from '../tuples/write.ts';

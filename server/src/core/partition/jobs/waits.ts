@@ -8,7 +8,7 @@ import { unreachable } from '../../../base/assert.ts';
 import { originOf, type PartitionId } from '../../../base/ids.ts';
 import type { MatchCommand, WaitEnd, WaitMessage } from '../../../schema/gen/log.ts';
 import { noRow, type Row } from '../store/rows.ts';
-import { resolve } from '../transactions/effects.ts';
+import { resolve } from './effects.ts';
 import {
   deadlineOf,
   handleTimeout,

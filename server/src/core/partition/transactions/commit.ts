@@ -14,11 +14,11 @@ import type {
 import type { CommittedResult, OutboxMessagePlace } from '../../../schema/gen/results.ts';
 import type { GridParts } from '../grid/definitions.ts';
 import { encodeKey, keyOfTuple } from '../grid/key-checks.ts';
+import { carryOut, resolve } from '../jobs/effects.ts';
 import { finite } from '../store/deadlines.ts';
+import type { Footprint } from '../store/intents.ts';
 import { noRow, type Row } from '../store/rows.ts';
 import { prepareTuple } from '../tuples/write.ts';
-import { carryOut, resolve } from './effects.ts';
-import type { Footprint } from './intents.ts';
 import { Plan } from './plan.ts';
 
 /** A lease or a claim that would end under an intent lasts this much longer, in ms. Replicas must agree on it. */

@@ -25,8 +25,8 @@ import {
   union,
   withSession,
 } from '../../test/testing-bed.ts';
-import { type Waiting, WaitingIndex } from '../../tuples/waiting-index.ts';
 import { beginWork } from '../comparison-budget.ts';
+import { type Waiting, WaitingIndex } from '../waiting-index.ts';
 
 const offsets = new FieldOffsets();
 

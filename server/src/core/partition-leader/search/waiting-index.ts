@@ -16,7 +16,7 @@ import {
 } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
-import { rowBytes, work } from '../search/comparison-budget.ts';
+import { rowBytes, work } from './comparison-budget.ts';
 
 /**
  * How many different combinations of fixed fields in a space have their own lines of waiting calls. All

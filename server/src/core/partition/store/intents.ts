@@ -3,8 +3,8 @@ import { FieldOffsets, matchTuple, type Template } from '@tuplet/proto';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { SetMap } from '../../../base/set-map.ts';
 import type { AttemptId, ClaimKey, Intent } from '../../../schema/gen/log.ts';
-import { noRow, type Row } from '../store/rows.ts';
-import type { TupleStore } from '../store/tuple-store.ts';
+import { noRow, type Row } from './rows.ts';
+import type { TupleStore } from './tuple-store.ts';
 
 /**
  * How much one entry compares with the templates of intents, in bytes. Beyond that, every tuple counts as a match,

@@ -2,6 +2,9 @@
 import { present } from '../../../base/assert.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { AttemptId, ClaimKey, Effect, NewTuple } from '../../../schema/gen/log.ts';
+import { endOf } from '../store/deadlines.ts';
+import { noRow, type Row } from '../store/rows.ts';
+import { revealTuple, writeTuple } from '../tuples/write.ts';
 import {
   cancelJob,
   completeJob,
@@ -12,12 +15,9 @@ import {
   keepStep,
   startOver,
   takeTuple,
-} from '../jobs/job-life.ts';
-import type { JobParts } from '../jobs/job-parts.ts';
-import { jobReasons } from '../jobs/reasons.ts';
-import { endOf } from '../store/deadlines.ts';
-import { noRow, type Row } from '../store/rows.ts';
-import { revealTuple, writeTuple } from '../tuples/write.ts';
+} from './job-life.ts';
+import type { JobParts } from './job-parts.ts';
+import { jobReasons } from './reasons.ts';
 
 /** Ends an intent, if it exists. */
 export function resolve(state: JobParts, name: AttemptId | ClaimKey, commits: boolean): void {

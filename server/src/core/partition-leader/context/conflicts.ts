@@ -5,7 +5,7 @@ import { rejected } from '../../../schema/rejections.ts';
 import { recordText } from '../../partition/grid/key-checks.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import { placeholderOf } from '../../partition/store/stub.ts';
-import type { LeaderContext } from '../context/leader-context.ts';
+import type { LeaderContext } from './leader-context.ts';
 
 /** The causes of this many invalidated reads are kept. Their commits usually follow within milliseconds. */
 const causesMax = 4_096;

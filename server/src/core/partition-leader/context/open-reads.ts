@@ -9,11 +9,11 @@ import { SetMap } from '../../../base/set-map.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import type { ReadId } from '../../../schema/gen/log.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
+import type { Footprint } from '../../partition/store/intents.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
-import type { Footprint } from '../../partition/transactions/intents.ts';
-import type { LeaderContext } from '../context/leader-context.ts';
-import { type Place, type Waiting, WaitingIndex } from '../tuples/waiting-index.ts';
+import { type Place, type Waiting, WaitingIndex } from '../search/waiting-index.ts';
+import type { LeaderContext } from './leader-context.ts';
 
 /** A read is valid for this long, in ms, unless its transaction waits. */
 const readMsMax = 30_000;
