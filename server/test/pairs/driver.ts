@@ -98,6 +98,7 @@ class Driver {
   /** The client of all workers. The first worker after a kill connects a new one. */
   #workerClient: Client | undefined;
   #running: Running[] = [];
+  #hasSplit = false;
   /** The tuples of the jobs when they were last read. */
   #stored: readonly JobTuple[] = [];
   #splits = 0;
@@ -148,6 +149,7 @@ class Driver {
       case 'killWorkers':
         return running && this.killWorkers();
       case 'split':
+        this.#hasSplit = true;
         return this.#split();
       case 'restartServer':
         return this.#restartServer();
@@ -163,6 +165,10 @@ class Driver {
   async compareTuples(): Promise<string> {
     const { model } = this;
     const tuples = await this.#read();
+    // Only the server knows which reads were in the partition that has split.
+    if (this.#hasSplit)
+      model.loseReads(model.jobs.filter((job) => this.#meta(job)?.state === 'ready'));
+    this.#hasSplit = false;
     const numbers = (tag: string) => tuples.filter(([its]) => its === tag).map((one) => one.at(-1));
     const actual = this.#stored.map((tuple) => {
       const { state, failures } = metaOf(tuple) ?? {};
@@ -210,6 +216,7 @@ class Driver {
 
   async #restartServer(): Promise<Affected> {
     await this.#server.restart();
+    this.model.loseReads(this.model.jobs);
     const restartedMs = performance.now();
     // A worker that is closed while it has no stream keeps its jobs until its lease ends.
     for (const { worker } of this.#running) await worker.connectedAfter(restartedMs);

@@ -263,6 +263,13 @@ export class Model {
     this.#settle();
   }
 
+  /** Semantics 15.3: with a new leader, the transactions in which these jobs wait run again. */
+  loseReads(jobs: readonly Job[]): void {
+    for (const job of jobs)
+      if (job.wait?.name === 'takeSignal')
+        Object.assign(job, { wait: undefined, dueMs: undefined });
+  }
+
   stop(jobs: readonly Job[]): void {
     for (const job of jobs) {
       job.restart = undefined;
