@@ -98,8 +98,6 @@ test('fields keep their names, and missing fields get their defaults', (t) => {
     tuple,
     lease: null,
     delay: null,
-    delayMax: null,
-    replaces: null,
     trace: null,
   });
   const seen = runtime.lookupType('tuplet.v1.WriteRequest').decode(bytes).toJSON();
@@ -110,8 +108,6 @@ test('fields keep their names, and missing fields get their defaults', (t) => {
     tuple: null,
     lease: null,
     delay: null,
-    delayMax: null,
-    replaces: null,
     trace: null,
   });
 });
