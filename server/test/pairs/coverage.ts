@@ -39,8 +39,13 @@ const features: Record<string, (moment: Moment) => boolean> = {
   restarts: ({ did }) => did === 'restartServer',
 };
 
-/** A unique key has only one job, which never waits for another one. */
-const impossible = new Set(['order + unique keys', 'order + debouncing']);
+const impossible = new Set([
+  // A unique key has only one job, which never waits for another one.
+  'order + unique keys',
+  'order + debouncing',
+  // The model cannot know whether a failed transaction has counted (semantics 7.9).
+  'rate + failed conditions',
+]);
 
 /** Whether a job was claimed while another tenant had jobs. */
 function isShared({ job, did, model }: Moment): boolean {

@@ -400,7 +400,8 @@ class Driver {
     const { page, priority, isLarge, isDelayed, hasLease, debounces } = job;
     const version = { tenant, page, priority, isLarge, isDelayed, hasLease, debounces };
     if (isDone) model.transact(number, job, { ...version, isUrgent: true });
-    return [job];
+    // The hold of a failed transaction must free its slot for the other jobs.
+    return isDone ? [job] : model.jobs;
   }
 
   /** Stops or cancels a job by its id, or all jobs of its page by a template. */
