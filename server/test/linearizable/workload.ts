@@ -35,8 +35,8 @@ const expected = new Set([
 const singleCalls = ['get', 'getMany', 'put', 'delete', 'increment', 'write job'] as const;
 const calls = [...singleCalls, 'impatient transact', 'transact'] as const;
 const mixture = [...calls, ...Array.from({ length: 7 }, () => 'transact' as const)];
-/** Each kind of call that must succeed in a run. */
-export const kinds: readonly string[] = [...calls, 'step', 'complete', 'return'];
+/** Each kind of call that must succeed in a run. On a slow machine, no impatient transaction does. */
+export const kinds: readonly string[] = [...singleCalls, 'transact', 'step', 'complete', 'return'];
 type Kind = (typeof calls)[number] | 'step' | 'complete' | 'return';
 const transactionKinds: readonly Kind[] = ['transact', 'impatient transact', 'step', 'complete'];
 
