@@ -39,7 +39,7 @@ class Admin:
             max_tuples, max_bytes: quotas. Default: none.
             keep_done: how long finished jobs stay in the history. Default: there is none.
             together: keeps all tags in one partition, or each list of tags: `[["order", "stock"]]`.
-                They can then share a definition, and the results of a worker appear in one step.
+                They can then share a definition, and their transactions are faster.
             if_not_exists: accepts an existing space, unless its `together` or `max_errors`
                 differ from those that you pass. Other settings stay as they are, because
                 administrators can change them. If they differ, the call logs a warning.

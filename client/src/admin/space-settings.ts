@@ -75,8 +75,8 @@ export interface SpaceSettings
   extends SpaceQuotas,
     Partial<Pick<contract.SpaceSettings, 'like' | 'tupleBytesMax'>> {
   /**
-   * Keeps all tags in one partition, or each of these lists of tags. They can then share a definition, and the
-   * results of a worker appear in one step. A list that shares a definition can still split
+   * Keeps all tags in one partition, or each of these lists of tags. They can then share a definition, and their
+   * transactions are faster. A list that shares a definition can still split
    * between its keys. This cannot change later, nor be combined with `like`. Default: false.
    */
   readonly together?: boolean | readonly (readonly Writable[])[];

@@ -128,7 +128,7 @@ function addCreate(space: Command): void {
       'after',
       examples(
         'space create orders',
-        'space create shop --together    # the results of a worker appear in one step',
+        'space create shop --together    # one partition, so transactions are faster',
         'space create bank --together deposit,withdrawal    # they can share an order: see `tuplet define`',
         'space create done --like jobs',
         'space create shop --keep-done 30d    # `tuplet history` finds the jobs of the last 30 days',

@@ -37,7 +37,7 @@ export interface ReadSet {
   readonly tuples: readonly TupleId[];
   /** The keys without a tuple: `[tag, key]` by the hash of the key. */
   readonly absent: ReadonlyMap<number, Uint8Array>;
-  /** No match must come, change or go. */
+  /** Their matches must not be added, changed or removed. */
   readonly templates: readonly Template[];
   /** For a take: its tuples in order. A tuple that the transaction has added is the position of that change. */
   readonly taken?: readonly (TupleId | { readonly addedBy: number })[];
@@ -260,7 +260,7 @@ export class OpenReads implements RowObserver {
       (set) =>
         set.tuples.some((tuple) => tuples.has(tuple)) ||
         part.changedKeys.some((key) => set.absent.has(key)) ||
-        // A take that has found too few would be glad of more.
+        // More matches do not harm a take that has found too few.
         set.templates.some(
           (template) => template !== set.lacks && intents.changesMatch(part, template),
         ),

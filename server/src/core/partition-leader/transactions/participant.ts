@@ -10,7 +10,7 @@ import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
 import type { PartRequest, Parts, ReadyPart, Refusal } from './parts.ts';
 
-/** A part stops to wait if its home has not repeated the request for this long, in ms. */
+/** A part stops waiting if its home has not repeated the request for this long, in ms. */
 const silenceMsMax = 5 * askAgainMs;
 
 export const splitting: Extract<Refusal, { kind: 'rejected' }> = {

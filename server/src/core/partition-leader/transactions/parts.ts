@@ -237,7 +237,7 @@ export class Parts {
     return locked !== undefined;
   }
 
-  /** T11. Clients with slow clocks seem older for ever, so a change without reads does not wait for ever. */
+  /** T11. A client with a slow clock always looks older, so a change without reads waits at most `heldMsMax`. */
   #holdAgainst(request: PartRequest, footprint: Footprint): OpenRead | undefined {
     const { openReads, nowMs } = this.#context;
     const hold = openReads.holdAgainst(footprint, request.age);

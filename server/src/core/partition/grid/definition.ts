@@ -59,11 +59,6 @@ export function hasKeyOf(definition: Definition, other: Pick<Definition, 'tags' 
   return its === wanted;
 }
 
-/** Whether two definitions have the same key and no other option, so that a tuple can change between them. */
-export function haveOnlySameKey(one: Definition, other: Definition): boolean {
-  return !one.isUnique && !needsQueue(one) && areEqual(one, { ...other, tags: one.tags });
-}
-
 function encoded(definition: Definition): string {
   const writer = new Writer();
   writer.level = levels.levelMax;

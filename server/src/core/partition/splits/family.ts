@@ -4,13 +4,12 @@ import { countersPerPartition, KeyedTags, keyOf, type Value } from '@tuplet/prot
 import {
   counterOf,
   idIn,
-  originOf,
   type PartitionId,
   partitionOf,
   type SpaceId,
   type TupleId,
 } from '../../../base/ids.ts';
-import type { ClaimKey, OutboxMessage } from '../../../schema/gen/log.ts';
+import type { OutboxMessage } from '../../../schema/gen/log.ts';
 import type { KeyCut, Split } from '../../../schema/gen/map.ts';
 import { ancestry, rootOf } from '../../cluster/lineage.ts';
 import type { TupleIds } from '../store/tuple-store.ts';
@@ -67,16 +66,6 @@ export class Family implements TupleIds {
     return writer < this.#partition ? older : countersPerPartition;
   }
 
-  /** The children to which the tuple of a claim may have moved. */
-  heirsOf(claim: ClaimKey): readonly PartitionId[] {
-    const origin = originOf(claim);
-    const wasHere =
-      origin === this.#partition ||
-      this.#ancestry.some(({ parent, index }) => parent === origin && index >= claim.revision);
-    const later = wasHere ? this.children.filter(({ index }) => index >= claim.revision) : [];
-    return later.map(({ child }) => child);
-  }
-
   /** The children that can have tuples of a message's space, and that its sender has not known. */
   unknownChildren({
     space,
@@ -85,11 +74,6 @@ export class Family implements TupleIds {
     return this.children.filter(
       ({ child, cut }) => child > layout && (cut.keys?.space ?? space) === space,
     );
-  }
-
-  /** Whether a claim cannot be in any other partition. */
-  isOnlyHolder(claim: ClaimKey): boolean {
-    return originOf(claim) === this.#partition && this.heirsOf(claim).length === 0;
   }
 
   /** The splits between the keys of a tag. Empty if all its tuples are in one partition. */

@@ -50,8 +50,3 @@ export class WorkMeter {
     this.add(bytes >> 1);
   }
 }
-
-/** The work that a leader may still do to decide on one entry. */
-export interface WorkBudget {
-  left: number;
-}

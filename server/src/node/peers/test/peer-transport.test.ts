@@ -44,7 +44,6 @@ function write(call: number): ToLeader {
   const times = { leaseMs: undefined, delayMs: undefined };
   const rest = {
     ...times,
-    replaces: undefined,
     schedule: undefined,
     trace: undefined,
     original: undefined,
@@ -54,8 +53,6 @@ function write(call: number): ToLeader {
     kind: 'write',
     space: 1 as SpaceId,
     tuples,
-    replaces: undefined,
-    delayMsMax: undefined,
   } as const;
   return {
     kind: 'mutate',
@@ -118,7 +115,7 @@ test('on a congested link, large reads are rejected and small ones are not', (t)
     say([found, other]);
     const [read, ...rest] = router.delivered.splice(0);
     t.like(read, fullness > 0 ? { kind: 'rejected', reason: 'OVERLOADED', call: 5 } : found);
-    t.deepEqual(rest, [{ ...other, isCut: undefined }]);
+    t.deepEqual(rest, [{ ...other, isCut: undefined, read: undefined }]);
   }
 });
 
