@@ -416,10 +416,12 @@ for (const limit of [{ ordered: true }, { concurrency: { perKey: 1 } }])
     t.not(job?.partition, account.partition);
     await using _ = space.worker(
       ['payment', m.string],
-      async ([, name]) => [['account', name, Number((await space.get('account', name))?.[2]) + 1]],
+      async ([, name], claim) => {
+        const sum = Number((await space.get('account', name))?.[2]) + 1;
+        await claim.complete((tx) => tx.put(['account', name, sum]));
+      },
       { concurrency: 8 },
     );
     while ((await space.count(['payment', m.rest])) > 0);
-    t.truthy(await space.read(['account', 'ann', m.atLeast(49)]));
-    await space.read(['account', 'ann', 50], { waitMs: 60_000 });
+    t.deepEqual(await space.get('account', 'ann'), ['account', 'ann', 50]);
   });

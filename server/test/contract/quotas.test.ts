@@ -117,7 +117,8 @@ test('a worker keeps results that have no room, begins only one more job, and ru
     ['job', m.int],
     ([, job]) => {
       runs.push(job);
-      return [['done', large]];
+      // Another partition would reject it later, when more jobs have begun.
+      return [['job', large]];
     },
     { onFailure: (error) => void failures.push(error) },
   );
@@ -127,7 +128,7 @@ test('a worker keeps results that have no room, begins only one more job, and ru
   // The third job has to wait. The fourth one might have made room.
   while (runs.length < 4) await count('ready');
   t.deepEqual([await count('claimed'), await count('ready')], [2, 1]);
-  for (let job = 1; job <= 5; job += 1) await space.take(['done', m.string]);
+  for (let job = 1; job <= 5; job += 1) await space.take(['job', m.string]);
   t.deepEqual([runs.sort(), failures], [[1, 2, 3, 4, 5], []]);
 });
 

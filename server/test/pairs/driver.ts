@@ -159,6 +159,8 @@ class Driver {
   async tick(): Promise<void> {
     await this.#server.advance(tickMs);
     this.model.tick();
+    for (const { worker, claim } of this.#running)
+      if (this.model.claimed(claim).length === 0) worker.takeNoMore();
   }
 
   /** Returns the states of the jobs, for the log. */

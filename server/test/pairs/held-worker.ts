@@ -93,6 +93,11 @@ export class HeldWorker {
     while (stream.renewedMs <= timeMs) await turn();
   }
 
+  /** If its claims have ended, the SDK soon gives its slot to another job, which the model would not expect. */
+  takeNoMore(): void {
+    void this.#worker.close();
+  }
+
   /** Lets the handler end, and resolves when the server knows its outcome. */
   async finish(outcome: Outcome): Promise<void> {
     const stopped = this.#worker.close();

@@ -32,7 +32,7 @@ test('calls, claims, leases and delays do not notice that the system clock is wr
     await job.complete([['answer', jumpMs]]);
     t.deepEqual(await waiting, ['answer', jumpMs]);
     t.truthy(await space.take(['leased']));
-    t.is(await space.read(['delayed']), undefined);
+    t.is(await space.take(['delayed'], { waitMs: 0 }), undefined);
     const [delayed] = await space.readMany(['delayed'], { states: ['delayed'] });
     const dueMs = metaOf(delayed)?.job?.due?.toMilliseconds() ?? 0;
     t.true(dueMs - realMs() < 10 * 60_000 + 1_000, 'the delay has not changed');
