@@ -474,7 +474,7 @@ test('dead tuples can be counted, redriven and discarded', async (t) => {
   t.deepEqual(await tuplet('dying', 'cancel', 'job,...'), { code: 3, out: '0\n', said: [] });
   done(t, await tuplet('dying', 'write', '--delay', '1h', 'job,2'), /^written/);
   done(t, await tuplet('dying', 'count', '--states', 'ready,delayed'), '1');
-  t.is((await tuplet('dying', 'read', 'job,...')).code, 3);
+  t.is((await tuplet('dying', 'read', 'job,...', '--states', 'ready')).code, 3);
 });
 
 test('the first Ctrl-C lets the commands of `work` finish, and the second ends them', async (t) => {
