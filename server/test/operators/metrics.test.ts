@@ -56,6 +56,11 @@ test('a cluster exports the metrics of the guide, and all its nodes become ready
   await jobs.readers.create('audit');
   await jobs.write(['job', 1]);
   await jobs.take(['job', formal.int]);
+  await using other = await connect(servers.url());
+  // The first run conflicts, so that a record has a metric.
+  await client.space('limited').transact(async (tx) => {
+    if ((await tx.count(['seat'])) === 0) await other.space('limited').write(['seat']);
+  });
   await Promise.all(logs.map((log) => log.until(/all replicas on this node have caught up/)));
   const urls = logs.map(({ text }) => /metrics at (http:[^"]*)/.exec(text)?.[1] ?? '');
   // On a busy machine, a node that was ready may lose its connections for a moment.
