@@ -41,7 +41,7 @@ import { planChanges } from './planner.ts';
 /** A hold lasts this long, in ms. It doubles with each conflict after the first one, up to the maximum. */
 const holdMs = 200;
 const holdMsMax = 2_000;
-/** A read after more increments is no hold, because each commit would be compared with all their templates. */
+/** With more increments, a read holds nothing: each commit would be compared with all their templates. */
 const heldGuardsMax = 16;
 /** Pause before a take looks again in a queue that is being built, in ms. */
 const buildPauseMs = 20;
