@@ -127,7 +127,7 @@ class Server {
     this.skip(filledMs + 2.5 * hourMs - this.nowMs);
     t.deepEqual(await this.left(), whole);
     this.skip(hourMs);
-    await this.shop.read(['delayed'], { waitMs: 30_000 });
+    await this.shop.read(['delayed'], { states: ['ready'], waitMs: 30_000 });
     t.deepEqual(await this.left(), { leased: 0, ready: 1, done: 1 });
   }
 }
@@ -203,6 +203,6 @@ test('an outage of two days counts for leases and delays [4.33]', async (t) => {
   await server.start(0);
   await server.fill();
   await server.start(2 * dayMs);
-  await server.shop.read(['delayed'], { waitMs: 30_000 });
+  await server.shop.read(['delayed'], { states: ['ready'], waitMs: 30_000 });
   t.deepEqual(await server.left(), { leased: 0, ready: 1, done: 1 });
 });
