@@ -33,6 +33,27 @@ async def test_takes_that_run_together_get_different_tuples(space):
     assert sorted(seats) == [("seat", 1), ("seat", 2)]
 
 
+async def test_a_wait_ends_although_its_reads_keep_changing(space):
+    visit = asyncio.Queue()
+
+    async def visitor():
+        while await visit.get():
+            await space.increment(("visits", int), 1)
+
+    async def look(tx):
+        await tx.read(("visits", int))
+        visit.put_nowait(True)
+        await asyncio.sleep(0.05)  # As soon as the read is a hold, the visit comes too late.
+        await tx.retry()
+
+    await space.write(("visits", 0))
+    visiting = asyncio.ensure_future(visitor())
+    with pytest.raises(tuplet.TupletError, match="nothing has changed"):
+        await space.transact(look, wait=0)
+    visit.put_nowait(False)
+    await visiting
+
+
 async def _catches_exception(tx):
     with suppress(Exception):
         await tx.take(("seat",))

@@ -249,6 +249,7 @@ async def transact(
         tx = Transaction(space, {**header, "conflicts": conflicts})
         result, failure = await tx._run(function)
         why, reads = tx._discarded and tx._discarded.why, {**tx._header, "checks": tx._checks}
+        could_wait = time.monotonic() < until
         try:
             if why and why.reason == "TUPLE_MISSING":
                 if leave:
@@ -260,7 +261,11 @@ async def transact(
             if failure:
                 await space._commit(reads)  # Inconsistent reads can have caused the exception.
             elif commit:
-                await tx._commit(partial(commit, result), 1)
+                sent = time.monotonic()
+                try:
+                    await tx._commit(partial(commit, result), 1)
+                finally:
+                    began += time.monotonic() - sent  # A worker waits for room in its commit.
             else:
                 await tx._commit(space._commit, 0)
             break
@@ -268,7 +273,7 @@ async def transact(
             if error.reason != "CONFLICT":
                 raise
             conflicts += 1
-            if why and why.reason == "TUPLE_MISSING":
+            if why and why.reason == "TUPLE_MISSING" and could_wait:
                 began, conflicts = time.monotonic(), 0
             elif time.monotonic() - began > space._client._timeout:
                 text = f"the transaction has timed out after {conflicts} conflicts: {error.message}"

@@ -205,7 +205,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     }
     const step = steps
       .runTransaction(name, () => this.#transactStep(name, run))
-      .catch((error) => this.#failedIn(methods.transact, error));
+      .catch((error) => failedIn(methods.transact, error));
     return await (this.#link.worker?.track(step) ?? step);
   }
 
@@ -217,7 +217,13 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
       const value = { claim: toVersion(this), step: { name, result } };
       const changes = [{ kind: { kind: 'step', value } } as const, ...(transaction.changes ?? [])];
       const send = () => this.#calls.commit(this.#traced({ ...transaction, changes }), options);
-      await (this.#link.worker?.whenRoom(send) ?? send());
+      try {
+        await (this.#link.worker?.whenRoom(send) ?? send());
+      } catch (error) {
+        const failure = this.#isSettled ? TupletError.from(error) : this.#learn(error);
+        const isStopped = failure.reason === 'TUPLE_STOPPED' && !isAboutLaterChange(failure);
+        throw isStopped ? this.#interruption : failure;
+      }
     };
     const wait = this.#waitWithoutWorker(methods.transact, 1);
     await transact(this.#calls, run, {}, { commit, wait, firstChange: 1 });
@@ -234,14 +240,6 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
         throw cannotWait('another step runs; await one after the other');
       return await this.#leave(worker, method, () => ({ checks }));
     };
-  }
-
-  /** Errors of the program's own function stay as they are. */
-  #failedIn(method: Method, error: unknown): Promise<never> {
-    if (!(error instanceof TupletError)) return Promise.reject(error);
-    const failure = this.#isSettled ? error : this.#learn(error);
-    const isStopped = failure.reason === 'TUPLE_STOPPED' && method !== methods.complete;
-    return isStopped ? Promise.reject(this.#interruption) : failed(failure, method);
   }
 
   get #ownSteps(): Steps {
@@ -369,7 +367,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
       this.completion = transact(this.#calls, run, options, { commit, wait, firstChange: 1 });
       return await this.completion;
     } catch (error) {
-      return await this.#failedIn(methods.complete, error);
+      return await failedIn(methods.complete, error);
     } finally {
       this.completion = undefined;
     }
@@ -445,6 +443,11 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
 
 /** The public methods. Errors contain their names. */
 const methods: ActiveClaim = ActiveClaim.prototype;
+
+/** Errors of the program's own function stay as they are. They say nothing about the claim. */
+function failedIn(method: Method, error: unknown): Promise<never> {
+  return error instanceof TupletError ? failed(error, method) : Promise.reject(error);
+}
 
 /** Whether a call failed because the claim has ended. Dropping a space ends all its claims. */
 export function hasEnded({ reason }: TupletError): boolean {

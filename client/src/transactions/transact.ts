@@ -47,7 +47,7 @@ export async function transact(
       if (outcome.kind === 'threw') throw outcome.error;
       return outcome.kind === 'returned' ? outcome.result : undefined;
     }
-    conflicts = outcome.kind === 'waits' ? 0 : conflicts + 1;
+    conflicts = outcome.kind === 'waits' && time.canWait ? 0 : conflicts + 1;
     if (conflicts > 0 && time.isOver) throw keepsConflicting(conflicts, conflict);
   }
 }
@@ -99,11 +99,14 @@ async function finish(
       await committer.wait?.(run.checks);
       await time.wait((options) => calls.commit(reads, options, options.waitMs));
       throw stillWaits(outcome.waitsFor, time.waitMs);
-    default:
-      await committer.commit(transaction, outcome.result, time.options()).catch((error) => {
+    default: {
+      const commit = committer.commit(transaction, outcome.result, time.options());
+      // A worker waits for room in its commit, for as long as that takes.
+      await (committer.wait ? time.excluding(commit) : commit).catch((error) => {
         throw withCondition(error, run.changes, committer.firstChange, run.conditions);
       });
       for (const claim of run.claims) claim.completedElsewhere();
+    }
   }
 }
 
@@ -154,6 +157,10 @@ class TimeLimits {
     return performance.now() >= this.#endMs;
   }
 
+  get canWait(): boolean {
+    return performance.now() < this.#waitEndMs;
+  }
+
   /** The options of the next request. Throws DEADLINE if no time is left. */
   options(): TransactOptions {
     const { signal } = this.#options;
@@ -167,8 +174,17 @@ class TimeLimits {
     if (this.#options.timeoutMs !== undefined) await call({ ...this.options(), waitMs });
     else
       await call({ ...this.#options, waitMs }).finally(() => {
-        this.#endMs = performance.now() + timeoutOf(undefined);
+        if (waitMs > 0) this.#endMs = performance.now() + timeoutOf(undefined);
       });
+  }
+
+  /** Without a timeout of the program, the time of this call does not count. */
+  excluding(call: Promise<unknown>): Promise<unknown> {
+    if (this.#options.timeoutMs !== undefined) return call;
+    const leftMs = this.#endMs - performance.now();
+    return call.finally(() => {
+      this.#endMs = performance.now() + leftMs;
+    });
   }
 }
 

@@ -49,7 +49,7 @@ export const transactionMutants: readonly Mutant[] = [
     'if (false)',
     {
       file: intents,
-      find: 'part.templates.some((template) => this.changesMatch(intent, template))',
+      find: 'matcher.matchesEffects(part.templates, intent.effects)',
       replace: 'false',
     },
   ),
@@ -127,7 +127,7 @@ export const transactionMutants: readonly Mutant[] = [
     'if (intent)\n                intents.push',
     'if (intent && position === 0)\n                intents.push',
   ),
-  one('T9: a change wakes no transaction', openReads, 'read.onChanged?.();', ''),
+  one('T9: a change wakes no transaction', openReads, 'read.onChanged?.(pauseMs);', ''),
   one('T9: a new tuple wakes no take', openReads, 'this.#waitingTakes.count > 0', 'false'),
   // On one node, the first transaction reaches all partitions before the second one begins.
   {
@@ -141,8 +141,8 @@ export const transactionMutants: readonly Mutant[] = [
   },
   one(
     'T11: a conflict leads to no hold',
-    openReads,
-    'holdAgainst(part, age) {',
-    'holdAgainst(part, age) {\n        return undefined;',
+    `${leader}/context/holds.js`,
+    'read.age < age &&',
+    'false &&',
   ),
 ];

@@ -1,7 +1,7 @@
 /** Transactions (semantics §15). Most tests run on one partition, and with their records in four. */
 
 import { setTimeout as pause } from 'node:timers/promises';
-import { t as m, metaOf, type Space, TupletError } from '@tuplet/client';
+import { t as m, metaOf, type Space, type Transaction, TupletError } from '@tuplet/client';
 import * as contract from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { advanceUntil, type House, startHouse } from './house.ts';
@@ -448,16 +448,23 @@ test('a check that no server has made is rejected, or counts as a conflict [15.1
   await t.throwsAsync(commit(10, 2, 8, 1), { message: /no longer valid/ });
 });
 
-test('a commit cannot complete a claim twice [15.8]', async (t) => {
+test('a commit cannot name a claim twice [15.8]', async (t) => {
   const { space } = await startHouse(t);
   await space.write(['order', 1]);
   const claim = await space.claim(['order', m.int]);
-  const twice = space.transact((tx) => {
-    tx.complete(claim);
-    tx.complete(claim);
-  });
-  t.is((await errorOf(t, twice)).reason, 'CLAIM_LOST');
-  t.is(await space.count(), 1);
+  const twice = claim.complete((tx) => tx.complete(claim));
+  t.regex((await errorOf(t, twice)).message, /same claim/);
+  await claim.complete();
+  t.is(await space.count(), 0);
+});
+
+test("an error in a transaction's function does not end its claim [15.9]", async (t) => {
+  const { space, client } = await startHouse(t);
+  await space.write(['order', 1]);
+  const claim = await space.claim(['order', m.int]);
+  const step = claim.transact('look', () => client.space('missing').count());
+  t.is((await errorOf(t, step)).reason, 'SPACE_NOT_FOUND');
+  t.false(claim.isLost);
 });
 
 test('a claim continues if its completion fails because another claim has ended [15.8]', async (t) => {
@@ -573,4 +580,52 @@ testInLayouts('commits end if their space is dropped [15.1]', async (t, { client
   await until(async () => (await space.count()) > 200);
   await client.admin.dropSpace(bank.name);
   t.deepEqual(new Set((await errors).map(({ reason }) => reason)), new Set(['SPACE_NOT_FOUND']));
+});
+
+testInLayouts(
+  'a step or a completion takes the tuple that it has written, and no other [15.2, 15.8]',
+  async (t, { space }) => {
+    await space.write(['order', 1]);
+    const claim = await space.claim(['order', m.int]);
+    const run = async (tx: Transaction): Promise<void> => {
+      tx.write(['invoice', 1]);
+      tx.write(['token', 1]);
+      await tx.take(['token', m.int]);
+    };
+    await claim.transact('step', run);
+    await claim.complete(run);
+    t.deepEqual([await space.count(['invoice', 1]), await space.count()], [2, 2]);
+  },
+);
+
+testInLayouts(
+  'a take with an order gets the tuple that is first at its commit [15.2, 15.10]',
+  async (t, { space, sdkClient }) => {
+    const other = (await sdkClient()).space(bank.name);
+    await space.writeMany(range(8).map((key) => ['record', key, 100 + key]));
+    const cheapest = async (tx: Transaction): Promise<number> =>
+      amountOf(await tx.take(['record', m.int, m.int], { orderBy: 2 }));
+    const price = await space.transact(async (tx) => {
+      const found = await cheapest(tx);
+      if (found === 100) await other.put(['record', 8, 50]);
+      return found;
+    });
+    t.is(price, 50);
+    let second: Promise<number> | undefined;
+    const abandoned = space.transact(async (tx) => {
+      await cheapest(tx);
+      second ??= other.transact(cheapest);
+      await second;
+      throw new Error('the first buyer leaves');
+    });
+    await t.throwsAsync(abandoned, { message: /leaves/ });
+    t.is(await second, 100);
+  },
+);
+
+test('a take of more tuples than fit into an answer fails, instead of waiting [15.10]', async (t) => {
+  const { space } = await startHouse(t);
+  for (const _ of range(6)) await space.write(['film', new Uint8Array(900_000)]);
+  const many = space.transact((tx) => tx.takeMany(['film', m.any], { min: 5 }), { waitMs: 0 });
+  t.regex((await errorOf(t, many)).message, /limit/);
 });

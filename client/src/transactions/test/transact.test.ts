@@ -9,6 +9,7 @@ import { SpaceCalls } from '../../calls/space-calls.ts';
 import { errorFor, type TupletError } from '../../error.ts';
 import { Space } from '../../space.ts';
 import { t as m } from '../../tuples/template.ts';
+import { transact } from '../transact.ts';
 import type { Transaction } from '../transaction.ts';
 
 interface Sent {
@@ -364,3 +365,28 @@ test('the signal of a transaction reaches its reads, its wait and its commit', a
     [true, true, true, true],
   );
 });
+
+test('after the end of its wait, a transaction gets holds, so that it ends [15.10]', async (t) => {
+  const client = answering([], conflict);
+  const waiting = client.space.transact((tx) => tx.take(seat), { waitMs: 0 });
+  await t.throwsAsync(waiting, { message: /too few tuples/ });
+  t.is(client.sent.at(-1)?.transaction.conflicts, 1);
+});
+
+test.serial(
+  'the time for which a worker waits for room is no reason to give up [10.4, 15.3]',
+  async (t) => {
+    const now = mock.method(performance, 'now', () => 0);
+    t.teardown(() => now.mock.restore());
+    let commits = 0;
+    const commit = async (): Promise<void> => {
+      await turn();
+      commits += 1;
+      now.mock.mockImplementation(() => commits * 60_000);
+      if (commits < 3) throw conflict;
+    };
+    const wait = (): Promise<never> => new Promise(() => {});
+    await transact({} as SpaceCalls, () => {}, {}, { commit, wait, firstChange: 1 });
+    t.is(commits, 3);
+  },
+);

@@ -192,7 +192,7 @@ function read({ maker, number, space }: Making, request: ReadRequest): Call | Fa
     TransactionRead.of(maker.ports, space, request.transaction, {
       slots: space.slotsOf(target.template),
       takes,
-      enough: takes || order === undefined ? max : undefined,
+      enough: order === undefined ? max : undefined,
     });
   if (transaction && isFailure(transaction)) return transaction;
   const waits = request.waitMs > 0;

@@ -69,9 +69,9 @@ export class BlockedCalls {
   }
 
   /** Whether a take must leave a tuple alone for now. It is offered again afterwards. */
-  keepsFromTakes(row: Row): boolean {
-    const { state, openReads } = this.#context;
-    const blocker = state.intents.protectorOf(row) ?? openReads.holderOf(row);
+  keepsFromTake(row: Row, age: number): boolean {
+    const { state, holds } = this.#context;
+    const blocker = state.intents.protectorOf(row) ?? holds.onTuple(row, age);
     if (blocker !== undefined) this.#skipped.add(blocker, state.tuples.idOf(row));
     return blocker !== undefined;
   }

@@ -14,6 +14,7 @@ import { TupleMatcher } from '../search/tuple-matcher.ts';
 import { BlockedCalls } from './blocked-calls.ts';
 import { BusyTuples } from './busy-tuples.ts';
 import { Conflicts } from './conflicts.ts';
+import { Holds } from './holds.ts';
 import { LoadSample } from './load-sample.ts';
 import { Locks } from './locks.ts';
 import { messageBytes } from './message-bytes.ts';
@@ -42,6 +43,7 @@ export class LeaderContext {
   readonly busy: BusyTuples = new BusyTuples(this);
   readonly blocked: BlockedCalls = new BlockedCalls(this);
   readonly openReads: OpenReads = new OpenReads(this);
+  readonly holds: Holds = new Holds(this);
   readonly conflicts: Conflicts = new Conflicts(this);
   readonly indexes: Indexes;
   /** Finds ready tuples. */
@@ -139,7 +141,8 @@ export class LeaderContext {
   /** Whether any call waits for a tick. */
   get needsTicks(): boolean {
     return (
-      this.#paused.length + this.busy.count + this.blocked.count > 0 || this.openReads.needsTicks
+      this.#paused.length + this.busy.count + this.blocked.count + this.holds.count > 0 ||
+      this.openReads.needsTicks
     );
   }
 
@@ -176,6 +179,7 @@ export class LeaderContext {
     this.#paused = this.#paused.filter(([untilMs]) => untilMs > nowMs);
     this.busy.tick();
     this.blocked.tick();
+    this.holds.tick();
     this.openReads.tick();
     this.queues.tick();
     this.indexes.tick();

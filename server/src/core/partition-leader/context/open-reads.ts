@@ -1,15 +1,15 @@
 /**
- * The reads of transactions that have not committed yet (protocol T1, T9, T11). The leader forgets a read as soon as
+ * The reads of transactions that have not committed yet (protocol T1, T9). The leader forgets a read as soon as
  * its answer changes. So a check is valid exactly while its read is here.
  */
-import { equalBytes, FieldOffsets, hash32, matching, type Template } from '@tuplet/proto';
+import { FieldOffsets, hash32, matching, type Template } from '@tuplet/proto';
 import { DeadlineHeap } from '../../../base/deadline-heap.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { SetMap } from '../../../base/set-map.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import type { ReadId } from '../../../schema/gen/log.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
-import type { Footprint } from '../../partition/store/intents.ts';
+import { LockMatcher } from '../../partition/store/lock-matcher.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
 import { type Place, type Waiting, WaitingIndex } from '../search/waiting-index.ts';
@@ -23,6 +23,8 @@ const heldBackMs = 500;
 const wakeMoreMs = 50;
 /** The open reads of a space can use this much memory in a partition, in bytes. Beyond that, the oldest ones go. */
 const spaceBytesMax = 64 * 1_024 * 1_024;
+/** A waiting transaction whose read has had to go runs again after this time, in ms. It then displaces the next one. */
+const displacedMs = 5_000;
 /** Approximate memory of a read, and of each tuple or key in it, in bytes. */
 const readBytes = 600;
 const itemBytes = 100;
@@ -35,11 +37,12 @@ const offsets = new FieldOffsets();
 export interface ReadSet {
   /** The tuples that it has found, unless a template covers them. */
   readonly tuples: readonly TupleId[];
-  /** The keys without a tuple: `[tag, key]` by the hash of the key. */
-  readonly absent: ReadonlyMap<number, Uint8Array>;
+  /** The keys without a tuple, each as `[tag, key]`, and their hashes. Two keys can have the same hash. */
+  readonly absent: readonly Uint8Array[];
+  readonly absentHashes: ReadonlySet<number>;
   /** Their matches must not be added, changed or removed. */
   readonly templates: readonly Template[];
-  /** For a take: its tuples in order. A tuple that the transaction has added is the position of that change. */
+  /** For a take: its tuples in order. For one that the transaction has added, see `additionsOf`. */
   readonly taken?: readonly (TupleId | { readonly addedBy: number })[];
   /** For a take that has found too few: its template. A match that becomes ready counts, too. */
   readonly lacks?: Template | undefined;
@@ -58,9 +61,8 @@ export class OpenRead {
   state: 'offered' | 'open' | 'closed' = 'open';
   /** Number of entries in flight that rely on its hold. */
   pins = 0;
-  holdEndMs = 0;
   /** Set while its transaction waits. It can then no longer commit. */
-  onChanged: (() => void) | undefined;
+  onChanged: ((pauseMs: number) => void) | undefined;
   listeners: Listener[] = [];
 
   constructor(space: SpaceId, age: number, counter: number, set: ReadSet) {
@@ -105,7 +107,6 @@ export class OpenReads implements RowObserver {
   readonly #waitingTakes = new WaitingIndex<Listener>(({ read }) => this.#skipped.add(read));
   readonly #skipped = new Set<OpenRead>();
   readonly #waking = new Map<TupleId, Waking>();
-  readonly #holds = new Set<OpenRead>();
   /** When each read is forgotten, by its counter. */
   readonly #ends = new DeadlineHeap<number>();
   #counter = 0;
@@ -116,10 +117,6 @@ export class OpenReads implements RowObserver {
 
   get count(): number {
     return this.#all.size;
-  }
-
-  get hasHolds(): boolean {
-    return this.#holds.size > 0;
   }
 
   /** Undefined if the read is no longer valid, or belongs to another leader or space. */
@@ -144,7 +141,7 @@ export class OpenReads implements RowObserver {
 
   /** With `holdMs`, newer transactions and takes must not change the read for that long. */
   open(space: SpaceId, age: number, set: ReadSet, holdMs: number): OpenRead {
-    const { state, nowMs } = this.#context;
+    const { state, nowMs, holds } = this.#context;
     this.#counter += 1;
     const read = new OpenRead(space, age, this.#counter, set);
     read.readAtMs = state.timestampMs;
@@ -152,14 +149,14 @@ export class OpenReads implements RowObserver {
     this.#ends.set(read.counter, nowMs + readMsMax);
     this.#bySpace.add(space, read);
     for (const tuple of set.tuples) this.#byTuple.add(tuple, read);
-    for (const key of set.absent.keys()) this.#byKey.add(key, read);
+    for (const key of set.absentHashes) this.#byKey.add(key, read);
     this.#listen(read, set.templates, this.#byTemplate);
     state.tuples.observers.add(this);
-    if (holdMs > 0) this.#hold(read, holdMs);
+    if (holdMs > 0) holds.add(read, holdMs);
     this.#countBytes(read, 1);
     for (const oldest of this.#bySpace.get(space)) {
       if ((this.#spaceBytes.get(space) ?? 0) <= spaceBytesMax) break;
-      this.#invalidate(oldest);
+      this.#invalidate(oldest, displacedMs);
     }
     return read;
   }
@@ -167,19 +164,19 @@ export class OpenReads implements RowObserver {
   /** A hold for a read that has no answer yet. Changes do not end it. */
   reserve(space: SpaceId, age: number, set: ReadSet, holdMs: number): OpenRead {
     const reservation = new OpenRead(space, age, 0, set);
-    this.#hold(reservation, holdMs);
+    this.#context.holds.add(reservation, holdMs);
     return reservation;
   }
 
   close(read: OpenRead): void {
-    if (read.pins === 0) this.endHold(read);
+    this.#context.holds.end(read);
     if (!this.#all.delete(read.counter)) return;
     const { space, set } = read;
     this.#ends.delete(read.counter);
     this.#bySpace.delete(space, read);
     this.#countBytes(read, -1);
     for (const tuple of set.tuples) this.#byTuple.delete(tuple, read);
-    for (const key of set.absent.keys()) this.#byKey.delete(key, read);
+    for (const key of set.absentHashes) this.#byKey.delete(key, read);
     this.#unlisten(read);
     read.state = 'closed';
   }
@@ -200,20 +197,23 @@ export class OpenReads implements RowObserver {
 
   /** T9: ends the holds of these reads, and calls `onChanged` once, when one has changed. Returns a way to stop. */
   watch(space: SpaceId, ids: readonly ReadId[], onChanged: () => void): () => void {
-    const reads = this.allOf(space, ids);
-    const stop = (): void => {
+    let reads = this.allOf(space, ids);
+    let isStopped = false;
+    const closeReads = (): void => {
       for (const read of reads ?? []) this.close(read);
+      reads = undefined;
     };
-    const changed = (): void => {
-      stop();
-      onChanged();
+    const changed = (pauseMs: number): void => {
+      closeReads();
+      if (pauseMs === 0) onChanged();
+      else this.#context.later(pauseMs, () => isStopped || onChanged());
     };
     if (reads === undefined) this.closeAll(space, ids);
     if (reads === undefined) onChanged();
     for (const read of reads ?? []) {
       const { lacks, templates, isHeldBack } = read.set;
       read.onChanged = changed;
-      this.endHold(read);
+      this.#context.holds.end(read);
       if (isHeldBack) this.#ends.set(read.counter, this.#context.nowMs + heldBackMs);
       else this.#ends.delete(read.counter);
       if (lacks === undefined) continue;
@@ -225,96 +225,16 @@ export class OpenReads implements RowObserver {
       );
       this.#listen(read, [lacks], this.#waitingTakes);
     }
-    return stop;
-  }
-
-  // Holds
-
-  #hold(read: OpenRead, holdMs: number): void {
-    const { nowMs, locks } = this.#context;
-    read.state = 'offered';
-    read.holdEndMs = nowMs + holdMs;
-    this.#holds.add(read);
-    // Another call can have a tuple that the transaction has changed before it took it.
-    locks.take(
-      read,
-      read.locked.filter((tuple) => !locks.isLocked(tuple)),
-    );
-  }
-
-  endHold(read: OpenRead): void {
-    if (!this.#holds.delete(read)) return;
-    if (read.state === 'offered') read.state = 'open';
-    this.#context.locks.leave(read, read.locked);
-    this.#context.blocked.ended(read);
-  }
-
-  /** T11: the hold of an older transaction that these changes would break, if any. */
-  holdAgainst(part: Footprint, age: number): OpenRead | undefined {
-    if (this.#holds.size === 0) return undefined;
-    const tuples = new Set(part.effects.map(({ tuple }) => tuple));
-    const { intents } = this.#context.state;
-    return this.#olderHold(
-      part.space,
-      age,
-      (set) =>
-        set.tuples.some((tuple) => tuples.has(tuple)) ||
-        part.changedKeys.some((key) => set.absent.has(key)) ||
-        // More matches do not harm a take that has found too few.
-        set.templates.some(
-          (template) => template !== set.lacks && intents.changesMatch(part, template),
-        ),
-    );
-  }
-
-  /** T11: the hold of an older transaction on the same tuple, key or template. Both probably want to change it. */
-  holdOnSame(space: SpaceId, age: number, wanted: ReadSet): OpenRead | undefined {
-    if (this.#holds.size === 0) return undefined;
-    const tuples = new Set(wanted.tuples);
-    return this.#olderHold(
-      space,
-      age,
-      (set) =>
-        set.tuples.some((tuple) => tuples.has(tuple)) ||
-        [...set.absent.keys()].some((key) => wanted.absent.has(key)) ||
-        set.templates.some((one) => wanted.templates.some((other) => areEqual(one, other))),
-    );
-  }
-
-  /** A hold that keeps takes from a tuple. Those of takes are in `Locks`. */
-  holderOf(row: Row): OpenRead | undefined {
-    if (this.#holds.size === 0) return undefined;
-    const { tuples } = this.#context.state;
-    const tuple = tuples.idOf(row);
-    return this.#olderHold(
-      tuples.rows.space(row),
-      Number.POSITIVE_INFINITY,
-      (set) =>
-        set.taken === undefined &&
-        (set.tuples.includes(tuple) || set.templates.some((each) => tuples.matches(row, each))),
-    );
-  }
-
-  isHold(taker: object): taker is OpenRead {
-    return this.#holds.has(taker as OpenRead);
-  }
-
-  #olderHold(
-    space: SpaceId,
-    age: number,
-    collides: (set: ReadSet) => boolean,
-  ): OpenRead | undefined {
-    for (const read of this.#holds)
-      if (read.space === space && read.age < age && collides(read.set)) return read;
-    return undefined;
+    return () => {
+      isStopped = true;
+      closeReads();
+    };
   }
 
   // Time
 
   tick(): void {
     const { nowMs, state } = this.#context;
-    for (const read of this.#holds)
-      if (read.holdEndMs <= nowMs && read.pins === 0) this.endHold(read);
     for (
       let counter = this.#ends.takeDue(nowMs);
       counter !== undefined;
@@ -331,7 +251,7 @@ export class OpenReads implements RowObserver {
 
   /** Whether ticks have work. A transaction that only waits needs none. */
   get needsTicks(): boolean {
-    return this.#ends.size + this.#holds.size + this.#waking.size > 0;
+    return this.#ends.size + this.#waking.size > 0;
   }
 
   #hasLostTuple(reads: readonly OpenRead[]): boolean {
@@ -341,12 +261,13 @@ export class OpenReads implements RowObserver {
     let left = expiredRowsMax;
     if (tuples.deadlines.nextMs > timestampMs) return false;
     const queries = reads.filter(({ set }) => set.templates.length > 0);
+    const matcher = new LockMatcher(tuples);
     if (queries.length > 0)
       tuples.deadlines.visit(timestampMs, (row) => {
         const wasSeen = ({ space, readAtMs, set }: OpenRead): boolean =>
           rows.space(row) === space &&
           rows.leaseEndMs(row) > readAtMs &&
-          set.templates.some((template) => tuples.matches(row, template));
+          matcher.matchesRow(set.templates, row);
         left -= 1;
         hasLost = left === 0 || (rows.isExpired(row, timestampMs) && queries.some(wasSeen));
         return !hasLost;
@@ -433,10 +354,10 @@ export class OpenReads implements RowObserver {
     return tuples.bytesOf(row);
   }
 
-  #invalidate(read: OpenRead): void {
+  #invalidate(read: OpenRead, pauseMs = 0): void {
     if (read.state === 'closed') return;
     this.close(read);
-    read.onChanged?.();
+    read.onChanged?.(pauseMs);
   }
 
   #listen(read: OpenRead, templates: readonly Template[], index: WaitingIndex<Listener>): void {
@@ -462,14 +383,10 @@ export class OpenReads implements RowObserver {
 
   #countBytes({ space, set }: OpenRead, by: 1 | -1): void {
     let bytes = readBytes + set.tuples.length * itemBytes;
-    for (const key of set.absent.values()) bytes += itemBytes + key.length;
+    for (const key of set.absent) bytes += itemBytes + key.length;
     for (const { start, end } of set.templates) bytes += readBytes + end - start;
     const total = (this.#spaceBytes.get(space) ?? 0) + by * bytes;
     if (total > 0) this.#spaceBytes.set(space, total);
     else this.#spaceBytes.delete(space);
   }
-}
-
-function areEqual(one: Template, other: Template): boolean {
-  return equalBytes(one.bytes, one.start, one.end, other.bytes, other.start, other.end);
 }

@@ -190,23 +190,16 @@ export class Sweeps implements RowObserver {
     this.#context.propose({ kind: 'change-jobs', selection, tuples, change }, (outcome) => {
       sweep.applied += 1;
       for (const id of outcome.kind === 'changed' ? outcome.tuples : []) sweep.done.add(id);
-      // Entries ahead of this one can have made its tuples too large for one entry.
-      for (const id of outcome.kind === 'changed' ? outcome.unreached : []) sweep.arrived.add(id);
-      // A job that was completed first may have written its next stage. One that is returning, belongs to
-      // a transaction, or must be compared again, needs another entry.
-      const hasEscaped = (id: TupleId): boolean =>
-        !sweep.done.has(id) &&
-        (state.tuples.rowOf(id) === noRow ||
-          state.returns.count > 0 ||
-          sweep.arrived.has(id) ||
-          state.intents.protectorOf(state.tuples.rowOf(id)) !== undefined);
-      if (Number.isFinite(sweep.answerAt) && tuples.some(hasEscaped)) sweep.answerAt = undefined;
-      for (const id of tuples) {
-        const intent = sweep.done.has(id)
-          ? undefined
-          : state.intents.protectorOf(state.tuples.rowOf(id));
-        if (intent !== undefined) this.#awaitIntents(sweep, [intent], id);
+      const unreached = outcome.kind === 'changed' ? outcome.unreached : [];
+      for (const id of unreached) {
+        const intent = state.intents.protectorOf(state.tuples.rowOf(id));
+        this.#awaitIntents(sweep, intent ? [intent] : [], id);
       }
+      // A job that was completed first may have written its next stage. One that is returning needs another entry.
+      const hasEscaped = (id: TupleId): boolean =>
+        !sweep.done.has(id) && (state.tuples.rowOf(id) === noRow || state.returns.count > 0);
+      if (Number.isFinite(sweep.answerAt) && (unreached.length > 0 || tuples.some(hasEscaped)))
+        sweep.answerAt = undefined;
     });
   }
 

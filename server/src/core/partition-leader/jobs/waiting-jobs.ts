@@ -13,9 +13,8 @@ import type { RowObserver } from '../../partition/store/tuple-store.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { rowBytes } from '../search/comparison-budget.ts';
 import { Search, type SearchQuery } from '../search/search.ts';
+import { WaitTurns } from './wait-turns.ts';
 
-/** How many searches of waits can need more than one turn at a time. */
-const searchesMax = 4;
 /** A new leader first offers this many of the newest tuples of each space to the waits. */
 const newestTuples = 4_096;
 /** Compiling a template costs as much as comparing this many bytes, and its own size. */
@@ -28,12 +27,9 @@ export class WaitingJobs implements RowObserver {
   readonly #tuples = new Fifo<TupleId>();
   #offering: Iterator<void> | undefined;
   /** Waits that must search. */
-  readonly #due = new Fifo<WaitRequest>();
-  /** Waits from before this leadership that have not searched yet, the newest last. */
-  #inherited: WaitRequest[] = [];
+  readonly #due = new WaitTurns();
   /** For a wait for several tuples: how many more must arrive before another search can succeed. */
   readonly #lacking = new WeakMap<WaitRequest, number>();
-  readonly #searching = new Set<WaitRequest>();
   /** The waits with a match that its queue has held back. */
   readonly #blocked = new Set<WaitRequest>();
   /** The waits whose last search must be repeated, because a match may be about to become ready. */
@@ -55,7 +51,7 @@ export class WaitingJobs implements RowObserver {
     const { tuples, waits } = this.#context.state;
     waits.onAdded = (wait) => {
       tuples.observers.add(this);
-      this.#due.push(wait);
+      this.#due.add(wait);
     };
     waits.onDeleted = (wait) => this.#watches.get(wait)?.();
     if (waits.count === 0) return;
@@ -73,13 +69,13 @@ export class WaitingJobs implements RowObserver {
     }
     // A million searches take seconds. They can find nothing if the waits see every ready tuple anyway.
     const all = waits.all();
-    if (hasOlderTuples) this.#inherited = all;
+    if (hasOlderTuples) for (const wait of all) this.#due.inherit(wait);
     for (const wait of all)
-      if (wait.timedOutAtMs !== undefined || wait.template === '') this.#due.push(wait);
+      if (wait.timedOutAtMs !== undefined || wait.template === '') this.#due.add(wait);
   }
 
   tick(): void {
-    for (const wait of this.#postponed) this.#due.push(wait);
+    for (const wait of this.#postponed) this.#due.add(wait);
     this.#postponed.clear();
   }
 
@@ -94,26 +90,23 @@ export class WaitingJobs implements RowObserver {
     for (const wait of this.#blocked) {
       if (wait.space !== space) continue;
       this.#blocked.delete(wait);
-      this.#due.push(wait);
+      this.#due.add(wait);
     }
   }
 
   /** Whether `resume` has work for the next turn. */
   get hasSlices(): boolean {
     const hasTuples = this.#offering !== undefined || this.#tuples.size > 0;
-    const hasWaits = this.#due.size + this.#inherited.length > 0;
-    const hasWork = hasTuples || (hasWaits && this.#searching.size < searchesMax);
-    return hasWork && this.#context.ports.hasRoom();
+    return (hasTuples || this.#due.hasNext) && this.#context.ports.hasRoom();
   }
 
   /** Works for about this much comparing, on the waits and on the tuples each. */
   resume(bytesMax: number): void {
     const { ports } = this.#context;
     for (const end = matching.bytes + bytesMax; matching.bytes < end && ports.hasRoom(); ) {
-      if (this.#searching.size >= searchesMax) break;
-      const wait = this.#due.shift() ?? this.#inherited.pop();
+      const wait = this.#due.next();
       if (wait === undefined) break;
-      if (!this.#isOpen(wait) || this.#searching.has(wait)) continue;
+      if (!this.#isOpen(wait) || this.#due.isSearching(wait)) continue;
       if (wait.template === '') this.#watch(wait);
       else if (wait.timedOutAtMs === undefined) this.#search(wait);
       else this.#searchLast(wait, wait.timedOutAtMs);
@@ -149,7 +142,7 @@ export class WaitingJobs implements RowObserver {
         }
         const lacking = (this.#lacking.get(wait) ?? 1) - 1;
         this.#lacking.set(wait, lacking);
-        if (lacking === 0 && !this.#searching.has(wait)) this.#due.push(wait);
+        if (lacking === 0 && !this.#due.isSearching(wait)) this.#due.add(wait);
       }
   }
 
@@ -176,8 +169,7 @@ export class WaitingJobs implements RowObserver {
       if (ids.length < Math.min(count, free.length)) this.#blocked.add(wait);
       if (ids.length === count) this.#log(wait, ids);
       // A long search does not learn when an entry in flight takes or leaves a tuple.
-      else if (free.length < rows.length || (this.#lacking.get(wait) ?? 1) < 1)
-        this.#due.push(wait);
+      else if (free.length < rows.length || (this.#lacking.get(wait) ?? 1) < 1) this.#due.add(wait);
       else if (count > 1) this.#lacking.set(wait, count - ids.length);
     };
     if (state.tuples.counts(space).ready === 0) {
@@ -239,9 +231,9 @@ export class WaitingJobs implements RowObserver {
     const search = new Search(state, matcher, query);
     if (search.begin(limits.searchSliceRows * rowBytes)) found(search.rows());
     else {
-      this.#searching.add(wait);
+      this.#due.searching.add(wait.space, wait);
       searches.add(undefined, search, () => {
-        this.#searching.delete(wait);
+        this.#due.searching.delete(wait.space, wait);
         if (this.#isOpen(wait)) found(search.rows());
       });
     }
@@ -254,7 +246,7 @@ export class WaitingJobs implements RowObserver {
     this.#context.propose({ kind: 'match', job: wait.job, tuples }, ({ kind }) => {
       for (const each of [wait, ...tuples]) this.#logged.delete(each);
       for (const tuple of tuples) queues.setMatched(tuple, false);
-      if (kind === 'miss') this.#due.push(wait);
+      if (kind === 'miss') this.#due.add(wait);
       // Takes pass over the jobs of a queue that such an entry names.
       for (const tuple of tuples) locks.release(tuple);
       // Other waits have passed over these tuples.

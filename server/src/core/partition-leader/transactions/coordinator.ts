@@ -6,6 +6,7 @@
  *            │                    │ busy, moved, no room, silent or wounded: ABORT, and perhaps another attempt
  *            └─ no others: COMMIT at once
  */
+import { groupBy } from '../../../base/group-by.ts';
 import type { PartitionId } from '../../../base/ids.ts';
 import type {
   CommitChange,
@@ -147,7 +148,9 @@ export class Coordinator {
     const others = attempt.change.parts.slice(1);
     attempt.own.freed = undefined;
     this.#ask(attempt, others);
-    if (own.part.checks?.templates.length && attempt.open.size > 0) this.#prepareOwn(attempt);
+    // If it has waited for a claim, the next claim would get that tuple while the others prepare.
+    const needsIntent = own.part.checks?.templates.length || attempt.sent.busyEndMs !== undefined;
+    if (needsIntent && attempt.open.size > 0) this.#prepareOwn(attempt);
   }
 
   #prepareOwn(attempt: Attempt): void {
@@ -245,13 +248,10 @@ export class Coordinator {
 
   /** Y5: a claim has ended if none of the partitions has it. */
   #lostClaim({ change, missing }: Attempt): StoredRejection | undefined {
-    for (const { position, action } of missing.length > 0
-      ? change.parts.flatMap(({ changes }) => changes)
-      : [])
-      if (
-        action.kind === 'claim' &&
-        missing.filter((each) => each === position).length === action.holders
-      )
+    if (missing.length === 0) return undefined;
+    const misses = groupBy(missing, (position) => position);
+    for (const { position, action } of change.parts.flatMap(({ changes }) => changes))
+      if (action.kind === 'claim' && misses.get(position)?.length === action.holders)
         return { ...rejected('claim-ended'), position };
     return undefined;
   }

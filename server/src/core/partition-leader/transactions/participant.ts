@@ -1,9 +1,10 @@
 /** Prepares parts of transactions for their homes, and asks about intents that last (protocol T3, T5, T10). */
-import type { PartitionId } from '../../../base/ids.ts';
+import type { PartitionId, TupleId } from '../../../base/ids.ts';
 import type { Prepare, Verdict } from '../../../schema/gen/coordination.ts';
 import type { Intent, PartChange } from '../../../schema/gen/log.ts';
 import { removesTuple } from '../../partition/jobs/effects.ts';
 import { nameOf } from '../../partition/store/intents.ts';
+import { LockMatcher } from '../../partition/store/lock-matcher.ts';
 import { noRow } from '../../partition/store/rows.ts';
 import { rejectionOfSpace } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
@@ -12,6 +13,9 @@ import type { PartRequest, Parts, ReadyPart, Refusal } from './parts.ts';
 
 /** A part stops waiting if its home has not repeated the request for this long, in ms. */
 const silenceMsMax = 5 * askAgainMs;
+
+/** How long a part waits for a tuple that a client has, in ms. Meanwhile, the other parts keep their intents. */
+const busyPartMsMax = 500;
 
 export const splitting: Extract<Refusal, { kind: 'rejected' }> = {
   kind: 'rejected',
@@ -23,6 +27,7 @@ interface Preparing extends PartRequest {
   readonly message: Prepare;
   readonly missing: readonly number[];
   heardAtMs: number;
+  busyEndMs?: number;
 }
 
 export class Participant {
@@ -104,9 +109,19 @@ export class Participant {
   #decide(request: Preparing): void {
     this.#parts.decide(request, (verdict) => {
       if (verdict.kind === 'ready') this.#log(request, verdict);
-      // L2: an outdated leader may have missed a tuple.
-      else this.#context.ports.confirm(() => this.#vote(request, verdict));
+      else if (verdict.kind !== 'busy' || !this.#awaitsHolder(request, verdict.tuple))
+        // L2: an outdated leader may have missed a tuple.
+        this.#context.ports.confirm(() => this.#vote(request, verdict));
     });
+  }
+
+  /** Otherwise the next claim would always get the tuple first. Returns false if the part has waited long enough. */
+  #awaitsHolder(request: Preparing, tuple: TupleId): boolean {
+    const { nowMs, busy } = this.#context;
+    request.busyEndMs ??= nowMs + busyPartMsMax;
+    if (nowMs >= request.busyEndMs) return false;
+    busy.wait(tuple, { endMs: request.busyEndMs, resume: () => this.#decide(request) });
+    return true;
   }
 
   #log(request: Preparing, ready: ReadyPart): void {
@@ -149,15 +164,13 @@ export class Participant {
   }
 
   /** Such a tuple could return to the space, and no intent can prevent that. */
-  #handedMatch({
-    space,
-    templates,
-  }: Intent): Extract<Verdict, { kind: 'busy' }>['tuple'] | undefined {
+  #handedMatch({ space, templates }: Intent): TupleId | undefined {
     const { state } = this.#context;
     const { tuples } = state;
+    const matcher = new LockMatcher(tuples);
     for (const row of tuples.counts(space).handed > 0 ? state.heldRows() : []) {
       if (tuples.rows.isPresent(row) || tuples.rows.space(row) !== space) continue;
-      if (templates.some((template) => tuples.matches(row, template))) return tuples.idOf(row);
+      if (matcher.matchesRow(templates, row)) return tuples.idOf(row);
     }
     return undefined;
   }

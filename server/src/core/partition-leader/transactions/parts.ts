@@ -10,7 +10,7 @@ import { encodeKey } from '../../partition/grid/key-checks.ts';
 import type { Outcome } from '../../partition/outcome.ts';
 import type { Footprint } from '../../partition/store/intents.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
-import { footprintOf } from '../../partition/transactions/commit.ts';
+import { footprintOf, graceMs } from '../../partition/transactions/commit.ts';
 import { isDropped, lockedTooLong, rejectionOfGrowth, spaceDropped } from '../context/admission.ts';
 import type { Blocker } from '../context/blocked-calls.ts';
 import { growthOfEffects } from '../context/growth.ts';
@@ -111,20 +111,17 @@ export class Parts {
     command: Command,
     done: (outcome: Outcome) => void,
   ): void {
-    const { locks, blocked, openReads } = this.#context;
+    const { locks, blocked, holds } = this.#context;
     const slots = footprint.effects.flatMap(({ contents }) => contents?.slot ?? []);
     const prepared = command.kind === 'prepare' ? part.locked : [];
-    for (const read of reads) read.pins += 1;
+    holds.pin(reads);
     for (const tuple of part.locked) locks.enterChange(tuple);
     for (const tuple of prepared) this.#preparing.set(tuple, command);
     this.#takes.logWrites(command, slots, (outcome) => {
       for (const tuple of part.locked) locks.leaveChange(tuple);
       for (const tuple of prepared) this.#preparing.delete(tuple);
       if (prepared.length > 0) blocked.ended(command);
-      for (const read of reads) {
-        read.pins -= 1;
-        if (read.state === 'closed' && read.pins === 0) openReads.endHold(read);
-      }
+      holds.unpin(reads);
       done(outcome);
     });
   }
@@ -149,8 +146,13 @@ export class Parts {
     if (planned.kind !== 'planned') return planned;
     const checks = checksOf(reads, state.appliedIndex);
     const footprint = footprintOf(state, space, planned.plan, checks);
-    const intent = state.intents.blockerOf(footprint);
+    const overdue = state.intents.overdueIn(footprint);
+    const intent = state.intents.blockerOf(footprint) ?? state.intents.protectorOf(overdue);
     if (intent !== undefined) return this.#awaitIntent(request, intent, footprint, next);
+    if (overdue !== noRow) {
+      if (next.mayWait()) this.#context.later(graceMs, next.again);
+      return undefined;
+    }
     const handed = checks && this.#handedWithKey(space, checks);
     if (handed !== undefined) return { kind: 'busy', tuple: handed };
     if (this.#awaitsOthers(request, footprint, reads, next)) return undefined;
@@ -239,8 +241,8 @@ export class Parts {
 
   /** T11. A client with a slow clock always looks older, so a change without reads waits at most `heldMsMax`. */
   #holdAgainst(request: PartRequest, footprint: Footprint): OpenRead | undefined {
-    const { openReads, nowMs } = this.#context;
-    const hold = openReads.holdAgainst(footprint, request.age);
+    const { holds, nowMs } = this.#context;
+    const hold = holds.against(footprint, request.age);
     if (hold === undefined || request.reads.length > 0) return hold;
     request.heldSinceMs ??= nowMs;
     return nowMs < request.heldSinceMs + heldMsMax ? hold : undefined;
@@ -251,12 +253,11 @@ export class Parts {
    * Otherwise clients that keep changing it would keep it locked.
    */
   #isFree(tuple: TupleId, reads: readonly OpenRead[]): boolean {
-    const { locks, state, openReads } = this.#context;
+    const { locks, state, holds } = this.#context;
     const taker = locks.takerOf(tuple);
     if (taker !== undefined && !reads.includes(taker as OpenRead)) {
       // An older hold was noticed before, so this one is newer and must give way.
-      if (!openReads.isHold(taker) || taker.pins > 0) return false;
-      openReads.endHold(taker);
+      if (!holds.has(taker) || !holds.end(taker)) return false;
     }
     return (
       !locks.isChanging(tuple) ||
@@ -293,7 +294,7 @@ export function checksOf(reads: readonly OpenRead[], since: Checks['since']): Ch
   return {
     since,
     tuples: [...new Set(reads.flatMap(({ set }) => set.tuples))],
-    absent: reads.flatMap(({ set }) => [...set.absent.values()]),
+    absent: reads.flatMap(({ set }) => set.absent),
     templates: [...new Set(reads.flatMap(({ set }) => set.templates))],
   };
 }

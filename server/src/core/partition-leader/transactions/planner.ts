@@ -10,6 +10,9 @@ import type { LeaderContext } from '../context/leader-context.ts';
 import { rowBytes } from '../search/comparison-budget.ts';
 import type { SearchCaller } from '../search/searches.ts';
 
+/** Other entries can outdate a slow search while the next one runs. A template gets at most this many. */
+const slowSearchesMax = 4;
+
 export type Planned =
   /** In `changes`, each increment and each take names its tuple. */
   | { readonly kind: 'planned'; readonly plan: Plan; readonly changes: readonly PartChange[] }
@@ -38,7 +41,7 @@ export interface Planning {
 
 /**
  * Calls `done` in the turn for which the plan is right. That is now, unless a search for an increment needs slices.
- * `stale` means that the read of a take is no longer valid.
+ * `stale` means that the read of a take is no longer valid, or that these searches keep outdating each other.
  */
 export function planChanges(
   context: LeaderContext,
@@ -48,11 +51,22 @@ export function planChanges(
   new Planner(context, planning, done).run();
 }
 
+/**
+ * The positions of the changes that can add a tuple. A read remembers such a change by its place in this list, because
+ * the commit can have more changes in front, such as the end of a claim.
+ */
+export function additionsOf(changes: readonly PartChange[]): number[] {
+  return changes
+    .filter(({ action: { kind } }) => kind === 'write' || kind === 'put' || kind === 'delete')
+    .map(({ position }) => position);
+}
+
 class Planner {
   readonly #context: LeaderContext;
   readonly #planning: Planning;
   readonly #done: (planned: Planned) => void;
   readonly #candidates = new Map<Template, Candidates>();
+  readonly #slowSearches = new Map<Template, number>();
   #comparedEnd = 0;
 
   constructor(context: LeaderContext, planning: Planning, done: (planned: Planned) => void) {
@@ -105,6 +119,7 @@ class Planner {
     const { space, changes } = this.#planning;
     if (!changes.some(({ action }) => action.kind === 'take')) return changes;
     const all: PartChange[] = [];
+    const additions = additionsOf(changes);
     for (const change of changes) {
       const { action, position } = change;
       if (action.kind !== 'take') {
@@ -114,7 +129,8 @@ class Planner {
       const taken = action.read && this.#context.openReads.get(space, action.read)?.set.taken;
       if (taken === undefined || all.length > changes.length + 10 * manyMax) return undefined;
       for (const each of taken.slice(0, action.read?.taken)) {
-        const chosen = typeof each === 'number' ? { target: each } : each;
+        const chosen =
+          typeof each === 'number' ? { target: each } : { addedBy: additions[each.addedBy] };
         all.push({ position, ...chosen, action: { kind: 'take' } });
       }
     }
@@ -182,10 +198,14 @@ class Planner {
     if (search.begin(limits.searchSliceRows * rowBytes)) return keep();
     // Searches can take long, so they leave room for changes that wait for a tuple.
     if (this.#planning.mayWait?.(limits.parkedBytesMax / 2) === false) return undefined;
-    searches.add(caller, search, () => {
-      keep();
-      this.run();
-    });
+    const count = (this.#slowSearches.get(template) ?? 0) + 1;
+    this.#slowSearches.set(template, count);
+    if (count > slowSearchesMax) this.#done({ kind: 'stale' });
+    else
+      searches.add(caller, search, () => {
+        keep();
+        this.run();
+      });
     return undefined;
   }
 

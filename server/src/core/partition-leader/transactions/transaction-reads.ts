@@ -36,7 +36,7 @@ import type { OpenRead, ReadSet } from '../context/open-reads.ts';
 import { rowBytes } from '../search/comparison-budget.ts';
 import type { Search, SearchQuery } from '../search/search.ts';
 import { Finder } from '../tuples/finder.ts';
-import { planChanges } from './planner.ts';
+import { additionsOf, planChanges } from './planner.ts';
 
 /** A hold lasts this long, in ms. It doubles with each conflict after the first one, up to the maximum. */
 const holdMs = 200;
@@ -49,10 +49,10 @@ const buildPauseMs = 20;
 const addedCounter = countersPerPartition - 2 ** 20;
 
 const offsets = new FieldOffsets();
-const noKeys: ReadonlyMap<number, Uint8Array> = new Map();
+const nothing: ReadSet = { tuples: [], absent: [], absentHashes: new Set(), templates: [] };
 
 /** A read on its way to an answer. */
-interface Call {
+interface PendingRead {
   readonly from: RouterId;
   readonly message: Read | Count | Get;
   readonly space: SpaceId;
@@ -66,11 +66,9 @@ type Seen = Row | Draft;
 
 export class TransactionReads {
   readonly #context: LeaderContext;
-  readonly #finder: Finder;
 
   constructor(context: LeaderContext) {
     this.#context = context;
-    this.#finder = new Finder(context);
   }
 
   receive(from: RouterId, message: Read | Count | Get, transaction: Reading): void {
@@ -81,8 +79,8 @@ export class TransactionReads {
   }
 
   /** T11: after a conflict, a read waits for older holds, and then for all that could still change its answer. */
-  #awaitTurn(call: Call): void {
-    const { openReads, blocked } = this.#context;
+  #awaitTurn(call: PendingRead): void {
+    const { openReads, holds, blocked } = this.#context;
     const { space, message } = call;
     const { age, conflicts } = call.transaction;
     const wanted = message.kind === 'get' ? this.#keysOf(message) : matchesOf(templateOf(message));
@@ -91,7 +89,7 @@ export class TransactionReads {
       return;
     }
     const read = (): void => this.#afterIntents(call, this.#intentsChanging(space, wanted));
-    const older = conflicts > 0 ? openReads.holdOnSame(space, age, wanted) : undefined;
+    const older = conflicts > 0 ? holds.onSame(space, age, wanted) : undefined;
     if (older !== undefined) blocked.wait(older, age, () => this.#awaitTurn(call));
     else if (conflicts === 0) read();
     else {
@@ -100,7 +98,7 @@ export class TransactionReads {
     }
   }
 
-  #afterIntents(call: Call, intents: readonly Intent[]): void {
+  #afterIntents(call: PendingRead, intents: readonly Intent[]): void {
     const giveUp = (): void => this.#fail(call, lockedTooLong);
     this.#context.blocked.afterIntents(
       intents,
@@ -110,21 +108,22 @@ export class TransactionReads {
     );
   }
 
-  #intentsChanging(space: SpaceId, { tuples, absent, templates }: ReadSet): Intent[] {
+  #intentsChanging(space: SpaceId, { tuples, absentHashes, templates }: ReadSet): Intent[] {
     const { intents, tuples: store } = this.#context.state;
     if (intents.count === 0) return [];
     return [
       ...tuples.flatMap((tuple) => intents.changerOf(store.rowOf(tuple)) ?? []),
-      ...[...absent.keys()].flatMap((key) => intents.changerOfKey(space, key) ?? []),
+      ...[...absentHashes].flatMap((key) => intents.changerOfKey(space, key) ?? []),
       ...templates.flatMap((template) => intents.changersOf(space, template)),
     ];
   }
 
-  #plan(call: Call): void {
+  #plan(call: PendingRead): void {
     const { space, transaction, message } = call;
+    const caller = { router: call.from, call: message.call };
     planChanges(
       this.#context,
-      { space, changes: transaction.changes, isForRead: true },
+      { space, changes: transaction.changes, isForRead: true, caller },
       (planned) => {
         if (planned.kind !== 'planned')
           this.#fail(
@@ -148,7 +147,8 @@ export class TransactionReads {
   }: Get): (ReadSet & { readonly found: readonly [UniqueKey, Row][] }) | StoredRejection {
     const { state, limits } = this.#context;
     const tuples: TupleId[] = [];
-    const absent = new Map<number, Uint8Array>();
+    const absent: Uint8Array[] = [];
+    const absentHashes = new Set<number>();
     const found: [UniqueKey, Row][] = [];
     let work = 0;
     for (const each of keys) {
@@ -159,13 +159,16 @@ export class TransactionReads {
       const row = key.keys.rowWith(key.bytes);
       const isPresent = row !== noRow && state.tuples.rows.isPresent(row);
       if (isPresent) tuples.push(state.tuples.idOf(row));
-      else absent.set(hash32(key.bytes), each.slice());
+      else {
+        absent.push(each.slice());
+        absentHashes.add(hash32(key.bytes));
+      }
       found.push([key, isPresent ? row : noRow]);
     }
-    return { tuples, absent, templates: [], found };
+    return { tuples, absent, absentHashes, templates: [], found };
   }
 
-  #get(call: Call, message: Get, plan: Plan): void {
+  #get(call: PendingRead, message: Get, plan: Plan): void {
     const keys = this.#keysOf(message);
     if ('cause' in keys) {
       this.#fail(call, describeRejection(keys));
@@ -186,7 +189,7 @@ export class TransactionReads {
 
   // Templates
 
-  #read(call: Call, query: Query, plan: Plan): void {
+  #read(call: PendingRead, query: Query, plan: Plan): void {
     const { template, max, order } = query;
     this.#search(call, plan, { ...query, states: untakenStates }, (search) => {
       const found = this.#first(query, [...search.rows(), ...changedMatches(plan, template)]);
@@ -202,7 +205,7 @@ export class TransactionReads {
     });
   }
 
-  #count(call: Call, message: Count, plan: Plan): void {
+  #count(call: PendingRead, message: Count, plan: Plan): void {
     const { space, summed } = message;
     const template = templateOf(message);
     const query = { space, template, summed, states: untakenStates, max: Number.POSITIVE_INFINITY };
@@ -218,7 +221,7 @@ export class TransactionReads {
   }
 
   /** Searches the tuples that the transaction has not changed. */
-  #search(call: Call, plan: Plan, query: SearchQuery, done: (search: Search) => void): void {
+  #search(call: PendingRead, plan: Plan, query: SearchQuery, done: (search: Search) => void): void {
     const { searches, limits, state, openReads } = this.#context;
     const changed = new Set(plan.drafts.map(({ tuple }) => tuple));
     const filter = (row: Row): boolean =>
@@ -249,31 +252,40 @@ export class TransactionReads {
 
   // Takes
 
-  #take(call: Call, query: Query, plan: Plan): void {
+  #take(call: PendingRead, query: Query, plan: Plan): void {
     const { state, matcher, queues } = this.#context;
+    const { space, template, order } = query;
+    const finder = new Finder(this.#context, call.transaction.age);
     const isUnchanged = (row: Row): boolean =>
       plan.draftOf(row) === undefined && canBeTaken(state, row);
-    const free = this.#finder.free(query, isUnchanged);
+    const free = order === undefined ? finder.free(query, isUnchanged) : undefined;
     if (free !== undefined) {
       this.#choose(call, query, plan, free.tuples, () =>
-        this.#finder.free({ ...query, min: free.tuples.length + 1 }, isUnchanged),
+        finder.free({ ...query, min: free.tuples.length + 1 }, isUnchanged),
       );
       return;
     }
     const filter = (row: Row): boolean => canBeTaken(state, row) && !queues.isHeldBack(row);
-    this.#search(call, plan, { ...query, states: matcher.states, max: manyMax, filter }, (search) =>
-      matcher.withKnown(query.template, search.rows(), () => {
-        const { tuples = [] } = this.#finder.first(query, isUnchanged) ?? {};
-        this.#choose(call, query, plan, tuples, () =>
-          this.#finder.first({ ...query, min: tuples.length + 1 }, isUnchanged),
-        );
-      }),
-    );
+    // Locks and limits can rule out the first matches.
+    const max = order && queues.plan(space, template) === undefined ? query.max : manyMax;
+    this.#search(call, plan, { ...query, states: matcher.states, max, filter }, (search) => {
+      const rows = search.rows();
+      // The other call may give its tuple back, and then the next one would not have been the first.
+      const locked = order && rows.slice(0, query.max).find((row) => !finder.isUnlocked(row));
+      if (locked !== undefined) this.#awaitTuple(call, state.tuples.idOf(locked));
+      else
+        matcher.withKnown(template, rows, () => {
+          const { tuples = [] } = finder.first(query, isUnchanged) ?? {};
+          this.#choose(call, query, plan, tuples, () =>
+            finder.first({ ...query, min: tuples.length + 1 }, isUnchanged),
+          );
+        });
+    });
   }
 
   /** Holds the tuples of a take. It finds too few only if `findMore` knows of none that another call may give back. */
   #choose(
-    call: Call,
+    call: PendingRead,
     query: Query,
     plan: Plan,
     free: readonly TupleId[],
@@ -289,36 +301,41 @@ export class TransactionReads {
     const isShort = found.length < max && !more?.isEnough;
     if (isShort && this.#awaitsMore(call, more, state.intents.changersOf(space, template))) return;
     const tuples = this.#described(found);
+    const additions = additionsOf(call.transaction.changes);
     const taken = found
       .slice(0, tuples.length)
       .map((seen) =>
         typeof seen === 'number'
           ? state.tuples.idOf(seen)
-          : (seen.tuple ?? { addedBy: seen.position }),
+          : (seen.tuple ?? { addedBy: additions.indexOf(seen.position) }),
       );
-    const lacking = isShort && {
-      templates: [template],
-      lacks: template,
-      isHeldBack: this.#mayHoldBack(query),
-    };
-    this.#answer(call, { ...this.#tuplesOf(found), taken, ...lacking }, { kind: 'found', tuples });
+    const templates = isShort || query.order ? [template] : [];
+    const lacking = isShort && { lacks: template, isHeldBack: this.#mayHoldBack(query) };
+    const set = { ...this.#tuplesOf(found), templates, taken, ...lacking };
+    const isCut = tuples.length < (isShort ? found.length : max) || undefined;
+    this.#answer(call, set, { kind: 'found', tuples, isCut });
   }
 
   /** Lets a take look again when a match may have become free. Returns false if none will. */
-  #awaitsMore(call: Call, more: ReturnType<Finder['free']>, intents: readonly Intent[]): boolean {
-    const { locks, openReads, busy } = this.#context;
-    const again = (): void => this.#plan(call);
-    const taker = more?.hidden ? locks.takerOf(more.hidden) : undefined;
+  #awaitsMore(
+    call: PendingRead,
+    more: ReturnType<Finder['free']>,
+    intents: readonly Intent[],
+  ): boolean {
     if (intents.length > 0) this.#afterIntents(call, intents);
-    else if (more === undefined || more.isPending) this.#context.later(buildPauseMs, again);
+    else if (more === undefined || more.isPending)
+      this.#context.later(buildPauseMs, () => this.#plan(call));
     else if (more.hidden === 0) return false;
-    else {
-      locks.block(more.hidden, again, busy.woken);
-      // T10: otherwise two transactions could each hold what the other one needs.
-      if (taker && openReads.isHold(taker) && taker.age >= call.transaction.age && taker.pins === 0)
-        openReads.endHold(taker);
-    }
+    else this.#awaitTuple(call, more.hidden);
     return true;
+  }
+
+  #awaitTuple(call: PendingRead, tuple: TupleId): void {
+    const { locks, holds, busy } = this.#context;
+    const taker = locks.takerOf(tuple);
+    locks.block(tuple, () => this.#plan(call), busy.woken);
+    // T10: otherwise two transactions could each hold what the other one needs.
+    if (taker && holds.has(taker) && taker.age >= call.transaction.age) holds.end(taker);
   }
 
   #isReady({ row, kind, contents }: Draft): boolean {
@@ -401,14 +418,14 @@ export class TransactionReads {
     const ids = all.flatMap((seen) =>
       typeof seen === 'number' ? tuples.idOf(seen) : (seen.tuple ?? []),
     );
-    return { tuples: ids, absent: noKeys, templates: [] };
+    return { ...nothing, tuples: ids };
   }
 
   /**
    * Needs no confirmation of the leadership (L2), because the commit gets one. An answer that depends on an increment
    * of the transaction also depends on the tuples that this can change.
    */
-  #answer(call: Call, found: ReadSet, answer: Found | Counted): void {
+  #answer(call: PendingRead, found: ReadSet, answer: Found | Counted): void {
     const { openReads } = this.#context;
     const { space, from, message } = call;
     const { age, conflicts, takes, changes } = call.transaction;
@@ -425,7 +442,7 @@ export class TransactionReads {
     this.#context.answer(from, message.call, { ...answer, read });
   }
 
-  #fail({ from, message, reservation }: Call, rejection: RequestRejection): void {
+  #fail({ from, message, reservation }: PendingRead, rejection: RequestRejection): void {
     const { openReads, ports } = this.#context;
     if (reservation !== undefined) openReads.close(reservation);
     ports.confirm(() =>
@@ -441,7 +458,7 @@ function templateOf(message: Read | Count): Template {
 }
 
 function matchesOf(template: Template): ReadSet {
-  return { tuples: [], absent: noKeys, templates: [template] };
+  return { ...nothing, templates: [template] };
 }
 
 /** The matches among the tuples that a transaction has added or changed. */

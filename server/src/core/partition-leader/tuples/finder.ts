@@ -32,23 +32,24 @@ const nothing: Found = { tuples: [], isEnough: false, hidden: 0, isPending: fals
 
 export class Finder {
   readonly #context: LeaderContext;
+  readonly #age: number;
 
-  constructor(context: LeaderContext) {
+  /** `age` is that of the transaction that takes. A plain take is newer than all. */
+  constructor(context: LeaderContext, age: number = Number.POSITIVE_INFINITY) {
     this.#context = context;
+    this.#age = age;
   }
 
   /** Whether a take can get a ready tuple now. */
   isFree(row: Row): boolean {
-    return (
-      this.#isUnlocked(row, this.#context.ports.timestampMs()) && this.#context.queues.admits(row)
-    );
+    return this.isUnlocked(row) && this.#context.queues.admits(row);
   }
 
   /** A tuple that would expire before a new entry is applied counts as locked. */
-  #isUnlocked(row: Row, timestampMs: number): boolean {
+  isUnlocked(row: Row, timestampMs: number = this.#context.ports.timestampMs()): boolean {
     const { state, locks, blocked } = this.#context;
     if (state.tuples.rows.leaseEndMs(row) <= timestampMs) return false;
-    return !locks.isLocked(state.tuples.idOf(row)) && !blocked.keepsFromTakes(row);
+    return !locks.isLocked(state.tuples.idOf(row)) && !blocked.keepsFromTake(row, this.#age);
   }
 
   /** Whether a take must leave a tuple to workers that can end its job. */
@@ -103,7 +104,7 @@ export class Finder {
     // search would compare them again.
     const passes = (row: Row): boolean => {
       if (filter?.(row) === false) return false;
-      if (this.#isUnlocked(row, timestampMs))
+      if (this.isUnlocked(row, timestampMs))
         return !this.isReserved(row, query) && queues.admits(row);
       locked.push(row);
       return false;

@@ -20,11 +20,10 @@ export class Writes {
 
   /** T11: a write waits for a transaction that has conflicted before, and has read where it writes. */
   write(sent: SentChange, change: WriteChange): void {
-    const { state, openReads, blocked } = this.#context;
+    const { state, holds, blocked } = this.#context;
     const { age = ageOfNow(this.#context) } = sent;
     const hold =
-      openReads.hasHolds &&
-      openReads.holdAgainst(footprintOfWrites(state, change.space, change.tuples), age);
+      holds.count > 0 && holds.against(footprintOfWrites(state, change.space, change.tuples), age);
     if (hold) blocked.wait(hold, age, () => this.#changes.retry({ ...sent, age }));
     else this.#log(sent, change);
   }

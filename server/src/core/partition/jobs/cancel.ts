@@ -52,16 +52,24 @@ export function firstJobs(
   return batch;
 }
 
-/** B1: cancels, stops or retries jobs. Each is priced and compared again, because it can have changed meanwhile. */
+/**
+ * B1: cancels, stops or retries jobs. Each is priced and compared again, because it can have changed meanwhile. Those
+ * that do not fit, or that an intent may lock, are `unreached`.
+ */
 export function changeJobs(
   state: JobParts,
   command: ChangeJobsCommand,
 ): { tuples: TupleId[]; unreached: TupleId[] } {
   const { selection, change } = command;
   const batch = firstJobs(state, command.tuples, selection);
+  const unreached = command.tuples.slice(batch.length);
   const tuples = batch.filter((id) => {
     const row = state.tuples.rowOf(id);
-    if (!isSelectable(state, row, selection) || state.intents.protectorOf(row)) return false;
+    if (state.intents.protectorOf(row)) {
+      unreached.push(id);
+      return false;
+    }
+    if (!isSelectable(state, row, selection)) return false;
     if (!state.tuples.matches(row, selection.template)) return false;
     if (change.kind === 'stop') stopJob(state, row, change.reason);
     else if (change.kind === 'retry' && canRevive(state, row))
@@ -72,5 +80,5 @@ export function changeJobs(
     else return false;
     return true;
   });
-  return { tuples, unreached: command.tuples.slice(batch.length) };
+  return { tuples, unreached };
 }

@@ -1,22 +1,14 @@
 /** The prepared parts of transactions, and what they lock (protocol T3, T4). */
-import { FieldOffsets, matchTuple, type Template } from '@tuplet/proto';
+import type { Template } from '@tuplet/proto';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { SetMap } from '../../../base/set-map.ts';
 import type { AttemptId, ClaimKey, Intent } from '../../../schema/gen/log.ts';
+import { LockMatcher } from './lock-matcher.ts';
 import { noRow, type Row } from './rows.ts';
 import type { TupleStore } from './tuple-store.ts';
 
-/**
- * How much one entry compares with the templates of intents, in bytes. Beyond that, every tuple counts as a match,
- * so its change waits. Replicas must agree on this number and the next one.
- */
-const comparedBytesMax = 4_194_304;
-/** Each comparison counts as this many more bytes. */
-const comparisonBytes = 16;
 /** Approximate memory of an effect or a lock, in bytes. */
 const itemBytes = 150;
-
-const offsets = new FieldOffsets();
 
 /** What a part of a transaction changes and has read. */
 export type Footprint = Omit<Intent, 'attempt' | 'wait' | 'age'>;
@@ -34,11 +26,14 @@ class SpaceLocks {
 export class Intents {
   /** For the leader. Called after the effects of the intent. */
   onEnded: ((intent: Intent) => void) | undefined;
+  /** For the leader, and not in snapshots: the leases that last longer because of an intent, and their new ends. */
+  readonly overdue: Map<TupleId, number> = new Map();
   readonly #tuples: TupleStore;
   readonly #byName = new Map<string, Intent>();
   readonly #spaces = new Map<SpaceId, SpaceLocks>();
   #bytes = 0;
-  #comparedBytesLeft = Number.POSITIVE_INFINITY;
+  /** All questions of an entry share a limit. Outside an entry, each has its own. */
+  #entryMatcher: LockMatcher | undefined;
 
   constructor(tuples: TupleStore) {
     this.#tuples = tuples;
@@ -97,11 +92,15 @@ export class Intents {
   }
 
   beginEntry(): void {
-    this.#comparedBytesLeft = comparedBytesMax;
+    this.#entryMatcher = new LockMatcher(this.#tuples);
   }
 
   endEntry(): void {
-    this.#comparedBytesLeft = Number.POSITIVE_INFINITY;
+    this.#entryMatcher = undefined;
+  }
+
+  #matcher(): LockMatcher {
+    return this.#entryMatcher ?? new LockMatcher(this.#tuples);
   }
 
   /** The intent that will change a tuple, if any. */
@@ -120,7 +119,9 @@ export class Intents {
   changersOf(space: SpaceId, template: Template | undefined): Intent[] {
     if (this.count === 0) return [];
     const intents = this.inSpace(space);
-    return template ? intents.filter((intent) => this.changesMatch(intent, template)) : intents;
+    if (template === undefined) return intents;
+    const matcher = this.#matcher();
+    return intents.filter(({ effects }) => matcher.matchesEffects([template], effects));
   }
 
   /** An intent that keeps a tuple from being changed or removed, if any. */
@@ -131,8 +132,9 @@ export class Intents {
     const tuple = this.#tuples.idOf(row);
     const locker = locks.changedTuples.get(tuple) ?? locks.readTuples.first(tuple);
     if (locker !== undefined) return locker;
+    const matcher = this.#matcher();
     for (const intent of locks.withTemplates)
-      if (intent.templates.some((template) => this.#matchesRow(template, row))) return intent;
+      if (matcher.matchesRow(intent.templates, row)) return intent;
     return undefined;
   }
 
@@ -150,37 +152,31 @@ export class Intents {
       first(part.readTuples, (tuple) => changedTuples.get(tuple)) ??
       first(part.readKeys, (key) => changedKeys.get(key));
     if (locker !== undefined) return locker;
+    const matcher = this.#matcher();
     for (const intent of part.templates.length > 0 ? locks.intents : locks.withTemplates) {
-      if (intent.templates.some((template) => this.changesMatch(part, template))) return intent;
-      if (part.templates.some((template) => this.changesMatch(intent, template))) return intent;
+      if (matcher.matchesEffects(intent.templates, part.effects)) return intent;
+      if (matcher.matchesEffects(part.templates, intent.effects)) return intent;
     }
     return undefined;
   }
 
-  /** Whether a tuple matches before or after one of the effects. */
-  changesMatch({ effects }: Pick<Footprint, 'effects'>, template: Template): boolean {
-    return effects.some(({ tuple, contents }) => {
-      const row = tuple === undefined ? noRow : this.#tuples.rowOf(tuple);
-      if (row !== noRow && this.#matchesRow(template, row)) return true;
-      // A prepared tuple has its bytes in its row.
-      if (contents === undefined || contents.bytes.length === 0) return false;
-      const { bytes } = contents;
-      return (
-        !this.#canCompare(template, bytes.length) ||
-        matchTuple(template, bytes, offsets.scan(bytes))
-      );
-    });
+  /** An overdue tuple that a part relies on, or `noRow`. The part must wait, or such parts could keep it forever. */
+  overdueIn({ space, effects, readTuples, templates }: Footprint): Row {
+    if (this.overdue.size === 0) return noRow;
+    const named = new Set([...effects.map(({ tuple }) => tuple), ...readTuples]);
+    const matcher = this.#matcher();
+    const { rows } = this.#tuples;
+    for (const [tuple, endMs] of this.overdue) {
+      const row = this.#tuples.rowOf(tuple);
+      if (row === noRow || rows.space(row) !== space || rows.leaseEndMs(row) !== endMs) continue;
+      if (named.has(tuple) || matcher.matchesRow(templates, row)) return row;
+    }
+    return noRow;
   }
 
-  #matchesRow(template: Template, row: Row): boolean {
-    const tuples = this.#tuples;
-    return !this.#canCompare(template, tuples.rows.size(row)) || tuples.matches(row, template);
-  }
-
-  /** Counts whole tuples, because replicas differ in which ones they have in files. */
-  #canCompare({ alternatives }: Template, size: number): boolean {
-    this.#comparedBytesLeft -= alternatives.length * (comparisonBytes + size);
-    return this.#comparedBytesLeft >= 0;
+  /** Whether an intent of the space locks a template. */
+  hasTemplates(space: SpaceId): boolean {
+    return (this.#spaces.get(space)?.withTemplates.size ?? 0) > 0;
   }
 }
 

@@ -22,7 +22,7 @@ import { prepareTuple } from '../tuples/write.ts';
 import { Plan } from './plan.ts';
 
 /** A lease or a claim that would end under an intent lasts this much longer, in ms. Replicas must agree on it. */
-const graceMs = 50;
+export const graceMs = 50;
 
 const noBytes = new Uint8Array();
 const none: readonly never[] = [];
@@ -185,12 +185,15 @@ function areUnchanged(
 export function postponeDeadlines(state: GridParts, lastMs: TimestampMs): void {
   const { tuples, intents, timestampMs } = state;
   const { rows } = tuples;
+  for (const [tuple, endMs] of intents.overdue) if (endMs <= lastMs) intents.overdue.delete(tuple);
   if (intents.count === 0 || tuples.deadlines.nextMs > timestampMs) return;
   const all = intents.all();
   const due = all.flatMap(namedTuples).map((id) => tuples.rowOf(id));
   if (all.some(({ templates }) => templates.length > 0))
     tuples.deadlines.visit(timestampMs, (row) => {
-      if (!rows.isExpired(row, lastMs)) due.push(row);
+      const hasEnded = rows.isExpired(row, timestampMs) || rows.isClaimed(row);
+      if (hasEnded && !rows.isExpired(row, lastMs) && intents.hasTemplates(rows.space(row)))
+        due.push(row);
       return true;
     });
   // Replicas differ in the order of their heaps.
@@ -198,8 +201,10 @@ export function postponeDeadlines(state: GridParts, lastMs: TimestampMs): void {
     .filter((row) => row !== noRow)
     .sort((a, b) => rows.counter(a) - rows.counter(b));
   for (const row of sorted) {
-    if (rows.isExpired(row, timestampMs) && intents.protectorOf(row))
+    if (rows.isExpired(row, timestampMs) && intents.protectorOf(row)) {
       tuples.renew(row, timestampMs + graceMs);
+      intents.overdue.set(tuples.idOf(row), timestampMs + graceMs);
+    }
     if (rows.isClaimed(row) && rows.dueMs(row) <= timestampMs && intents.protectorOf(row))
       tuples.extend(row, timestampMs + graceMs);
   }

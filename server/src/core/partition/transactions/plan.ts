@@ -201,14 +201,12 @@ export class Plan {
     if (!('row' in draft)) return draft;
     if (interruption(state, row, state.timestampMs) !== undefined)
       return veto(rejected('job-stopped'));
-    // A node merges the completions of a worker, which can repeat one.
-    if (draft.completes) return veto(rejected('claim-ended'));
     if (step === undefined) {
       draft.completes = true;
       return undefined;
     }
     const { steps, ending } = state.jobs.of(row);
-    if (draft.step !== undefined || steps.some(({ name, isOpen }) => name === step.name && !isOpen))
+    if (steps.some(({ name, isOpen }) => name === step.name && !isOpen))
       return veto(rejected('step-stored', step.name));
     draft.step = step;
     const problem = stepsProblem(

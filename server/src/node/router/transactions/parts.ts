@@ -1,7 +1,7 @@
 /** Checks the changes of a transaction, and divides them and its reads among their partitions. */
 import { canonicalValue, decodeValue, isProblem, numberOf } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
-import type { PartitionId } from '../../../base/ids.ts';
+import type { PartitionId, TupleId } from '../../../base/ids.ts';
 import { numberBytesMax } from '../../../core/partition/grid/increment.ts';
 import type { RequestedPart } from '../../../schema/gen/coordination.ts';
 import type { Action, PartChange, ReadId } from '../../../schema/gen/log.ts';
@@ -33,6 +33,8 @@ const homeRanks: Record<Action['kind'], number> = {
   claim: 1,
 };
 
+const namedTwice = 'an earlier change has the same claim; use `tx.complete` only for other claims';
+
 /** Returns the parts, beginning with that of the home, or why a change is invalid. */
 export function partsOf(
   space: RoutedSpace,
@@ -45,8 +47,14 @@ export function partsOf(
     return part;
   };
   let home: Placed | undefined;
+  const claimed = new Set<TupleId>();
   for (const [position, change] of changes.entries()) {
-    const all = place(space, change, `transaction.changes[${position}]`);
+    const field = `transaction.changes[${position}]`;
+    if (change.kind === 'claim') {
+      if (claimed.has(change.claim.tuple)) return invalid('REQUEST_INVALID', field, namedTwice);
+      claimed.add(change.claim.tuple);
+    }
+    const all = place(space, change, field);
     if (isFailure(all)) return all;
     for (const placed of all) {
       const { partition, action } = placed;

@@ -1,22 +1,30 @@
-import { encodeTemplate } from '@tuplet/proto';
+import { encodeTemplate, type MatcherSpec } from '@tuplet/proto';
 import test from 'ava';
-import type { LogIndex, PartitionId, TupleId } from '../../../../base/ids.ts';
+import type { LogIndex, PartitionId, SpaceId, TupleId } from '../../../../base/ids.ts';
 import { idIn } from '../../../../base/ids.ts';
 import { toByteString } from '../../../../schema/fields.ts';
 import { writeTuple } from '../../../partition/tuples/write.ts';
-import { newGroup, newTuple, type TestingPartition, testSpace } from '../../test/testing-bed.ts';
+import {
+  newGroup,
+  newTuple,
+  range,
+  type TestingPartition,
+  testSpace,
+} from '../../test/testing-bed.ts';
 
-/** A partition in which 2,000 jobs of another one wait for `['approval', id]`. Its last leader has missed these approvals. */
+/** Lets a job of another partition wait for `['approval', wanted]`. */
+function addWait(group: TestingPartition, space: SpaceId, id: number, wanted: MatcherSpec): void {
+  const matchers = [{ kind: 'actual', value: 'approval' } as const, wanted];
+  const template = toByteString(encodeTemplate([{ matchers }]));
+  const job = { tuple: idIn(2 as PartitionId, id) as TupleId, revision: 2 as LogIndex };
+  group.state.waits.add({ kind: 'request', job, space, template, count: 1, bytesMax: 1_000 });
+}
+
+/** A partition in which 2,000 jobs wait for their approvals. Its last leader has missed these ones. */
 function afterFailover(approved: readonly number[]): TestingPartition {
   const group = newGroup();
   group.leader?.stepDown();
-  for (let id = 1; id <= 2_000; id++) {
-    const matchers = ['approval', id].map((value) => ({ kind: 'actual', value }) as const);
-    const template = toByteString(encodeTemplate([{ matchers }]));
-    const job = { tuple: idIn(2 as PartitionId, id) as TupleId, revision: 2 as LogIndex };
-    const wanted = { space: testSpace, template, count: 1, bytesMax: 1_000 };
-    group.state.waits.add({ kind: 'request', job, ...wanted });
-  }
+  for (let id = 1; id <= 2_000; id++) addWait(group, testSpace, id, { kind: 'actual', value: id });
   for (const id of approved) writeTuple(group.state, testSpace, newTuple('approval', id));
   group.elect();
   return group;
@@ -33,4 +41,16 @@ test('a new leader finds a match behind thousands of newer tuples [5.32]', (t) =
   const group = afterFailover([1, ...Array<number>(5_000).fill(-1)]);
   while (group.leader?.hasSlices) group.settle();
   t.is(group.state.waits.count, 1_999);
+});
+
+test('the slow searches of one space do not delay the waits of another [10.15]', (t) => {
+  const group = newGroup(1, { searchSliceRows: 8 });
+  const other = 2 as SpaceId;
+  for (let at = 0; at < 1_000; at++) writeTuple(group.state, testSpace, newTuple('approval', [at]));
+  writeTuple(group.state, other, newTuple('approval', 1));
+  for (let id = 1; id <= 100; id++)
+    addWait(group, testSpace, id, { kind: 'list-of', matcher: range(-id, -id) });
+  addWait(group, other, 101, { kind: 'actual', value: 1 });
+  for (let turn = 0; turn < 20; turn++) group.settle();
+  t.is(group.state.waits.count, 100);
 });

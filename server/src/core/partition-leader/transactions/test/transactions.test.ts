@@ -1,5 +1,5 @@
 /** Transactions between the leaders of two partitions, with each message under the control of the test. */
-import { decodeTuple, encodeTuple, type Value } from '@tuplet/proto';
+import { decodeTuple, encodeTuple, matching, type Template, type Value } from '@tuplet/proto';
 import test from 'ava';
 import { present } from '../../../../base/assert.ts';
 import type { TupleId } from '../../../../base/ids.ts';
@@ -23,12 +23,15 @@ import {
   newTuple,
   operation,
   put,
+  query,
+  range,
   read,
   type TestingPartition,
   take,
   template,
   testSpace,
   withSession,
+  write,
 } from '../../test/testing-bed.ts';
 
 const accounts = template('account', any, any);
@@ -347,4 +350,144 @@ test('T4: a cancel waits for an intent, and then removes the new contents [15.1]
   deliverBetween(here, there);
   t.deepEqual(answers(there), ['5 cancelled']);
   t.deepEqual(balances(here, there), [1]);
+});
+
+/** Counts in a transaction, and returns the check. */
+function counted(group: TestingPartition, wanted: Template, more: Partial<Reading> = {}): ReadId {
+  const transaction = { age: 1, conflicts: 0, changes: [], takes: false, ...more };
+  const message = { kind: 'count', call: 900, space: testSpace, states: [] } as const;
+  group.receive(1, { ...message, template: wanted, transaction });
+  group.settle();
+  return present(group.take('counted')[0]?.read, 'the count has a check');
+}
+
+/** How many bytes the leaders compare meanwhile. */
+function comparedBy(run: () => void): number {
+  const before = matching.bytes;
+  run();
+  return matching.bytes - before;
+}
+
+/** Each of these templates reads the whole list of this tuple, and does not match. */
+const document = newTuple('document', [...Array<number>(100_000).fill(0), 'end']);
+const slowTemplates = Array.from({ length: 200 }, (_, at) =>
+  template('document', { kind: 'list-of', matcher: range(0, at) }),
+);
+const comparedMax = 100_000_000;
+
+test('T11: a change is compared with holds only up to a limit [10.15]', (t) => {
+  const [here] = newPair();
+  for (const each of slowTemplates) counted(here, each, { conflicts: 1 });
+  t.true(comparedBy(() => commit(here, 20, part(here, [writing(document)]))) < comparedMax);
+});
+
+test('T2: an intent is compared with handed tuples only up to a limit [10.15]', (t) => {
+  const [here, there] = newPair();
+  put(there, document);
+  there.receive(1, take(there, operation(withSession(there), 1), template('document', any)));
+  there.settle();
+  const checks = slowTemplates.map((each) => counted(there, each));
+  commit(here, 10, part(here, [setting(1)]), part(there, [], ...checks));
+  t.true(comparedBy(() => send(here, there)) < comparedMax);
+});
+
+for (const tag of ['job', 'other'])
+  test(`B1: a sweep misses no job while an intent has templates for the tag "${tag}" [5.29]`, (t) => {
+    const [here, there] = newPair();
+    put(there, ...Array.from({ length: 500 }, (_, at) => newTuple('job', at, 'x'.repeat(900))));
+    const checks = Array.from({ length: 200 }, (_, at) =>
+      counted(there, template(tag, -1 - at, any)),
+    );
+    commit(here, 10, part(here, [setting(1)]), part(there, [], ...checks));
+    send(here, there);
+    const selection = { space: testSpace, template: template('job', any, any), states: 255 };
+    const change = { kind: 'cancel', reason: '' } as const;
+    there.receive(1, { kind: 'sweep', call: 5, round: 'only', selection, change });
+    for (const _ of Array(100)) there.settle();
+    t.deepEqual(
+      there.take('counted').map(({ count }) => count),
+      [500],
+    );
+  });
+
+test('T2: the entry checks both of two absent keys with the same hash [15.2]', (t) => {
+  const [here] = newPair();
+  define(here, 'u', { isUnique: true });
+  const keys = ['name2389', 'name129374'].map((key) => encodeTuple(['u', key]));
+  const transaction = { age: 1, conflicts: 0, changes: [], takes: false };
+  here.receive(1, { kind: 'get', call: 900, space: testSpace, keys, transaction });
+  here.settle();
+  const check = present(here.take('found')[0]?.read, 'the read has a check');
+  here.receive(1, write(here, undefined, newTuple('u', 'name2389')));
+  commit(here, 10, part(here, [setting(1)], check));
+  t.deepEqual(answers(here), ['1000000 written', '10 CONFLICT']);
+});
+
+test('T4: no new intent prolongs a lease that is only waiting for an intent [15.1]', (t) => {
+  const [here, there] = newPair();
+  put(there, { ...newTuple('account', 'leased', 0), leaseMs: 100 });
+  const [first, second] = [checkOf(there, {}, 'leased'), checkOf(there, {}, 'leased')];
+  commit(here, 10, part(here, [setting(1)]), part(there, [], first));
+  send(here, there);
+  there.pass(120);
+  there.settle();
+  commit(here, 20, part(here, [setting(2, 'b')]), part(there, [], second));
+  send(here, there);
+  pass(200, here, there);
+  t.deepEqual(answers(here), ['10 committed', '20 CONFLICT']);
+});
+
+for (const place of ['the home', 'another partition'])
+  test(`a commit gets a tuple of ${place} before the next claim does [15.6]`, (t) => {
+    const [here, there] = newPair();
+    const busy = place === 'the home' ? here : there;
+    const session = withSession(busy);
+    const claimed = query(accounts, {
+      claim: { timeoutMs: undefined, failuresMax: 3, detached: false },
+    });
+    for (const at of [1, 2])
+      busy.receive(1, take(busy, operation(session, at), accounts, { query: claimed }));
+    busy.settle();
+    const { id: tuple, revision } = present(
+      busy.take('result').flatMap(handed)[0],
+      'it is claimed',
+    );
+    commit(here, 10, part(here, [setting(1)]), part(there, [setting(1)]));
+    deliverBetween(here, there);
+    const claims = [{ tuple, revision, settlement: { kind: 'release', retryMs: 0 } }] as const;
+    busy.receive(1, mutate(busy, undefined, { kind: 'settle', space: testSpace, claims }));
+    deliverBetween(here, there);
+    t.true(answers(here).includes('10 committed'));
+  });
+
+test('T9: waiting transactions that exceed the memory for reads do not wake each other at once [15.11]', (t) => {
+  const [here] = newPair();
+  for (let call = 1; call <= 1_200; call += 1) {
+    const reads = [counted(here, template('text', 'x'.repeat(60_000)))];
+    here.receive(1, { kind: 'validate', call, space: testSpace, age: 10, reads, waits: true });
+  }
+  t.deepEqual(answers(here), []);
+  pass(5_000, here);
+  t.true(answers(here).includes('1 CONFLICT'));
+});
+
+test('searches for increments do not outdate each other forever [15.4]', (t) => {
+  const here = newGroup(1, { searchSliceRows: 8 });
+  put(here, ...Array.from({ length: 200 }, (_, at) => newTuple('bin', [at], 0)));
+  const changes = [1_000, 2_000].flatMap((size) => [
+    writing(newTuple('bin', [size], 0)),
+    incrementing(template('bin', { kind: 'list-of', matcher: range(size, size) }, any), 2, 1),
+  ]);
+  commit(here, 10, part(here, changes));
+  for (let turn = 0; turn < 2_000; turn += 1) put(here, newTuple('ping'));
+  t.is(answers(here).length, 1);
+});
+
+test('T11: a take does not wait for a hold of its own transaction [15.3]', (t) => {
+  const [here] = newPair();
+  counted(here, accounts, { conflicts: 1 });
+  const transaction = { age: 1, conflicts: 1, changes: [], takes: true };
+  here.receive(1, read(5, accounts, { transaction }));
+  here.settle();
+  t.deepEqual(found(here), [0]);
 });

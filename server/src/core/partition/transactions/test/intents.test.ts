@@ -1,4 +1,5 @@
 /** What an intent keeps from happening until its transaction is decided (protocol T4). */
+import { mock } from 'node:test';
 import { encodeTuple } from '@tuplet/proto';
 import test from 'ava';
 import { SnapshotCut } from '../../snapshot/snapshot.ts';
@@ -19,6 +20,7 @@ import {
   taken,
   templateOf,
 } from '../../test/testing-driver.ts';
+import { postponeDeadlines } from '../commit.ts';
 
 const attempt = attemptOf(2);
 const records = templateOf('k', { kind: 'any' }, { kind: 'any' });
@@ -113,4 +115,14 @@ test('a debounced put of another size leaves the session of an unconfirmed claim
   t.is(taken(d.hand(op(away, 1), id)).length, 1);
   d.receipt(away, 1, id, 2);
   t.is(d.state.sessions.bytesOf(away), 0);
+});
+
+test('entries do not sort the delays that have ended while an intent has a template [10.15]', (t) => {
+  const d = keyedDriver();
+  for (let at = 0; at < 100; at += 1) d.commit([writing(record(['mail', at], { delayMs: 10 }))]);
+  d.prepare(attempt, [], { templates: [records] });
+  d.do({ kind: 'lead' }, 50);
+  const compared = mock.method(d.state.tuples.rows, 'counter');
+  postponeDeadlines(d.state, d.state.timestampMs);
+  t.is(compared.mock.callCount(), 0);
 });

@@ -25,7 +25,8 @@ final class Committer {
 
   /**
    * @param commit sends the commit of a run, and waits for its answer
-   * @param leave gets the checks of a run that must wait. If it returns, this thread waits
+   * @param leave gets the checks of a run that must wait. If it returns, this thread waits. Null
+   *     without a claim
    */
   Committer(
       Space space, Consumer<dev.tuplet.v1.Transaction> commit, Consumer<List<ByteString>> leave) {
@@ -62,15 +63,19 @@ final class Committer {
       TupletException conflict;
       try {
         V result = apply(run, body);
+        long sentNanos = System.nanoTime();
         conflict = conflictOf(() -> commit(run));
         if (conflict == null) return result;
+        // A worker waits for room in its commit, for as long as that takes.
+        if (leave != null) startNanos += System.nanoTime() - sentNanos;
       } catch (Transaction.Discarded discarded) {
         // The function can also have used a transaction around this one.
         if (discarded != run.discarded) throw discarded;
         conflict = discarded.conflict;
       }
-      if (conflict == null) {
-        await(run, wait, Sender.until(waitEndNanos));
+      boolean waits = conflict == null && waitEndNanos - System.nanoTime() > 0;
+      if (conflict == null) conflict = await(run, wait, Sender.until(waitEndNanos));
+      if (waits) {
         conflicts = 0;
         startNanos = System.nanoTime();
       } else {
@@ -115,10 +120,11 @@ final class Committer {
     run.claims.forEach(Claim::completedElsewhere);
   }
 
-  /** Returns when something has changed that the run has read. */
-  private void await(Transaction run, Duration wait, Duration left) {
-    leave.accept(run.checks);
-    if (conflictOf(() -> Sender.unchecked(() -> Sender.await(confirm(run, left)))) != null) return;
+  /** Returns the error CONFLICT when something has changed that the run has read. */
+  private TupletException await(Transaction run, Duration wait, Duration left) {
+    if (leave != null) leave.accept(run.checks);
+    var conflict = conflictOf(() -> Sender.unchecked(() -> Sender.await(confirm(run, left))));
+    if (conflict != null) return conflict;
     var missing = run.discarded.missing;
     var what =
         missing == null

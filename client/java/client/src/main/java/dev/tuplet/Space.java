@@ -240,7 +240,7 @@ public final class Space extends Grid {
   public <V> V transactAndGet(Duration wait, Function<Transaction, V> body) {
     checkInterrupt();
     Consumer<dev.tuplet.v1.Transaction> commit = all -> Sender.join(commit(all, sender.timeout));
-    return new Committer(this, commit, checks -> {}).run(wait, body);
+    return new Committer(this, commit, null).run(wait, body);
   }
 
   /**

@@ -4,12 +4,14 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Function;
 import java.util.stream.Stream;
@@ -126,6 +128,24 @@ class TransactionTest extends ServerTestBase {
                   tx.retry();
                 }));
     assertTrue(Thread.interrupted());
+  }
+
+  @Test
+  void aWaitEndsAlthoughItsReadsKeepChanging() {
+    space.put(new Account("busy", 0));
+    fails(
+        "TUPLE_MISSING",
+        () ->
+            space.transact(
+                Duration.ZERO,
+                tx -> {
+                  var account = tx.get(Account.class, "busy").orElseThrow();
+                  // As soon as the read is a hold, this put comes too late.
+                  CompletableFuture.runAsync(() -> space.put(account.plus(1)))
+                      .completeOnTimeout(null, 50, TimeUnit.MILLISECONDS)
+                      .join();
+                  tx.retry();
+                }));
   }
 
   @Test
