@@ -21,7 +21,7 @@ export const workflowMutants: readonly Mutant[] = [
   one(
     'a new wait does not search the tuples',
     `${leader}/jobs/waiting-jobs.js`,
-    'tuples.observers.add(this);\n            this.#due.push(wait);',
+    'tuples.observers.add(this);\n            this.#due.add(wait);',
     'tuples.observers.add(this);',
   ),
   one(
