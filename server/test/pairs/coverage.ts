@@ -33,6 +33,9 @@ const features: Record<string, (moment: Moment) => boolean> = {
   leases: ({ job }) => job.hasLease,
   transactions: ({ did }) => did === 'transact' || did === 'putAndPay',
   'failed conditions': ({ did }) => did === 'overdraw',
+  quotas: ({ did }) => did === 'exceedQuota',
+  'full nodes': ({ did }) => did === 'exceedMemory',
+  backups: ({ did }) => did === 'backUp',
   'transactions of workers': ({ job, did }) => did === 'pay' || job.wait?.name === 'takeSignal',
   splits: ({ did }) => did === 'split',
   'killed workers': ({ did }) => did === 'killWorkers',
@@ -45,6 +48,8 @@ const impossible = new Set([
   'order + debouncing',
   // The model cannot know whether a failed transaction has counted (semantics 7.9).
   'rate + failed conditions',
+  'rate + quotas',
+  'rate + full nodes',
 ]);
 
 /** Whether a job was claimed while another tenant had jobs. */

@@ -20,14 +20,21 @@ import type {
   Program,
   Scope,
   Settings,
+  Transacting,
   Version,
   WorkerSettings,
 } from './programs.ts';
 import { takesMax, tickMs, times, weights } from './programs.ts';
-import { RestartingServer } from './restarting-server.ts';
+import { backedUp, RestartingServer } from './restarting-server.ts';
 
 /** Each split adds a partition, which makes a program slower. */
 const splitsMax = 3;
+
+const expectedErrors: Partial<Record<Transacting, string>> = {
+  overdraw: 'CONDITION_FAILED',
+  exceedQuota: 'SPACE_FULL',
+  exceedMemory: 'MEMORY_FULL',
+};
 
 /** Called after each operation, with the jobs that it has affected. */
 export type Observer = (operation: Operation, jobs: readonly Job[], model: Model) => void;
@@ -139,8 +146,14 @@ class Driver {
       case 'finish':
         return running && this.#finish(running, operation.outcome);
       case 'transact':
+      case 'backUp':
+        return job && this.#transact(number, job.tenant, operation.kind);
       case 'overdraw':
-        return job && this.#transact(number, job.tenant, operation.kind === 'overdraw');
+      case 'exceedQuota':
+      case 'exceedMemory':
+        // A take that was prepared counts for a rate, even if its transaction fails.
+        if (job === undefined || this.model.settings.rate.length > 0) return undefined;
+        return this.#transactInVain(number, job.tenant, operation.kind);
       case 'stop':
       case 'cancel':
         return job && this.#end(operation.kind, job, operation.byId);
@@ -181,6 +194,7 @@ class Driver {
     );
     deepEqual(actual, expected);
     deepEqual(numbers('signal').sort(), model.signals.map(([, , number]) => number).sort());
+    deepEqual(numbers('ballast'), []);
     deepEqual(numbers('result').sort(), model.results.toSorted());
     deepEqual(
       numbers('account'),
@@ -243,7 +257,7 @@ class Driver {
       writeOptions(version),
     );
     const isDuplicate = model.settings.isUnique && model.matches(version).length > 0;
-    equal(await succeeds(write, ['KEY_EXISTS']), !isDuplicate);
+    equal(await succeeds(write, 'KEY_EXISTS'), !isDuplicate);
     if (isDuplicate) return model.matches(version);
     model.write(number, version);
     return model.jobs.slice(-1);
@@ -372,9 +386,22 @@ class Driver {
     return jobs;
   }
 
-  /** Takes the next job of a tenant, writes it as an urgent one, and pays. If it `overdraws`, nothing must change. */
-  async #transact(number: number, tenant: string, overdraws: boolean): Promise<Affected> {
+  async #transactInVain(number: number, tenant: string, how: Transacting): Promise<Affected> {
+    const setQuota = (maxTuples: number) =>
+      this.#client.admin.setSpaceQuotas('jobs', { maxTuples });
+    if (how === 'exceedQuota') await setQuota(accounts.length);
+    if (how === 'exceedMemory') this.#server.memory.othersBytes = 1e12;
+    await this.tick();
+    const jobs = await this.#transact(number, tenant, how);
+    await setQuota(0);
+    this.#server.memory.othersBytes = 0;
+    return jobs;
+  }
+
+  /** Takes the next job of a tenant, writes it as an urgent one, and pays. If that fails, nothing must change. */
+  async #transact(number: number, tenant: string, how: Transacting): Promise<Affected> {
     const { model } = this;
+    const error = expectedErrors[how];
     const allowed = model.takeable(tenant);
     let job: Job | undefined;
     const change = async (tx: Transaction): Promise<void> => {
@@ -387,18 +414,30 @@ class Driver {
         writeOptions(job),
       );
       pay(tx);
-      if (overdraws) tx.increment(['account', 3, t.atLeast(1_000)], 2, -1_000);
+      if (how === 'overdraw') tx.increment(['account', 3, t.atLeast(1_000)], 2, -1_000);
+      else if (error !== undefined) tx.write(['ballast', 'x'.repeat(10_000)]);
     };
-    // A take that was prepared counts for a rate, even if its transaction fails.
-    if (overdraws && model.settings.rate.length > 0) return undefined;
-    const isDone = await succeeds(this.#space.transact(change), ['CONDITION_FAILED']);
+    const [backup, isDone] = await Promise.all([
+      how === 'backUp' ? backedUp(this.#client, 'jobs') : undefined,
+      succeeds(this.#space.transact(change), error),
+    ]);
     // A failed condition is reported without a check of the job's deadline.
     ok(
-      job ? allowed.includes(job) || (overdraws && job.ending) : allowed.length === 0,
+      job ? allowed.includes(job) || (error && job.ending) : allowed.length === 0,
       `took ${job?.number}`,
     );
     if (job === undefined) return [];
-    equal(isDone, !overdraws);
+    equal(isDone, error === undefined);
+    if (backup !== undefined) {
+      // It has the whole transaction, or nothing of it.
+      const hasJob = backup.some(
+        ([tag, , , , , text]) => tag === 'job' && `${text}`.startsWith(`${number};`),
+      );
+      deepEqual(
+        backup.filter(([tag]) => tag === 'account').map(([, , balance]) => balance),
+        accounts.map(() => model.balance + Number(hasJob)),
+      );
+    }
     const { page, priority, isLarge, isDelayed, hasLease, debounces } = job;
     const version = { tenant, page, priority, isLarge, isDelayed, hasLease, debounces };
     if (isDone) model.transact(number, job, { ...version, isUrgent: true });
@@ -474,13 +513,13 @@ function short(tuple: JobTuple): string {
     .replace(/(\d+;)\1+/, (all, part) => `${part} × ${all.length / part.length}`);
 }
 
-/** Resolves with false if the call fails for one of these reasons. */
-async function succeeds(call: Promise<unknown>, reasons: readonly string[]): Promise<boolean> {
+/** Resolves with false if the call fails for this reason. */
+async function succeeds(call: Promise<unknown>, reason: string | undefined): Promise<boolean> {
   try {
     await call;
     return true;
   } catch (error) {
-    if (reasons.includes(TupletError.from(error).reason)) return false;
+    if (TupletError.from(error).reason === reason) return false;
     throw error;
   }
 }

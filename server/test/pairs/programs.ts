@@ -71,15 +71,15 @@ export type Wait = 'sleep' | 'waitForOne' | 'waitForTwo' | 'takeSignal';
 /** How a handler ends. If an earlier attempt has finished the wait, the handler completes its job. */
 export type Outcome = 'complete' | 'completeAndPay' | 'retry' | 'giveUp' | Wait;
 
+/** A transaction that commits, perhaps during a backup, or one that must fail. */
+export type Transacting = 'transact' | 'backUp' | 'overdraw' | 'exceedQuota' | 'exceedMemory';
+
 /** `at` picks one of the running handlers, or one of the jobs. */
 export type Operation =
   | { readonly kind: 'write' | 'put' | 'putAndPay' | 'delete'; readonly version: Version }
   | { readonly kind: 'define'; readonly options: Options }
   | { readonly kind: 'claim'; readonly worker: WorkerSettings }
-  | {
-      readonly kind: 'step' | 'pay' | 'signal' | 'transact' | 'overdraw' | 'redrive';
-      readonly at: number;
-    }
+  | { readonly kind: 'step' | 'pay' | 'signal' | 'redrive' | Transacting; readonly at: number }
   | { readonly kind: 'finish'; readonly at: number; readonly outcome: Outcome }
   | { readonly kind: 'stop' | 'cancel'; readonly at: number; readonly byId: boolean }
   | { readonly kind: 'killWorkers' | 'restartServer' | 'split' };
@@ -144,6 +144,7 @@ const operation: fc.Arbitrary<Operation> = fc.oneof(
     weight: 7,
     arbitrary: record({ kind: oneOf('transact', 'transact', 'overdraw', 'redrive'), at }),
   },
+  { weight: 5, arbitrary: record({ kind: oneOf('backUp', 'exceedQuota', 'exceedMemory'), at }) },
   { weight: 3, arbitrary: record({ kind: oneOf('stop', 'stop', 'cancel'), at, byId: flag }) },
   {
     weight: 4,

@@ -1,14 +1,49 @@
 /** A test node that can restart, behind a port that stays the same, so that its clients survive. */
 import { once } from 'node:events';
+import { mkdtemp, rm } from 'node:fs/promises';
 import { type AddressInfo, connect as connectSocket, createServer, type Socket } from 'node:net';
-import { type Client, connect } from '@tuplet/client';
-import type { NodeOptions } from '../../src/lifecycle/node.ts';
-import { startTestNode, type TestNode } from '../../src/testing.ts';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type Client, connect, t } from '@tuplet/client';
+import { openBackup } from '../../src/cli/backup/open-backup.ts';
+import { readCluster } from '../../src/cli/backup/read-cluster.ts';
+import { writeBackup } from '../../src/cli/backup/write-backup.ts';
+import { type NodeOptions, startNode } from '../../src/lifecycle/node.ts';
+import { startTestNode, type TestNode, type TestNodeOptions } from '../../src/testing.ts';
 
 /** Large tuples move to files at once. Frequent erasing makes snapshots, which a restart then reads. */
 const options = { partitions: 2, largeMemoryBytes: 1, eraseMs: 60_000 } satisfies NodeOptions;
 
+interface Memory {
+  othersBytes: number;
+}
+
+function startWith(memory: Memory, more: TestNodeOptions = {}): Promise<TestNode> {
+  const othersMemoryBytes = (): number => memory.othersBytes;
+  return startTestNode(more, (all) => startNode({ ...all, ...options, othersMemoryBytes }));
+}
+
+/** Backs up the client's cluster, restores that into a new node, and returns the tuples of a space there. */
+export async function backedUp(client: Client, space: string): Promise<readonly unknown[][]> {
+  const folder = await mkdtemp(join(tmpdir(), 'tuplet-pairs-'));
+  try {
+    const { signal } = new AbortController();
+    await writeBackup((reader) => readCluster(client, reader), { folder, signal, onGroup() {} });
+    const { restore } = await openBackup(folder);
+    await using node = await startTestNode({}, ({ partitions: _, ...all }) =>
+      startNode({ ...all, restore }),
+    );
+    // A partition asks the home of an intent only after a while (protocol T5).
+    await node.advance(2_000);
+    return await (await node.connect()).space(space).readMany([t.rest]);
+  } finally {
+    await rm(folder, { recursive: true });
+  }
+}
+
 export class RestartingServer {
+  /** What other processes use. The node notices a change within a tick. */
+  readonly memory: Memory;
   #node: TestNode;
   readonly #sockets = new Set<Socket>();
   readonly #port = createServer({ noDelay: true }, (from) => {
@@ -18,12 +53,14 @@ export class RestartingServer {
     from.pipe(to).pipe(from);
   });
 
-  private constructor(node: TestNode) {
+  private constructor(node: TestNode, memory: Memory) {
     this.#node = node;
+    this.memory = memory;
   }
 
   static async start(): Promise<RestartingServer> {
-    const server = new RestartingServer(await startTestNode(options));
+    const memory = { othersBytes: 0 };
+    const server = new RestartingServer(await startWith(memory), memory);
     await once(server.#port.listen(0, '127.0.0.1'), 'listening');
     return server;
   }
@@ -40,7 +77,7 @@ export class RestartingServer {
 
   async restart(): Promise<void> {
     await this.#node.close();
-    this.#node = await startTestNode({ ...options, disk: this.#node.disk });
+    this.#node = await startWith(this.memory, { disk: this.#node.disk });
     this.#cut();
   }
 
