@@ -5,36 +5,23 @@
 
 import {
   canonicalTuple,
-  canonicalValue,
-  compileTemplate,
   failureLimitMax,
   isProblem,
-  isTraceparent,
-  isTracestate,
   keyOf,
   limits,
   manyMax,
   noFailureLimit,
-  tracestateMax,
 } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
 import { AggregateKind, EndingCause, EventKind, TupleState } from '@tuplet/proto/contract';
 import { assert } from '../../base/assert.ts';
-import type {
-  LogIndex,
-  PartitionId,
-  Sequence,
-  SessionId,
-  TimestampMs,
-  TupleId,
-} from '../../base/ids.ts';
+import type { PartitionId, TimestampMs, TupleId } from '../../base/ids.ts';
 import {
   heartbeatMsMax,
   holdMsMax,
   nameBytesMax,
   readerTemplateBytesMax,
   readMax,
-  requestIdBytesMax,
   resultsMax,
   sessionLeaseMsMax,
 } from '../../base/limits.ts';
@@ -48,8 +35,6 @@ import type {
   ClaimRequest,
   Identity,
   Request,
-  RequestedChange,
-  RequestedTransaction,
   RequestedTuple,
   RequestedWait,
   SettleItem,
@@ -58,10 +43,22 @@ import type {
 } from '../../node/router/request.ts';
 import { shortened } from '../../node/router/request.ts';
 import { textLengthMax } from '../../node/schedules/schedule.ts';
-import { toByteString } from '../../schema/fields.ts';
-import type { ClaimKey, JobChange, Original, Step, StepWait } from '../../schema/gen/log.ts';
+import type { JobChange, Original, Step } from '../../schema/gen/log.ts';
 import { describeRejection } from '../../schema/rejections.ts';
 import { decodeChecks } from './check-codec.ts';
+import {
+  checkedWaitCount,
+  claimKeyOf,
+  operationOf,
+  positive,
+  required,
+  spaceOf,
+  stepNameOf,
+  stepOf,
+  traceOf,
+  tupleOf,
+} from './decode-fields.ts';
+import { commitOf, searchingTransaction, transactionOf } from './decode-transaction.ts';
 import { definitionOf, fieldPathOf, orderOf } from './definition-codec.ts';
 import {
   checkCount,
@@ -72,14 +69,8 @@ import {
   reject,
 } from './rejected.ts';
 
-/** Maximum length of the name of a step, in characters. */
-const stepNameMax = 200;
-/** Maximum size of the template that a job waits for, in bytes. Up to every partition keeps a copy. */
-const waitTemplateBytesMax = 4_096;
 /** Each log entry of a sweep contains its template, and one turn can log hundreds. In bytes. */
 const sweepTemplateBytesMax = 64 * 1_024;
-/** A leader compares the template of a transaction's read with each change in its space. In bytes. */
-const transactionTemplateBytesMax = 64 * 1_024;
 /** Minimum lease of a session, in ms (semantics 4.5). */
 const sessionLeaseMsMin = 1_000;
 assert(
@@ -188,127 +179,6 @@ function head(message: {
   readonly operation: contract.OperationId | null;
 }): { readonly space: SpaceRef; readonly operation: Identity | undefined } {
   return { space: spaceOf(message.space), operation: operationOf(message.operation) };
-}
-
-function commitOf(message: contract.CommitRequest): Request {
-  const { space, operation, wait } = message;
-  if (message.transaction === null) reject('REQUEST_INVALID', 'transaction', 'missing');
-  const transaction = transactionOf(message.transaction);
-  const canWait = transaction.changes.length === 0 && transaction.reads.length > 0;
-  const waitMs = wait === null ? (canWait ? Infinity : 0) : durationMs(wait, 'wait', 0);
-  if (waitMs > 0 && !canWait)
-    reject('REQUEST_INVALID', 'wait', 'needs a transaction with checks, and without changes');
-  return {
-    kind: 'commit',
-    space: spaceOf(space),
-    operation: operationOf(operation),
-    transaction,
-    waitMs,
-  };
-}
-
-export function transactionOf({
-  id,
-  conflicts,
-  changes,
-  checks,
-  trace,
-}: contract.Transaction): RequestedTransaction {
-  checkSize('transaction.changes', changes.length, [0, resultsMax + 1], 'changes');
-  const shared = traceOf(trace, 'transaction.');
-  return {
-    age: id || undefined,
-    conflicts,
-    changes: changes.map((change, position) =>
-      changeOf(change, `transaction.changes[${position}]`, shared),
-    ),
-    reads: decodeChecks(checks, 'transaction.checks'),
-  };
-}
-
-function changeOf(
-  { kind: change }: contract.Change,
-  path: string,
-  trace: string | undefined,
-): RequestedChange {
-  if (change === null)
-    reject(
-      'REQUEST_INVALID',
-      path,
-      'missing; set one of write, put, delete, increment, take, complete and step',
-    );
-  const at = `${path}.${change.kind}`;
-  switch (change.kind) {
-    case 'write': {
-      const { tuple, lease, delay, original } = change.value;
-      if (original !== null)
-        reject('REQUEST_INVALID', `${at}.original`, 'only WriteMany can write copies');
-      return { kind: 'write', tuple: tupleOf(tuple, lease, delay, `${at}.`, trace) };
-    }
-    case 'put': {
-      const { tuple, lease, delay, delayMax } = change.value;
-      if (delayMax !== null && delay === null)
-        reject('REQUEST_INVALID', `${at}.delay_max`, 'needs `delay`');
-      const delayMsMax = delayMax === null ? undefined : durationMs(delayMax, `${at}.delay_max`, 0);
-      const put = tupleOf(tuple, lease, delay, `${at}.`, trace);
-      const delayMs = Math.min(put.delayMs ?? 0, delayMsMax ?? Infinity) || undefined;
-      return { kind: 'put', tuple: { ...put, delayMs }, restarts: delay !== null, delayMsMax };
-    }
-    case 'delete':
-      return {
-        kind: 'delete',
-        tag: required(change.value.tag, `${at}.tag`),
-        key: required(change.value.key, `${at}.key`),
-      };
-    case 'increment': {
-      const { template, field, delta } = change.value;
-      return {
-        kind: 'increment',
-        template: required(template, `${at}.template`),
-        field,
-        delta: required(delta, `${at}.delta`),
-      };
-    }
-    case 'take': {
-      const reads = decodeChecks([change.value], at).filter(({ taken }) => taken > 0);
-      if (reads.length === 0)
-        reject(
-          'REQUEST_INVALID',
-          at,
-          'must be the check of a ReadMany with `take` that has found tuples',
-        );
-      return { kind: 'take', reads };
-    }
-    case 'complete':
-      return { kind: 'claim', claim: claimKeyOf(change.value, at) };
-    default: {
-      const { claim, step } = change.value;
-      if (step === null) reject('REQUEST_INVALID', `${at}.step`, 'missing');
-      return {
-        kind: 'claim',
-        claim: claimKeyOf(claim, `${at}.claim`),
-        step: stepOf(step, `${at}.step`),
-      };
-    }
-  }
-}
-
-/** The transaction of a search, if it has one. Such a search finds the tuples in all states. */
-function searchingTransaction(message: {
-  readonly transaction: contract.Transaction | null;
-  readonly template: Uint8Array | null;
-  readonly states: readonly TupleState[];
-}): RequestedTransaction | undefined {
-  const { transaction, template, states } = message;
-  if (transaction === null) return undefined;
-  if (states.length > 0) reject('REQUEST_INVALID', 'states', 'must be empty in a transaction');
-  checkSize(
-    'template',
-    required(template, 'template').length,
-    [0, transactionTemplateBytesMax],
-    'bytes',
-  );
-  return transactionOf({ ...transaction, checks: [] });
 }
 
 function getOf(message: contract.GetRequest): Request {
@@ -648,15 +518,6 @@ export function settleItemOf({ claim, outcome }: contract.SettleItem): SettleIte
   return { tuple, revision, outcome: outcomeOf(outcome) };
 }
 
-export function claimKeyOf(claim: contract.TupleVersion | null, path: string): ClaimKey {
-  if (claim === null)
-    reject('REQUEST_INVALID', path, 'missing; set the id and revision of the claimed tuple');
-  return {
-    tuple: positive(claim.tupleId, `${path}.tuple_id`),
-    revision: positive(claim.revision, `${path}.revision`),
-  };
-}
-
 function outcomeOf(outcome: NonNullable<contract.SettleItem['outcome']>): SettleItem['outcome'] {
   switch (outcome.kind) {
     case 'fail': {
@@ -706,37 +567,6 @@ function waitOf(wait: contract.Wait, path: string): RequestedWait {
   };
 }
 
-/** Checks the limits of a wait, and returns its count. */
-function checkedWaitCount({ template, count }: contract.Wait, path: string): number {
-  checkSize(`${path}.template`, template?.length ?? 0, [0, waitTemplateBytesMax], 'bytes');
-  checkCount(`${path}.count`, count, resultsMax);
-  return template === null ? 1 : count || 1;
-}
-
-function decodeStepWait(wait: contract.Wait, path: string): StepWait {
-  const count = checkedWaitCount(wait, path);
-  if (wait.template === null) return { template: '', count };
-  const compiled = compileTemplate(wait.template);
-  if (isProblem(compiled)) reject(compiled.reason, `${path}.template`, compiled.message);
-  return { template: toByteString(wait.template), count };
-}
-
-function stepNameOf(name: string, field: string): string {
-  checkLength(field, name.length, [1, stepNameMax], 'characters');
-  return name;
-}
-
-function stepOf({ name, result, wait }: contract.Step, path: string): Step {
-  stepNameOf(name, `${path}.name`);
-  if (wait !== null)
-    return { kind: 'step', name, result: undefined, wait: decodeStepWait(wait, `${path}.wait`) };
-  // A result that is not a value would fail everybody who reads the job, or a page of the history.
-  const value = result === null || result.length === 0 ? undefined : canonicalValue(result);
-  if (value !== undefined && isProblem(value))
-    reject(value.reason, `${path}.result`, value.message);
-  return { kind: 'step', name, result: value };
-}
-
 function acknowledgeOf(message: contract.AcknowledgeRequest): Request {
   const { receipts, returned } = message;
   checkSize('receipts', receipts.length, [0, manyMax], 'entries');
@@ -772,74 +602,6 @@ function openSessionOf({ lease, name }: contract.OpenSessionRequest): Request {
   return { kind: 'open-session', leaseMs, name };
 }
 
-/** Returns the space of a call. Throws RejectedError. */
-export function spaceOf(ref: contract.SpaceRef | null): SpaceRef {
-  if (ref === null)
-    reject('REQUEST_INVALID', 'space', 'missing; set the name or the id of a space');
-  const { name, id, mapEpoch } = ref;
-  if (id === 0) {
-    if (mapEpoch !== 0)
-      reject('REQUEST_INVALID', 'space.map_epoch', 'only allowed together with a space id');
-    return { name };
-  }
-  if (name !== '')
-    reject('REQUEST_INVALID', 'space.name', 'set the name or the id of the space, not both');
-  return { id, mapEpoch };
-}
-
-function operationOf(id: contract.OperationId | null): Identity | undefined {
-  const kind = id?.kind;
-  if (kind === null || kind === undefined) return undefined;
-  if (kind.kind === 'requestId')
-    return { kind: 'request', requestId: requestIdOf(kind.value, 'operation.request_id') };
-  const sequence: Sequence = positive(kind.value.sequence, 'operation.session.sequence');
-  const lowWatermark: Sequence = positive(
-    kind.value.lowWatermark,
-    'operation.session.low_watermark',
-  );
-  if (lowWatermark > sequence) {
-    const message = `must not exceed the operation's sequence number (${sequence}), got ${lowWatermark}`;
-    reject('REQUEST_INVALID', 'operation.session.low_watermark', message);
-  }
-  const session: SessionId = positive(kind.value.sessionId, 'operation.session.session_id');
-  return { kind: 'session', session, sequence, lowWatermark };
-}
-
-/** Converts a request id to hex digits. Throws RejectedError. */
-export function requestIdOf(bytes: Uint8Array, field: string): string {
-  checkLength(field, bytes.length, [1, requestIdBytesMax], 'bytes');
-  return Buffer.from(bytes).toString('hex');
-}
-
-function tupleOf(
-  bytes: Uint8Array | null,
-  lease: contract.DurationMessage | null,
-  delay: contract.DurationMessage | null,
-  path: string,
-  trace: string | undefined,
-): RequestedTuple {
-  const leaseMs = lease === null ? undefined : durationMs(lease, `${path}lease`, 1);
-  const delayMs = delay === null ? 0 : durationMs(delay, `${path}delay`, 0);
-  return { bytes: required(bytes, `${path}tuple`), leaseMs, delayMs: delayMs || undefined, trace };
-}
-
-/** Converts a trace to the form in which it is stored: see NewTuple. */
-function traceOf(trace: contract.TraceContext | null, path: string): string | undefined {
-  if (trace === null) return undefined;
-  const { traceparent, tracestate } = trace;
-  if (!isTraceparent(traceparent)) {
-    const message =
-      'must be 00-TRACE-SPAN-FLAGS with 32, 16 and 2 lower-case hex digits, and ids other than zero';
-    reject('REQUEST_INVALID', `${path}trace.traceparent`, message);
-  }
-  if (!isTracestate(tracestate)) {
-    const message = `must be a list of key=value with up to ${tracestateMax} printable ASCII characters, got ${tracestate.length} characters`;
-    reject('REQUEST_INVALID', `${path}trace.tracestate`, message, tracestateMax);
-  }
-  // Unlike `+`, this makes a flat string, which needs less memory.
-  return [traceparent, tracestate].join('');
-}
-
 /** The states that a call names, or the default (semantics 3.16). */
 export function statesOf(states: readonly contract.TupleState[]): States {
   if (states.length === 0) return untakenStates;
@@ -862,20 +624,6 @@ const stateOf: ReadonlyMap<contract.TupleState, States[number]> = new Map([
   [TupleState.DELAYED, 'delayed'],
   [TupleState.DEAD, 'dead'],
 ]);
-
-/** Returns an id, sequence number or revision. Throws RejectedError if it is missing. */
-export function positive<Id extends LogIndex | Sequence | SessionId | TupleId>(
-  value: number,
-  field: string,
-): Id {
-  if (value < 1) reject('REQUEST_INVALID', field, `must be at least 1, got ${value}`);
-  return value as Id;
-}
-
-export function required(bytes: Uint8Array | null, field: string): Uint8Array {
-  if (bytes === null) reject('REQUEST_INVALID', field, 'missing');
-  return bytes;
-}
 
 /**
  * Returns the bytes of a request for decoding. Throws RejectedError if it exceeds 3.5 MiB

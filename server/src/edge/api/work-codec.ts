@@ -11,16 +11,9 @@ import {
 } from '../../node/workers/messages.ts';
 import { endsClaim, rejectedEnd } from '../../node/workers/settlements.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
-import {
-  claimKeyOf,
-  claimOf,
-  positive,
-  required,
-  sessionLeaseOf,
-  settleItemOf,
-  textOf,
-  transactionOf,
-} from './decode.ts';
+import { claimOf, sessionLeaseOf, settleItemOf, textOf } from './decode.ts';
+import { claimKeyOf, positive, required } from './decode-fields.ts';
+import { transactionOf } from './decode-transaction.ts';
 import { stored } from './encode.ts';
 import { checkCount, durationMs, RejectedError, reject } from './rejected.ts';
 import { statusOf } from './status.ts';

@@ -20,7 +20,8 @@ import type { SpaceQuotas, SpaceRecord, SpaceSettings, Split } from '../../../sc
 import type { AccessMap } from '../../access/access-control.ts';
 import type { Caller } from '../../access/caller.ts';
 import { callerOf, clientText } from '../authenticate.ts';
-import { receivedBytes, requestIdOf } from '../decode.ts';
+import { receivedBytes } from '../decode.ts';
+import { requestIdOf } from '../decode-fields.ts';
 import { orderOf, tagsOf } from '../definition-codec.ts';
 import { durationMs, RejectedError, reject } from '../rejected.ts';
 import { failureOf, grpcErrorOf, isRejection } from '../status.ts';

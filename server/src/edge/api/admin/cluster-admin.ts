@@ -32,7 +32,7 @@ import type {
 } from '../../../schema/gen/map.ts';
 import type { Caller } from '../../access/caller.ts';
 import { mostContended, summedTags } from '../../monitoring/space-metrics.ts';
-import { positive } from '../decode.ts';
+import { positive } from '../decode-fields.ts';
 import { RejectedError } from '../rejected.ts';
 import type { AdminMethods } from './admin.ts';
 import { catchUp, changeMap, problemFailure } from './map-failure.ts';

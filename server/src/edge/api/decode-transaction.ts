@@ -1,0 +1,141 @@
+/** Checks and converts the transactions in commits, reads and completions. Throws RejectedError. */
+
+import type * as contract from '@tuplet/proto/contract';
+import type { TupleState } from '@tuplet/proto/contract';
+import { resultsMax } from '../../base/limits.ts';
+import type { Request, RequestedChange, RequestedTransaction } from '../../node/router/request.ts';
+import { decodeChecks } from './check-codec.ts';
+import {
+  claimKeyOf,
+  operationOf,
+  required,
+  spaceOf,
+  stepOf,
+  traceOf,
+  tupleOf,
+} from './decode-fields.ts';
+import { checkSize, durationMs, reject } from './rejected.ts';
+
+/** A leader compares the template of a transaction's read with each change in its space. In bytes. */
+const transactionTemplateBytesMax = 64 * 1_024;
+
+export function commitOf(message: contract.CommitRequest): Request {
+  const { space, operation, wait } = message;
+  if (message.transaction === null) reject('REQUEST_INVALID', 'transaction', 'missing');
+  const transaction = transactionOf(message.transaction);
+  const canWait = transaction.changes.length === 0 && transaction.reads.length > 0;
+  const waitMs = wait === null ? (canWait ? Infinity : 0) : durationMs(wait, 'wait', 0);
+  if (waitMs > 0 && !canWait)
+    reject('REQUEST_INVALID', 'wait', 'needs a transaction with checks, and without changes');
+  return {
+    kind: 'commit',
+    space: spaceOf(space),
+    operation: operationOf(operation),
+    transaction,
+    waitMs,
+  };
+}
+
+export function transactionOf({
+  id,
+  conflicts,
+  changes,
+  checks,
+  trace,
+}: contract.Transaction): RequestedTransaction {
+  checkSize('transaction.changes', changes.length, [0, resultsMax + 1], 'changes');
+  const shared = traceOf(trace, 'transaction.');
+  return {
+    age: id || undefined,
+    conflicts,
+    changes: changes.map((change, position) =>
+      changeOf(change, `transaction.changes[${position}]`, shared),
+    ),
+    reads: decodeChecks(checks, 'transaction.checks'),
+  };
+}
+
+function changeOf(
+  { kind: change }: contract.Change,
+  path: string,
+  trace: string | undefined,
+): RequestedChange {
+  if (change === null)
+    reject(
+      'REQUEST_INVALID',
+      path,
+      'missing; set one of write, put, delete, increment, take, complete and step',
+    );
+  const at = `${path}.${change.kind}`;
+  switch (change.kind) {
+    case 'write': {
+      const { tuple, lease, delay, original } = change.value;
+      if (original !== null)
+        reject('REQUEST_INVALID', `${at}.original`, 'only WriteMany can write copies');
+      return { kind: 'write', tuple: tupleOf(tuple, lease, delay, `${at}.`, trace) };
+    }
+    case 'put': {
+      const { tuple, lease, delay, delayMax } = change.value;
+      if (delayMax !== null && delay === null)
+        reject('REQUEST_INVALID', `${at}.delay_max`, 'needs `delay`');
+      const delayMsMax = delayMax === null ? undefined : durationMs(delayMax, `${at}.delay_max`, 0);
+      const put = tupleOf(tuple, lease, delay, `${at}.`, trace);
+      const delayMs = Math.min(put.delayMs ?? 0, delayMsMax ?? Infinity) || undefined;
+      return { kind: 'put', tuple: { ...put, delayMs }, restarts: delay !== null, delayMsMax };
+    }
+    case 'delete':
+      return {
+        kind: 'delete',
+        tag: required(change.value.tag, `${at}.tag`),
+        key: required(change.value.key, `${at}.key`),
+      };
+    case 'increment': {
+      const { template, field, delta } = change.value;
+      return {
+        kind: 'increment',
+        template: required(template, `${at}.template`),
+        field,
+        delta: required(delta, `${at}.delta`),
+      };
+    }
+    case 'take': {
+      const reads = decodeChecks([change.value], at).filter(({ taken }) => taken > 0);
+      if (reads.length === 0)
+        reject(
+          'REQUEST_INVALID',
+          at,
+          'must be the check of a ReadMany with `take` that has found tuples',
+        );
+      return { kind: 'take', reads };
+    }
+    case 'complete':
+      return { kind: 'claim', claim: claimKeyOf(change.value, at) };
+    default: {
+      const { claim, step } = change.value;
+      if (step === null) reject('REQUEST_INVALID', `${at}.step`, 'missing');
+      return {
+        kind: 'claim',
+        claim: claimKeyOf(claim, `${at}.claim`),
+        step: stepOf(step, `${at}.step`),
+      };
+    }
+  }
+}
+
+/** The transaction of a search, if it has one. Such a search finds the tuples in all states. */
+export function searchingTransaction(message: {
+  readonly transaction: contract.Transaction | null;
+  readonly template: Uint8Array | null;
+  readonly states: readonly TupleState[];
+}): RequestedTransaction | undefined {
+  const { transaction, template, states } = message;
+  if (transaction === null) return undefined;
+  if (states.length > 0) reject('REQUEST_INVALID', 'states', 'must be empty in a transaction');
+  checkSize(
+    'template',
+    required(template, 'template').length,
+    [0, transactionTemplateBytesMax],
+    'bytes',
+  );
+  return transactionOf({ ...transaction, checks: [] });
+}
