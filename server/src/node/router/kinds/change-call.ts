@@ -18,14 +18,14 @@ export interface PartOutcome<Its extends Part = Part> {
 }
 
 /** The parts of a change in one layout. */
-export interface Plan<Its extends Part = Part> {
+export interface ChangePlan<Its extends Part = Part> {
   readonly parts: readonly Its[];
   readonly splits: readonly Split[];
 }
 
 interface Planner<Its extends Part> {
   /** Plans the change with this node's present map. */
-  plan(): Plan<Its> | Failure;
+  plan(): ChangePlan<Its> | Failure;
   /** Combines the outcomes of all parts. */
   answer(outcomes: readonly PartOutcome<Its>[]): Answer;
 }
@@ -42,12 +42,12 @@ export interface Changing {
 /** Creates the call for a change, or returns why it has no plan. */
 export function plannedCall<Its extends Part>(
   { ports, spaces, number, space, operation }: Changing,
-  planIn: (space: RoutedSpace) => Plan<Its> | Failure,
+  planIn: (space: RoutedSpace) => ChangePlan<Its> | Failure,
   answer: Planner<Its>['answer'],
 ): Call | Failure {
   const first = planIn(space);
   if (isFailure(first)) return first;
-  const plan = (): Plan<Its> | Failure => {
+  const plan = (): ChangePlan<Its> | Failure => {
     const present = spaces.resolve(spaces.refTo(space.id));
     return isFailure(present) ? present : planIn(present);
   };

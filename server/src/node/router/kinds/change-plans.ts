@@ -29,7 +29,7 @@ import type {
   WriteRequest,
 } from '../request.ts';
 import type { RoutedSpace, SpaceDirectory } from '../routing.ts';
-import { type PartOutcome, type Plan, plannedCall } from './change-call.ts';
+import { type ChangePlan, type PartOutcome, plannedCall } from './change-call.ts';
 import { answerWriteMany, planWriteMany } from './write-many.ts';
 
 const noPartitions: readonly PartitionId[] = [];
@@ -64,11 +64,11 @@ function planFor(
   { layout, splits }: RoutedSpace,
   partitions: readonly PartitionId[],
   change: Change,
-): Plan {
+): ChangePlan {
   return { parts: partitions.map((partition) => ({ partition, change, layout })), splits };
 }
 
-function planOf(request: ChangeRequest, space: RoutedSpace): Plan | Failure {
+function planOf(request: ChangeRequest, space: RoutedSpace): ChangePlan | Failure {
   switch (request.kind) {
     case 'write':
       return write(request, space);
@@ -79,14 +79,17 @@ function planOf(request: ChangeRequest, space: RoutedSpace): Plan | Failure {
   }
 }
 
-function write(request: WriteRequest, space: RoutedSpace): Plan | Failure {
+function write(request: WriteRequest, space: RoutedSpace): ChangePlan | Failure {
   const placed = space.place(request.tuple, 'tuple');
   if (isFailure(placed)) return placed;
   const { partition, tuple } = placed;
   return planFor(space, [partition], { kind: 'write', space: space.id, tuples: [tuple] });
 }
 
-function cancelOrRenew(request: CancelRequest | RenewRequest, space: RoutedSpace): Plan | Failure {
+function cancelOrRenew(
+  request: CancelRequest | RenewRequest,
+  space: RoutedSpace,
+): ChangePlan | Failure {
   const { kind, tuple } = request;
   const holders = space.holdersOfTuple(tuple, 'tuple_id');
   if (isFailure(holders)) return holders;
@@ -98,7 +101,7 @@ function cancelOrRenew(request: CancelRequest | RenewRequest, space: RoutedSpace
 }
 
 /** Y5: each partition that can have one of the claims gets the whole request. Usually there is one. */
-function settle(request: SettleRequest, space: RoutedSpace): Plan | Failure {
+function settle(request: SettleRequest, space: RoutedSpace): ChangePlan | Failure {
   const { items } = request;
   const { splits } = space;
   const partitions = new Set<PartitionId>();

@@ -9,7 +9,7 @@ import { describeRejection } from '../../../schema/rejections.ts';
 import { type Failure, identityReused, invalid, isFailure, rejectedBy } from '../failure.ts';
 import type { Answer, WriteManyRequest } from '../request.ts';
 import type { RoutedSpace } from '../routing.ts';
-import type { PartOutcome, Plan } from './change-call.ts';
+import type { ChangePlan, PartOutcome } from './change-call.ts';
 import type { Part } from './mutation.ts';
 
 const { messageBytesMax } = limits;
@@ -27,7 +27,7 @@ export interface WritePart extends Part {
 export function planWriteMany(
   request: WriteManyRequest,
   space: RoutedSpace,
-): Plan<WritePart> | Failure {
+): ChangePlan<WritePart> | Failure {
   const byPartition = new Map<PartitionId, { positions: number[]; tuples: NewTuple[] }>();
   const partitions: PartitionId[] = [];
   let bytes = 0;

@@ -4,7 +4,12 @@ import type { PartitionId } from '../../../base/ids.ts';
 import { describeRejection } from '../../../schema/rejections.ts';
 import type { Call } from '../call.ts';
 import { type Failure, identityReused, isFailure, rejectedBy } from '../failure.ts';
-import { type Changing, type PartOutcome, type Plan, plannedCall } from '../kinds/change-call.ts';
+import {
+  type ChangePlan,
+  type Changing,
+  type PartOutcome,
+  plannedCall,
+} from '../kinds/change-call.ts';
 import type { OwnTakePorts } from '../kinds/sessionless-take.ts';
 import {
   type Answer,
@@ -50,7 +55,7 @@ function planOf(
   space: RoutedSpace,
   transaction: RequestedTransaction,
   age: number,
-): Plan | Failure {
+): ChangePlan | Failure {
   const parts = partsOf(space, transaction);
   if (isFailure(parts)) return parts;
   const { id, layout, splits } = space;
