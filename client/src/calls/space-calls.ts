@@ -50,8 +50,6 @@ export interface SpaceHost {
   readonly onUnconfirmed: UnconfirmedListener | undefined;
   /** See ConnectOptions. */
   readonly exactValues: boolean;
-  /** Whether `close` was called. */
-  readonly isClosed: boolean;
 }
 
 export class SpaceCalls {

@@ -31,17 +31,13 @@ export class IncomingCall {
   readonly peer: string;
   readonly #call: GrpcCall;
   #events: IncomingEvents | undefined;
+  /** Once the call is over, nothing can be sent. */
   #isOver = false;
 
   constructor(call: GrpcCall, kind: IncomingCall['kind']) {
     this.#call = call;
     this.kind = kind;
     this.peer = call.getPeer();
-  }
-
-  /** Whether the call is over, so that nothing can be sent. */
-  get isOver(): boolean {
-    return this.#isOver;
   }
 
   /** Starts the call and requests the first message. */

@@ -115,10 +115,6 @@ export class OpenReads implements RowObserver {
     this.#context = context;
   }
 
-  get count(): number {
-    return this.#all.size;
-  }
-
   /** Undefined if the read is no longer valid, or belongs to another leader or space. */
   get(space: SpaceId, { leadership, counter }: ReadId): OpenRead | undefined {
     const read = leadership === this.#context.leadership ? this.#all.get(counter) : undefined;

@@ -74,11 +74,11 @@ export class ByteLog {
     return bytes;
   }
 
-  /** Appends a copy of `source` from `from` to `to`. Returns the position of the record. */
-  append(source: Uint8Array, from = 0, to: number = source.length): number {
-    const { bytes, writeAt } = this.room(to - from);
-    copyBytes(bytes, writeAt, source, from, to);
-    return this.commit(to - from);
+  /** Appends a copy of `source`. Returns the position of the record. */
+  append(source: Uint8Array): number {
+    const { bytes, writeAt } = this.room(source.length);
+    copyBytes(bytes, writeAt, source, 0, source.length);
+    return this.commit(source.length);
   }
 
   /**

@@ -7,7 +7,6 @@ import type { NodeSessions, OwnOperation } from './node-sessions.ts';
 
 /** The take as it runs in one of the node's sessions. */
 interface Running {
-  readonly operation: OwnOperation;
   /**
    * True if the wait was already over when it started there. It then searches once without
    * waiting.
@@ -101,7 +100,7 @@ export class SessionlessTake implements Call {
     }
     const left = this.#endMs - this.#ports.nowMs();
     const isLate = left <= 0 && this.#request.waitMs > 0;
-    const running: Running = { operation, isLate, call: undefined };
+    const running: Running = { isLate, call: undefined };
     this.#running = running;
     const { kind, space, template, max, min, claim, order } = this.#request;
     const waitMs = Math.max(0, left);
