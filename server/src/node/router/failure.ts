@@ -7,7 +7,7 @@ import { type ErrorReason, limits, manyMax } from '@tuplet/proto';
 import type { PartitionId } from '../../base/ids.ts';
 import { nameBytesMax, limits as stateLimits } from '../../base/limits.ts';
 import type { Rejection } from '../../schema/gen/results.ts';
-import type { RequestRejection } from '../../schema/rejections.ts';
+import { describeRejection, type RequestRejection, rejected } from '../../schema/rejections.ts';
 
 /** Why a call failed. It is the call's answer. */
 export interface Failure {
@@ -157,8 +157,4 @@ export const identityReused: Failure = {
   message: 'this sequence number or request id was already used for a different operation',
 };
 
-export const claimLost: Failure = {
-  reason: 'CLAIM_LOST',
-  message:
-    'the claim has ended: it was already settled, its tuple was cancelled, it timed out, or its session ended',
-};
+export const claimLost: Failure = describeRejection(rejected('claim-ended'));

@@ -7,7 +7,7 @@ import { toByteString } from '../../../schema/fields.ts';
 import type { Change } from '../../../schema/gen/coordination.ts';
 import type { Operation, SettledClaim, Settlement } from '../../../schema/gen/log.ts';
 import type { Result } from '../../../schema/gen/results.ts';
-import { describeRejection } from '../../../schema/rejections.ts';
+import { describeRejection, rejected } from '../../../schema/rejections.ts';
 import type { Call, CallPorts } from '../call.ts';
 import {
   claimLost,
@@ -234,7 +234,4 @@ function answerForOne(answer: Settled, outcome: SettleItem['outcome']['kind']): 
   return isLost ? claimLost : answer;
 }
 
-const jobStopped: Failure = {
-  reason: 'TUPLE_STOPPED',
-  message: 'the job was stopped or has missed its deadline, so its work must not go on',
-};
+const jobStopped: Failure = describeRejection(rejected('job-stopped'));
