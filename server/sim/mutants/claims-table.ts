@@ -1,4 +1,4 @@
-/** Deliberate bugs of claims, delays, definitions and results in other partitions. See table.ts. */
+/** Deliberate bugs of claims, delays, definitions and outbox messages. See table.ts. */
 import type { Edit, Mutant } from './table.ts';
 
 const apply = 'server/dist/src/core/partition/apply.js';
@@ -181,7 +181,7 @@ const definitions: readonly Mutant[] = [
 
 const elsewhere: readonly Mutant[] = [
   several(
-    'resent results are written again',
+    'resent outbox messages are applied again',
     {
       file: outboxMessages,
       find: 'Math.max(received, this.#writing.get(from) ?? 0)',
@@ -205,13 +205,13 @@ const elsewhere: readonly Mutant[] = [
     'outboxMessages.filter((outboxMessage) => outboxMessage.number > number + 1)',
   ),
   one(
-    'lost results are not resent',
+    'lost outbox messages are not resent',
     outboxMessages,
     'delivery.againAtMs = nowMs + askAgainMs;',
     'delivery.againAtMs = Number.POSITIVE_INFINITY;',
   ),
   one(
-    'a completion is answered before its results have arrived',
+    'a commit is answered before its outbox messages have arrived',
     'server/dist/src/core/partition-leader/tuples/changes.js',
     "if (result?.kind === 'committed' && result.outboxMessages.length > 0)",
     'if (false)',

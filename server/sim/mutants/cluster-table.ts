@@ -241,7 +241,7 @@ export const clusterMutants: readonly Mutant[] = [
   focused(
     'backups',
     one(
-      'a node sends results while others begin the same snapshot of the cluster',
+      'a node sends outbox messages while others begin the same snapshot of the cluster',
       dispatcher,
       'this.#parts.routers.isHolding = true;',
       '',

@@ -117,7 +117,7 @@ export const splitMutants: readonly Mutant[] = [
   ),
   // Y6
   one(
-    'a parent keeps the results that belong to its child',
+    'a parent keeps the delivered tuples that belong to its child',
     forward,
     'const tuples = movedBy(cut, staying);',
     'const tuples = new Set();',
