@@ -444,7 +444,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
 /** The public methods. Errors contain their names. */
 const methods: ActiveClaim = ActiveClaim.prototype;
 
-/** Errors of the program's own function stay as they are. They say nothing about the claim. */
+/** Rejects without changing the claim's state, because the error can come from the program's own function. */
 function failedIn(method: Method, error: unknown): Promise<never> {
   return error instanceof TupletError ? failed(error, method) : Promise.reject(error);
 }

@@ -101,7 +101,7 @@ async function finish(
       throw stillWaits(outcome.waitsFor, time.waitMs);
     default: {
       const commit = committer.commit(transaction, outcome.result, time.options());
-      // A worker waits for room in its commit, for as long as that takes.
+      // A worker's commit can wait for room indefinitely, so that time does not count.
       await (committer.wait ? time.excluding(commit) : commit).catch((error) => {
         throw withCondition(error, run.changes, committer.firstChange, run.conditions);
       });
@@ -178,7 +178,7 @@ class TimeLimits {
       });
   }
 
-  /** Without a timeout of the program, the time of this call does not count. */
+  /** Pauses the default timeout during this call. A `timeoutMs` of the caller keeps running. */
   excluding(call: Promise<unknown>): Promise<unknown> {
     if (this.#options.timeoutMs !== undefined) return call;
     const leftMs = this.#endMs - performance.now();

@@ -249,7 +249,7 @@ assert(
 export const openBytesMax: number = 128 * mebibyte;
 /** Approximate memory of a tuple without its content, in bytes. */
 export const tupleOverheadBytes = 140;
-/** Maximum number of results of a completed claim, and of tuples that a job waits for (semantics 5.6). */
+/** Maximum number of changes of a transaction, and of tuples that a job waits for (semantics 5.6, 15.11). */
 export const resultsMax = 10_000;
 /**
  * Maximum size of the tuples in an answer, in bytes. Below the limit for messages, which leaves

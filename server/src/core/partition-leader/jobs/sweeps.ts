@@ -195,7 +195,8 @@ export class Sweeps implements RowObserver {
         const intent = state.intents.protectorOf(state.tuples.rowOf(id));
         this.#awaitIntents(sweep, intent ? [intent] : [], id);
       }
-      // A job that was completed first may have written its next stage. One that is returning needs another entry.
+      // A job that was completed before this entry may have written its next stage. A job that is still
+      // returning to the space needs another entry.
       const hasEscaped = (id: TupleId): boolean =>
         !sweep.done.has(id) && (state.tuples.rowOf(id) === noRow || state.returns.count > 0);
       if (Number.isFinite(sweep.answerAt) && (unreached.length > 0 || tuples.some(hasEscaped)))

@@ -3,13 +3,13 @@ import type { SpaceId } from '../../../base/ids.ts';
 import { SetMap } from '../../../base/set-map.ts';
 import type { WaitRequest } from '../../../schema/gen/log.ts';
 
-/** How many searches of the waits of one space can need more than one turn at a time. */
+/** Maximum number of unfinished searches for the waits of one space. */
 const searchesMax = 4;
 
 /** The waits of one space that must search. At least one list has a wait. */
 interface Line {
   readonly due: Fifo<WaitRequest>;
-  /** Waits from before this leadership, the newest last. They come after the others. */
+  /** Waits from before this leadership, the newest last. They search only when `due` is empty. */
   readonly inherited: WaitRequest[];
 }
 

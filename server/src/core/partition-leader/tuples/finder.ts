@@ -34,7 +34,7 @@ export class Finder {
   readonly #context: LeaderContext;
   readonly #age: number;
 
-  /** `age` is that of the transaction that takes. A plain take is newer than all. */
+  /** `age` is the age of the take's transaction. A take without one counts as newer than all transactions. */
   constructor(context: LeaderContext, age: number = Number.POSITIVE_INFINITY) {
     this.#context = context;
     this.#age = age;

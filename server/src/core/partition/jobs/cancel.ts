@@ -53,8 +53,8 @@ export function firstJobs(
 }
 
 /**
- * B1: cancels, stops or retries jobs. Each is priced and compared again, because it can have changed meanwhile. Those
- * that do not fit, or that an intent may lock, are `unreached`.
+ * B1: cancels, stops or retries jobs. Checks the work and the match of each job again, because it can have changed
+ * meanwhile. `unreached` has the jobs that do not fit into this entry, or that an intent may lock.
  */
 export function changeJobs(
   state: JobParts,

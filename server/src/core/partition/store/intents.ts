@@ -26,13 +26,13 @@ class SpaceLocks {
 export class Intents {
   /** For the leader. Called after the effects of the intent. */
   onEnded: ((intent: Intent) => void) | undefined;
-  /** For the leader, and not in snapshots: the leases that last longer because of an intent, and their new ends. */
+  /** The tuples whose leases an intent has prolonged, and their new ends. Only the leader uses it; snapshots omit it. */
   readonly overdue: Map<TupleId, number> = new Map();
   readonly #tuples: TupleStore;
   readonly #byName = new Map<string, Intent>();
   readonly #spaces = new Map<SpaceId, SpaceLocks>();
   #bytes = 0;
-  /** All questions of an entry share a limit. Outside an entry, each has its own. */
+  /** All lock checks of an entry share this matcher and its limit. Outside an entry, each check gets a new one. */
   #entryMatcher: LockMatcher | undefined;
 
   constructor(tuples: TupleStore) {
@@ -160,7 +160,10 @@ export class Intents {
     return undefined;
   }
 
-  /** An overdue tuple that a part relies on, or `noRow`. The part must wait, or such parts could keep it forever. */
+  /**
+   * An overdue tuple that a part relies on, or `noRow`. The part must wait, or overlapping parts could keep the tuple
+   * from expiring.
+   */
   overdueIn({ space, effects, readTuples, templates }: Footprint): Row {
     if (this.overdue.size === 0) return noRow;
     const named = new Set([...effects.map(({ tuple }) => tuple), ...readTuples]);

@@ -6,7 +6,7 @@ import { noRow, type Row } from './rows.ts';
 import { isComplete } from './stub.ts';
 import type { TupleStore } from './tuple-store.ts';
 
-/** How much one matcher compares, in bytes. Replicas must agree on this number and the next one. */
+/** The most that one matcher compares, in bytes. Replicas must agree on it, and on `comparisonBytes`. */
 const comparedBytesMax = 4_194_304;
 /** Each comparison counts as this many more bytes. */
 const comparisonBytes = 32;
@@ -63,8 +63,8 @@ export class LockMatcher {
   }
 
   /**
-   * Leaves out the templates for other tags than that of the tuple or stub in `offsets`. The rest count with the whole
-   * tuple's size, because replicas differ in which tuples they have in files.
+   * Returns the templates that can match the tag of the tuple or stub in `offsets`. Each costs the size of the whole
+   * tuple, because replicas differ in which tuples they have in files.
    */
   #withTag(templates: readonly Template[], bytes: Uint8Array, size: number): Template[] {
     const [start, end] = [offsets.start(0), offsets.end(0)];

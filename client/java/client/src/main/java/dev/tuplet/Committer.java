@@ -25,8 +25,8 @@ final class Committer {
 
   /**
    * @param commit sends the commit of a run, and waits for its answer
-   * @param leave gets the checks of a run that must wait. If it returns, this thread waits. Null
-   *     without a claim
+   * @param leave gets the checks of a run that must wait. If it returns, this thread waits. Null if
+   *     the transaction has no claim
    */
   Committer(
       Space space, Consumer<dev.tuplet.v1.Transaction> commit, Consumer<List<ByteString>> leave) {
@@ -66,7 +66,7 @@ final class Committer {
         long sentNanos = System.nanoTime();
         conflict = conflictOf(() -> commit(run));
         if (conflict == null) return result;
-        // A worker waits for room in its commit, for as long as that takes.
+        // A worker's commit can wait for room indefinitely, so that time does not count.
         if (leave != null) startNanos += System.nanoTime() - sentNanos;
       } catch (Transaction.Discarded discarded) {
         // The function can also have used a transaction around this one.
@@ -120,7 +120,7 @@ final class Committer {
     run.claims.forEach(Claim::completedElsewhere);
   }
 
-  /** Returns the error CONFLICT when something has changed that the run has read. */
+  /** Waits until a read of the run has changed, and returns that CONFLICT error. */
   private TupletException await(Transaction run, Duration wait, Duration left) {
     if (leave != null) leave.accept(run.checks);
     var conflict = conflictOf(() -> Sender.unchecked(() -> Sender.await(confirm(run, left))));
