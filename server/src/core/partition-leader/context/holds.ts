@@ -123,7 +123,7 @@ export class Holds {
   }
 }
 
-/** More matches do not harm a take that has found too few. */
+/** Leaves out the template of a take that has found too few tuples, because new matches cannot harm that take. */
 function heldTemplates({ templates, lacks }: ReadSet): readonly Template[] {
   return lacks === undefined ? templates : templates.filter((each) => each !== lacks);
 }

@@ -23,7 +23,7 @@ const heldBackMs = 500;
 const wakeMoreMs = 50;
 /** The open reads of a space can use this much memory in a partition, in bytes. Beyond that, the oldest ones go. */
 const spaceBytesMax = 64 * 1_024 * 1_024;
-/** A waiting transaction whose read has had to go runs again after this time, in ms. It then displaces the next one. */
+/** A waiting transaction whose read was evicted runs again after this time, in ms. Its new read then evicts another. */
 const displacedMs = 5_000;
 /** Approximate memory of a read, and of each tuple or key in it, in bytes. */
 const readBytes = 600;

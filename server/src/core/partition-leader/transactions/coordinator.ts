@@ -148,7 +148,7 @@ export class Coordinator {
     const others = attempt.change.parts.slice(1);
     attempt.own.freed = undefined;
     this.#ask(attempt, others);
-    // If it has waited for a claim, the next claim would get that tuple while the others prepare.
+    // A part that has waited for a claim needs an intent, or the next claim gets its tuple while the others prepare.
     const needsIntent = own.part.checks?.templates.length || attempt.sent.busyEndMs !== undefined;
     if (needsIntent && attempt.open.size > 0) this.#prepareOwn(attempt);
   }

@@ -115,7 +115,10 @@ export class Participant {
     });
   }
 
-  /** Otherwise the next claim would always get the tuple first. Returns false if the part has waited long enough. */
+  /**
+   * Waits until a client no longer has the tuple, so that the part gets it before the next claim. Returns false if the
+   * part has waited long enough.
+   */
   #awaitsHolder(request: Preparing, tuple: TupleId): boolean {
     const { nowMs, busy } = this.#context;
     request.busyEndMs ??= nowMs + busyPartMsMax;

@@ -10,7 +10,7 @@ import type { LeaderContext } from '../context/leader-context.ts';
 import { rowBytes } from '../search/comparison-budget.ts';
 import type { SearchCaller } from '../search/searches.ts';
 
-/** Other entries can outdate a slow search while the next one runs. A template gets at most this many. */
+/** Maximum number of slow searches for one template. Other entries can outdate one search while the next one runs. */
 const slowSearchesMax = 4;
 
 export type Planned =

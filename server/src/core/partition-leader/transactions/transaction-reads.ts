@@ -270,7 +270,7 @@ export class TransactionReads {
     const max = order && queues.plan(space, template) === undefined ? query.max : manyMax;
     this.#search(call, plan, { ...query, states: matcher.states, max, filter }, (search) => {
       const rows = search.rows();
-      // The other call may give its tuple back, and then the next one would not have been the first.
+      // A take with an order must not skip a locked tuple, because the call that has it may give it back.
       const locked = order && rows.slice(0, query.max).find((row) => !finder.isUnlocked(row));
       if (locked !== undefined) this.#awaitTuple(call, state.tuples.idOf(locked));
       else
