@@ -1,8 +1,10 @@
 /** A user with a quota of 2 MB tries to make a node hold much memory or do much work, while another user writes. */
+import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
+import { isMainThread, Worker, workerData } from 'node:worker_threads';
 import { connect, createToken } from '@tuplet/client';
 import { BareClient } from '../gateway/client.ts';
 import { Prng } from '../prng.ts';
@@ -15,12 +17,26 @@ const attackers = 8;
 /** Enough tags to share each partition with the attackers. */
 const otherTags = Array.from({ length: 16 }, (_, at) => `other ${at}`);
 
-async function attack(attacker: Attacker, names: readonly string[], endMs: number): Promise<void> {
-  while (performance.now() < endMs) {
+interface Attack {
+  readonly names: readonly string[];
+  readonly seed: number;
+  readonly durationMs: number;
+  readonly address: string;
+  readonly token: string;
+}
+
+/** Runs in a thread of its own. Otherwise the other user would also wait while the attackers encode their requests. */
+async function attack({ names, seed, durationMs, address, token }: Attack): Promise<void> {
+  const endMs = performance.now() + durationMs;
+  const running = Array.from({ length: attackers }, async (_, at) => {
+    const random = new Prng(seed, `attacker ${at}`);
+    const attacker = new Attacker(random, new BareClient(address, token), address, token);
     // Most requests are rejected once the limits are reached.
-    await Promise.allSettled([attacks[attacker.random.pick(names)]?.(attacker), pause(20)]);
-  }
-  attacker.close();
+    while (performance.now() < endMs)
+      await Promise.allSettled([attacks[random.pick(names)]?.(attacker), pause(20)]);
+    attacker.close();
+  });
+  await Promise.all(running);
 }
 
 /** The highest resident memory of a process so far, in MB. Needs Linux. */
@@ -65,8 +81,7 @@ export async function runHostileUser(
     roles: [{ name: 'hostile', admin: false, grants }],
     users: [{ name: 'hostile', roles: ['hostile'], tokens: [{ hash }] }],
   }));
-  const bare = (): BareClient => new BareClient(node.address, token);
-  const first = bare();
+  const first = new BareClient(node.address, token);
   await prepare(first);
   first.close();
   attackedAtMs = Date.now();
@@ -81,10 +96,8 @@ export async function runHostileUser(
   const listening = (async () => {
     for await (const _ of events);
   })().catch((error) => errors.push(String(error)));
-  const running = Array.from({ length: attackers }, (_, at) => {
-    const random = new Prng(seed, `attacker ${at}`);
-    return attack(new Attacker(random, bare(), node.address, token), names, endMs);
-  });
+  const plan: Attack = { names, seed, durationMs, address: node.address, token };
+  const running = once(new Worker(new URL(import.meta.url), { workerData: plan }), 'exit');
   let waitMs = 0;
   const write = async (tag: string): Promise<void> => {
     const beganMs = performance.now();
@@ -95,7 +108,7 @@ export async function runHostileUser(
     const written = Promise.all(otherTags.map(write));
     await Promise.all([written.catch((error) => errors.push(String(error))), pause(50)]);
   }
-  await Promise.all(running);
+  await running;
   if (exit !== undefined) throw new Error(exit);
   const growthMb = peakMb(node.pid) - beforeMb;
   await events[Symbol.asyncIterator]().return?.();
@@ -105,3 +118,5 @@ export async function runHostileUser(
   rmSync(folder, { recursive: true });
   return { growthMb, stretchMs, waitMs, errors };
 }
+
+if (!isMainThread) await attack(workerData).then(() => process.exit());
