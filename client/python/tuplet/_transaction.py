@@ -159,15 +159,19 @@ class Transaction(Queries):
     async def _take(
         self, template: Sequence[Any], least: int, limit: int, order: Any
     ) -> list[Fields]:
-        request = {"template": template_of(template), "max": max_of(limit), "order": order}
-        answer = await self._call("ReadMany", take=True, **request)
-        if len(answer.found) < least:
-            missing = TupletError("TUPLE_MISSING", f"too few tuples match {template!r}")
-            missing.condition = template
-            self._discard(missing)
-        if answer.found:
-            self._add({"take": answer.check})
-        return [plain_tuple(each.tuple) for each in answer.found]
+        request = {"template": template_of(template), "order": order, "take": True}
+        taken: list[Fields] = []
+        while True:  # An answer can end early, because of its size or a preferred alternative.
+            answer = await self._call("ReadMany", max=max_of(limit - len(taken)), **request)
+            if answer.found:
+                self._add({"take": answer.check})
+            taken += [plain_tuple(each.tuple) for each in answer.found]
+            if len(taken) >= least:
+                return taken
+            if not answer.found:
+                missing = TupletError("TUPLE_MISSING", f"too few tuples match {template!r}")
+                missing.condition = template
+                self._discard(missing)
 
     async def _call(self, method: str, **request: Any) -> Any:
         async with self._reading:

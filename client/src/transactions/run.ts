@@ -182,11 +182,16 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
   }
 
   async #take(template: unknown, options: FindOptions): Promise<unknown[]> {
-    const taking = this.#find(template, options, true);
-    this.#lastTake = Promise.allSettled([this.#lastTake, taking]);
-    const tuples = await taking;
-    if (tuples.length >= (options.min ?? 0)) return tuples;
-    return this.#interrupt({ kind: 'waits', waitsFor: template });
+    const { min = 0, limit = manyMax } = options;
+    const tuples: unknown[] = [];
+    // An answer can end early, because of its size or a preferred alternative.
+    for (;;) {
+      const taking = this.#find(template, { ...options, limit: limit - tuples.length }, true);
+      this.#lastTake = Promise.allSettled([this.#lastTake, taking]);
+      const found = await taking;
+      if (tuples.push(...found) >= min) return tuples;
+      if (found.length === 0) return this.#interrupt({ kind: 'waits', waitsFor: template });
+    }
   }
 
   async #aggregate(

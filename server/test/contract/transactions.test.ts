@@ -623,9 +623,16 @@ testInLayouts(
   },
 );
 
-test('a take of more tuples than fit into an answer fails, instead of waiting [15.10]', async (t) => {
+test('a take gets its minimum, even if that needs several answers [15.10]', async (t) => {
   const { space } = await startHouse(t);
   for (const _ of range(6)) await space.write(['film', new Uint8Array(900_000)]);
-  const many = space.transact((tx) => tx.takeMany(['film', m.any], { min: 5 }), { waitMs: 0 });
-  t.regex((await errorOf(t, many)).message, /limit/);
+  await space.writeMany(['high', 'low', 'low'].map((tag) => [tag]));
+  const taken = await space.transact(
+    async (tx) => [
+      await tx.takeMany(['film', m.any], { min: 5, limit: 5 }),
+      await tx.takeMany(m.prefer(['high'], ['low']), { min: 3 }),
+    ],
+    { waitMs: 0 },
+  );
+  t.deepEqual([...taken.map(({ length }) => length), await space.count()], [5, 3, 1]);
 });

@@ -211,8 +211,8 @@ test('a take of too few tuples waits, and its error names the template after `wa
   const error = await t.throwsAsync<TupletError>(transaction, { message: /waited for 60000 ms/ });
   t.is(error.reason, 'TUPLE_MISSING');
   t.is(error.condition, seat);
-  t.deepEqual(client.story, ['readMany', 'commit 0']);
-  const { waitMs = 0 } = client.sent[1] ?? {};
+  t.deepEqual(client.story, ['readMany', 'readMany take', 'commit 0 1']);
+  const { waitMs = 0 } = client.sent[2] ?? {};
   t.true(waitMs > 0 && waitMs <= 60_000);
 });
 

@@ -123,9 +123,8 @@ export class Holds {
   }
 }
 
-/** Leaves out the template of a take that has found too few tuples, because new matches cannot harm that take. */
-function heldTemplates({ templates, lacks }: ReadSet): readonly Template[] {
-  return lacks === undefined ? templates : templates.filter((each) => each !== lacks);
+function heldTemplates({ templates, lacks, holdsLack }: ReadSet): readonly Template[] {
+  return lacks === undefined || holdsLack ? templates : templates.filter((each) => each !== lacks);
 }
 
 function areEqual(one: Template, other: Template): boolean {

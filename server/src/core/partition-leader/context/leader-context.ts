@@ -228,6 +228,7 @@ export class LeaderContext {
       this.blocked.count +
       this.busy.woken.size +
       this.searches.count +
+      this.#paused.length +
       this.awake.size;
     assert(
       waiting > 0 || this.#keptBytes === 0,

@@ -46,6 +46,8 @@ export interface ReadSet {
   readonly taken?: readonly (TupleId | { readonly addedBy: number })[];
   /** For a take that has found too few: its template. A match that becomes ready counts, too. */
   readonly lacks?: Template | undefined;
+  /** Whether a hold covers `lacks`. It does only after a conflict, because most such takes wait for a match. */
+  readonly holdsLack?: boolean;
   /** Whether an order or a limit may hold matches back from that take. */
   readonly isHeldBack?: boolean;
 }

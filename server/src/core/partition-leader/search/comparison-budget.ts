@@ -4,6 +4,7 @@
  */
 import { matching } from '@tuplet/proto';
 import type { StateLimits } from '../../../base/limits.ts';
+import { leaderBudget } from '../../partition/store/lock-matcher.ts';
 
 /** The current piece of work, such as a message or a log entry. */
 export const work: {
@@ -14,6 +15,7 @@ export const work: {
 /** Begins a piece of work. Other groups work between two pieces, so none may take long. */
 export function beginWork({ comparedBytesMax }: StateLimits): void {
   work.comparedEnd = matching.bytes + comparedBytesMax;
+  leaderBudget.renew();
 }
 
 /**

@@ -48,6 +48,8 @@ interface Attempt {
   readonly missing: number[];
   /** Set once other partitions are asked. */
   prepared: AbortCommand | undefined;
+  /** The parts that are asked when the others have voted. */
+  unasked: readonly RequestedPart[];
   /** The requests without a vote. */
   readonly open: Map<PartitionId, Prepare>;
   askAgainAtMs: number;
@@ -111,7 +113,8 @@ export class Coordinator {
       parts.length > 1
         ? { tuples: Number.POSITIVE_INFINITY, bytes: Number.POSITIVE_INFINITY }
         : undefined;
-    const own = { space, age, changes, reads, isWork, sent, freed, isCancelled: false };
+    const { busyEndMs } = sent;
+    const own = { space, age, changes, reads, isWork, sent, freed, busyEndMs, isCancelled: false };
     const attempt: Attempt = {
       sent,
       change,
@@ -119,6 +122,7 @@ export class Coordinator {
       stage,
       missing: [...missing],
       prepared: undefined,
+      unasked: [],
       open: new Map(),
       askAgainAtMs: 0,
       endMs: 0,
@@ -144,12 +148,19 @@ export class Coordinator {
     });
   }
 
+  /** T6: a part that was busy is prepared first. Otherwise the next claim would get its tuple before it. */
   #askOthers(attempt: Attempt, own: ReadyPart): void {
+    const { busyIn } = attempt.sent;
     const others = attempt.change.parts.slice(1);
+    const busy = others.find(({ partition }) => partition === busyIn);
     attempt.own.freed = undefined;
+    if (busy !== undefined) {
+      attempt.unasked = others.filter((part) => part !== busy);
+      this.#ask(attempt, [busy]);
+      return;
+    }
     this.#ask(attempt, others);
-    // A part that has waited for a claim needs an intent, or the next claim gets its tuple while the others prepare.
-    const needsIntent = own.part.checks?.templates.length || attempt.sent.busyEndMs !== undefined;
+    const needsIntent = own.part.checks?.templates.length || busyIn === this.#context.partition;
     if (needsIntent && attempt.open.size > 0) this.#prepareOwn(attempt);
   }
 
@@ -192,6 +203,7 @@ export class Coordinator {
         isWork,
         layout,
         stage,
+        isFirst: partitions.length === 0 && part.partition === sent.busyIn,
       }),
     );
     for (const request of requests) attempt.open.set(request.part.partition, request);
@@ -220,8 +232,15 @@ export class Coordinator {
         bytes: bytes + verdict.freedBytes,
       };
       attempt.missing.push(...verdict.missing);
-      if (attempt.open.size === 0) this.#decideOwn(attempt);
+      if (attempt.open.size === 0) this.#allVoted(attempt);
     }
+  }
+
+  #allVoted(attempt: Attempt): void {
+    const { unasked } = attempt;
+    attempt.unasked = [];
+    if (unasked.length > 0) this.#ask(attempt, unasked);
+    else this.#decideOwn(attempt);
   }
 
   #commit(attempt: Attempt, ready: ReadyPart): void {
@@ -271,7 +290,7 @@ export class Coordinator {
     else if (verdict.kind === 'moved') this.#changes.answer(sent, verdict);
     else
       this.#changes.awaitHolder(
-        sent,
+        { ...sent, busyIn: from },
         verdict.tuple,
         from === this.#context.partition ? undefined : busyPauseMs,
       );

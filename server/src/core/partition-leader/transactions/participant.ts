@@ -14,8 +14,8 @@ import type { PartRequest, Parts, ReadyPart, Refusal } from './parts.ts';
 /** A part stops waiting if its home has not repeated the request for this long, in ms. */
 const silenceMsMax = 5 * askAgainMs;
 
-/** How long a part waits for a tuple that a client has, in ms. Meanwhile, the other parts keep their intents. */
-const busyPartMsMax = 500;
+/** How long a part waits for a tuple that a client has, in ms. Its home waits longer for the vote. */
+const busyPartMsMax = 1_000;
 
 export const splitting: Extract<Refusal, { kind: 'rejected' }> = {
   kind: 'rejected',
@@ -27,7 +27,6 @@ interface Preparing extends PartRequest {
   readonly message: Prepare;
   readonly missing: readonly number[];
   heardAtMs: number;
-  busyEndMs?: number;
 }
 
 export class Participant {
@@ -117,10 +116,11 @@ export class Participant {
 
   /**
    * Waits until a client no longer has the tuple, so that the part gets it before the next claim. Returns false if the
-   * part has waited long enough.
+   * part must not wait, or has waited long enough.
    */
   #awaitsHolder(request: Preparing, tuple: TupleId): boolean {
     const { nowMs, busy } = this.#context;
+    if (!request.message.isFirst) return false;
     request.busyEndMs ??= nowMs + busyPartMsMax;
     if (nowMs >= request.busyEndMs) return false;
     busy.wait(tuple, { endMs: request.busyEndMs, resume: () => this.#decide(request) });

@@ -35,6 +35,8 @@ export interface PartRequest extends Pick<RequestedPart, 'changes' | 'reads'> {
   readonly sent?: SentChange;
   /** In the home: what the other parts remove. Quotas limit the sum of all parts. */
   freed?: { readonly tuples: number; readonly bytes: number } | undefined;
+  /** Set once it has met a tuple that a client has. See SentChange. */
+  busyEndMs?: number | undefined;
   /** When it first had to wait for a hold, in monotonic ms. */
   heldSinceMs?: number;
   /** Set by the owner when it no longer wants an answer. */
@@ -216,7 +218,7 @@ export class Parts {
     { again, mayWait }: Next,
   ): boolean {
     const { blocked, locks } = this.#context;
-    const { age, sent } = request;
+    const { age, busyEndMs } = request;
     const changed = footprint.effects.flatMap(({ tuple }) => tuple ?? []);
     const first = this.#first;
     const blocker =
@@ -234,7 +236,7 @@ export class Parts {
       footprint.readTuples.find((tuple) => locks.isChanging(tuple)) ??
       changed.find((tuple) => !this.#isFree(tuple, reads));
     // Only a change that has waited for a worker stays ahead of takes. Otherwise changes could starve them.
-    const resumeIn = sent?.busyEndMs === undefined ? undefined : this.#context.busy.woken;
+    const resumeIn = busyEndMs === undefined ? undefined : this.#context.busy.woken;
     if (locked !== undefined && mayWait()) locks.block(locked, again, resumeIn);
     return locked !== undefined;
   }

@@ -310,10 +310,13 @@ export class TransactionReads {
           : (seen.tuple ?? { addedBy: additions.indexOf(seen.position) }),
       );
     const templates = isShort || query.order ? [template] : [];
-    const lacking = isShort && { lacks: template, isHeldBack: this.#mayHoldBack(query) };
+    const lacking = isShort && {
+      lacks: template,
+      holdsLack: call.transaction.conflicts > 0,
+      isHeldBack: this.#mayHoldBack(query),
+    };
     const set = { ...this.#tuplesOf(found), templates, taken, ...lacking };
-    const isCut = tuples.length < (isShort ? found.length : max) || undefined;
-    this.#answer(call, set, { kind: 'found', tuples, isCut });
+    this.#answer(call, set, { kind: 'found', tuples });
   }
 
   /** Lets a take look again when a match may have become free. Returns false if none will. */

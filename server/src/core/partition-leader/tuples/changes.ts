@@ -4,7 +4,7 @@
  * effect.
  */
 
-import type { RouterId, TupleId } from '../../../base/ids.ts';
+import type { PartitionId, RouterId, TupleId } from '../../../base/ids.ts';
 import { agesPerMs } from '../../../base/limits.ts';
 import type { Answer, Mutate, ToLeader } from '../../../schema/gen/coordination.ts';
 import type { Command } from '../../../schema/gen/log.ts';
@@ -25,6 +25,8 @@ export interface SentChange {
   readonly age?: number;
   /** Set once it has met a tuple that a client has: until when it waits for such tuples, in monotonic ms. */
   readonly busyEndMs?: number;
+  /** For a commit: the partition of the last such tuple. */
+  readonly busyIn?: PartitionId;
 }
 
 /** The age of a call that arrives now. */

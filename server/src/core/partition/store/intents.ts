@@ -3,7 +3,7 @@ import type { Template } from '@tuplet/proto';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { SetMap } from '../../../base/set-map.ts';
 import type { AttemptId, ClaimKey, Intent } from '../../../schema/gen/log.ts';
-import { LockMatcher } from './lock-matcher.ts';
+import { LockBudget, LockMatcher } from './lock-matcher.ts';
 import { noRow, type Row } from './rows.ts';
 import type { TupleStore } from './tuple-store.ts';
 
@@ -26,14 +26,13 @@ class SpaceLocks {
 export class Intents {
   /** For the leader. Called after the effects of the intent. */
   onEnded: ((intent: Intent) => void) | undefined;
-  /** The tuples whose leases an intent has prolonged, and their new ends. Only the leader uses it; snapshots omit it. */
+  /** The tuples whose leases or claims an intent has prolonged, and their new ends. Only the leader uses it; snapshots omit it. */
   readonly overdue: Map<TupleId, number> = new Map();
   readonly #tuples: TupleStore;
   readonly #byName = new Map<string, Intent>();
   readonly #spaces = new Map<SpaceId, SpaceLocks>();
   #bytes = 0;
-  /** All lock checks of an entry share this matcher and its limit. Outside an entry, each check gets a new one. */
-  #entryMatcher: LockMatcher | undefined;
+  #entryBudget: LockBudget | undefined;
 
   constructor(tuples: TupleStore) {
     this.#tuples = tuples;
@@ -92,15 +91,15 @@ export class Intents {
   }
 
   beginEntry(): void {
-    this.#entryMatcher = new LockMatcher(this.#tuples);
+    this.#entryBudget = new LockBudget();
   }
 
   endEntry(): void {
-    this.#entryMatcher = undefined;
+    this.#entryBudget = undefined;
   }
 
   #matcher(): LockMatcher {
-    return this.#entryMatcher ?? new LockMatcher(this.#tuples);
+    return new LockMatcher(this.#tuples, this.#entryBudget);
   }
 
   /** The intent that will change a tuple, if any. */
@@ -171,7 +170,8 @@ export class Intents {
     const { rows } = this.#tuples;
     for (const [tuple, endMs] of this.overdue) {
       const row = this.#tuples.rowOf(tuple);
-      if (row === noRow || rows.space(row) !== space || rows.leaseEndMs(row) !== endMs) continue;
+      if (row === noRow || rows.space(row) !== space) continue;
+      if ((rows.isHeld(row) ? rows.dueMs(row) : rows.leaseEndMs(row)) !== endMs) continue;
       if (named.has(tuple) || matcher.matchesRow(templates, row)) return row;
     }
     return noRow;

@@ -6,32 +6,42 @@ import { noRow, type Row } from './rows.ts';
 import { isComplete } from './stub.ts';
 import type { TupleStore } from './tuple-store.ts';
 
-/** The most that one matcher compares, in bytes. Replicas must agree on it, and on `comparisonBytes`. */
+/** The most that one budget allows, in bytes. Replicas must agree on it, and on `comparisonBytes`. */
 const comparedBytesMax = 4_194_304;
 /** Each comparison counts as this many more bytes. */
 const comparisonBytes = 32;
 
 const offsets = new FieldOffsets();
 
-/**
- * Serves one log entry, or one decision of a leader. Beyond its limit, every tuple counts as a match. So a caller may
- * wait because of a match, but must not skip work.
- */
+/** What is left to compare, in bytes. */
+export class LockBudget {
+  bytesLeft: number = comparedBytesMax;
+
+  renew(): void {
+    this.bytesLeft = comparedBytesMax;
+  }
+}
+
+/** For a leader's current piece of work, which can ask about thousands of tuples. A log entry has its own budget. */
+export const leaderBudget: LockBudget = new LockBudget();
+
+/** Beyond its budget, every tuple counts as a match. So a caller may wait because of a match, but must not skip work. */
 export class LockMatcher {
   readonly #tuples: TupleStore;
-  #bytesLeft = comparedBytesMax;
+  readonly #budget: LockBudget;
 
-  constructor(tuples: TupleStore) {
+  constructor(tuples: TupleStore, budget: LockBudget = leaderBudget) {
     this.#tuples = tuples;
+    this.#budget = budget;
   }
 
   get isExhausted(): boolean {
-    return this.#bytesLeft < 0;
+    return this.#budget.bytesLeft < 0;
   }
 
   /** Counts comparisons that the caller makes by itself. */
   count(comparisons: number): void {
-    this.#bytesLeft -= comparisons * comparisonBytes;
+    this.#budget.bytesLeft -= comparisons * comparisonBytes;
     matching.bytes += comparisons * comparisonBytes;
   }
 
@@ -75,7 +85,7 @@ export class LockMatcher {
         ({ matchers: [tag] }) =>
           isTagKnown && tag?.kind === 'actual' && !matchValue(tag, bytes, start, end),
       );
-      if (!hasOtherTag) this.#bytesLeft -= alternatives.length * size;
+      if (!hasOtherTag) this.#budget.bytesLeft -= alternatives.length * size;
       return !hasOtherTag;
     });
   }

@@ -201,12 +201,11 @@ export function postponeDeadlines(state: GridParts, lastMs: TimestampMs): void {
     .filter((row) => row !== noRow)
     .sort((a, b) => rows.counter(a) - rows.counter(b));
   for (const row of sorted) {
-    if (rows.isExpired(row, timestampMs) && intents.protectorOf(row)) {
-      tuples.renew(row, timestampMs + graceMs);
-      intents.overdue.set(tuples.idOf(row), timestampMs + graceMs);
-    }
-    if (rows.isClaimed(row) && rows.dueMs(row) <= timestampMs && intents.protectorOf(row))
-      tuples.extend(row, timestampMs + graceMs);
+    const isClaimOver = rows.isClaimed(row) && rows.dueMs(row) <= timestampMs;
+    if (!(isClaimOver || rows.isExpired(row, timestampMs)) || !intents.protectorOf(row)) continue;
+    if (isClaimOver) tuples.extend(row, timestampMs + graceMs);
+    else tuples.renew(row, timestampMs + graceMs);
+    intents.overdue.set(tuples.idOf(row), timestampMs + graceMs);
   }
 }
 

@@ -599,7 +599,7 @@ export const betweenLeaders: Makers<BetweenLeaders> = {
   delivered: (prng) => ({ kind: 'delivered', from: partition(prng), number: 1 + prng.uint32() }),
   prepare: (prng) => ({
     ...{ kind: 'prepare', attempt: attempt(prng), age: wide(prng), space: space(prng) },
-    ...{ part: part(prng), isWork: flag(prng) },
+    ...{ part: part(prng), isWork: flag(prng), isFirst: flag(prng) },
   }),
   vote: (prng) => ({
     ...{ kind: 'vote', attempt: attempt(prng), from: partition(prng) },

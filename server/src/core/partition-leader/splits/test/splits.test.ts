@@ -49,6 +49,7 @@ test('a parent does not prepare a part that was routed before its split [6.17]',
     space: testSpace,
     part,
     isWork: false,
+    isFirst: false,
   });
   t.like(group.between, [{ to: other, message: { verdict: { kind: 'moved', child } } }]);
 });
@@ -79,6 +80,7 @@ test('a parent reports a claim as missing if it can be in a child [6.17]', (t) =
     space: testSpace,
     part,
     isWork: true,
+    isFirst: false,
     layout: child,
   });
   group.settle();

@@ -1,9 +1,16 @@
 /** Transactions between the leaders of two partitions, with each message under the control of the test. */
-import { decodeTuple, encodeTuple, matching, type Template, type Value } from '@tuplet/proto';
+import {
+  decodeTuple,
+  encodeTuple,
+  fieldPaths,
+  matching,
+  type Template,
+  type Value,
+} from '@tuplet/proto';
 import test from 'ava';
 import { present } from '../../../../base/assert.ts';
 import type { TupleId } from '../../../../base/ids.ts';
-import type { Reading, RequestedPart } from '../../../../schema/gen/coordination.ts';
+import type { Query, Reading, RequestedPart } from '../../../../schema/gen/coordination.ts';
 import type { ReadId } from '../../../../schema/gen/log.ts';
 import { describeRejection } from '../../../../schema/rejections.ts';
 import {
@@ -357,7 +364,8 @@ function counted(group: TestingPartition, wanted: Template, more: Partial<Readin
   const transaction = { age: 1, conflicts: 0, changes: [], takes: false, ...more };
   const message = { kind: 'count', call: 900, space: testSpace, states: [] } as const;
   group.receive(1, { ...message, template: wanted, transaction });
-  group.settle();
+  do group.settle();
+  while (group.leader?.hasSlices);
   return present(group.take('counted')[0]?.read, 'the count has a check');
 }
 
@@ -404,6 +412,7 @@ for (const tag of ['job', 'other'])
     const change = { kind: 'cancel', reason: '' } as const;
     there.receive(1, { kind: 'sweep', call: 5, round: 'only', selection, change });
     for (const _ of Array(100)) there.settle();
+    pass(1_000, here, there);
     t.deepEqual(
       there.take('counted').map(({ count }) => count),
       [500],
@@ -453,7 +462,7 @@ for (const place of ['the home', 'another partition'])
       'it is claimed',
     );
     commit(here, 10, part(here, [setting(1)]), part(there, [setting(1)]));
-    deliverBetween(here, there);
+    pass(100, here, there);
     const claims = [{ tuple, revision, settlement: { kind: 'release', retryMs: 0 } }] as const;
     busy.receive(1, mutate(busy, undefined, { kind: 'settle', space: testSpace, claims }));
     deliverBetween(here, there);
@@ -486,8 +495,62 @@ test('searches for increments do not outdate each other forever [15.4]', (t) => 
 test('T11: a take does not wait for a hold of its own transaction [15.3]', (t) => {
   const [here] = newPair();
   counted(here, accounts, { conflicts: 1 });
-  const transaction = { age: 1, conflicts: 1, changes: [], takes: true };
-  here.receive(1, read(5, accounts, { transaction }));
-  here.settle();
+  takeIn(here, query(accounts), { conflicts: 1 });
   t.deepEqual(found(here), [0]);
+});
+
+/** Sends a take of a transaction. */
+function takeIn(group: TestingPartition, asked: Query, more: Partial<Reading>): void {
+  const transaction = { age: 1, conflicts: 0, changes: [], takes: true, ...more };
+  group.receive(1, read(5, asked.template, { query: asked, transaction }));
+  group.settle();
+}
+
+/** Claims the account `a`. */
+function claimIn(group: TestingPartition, timeoutMs?: number): void {
+  const claim = { timeoutMs, failuresMax: 3, detached: false };
+  const more = { query: query(accounts, { claim }) };
+  group.receive(1, take(group, operation(withSession(group), 1), accounts, more));
+  group.settle();
+  group.take('result');
+}
+
+test('T11: all tuples of a take share one limit for their comparisons with holds [10.15]', (t) => {
+  const [here] = newPair();
+  const small = newTuple('document', [...Array<number>(1_000).fill(0), 'end']);
+  put(here, ...Array<typeof small>(100).fill(small));
+  for (const each of slowTemplates) counted(here, each, { conflicts: 1 });
+  const order = { field: present(fieldPaths[0], 'a tag is a field'), isDescending: false };
+  const all = query(template('document', any), { max: 100, order });
+  t.true(comparedBy(() => takeIn(here, all, { age: 2 })) < comparedMax);
+});
+
+test('T11: after a conflict, a take of too few tuples keeps new matches away [15.3]', (t) => {
+  const [here] = newPair();
+  takeIn(here, query(accounts, { max: 10 }), { conflicts: 1 });
+  commit(here, 20, part(here, [setting(1, 'new')]));
+  t.deepEqual(answers(here), []);
+});
+
+test('T6: a commit locks nothing while it waits for a claim in another partition [15.6]', (t) => {
+  const [here, there] = newPair();
+  const third = newGroup(3);
+  claimIn(there);
+  const far = part(third, [writing(newTuple('mail'))]);
+  commit(here, 10, part(here, [setting(1)]), part(there, [setting(1)]), far);
+  pass(300, here, there, third);
+  t.deepEqual([answers(here), here.state.intents.count, third.state.intents.count], [[], 0, 0]);
+});
+
+test('T4: no new intent prolongs a claim that is only waiting for an intent [15.1]', (t) => {
+  const [here, there] = newPair();
+  claimIn(there, 100);
+  const [first, second] = [checkOf(there), checkOf(there)];
+  commit(here, 10, part(here, [setting(1)]), part(there, [], first));
+  send(here, there);
+  there.pass(120);
+  there.settle();
+  commit(here, 20, part(here, [setting(2, 'b')]), part(there, [], second));
+  send(here, there);
+  t.is(there.state.intents.count, 1);
 });

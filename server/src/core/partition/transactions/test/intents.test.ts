@@ -4,6 +4,7 @@ import { encodeTuple } from '@tuplet/proto';
 import test from 'ava';
 import { SnapshotCut } from '../../snapshot/snapshot.ts';
 import { stateHashOf } from '../../snapshot/state-hash.ts';
+import { noRow } from '../../store/rows.ts';
 import {
   attemptOf,
   completing,
@@ -14,13 +15,14 @@ import {
 import {
   away,
   Driver,
+  home,
   loadState,
   op,
   record,
   taken,
   templateOf,
 } from '../../test/testing-driver.ts';
-import { postponeDeadlines } from '../commit.ts';
+import { footprintOf, postponeDeadlines } from '../commit.ts';
 
 const attempt = attemptOf(2);
 const records = templateOf('k', { kind: 'any' }, { kind: 'any' });
@@ -125,4 +127,17 @@ test('entries do not sort the delays that have ended while an intent has a templ
   const compared = mock.method(d.state.tuples.rows, 'counter');
   postponeDeadlines(d.state, d.state.timestampMs);
   t.is(compared.mock.callCount(), 0);
+});
+
+test('a tuple whose lease an intent has prolonged is not overdue once it is claimed [15.8]', (t) => {
+  const d = keyedDriver();
+  const id = d.put(['k', 1, 0], { leaseMs: 10 });
+  const reader = footprintOf(d.state, home, { effects: [], changedKeys: [] }, undefined);
+  const isOverdue = () => d.state.intents.overdueIn({ ...reader, readTuples: [id] }) !== noRow;
+  d.prepare(attempt, [], { tuples: [id] });
+  d.do({ kind: 'lead' }, 20);
+  d.resolve(attempt, true);
+  t.true(isOverdue());
+  d.claim(op(away, 1), id);
+  t.false(isOverdue());
 });

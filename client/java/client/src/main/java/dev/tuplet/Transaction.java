@@ -79,10 +79,14 @@ public final class Transaction extends Reads {
   public <T extends Record> List<T> takeMany(Template<T> template, int min, int limit) {
     if (min < 0 || min > limit)
       throw new IllegalArgumentException("min must be 0 to " + limit + ", got " + min);
-    var answer = find(template, limitedTo(limit).setTake(true));
-    if (answer.getFoundCount() < min) throw discard(null, template);
-    var tuples = decode(template, answer);
-    if (!tuples.isEmpty()) add(Change.newBuilder().setTake(answer.getCheck()), null);
+    var tuples = new ArrayList<T>();
+    // An answer can end early, because of its size or a preferred alternative.
+    do {
+      var answer = find(template, limitedTo(limit - tuples.size()).setTake(true));
+      if (answer.getFoundCount() > 0) add(Change.newBuilder().setTake(answer.getCheck()), null);
+      else if (min > 0) throw discard(null, template);
+      tuples.addAll(decode(template, answer));
+    } while (tuples.size() < min);
     return tuples;
   }
 
