@@ -13,11 +13,11 @@ import { canonicalKeys, DefinitionsCall, defineCall, GetCall } from './kinds/def
 import { DirectTake, type Taking } from './kinds/direct-take.ts';
 import type { NodeSessions } from './kinds/node-sessions.ts';
 import { OfferedTake } from './kinds/offered-take.ts';
-import { ProcedureCall } from './kinds/procedure.ts';
+import { ProcedureCall, type ProcedurePorts } from './kinds/procedure.ts';
 import { ReaderCall } from './kinds/reader-call.ts';
 import { CountCall, ReadCall } from './kinds/reading.ts';
 import { AcknowledgeCall, type Acknowledged, HomeCall } from './kinds/session-calls.ts';
-import { type OwnTakePorts, SessionlessTake } from './kinds/sessionless-take.ts';
+import { SessionlessTake } from './kinds/sessionless-take.ts';
 import { SweepCall } from './kinds/sweep.ts';
 import { WatchClaimCall } from './kinds/watch-claim.ts';
 import { createReader, listReaders, removeReader } from './procedures/readers.ts';
@@ -40,7 +40,7 @@ import { TransactionRead } from './transactions/transaction-read.ts';
 export interface CallMaker {
   readonly spaces: SpaceDirectory;
   readonly sessions: NodeSessions;
-  readonly ports: OwnTakePorts;
+  readonly ports: ProcedurePorts;
 }
 
 /**

@@ -26,6 +26,7 @@ import { type CallMaker, makeCall } from './calls.ts';
 import { type Failure, isFailure, noLeader, noMapLeader } from './failure.ts';
 import { MapLookupCall } from './kinds/map-lookup-call.ts';
 import { NodeSessions } from './kinds/node-sessions.ts';
+import { ProcedureSteps } from './kinds/procedure.ts';
 import { SearchCall } from './kinds/reading.ts';
 import type { SessionOwner } from './kinds/session-owner.ts';
 import { LeaderChanges } from './leader-changes.ts';
@@ -132,6 +133,7 @@ export class Router {
   readonly id: RouterId;
   readonly #partitions: Partitions;
   readonly #clock: Clock;
+  readonly #steps = new ProcedureSteps({ soon: (run) => this.#clock.soon(run) });
   readonly #limits: RouterLimits;
   readonly #calls: OpenCalls = new OpenCalls();
   /** Number of tuples read in each space. */
@@ -563,6 +565,7 @@ export class Router {
     this.#detach();
     this.#unwatch();
     this.#calls.clear();
+    this.#steps.clear();
   }
 
   #makeMaker(): CallMaker {
@@ -585,6 +588,7 @@ export class Router {
           return this.#begin(request, known);
         },
         cancel: this.cancel.bind(this),
+        steps: this.#steps,
       },
     };
   }

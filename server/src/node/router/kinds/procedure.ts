@@ -1,4 +1,5 @@
-import { errorRow } from '@tuplet/proto';
+import { errorRow, Fifo } from '@tuplet/proto';
+import type { Clock } from '../../../base/environment.ts';
 import type { CallId } from '../../../base/ids.ts';
 import type { Call } from '../call.ts';
 import { type Failure, isFailure } from '../failure.ts';
@@ -21,14 +22,51 @@ function unfinished(why: string): Failure {
   return { reason: 'OUTCOME_UNKNOWN', message: `the call has not finished; repeat it: ${why}` };
 }
 
+/** One message of a leader can answer thousands of procedures. This many continue in each turn. */
+const stepsPerTurn = 256;
+
+/** Lets the procedures of a router continue in later turns. */
+export class ProcedureSteps {
+  readonly #clock: Pick<Clock, 'soon'>;
+  readonly #waiting = new Fifo<() => void>();
+  #isScheduled = false;
+
+  constructor(clock: Pick<Clock, 'soon'>) {
+    this.#clock = clock;
+  }
+
+  add(step: () => void): void {
+    this.#waiting.push(step);
+    this.#schedule();
+  }
+
+  clear(): void {
+    this.#waiting.clear();
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled || this.#waiting.size === 0) return;
+    this.#isScheduled = true;
+    this.#clock.soon(() => {
+      this.#isScheduled = false;
+      for (let count = 0; count < stepsPerTurn; count += 1) this.#waiting.shift()?.();
+      this.#schedule();
+    });
+  }
+}
+
+export interface ProcedurePorts extends OwnTakePorts {
+  readonly steps: ProcedureSteps;
+}
+
 /** Runs a procedure. */
 export class ProcedureCall implements Call {
-  readonly #ports: OwnTakePorts;
+  readonly #ports: ProcedurePorts;
   readonly #number: CallId;
   readonly #procedure: Procedure;
   #isOver = false;
 
-  constructor(ports: OwnTakePorts, number: CallId, procedure: Procedure) {
+  constructor(ports: ProcedurePorts, number: CallId, procedure: Procedure) {
     this.#ports = ports;
     this.#number = number;
     this.#procedure = procedure;
@@ -67,7 +105,7 @@ export class ProcedureCall implements Call {
         else {
           answers[at] = answer;
           left -= 1;
-          if (left === 0) this.#resume(answers);
+          if (left === 0) this.#ports.steps.add(() => this.#isOver || this.#resume(answers));
         }
       });
   }
