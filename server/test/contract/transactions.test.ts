@@ -636,3 +636,19 @@ test('a take gets its minimum, even if that needs several answers [15.10]', asyn
   );
   t.deepEqual([...taken.map(({ length }) => length), await space.count()], [5, 3, 1]);
 });
+
+testInLayouts(
+  'a take with an order skips no tuple that is too large for its answer [15.10]',
+  async (t, { space }) => {
+    for (const price of range(5)) await space.write(['ask', price, new Uint8Array(900_000)]);
+    await space.writeMany(range(8).map((key) => ['record', 100 + key, 0]));
+    const offers = m.union(['ask', m.int, m.any], ['record', m.int, m.any]);
+    const taken = await space.transact((tx) =>
+      tx.takeMany(offers, { orderBy: 1, min: 5, limit: 5 }),
+    );
+    t.deepEqual(
+      taken.map(([, price]) => price),
+      range(5),
+    );
+  },
+);

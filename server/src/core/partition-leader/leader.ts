@@ -4,6 +4,7 @@
  * describes how its parts work together.
  */
 
+import { type Fifo, matching } from '@tuplet/proto';
 import { unreachable } from '../../base/assert.ts';
 import type {
   LogIndex,
@@ -324,10 +325,11 @@ export class Leader implements RowObserver {
 
   /** Whether `flush` has more work for the next turn. */
   get hasSlices(): boolean {
-    const { indexes, searches, queues } = this.#context;
+    const { indexes, searches, queues, awake, busy, ports } = this.#context;
     if (indexes.builds.size > 0 || searches.count > 0) return true;
     if (queues.hasSlices || queues.opened.size + queues.rebuilt.size > 0) return true;
     if (this.#sweeps.hasSlices || this.#waitingJobs.hasSlices) return true;
+    if (awake.size + busy.woken.size > 0 && ports.hasRoom()) return true;
     return this.#reads.hasAwake || this.#takes.hasAwake || this.#claims.hasChanged;
   }
 
@@ -589,24 +591,32 @@ export class Leader implements RowObserver {
 
   /**
    * W1: gives unlocked tuples to waiters, then lets blocked calls try again, until nothing changes.
-   * Has its own limit for comparisons, so that it does not use up that of the next call.
+   * Has its own limit for comparisons, so that it does not use up that of the next call. Calls beyond that limit
+   * continue in a later turn.
    */
   #settle(): void {
     const { freed, awake, busy, queues, ports, limits } = this.#context;
+    let bytesLeft = limits.comparedBytesMax;
+    const canContinue = (): boolean => bytesLeft >= 0 && ports.hasRoom();
+    const resumeFirst = (calls: Fifo<() => void>): void => {
+      const before = matching.bytes;
+      calls.shift()?.();
+      bytesLeft -= matching.bytes - before;
+    };
     beginWork(limits);
     queues.refresh();
     while (
       freed.length + queues.opened.size + queues.rebuilt.size > 0 ||
-      (awake.size + busy.woken.size > 0 && ports.hasRoom())
+      (awake.size + busy.woken.size > 0 && canContinue())
     ) {
-      while (busy.woken.size > 0 && ports.hasRoom()) busy.woken.shift()?.();
+      while (busy.woken.size > 0 && canContinue()) resumeFirst(busy.woken);
       this.#reopen();
       const tuples = freed.splice(0);
       if (tuples.length > 1) tuples.sort((a, b) => a - b);
       for (const tuple of tuples) this.#takes.free(tuple);
       // A call that wakes up during the loop must wait for the tuples that became free during the
       // loop.
-      for (let left = awake.size; left > 0 && ports.hasRoom(); left -= 1) awake.shift()?.();
+      for (let left = awake.size; left > 0 && canContinue(); left -= 1) resumeFirst(awake);
     }
     beginWork(this.#context.limits);
   }

@@ -82,14 +82,14 @@ export class Holds {
   /** An older hold on the same tuple, key or template, if any. Both transactions probably want to change it. */
   onSame(space: SpaceId, age: number, wanted: ReadSet): OpenRead | undefined {
     const tuples = new Set(wanted.tuples);
-    return this.#older(
-      space,
-      age,
-      (set) =>
+    return this.#older(space, age, (set, matcher) => {
+      matcher.countBytes(set.templates.reduce((sum, { start, end }) => sum + end - start, 0));
+      return (
         set.tuples.some((tuple) => tuples.has(tuple)) ||
         [...set.absentHashes].some((key) => wanted.absentHashes.has(key)) ||
-        set.templates.some((one) => wanted.templates.some((other) => areEqual(one, other))),
-    );
+        set.templates.some((one) => wanted.templates.some((other) => areEqual(one, other)))
+      );
+    });
   }
 
   /** An older hold that keeps a take from a tuple, if any. The tuples of takes are in `Locks`. */

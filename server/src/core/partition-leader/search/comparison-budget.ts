@@ -22,3 +22,6 @@ export function beginWork({ comparedBytesMax }: StateLimits): void {
  * A row costs as much as comparing this many bytes, in addition to those that its template reads.
  */
 export const rowBytes = 64;
+
+/** Looking up a key, or planning a change, costs as much as comparing this many bytes. */
+export const lookupBytes = 256;

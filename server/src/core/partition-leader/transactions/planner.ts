@@ -7,7 +7,7 @@ import { partWork } from '../../partition/entry-work.ts';
 import { noRow, type Row, untakenStates } from '../../partition/store/rows.ts';
 import { type Obstacle, Plan } from '../../partition/transactions/plan.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { rowBytes } from '../search/comparison-budget.ts';
+import { lookupBytes, rowBytes } from '../search/comparison-budget.ts';
 import type { SearchCaller } from '../search/searches.ts';
 
 /** Maximum number of slow searches for one template. Other entries can outdate one search while the next one runs. */
@@ -88,6 +88,7 @@ class Planner {
     let work = partWork(state, { space, changes: requested });
     const plan = new Plan(state, space, isForRead);
     const changes: PartChange[] = [];
+    matching.bytes += requested.length * lookupBytes;
     this.#comparedEnd = matching.bytes + limits.entryWorkMax;
     for (const each of requested) {
       const change =

@@ -5,6 +5,7 @@ import {
   FieldOffsets,
   hash32,
   manyMax,
+  matching,
   type Template,
 } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
@@ -33,7 +34,7 @@ import { type Draft, exists, type Plan } from '../../partition/transactions/plan
 import { answerTooLarge, lockedTooLong, tooManyWaiters } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { OpenRead, ReadSet } from '../context/open-reads.ts';
-import { rowBytes } from '../search/comparison-budget.ts';
+import { lookupBytes, rowBytes } from '../search/comparison-budget.ts';
 import type { Search, SearchQuery } from '../search/search.ts';
 import { Finder } from '../tuples/finder.ts';
 import { additionsOf, planChanges } from './planner.ts';
@@ -74,7 +75,7 @@ export class TransactionReads {
   receive(from: RouterId, message: Read | Count | Get, transaction: Reading): void {
     const space = message.kind === 'read' ? message.query.space : message.space;
     const call = { from, message, space, transaction, reservation: undefined };
-    if (transaction.takes) this.#plan(call);
+    if (transaction.takes && transaction.conflicts === 0) this.#plan(call);
     else this.#awaitTurn(call);
   }
 
@@ -152,6 +153,7 @@ export class TransactionReads {
     const found: [UniqueKey, Row][] = [];
     let work = 0;
     for (const each of keys) {
+      matching.bytes += lookupBytes + each.length;
       work += keyWork(state, space, each);
       if (work > limits.entryWorkMax) return rejected('too-much-work', work, limits.entryWorkMax);
       const key = encodeKey(state, space, each);
@@ -316,7 +318,9 @@ export class TransactionReads {
       isHeldBack: this.#mayHoldBack(query),
     };
     const set = { ...this.#tuplesOf(found), templates, taken, ...lacking };
-    this.#answer(call, set, { kind: 'found', tuples });
+    // The router must not put later tuples of other partitions in the place of those that do not fit.
+    const isCut = tuples.length < (isShort ? found.length : max) || undefined;
+    this.#answer(call, set, { kind: 'found', tuples, isCut });
   }
 
   /** Lets a take look again when a match may have become free. Returns false if none will. */

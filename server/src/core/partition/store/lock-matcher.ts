@@ -41,8 +41,12 @@ export class LockMatcher {
 
   /** Counts comparisons that the caller makes by itself. */
   count(comparisons: number): void {
-    this.#budget.bytesLeft -= comparisons * comparisonBytes;
-    matching.bytes += comparisons * comparisonBytes;
+    this.countBytes(comparisons * comparisonBytes);
+  }
+
+  countBytes(bytes: number): void {
+    this.#budget.bytesLeft -= bytes;
+    matching.bytes += bytes;
   }
 
   matchesRow(templates: readonly Template[], row: Row): boolean {

@@ -239,7 +239,7 @@ export class ReadCall extends SearchCall {
     }
     if (last === undefined) return { kind: 'nothing' };
     const found = { kind: 'found', tuples, delivery: undefined } as const;
-    if (!this.#isFull(tuples)) return found;
+    if (!this.#isFull(tuples) || this.transaction?.takes) return found;
     if (this.#fingerprint !== undefined)
       return { ...found, cursor: encodePageCursor(this.#fingerprint, this.#positionOf(last)) };
     // Without a cursor, only the caller's own limit can leave matches out (semantics 3.6).

@@ -57,6 +57,10 @@ export class TransactionRead {
     );
   }
 
+  get takes(): boolean {
+    return this.#reading.takes;
+  }
+
   /** What the message to a partition says about the transaction. */
   readingIn(partition: PartitionId): Reading {
     const { changes = [] } = this.#parts.find((part) => part.partition === partition) ?? {};

@@ -554,3 +554,32 @@ test('T4: no new intent prolongs a claim that is only waiting for an intent [15.
   send(here, there);
   t.is(there.state.intents.count, 1);
 });
+
+test('T11: after a conflict, a take waits for the writes in flight [15.3]', (t) => {
+  const [here] = newPair();
+  here.receive(1, write(here, undefined, newTuple('account', 'new', 1)));
+  takeIn(here, query(accounts, { max: 10 }), { conflicts: 1 });
+  t.deepEqual(found(here), [0, 1]);
+});
+
+test('T11: reads that have waited for a hold continue in several turns [10.15]', (t) => {
+  const [here] = newPair();
+  checkOf(here, { age: 1, conflicts: 1 });
+  const keys = ['a', ...Array(999).keys()].map((key) => encodeTuple(['account', key]));
+  const transaction = { age: 2, conflicts: 1, changes: [], takes: false };
+  for (let call = 1; call <= 100; call += 1)
+    here.receive(1, { kind: 'get', call, space: testSpace, keys, transaction });
+  here.nowMs += 200;
+  here.leader?.tick();
+  t.true(here.said.length < 100);
+  while (here.leader?.hasSlices) here.settle();
+  t.is(here.said.length, 100);
+});
+
+test('T11: long templates are compared with those of holds only up to a limit [10.15]', (t) => {
+  const [here] = newPair();
+  const long = (end: number): Template => template('text', 'x'.repeat(60_000), end);
+  for (let end = 0; end < 100; end += 1) counted(here, long(end), { conflicts: 1 });
+  // It would wait for the last hold, if it got that far.
+  t.truthy(counted(here, long(99), { age: 2, conflicts: 1 }));
+});
