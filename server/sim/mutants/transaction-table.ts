@@ -142,7 +142,7 @@ export const transactionMutants: readonly Mutant[] = [
   one(
     'T11: a conflict leads to no hold',
     `${leader}/context/holds.js`,
-    'read.age < age &&',
+    'isAhead(read) &&',
     'false &&',
   ),
 ];

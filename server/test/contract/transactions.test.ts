@@ -652,3 +652,18 @@ testInLayouts(
     );
   },
 );
+
+test("a take puts its transaction's own tuples in their places, by order and by preference [15.2, 15.10]", async (t) => {
+  const { space } = await startHouse(t);
+  for (const price of range(6)) await space.write(['ask', price, new Uint8Array(850_000)]);
+  await space.write(['low']);
+  await space.transact(async (tx) => {
+    tx.writeMany([['ask', 100, null], ['high']]);
+    const asks = await tx.takeMany(['ask', m.int, m.any], { orderBy: 1, min: 5, limit: 5 });
+    t.deepEqual(
+      asks.map(([, price]) => price),
+      range(5),
+    );
+    t.deepEqual(await tx.take(m.prefer(['high'], ['low'])), ['high']);
+  });
+});

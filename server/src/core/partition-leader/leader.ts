@@ -230,6 +230,7 @@ export class Leader implements RowObserver {
     this.#admission.dropRouter(from);
     this.#claims.dropRouter(from);
     this.#validations.dropRouter(from);
+    this.#transactionReads.dropRouter(from);
     this.#sweeps.dropRouter(from);
   }
 
@@ -472,6 +473,7 @@ export class Leader implements RowObserver {
       case 'cancel-read':
         this.#reads.cancel(from, message.call);
         this.#validations.cancel(from, message.call);
+        this.#transactionReads.cancel(from, message.call);
         return;
       case 'definitions':
         this.#defines.receive(from, message);

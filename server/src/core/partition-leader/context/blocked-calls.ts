@@ -4,6 +4,7 @@ import type { TupleId } from '../../../base/ids.ts';
 import { SetMap } from '../../../base/set-map.ts';
 import type { Intent } from '../../../schema/gen/log.ts';
 import type { Row } from '../../partition/store/rows.ts';
+import type { IsAhead } from './holds.ts';
 import type { LeaderContext } from './leader-context.ts';
 
 /** Anything that calls can wait for. Its owner calls `ended`. */
@@ -69,9 +70,9 @@ export class BlockedCalls {
   }
 
   /** Whether a take must leave a tuple alone for now. It is offered again afterwards. */
-  keepsFromTake(row: Row, age: number): boolean {
+  keepsFromTake(row: Row, isAhead: IsAhead): boolean {
     const { state, holds } = this.#context;
-    const blocker = state.intents.protectorOf(row) ?? holds.onTuple(row, age);
+    const blocker = state.intents.protectorOf(row) ?? holds.onTuple(row, isAhead);
     if (blocker !== undefined) this.#skipped.add(blocker, state.tuples.idOf(row));
     return blocker !== undefined;
   }

@@ -11,6 +11,14 @@ import type { Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from './leader-context.ts';
 import type { OpenRead, ReadSet } from './open-reads.ts';
 
+/** Whether a call must wait for a hold. */
+export type IsAhead = (hold: OpenRead) => boolean;
+
+/** A transaction or a change waits for older transactions. */
+export function olderThan(age: number): IsAhead {
+  return (hold) => hold.age < age;
+}
+
 export class Holds {
   readonly #context: LeaderContext;
   /** When each hold lapses, in monotonic ms. */
@@ -28,6 +36,7 @@ export class Holds {
   add(read: OpenRead, holdMs: number): void {
     const { nowMs, locks } = this.#context;
     read.state = 'offered';
+    read.serial = this.#context.nextSerial();
     this.#endsMs.set(read, nowMs + holdMs);
     this.#bySpace.add(read.space, read);
     // Another call can have a tuple that the transaction has changed before it took it.
@@ -69,7 +78,7 @@ export class Holds {
   against({ space, effects, changedKeys }: Footprint, age: number): OpenRead | undefined {
     if (this.count === 0) return undefined;
     const tuples = new Set(effects.map(({ tuple }) => tuple));
-    return this.#older(space, age, (set, matcher) => {
+    return this.#find(space, olderThan(age), (set, matcher) => {
       matcher.count(changedKeys.length);
       return (
         set.tuples.some((tuple) => tuples.has(tuple)) ||
@@ -82,7 +91,7 @@ export class Holds {
   /** An older hold on the same tuple, key or template, if any. Both transactions probably want to change it. */
   onSame(space: SpaceId, age: number, wanted: ReadSet): OpenRead | undefined {
     const tuples = new Set(wanted.tuples);
-    return this.#older(space, age, (set, matcher) => {
+    return this.#find(space, olderThan(age), (set, matcher) => {
       matcher.countBytes(set.templates.reduce((sum, { start, end }) => sum + end - start, 0));
       return (
         set.tuples.some((tuple) => tuples.has(tuple)) ||
@@ -92,30 +101,30 @@ export class Holds {
     });
   }
 
-  /** An older hold that keeps a take from a tuple, if any. The tuples of takes are in `Locks`. */
-  onTuple(row: Row, age: number): OpenRead | undefined {
+  /** A hold that keeps a take from a tuple, if any. The tuples of takes are in `Locks`. */
+  onTuple(row: Row, isAhead: IsAhead): OpenRead | undefined {
     if (this.count === 0) return undefined;
     const { tuples } = this.#context.state;
     const tuple = tuples.idOf(row);
-    return this.#older(
+    return this.#find(
       tuples.rows.space(row),
-      age,
+      isAhead,
       (set, matcher) =>
         (set.taken === undefined && set.tuples.includes(tuple)) ||
         matcher.matchesRow(heldTemplates(set), row),
     );
   }
 
-  #older(
+  #find(
     space: SpaceId,
-    age: number,
+    isAhead: IsAhead,
     collides: (set: ReadSet, matcher: LockMatcher) => boolean,
   ): OpenRead | undefined {
     const matcher = new LockMatcher(this.#context.state.tuples);
     for (const read of this.#bySpace.get(space)) {
       const { tuples, absent, templates } = read.set;
       matcher.count(1 + tuples.length + absent.length + templates.length);
-      const isFound = read.age < age && collides(read.set, matcher);
+      const isFound = isAhead(read) && collides(read.set, matcher);
       if (matcher.isExhausted) break;
       if (isFound) return read;
     }

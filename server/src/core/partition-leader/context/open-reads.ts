@@ -61,6 +61,8 @@ export class OpenRead {
   readAtMs = 0;
   /** `offered` while it holds, like a take with an offer. */
   state: 'offered' | 'open' | 'closed' = 'open';
+  /** Orders its hold among the waiting calls. */
+  serial = 0;
   /** Number of entries in flight that rely on its hold. */
   pins = 0;
   /** Set while its transaction waits. It can then no longer commit. */

@@ -9,7 +9,14 @@ import {
   type Template,
 } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
-import { idIn, type RouterId, type SpaceId, type TupleId } from '../../../base/ids.ts';
+import {
+  type CallId,
+  callKey,
+  idIn,
+  type RouterId,
+  type SpaceId,
+  type TupleId,
+} from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
 import type {
   Count,
@@ -32,6 +39,7 @@ import { comparePositions, noKey, sortKey } from '../../partition/store/order.ts
 import { noRow, type Row, untakenStates } from '../../partition/store/rows.ts';
 import { type Draft, exists, type Plan } from '../../partition/transactions/plan.ts';
 import { answerTooLarge, lockedTooLong, tooManyWaiters } from '../context/admission.ts';
+import { olderThan } from '../context/holds.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { OpenRead, ReadSet } from '../context/open-reads.ts';
 import { lookupBytes, rowBytes } from '../search/comparison-budget.ts';
@@ -60,6 +68,8 @@ interface PendingRead {
   readonly transaction: Reading;
   /** Keeps newer transactions away until the read has its answer. */
   reservation: OpenRead | undefined;
+  /** Set when it has its answer, or its caller has gone. */
+  isOver: boolean;
 }
 
 /** A tuple as the transaction sees it: unchanged, or with new contents. */
@@ -67,6 +77,8 @@ type Seen = Row | Draft;
 
 export class TransactionReads {
   readonly #context: LeaderContext;
+  /** By router and call. */
+  readonly #pending = new Map<string, PendingRead>();
 
   constructor(context: LeaderContext) {
     this.#context = context;
@@ -74,13 +86,35 @@ export class TransactionReads {
 
   receive(from: RouterId, message: Read | Count | Get, transaction: Reading): void {
     const space = message.kind === 'read' ? message.query.space : message.space;
-    const call = { from, message, space, transaction, reservation: undefined };
+    const call = { from, message, space, transaction, reservation: undefined, isOver: false };
+    this.cancel(from, message.call);
+    this.#pending.set(callKey(from, message.call), call);
     if (transaction.takes && transaction.conflicts === 0) this.#plan(call);
     else this.#awaitTurn(call);
   }
 
+  /** Otherwise each read without a caller would still get a hold, and keep it until that lapses. */
+  cancel(from: RouterId, call: CallId): void {
+    const pending = this.#pending.get(callKey(from, call));
+    if (pending !== undefined) this.#end(pending);
+  }
+
+  dropRouter(from: RouterId): void {
+    for (const call of this.#pending.values()) if (call.from === from) this.#end(call);
+  }
+
+  /** Returns false if the read had ended before. */
+  #end(call: PendingRead): boolean {
+    if (call.isOver) return false;
+    call.isOver = true;
+    this.#pending.delete(callKey(call.from, call.message.call));
+    if (call.reservation !== undefined) this.#context.openReads.close(call.reservation);
+    return true;
+  }
+
   /** T11: after a conflict, a read waits for older holds, and then for all that could still change its answer. */
   #awaitTurn(call: PendingRead): void {
+    if (call.isOver) return;
     const { openReads, holds, blocked } = this.#context;
     const { space, message } = call;
     const { age, conflicts } = call.transaction;
@@ -120,6 +154,7 @@ export class TransactionReads {
   }
 
   #plan(call: PendingRead): void {
+    if (call.isOver) return;
     const { space, transaction, message } = call;
     const caller = { router: call.from, call: message.call };
     planChanges(
@@ -257,7 +292,7 @@ export class TransactionReads {
   #take(call: PendingRead, query: Query, plan: Plan): void {
     const { state, matcher, queues } = this.#context;
     const { space, template, order } = query;
-    const finder = new Finder(this.#context, call.transaction.age);
+    const finder = new Finder(this.#context, olderThan(call.transaction.age));
     const isUnchanged = (row: Row): boolean =>
       plan.draftOf(row) === undefined && canBeTaken(state, row);
     const free = order === undefined ? finder.free(query, isUnchanged) : undefined;
@@ -295,11 +330,8 @@ export class TransactionReads {
   ): void {
     const { state } = this.#context;
     const { space, template, max } = query;
-    const own = changedMatches(plan, template).filter((draft) => this.#isReady(draft));
-    const all = [...free.map((tuple) => state.tuples.rowOf(tuple)), ...own];
-    const isQueued = this.#context.queues.plan(space, template) !== undefined;
-    const found = query.order || !isQueued ? this.#first(query, all) : all.slice(0, max);
-    const more = found.length < max ? findMore() : undefined;
+    const more = free.length < max ? findMore() : undefined;
+    const found = this.#withOwn(query, plan, free, more?.isEnough === true);
     const isShort = found.length < max && !more?.isEnough;
     if (isShort && this.#awaitsMore(call, more, state.intents.changersOf(space, template))) return;
     const tuples = this.#described(found);
@@ -321,6 +353,21 @@ export class TransactionReads {
     // The router must not put later tuples of other partitions in the place of those that do not fit.
     const isCut = tuples.length < (isShort ? found.length : max) || undefined;
     this.#answer(call, set, { kind: 'found', tuples, isCut });
+  }
+
+  /** The first of these tuples and of the transaction's own matches. `isCut`: more stored ones follow these. */
+  #withOwn(query: Query, plan: Plan, free: readonly TupleId[], isCut: boolean): readonly Seen[] {
+    const { state, queues } = this.#context;
+    const { space, template, order, max } = query;
+    const own = changedMatches(plan, template).filter((draft) => this.#isReady(draft));
+    let all: Seen[] = [...free.map((tuple) => state.tuples.rowOf(tuple)), ...own];
+    const ranked = own.length > 0 ? template.ranked : undefined;
+    const best = ranked?.find((each) => all.some((seen) => plan.matches(seen, each)));
+    if (best !== undefined) all = all.filter((seen) => plan.matches(seen, best));
+    if (order === undefined && queues.plan(space, template) !== undefined) return all.slice(0, max);
+    const found = this.#first(query, all);
+    const last = order && isCut ? found.findLastIndex((seen) => typeof seen === 'number') : -1;
+    return last < 0 ? found : found.slice(0, last + 1);
   }
 
   /** Lets a take look again when a match may have become free. Returns false if none will. */
@@ -444,14 +491,15 @@ export class TransactionReads {
       (conflicts > 0 || takes) && guards.length <= heldGuardsMax
         ? Math.min(holdMsMax, holdMs * 2 ** Math.max(0, conflicts - 1))
         : 0;
-    if (call.reservation !== undefined) openReads.close(call.reservation);
+    if (!this.#end(call)) return;
     const read = openReads.idOf(openReads.open(space, age, set, ms));
     this.#context.answer(from, message.call, { ...answer, read });
   }
 
-  #fail({ from, message, reservation }: PendingRead, rejection: RequestRejection): void {
-    const { openReads, ports } = this.#context;
-    if (reservation !== undefined) openReads.close(reservation);
+  #fail(call: PendingRead, rejection: RequestRejection): void {
+    const { ports } = this.#context;
+    const { from, message } = call;
+    if (!this.#end(call)) return;
     ports.confirm(() =>
       this.#context.answer(from, message.call, { kind: 'rejected', ...rejection }),
     );

@@ -6,6 +6,7 @@ import type { Query } from '../../../schema/gen/coordination.ts';
 import { answerBytes } from '../../partition/jobs/described.ts';
 import { isReserved } from '../../partition/jobs/job-life.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
+import type { IsAhead } from '../context/holds.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { QueueWalk } from '../search/queues/queue-walk.ts';
 import { type RowFilter, Walk } from '../search/walk.ts';
@@ -32,12 +33,12 @@ const nothing: Found = { tuples: [], isEnough: false, hidden: 0, isPending: fals
 
 export class Finder {
   readonly #context: LeaderContext;
-  readonly #age: number;
+  readonly #isAhead: IsAhead;
 
-  /** `age` is the age of the take's transaction. A take without one counts as newer than all transactions. */
-  constructor(context: LeaderContext, age: number = Number.POSITIVE_INFINITY) {
+  /** It passes over the tuples of the holds for which `isAhead` is true. */
+  constructor(context: LeaderContext, isAhead: IsAhead = () => false) {
     this.#context = context;
-    this.#age = age;
+    this.#isAhead = isAhead;
   }
 
   /** Whether a take can get a ready tuple now. */
@@ -49,7 +50,7 @@ export class Finder {
   isUnlocked(row: Row, timestampMs: number = this.#context.ports.timestampMs()): boolean {
     const { state, locks, blocked } = this.#context;
     if (state.tuples.rows.leaseEndMs(row) <= timestampMs) return false;
-    return !locks.isLocked(state.tuples.idOf(row)) && !blocked.keepsFromTake(row, this.#age);
+    return !locks.isLocked(state.tuples.idOf(row)) && !blocked.keepsFromTake(row, this.#isAhead);
   }
 
   /** Whether a take must leave a tuple to workers that can end its job. */

@@ -207,7 +207,7 @@ export class Takes {
   #accepted(waiter: Waiter): readonly TupleId[] {
     if (this.#canHand(waiter)) return waiter.tuples;
     const hasLapsed = waiter.state === 'paused' && waiter.tuples.length > 0;
-    const found = hasLapsed ? this.#finder.free(waiter.query) : undefined;
+    const found = hasLapsed ? this.#finderFor(waiter).free(waiter.query) : undefined;
     return found?.isEnough ? (this.stages.choose(waiter.query, false) ?? found.tuples) : noTuples;
   }
 
@@ -329,7 +329,7 @@ export class Takes {
   #hasEnough(waiter: Waiter): boolean {
     waiter.lacking -= 1;
     if (waiter.lacking > 0) return false;
-    const found = this.#finder.free(waiter.query);
+    const found = this.#finderFor(waiter).free(waiter.query);
     if (found === undefined) {
       this.#awake.add(waiter);
       return false;
@@ -475,12 +475,18 @@ export class Takes {
 
   // The steps of one take.
 
+  /** T11: a take waits only for the holds that were there before it. Otherwise overlapping holds could starve it. */
+  #finderFor({ serial }: Waiter): Finder {
+    if (this.#context.holds.count === 0) return this.#finder;
+    return new Finder(this.#context, (hold) => hold.serial < serial);
+  }
+
   /** W1: gives the take its unlocked matches. If there are not enough, it waits in line. */
   #match(waiter: Waiter): void {
     if (waiter.isCancelled) this.#sayNothing(waiter);
     // While it searches, the take gets no tuples.
     else if (waiter.search === undefined) {
-      const found = this.#finder.free(waiter.query);
+      const found = this.#finderFor(waiter).free(waiter.query);
       if (found === undefined) this.#search(waiter);
       else this.#serve(waiter, found);
     }
@@ -529,7 +535,7 @@ export class Takes {
       waiter.search = undefined;
       const rows = search.rows();
       matcher.withKnown(template, rows, () => {
-        const found = this.#finder.first({ ...query, template });
+        const found = this.#finderFor(waiter).first({ ...query, template });
         assert(found !== undefined, 'the search has compared all tuples');
         if (found.isEnough || template === query.template) this.#serve(waiter, found);
         else this.#search(waiter, rank + 1);

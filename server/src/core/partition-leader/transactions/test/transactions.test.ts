@@ -583,3 +583,26 @@ test('T11: long templates are compared with those of holds only up to a limit [1
   // It would wait for the last hold, if it got that far.
   t.truthy(counted(here, long(99), { age: 2, conflicts: 1 }));
 });
+
+test('T11: holds that overlap do not starve a take [15.3]', (t) => {
+  const [here] = newPair();
+  counted(here, accounts, { age: 20, conflicts: 1 });
+  here.receive(1, take(here, operation(withSession(here), 1), accounts));
+  pass(100, here);
+  t.deepEqual(answers(here), []);
+  counted(here, template('account', 'a', any), { age: 10, conflicts: 9 });
+  pass(150, here);
+  t.deepEqual(answers(here), ['1 handed']);
+});
+
+for (const how of ['is cancelled', 'loses its router'])
+  test(`T11: a waiting read that ${how} gets no hold [15.3]`, (t) => {
+    const [here] = newPair();
+    checkOf(here, { age: 1, conflicts: 1 });
+    ask(here, { age: 2, conflicts: 9 });
+    if (how === 'is cancelled') here.receive(1, { kind: 'cancel-read', call: 900 });
+    else here.leader?.routerGone(1);
+    commit(here, 20, part(here, [setting(20)]));
+    pass(250, here);
+    t.deepEqual(answers(here), ['20 committed']);
+  });
