@@ -664,6 +664,9 @@ test("a take puts its transaction's own tuples in their places, by order and by 
       asks.map(([, price]) => price),
       range(5),
     );
-    t.deepEqual(await tx.take(m.prefer(['high'], ['low'])), ['high']);
+    const either = m.prefer(['high'], ['low']);
+    t.deepEqual(await tx.take(either), ['high']);
+    tx.write(['high']);
+    t.deepEqual(await tx.take(either, { orderBy: 0, descending: true }), ['low']);
   });
 });

@@ -361,7 +361,7 @@ export class TransactionReads {
     const { space, template, order, max } = query;
     const own = changedMatches(plan, template).filter((draft) => this.#isReady(draft));
     let all: Seen[] = [...free.map((tuple) => state.tuples.rowOf(tuple)), ...own];
-    const ranked = own.length > 0 ? template.ranked : undefined;
+    const ranked = own.length > 0 && order === undefined ? template.ranked : undefined;
     const best = ranked?.find((each) => all.some((seen) => plan.matches(seen, each)));
     if (best !== undefined) all = all.filter((seen) => plan.matches(seen, best));
     if (order === undefined && queues.plan(space, template) !== undefined) return all.slice(0, max);
@@ -492,8 +492,10 @@ export class TransactionReads {
         ? Math.min(holdMsMax, holdMs * 2 ** Math.max(0, conflicts - 1))
         : 0;
     if (!this.#end(call)) return;
-    const read = openReads.idOf(openReads.open(space, age, set, ms));
-    this.#context.answer(from, message.call, { ...answer, read });
+    const read = openReads.open(space, age, set, ms);
+    // The takes that have waited for the reservation must also wait for its hold.
+    if (call.reservation !== undefined) read.serial = call.reservation.serial;
+    this.#context.answer(from, message.call, { ...answer, read: openReads.idOf(read) });
   }
 
   #fail(call: PendingRead, rejection: RequestRejection): void {

@@ -283,7 +283,7 @@ export class Takes {
       (each) =>
         !this.#finder.isReserved(row, each.query) && (each.query.min <= 1 || this.#hasEnough(each)),
     );
-    if (waiter === undefined) return false;
+    if (waiter === undefined || !this.#finderFor(waiter).isUnlocked(row)) return false;
     const hasChoice =
       waiter.query.order !== undefined || this.#context.queues.queueOf(row) !== undefined;
     if (waiter.query.max === 1 && !hasChoice) {

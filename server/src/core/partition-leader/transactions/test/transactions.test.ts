@@ -606,3 +606,16 @@ for (const how of ['is cancelled', 'loses its router'])
     pass(250, here);
     t.deepEqual(answers(here), ['20 committed']);
   });
+
+test('T11: a take that arrives while a read waits for its turn also waits for its hold [15.3]', (t) => {
+  const [here] = newPair();
+  const session = withSession(here);
+  const transaction = { age: 1, conflicts: 1, changes: [], takes: false };
+  here.receive(1, write(here, undefined, newTuple('in flight')));
+  here.receive(1, read(5, accounts, { transaction }));
+  here.receive(1, take(here, operation(session, 1), accounts));
+  here.settle();
+  t.deepEqual([found(here), answers(here)], [[0], ['1000000 written']]);
+  pass(250, here);
+  t.deepEqual(answers(here), ['1 handed']);
+});
