@@ -656,17 +656,20 @@ testInLayouts(
 test("a take puts its transaction's own tuples in their places, by order and by preference [15.2, 15.10]", async (t) => {
   const { space } = await startHouse(t);
   for (const price of range(6)) await space.write(['ask', price, new Uint8Array(850_000)]);
-  await space.write(['low']);
+  await space.write(['bid', 'low']);
   await space.transact(async (tx) => {
-    tx.writeMany([['ask', 100, null], ['high']]);
+    tx.writeMany([
+      ['ask', 100, null],
+      ['bid', 'high'],
+    ]);
     const asks = await tx.takeMany(['ask', m.int, m.any], { orderBy: 1, min: 5, limit: 5 });
     t.deepEqual(
       asks.map(([, price]) => price),
       range(5),
     );
-    const either = m.prefer(['high'], ['low']);
-    t.deepEqual(await tx.take(either), ['high']);
-    tx.write(['high']);
-    t.deepEqual(await tx.take(either, { orderBy: 0, descending: true }), ['low']);
+    const either = m.prefer(['bid', 'high'], ['bid', 'low']);
+    t.deepEqual(await tx.take(either), ['bid', 'high']);
+    tx.write(['bid', 'high']);
+    t.deepEqual(await tx.take(either, { orderBy: 1, descending: true }), ['bid', 'low']);
   });
 });
