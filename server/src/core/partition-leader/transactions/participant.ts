@@ -154,16 +154,18 @@ export class Participant {
       this.#vote(request, { kind: 'prepared', missing: request.missing, ...this.#freedBy(intent) });
   }
 
+  /** What the part removes beyond what it adds. Its own growth was admitted against its own removals. */
   #freedBy(intent: Intent | undefined): { freedTuples: number; freedBytes: number } {
     const { tuples } = this.#context.state;
-    const rows =
-      intent?.effects.flatMap((effect) =>
-        effect.tuple && removesTuple(effect) ? tuples.rowOf(effect.tuple) : [],
-      ) ?? [];
-    return {
-      freedTuples: rows.length,
-      freedBytes: rows.reduce((sum, row) => sum + tuples.rows.size(row), 0),
-    };
+    let [freedTuples, freedBytes] = [0, 0];
+    for (const effect of intent?.effects ?? []) {
+      const { kind, tuple, contents } = effect;
+      const size = tuple === undefined ? 0 : tuples.rows.size(tuples.rowOf(tuple));
+      const change = kind === 'insert' ? -1 : Number(removesTuple(effect));
+      freedTuples += change;
+      freedBytes += change === 0 ? size - (contents?.bytes.length ?? size) : change * size;
+    }
+    return { freedTuples: Math.max(0, freedTuples), freedBytes: Math.max(0, freedBytes) };
   }
 
   /** Such a tuple could return to the space, and no intent can prevent that. */

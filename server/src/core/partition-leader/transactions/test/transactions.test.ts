@@ -14,6 +14,7 @@ import type { Query, Reading, RequestedPart } from '../../../../schema/gen/coord
 import type { ReadId } from '../../../../schema/gen/log.ts';
 import { describeRejection } from '../../../../schema/rejections.ts';
 import {
+  deleting,
   incrementing,
   numbered,
   putting,
@@ -618,4 +619,14 @@ test('T11: a take that arrives while a read waits for its turn also waits for it
   t.deepEqual([found(here), answers(here)], [[0], ['1000000 written']]);
   pass(250, here);
   t.deepEqual(answers(here), ['1 handed']);
+});
+
+test('for quotas, a tuple that another part removes makes room only once [10.10]', (t) => {
+  for (const added of [[], [writing(newTuple('account', 'b', 0))]]) {
+    const [here, there] = newPair();
+    const mail = part(here, [writing(newTuple('mail'))]);
+    commit(here, 10, mail, part(there, [deleting('account', 'a'), ...added]));
+    deliverBetween(here, there);
+    t.is(here.growth?.tuples, added.length);
+  }
 });
