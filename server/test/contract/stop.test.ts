@@ -217,3 +217,16 @@ test('stop reaches more jobs than one read returns [5.26]', async (t) => {
   t.is(await space.takeIfExists(job), undefined);
   t.is(await space.count(job, { states: ['dead'] }), 1_199);
 });
+
+test('a running job can be stopped or cancelled by its id after its lease has ended [5.9, 5.17, 5.26]', async (t) => {
+  const { node, space } = await startHouse(t);
+  await space.writeMany([['late'], ['late']], { leaseMs: 1_000 });
+  const [stopped, cancelled] = [await space.claim(['late']), await space.claim(['late'])];
+  await node.advance(2_000);
+  t.deepEqual(
+    [await space.jobs.stop(stopped.id, 'enough'), await space.cancel(cancelled.id)],
+    [true, true],
+  );
+  for (const claim of [stopped, cancelled]) await t.throwsAsync(claim.complete([['done']]));
+  t.is(await space.count(['done']), 0);
+});

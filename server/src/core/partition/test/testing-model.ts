@@ -717,15 +717,17 @@ export class StateModel {
     const early = this.#begin(command.operation, [command.tuple]);
     if (early !== undefined) return early;
     const tuple = this.tuples.get(command.tuple);
+    const exists =
+      tuple?.space === command.space && (tuple.state === 'claimed' || !this.#over(tuple));
     if (command.stop !== undefined) {
-      const found = tuple?.space === command.space && !this.#over(tuple);
+      const found = exists;
       if (found) tuple.restart = undefined;
       if (found) this.#stop(tuple, command.stop);
       return this.#finish(command.operation, { kind: 'cancelled', found });
     }
     const isHeld =
       tuple?.state === 'handed' || (tuple?.state === 'claimed' && command.reason === undefined);
-    const found = tuple?.space === command.space && !isHeld && !this.#over(tuple);
+    const found = exists && !isHeld;
     if (found) {
       this.#forgetTake(tuple);
       this.#event('cancelled', command.tuple);
