@@ -158,7 +158,9 @@ function intervalsOf(
     }
     if (before !== undefined) before.to = at;
     const over = event.leaseEndMs !== null && event.atMs >= event.leaseEndMs;
-    if (over && needsLease.has(event.kind)) {
+    // A claimed tuple outlasts its lease (semantics 5.9), so a client can still cancel it.
+    const endsClaim = event.kind === 'CANCELLED' && state === 'claimed';
+    if (over && needsLease.has(event.kind) && !endsClaim) {
       say(
         `${event.kind} of tuple ${event.id} at ${event.atMs}, after its lease: ${event.leaseEndMs}`,
       );
