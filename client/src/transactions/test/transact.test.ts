@@ -374,7 +374,7 @@ test('after the end of its wait, a transaction gets holds, so that it ends [15.1
 });
 
 test.serial(
-  'the time for which a worker waits for room is no reason to give up [10.4, 15.3]',
+  'waiting for room does not count towards the timeout of a job [10.4, 15.3]',
   async (t) => {
     const now = mock.method(performance, 'now', () => 0);
     t.teardown(() => now.mock.restore());

@@ -41,7 +41,7 @@ export interface Planning {
 
 /**
  * Calls `done` in the turn for which the plan is right. That is now, unless a search for an increment needs slices.
- * `stale` means that the read of a take is no longer valid, or that these searches keep outdating each other.
+ * `stale` means that the read of a take is no longer valid, or that other entries keep invalidating the searches.
  */
 export function planChanges(
   context: LeaderContext,

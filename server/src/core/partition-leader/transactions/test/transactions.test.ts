@@ -433,16 +433,21 @@ test('T2: the entry checks both of two absent keys with the same hash [15.2]', (
   t.deepEqual(answers(here), ['1000000 written', '10 CONFLICT']);
 });
 
-test('T4: no new intent prolongs a lease that is only waiting for an intent [15.1]', (t) => {
-  const [here, there] = newPair();
-  put(there, { ...newTuple('account', 'leased', 0), leaseMs: 100 });
-  const [first, second] = [checkOf(there, {}, 'leased'), checkOf(there, {}, 'leased')];
+/** Two transactions have read an account of `there`. One asks it to prepare now, and the other 120 ms later. */
+function prepareAroundDeadline(here: TestingPartition, there: TestingPartition, key: string): void {
+  const [first, second] = [checkOf(there, {}, key), checkOf(there, {}, key)];
   commit(here, 10, part(here, [setting(1)]), part(there, [], first));
   send(here, there);
   there.pass(120);
   there.settle();
   commit(here, 20, part(here, [setting(2, 'b')]), part(there, [], second));
   send(here, there);
+}
+
+test('T4: no new intent prolongs a lease that is only waiting for an intent [15.1]', (t) => {
+  const [here, there] = newPair();
+  put(there, { ...newTuple('account', 'leased', 0), leaseMs: 100 });
+  prepareAroundDeadline(here, there, 'leased');
   pass(200, here, there);
   t.deepEqual(answers(here), ['10 committed', '20 CONFLICT']);
 });
@@ -546,13 +551,7 @@ test('T6: a commit locks nothing while it waits for a claim in another partition
 test('T4: no new intent prolongs a claim that is only waiting for an intent [15.1]', (t) => {
   const [here, there] = newPair();
   claimIn(there, 100);
-  const [first, second] = [checkOf(there), checkOf(there)];
-  commit(here, 10, part(here, [setting(1)]), part(there, [], first));
-  send(here, there);
-  there.pass(120);
-  there.settle();
-  commit(here, 20, part(here, [setting(2, 'b')]), part(there, [], second));
-  send(here, there);
+  prepareAroundDeadline(here, there, 'a');
   t.is(there.state.intents.count, 1);
 });
 
