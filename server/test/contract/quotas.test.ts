@@ -265,6 +265,23 @@ test('a transaction that exceeds the quota changes nothing in any partition [10.
   t.is(await space.count(), 1);
 });
 
+for (const quotas of [{ maxTuples: 17 }, { maxBytes: 17_000 }])
+  test(`tuples that a transaction replaces count once for ${Object.keys(quotas)} [10.10]`, async (t) => {
+    const { node, client, space } = await startHouse(t);
+    const [large, ids] = ['x'.repeat(1_000), [0, 1, 2, 3, 4, 5, 6, 7, 8, 9]];
+    await space.writeMany(ids.map((id) => ['old', id, large]));
+    await client.admin.setSpaceQuotas('jobs', quotas);
+    await node.advance(2_000);
+    for (const tag of ['a', 'b', 'c', 'd', 'e', 'f']) {
+      const change = space.transact(async (tx) => {
+        tx.write([tag]);
+        for (const id of ids) tx.write(await tx.take(['old', id, m.string]));
+      });
+      await advanceUntil(node, change);
+    }
+    t.is(await space.count(), 16);
+  });
+
 test('a job can be replaced by a result in another partition, however full its space is [10.10]', async (t) => {
   const { node, client, space } = await startHouse(t);
   const tags = ['a', 'b', 'c', 'd', 'e', 'f'];

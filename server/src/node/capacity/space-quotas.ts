@@ -2,8 +2,12 @@
 
 import type { PartitionId, SpaceId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
+import type { PartitionState } from '../../core/partition/partition-state.ts';
 import type { TupleUse } from '../../core/partition/store/tuple-store.ts';
-import type { Growth as ChangeGrowth } from '../../core/partition-leader/context/growth.ts';
+import {
+  type Growth as ChangeGrowth,
+  quotaUse,
+} from '../../core/partition-leader/context/growth.ts';
 import type { SpaceUse } from '../../schema/gen/coordination.ts';
 import type { Command, NewTuple } from '../../schema/gen/log.ts';
 import type { SpaceQuotas, SpaceRecord } from '../../schema/gen/map.ts';
@@ -33,12 +37,7 @@ interface QuotaGroup {
   readonly partition: PartitionId;
   /** The epoch of the leadership. Undefined if this node does not lead the partition. */
   readonly epoch: number | undefined;
-  readonly state: {
-    keptIn(space: SpaceId): TupleUse;
-    heldFor(space: SpaceId): number;
-    readonly requests: { heldFor(space: SpaceId): number };
-    readonly tuples: { handedIn(space: SpaceId): TupleUse };
-  };
+  readonly state: PartitionState;
   readonly proposed: Proposed | undefined;
 }
 
@@ -270,7 +269,7 @@ function sumOf(uses: readonly TupleUse[]): TupleUse {
  * The tuples of a space in a partition that this node leads, including those of entries in flight.
  */
 function useIn({ state, proposed }: QuotaGroup, id: SpaceId): TupleUse {
-  const kept = state.keptIn(id);
+  const kept = quotaUse(state, id);
   const { tuples, bytes } = proposed?.of(id) ?? nothing;
   return { tuples: kept.tuples + tuples, bytes: kept.bytes + bytes };
 }

@@ -1,10 +1,12 @@
 /** How much a change adds to a space, for quotas and full nodes (semantics 10.4, 10.10). */
 import type { SpaceId } from '../../../base/ids.ts';
 import { tupleOverheadBytes } from '../../../base/limits.ts';
-import type { NewTuple, SettledClaim } from '../../../schema/gen/log.ts';
+import type { Intent, NewTuple, SettledClaim } from '../../../schema/gen/log.ts';
+import { removesTuple } from '../../partition/jobs/effects.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import type { Footprint } from '../../partition/store/intents.ts';
 import { noRow } from '../../partition/store/rows.ts';
+import type { TupleStore, TupleUse } from '../../partition/store/tuple-store.ts';
 
 export interface Growth {
   readonly space: SpaceId;
@@ -52,6 +54,57 @@ export function growthOfSettlements(space: SpaceId, claims: readonly SettledClai
       bytes += settlement.template.length * (1 + settlement.partitions.length);
   }
   return { space, tuples: 0, bytes, addedBytes: bytes, fileBytes: 0, writes: 0, isWork: true };
+}
+
+/** What an intent does to the size of its space. */
+interface IntentGrowth {
+  /** Its new tuples, which already have their rows. */
+  readonly stored: TupleUse;
+  /** What it adds, minus what it removes. */
+  readonly net: TupleUse;
+}
+
+/** An intent locks its tuples, so their sizes stay the same. */
+const intentGrowths = new WeakMap<Intent, IntentGrowth>();
+
+export function growthOfIntent(store: TupleStore, intent: Intent): IntentGrowth {
+  const known = intentGrowths.get(intent);
+  if (known !== undefined) return known;
+  const growth = { stored: { tuples: 0, bytes: 0 }, net: { tuples: 0, bytes: 0 } };
+  const { stored, net } = growth;
+  for (const effect of intent.effects) {
+    const row = effect.tuple === undefined ? noRow : store.rowOf(effect.tuple);
+    const size = row === noRow ? 0 : store.rows.size(row);
+    net.bytes += effect.step?.result?.length ?? 0;
+    if (effect.kind === 'insert') {
+      stored.tuples += 1;
+      stored.bytes += size;
+    } else if (removesTuple(effect)) {
+      net.tuples -= 1;
+      net.bytes -= size;
+    } else net.bytes += (effect.contents?.bytes.length ?? size) - size;
+  }
+  net.tuples += stored.tuples;
+  net.bytes += stored.bytes;
+  intentGrowths.set(intent, growth);
+  return growth;
+}
+
+/**
+ * What a space uses of its quotas in a partition. An intent counts with the larger of its two outcomes, so not with
+ * both its new tuples and those that they replace.
+ */
+export function quotaUse(
+  state: Pick<PartitionState, 'keptIn' | 'intents' | 'tuples'>,
+  space: SpaceId,
+): TupleUse {
+  let { tuples, bytes } = state.keptIn(space);
+  for (const intent of state.intents.inSpace(space)) {
+    const { stored, net } = growthOfIntent(state.tuples, intent);
+    tuples += Math.max(0, net.tuples) - stored.tuples;
+    bytes += Math.max(0, net.bytes) - stored.bytes;
+  }
+  return { tuples, bytes };
 }
 
 export function growthOfEffects(

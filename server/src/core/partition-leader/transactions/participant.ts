@@ -2,11 +2,11 @@
 import type { PartitionId, TupleId } from '../../../base/ids.ts';
 import type { Prepare, Verdict } from '../../../schema/gen/coordination.ts';
 import type { Intent, PartChange } from '../../../schema/gen/log.ts';
-import { removesTuple } from '../../partition/jobs/effects.ts';
 import { nameOf } from '../../partition/store/intents.ts';
 import { LockMatcher } from '../../partition/store/lock-matcher.ts';
 import { noRow } from '../../partition/store/rows.ts';
 import { rejectionOfSpace } from '../context/admission.ts';
+import { growthOfIntent } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
 import type { PartRequest, Parts, ReadyPart, Refusal } from './parts.ts';
@@ -156,16 +156,9 @@ export class Participant {
 
   /** What the part removes beyond what it adds. Its own growth was admitted against its own removals. */
   #freedBy(intent: Intent | undefined): { freedTuples: number; freedBytes: number } {
-    const { tuples } = this.#context.state;
-    let [freedTuples, freedBytes] = [0, 0];
-    for (const effect of intent?.effects ?? []) {
-      const { kind, tuple, contents } = effect;
-      const size = tuple === undefined ? 0 : tuples.rows.size(tuples.rowOf(tuple));
-      const change = kind === 'insert' ? -1 : Number(removesTuple(effect));
-      freedTuples += change;
-      freedBytes += change === 0 ? size - (contents?.bytes.length ?? size) : change * size;
-    }
-    return { freedTuples: Math.max(0, freedTuples), freedBytes: Math.max(0, freedBytes) };
+    const net = intent && growthOfIntent(this.#context.state.tuples, intent).net;
+    const { tuples = 0, bytes = 0 } = net ?? {};
+    return { freedTuples: Math.max(0, -tuples), freedBytes: Math.max(0, -bytes) };
   }
 
   /** Such a tuple could return to the space, and no intent can prevent that. */
