@@ -204,12 +204,16 @@ const elsewhere: readonly Mutant[] = [
     'outboxMessages.filter((outboxMessage) => outboxMessage.number > number)',
     'outboxMessages.filter((outboxMessage) => outboxMessage.number > number + 1)',
   ),
-  one(
-    'lost outbox messages are not resent',
-    outboxMessages,
-    'delivery.againAtMs = nowMs + askAgainMs;',
-    'delivery.againAtMs = Number.POSITIVE_INFINITY;',
-  ),
+  {
+    ...one(
+      'lost outbox messages are not resent',
+      outboxMessages,
+      'delivery.againAtMs = nowMs + askAgainMs;',
+      'delivery.againAtMs = Number.POSITIVE_INFINITY;',
+    ),
+    // One node loses no messages between its partitions.
+    world: 'partition',
+  },
   one(
     'a commit is answered before its outbox messages have arrived',
     'server/dist/src/core/partition-leader/tuples/changes.js',
