@@ -225,7 +225,7 @@ function take({ maker, number, space }: Making, request: TakeRequest): Call | Fa
     const { sessions } = maker;
     return new SessionlessTake(maker.ports, number, { sessions, request: kept, space: space.id });
   }
-  const { max, min, claim, partition, order } = request;
+  const { max, min, claim, partition, order, needsRoom } = request;
   return takeCall(maker.ports, number, {
     operation,
     partitions: partition === undefined ? target.partitions : [partition],
@@ -235,6 +235,7 @@ function take({ maker, number, space }: Making, request: TakeRequest): Call | Fa
       max,
       min,
       order,
+      ...(needsRoom && { needsRoom }),
       claim: claim && {
         ...claim,
         failuresMax: claim.failuresMax ?? failuresMaxOf(space.record.settings),

@@ -189,6 +189,8 @@ export interface TakeRequest {
   readonly claim?: ClaimRequest | undefined;
   /** Set to ask only this one of the partitions that can have a match. */
   readonly partition?: PartitionId | undefined;
+  /** See Query. */
+  readonly needsRoom?: boolean;
   /** Undefined: by age. */
   readonly order?: Order | undefined;
 }

@@ -39,7 +39,7 @@ interface Take {
   /** Whether no other take can begin beside it. */
   readonly isExclusive: boolean;
   /** Whether results waited for room when it began. */
-  readonly lackedRoom: boolean;
+  readonly needsRoom: boolean;
   readonly cancel: Cancel;
 }
 
@@ -82,6 +82,8 @@ export class Fetcher {
 
   /** Begins takes for the free slots. */
   fetch(): void {
+    // Such a take can leave ordinary jobs waiting.
+    for (const take of this.#takes) if (take.needsRoom && !this.#host.lacksRoom()) take.cancel();
     while (!this.#isBackingOff && this.#takes.size < takesMax) {
       let free = this.#host.free();
       for (const { max, isExclusive } of this.#takes) free -= isExclusive ? Infinity : max;
@@ -106,9 +108,9 @@ export class Fetcher {
     const count = this.#target?.partitions.length ?? ports.spaces.partitions;
     const takesTurns = this.#target?.template.ranked !== undefined;
     // The jobs that make room can be in any partition.
-    const lackedRoom = this.#host.lacksRoom();
+    const needsRoom = this.#host.lacksRoom();
     const partition =
-      count === 1 || lackedRoom ? undefined : this.#backlogs.next(count, takesTurns, nowMs);
+      count === 1 || needsRoom ? undefined : this.#backlogs.next(count, takesTurns, nowMs);
     // Several takes would share the jobs of a batch, or multiply the offers.
     const isExclusive = claim.batch !== undefined || (count > 1 && partition === undefined);
     const share = isExclusive ? free : this.#shareOf(free);
@@ -121,7 +123,18 @@ export class Fetcher {
         ? this.#context.after(waitMs + lateMs, () => this.#missed(take))
         : undefined;
     const cancel = ports.call(
-      { kind: 'take', space, operation, template, waitMs, max, min: 1, claim, partition },
+      {
+        kind: 'take',
+        space,
+        operation,
+        template,
+        waitMs,
+        max,
+        min: 1,
+        claim,
+        partition,
+        needsRoom,
+      },
       (answer) => {
         cancelTimer?.();
         this.#answered(take, answer);
@@ -133,7 +146,7 @@ export class Fetcher {
       partition,
       isOnlyPartition: count === 1,
       isExclusive,
-      lackedRoom,
+      needsRoom,
       cancel,
     };
     this.#takes.add(take);
@@ -184,7 +197,7 @@ export class Fetcher {
       return { tuple: stored.id, revision: stored.revision, session, sequence, stored };
     });
     // Semantics 10.4: the next take prefers jobs that make room.
-    if (this.#host.lacksRoom() && !take.lackedRoom) this.#host.release(jobs);
+    if (this.#host.lacksRoom() && !take.needsRoom) this.#host.release(jobs);
     else if (this.#context.options.claim.batch !== undefined) this.#collect(jobs);
     else {
       this.#host.release(jobs.splice(this.#host.free()));

@@ -89,7 +89,8 @@ export class LaterStages {
     const { claim, template } = query;
     if (pipelines === undefined || claim === undefined) return undefined;
     const { ports, state, limits } = this.#context;
-    if (!ports.exceedsQuota(query.space)) {
+    // This node can learn later than the worker that there is no room.
+    if (!query.needsRoom && !ports.exceedsQuota(query.space)) {
       if (ports.full() === undefined) {
         pipelines.counter = state.tupleCounter;
         return undefined;

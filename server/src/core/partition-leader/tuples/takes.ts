@@ -58,6 +58,12 @@ const offerLapseMs = 200;
 const laterStagesMs = 10;
 
 /**
+ * The same for a worker whose results wait for room. It gets only one more job, and stops if that one needs room too. So
+ * this must outlast a busy node, and an election.
+ */
+const roomStagesMs = 15_000;
+
+/**
  * A take without a wait waits up to this many ms for the receipt of a job that holds others back. Its client
  * may have got that job just now, and the job is gone as soon as the receipt arrives.
  */
@@ -94,7 +100,7 @@ export class Takes {
    * those with several queues.
    */
   readonly #byQueue = new Map<Queue | undefined, Set<Waiter>>();
-  /** Takes in state `paused` that wait for `laterStagesMs`. */
+  /** Takes in state `paused` that wait for later stages. */
   readonly #held = new Set<Waiter>();
   // Invariant: sorted by time. Contains the offers of this epoch, including some that have ended.
   #offers: Offer[] = [];
@@ -341,8 +347,7 @@ export class Takes {
   /** Call it at each tick. W3: ends offers that were not accepted in time. */
   tick(): void {
     this.stages.tick();
-    for (const waiter of this.#held)
-      if (waiter.heldUntilMs <= this.#context.nowMs) this.#match(waiter);
+    for (const waiter of [...this.#held]) this.#match(waiter);
     let over = 0;
     for (const offer of this.#offers) {
       const { waiter, endMs } = offer;
@@ -495,10 +500,12 @@ export class Takes {
   #serve(waiter: Waiter, found: Found): void {
     if (found.isEnough) {
       const { query } = waiter;
-      const later = this.stages.choose(query, !waiter.isDirect && waiter.heldUntilMs === 0);
+      const { nowMs } = this.#context;
+      const endMs = waiter.heldUntilMs || nowMs + (query.needsRoom ? roomStagesMs : laterStagesMs);
+      const later = this.stages.choose(query, !waiter.isDirect && nowMs < endMs);
       if (later?.length === 0) {
         this.#enter(waiter, 'paused');
-        waiter.heldUntilMs = this.#context.nowMs + laterStagesMs;
+        waiter.heldUntilMs = endMs;
         this.#held.add(waiter);
         return;
       }
