@@ -111,5 +111,10 @@ export const shopMutants: readonly Mutant[] = [
     '{ partition }',
   ),
   one('resumed jobs share one slot', `${workers}/worker.js`, 'job.batchId || job', '0'),
-  one('the takes of a lost stream stay open', `${workers}/fetcher.js`, 'take.cancel();', ';'),
+  one(
+    'the takes of a lost stream stay open',
+    `${workers}/fetcher.js`,
+    'of this.#takes)\n            take.cancel();',
+    'of this.#takes);',
+  ),
 ];
