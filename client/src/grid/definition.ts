@@ -37,8 +37,8 @@ export interface Definition {
   /** How many jobs can start within any period, such as `'5/s'`, `'1/250ms'` or `'1000/d'`. */
   readonly rate?: Limits<string>;
   /**
-   * False keeps the tag in one partition. By default, a busy or large tag splits between its keys, and age,
-   * priority and fairness then become approximate. Set true, with a higher version, only if the alarm CANNOT_SPLIT says so.
+   * False keeps the tag in one partition. By default, a busy or large tag splits between its keys, and jobs
+   * can then overtake a few others. Set true, with a higher version, only if the alarm CANNOT_SPLIT says so.
    */
   readonly split?: boolean;
   /** Only a higher version replaces a definition. Default: 1. */

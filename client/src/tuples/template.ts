@@ -305,7 +305,7 @@ export interface Matchers {
   ): Union<MatchedTuple<Patterns[number]>>;
   /**
    * Like `union`, but a take or claim prefers tuples that match an earlier pattern:
-   * `t.prefer(['job', 'urgent', t.rest], ['job', t.rest])`. This applies within each partition.
+   * `t.prefer(['job', 'urgent', t.rest], ['job', t.rest])`.
    */
   prefer<const Patterns extends readonly Pattern[]>(
     ...patterns: Patterns

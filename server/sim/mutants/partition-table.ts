@@ -101,7 +101,7 @@ export const partitionMutants: readonly Mutant[] = [
     },
     {
       file: 'server/dist/src/node/router/kinds/offered-take.js',
-      find: 'if (at >= 0)\n            this.#epochs[at] = undefined;',
+      find: 'this.#epochs[at] = undefined;',
       replace: '',
     },
   ),

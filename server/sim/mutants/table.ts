@@ -74,8 +74,8 @@ const acceptance: readonly Mutant[] = [
   one(
     'a take accepts two offers at once',
     offered,
-    'if (this.#acceptance === undefined) {',
-    'if (true) {',
+    'this.#acceptance !== undefined || (best && ',
+    '(best && ',
   ),
   one(
     'an invisible tuple is handed over',

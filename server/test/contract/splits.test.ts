@@ -57,6 +57,84 @@ test('a split divides the keys of a tag, and each tuple keeps its id [6.17]', as
   t.is(await space.get('user', 399), undefined);
 });
 
+test('after a split, takes still follow age, priority, `orderBy` and preferences [3.24]', async (t) => {
+  const { space, node, split } = await start(t);
+  await space.define('job', { key: 1, priority: 2 });
+  await split('job', 3);
+  const all = ['job', m.int, m.int] as const;
+  const ids = numbers(24);
+  const orderOf = async (take: () => Promise<readonly unknown[]>): Promise<unknown[]> => {
+    for (const id of ids) {
+      await space.write(['job', id, id % 3 === 0 ? 9 : 0]);
+      await node.advance(2);
+    }
+    const taken = [];
+    for (const _ of ids) taken.push((await take())[1]);
+    return taken;
+  };
+  const urgentFirst = (some: number[]): number[] => [
+    ...some.filter((id) => id % 3 === 0),
+    ...some.filter((id) => id % 3 !== 0),
+  ];
+  t.deepEqual(await orderOf(() => space.take(all)), urgentFirst(ids));
+  t.deepEqual(await orderOf(() => space.take(all, { orderBy: 1 })), ids);
+  const descending = { orderBy: 1, descending: true } as const;
+  t.deepEqual(await orderOf(() => space.take(all, descending)), ids.toReversed());
+  const preferring = m.prefer(['job', m.atLeast(12), m.int], all);
+  t.deepEqual(
+    await orderOf(() => space.take(preferring)),
+    [ids.slice(12), ids.slice(0, 12)].flatMap(urgentFirst),
+  );
+});
+
+test('after a split, a worker runs new urgent jobs before an old backlog [14.7]', async (t) => {
+  const { space, node, split } = await start(t);
+  await space.define('job', { key: 1, priority: 2 });
+  await split('job', 3);
+  await space.writeMany(numbers(400).map((id) => ['job', id, 0]));
+  await node.advance(1_000);
+  await space.writeMany(numbers(60).map((id) => ['job', id % 2 === 0 ? 'acme' : id, 9]));
+  const priorities: number[] = [];
+  const concurrency = 4;
+  const worker = space.worker(
+    ['job', m.any, m.int],
+    ([, , priority]) => void priorities.push(priority),
+    { concurrency },
+  );
+  t.teardown(() => worker.close());
+  while (priorities.length < 460) await space.count();
+  // Each of the four partitions can fill up one take with ordinary jobs.
+  t.true(priorities.lastIndexOf(9) < 60 + 4 * (concurrency - 1), `${priorities.lastIndexOf(9)}`);
+});
+
+test('after a split, fair keys take turns by their weights, wherever they are [7.11]', async (t) => {
+  const { space, node, split } = await start(t);
+  await space.define('job', { key: 1, fair: true, weights: { 0: 3 } });
+  await split('job', 3);
+  for (const key of numbers(10)) await space.writeMany(numbers(40).map(() => ['job', key]));
+  const counts = numbers(10).map(() => 0);
+  for (const _ of numbers(120)) {
+    await node.advance(10);
+    const [, key] = await space.take(['job', m.int]);
+    counts[key] = (counts[key] ?? 0) + 1;
+  }
+  const [heavy = 0, ...others] = counts;
+  t.true(
+    heavy >= 24 && heavy <= 36 && others.every((count) => count >= 8 && count <= 12),
+    `${counts}`,
+  );
+});
+
+test('a split changes no sum [3.41]', async (t) => {
+  const { space, split } = await start(t);
+  await space.define('entry', { key: 1 });
+  const amountOf = (id: number): bigint => (id % 2 === 0 ? 10n ** 18n + 1n : -(10n ** 18n));
+  await space.writeMany(numbers(1_000).map((id) => ['entry', id, amountOf(id), id / 100]));
+  await split('entry', 3);
+  const sums = [2, 3].map((field) => space.sum(['entry', m.rest], field));
+  t.deepEqual(await Promise.all(sums), [500, 4_995]);
+});
+
 test('a partition without keys splits between its tags [6.17]', async (t) => {
   const house = await start(t);
   await house.space.writeMany(numbers(200).map((at) => [`tag ${at % 20}`, at]));

@@ -43,6 +43,7 @@ export class CoordinationGateway {
   readonly #world: CoordinationWorld;
   readonly #epochs = new Map<PartitionId, Term>();
   readonly #calls = new Map<number, Open>();
+  readonly #timers = new Set<{ readonly dueMs: number; run(): void }>();
   readonly #ports: CallPorts;
   #count = 0;
   isDead = false;
@@ -53,6 +54,11 @@ export class CoordinationGateway {
     for (const group of world.groups.values()) this.#epochs.set(group.partition, group.epoch);
     this.#ports = {
       afterSplit: () => undefined,
+      after: (delayMs, run) => {
+        const timer = { dueMs: world.nowMs + delayMs, run };
+        this.#timers.add(timer);
+        return () => void this.#timers.delete(timer);
+      },
       send: (to, message) => world.toLeader(id, to, message, this.#epochs.get(to)),
       epochOf: (partition) => this.#epochs.get(partition),
       answer: (number, answer) => this.#answer(number, answer),
@@ -116,6 +122,8 @@ export class CoordinationGateway {
 
   tick(): void {
     if (this.isDead) return;
+    for (const timer of this.#timers)
+      if (timer.dueMs <= this.#world.nowMs && this.#timers.delete(timer)) timer.run();
     for (const { call, endedMs } of this.#calls.values()) {
       if (endedMs !== undefined && this.#world.nowMs - endedMs >= graceMs) call.giveUp();
     }

@@ -1,10 +1,11 @@
 /**
- * One client call as a state machine, without timers or promises. The router stores the number and
+ * One client call as a state machine, without promises. The router stores the number and
  * deadline of each call, and drives it through this interface. 100,000 waiting calls are normal, so
  * each must use little memory.
  */
 
 import type { Template } from '@tuplet/proto';
+import type { Cancel } from '../../base/environment.ts';
 import type { CallId, PartitionId, SpaceId, Term } from '../../base/ids.ts';
 import type { FromLeader, ToLeader } from '../../schema/gen/coordination.ts';
 import type { Answer } from './request.ts';
@@ -19,6 +20,8 @@ export interface CallPorts {
   answer(number: CallId, answer: Answer): void;
   /** Calls `run` when this node's map has a partition. That can be now. */
   afterSplit(child: PartitionId, run: () => void): void;
+  /** Calls `run` after a short time. Only for the few calls that need a timer besides their deadline. */
+  after(delayMs: number, run: () => void): Cancel;
   /** Monotonic clock in ms. The router reads it once per event. */
   nowMs(): number;
   /** The age of a transaction that begins now. See `id` in tuplet.v1.Transaction. */

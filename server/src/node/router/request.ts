@@ -17,6 +17,7 @@ import type {
   DefinitionsAnswer,
   Order,
   Position,
+  Query,
   ReaderOperation,
   ReaderState,
   SearchPlan,
@@ -190,7 +191,7 @@ export interface TakeRequest {
   /** Set to ask only this one of the partitions that can have a match. */
   readonly partition?: PartitionId | undefined;
   /** See Query. */
-  readonly needsRoom?: boolean;
+  readonly needsRoom?: Query['needsRoom'];
   /** Undefined: by age. */
   readonly order?: Order | undefined;
 }
@@ -509,8 +510,8 @@ export type Answer =
       readonly kind: 'found';
       readonly tuples: readonly StoredTuple[];
       readonly delivery: Delivery | undefined;
-      /** For a take from several partitions: the others that have offered tuples. */
-      readonly declined?: readonly PartitionId[];
+      /** For a take from several partitions: those that have more tuples. Empty unless their age decides the order. */
+      readonly backlogs?: readonly PartitionId[];
       /** For a get: the positions of the keys without a tuple. */
       readonly missing?: readonly number[] | undefined;
       /** For a full page: where the next one begins. */

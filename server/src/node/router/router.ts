@@ -582,6 +582,12 @@ export class Router {
         ageOfNow: () => Math.floor(this.#clock.wallMs()) * agesPerMs + (this.#nextCall % agesPerMs),
         answer: this.#answer.bind(this),
         afterSplit: (child, run) => spaces.afterSplit(child, run),
+        after: (delayMs, run) =>
+          this.#clock.after(delayMs, () => {
+            this.#poll();
+            // `close` has removed all calls.
+            if (this.#calls.size > 0) run();
+          }),
         begin: (call, request, answer) => {
           const client = this.#calls.get(call)?.listener.client;
           const known = client === undefined ? answer : Object.assign(answer, { client });

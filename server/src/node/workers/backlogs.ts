@@ -1,12 +1,12 @@
 /**
  * Chooses the partition that a busy worker asks next (protocol X4). A take from all partitions costs an offer
- * of each, but shows which ones have a backlog. The next takes then ask one of these at a time.
+ * of each, but shows which ones have a backlog. If age decides the order, the next takes ask one of these at a time.
  */
 import type { PartitionId } from '../../base/ids.ts';
 
 /** With n partitions, each is asked at least once in `roundsMax` × n takes. */
 const roundsMax = 4;
-/** A slow worker looks for new backlogs sooner: after this many ms, if it has asked all known ones. */
+/** After this many ms, a worker asks all partitions again, because of new backlogs and new definitions. */
 const refreshMs = 1_000;
 
 /** What the last take from a partition has shown. */
@@ -28,23 +28,16 @@ export class Backlogs {
   #turn = 0;
   #refreshedTurn = 0;
   #refreshedMs = 0;
-  /** The most backlogs that a take has shown. */
-  #peak = 0;
-  /** Whether the last take from all partitions has raised the peak. Additional offers may have come too late. */
-  #isDiscovering = false;
 
-  /**
-   * Returns the partition with the oldest job, or undefined to ask all `count` partitions. `takesTurns`: the
-   * partitions do not hand out their oldest jobs first, so ages say nothing.
-   */
-  next(count: number, takesTurns: boolean, nowMs: number): PartitionId | undefined {
+  /** Returns the partition with the oldest job, or undefined to ask all `count` partitions. */
+  next(count: number, nowMs: number): PartitionId | undefined {
     this.#turn += 1;
     if (this.#mustRefresh(count, nowMs)) return undefined;
     const neglected = this.#least('turn', this.#backlogs);
     if (neglected === undefined) return undefined;
     const isOverdue = this.#turn - this.#visit(neglected).turn > roundsMax * count;
     const promising = [...this.#backlogs].filter((partition) => !this.#asked.has(partition));
-    const oldest = takesTurns || isOverdue ? undefined : this.#least('writtenAtMs', promising);
+    const oldest = isOverdue ? undefined : this.#least('writtenAtMs', promising);
     const chosen = oldest ?? neglected;
     const visit = this.#visit(chosen);
     visit.turn = this.#turn;
@@ -57,8 +50,6 @@ export class Backlogs {
     this.#backlogs = new Set(partitions);
     this.#refreshedTurn = this.#turn;
     this.#refreshedMs = nowMs;
-    this.#isDiscovering = partitions.length > this.#peak;
-    this.#peak = Math.max(this.#peak, partitions.length);
   }
 
   served(partition: PartitionId, writtenAtMs: number, isEmptied: boolean): void {
@@ -73,10 +64,8 @@ export class Backlogs {
   }
 
   #mustRefresh(count: number, nowMs: number): boolean {
-    const { size } = this.#backlogs;
-    const turns = this.#turn - this.#refreshedTurn;
-    const isStale = turns > size && (this.#isDiscovering || nowMs - this.#refreshedMs >= refreshMs);
-    return size < count && (isStale || turns > roundsMax * count);
+    const isOverdue = this.#turn - this.#refreshedTurn > roundsMax * count;
+    return nowMs - this.#refreshedMs >= refreshMs || (isOverdue && this.#backlogs.size < count);
   }
 
   /** Among equal ones, returns the partition that has waited longest. */

@@ -2,6 +2,7 @@
 import { errorRow, manyMax } from '@tuplet/proto';
 import type { Cancel } from '../../base/environment.ts';
 import { originOf, type PartitionId } from '../../base/ids.ts';
+import type { BlockedResults } from '../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../schema/gen/log.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import { type Failure, isFailure } from '../router/failure.ts';
@@ -21,8 +22,8 @@ const lateMs = 1_000;
 interface FetcherHost {
   /** How many more jobs, or batches, the worker can run. */
   free(): number;
-  /** Whether the results of a job wait for room. */
-  lacksRoom(): boolean;
+  /** Undefined unless the results of a job wait for room. */
+  needsRoom(): BlockedResults | undefined;
   /** Gives the worker a job, or a batch. */
   assign(jobs: readonly ClaimedJob[]): void;
   /** Returns jobs to the space that the worker will not get. */
@@ -38,8 +39,8 @@ interface Take {
   readonly isOnlyPartition: boolean;
   /** Whether no other take can begin beside it. */
   readonly isExclusive: boolean;
-  /** Whether results waited for room when it began. */
-  readonly needsRoom: boolean;
+  /** Set if results waited for room when it began. */
+  readonly needsRoom: BlockedResults | undefined;
   readonly cancel: Cancel;
 }
 
@@ -82,8 +83,8 @@ export class Fetcher {
 
   /** Begins takes for the free slots. */
   fetch(): void {
-    // Such a take can leave ordinary jobs waiting.
-    for (const take of this.#takes) if (take.needsRoom && !this.#host.lacksRoom()) take.cancel();
+    // Such a take would get the newest job, and wait for every partition.
+    for (const take of this.#takes) if (take.needsRoom && !this.#host.needsRoom()) take.cancel();
     while (!this.#isBackingOff && this.#takes.size < takesMax) {
       let free = this.#host.free();
       for (const { max, isExclusive } of this.#takes) free -= isExclusive ? Infinity : max;
@@ -106,11 +107,9 @@ export class Fetcher {
     this.#layout = ports.spaces.partitions;
     this.#target ??= this.#context.target();
     const count = this.#target?.partitions.length ?? ports.spaces.partitions;
-    const takesTurns = this.#target?.template.ranked !== undefined;
     // The jobs that make room can be in any partition.
-    const needsRoom = this.#host.lacksRoom();
-    const partition =
-      count === 1 || needsRoom ? undefined : this.#backlogs.next(count, takesTurns, nowMs);
+    const needsRoom = this.#host.needsRoom();
+    const partition = count === 1 || needsRoom ? undefined : this.#backlogs.next(count, nowMs);
     // Several takes would share the jobs of a batch, or multiply the offers.
     const isExclusive = claim.batch !== undefined || (count > 1 && partition === undefined);
     const share = isExclusive ? free : this.#shareOf(free);
@@ -177,7 +176,7 @@ export class Fetcher {
     this.#missed(take);
   }
 
-  #found(take: Take, { tuples, declined }: Answer & { readonly kind: 'found' }): void {
+  #found(take: Take, { tuples, backlogs }: Answer & { readonly kind: 'found' }): void {
     const { session, sequence } = take.operation;
     this.#takes.delete(take);
     this.#sessions.taken(
@@ -189,15 +188,12 @@ export class Fetcher {
     const isEmptied = tuples.length < take.max;
     this.#hasOneBacklog = !isEmptied && take.isOnlyPartition;
     this.#backlogs.served(partition, writtenAtMs, isEmptied);
-    if (declined !== undefined) {
-      const backlogs = isEmptied ? declined : [...declined, partition];
-      this.#backlogs.refreshed(backlogs, this.#context.nowMs);
-    }
+    if (backlogs !== undefined) this.#backlogs.refreshed(backlogs, this.#context.nowMs);
     const jobs = tuples.map((stored): ClaimedJob => {
       return { tuple: stored.id, revision: stored.revision, session, sequence, stored };
     });
     // Semantics 10.4: the next take prefers jobs that make room.
-    if (this.#host.lacksRoom() && !take.needsRoom) this.#host.release(jobs);
+    if (this.#host.needsRoom() && !take.needsRoom) this.#host.release(jobs);
     else if (this.#context.options.claim.batch !== undefined) this.#collect(jobs);
     else {
       this.#host.release(jobs.splice(this.#host.free()));

@@ -3,6 +3,7 @@ import { durationMsMax, errorRow, limits, manyMax } from '@tuplet/proto';
 import { groupBy } from '../../base/group-by.ts';
 import { originOf } from '../../base/ids.ts';
 import { batchShrinking } from '../../core/partition/jobs/job-life.ts';
+import type { BlockedResults } from '../../schema/gen/coordination.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
 import { claimLost, type Failure, isFailure } from '../router/failure.ts';
 import {
@@ -63,6 +64,8 @@ export class Settlements {
   keptBytes = 0;
   /** False once the worker is ending. */
   waitsForRoom = true;
+  /** The last results that had no room. */
+  blockedResults: BlockedResults = { slots: [] };
   /** Whether the worker has let a job wait for tuples. */
   hasWaited = false;
   readonly #context: WorkerContext;
@@ -211,7 +214,11 @@ export class Settlements {
   #block({ report, job }: Settlement): void {
     if (job === undefined || report.item.outcome.kind === 'extend') return;
     job.roomDueMs = Infinity;
-    if (endsClaim(report.item.outcome)) this.#jobs.setState(job, 'blocked');
+    const { outcome } = report.item;
+    if (endsClaim(outcome)) this.#jobs.setState(job, 'blocked');
+    if (outcome.kind !== 'complete') return;
+    const results = outcome.changes.flatMap((change) => ('tuple' in change ? change.tuple : []));
+    this.blockedResults = { slots: this.#context.slotsOf(results.slice(0, manyMax)) };
   }
 
   /** Finds out why a claim has ended, or why its job was stopped. */

@@ -1,10 +1,10 @@
 /** What the parts of a worker share: its options, its calls to the router, and its stream. */
 import { errorRow } from '@tuplet/proto';
 import type { Cancel, Clock } from '../../base/environment.ts';
-import type { SpaceId } from '../../base/ids.ts';
+import type { Slot, SpaceId } from '../../base/ids.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
 import { type Failure, isFailure } from '../router/failure.ts';
-import type { Answer, Request } from '../router/request.ts';
+import type { Answer, Request, RequestedTuple } from '../router/request.ts';
 import type { SpaceDirectory, Target } from '../router/routing.ts';
 import type { ToWorker, WorkerOptions } from './messages.ts';
 
@@ -64,6 +64,13 @@ export class WorkerContext {
     if (isFailure(space)) return undefined;
     const target = space.target(this.options.template, 'template', true);
     return isFailure(target) ? undefined : target;
+  }
+
+  /** The slots of these tuples, without invalid ones. */
+  slotsOf(tuples: readonly RequestedTuple[]): Slot[] {
+    const space = this.ports.spaces.resolve(this.options.space);
+    const placed = isFailure(space) ? [] : tuples.map((tuple) => space.place(tuple, 'tuple'));
+    return [...new Set(placed.flatMap((each) => (isFailure(each) ? [] : each.tuple.slot)))];
   }
 
   /** Returns an error if the space was dropped since an earlier call, even if a new one has its name. */

@@ -78,7 +78,7 @@ export class Worker {
     this.#settlements = new Settlements(context, this.#sessions, this.#jobs, sizes);
     this.#fetcher = new Fetcher(context, this.#sessions, sizes, {
       free: () => (this.#state === 'working' && this.#unanswered < 2 ? this.#jobs.free : 0),
-      lacksRoom: () => this.#jobs.lacksRoom,
+      needsRoom: () => (this.#jobs.lacksRoom ? this.#settlements.blockedResults : undefined),
       assign: (jobs) => this.#assign(jobs),
       release: (jobs) => this.#settlements.release(jobs),
     });

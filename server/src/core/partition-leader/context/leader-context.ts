@@ -254,9 +254,11 @@ export class LeaderContext {
         if (answer.missing !== undefined || answer.isCut || answer.read) break;
         return { kind: 'found', call, partition, epoch, tuples: answer.tuples };
       case 'offer': {
-        const { operation, offer } = answer;
-        return { kind: 'offer', call, partition, epoch, operation, offer };
+        const { operation, offer, rank, isByAge } = answer;
+        return { kind: 'offer', call, partition, epoch, operation, offer, rank, isByAge };
       }
+      case 'pass':
+        return { kind: 'pass', call, partition, epoch, isByAge: answer.isByAge };
       case 'empty':
         return { kind: 'empty', call, partition, epoch };
       case 'done':

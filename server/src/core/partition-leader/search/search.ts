@@ -8,11 +8,10 @@ import {
   matching,
   numberAt,
   StoredTag,
-  type Value,
 } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
 import { ExactSum } from '../../../base/sum.ts';
-import type { Order, Position, SearchPlan } from '../../../schema/gen/coordination.ts';
+import type { Order, PartialSum, Position, SearchPlan } from '../../../schema/gen/coordination.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { comparePositions } from '../../partition/store/order.ts';
@@ -135,7 +134,7 @@ export class Search implements RowObserver {
   }
 
   /** The sum of the field `summed` in the matches. Call it like `rows`. `added` are tuples that are not stored. */
-  sum(added: readonly Uint8Array[] = []): Value {
+  sum(added: readonly Uint8Array[] = []): PartialSum {
     const { summed } = this.#query;
     const sum = new ExactSum();
     for (const tuple of added)
@@ -145,7 +144,7 @@ export class Search implements RowObserver {
     for (let row = 0; row < found.length; row += 1)
       if (found[row] === 1) sum.add(this.#numbers[row] ?? 0);
     for (const [row, number] of this.#largeNumbers) if (found[row] === 1) sum.add(number);
-    return sum.value;
+    return sum.part;
   }
 
   /**

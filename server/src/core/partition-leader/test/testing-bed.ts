@@ -77,6 +77,8 @@ export class TestingPartition {
   /** Proposed entries that are not applied yet, in log order. */
   pending: { readonly index: LogIndex; readonly entry: Entry; readonly settle?: Settle }[] = [];
   readonly said: { readonly to: RouterId; readonly message: FromLeader }[] = [];
+  /** PASS only makes a router faster, so it is not in `said`. */
+  readonly passes: typeof this.said = [];
   readonly between: { readonly to: PartitionId; readonly message: BetweenLeaders }[] = [];
   /** Requests to confirm the leadership that are waiting, if `holdsConfirmations` is set (L2). */
   readonly confirmations: (() => void)[] = [];
@@ -236,7 +238,8 @@ export class TestingPartition {
         });
         return index;
       },
-      send: (to, message) => this.said.push({ to, message }),
+      send: (to, message) =>
+        (message.kind === 'pass' ? this.passes : this.said).push({ to, message }),
       sendLeader: (to, message) => this.between.push({ to, message }),
       full: () => this.full,
       usedReserveBytes: () => this.usedReserveBytes,

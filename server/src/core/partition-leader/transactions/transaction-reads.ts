@@ -1,7 +1,6 @@
 /** Answers the reads of a transaction as if its changes were made, and remembers what each one depends on. */
 import {
   countersPerPartition,
-  encodeValue,
   FieldOffsets,
   hash32,
   manyMax,
@@ -248,7 +247,7 @@ export class TransactionReads {
     const query = { space, template, summed, states: untakenStates, max: Number.POSITIVE_INFINITY };
     this.#search(call, plan, query, (search) => {
       const own = changedMatches(plan, template).map(bytesOf);
-      const sum = summed && encodeValue(search.sum(own));
+      const sum = summed && search.sum(own);
       this.#answer(call, matchesOf(template), {
         kind: 'counted',
         count: search.count + own.length,

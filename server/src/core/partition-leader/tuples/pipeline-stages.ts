@@ -85,12 +85,13 @@ export class LaterStages {
    * With `canWait`, empty if only other partitions can have results for it.
    */
   choose(query: Query, canWait: boolean): readonly TupleId[] | undefined {
+    // This is the worker's last chance, so it must not depend on what this leader has seen.
+    if (query.needsRoom) return this.#finder.newest(query, 0);
     const pipelines = this.#spaces.get(query.space);
     const { claim, template } = query;
     if (pipelines === undefined || claim === undefined) return undefined;
     const { ports, state, limits } = this.#context;
-    // This node can learn later than the worker that there is no room.
-    if (!query.needsRoom && !ports.exceedsQuota(query.space)) {
+    if (!ports.exceedsQuota(query.space)) {
       if (ports.full() === undefined) {
         pipelines.counter = state.tupleCounter;
         return undefined;

@@ -1,11 +1,4 @@
-import {
-  encodeValue,
-  FieldOffsets,
-  hash32,
-  matching,
-  type Run,
-  type Template,
-} from '@tuplet/proto';
+import { FieldOffsets, hash32, matching, type Run, type Template } from '@tuplet/proto';
 import type { CallId, RouterId, TupleId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
 import type { Answer, Count, Get, Query, Read } from '../../../schema/gen/coordination.ts';
@@ -196,7 +189,7 @@ export class Reads implements RowObserver {
     });
     const say = (): void => {
       const { count, plan } = search;
-      const sum = summed && encodeValue(search.sum());
+      const sum = summed && search.sum();
       this.#confirmed(from, call, {
         kind: 'counted',
         count,

@@ -12,7 +12,7 @@
  */
 
 import { FieldOffsets, limits, manyMax, matching, matchTuple, type Template } from '@tuplet/proto';
-import { assert } from '../../../base/assert.ts';
+import { assert, present } from '../../../base/assert.ts';
 import type {
   CallId,
   RouterId,
@@ -43,6 +43,7 @@ import { Search } from '../search/search.ts';
 import { WaitingIndex } from '../search/waiting-index.ts';
 import { Finder, type Found } from './finder.ts';
 import { LaterStages } from './pipeline-stages.ts';
+import { isByAge, rankOf } from './rank.ts';
 import { nextStates, noTuples, Waiter, type WaiterState, Waiters } from './waiter.ts';
 
 /**
@@ -56,12 +57,6 @@ const offerLapseMs = 200;
  * least this long, in ms. More than a round trip.
  */
 const laterStagesMs = 10;
-
-/**
- * The same for a worker whose results wait for room. It gets only one more job, and stops if that one needs room too. So
- * this must outlast a busy node, and an election.
- */
-const roomStagesMs = 15_000;
 
 /**
  * A take without a wait waits up to this many ms for the receipt of a job that holds others back. Its client
@@ -100,7 +95,7 @@ export class Takes {
    * those with several queues.
    */
   readonly #byQueue = new Map<Queue | undefined, Set<Waiter>>();
-  /** Takes in state `paused` that wait for later stages. */
+  /** Takes in state `paused` that wait for `laterStagesMs`. */
   readonly #held = new Set<Waiter>();
   // Invariant: sorted by time. Contains the offers of this epoch, including some that have ended.
   #offers: Offer[] = [];
@@ -347,7 +342,8 @@ export class Takes {
   /** Call it at each tick. W3: ends offers that were not accepted in time. */
   tick(): void {
     this.stages.tick();
-    for (const waiter of [...this.#held]) this.#match(waiter);
+    for (const waiter of this.#held)
+      if (waiter.heldUntilMs <= this.#context.nowMs) this.#match(waiter);
     let over = 0;
     for (const offer of this.#offers) {
       const { waiter, endMs } = offer;
@@ -500,13 +496,12 @@ export class Takes {
   #serve(waiter: Waiter, found: Found): void {
     if (found.isEnough) {
       const { query } = waiter;
-      const { nowMs } = this.#context;
-      const endMs = waiter.heldUntilMs || nowMs + (query.needsRoom ? roomStagesMs : laterStagesMs);
-      const later = this.stages.choose(query, !waiter.isDirect && nowMs < endMs);
+      const later = this.stages.choose(query, !waiter.isDirect && waiter.heldUntilMs === 0);
       if (later?.length === 0) {
         this.#enter(waiter, 'paused');
-        waiter.heldUntilMs = endMs;
+        waiter.heldUntilMs = this.#context.nowMs + laterStagesMs;
         this.#held.add(waiter);
+        this.#pass(waiter);
         return;
       }
       this.#give(waiter, later ?? found.tuples);
@@ -514,6 +509,8 @@ export class Takes {
     }
     this.#enter(waiter, 'waiting');
     waiter.lacking = waiter.query.min - found.tuples.length;
+    // A queue that is still being built may have the most urgent job.
+    if (!found.isPending) this.#pass(waiter);
     this.#sayEmpty(waiter, found);
   }
 
@@ -563,6 +560,8 @@ export class Takes {
       this.#hand(waiter, tuples);
       return;
     }
+    const { query } = waiter;
+    const rank = rankOf(this.#context, query, present(tuples[0], 'an offer must have a tuple'));
     this.#enter(waiter, 'offered', tuples);
     this.#offerCount += 1;
     waiter.offer = this.#offerCount;
@@ -573,7 +572,20 @@ export class Takes {
     });
     const { session, sequence, lowWatermark } = waiter.operation;
     const operation = { kind: 'session', session, sequence, lowWatermark } as const;
-    this.#answer(waiter, { kind: 'offer', operation, offer: waiter.offer });
+    this.#answer(waiter, {
+      kind: 'offer',
+      operation,
+      offer: waiter.offer,
+      rank,
+      isByAge: isByAge(this.#context, query),
+    });
+  }
+
+  /** C6: tells the router once that it need not wait for an offer. */
+  #pass(waiter: Waiter): void {
+    if (waiter.isDirect || waiter.hasPassed) return;
+    waiter.hasPassed = true;
+    this.#answer(waiter, { kind: 'pass', isByAge: isByAge(this.#context, waiter.query) });
   }
 
   /** E1: logs the hand-over. */

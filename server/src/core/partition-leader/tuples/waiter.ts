@@ -73,6 +73,8 @@ export class Waiter extends WaitingCall {
   /** Whether it waits for jobs of queues, and their queue if there is only one. */
   hasQueue = false;
   queue: Queue | undefined = undefined;
+  /** C6: whether PASS was sent. */
+  hasPassed = false;
   /** W2: whether EMPTY was sent. */
   isTold = false;
   /** Whether the take must end without a tuple, unless one is already on its way. */

@@ -13,6 +13,7 @@ import {
   fieldPaths,
   floatOf,
   isProblem,
+  keyOf,
   type MatcherSpec,
   parseFieldPath,
   type Template,
@@ -34,6 +35,7 @@ import type {
   TimestampMs,
   TupleId,
 } from '../../../base/ids.ts';
+import { ExactSum } from '../../../base/sum.ts';
 import type {
   Answer,
   BetweenLeaders,
@@ -514,7 +516,21 @@ const split = (prng: Prng): Split => ({
 export const answers: Makers<Answer> = {
   moved: (prng) => ({ kind: 'moved', child: anyPartition(prng) }),
   definitions: (prng) => ({ kind: 'definitions', definitions: several(prng, 0, definition) }),
-  offer: (prng) => ({ kind: 'offer', operation: session(prng), offer: wide(prng) }),
+  offer: (prng) => ({
+    kind: 'offer',
+    operation: session(prng),
+    offer: wide(prng),
+    rank: {
+      alternative: prng.below(9),
+      key: keyOf(prng.below(99)),
+      ...(flag(prng) && {
+        turn: { slot: prng.below(4_096) as Slot, load: prng.below(9), waitedMs: orZero(prng) },
+      }),
+      writtenAtMs: orZero(prng),
+    },
+    isByAge: flag(prng),
+  }),
+  pass: (prng) => ({ kind: 'pass', isByAge: flag(prng) }),
   result: (prng) => ({
     kind: 'result',
     result: prng.pick(Object.values<(prng: Prng) => Result>(results))(prng),
@@ -540,7 +556,7 @@ export const answers: Makers<Answer> = {
   counted: (prng) => ({
     kind: 'counted',
     count: orZero(prng),
-    ...(flag(prng) && { sum: encodeValue(prng.below(99)) }),
+    ...(flag(prng) && { sum: new ExactSum().part }),
   }),
   'session-opened': (prng) => ({
     kind: 'session-opened',

@@ -153,8 +153,8 @@ export function queryAfter(query: Query, ms: number): Query {
 }
 
 /** Converts the stored result of a take into an answer. */
-export function takenAnswer(result: Result, declined?: readonly PartitionId[]): Answer {
+export function takenAnswer(result: Result, backlogs?: readonly PartitionId[]): Answer {
   if (result.kind !== 'handed') return identityReused;
   const found = { kind: 'found', tuples: result.tuples, delivery: undefined } as const;
-  return declined === undefined ? found : { ...found, declined };
+  return backlogs === undefined ? found : { ...found, backlogs };
 }

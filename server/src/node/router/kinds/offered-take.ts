@@ -1,10 +1,13 @@
 import { present } from '../../../base/assert.ts';
+import type { Cancel } from '../../../base/environment.ts';
 import type { CallId, PartitionId, Term } from '../../../base/ids.ts';
-import type { FromLeader, Query } from '../../../schema/gen/coordination.ts';
+import type { FromLeader, Query, Rank } from '../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
+import type { Result } from '../../../schema/gen/results.ts';
 import type { Call, CallPorts } from '../call.ts';
 import { type Failure, noLeader, outcomeUnknown, rejectedBy, stopped } from '../failure.ts';
 import type { Answer } from '../request.ts';
+import { compareRanks } from './compare-ranks.ts';
 import { queryAfter, type Taking, takenAnswer } from './direct-take.ts';
 
 // A waiting call stores one number per partition. To save memory, the number contains these bits.
@@ -12,16 +15,21 @@ import { queryAfter, type Taking, takenAnswer } from './direct-take.ts';
 const empty = 1;
 /** C1: its offer was declined, so the take must register there again. */
 const declined = 2;
+/** C6: it has neither made an offer nor passed. */
+const asked = 4;
 
-/** An offer that the take has accepted. */
-interface Acceptance {
+/** How long the first offer waits for those of other partitions, in ms. It lapses after twice this time (W3). */
+const compareMsMax = 100;
+
+interface Offer {
   readonly partition: PartitionId;
   readonly epoch: Term;
   readonly offer: number;
+  readonly rank: Rank;
 }
 
 /**
- * A take whose match can be in several partitions: chooses one of their offers, and decides when
+ * A take whose match can be in several partitions: chooses the best of their offers, and decides when
  * nothing was found. It accepts one offer at a time (protocol C).
  */
 export class OfferedTake implements Call {
@@ -36,8 +44,13 @@ export class OfferedTake implements Call {
   /** The state bits of each partition. */
   readonly #bits: number[];
   readonly #beganMs: number;
+  /** C6: the best offer so far, while other partitions may have better ones. */
+  #best: Offer | undefined;
+  #cancelTimer: Cancel | undefined;
   /** C3: the only acceptance in flight. */
-  #acceptance: Acceptance | undefined;
+  #acceptance: Offer | undefined;
+  /** X4: whether all partitions give the take their oldest matches. */
+  #isByAge = true;
   #isWaitEnded: boolean;
   #isCancelled = false;
   /** A rejection that arrived while an acceptance was in flight. */
@@ -51,7 +64,7 @@ export class OfferedTake implements Call {
     this.query = taking.query;
     this.#partitions = partitions;
     this.#epochs = partitions.map((each) => ports.epochOf(each));
-    this.#bits = partitions.map(() => 0);
+    this.#bits = partitions.map(() => asked);
     // V8 stores whole numbers in less memory.
     this.#beganMs = Math.floor(ports.nowMs());
     this.#isWaitEnded = !taking.waits;
@@ -65,16 +78,18 @@ export class OfferedTake implements Call {
     const at = this.#partitions.indexOf(message.partition);
     if (at < 0) return;
     switch (message.kind) {
-      case 'result': {
-        const others = this.#partitions.filter((_, each) => this.#is(each, declined));
-        this.#finish(takenAnswer(message.result, others));
+      case 'result':
+        this.#finish(takenAnswer(message.result, this.#backlogs(at, message.result)));
         return;
-      }
       case 'stop':
         this.#finish(stopped(message.why, message.partition));
         return;
       case 'offer':
-        this.#offer(at, message);
+        this.#offer(message);
+        this.#answered(at, message);
+        return;
+      case 'pass':
+        this.#answered(at, message);
         return;
       case 'miss':
         this.#miss(at, message);
@@ -103,17 +118,22 @@ export class OfferedTake implements Call {
     const at = this.#partitions.indexOf(partition);
     if (at < 0 || epoch <= (this.#epochs[at] ?? 0)) return;
     this.#epochs[at] = epoch;
-    this.#send(at);
+    // The offer has ended with its leadership, and those that it has beaten are declined.
+    if (this.#best?.partition === partition) this.#accept();
+    else this.#send(at);
   }
 
   linkBroken(partition: PartitionId): void {
     const at = this.#partitions.indexOf(partition);
-    if (at >= 0) this.#epochs[at] = undefined;
+    if (at < 0) return;
+    this.#epochs[at] = undefined;
+    this.#choose();
   }
 
   endWait(): void {
     if (this.#isWaitEnded) return;
     this.#isWaitEnded = true;
+    this.#accept();
     const [call, operation] = [this.#number, this.#operation];
     for (const [at, partition] of this.#partitions.entries())
       if (this.#epochs[at] !== undefined)
@@ -141,6 +161,8 @@ export class OfferedTake implements Call {
    * when the client closes the take.
    */
   abandon(): void {
+    this.#best = undefined;
+    this.#cancelTimer?.();
     for (const partition of this.#partitions) {
       const operation = this.#operation;
       this.#ports.send(partition, { kind: 'withdraw', call: this.#number, operation });
@@ -148,16 +170,65 @@ export class OfferedTake implements Call {
   }
 
   /** C2: answers every offer. After the end of the call, the router answers them. */
-  #offer(at: number, { partition, epoch, offer }: Acceptance): void {
-    if (this.#acceptance === undefined) {
-      this.#acceptance = { partition, epoch, offer };
-      this.#send(at);
-      return;
+  #offer(offer: Offer): void {
+    const best = this.#best;
+    if (this.#acceptance !== undefined || (best && !this.#isBetter(offer, best)))
+      this.#decline(offer);
+    else {
+      if (best !== undefined) this.#decline(best);
+      this.#best = offer;
     }
-    this.#mark(at, declined);
-    const operation = this.#operation;
-    const call = this.#number;
+  }
+
+  /** Between equal offers, the takes of a session alternate. Otherwise the nearest partition would always win. */
+  #isBetter(one: Offer, other: Offer): boolean {
+    const turnOf = ({ partition }: Offer): number =>
+      (this.#partitions.indexOf(partition) + this.#operation.sequence) % this.#partitions.length;
+    return (compareRanks(one.rank, other.rank, this.query) || turnOf(one) - turnOf(other)) < 0;
+  }
+
+  #decline({ partition, epoch, offer }: Offer): void {
+    this.#mark(this.#partitions.indexOf(partition), declined);
+    const [call, operation] = [this.#number, this.#operation];
     this.#ports.send(partition, { kind: 'decline', call, operation, epoch, offer });
+  }
+
+  #answered(at: number, { isByAge }: { readonly isByAge: boolean }): void {
+    this.#isByAge &&= isByAge;
+    this.#unmark(at, asked);
+    this.#choose();
+  }
+
+  /**
+   * C6: accepts the best offer when no other is expected. A worker that needs room waits for all partitions, because it
+   * stops if it gets the wrong job.
+   */
+  #choose(): void {
+    if (this.#best === undefined) return;
+    const { needsRoom } = this.query;
+    const isExpected = (epoch: Term | undefined, at: number): boolean =>
+      this.#is(at, asked) && (epoch !== undefined || needsRoom !== undefined);
+    if (!this.#epochs.some(isExpected)) this.#accept();
+    else if (!needsRoom)
+      this.#cancelTimer ??= this.#ports.after(compareMsMax, () => this.#accept());
+  }
+
+  /** Does nothing without an offer. */
+  #accept(): void {
+    const best = this.#best;
+    if (best === undefined) return;
+    this.#cancelTimer?.();
+    this.#cancelTimer = undefined;
+    this.#best = undefined;
+    this.#acceptance = best;
+    this.#send(this.#partitions.indexOf(best.partition));
+  }
+
+  /** X4: the partitions that have more tuples, after the one at `winner` has handed over these. */
+  #backlogs(winner: number, result: Result): readonly PartitionId[] {
+    if (!this.#isByAge) return [];
+    const isFilled = result.kind === 'handed' && result.tuples.length === this.query.max;
+    return this.#partitions.filter((_, at) => (at === winner ? isFilled : this.#is(at, declined)));
   }
 
   /** C1, C3: handles MISS. It counts only for the offer that is being accepted. */
@@ -194,6 +265,10 @@ export class OfferedTake implements Call {
     this.#bits[at] = (this.#bits[at] ?? 0) | bit;
   }
 
+  #unmark(at: number, bit: number): void {
+    this.#bits[at] = (this.#bits[at] ?? 0) & ~bit;
+  }
+
   /** Sends the message that the partition must get next: TAKE or ACCEPT (C1, C3). */
   #send(at: number): void {
     const to = this.#partitions[at];
@@ -211,7 +286,8 @@ export class OfferedTake implements Call {
       });
       return;
     }
-    this.#bits[at] = (this.#bits[at] ?? 0) & ~declined;
+    this.#unmark(at, declined);
+    this.#mark(at, asked);
     const query = queryAfter(this.query, this.#ports.nowMs() - this.#beganMs);
     this.#ports.send(to, {
       kind: 'take',

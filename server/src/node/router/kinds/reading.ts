@@ -1,14 +1,5 @@
 /** Reads and counts in one or more partitions, and decides when their answers are complete. */
-import {
-  decodeValue,
-  encodeValue,
-  FieldOffsets,
-  locate,
-  located,
-  manyMax,
-  numberOf,
-  StoredTag,
-} from '@tuplet/proto';
+import { encodeValue, FieldOffsets, locate, located, manyMax, StoredTag } from '@tuplet/proto';
 import type { CallId, PartitionId, TupleId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
 import { ExactSum } from '../../../base/sum.ts';
@@ -284,7 +275,7 @@ export class CountCall extends SearchCall {
     const { partition, count, plan, sum } = message;
     this.#count += count;
     if (sum !== undefined) {
-      this.#sum.addSum(numberOf(decodeValue(sum)) ?? 0);
+      this.#sum.addPart(sum);
       return { kind: 'aggregated', value: encodeValue(this.#sum.value) };
     }
     if (this.#request.explains !== true) return { kind: 'counted', count: this.#count };

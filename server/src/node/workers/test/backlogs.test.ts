@@ -10,7 +10,7 @@ function nextTwo(isEmptied: boolean): unknown[] {
   backlogs.refreshed([older, newer], 0);
   backlogs.served(older, 100, isEmptied);
   backlogs.served(newer, 200, isEmptied);
-  return [backlogs.next(2, false, 0), backlogs.next(2, false, 0)];
+  return [backlogs.next(2, 0), backlogs.next(2, 0)];
 }
 
 test('X4: all takes ask the partition with the oldest backlog', (t) => {

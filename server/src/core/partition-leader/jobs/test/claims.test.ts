@@ -26,7 +26,6 @@ import {
   put,
   query,
   read,
-  register,
   type TestingPartition,
   take,
   template,
@@ -514,24 +513,14 @@ test('when half of the reserve is used, a worker for two stages gets the newest 
   t.deepEqual([next(), next(), next()].map(fields), ['job,part,3', 'job,part,2', 'job,split,3']);
 });
 
-test('a worker that needs room waits for the results of other partitions, but not forever [10.4]', (t) => {
+test('a worker that needs room gets the newest job, even from a leader that has seen no results [10.4]', (t) => {
   const group = newGroup();
   const session = withSession(group);
-  const both = template('job', any, any);
-  put(group, ...[1, 2].map((n) => newTuple('job', 'split', n)));
-  claim(group, session, 1, both);
-  const job = claimed(group);
-  group.full = 'memory';
-  group.usedReserveBytes = limits.workReserveBytes;
-  settle(group, job, complete(...[1, 2, 3].map((n) => newTuple('job', 'part', n))));
-  // The results may as well have been rejected by a node that is fuller than this one.
-  group.usedReserveBytes = 0;
-  const asked = query(both, { claim: options, needsRoom: true });
-  group.receive(1, register(group, operation(session, 2), both, { query: asked }));
-  group.pass(5_000);
-  t.deepEqual(group.take('offer'), []);
-  group.pass(10_100);
-  t.is(group.take('offer').length, 1);
+  put(group, newTuple('job', 'split'), newTuple('job', 'part'));
+  const asked = query(job, { claim: options, needsRoom: { slots: [] } });
+  group.receive(1, take(group, operation(session, 1), job, { query: asked }));
+  group.settle();
+  t.deepEqual(decodeTuple(claimed(group).bytes), ['job', 'part']);
 });
 
 test('on a full node, a step can grow its tuple, and other puts cannot [10.4]', (t) => {

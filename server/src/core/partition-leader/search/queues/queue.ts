@@ -47,6 +47,8 @@ export class Key {
    * queueing (Golestani 1994).
    */
   turn = 0;
+  /** When its last job began, or it got its first one. Unlike `turn`, other partitions can compare it. */
+  servedAtMs = 0;
 
   constructor(queue: Queue, hash: number, number: number, weight: number) {
     this.queue = queue;
@@ -235,10 +237,14 @@ export class Queue {
     if (to === 'reserved') key.turn = Math.max(key.turn, this.#virtualTime) + step;
     // No take has got the job, for example because an offer was declined.
     else if (from === 'reserved' && to === 'waiting') key.turn -= step;
-    else if (from === 'reserved') this.#virtualTime = Math.max(this.#virtualTime, key.turn - step);
-    // A key must not save up turns while it has no jobs.
-    else if (to === 'waiting' && key.waiting === 1)
+    else if (from === 'reserved') {
+      this.#virtualTime = Math.max(this.#virtualTime, key.turn - step);
+      key.servedAtMs = this.#host.timestampMs();
+    } else if (to === 'waiting' && key.waiting === 1) {
+      // A key must not save up turns while it has no jobs.
       key.turn = Math.max(key.turn, this.#virtualTime + step);
+      key.servedAtMs ||= this.#host.timestampMs();
+    }
   }
 
   #withdraw(key: Key): void {

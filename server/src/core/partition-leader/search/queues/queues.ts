@@ -16,7 +16,7 @@ import { rowBytes } from '../comparison-budget.ts';
 import { tagKeys } from '../conditions.ts';
 import type { TupleMatcher } from '../tuple-matcher.ts';
 import { JobColumns, type Status } from './job-columns.ts';
-import { Queue, type QueueHost } from './queue.ts';
+import { type Key, Queue, type QueueHost } from './queue.ts';
 import { QueueIndex } from './queue-index.ts';
 import type { DefinitionSource } from './queued-definitions.ts';
 import { QueuedDefinitions } from './queued-definitions.ts';
@@ -137,6 +137,12 @@ export class Queues implements RowObserver {
 
   priority(row: Row): number {
     return this.#columns.key(row) === undefined ? 0 : this.#columns.priority(row);
+  }
+
+  /** The key of a job whose definition is fair. Otherwise undefined. */
+  fairKey(row: Row): Key | undefined {
+    const key = this.#columns.key(row);
+    return key?.queue.definition.isFair ? key : undefined;
   }
 
   /** Undefined if no match can be in a queue. */

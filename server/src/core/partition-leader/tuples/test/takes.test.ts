@@ -77,6 +77,18 @@ test('W1: an offer locks its tuple, and the next waiter gets the next tuple', (t
   t.is(group.leader?.stats().offers, 2);
 });
 
+test('C6: a partition without an offer passes once, unless the take is direct', (t) => {
+  const { group, op } = offered();
+  const other = operation(op.session, 2);
+  group.receive(2, register(group, other, job));
+  group.receive(2, { kind: 'end-wait', call: 2, operation: other, cancelled: false });
+  group.receive(3, take(group, operation(op.session, 3), job));
+  t.deepEqual(
+    group.passes.map(({ to }) => to),
+    [2],
+  );
+});
+
 test('W1: waiters are served in order of arrival, direct or not [3.26]', (t) => {
   const group = newGroup();
   const session = withSession(group);

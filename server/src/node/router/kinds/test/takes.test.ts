@@ -1,12 +1,18 @@
+import { keyOf } from '@tuplet/proto';
 import test from 'ava';
-import type { PartitionId, Term } from '../../../../base/ids.ts';
+import type { PartitionId, Slot, Term } from '../../../../base/ids.ts';
 import {
   any,
   operation,
   query,
   template,
 } from '../../../../core/partition-leader/test/testing-bed.ts';
-import type { Answer as LeaderAnswer, ToLeader } from '../../../../schema/gen/coordination.ts';
+import type {
+  Answer as LeaderAnswer,
+  Query,
+  Rank,
+  ToLeader,
+} from '../../../../schema/gen/coordination.ts';
 import type { Result } from '../../../../schema/gen/results.ts';
 import { takeCall } from '../../calls.ts';
 import type { Answer } from '../../request.ts';
@@ -31,14 +37,25 @@ interface Caller {
   told(): (string | number | undefined)[];
 }
 
-function begin(partitions: readonly PartitionId[], isLed = true): Caller {
+function begin(
+  partitions: readonly PartitionId[],
+  isLed = true,
+  more: Partial<Query> = {},
+): Caller {
   let nowMs = 0;
+  let timer: { readonly dueMs: number; run(): void } | undefined;
   const matching = template('job', any);
   const ports = {
     send: (to: PartitionId, message: ToLeader) => caller.sent.push({ to, message }),
     answer: (_: number, answer: Answer) => caller.answers.push(answer),
     epochOf: () => (isLed ? epoch : undefined),
     afterSplit: () => undefined,
+    after: (delayMs: number, run: () => void) => {
+      timer = { dueMs: nowMs + delayMs, run };
+      return () => {
+        timer = undefined;
+      };
+    },
     nowMs: () => nowMs,
     ageOfNow: () => nowMs,
   };
@@ -46,13 +63,14 @@ function begin(partitions: readonly PartitionId[], isLed = true): Caller {
     take: takeCall(ports, 3, {
       operation: operation(session, 1),
       partitions,
-      query: query(matching),
+      query: query(matching, more),
       waits: true,
     }),
     sent: [],
     answers: [],
     pass: (ms) => {
       nowMs += ms;
+      if (timer !== undefined && timer.dueMs <= nowMs) timer.run();
     },
     kinds: () => caller.sent.splice(0).map(({ to, message }) => `${message.kind} ${to}`),
     told: () =>
@@ -76,9 +94,88 @@ function receive(
   take.receive({ ...answer, call: 3, partition: from, epoch: of });
 }
 
-function offer(caller: Caller, from: PartitionId, n: number, of: Term = epoch): void {
-  receive(caller, from, { kind: 'offer', operation: operation(session, 1), offer: n }, of);
+function rankedOffer(caller: Caller, from: PartitionId, n: number, more: Partial<Rank> = {}): void {
+  const rank = { alternative: 0, key: keyOf(0), writtenAtMs: 50, ...more };
+  receive(caller, from, {
+    kind: 'offer',
+    operation: operation(session, 1),
+    offer: n,
+    rank,
+    isByAge: true,
+  });
 }
+
+/** The other partition passes. */
+function offer(caller: Caller, from: PartitionId, n: number): void {
+  receive(caller, from === one ? two : one, { kind: 'pass', isByAge: true });
+  rankedOffer(caller, from, n);
+}
+
+test('C6: a take accepts the best offer, whichever comes first [3.24]', (t) => {
+  const turn = (load: number, waitedMs: number, slot = 1) => ({
+    turn: { slot: slot as Slot, load, waitedMs },
+  });
+  const pairs: readonly (readonly [
+    better: Partial<Rank>,
+    worse: Partial<Rank>,
+    Partial<Query>?,
+  ])[] = [
+    [{ writtenAtMs: 49 }, {}],
+    [{ key: keyOf(0.5), writtenAtMs: 51 }, {}],
+    [{}, { key: keyOf(9), alternative: 1 }],
+    [{ ...turn(0, 0), writtenAtMs: 51 }, turn(1, 9)],
+    [{ ...turn(1, 9), writtenAtMs: 51 }, turn(1, 8)],
+    [{ ...turn(1, 0, 2), writtenAtMs: 49 }, turn(0, 9)],
+    [{ writtenAtMs: 51 }, { key: keyOf(9) }, { needsRoom: { slots: [] } }],
+    [{}, { alternative: 1, writtenAtMs: 51 }, { needsRoom: { slots: [] } }],
+  ];
+  for (const [better, worse, more] of pairs)
+    for (const order of [
+      [one, two],
+      [two, one],
+    ]) {
+      const caller = begin([one, two], true, more);
+      caller.kinds();
+      for (const from of order) rankedOffer(caller, from, 7, from === one ? better : worse);
+      t.deepEqual(caller.kinds(), ['decline 2', 'accept 1']);
+    }
+});
+
+test('C6: a silent partition delays an offer for 100 ms, but not beyond the wait or a broken link', (t) => {
+  const ends = [
+    (caller: Caller) => caller.pass(1),
+    (caller: Caller) => caller.take.endWait(),
+    (caller: Caller) => caller.take.linkBroken(two),
+  ];
+  for (const end of ends) {
+    const caller = unpinned();
+    caller.kinds();
+    rankedOffer(caller, one, 7);
+    caller.pass(99);
+    t.deepEqual(caller.kinds(), []);
+    end(caller);
+    t.is(caller.kinds()[0], 'accept 1');
+  }
+});
+
+test('C6: a worker that needs room waits for every partition [10.4]', (t) => {
+  const caller = begin([one, two], true, { needsRoom: { slots: [] } });
+  rankedOffer(caller, one, 7);
+  caller.take.linkBroken(two);
+  caller.pass(60_000);
+  caller.take.newEpoch(two, 6 as Term);
+  rankedOffer(caller, two, 7, { writtenAtMs: 51 });
+  t.deepEqual(caller.kinds(), ['take 1', 'take 2', 'take 2', 'decline 1', 'accept 2']);
+});
+
+test('C6: a take that has ended accepts no offer', (t) => {
+  const caller = unpinned();
+  rankedOffer(caller, one, 7);
+  caller.take.cancel();
+  caller.kinds();
+  caller.pass(100);
+  t.deepEqual([caller.kinds(), caller.answers], [[], [cancelled]]);
+});
 
 test('C1, C2: a take goes to every partition, accepts one offer, and declines the others', (t) => {
   const caller = unpinned();
@@ -185,7 +282,7 @@ test('C5: a cancel is answered at once while waiting, and after MISS while accep
   offer(late, one, 7);
   late.take.cancel();
   receive(late, one, { kind: 'result', result });
-  t.deepEqual(late.answers, [{ ...found, declined: [] }]);
+  t.deepEqual(late.answers, [{ ...found, backlogs: [] }]);
 });
 
 test('C5: STOP ends the take, and the other partitions are notified', (t) => {

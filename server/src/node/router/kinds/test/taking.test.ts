@@ -70,6 +70,20 @@ test('3.20 a waiting take is answered within 50 ms after its wait', (t) => {
   t.is(bench.router.openCalls, 0);
 });
 
+const offer = {
+  kind: 'offer',
+  operation: operation(),
+  offer: 1,
+  rank: { alternative: 0, key: new Uint8Array(), writtenAtMs: 0 },
+  isByAge: true,
+} as const;
+
+/** One of the four partitions makes an offer, and the others pass. */
+function offerAlone(bench: RouterBench, call: ToLeader, partition: number): void {
+  for (const each of [1, 2, 3, 4])
+    bench.reply(call, each, each === partition ? offer : { kind: 'pass', isByAge: true });
+}
+
 test('C2 an unpinned take accepts one offer and declines the others', (t) => {
   const bench = new RouterBench();
   const { answers } = bench.call(take({ template: template(any, any) }));
@@ -79,8 +93,7 @@ test('C2 an unpinned take accepts one offer and declines the others', (t) => {
     ['take', 'take', 'take', 'take'],
   );
   const call = registered[0]?.message as ToLeader;
-  const offer = { kind: 'offer', operation: operation(), offer: 1 } as const;
-  bench.reply(call, 2, offer);
+  offerAlone(bench, call, 2);
   t.is(bench.one('accept').to as number, 2);
   bench.reply(call, 3, offer);
   t.is(bench.one('decline').to as number, 3);
@@ -95,8 +108,7 @@ test('C5 a take that is abandoned while accepting removes its waiters, and ignor
   const bench = new RouterBench();
   const { number, answers } = bench.call(take({ template: template(any, any) }));
   const call = bench.sent()[0]?.message as ToLeader;
-  const offer = { kind: 'offer', operation: operation(), offer: 1 } as const;
-  bench.reply(call, 2, offer);
+  offerAlone(bench, call, 2);
   t.is(bench.one('accept').to as number, 2);
   bench.router.abandon(number);
   t.deepEqual(
@@ -402,12 +414,12 @@ test('a take whose space is dropped while it accepts still gets its tuple', (t) 
   const bench = new RouterBench();
   const { answers } = bench.call(take({ template: template(any, 1) }));
   const call = bench.sent()[0]?.message as ToLeader;
-  bench.reply(call, 1, { kind: 'offer', operation: operation(), offer: 1 });
+  offerAlone(bench, call, 1);
   t.is(bench.one('accept').to as number, 1);
   bench.drop('jobs');
   t.deepEqual(answers, []);
   bench.reply(call, 1, { kind: 'result', result: handed });
-  t.deepEqual(answers, [{ kind: 'found', tuples, delivery: undefined, declined: [] }]);
+  t.deepEqual(answers, [{ kind: 'found', tuples, delivery: undefined, backlogs: [1] }]);
 });
 
 test('a waiting take ends when its space is dropped, and its waiters are removed', (t) => {

@@ -1,0 +1,16 @@
+/** The order of a take across partitions (semantics 3.24). Leaders rank their offers, and the router compares them. */
+import { compareBytes } from '@tuplet/proto';
+import type { Query, Rank } from '../../../schema/gen/coordination.ts';
+
+/** Negative if the take must get the tuple of `one` first. */
+export function compareRanks(one: Rank, other: Rank, { order, needsRoom }: Query): number {
+  const age = one.writtenAtMs - other.writtenAtMs;
+  // Semantics 10.4: the later stages of a pipeline are newer.
+  if (needsRoom) return one.alternative - other.alternative || -age;
+  const key = compareBytes(one.key, 0, one.key.length, other.key, 0, other.key.length);
+  const isDescending = order === undefined || order.isDescending;
+  const urgency = one.alternative - other.alternative || (isDescending ? -key : key);
+  if (urgency !== 0) return urgency;
+  if (one.turn === undefined || one.turn.slot !== other.turn?.slot) return age;
+  return one.turn.load - other.turn.load || other.turn.waitedMs - one.turn.waitedMs;
+}
