@@ -47,12 +47,7 @@ import {
 import { Inbox, type InboxTotal } from './inbox.ts';
 import type { Replica } from './replica.ts';
 import type { Slice } from './slice.ts';
-
-/**
- * How long a leader waits for its outbox and its intents before it rejects a split, in ms. Calls wait meanwhile, so another
- * partition without a leader must not delay them for long.
- */
-const windDownMsMax = 1_000;
+import { WindDown } from './wind-down.ts';
 
 /** Callbacks from a partition to its host. */
 export interface PartitionHooks {
@@ -79,6 +74,8 @@ export interface PartitionHooks {
   steppedDown(partition: PartitionId, epoch: Term): void;
   /** The entry of a split is applied, so the state must be divided. */
   divide?(group: PartitionGroup): void;
+  /** The leader gives up a split. */
+  onSplitFailed?(partition: PartitionId, why: string): void;
   /** A tuple is removed, because no replica has an intact copy. */
   lost?(tuple: TupleId, space: SpaceId): void;
   /** A session has ended. Called only on the leader of its home partition. */
@@ -115,8 +112,8 @@ export class PartitionGroup extends Group<Command, Outcome> {
   #leader: Leader | undefined;
   /** The entries after `from` up to `to` have only logged the clock. */
   #idle = { from: 0, to: 0 };
-  /** The split that the leader logs when it has finished its work, or rejects at `untilMs`. */
-  #nextSplit: { readonly command: SplitCommand; readonly untilMs: number } | undefined;
+  /** The split that the leader logs when it has finished its work. */
+  #nextSplit: { readonly command: SplitCommand; readonly windDown: WindDown } | undefined;
   /** The term in which this replica has last proposed a split. */
   #splitTerm = 0;
   /** Changes with each `drain`, so that slow reads and other calls take turns. */
@@ -369,14 +366,17 @@ export class PartitionGroup extends Group<Command, Outcome> {
   split(command: SplitCommand, nowMs: number): void {
     this.settleRole(nowMs);
     if (!this.takesWork) return;
-    this.#nextSplit ??= { command, untilMs: nowMs + windDownMsMax };
+    this.#nextSplit ??= { command, windDown: new WindDown(nowMs) };
     this.touched = true;
   }
 
   #resumeSplit(leader: Leader, nowMs: number): void {
-    const { command, untilMs } = present(this.#nextSplit, 'a split must be due');
+    const { command, windDown } = present(this.#nextSplit, 'a split must be due');
     const isDone = leader.windDown() && this.inFlightEntries === 0;
-    if (!isDone && nowMs < untilMs) return;
+    if (!isDone) {
+      if (windDown.continues(this.#state, this.inFlightEntries, nowMs)) return;
+      this.#hooks.onSplitFailed?.(this.partition, windDown.problem(this.#state, nowMs));
+    }
     // No entry must follow the split, because it could be for a tuple of the child.
     leader.stepDown();
     this.#leader = undefined;

@@ -36,6 +36,12 @@ export type HostEvent =
       readonly message: string;
     }
   | {
+      /** The leader on this node has given up a split. */
+      readonly kind: 'split-failed';
+      readonly partition: PartitionId;
+      readonly why: string;
+    }
+  | {
       readonly kind: 'snapshot-cut';
       readonly group: GroupId;
       readonly index: LogIndex;

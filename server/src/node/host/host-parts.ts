@@ -138,6 +138,7 @@ export function createHostParts(given: HostOptions, data: OpenedData): HostParts
       starter.checkStarted();
     },
     divide: (group) => splitter.divide(group),
+    onSplitFailed: (partition, why) => onEvent?.({ kind: 'split-failed', partition, why }),
     lost: (tuple, space) => {
       const message = `tuple ${tuple} of space ${cluster.spaceById(space)?.name ?? space} is lost`;
       onEvent?.({ kind: 'loss', of: 'tuple', message });

@@ -65,14 +65,14 @@ export class AutoSplit {
   async #try({ isUseful, isUrgent, blocker, ...request }: SplitCandidate): Promise<boolean> {
     const { planSplit, change, onPlanned, onBlocked } = this.#options;
     const planned =
-      blocker === undefined ? await planSplit(request) : { cut: undefined, problem: blocker };
+      blocker === undefined ? await planSplit(request) : { cut: undefined, text: blocker };
     if (planned === undefined || this.#state === 'closed') return false;
-    const { cut, problem } = planned;
+    const { cut, text } = planned;
     const cause = `partition ${request.partition} is too ${request.byLoad ? 'busy' : 'large'}`;
-    if (cut === undefined && isUrgent) onBlocked(`${cause}, and ${problem}`);
+    if (cut === undefined && isUrgent) onBlocked(`${cause}, and ${text}`);
     if (cut === undefined || !isUseful) return false;
     change({ kind: 'begin-split', parent: request.partition, cut }, (outcome) => {
-      if (outcome.kind !== 'rejected') onPlanned(`${cause}: splitting it`);
+      if (outcome.kind !== 'rejected') onPlanned(`${cause}: splitting it ${text}`);
       else if (outcome.problem.reason === 'CANNOT_SPLIT')
         onBlocked(`${cause}, and ${outcome.problem.message}`);
     });

@@ -5,7 +5,7 @@ import type { Slot, SpaceId } from '../../../base/ids.ts';
 import { tupleOverheadBytes } from '../../../base/limits.ts';
 import type { PlanSplit, SpaceTag, SplitPlanned } from '../../../schema/gen/coordination.ts';
 import type { Definition } from '../../../schema/gen/log.ts';
-import type { Cut, SpaceRecord } from '../../../schema/gen/map.ts';
+import type { SpaceRecord } from '../../../schema/gen/map.ts';
 import { routingOf } from '../../cluster/space-checks.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { definitionBlocker } from '../../partition/splits/blockers.ts';
@@ -42,21 +42,24 @@ export function planSplit(context: LeaderContext, { only, byLoad, percent }: Pla
     (one, other) => weightOf(other) - weightOf(one),
   );
   const [first] = heaviest;
-  if (first === undefined) return { cut: undefined, problem: 'the partition is empty' };
+  if (first === undefined) return { cut: undefined, text: 'the partition is empty' };
   const definition = first.defined && currentDefinition(context.state, first);
   const blocker = tagBlocker(context, first.space, definition);
   const bySlot = bestBoundary(samples, ({ slot }) => slot, total, wanted);
   const byKey = blocker ? undefined : bestBoundary(heaviest, ({ hash }) => hash, total, wanted);
   const missOf = ({ share }: Boundary): number => Math.abs(share - wanted);
-  if (bySlot && (byKey === undefined || missOf(bySlot) <= missOf(byKey) + slotBonus))
-    return { cut: { slot: bySlot.at as Slot }, problem: '' };
-  if (byKey && definition) return { cut: keyCut(first, definition, byKey.at), problem: '' };
+  const tag = tagText(context, first.space, first.tag && valueText(decodeValue(first.tag)));
+  if (bySlot && (byKey === undefined || missOf(bySlot) <= missOf(byKey) + slotBonus)) {
+    const text = `between its tags, of which ${tag} has most ${byLoad ? 'work' : 'bytes'}`;
+    return { cut: { slot: bySlot.at as Slot }, text };
+  }
+  if (byKey && definition) return keyCut(first, definition, byKey.at, tag);
   const why =
     blocker ??
     (samples.length < samplesMin
       ? 'it has too few tuples here; name the tag instead of the partition'
       : `one of its keys has most ${byLoad ? 'work' : 'bytes'}; use a key with more values`);
-  return cannotSplit(context, first.space, first.tag && valueText(decodeValue(first.tag)), why);
+  return cannotSplit(tag, why);
 }
 
 /** Hashes are uniform, so this needs no tuples. */
@@ -69,31 +72,28 @@ function halveKeys(context: LeaderContext, { space, tag }: SpaceTag): Plan {
     definition === undefined
       ? 'it has no definition; check its name, or define it with a key'
       : tagBlocker(context, space, definition);
+  const name = tagText(context, space, valueText(tag));
   if (blocker !== undefined || record === undefined || definition === undefined || to - from < 2)
-    return cannotSplit(context, space, valueText(tag), blocker ?? 'it has split too often');
+    return cannotSplit(name, blocker ?? 'it has split too often');
   const slot = routingOf(record).slotOfTag(tag) as Slot;
-  return { cut: keyCut({ space, slot }, definition, Math.ceil((from + to) / 2)), problem: '' };
+  return keyCut({ space, slot }, definition, Math.ceil((from + to) / 2), name);
 }
 
 function keyCut(
   { space, slot }: Pick<Sample, 'space' | 'slot'>,
   { tags, key }: Definition,
   hash: number,
-): Cut {
-  return { slot, keys: { space, tags, key, hash } };
+  tag: string,
+): Plan {
+  return { cut: { slot, keys: { space, tags, key, hash } }, text: `between the keys of ${tag}` };
 }
 
-function cannotSplit(
-  { ports }: LeaderContext,
-  space: SpaceId,
-  tag: string | undefined,
-  why: string,
-): Plan {
-  const name = ports.map.spaceById(space)?.name ?? space;
-  return {
-    cut: undefined,
-    problem: `tag ${tag ?? '…'} of space ${name} cannot split, because ${why}`,
-  };
+function cannotSplit(tag: string, why: string): Plan {
+  return { cut: undefined, text: `${tag} cannot split, because ${why}` };
+}
+
+function tagText({ ports }: LeaderContext, space: SpaceId, tag: string | undefined): string {
+  return `tag ${tag ?? '…'} of space ${ports.map.spaceById(space)?.name ?? space}`;
 }
 
 /** The definition can have changed since the sample was taken. */

@@ -147,13 +147,13 @@ export const clusterMethods: AdminMethods<
     return { level };
   },
   splitPartition: async (request, { cluster, spaces }, { changed }) => {
-    const { parent, child } = await splitByHand(
+    const { parent, child, where } = await splitByHand(
       request,
       cluster,
       spaces,
       await askAll(cluster, noDetails),
     );
-    changed(`split partition ${child} off partition ${parent}`);
+    changed(`split partition ${child} off partition ${parent}, ${where}`);
     return { parent, child };
   },
   acceptLoss: async ({ skipEntries }, { cluster: { map, peerTransport } }, { changed }) => {

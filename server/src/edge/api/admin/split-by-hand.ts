@@ -23,7 +23,7 @@ export async function splitByHand(
   { clock, map, peerTransport }: ClusterPorts,
   spaces: AdminPorts['spaces'],
   statuses: readonly (NodeStatus & { readonly node: NodeId })[],
-): Promise<Split> {
+): Promise<Split & { readonly where: string }> {
   await catchUp(spaces);
   const { partition: parent, only } = chosen(request, spaces, map.partitions);
   const { bytes = 0 } =
@@ -44,7 +44,7 @@ export async function splitByHand(
     percent: 50,
   });
   if (planned === undefined) throw new RejectedError(noLeader(parent));
-  const { cut = reject('CANNOT_SPLIT', '', planned.problem) } = planned;
+  const { cut = reject('CANNOT_SPLIT', '', planned.text) } = planned;
   const known = map.splits.length;
   await changeMap(peerTransport, { kind: 'begin-split', parent, cut }, 'done');
   await catchUp(spaces);
@@ -61,11 +61,9 @@ export async function splitByHand(
   }
   if (!isOver())
     reject('OUTCOME_UNKNOWN', '', `partition ${parent} is still splitting after ${splitMsMax} ms`);
-  const message = `partition ${parent} has not split, because other partitions have not answered it in time, or a definition has changed; check \`tuplet cluster status\`, and try again`;
-  return (
-    map.splits.slice(known).find((split) => split.parent === parent) ??
-    reject('MOVE_IN_PROGRESS', '', message)
-  );
+  const message = `partition ${parent} has not split, because other partitions have not answered it in time, or a definition has changed; see the log of its leader, and try again`;
+  const split = map.splits.slice(known).find((each) => each.parent === parent);
+  return { ...(split ?? reject('MOVE_IN_PROGRESS', '', message)), where: planned.text };
 }
 
 function chosen(

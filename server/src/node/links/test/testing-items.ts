@@ -880,7 +880,7 @@ export const requests: Makers<RpcRequest> = {
 
 /** Answers to these requests by kind. */
 export const rpcResponses: Makers<RpcResponse> = {
-  'plan-split': (prng) => ({ kind: 'plan-split', cut: maybe(prng, cut), problem: 'it has no key' }),
+  'plan-split': (prng) => ({ kind: 'plan-split', cut: maybe(prng, cut), text: 'it has no key' }),
   'change-map': (prng) => ({
     kind: 'change-map',
     outcome: prng.pick(Object.values<(prng: Prng) => MapOutcome>(mapOutcomes))(prng),

@@ -20,7 +20,7 @@ async function watchLarge(
     cluster: cluster.map,
     planSplit: async () => {
       seen.asked.push(second);
-      return { kind: 'plan-split', cut: undefined, problem: 'its tag has no key' };
+      return { kind: 'plan-split', cut: undefined, text: 'its tag has no key' };
     },
     change: (command, answer) => answer(cluster.apply(command)),
     onPlanned: () => undefined,
