@@ -100,7 +100,7 @@ const waiting: readonly Mutant[] = [
   one(
     'a take does not register again after MISS',
     offered,
-    'if (this.#is(each, declined))\n                this.#send(each);',
+    'this.#mark(at, declined);\n        this.#askDeclined();',
     ';',
     'contended',
   ),

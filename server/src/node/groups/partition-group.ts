@@ -19,6 +19,7 @@ import type { Outcome } from '../../core/partition/outcome.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import { SnapshotCut } from '../../core/partition/snapshot/snapshot.ts';
 import { stateHashOf } from '../../core/partition/snapshot/state-hash.ts';
+import { canCut } from '../../core/partition/splits/blockers.ts';
 import { noRow } from '../../core/partition/store/rows.ts';
 import type { LeaderPorts, MapInfo } from '../../core/partition-leader/context/ports.ts';
 import { Leader } from '../../core/partition-leader/leader.ts';
@@ -74,7 +75,7 @@ export interface PartitionHooks {
   steppedDown(partition: PartitionId, epoch: Term): void;
   /** The entry of a split is applied, so the state must be divided. */
   divide?(group: PartitionGroup): void;
-  /** The leader gives up a split. */
+  /** The leader rejects a split. */
   onSplitFailed?(partition: PartitionId, why: string): void;
   /** A tuple is removed, because no replica has an intact copy. */
   lost?(tuple: TupleId, space: SpaceId): void;
@@ -374,9 +375,10 @@ export class PartitionGroup extends Group<Command, Outcome> {
     const { command, windDown } = present(this.#nextSplit, 'a split must be due');
     const isDone = leader.windDown() && this.inFlightEntries === 0;
     if (!isDone) {
-      if (windDown.continues(this.#state, this.inFlightEntries, nowMs)) return;
+      if (windDown.keepWaiting(this.#state, this.inFlightEntries, nowMs)) return;
       this.#hooks.onSplitFailed?.(this.partition, windDown.problem(this.#state, nowMs));
-    }
+    } else if (command.cut !== undefined && !canCut(this.#state, command.cut))
+      this.#hooks.onSplitFailed?.(this.partition, 'the definition of its tag has changed');
     // No entry must follow the split, because it could be for a tuple of the child.
     leader.stepDown();
     this.#leader = undefined;

@@ -1,11 +1,11 @@
-/** Decides how long a leader waits for its outbox and its intents before it gives up a split (protocol Y2). */
+/** Decides how long a leader waits for its outbox and its intents before it rejects a split (protocol Y2). */
 import { groupsText } from '@tuplet/proto';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 
 /** Calls wait meanwhile, so a partition that does not answer delays them only for this long, in ms. */
 const silenceMsMax = 1_000;
-/** On busy nodes each step is slow. So after any progress, the next step can take this many times as long as all before. */
-const patience = 4;
+/** On busy nodes each step is slow. So progress at time t extends the wait by this many times t. */
+const patience = 5;
 /** Less than the timeout of a call, in ms. */
 const totalMsMax = 8_000;
 
@@ -24,13 +24,13 @@ export class WindDown {
   }
 
   /** Call it in each turn. Returns whether the leader should keep waiting. */
-  continues({ outbox, intents }: Unfinished, inFlightEntries: number, nowMs: number): boolean {
+  keepWaiting({ outbox, intents }: Unfinished, inFlightEntries: number, nowMs: number): boolean {
     const left = outbox.count + intents.count;
     // Later entries do not count, because expiries can go on forever.
     if (left < this.#left || !this.#hasCommitted) this.#progressMs = nowMs;
     this.#hasCommitted ||= inFlightEntries === 0;
     this.#left = left;
-    const allowedMs = silenceMsMax + (1 + patience) * (this.#progressMs - this.#beganMs);
+    const allowedMs = silenceMsMax + patience * (this.#progressMs - this.#beganMs);
     return nowMs - this.#beganMs < Math.min(allowedMs, totalMsMax);
   }
 

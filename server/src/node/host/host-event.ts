@@ -36,7 +36,7 @@ export type HostEvent =
       readonly message: string;
     }
   | {
-      /** The leader on this node has given up a split. */
+      /** The leader on this node has rejected a split. */
       readonly kind: 'split-failed';
       readonly partition: PartitionId;
       readonly why: string;

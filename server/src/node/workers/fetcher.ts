@@ -83,7 +83,7 @@ export class Fetcher {
 
   /** Begins takes for the free slots. */
   fetch(): void {
-    // Such a take would get the newest job, and wait for every partition.
+    // Once there is room, these takes must not get the newest jobs, or wait for every partition.
     for (const take of this.#takes) if (take.needsRoom && !this.#host.needsRoom()) take.cancel();
     while (!this.#isBackingOff && this.#takes.size < takesMax) {
       let free = this.#host.free();

@@ -50,7 +50,7 @@ export function planSplit(context: LeaderContext, { only, byLoad, percent }: Pla
   const missOf = ({ share }: Boundary): number => Math.abs(share - wanted);
   const tag = tagText(context, first.space, first.tag && valueText(decodeValue(first.tag)));
   if (bySlot && (byKey === undefined || missOf(bySlot) <= missOf(byKey) + slotBonus)) {
-    const text = `between its tags, of which ${tag} has most ${byLoad ? 'work' : 'bytes'}`;
+    const text = `between its tags (${byLoad ? 'busiest' : 'largest'}: ${tag})`;
     return { cut: { slot: bySlot.at as Slot }, text };
   }
   if (byKey && definition) return keyCut(first, definition, byKey.at, tag);

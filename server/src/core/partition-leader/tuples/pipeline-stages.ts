@@ -85,7 +85,7 @@ export class LaterStages {
    * With `canWait`, empty if only other partitions can have results for it.
    */
   choose(query: Query, canWait: boolean): readonly TupleId[] | undefined {
-    // This is the worker's last chance, so it must not depend on what this leader has seen.
+    // The worker is blocked, so give it the newest jobs even if this leader has seen no results.
     if (query.needsRoom) return this.#finder.newest(query, 0);
     const pipelines = this.#spaces.get(query.space);
     const { claim, template } = query;

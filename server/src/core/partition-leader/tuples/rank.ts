@@ -4,27 +4,29 @@ import type { TupleId } from '../../../base/ids.ts';
 import type { Query, Rank } from '../../../schema/gen/coordination.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 
-/** Call it before the offer locks the tuple, because that adds to the load of its key. */
+/**
+ * Call it before the offer locks the tuple, because that adds to the load of its key. `isNewest`: the take gets the
+ * newest matches instead of the oldest.
+ */
 export function rankOf(
   { state, queues, ports }: LeaderContext,
-  query: Query,
+  { template, order, needsRoom }: Query,
   tuple: TupleId,
+  isNewest: boolean,
 ): Rank {
   const { tuples } = state;
-  const { template, order, needsRoom } = query;
   const row = tuples.rowOf(tuple);
   const slot = tuples.rows.slot(row);
-  const alternative = needsRoom
-    ? Number(!needsRoom.slots.includes(slot))
-    : (template.ranked?.findIndex((each) => tuples.matches(row, each)) ?? 0);
-  const key = order === undefined ? queues.fairKey(row) : undefined;
+  const alternative = template.ranked?.findIndex((each) => tuples.matches(row, each)) ?? 0;
+  const fairKey = order === undefined ? queues.fairKey(row) : undefined;
   return {
+    isLaterStage: needsRoom?.slots.includes(slot) ?? isNewest,
     alternative: Math.max(0, alternative),
     key: order === undefined ? keyOf(queues.priority(row)) : tuples.positionOf(row, order).key,
-    turn: key && {
+    turn: fairKey && {
       slot,
-      load: key.load,
-      waitedMs: Math.round(Math.max(0, ports.timestampMs() - key.servedAtMs) * key.weight),
+      load: fairKey.load,
+      waitedMs: Math.round(Math.max(0, ports.timestampMs() - fairKey.servedAtMs) * fairKey.weight),
     },
     writtenAtMs: tuples.rows.writtenAtMs(row),
   };

@@ -239,7 +239,7 @@ export class Takes {
     return matchTuple(template, bytes, this.#offsets.scan(bytes));
   }
 
-  /** W5: the take is accepting the offer of another partition. */
+  /** W5: the take prefers the offer of another partition. */
   decline({ operation, epoch, offer }: Decline): void {
     const waiter = this.#all.get(operation);
     if (waiter?.state !== 'offered' || waiter.offer !== offer) return;
@@ -504,7 +504,7 @@ export class Takes {
         this.#pass(waiter);
         return;
       }
-      this.#give(waiter, later ?? found.tuples);
+      this.#give(waiter, later ?? found.tuples, later !== undefined);
       return;
     }
     this.#enter(waiter, 'waiting');
@@ -555,13 +555,18 @@ export class Takes {
   }
 
   /** W1: hands the tuples over to a direct take, or offers them to any other. */
-  #give(waiter: Waiter, tuples: readonly TupleId[]): void {
+  #give(waiter: Waiter, tuples: readonly TupleId[], isNewest = false): void {
     if (waiter.isDirect) {
       this.#hand(waiter, tuples);
       return;
     }
     const { query } = waiter;
-    const rank = rankOf(this.#context, query, present(tuples[0], 'an offer must have a tuple'));
+    const rank = rankOf(
+      this.#context,
+      query,
+      present(tuples[0], 'an offer must have a tuple'),
+      isNewest,
+    );
     this.#enter(waiter, 'offered', tuples);
     this.#offerCount += 1;
     waiter.offer = this.#offerCount;

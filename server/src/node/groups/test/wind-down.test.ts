@@ -1,7 +1,7 @@
 import test from 'ava';
 import { WindDown } from '../wind-down.ts';
 
-type Unfinished = Parameters<WindDown['continues']>[0];
+type Unfinished = Parameters<WindDown['keepWaiting']>[0];
 
 /** When the leader gives up. Its own entries take `commitMs`, and an outbox message leaves at each of `deliveriesMs`. */
 function endMs(commitMs: number, ...deliveriesMs: readonly number[]): number {
@@ -11,7 +11,7 @@ function endMs(commitMs: number, ...deliveriesMs: readonly number[]): number {
     const unfinished = { outbox: { count }, intents: { count: 0 } } as Unfinished;
     // An expiry is in flight from time to time.
     const inFlight = Number(nowMs < commitMs || nowMs % 700 === 600);
-    if (!windDown.continues(unfinished, inFlight, nowMs)) return nowMs;
+    if (!windDown.keepWaiting(unfinished, inFlight, nowMs)) return nowMs;
   }
 }
 

@@ -521,6 +521,7 @@ export const answers: Makers<Answer> = {
     operation: session(prng),
     offer: wide(prng),
     rank: {
+      isLaterStage: flag(prng),
       alternative: prng.below(9),
       key: keyOf(prng.below(99)),
       ...(flag(prng) && {

@@ -4,13 +4,14 @@ import type { Query, Rank } from '../../../schema/gen/coordination.ts';
 
 /** Negative if the take must get the tuple of `one` first. */
 export function compareRanks(one: Rank, other: Rank, { order, needsRoom }: Query): number {
+  if (one.isLaterStage !== other.isLaterStage) return one.isLaterStage ? -1 : 1;
   const age = one.writtenAtMs - other.writtenAtMs;
   // Semantics 10.4: the later stages of a pipeline are newer.
-  if (needsRoom) return one.alternative - other.alternative || -age;
+  if (needsRoom || one.isLaterStage) return -age;
   const key = compareBytes(one.key, 0, one.key.length, other.key, 0, other.key.length);
   const isDescending = order === undefined || order.isDescending;
   const urgency = one.alternative - other.alternative || (isDescending ? -key : key);
   if (urgency !== 0) return urgency;
   if (one.turn === undefined || one.turn.slot !== other.turn?.slot) return age;
-  return one.turn.load - other.turn.load || other.turn.waitedMs - one.turn.waitedMs;
+  return one.turn.load - other.turn.load || other.turn.waitedMs - one.turn.waitedMs || age;
 }

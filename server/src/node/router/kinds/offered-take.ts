@@ -16,9 +16,9 @@ const empty = 1;
 /** C1: its offer was declined, so the take must register there again. */
 const declined = 2;
 /** C6: it has neither made an offer nor passed. */
-const asked = 4;
+const unanswered = 4;
 
-/** How long the first offer waits for those of other partitions, in ms. It lapses after twice this time (W3). */
+/** How long the router waits for better offers, in ms. Half the time after which an offer lapses (W3). */
 const compareMsMax = 100;
 
 interface Offer {
@@ -52,6 +52,8 @@ export class OfferedTake implements Call {
   /** X4: whether all partitions give the take their oldest matches. */
   #isByAge = true;
   #isWaitEnded: boolean;
+  /** Whether a real wait has ended, so that too little time is left to compare offers. */
+  #isHurried = false;
   #isCancelled = false;
   /** A rejection that arrived while an acceptance was in flight. */
   #rejection: Failure | undefined;
@@ -64,7 +66,7 @@ export class OfferedTake implements Call {
     this.query = taking.query;
     this.#partitions = partitions;
     this.#epochs = partitions.map((each) => ports.epochOf(each));
-    this.#bits = partitions.map(() => asked);
+    this.#bits = partitions.map(() => 0);
     // V8 stores whole numbers in less memory.
     this.#beganMs = Math.floor(ports.nowMs());
     this.#isWaitEnded = !taking.waits;
@@ -118,8 +120,7 @@ export class OfferedTake implements Call {
     const at = this.#partitions.indexOf(partition);
     if (at < 0 || epoch <= (this.#epochs[at] ?? 0)) return;
     this.#epochs[at] = epoch;
-    // The offer has ended with its leadership, and those that it has beaten are declined.
-    if (this.#best?.partition === partition) this.#accept();
+    if (this.#best?.partition === partition) this.#dropBest(this.#best);
     else this.#send(at);
   }
 
@@ -127,12 +128,14 @@ export class OfferedTake implements Call {
     const at = this.#partitions.indexOf(partition);
     if (at < 0) return;
     this.#epochs[at] = undefined;
-    this.#choose();
+    if (this.#best?.partition === partition) this.#dropBest(this.#best);
+    else this.#choose();
   }
 
   endWait(): void {
     if (this.#isWaitEnded) return;
     this.#isWaitEnded = true;
+    this.#isHurried = true;
     this.#accept();
     const [call, operation] = [this.#number, this.#operation];
     for (const [at, partition] of this.#partitions.entries())
@@ -161,8 +164,7 @@ export class OfferedTake implements Call {
    * when the client closes the take.
    */
   abandon(): void {
-    this.#best = undefined;
-    this.#cancelTimer?.();
+    this.#forgetBest();
     for (const partition of this.#partitions) {
       const operation = this.#operation;
       this.#ports.send(partition, { kind: 'withdraw', call: this.#number, operation });
@@ -195,7 +197,7 @@ export class OfferedTake implements Call {
 
   #answered(at: number, { isByAge }: { readonly isByAge: boolean }): void {
     this.#isByAge &&= isByAge;
-    this.#unmark(at, asked);
+    this.#unmark(at, unanswered);
     this.#choose();
   }
 
@@ -207,8 +209,8 @@ export class OfferedTake implements Call {
     if (this.#best === undefined) return;
     const { needsRoom } = this.query;
     const isExpected = (epoch: Term | undefined, at: number): boolean =>
-      this.#is(at, asked) && (epoch !== undefined || needsRoom !== undefined);
-    if (!this.#epochs.some(isExpected)) this.#accept();
+      this.#is(at, unanswered) && (epoch !== undefined || needsRoom !== undefined);
+    if (this.#isHurried || !this.#epochs.some(isExpected)) this.#accept();
     else if (!needsRoom)
       this.#cancelTimer ??= this.#ports.after(compareMsMax, () => this.#accept());
   }
@@ -217,11 +219,27 @@ export class OfferedTake implements Call {
   #accept(): void {
     const best = this.#best;
     if (best === undefined) return;
-    this.#cancelTimer?.();
-    this.#cancelTimer = undefined;
-    this.#best = undefined;
+    this.#forgetBest();
     this.#acceptance = best;
     this.#send(this.#partitions.indexOf(best.partition));
+  }
+
+  /** The leader with the best offer is gone. An acceptance would keep the take from other partitions until it is back. */
+  #dropBest(best: Offer): void {
+    this.#forgetBest();
+    this.#decline(best);
+    this.#askDeclined();
+  }
+
+  #forgetBest(): void {
+    this.#best = undefined;
+    this.#cancelTimer?.();
+    this.#cancelTimer = undefined;
+  }
+
+  #askDeclined(): void {
+    for (let each = 0; each < this.#bits.length; each += 1)
+      if (this.#is(each, declined)) this.#send(each);
   }
 
   /** X4: the partitions that have more tuples, after the one at `winner` has handed over these. */
@@ -242,8 +260,7 @@ export class OfferedTake implements Call {
     this.#acceptance = undefined;
     if (this.#conclude()) return;
     this.#mark(at, declined);
-    for (let each = 0; each < this.#bits.length; each += 1)
-      if (this.#is(each, declined)) this.#send(each);
+    this.#askDeclined();
   }
 
   /** Ends the call if its answer is certain. Returns whether it did. */
@@ -273,6 +290,7 @@ export class OfferedTake implements Call {
   #send(at: number): void {
     const to = this.#partitions[at];
     const epoch = this.#epochs[at];
+    if (this.#acceptance?.partition !== to) this.#mark(at, unanswered);
     if (to === undefined || epoch === undefined) return;
     const call = this.#number;
     const operation = this.#operation;
@@ -287,7 +305,6 @@ export class OfferedTake implements Call {
       return;
     }
     this.#unmark(at, declined);
-    this.#mark(at, asked);
     const query = queryAfter(this.query, this.#ports.nowMs() - this.#beganMs);
     this.#ports.send(to, {
       kind: 'take',

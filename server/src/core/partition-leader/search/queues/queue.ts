@@ -47,7 +47,7 @@ export class Key {
    * queueing (Golestani 1994).
    */
   turn = 0;
-  /** When its last job began, or it got its first one. Unlike `turn`, other partitions can compare it. */
+  /** When its last job began or, before that, when its first job arrived. Unlike `turn`, other partitions can compare it. */
   servedAtMs = 0;
 
   constructor(queue: Queue, hash: number, number: number, weight: number) {

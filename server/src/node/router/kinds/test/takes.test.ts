@@ -95,7 +95,7 @@ function receive(
 }
 
 function rankedOffer(caller: Caller, from: PartitionId, n: number, more: Partial<Rank> = {}): void {
-  const rank = { alternative: 0, key: keyOf(0), writtenAtMs: 50, ...more };
+  const rank = { isLaterStage: false, alternative: 0, key: keyOf(0), writtenAtMs: 50, ...more };
   receive(caller, from, {
     kind: 'offer',
     operation: operation(session, 1),
@@ -127,7 +127,8 @@ test('C6: a take accepts the best offer, whichever comes first [3.24]', (t) => {
     [{ ...turn(1, 9), writtenAtMs: 51 }, turn(1, 8)],
     [{ ...turn(1, 0, 2), writtenAtMs: 49 }, turn(0, 9)],
     [{ writtenAtMs: 51 }, { key: keyOf(9) }, { needsRoom: { slots: [] } }],
-    [{}, { alternative: 1, writtenAtMs: 51 }, { needsRoom: { slots: [] } }],
+    [{ isLaterStage: true, writtenAtMs: 51 }, { key: keyOf(9) }],
+    [{ isLaterStage: true }, { writtenAtMs: 51 }, { needsRoom: { slots: [] } }],
   ];
   for (const [better, worse, more] of pairs)
     for (const order of [
@@ -156,6 +157,25 @@ test('C6: a silent partition delays an offer for 100 ms, but not beyond the wait
     end(caller);
     t.is(caller.kinds()[0], 'accept 1');
   }
+});
+
+test('C6: an offer that arrives after the wait is accepted at once', (t) => {
+  const caller = unpinned();
+  caller.take.endWait();
+  caller.kinds();
+  rankedOffer(caller, one, 7);
+  t.deepEqual(caller.kinds(), ['accept 1']);
+});
+
+test('C6: if the best offer loses its leader, the take asks those that it has beaten again', (t) => {
+  const caller = begin([one, two, 3 as PartitionId]);
+  rankedOffer(caller, one, 7, { writtenAtMs: 1 });
+  rankedOffer(caller, two, 7);
+  caller.kinds();
+  caller.take.linkBroken(one);
+  rankedOffer(caller, two, 8);
+  caller.pass(100);
+  t.deepEqual(caller.kinds(), ['decline 1', 'take 2', 'accept 2']);
 });
 
 test('C6: a worker that needs room waits for every partition [10.4]', (t) => {
