@@ -125,6 +125,41 @@ test('after a split, fair keys take turns by their weights, wherever they are [7
   );
 });
 
+test('a fair key that is alone in its partition gets no more jobs than others [7.11]', async (t) => {
+  const { space, node, split } = await start(t);
+  await space.define('job', { key: 1, fair: true });
+  await split('job');
+  const samples = await space.writeMany(numbers(40).map((key) => ['job', key]));
+  await space.cancel(['job', m.int]);
+  const keysIn = (partition: number): number[] =>
+    numbers(40).filter(
+      (key) => Math.floor((samples[key]?.id ?? 0) / countersPerPartition) === partition,
+    );
+  const [alone = 0] = keysIn(1);
+  for (const key of [alone, ...keysIn(2).slice(0, 9)])
+    await space.writeMany(numbers(400).map(() => ['job', key]));
+  const keys: number[] = [];
+  for (const _ of numbers(60)) {
+    await node.advance(10);
+    for (const [, key] of await space.takeMany(['job', m.int], { limit: 18 })) keys.push(key);
+  }
+  const share = keys.filter((key) => key === alone).length / keys.length;
+  t.true(share > 0.07 && share < 0.14, `${share}`);
+});
+
+test('after a split, fair keys with one job each come by age [7.11]', async (t) => {
+  const { space, node, split } = await start(t);
+  await space.define('job', { key: 1, fair: true });
+  for (const key of numbers(20)) {
+    await space.write(['job', key]);
+    await node.advance(2);
+  }
+  await split('job');
+  const keys = [];
+  for (const _ of numbers(20)) keys.push((await space.take(['job', m.int]))[1]);
+  t.deepEqual(keys, numbers(20));
+});
+
 test('a split changes no sum [3.41]', async (t) => {
   const { space, split } = await start(t);
   await space.define('entry', { key: 1 });

@@ -9,7 +9,7 @@ import type { LeaderContext } from '../context/leader-context.ts';
  * newest matches instead of the oldest.
  */
 export function rankOf(
-  { state, queues, ports }: LeaderContext,
+  { state, queues }: LeaderContext,
   { template, order, needsRoom }: Query,
   tuple: TupleId,
   isNewest: boolean,
@@ -26,7 +26,7 @@ export function rankOf(
     turn: fairKey && {
       slot,
       load: fairKey.load,
-      waitedMs: Math.round(Math.max(0, ports.timestampMs() - fairKey.servedAtMs) * fairKey.weight),
+      restedAtMs: Math.max(0, Math.round(fairKey.restedAtMs)),
     },
     writtenAtMs: tuples.rows.writtenAtMs(row),
   };

@@ -525,7 +525,7 @@ export const answers: Makers<Answer> = {
       alternative: prng.below(9),
       key: keyOf(prng.below(99)),
       ...(flag(prng) && {
-        turn: { slot: prng.below(4_096) as Slot, load: prng.below(9), waitedMs: orZero(prng) },
+        turn: { slot: prng.below(4_096) as Slot, load: prng.below(9), restedAtMs: orZero(prng) },
       }),
       writtenAtMs: orZero(prng),
     },

@@ -3,7 +3,7 @@ import { compareBytes } from '@tuplet/proto';
 import type { Query, Rank } from '../../../schema/gen/coordination.ts';
 
 /** Negative if the take must get the tuple of `one` first. */
-export function compareRanks(one: Rank, other: Rank, { order, needsRoom }: Query): number {
+export function compareRanks(one: Rank, other: Rank, { order, max, needsRoom }: Query): number {
   if (one.isLaterStage !== other.isLaterStage) return one.isLaterStage ? -1 : 1;
   const age = one.writtenAtMs - other.writtenAtMs;
   // Semantics 10.4: the later stages of a pipeline are newer.
@@ -13,5 +13,7 @@ export function compareRanks(one: Rank, other: Rank, { order, needsRoom }: Query
   const urgency = one.alternative - other.alternative || (isDescending ? -key : key);
   if (urgency !== 0) return urgency;
   if (one.turn === undefined || one.turn.slot !== other.turn?.slot) return age;
-  return one.turn.load - other.turn.load || other.turn.waitedMs - one.turn.waitedMs || age;
+  // One take can make a difference of `max`. If that decided, partitions would alternate, however many keys they have.
+  const load = one.turn.load - other.turn.load;
+  return Math.abs(load) > max ? load : one.turn.restedAtMs - other.turn.restedAtMs || age;
 }

@@ -22,6 +22,9 @@ import type { TemplateIndex } from './template-index.ts';
 
 const offsets = new FieldOffsets();
 
+/** The usage of a key falls to 1/e in this many ms. Far more than the clocks of nodes differ. */
+const usageDecayMs = 2_000;
+
 /** The jobs with equal keys. */
 export class Key {
   readonly queue: Queue;
@@ -47,14 +50,24 @@ export class Key {
    * queueing (Golestani 1994).
    */
   turn = 0;
-  /** When its last job began or, before that, when its first job arrived. Unlike `turn`, other partitions can compare it. */
-  servedAtMs = 0;
+  /**
+   * When its usage will have decayed to 1. Each job adds 1 / `weight`, as in fair-share scheduling (Kay and Lauder
+   * 1988). Unlike `turn`, it can be compared with the keys of other partitions.
+   */
+  restedAtMs = 0;
 
   constructor(queue: Queue, hash: number, number: number, weight: number) {
     this.queue = queue;
     this.hash = hash;
     this.number = number;
     this.weight = weight;
+  }
+
+  /** Call it when one of its jobs begins. */
+  charge(nowMs: number): void {
+    const usage = Math.exp((this.restedAtMs - nowMs) / usageDecayMs) + 1 / this.weight;
+    // The limit only matters if the clock was set back.
+    this.restedAtMs = nowMs + usageDecayMs * Math.log(Math.min(usage, Number.MAX_SAFE_INTEGER));
   }
 
   /** The jobs that it has begun. A key with weight 3 can have three for each one of the others. */
@@ -192,6 +205,7 @@ export class Queue {
     let key = this.#keys.get(hash);
     if (key === undefined) {
       key = new Key(this, hash, this.#freeNumbers.pop() ?? this.#keys.size, this.#weightOf(bytes));
+      key.restedAtMs = tuples.rows.writtenAtMs(row);
       this.#keys.set(hash, key);
     }
     // NaN counts as 0. Infinity would be equal to the position before all jobs.
@@ -239,12 +253,10 @@ export class Queue {
     else if (from === 'reserved' && to === 'waiting') key.turn -= step;
     else if (from === 'reserved') {
       this.#virtualTime = Math.max(this.#virtualTime, key.turn - step);
-      key.servedAtMs = this.#host.timestampMs();
-    } else if (to === 'waiting' && key.waiting === 1) {
+      key.charge(this.#host.timestampMs());
+    } else if (to === 'waiting' && key.waiting === 1)
       // A key must not save up turns while it has no jobs.
       key.turn = Math.max(key.turn, this.#virtualTime + step);
-      key.servedAtMs ||= this.#host.timestampMs();
-    }
   }
 
   #withdraw(key: Key): void {

@@ -112,8 +112,8 @@ function offer(caller: Caller, from: PartitionId, n: number): void {
 }
 
 test('C6: a take accepts the best offer, whichever comes first [3.24]', (t) => {
-  const turn = (load: number, waitedMs: number, slot = 1) => ({
-    turn: { slot: slot as Slot, load, waitedMs },
+  const turn = (load: number, restedAtMs: number, slot = 1) => ({
+    turn: { slot: slot as Slot, load, restedAtMs },
   });
   const pairs: readonly (readonly [
     better: Partial<Rank>,
@@ -123,9 +123,9 @@ test('C6: a take accepts the best offer, whichever comes first [3.24]', (t) => {
     [{ writtenAtMs: 49 }, {}],
     [{ key: keyOf(0.5), writtenAtMs: 51 }, {}],
     [{}, { key: keyOf(9), alternative: 1 }],
-    [{ ...turn(0, 0), writtenAtMs: 51 }, turn(1, 9)],
-    [{ ...turn(1, 9), writtenAtMs: 51 }, turn(1, 8)],
-    [{ ...turn(1, 0, 2), writtenAtMs: 49 }, turn(0, 9)],
+    [{ ...turn(0, 9), writtenAtMs: 51 }, turn(2, 0)],
+    [{ ...turn(1, 8), writtenAtMs: 51 }, turn(0, 9)],
+    [{ ...turn(2, 9, 2), writtenAtMs: 49 }, turn(0, 0)],
     [{ writtenAtMs: 51 }, { key: keyOf(9) }, { needsRoom: { slots: [] } }],
     [{ isLaterStage: true, writtenAtMs: 51 }, { key: keyOf(9) }],
     [{ isLaterStage: true }, { writtenAtMs: 51 }, { needsRoom: { slots: [] } }],
