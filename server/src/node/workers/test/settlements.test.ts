@@ -20,6 +20,7 @@ function start(count = 1) {
     call: (request: Request, answer: () => void) => calls.push({ request, answer }),
     send: (message: unknown) => sent.push(message),
     wake: () => {},
+    spaces: { resolve: () => ({ reason: 'NO_LEADER', message: '' }) },
   };
   const options = { concurrency: 4, claim: { timeoutMs: 6_000 }, batchWaitMs: 1_000 };
   const context = new WorkerContext(options as never, ports as never);
