@@ -310,13 +310,14 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
   }
 
   async #close(): Promise<void> {
-    this.heartbeatThread.close();
+    const heartbeat = this.heartbeatThread.close();
     this.#connection.leave();
     await Promise.all([
       ...[...this.workers].map((worker) => worker.disconnect()),
       ...[...this.#engines.keys()].map((engine) => new Promise<void>((done) => engine.close(done))),
     ]);
     for (const connection of this.#engines.values()) connection.close();
+    await heartbeat;
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -73,7 +73,9 @@ function renewed(renewal: Renewal): void {
   renewals.postMessage(renewal);
 }
 
-parentPort?.on('message', (next: Beat) => {
+parentPort?.on('message', (next: Beat | 'close') => {
+  // This ends only the thread.
+  if (next === 'close') process.exit();
   beat = next;
 });
 setInterval(poll, tickMs);

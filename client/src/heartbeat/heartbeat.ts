@@ -71,6 +71,7 @@ export class HeartbeatThread {
   readonly #renewed = new Map<number, Renewal>();
   #renewals: MessagePort | undefined;
   #thread: Worker | undefined;
+  #exit: Promise<unknown> | undefined;
   #isClosed = false;
   /** Calls `#poll` regularly. Undefined while there are no claims. */
   #timer: NodeJS.Timeout | undefined;
@@ -103,6 +104,7 @@ export class HeartbeatThread {
           ? new Worker(`${__dirname}/heartbeat-thread.js`, options)
           : new Worker(new URL('./heartbeat-thread.js', import.meta.url), options);
       this.#thread.on('error', (error) => this.#failed(error));
+      this.#exit = new Promise((resolve) => this.#thread?.once('exit', resolve));
       this.#thread.unref();
       this.#renewals = port1;
       this.#poll();
@@ -154,7 +156,7 @@ export class HeartbeatThread {
   }
 
   #failed(error: unknown): void {
-    this.close();
+    void this.close();
     process.emitWarning(
       `cannot keep claims while a handler blocks the event loop: ${messageOf(error)}. If you use a bundler, see "Bundlers" in the README of @tuplet/client`,
       'TupletWarning',
@@ -172,10 +174,16 @@ export class HeartbeatThread {
     return Math.max(0, Math.min(endsAtMs - sharedMs(), endsAtWallMs + jumpMs - Date.now()));
   };
 
-  close(): void {
+  /**
+   * Resolves when the thread has ended. It must end by itself, and before the process: Node.js 24.14 to 24.16 abort if a
+   * thread is terminated while it loads modules (nodejs/node#63323).
+   */
+  async close(): Promise<void> {
     this.#isClosed = true;
     clearTimeout(this.#timer);
-    void this.#thread?.terminate();
+    this.#thread?.ref();
+    this.#thread?.postMessage('close');
     this.#thread = undefined;
+    await this.#exit;
   }
 }

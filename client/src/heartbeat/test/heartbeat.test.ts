@@ -56,7 +56,7 @@ test.serial(
     heartbeatThread.start();
     heartbeatThread.start();
     const closed = new HeartbeatThread(host);
-    closed.close();
+    await closed.close();
     closed.start();
     await new Promise(setImmediate);
     t.is(threads.length, 1);
@@ -102,4 +102,20 @@ test('the main thread learns which leases the other thread has renewed', async (
   // The machine has slept for an hour since then: only the wall clock shows it.
   Object.assign(Date, { now: () => now() + 3_600_000 });
   t.is(heartbeatThread.leaseLeftMs(7), 0);
+});
+
+test.serial('a thread that is still loading ends by itself, before `close` resolves', async (t) => {
+  const heartbeatThread = new HeartbeatThread({
+    leaseMs: 1_000,
+    security: { tls: undefined },
+    addresses: () => [],
+    leases: () => [],
+  });
+  const exitCodes: number[] = [];
+  process.once('worker', (thread) =>
+    thread.prependListener('exit', (code) => exitCodes.push(code)),
+  );
+  heartbeatThread.start();
+  await heartbeatThread.close();
+  t.deepEqual(exitCodes, [0]);
 });

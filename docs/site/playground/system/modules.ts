@@ -44,6 +44,12 @@ function inert(): object {
   return new Proxy({}, { get: () => nothing });
 }
 
+/** A thread that has already exited. */
+function endedThread(): object {
+  const once = (_event: string, run: () => void): void => run();
+  return new Proxy({}, { get: (_, name) => (name === 'once' ? once : nothing) });
+}
+
 // biome-ignore lint/suspicious/noConsole: a node has no other log here
 const logError = console.error;
 
@@ -96,7 +102,7 @@ const modules: Readonly<Record<string, object>> = {
     }),
   },
   // The heartbeat thread never starts here.
-  worker_threads: { Worker: inert, MessageChannel: inert, receiveMessageOnPort: nothing },
+  worker_threads: { Worker: endedThread, MessageChannel: inert, receiveMessageOnPort: nothing },
   zlib: { crc32 },
   '@grpc/grpc-js': {
     status: {
