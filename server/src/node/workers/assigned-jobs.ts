@@ -24,8 +24,7 @@ const unsettledSlack = 16;
 
 /** The place of one job or batch among the `concurrency` of a worker. */
 interface Slot {
-  jobs: readonly AssignedJob[];
-  /** How many of them are in each state. */
+  /** How many of its jobs are in each state. */
   readonly counts: Record<JobState, number>;
   /** Whether the batch has failed as a whole. */
   hasFailed: boolean;
@@ -63,8 +62,8 @@ export class AssignedJobs {
   readonly #byClaim = new Map<string, AssignedJob>();
   /** How many slots have a job in each state. */
   readonly #slots: Record<JobState, number> = { running: 0, reported: 0, blocked: 0 };
-  /** The last slot that was beyond the concurrency. */
-  #spare: Slot | undefined;
+  /** How many slots have ended: so far, when the last take began, and when the last take beyond the concurrency began. */
+  readonly #ended = { now: 0, atTake: 0, atSpare: -1 };
   #watchAfterMs = watchAfterMs;
 
   constructor(context: WorkerContext) {
@@ -80,8 +79,9 @@ export class AssignedJobs {
     const { concurrency, claim } = this.#context.options;
     const fitting = Math.floor((workerJobsMax - this.count) / (claim.batch ?? 1));
     const free = concurrency - this.#used;
-    // Semantics 10.4: one more job can run, because it may make room.
-    const isSpareFree = free === 0 || !this.#spare?.jobs.some(({ state }) => state !== 'removed');
+    // Semantics 10.4: one more job can run, because it may make room. Each end allows another try, because its results
+    // may be the jobs that make room.
+    const isSpareFree = this.#ended.atSpare < this.#ended.now;
     const handlers = this.#slots.running + this.busyHandlers;
     const hasSpare = this.lacksRoom && isSpareFree && handlers < concurrency;
     return Math.min(Math.max(free, Number(hasSpare)), fitting);
@@ -100,6 +100,11 @@ export class AssignedJobs {
     return running + Math.max(this.busyHandlers, blocked + Math.max(0, reported - ahead));
   }
 
+  /** Call it when a take for the worker begins. */
+  takeBegins(): void {
+    this.#ended.atTake = this.#ended.now;
+  }
+
   all(): Iterable<AssignedJob> {
     return [...this.#byClaim.values(), ...this.#byTuple.unsortedValues()];
   }
@@ -114,9 +119,10 @@ export class AssignedJobs {
   add(assignments: readonly Assignment[], ping: number | undefined): void {
     const { nowMs, options } = this.#context;
     const counts = { running: 0, reported: 0, blocked: 0 };
-    const slot: Slot = { jobs: [], counts, hasFailed: false };
-    if (this.lacksRoom && this.#used >= options.concurrency) this.#spare = slot;
-    slot.jobs = assignments.map((assignment) => {
+    const slot: Slot = { counts, hasFailed: false };
+    if (this.lacksRoom && this.#used >= options.concurrency)
+      this.#ended.atSpare = this.#ended.atTake;
+    for (const assignment of assignments) {
       const job: AssignedJob = {
         assignment,
         slot,
@@ -134,8 +140,7 @@ export class AssignedJobs {
         this.#byTuple.set(assignment.tuple, job);
       else this.#byClaim.set(claimName(assignment), job);
       this.#count(job, 1);
-      return job;
-    });
+    }
   }
 
   setState(job: AssignedJob, state: JobState): void {
@@ -160,6 +165,8 @@ export class AssignedJobs {
     else this.#byClaim.delete(claimName(job.assignment));
     this.#count(job, -1);
     job.state = 'removed';
+    const { running, reported, blocked } = job.slot.counts;
+    if (running + reported + blocked === 0) this.#ended.now += 1;
     if (typeof job.watch !== 'number') job.watch();
     return true;
   }

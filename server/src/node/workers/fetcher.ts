@@ -24,6 +24,7 @@ interface FetcherHost {
   free(): number;
   /** Undefined unless the results of a job wait for room. */
   needsRoom(): BlockedResults | undefined;
+  takeBegins(): void;
   /** Gives the worker a job, or a batch. */
   assign(jobs: readonly ClaimedJob[]): void;
   /** Returns jobs to the space that the worker will not get. */
@@ -116,6 +117,7 @@ export class Fetcher {
     const max =
       claim.batch === undefined ? Math.min(share, manyMax) : this.#batchSize - this.#batch.size;
     const waitMs = partition === undefined ? this.#batch.leftMs : 0;
+    this.#host.takeBegins();
     const operation = this.#sessions.beginTake();
     const cancelTimer =
       waitMs < Infinity

@@ -79,6 +79,7 @@ export class Worker {
     this.#fetcher = new Fetcher(context, this.#sessions, sizes, {
       free: () => (this.#state === 'working' && this.#unanswered < 2 ? this.#jobs.free : 0),
       needsRoom: () => (this.#jobs.lacksRoom ? this.#settlements.blockedResults : undefined),
+      takeBegins: () => this.#jobs.takeBegins(),
       assign: (jobs) => this.#assign(jobs),
       release: (jobs) => this.#settlements.release(jobs),
     });

@@ -504,7 +504,8 @@ export class Takes {
         this.#pass(waiter);
         return;
       }
-      this.#give(waiter, later ?? found.tuples, later !== undefined);
+      // After the hold, the newest jobs are only a guess.
+      this.#give(waiter, later ?? found.tuples, later !== undefined && waiter.heldUntilMs === 0);
       return;
     }
     this.#enter(waiter, 'waiting');

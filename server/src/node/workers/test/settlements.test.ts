@@ -6,7 +6,7 @@ import {
   type RequestedChange,
   transactionOf,
 } from '../../router/request.ts';
-import { AssignedJobs } from '../assigned-jobs.ts';
+import { type AssignedJob, AssignedJobs } from '../assigned-jobs.ts';
 import { BatchSizes } from '../batch-sizes.ts';
 import type { Assignment, ReportedItem } from '../messages.ts';
 import { Settlements } from '../settlements.ts';
@@ -81,6 +81,26 @@ test('a handler that waits for room for its results uses one slot [14.1]', (t) =
   jobs.busyHandlers = 1;
   calls[0]?.answer({ reason: 'SPACE_FULL', message: '' });
   t.is(jobs.free, 3);
+});
+
+test('a worker without room gets one more job after each end, however many results wait [10.4]', (t) => {
+  const { jobs } = start(7);
+  const [first, second] = [...jobs.all()] as [AssignedJob, AssignedJob];
+  const blockAll = (): void => {
+    for (const job of jobs.all()) jobs.setState(job, 'blocked');
+  };
+  const take = (tuple: number, meanwhile?: () => void): number => {
+    jobs.takeBegins();
+    meanwhile?.();
+    jobs.add([{ tuple, revision: 1 } as Assignment], tuple);
+    blockAll();
+    return jobs.free;
+  };
+  blockAll();
+  t.deepEqual([jobs.free, take(8)], [1, 0]);
+  jobs.remove(first);
+  // That take cannot have seen the results of the second job.
+  t.deepEqual([jobs.free, take(9, () => jobs.remove(second)), take(10)], [1, 1, 0]);
 });
 
 test('completions that only write share a commit, and others get their own [15.8]', (t) => {
