@@ -118,6 +118,23 @@ export const delays: Checker = {
   },
 };
 
+/**
+ * When a partition was last seen to remove a tuple whose lease had ended by `dueMs`. In some runs an entry has only
+ * three tuples, so working off the leases of an outage can take many seconds.
+ */
+function lastExpiry(history: History, partition: number, dueMs: number): number {
+  let last = 0;
+  for (const { events } of timelineOf(history).lines.values())
+    for (const { event, time } of events)
+      if (
+        event.kind === 'EXPIRED' &&
+        event.partition === partition &&
+        (event.leaseEndMs ?? 0) <= dueMs
+      )
+        last = Math.max(last, time);
+  return last;
+}
+
 /** A delayed tuple becomes ready soon after its delay, unless a fault interferes. */
 export const lateReady: Checker = {
   name: 'late-ready',
@@ -132,7 +149,8 @@ export const lateReady: Checker = {
       const timestampMs = ended?.event.atMs ?? Number.POSITIVE_INFINITY;
       if (timestampMs - began.event.atMs - span.max <= lateMs) continue;
       const since = ended === undefined ? Math.max(began.time, calmSince) : began.time;
-      const from = since + span.max * nsPerMs;
+      const caughtUp = lastExpiry(history, began.event.partition, began.event.atMs + span.max);
+      const from = Math.max(since + span.max * nsPerMs, caughtUp);
       const to = Math.min(end, ended?.time ?? end);
       if (!hasCalm(history, { from, to, forNs: lateMs * nsPerMs }, '')) continue;
       const message = `tuple ${id} stayed ${state} for ${Math.round((to - from) / nsPerMs)} ms too long`;
