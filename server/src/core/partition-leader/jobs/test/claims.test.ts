@@ -523,6 +523,22 @@ test('a worker that needs room gets the newest job, even from a leader that has 
   t.deepEqual(decodeTuple(claimed(group).bytes), ['job', 'part']);
 });
 
+test('a count finds the jobs of an ended session, although they return in several entries [3.17]', (t) => {
+  const group = newGroup(1, { batchTuplesMax: 1 });
+  const session = withSession(group);
+  for (const n of [1, 2, 3]) {
+    put(group, newTuple('job', n));
+    claim(group, session, n);
+  }
+  group.leader?.logCommand({ kind: 'end', session }, () => undefined);
+  group.commit(1);
+  t.true(group.state.returns.count > 0);
+  const states = ['ready', 'claimed', 'delayed'] as const;
+  group.receive(1, { kind: 'count', call: 9, space: testSpace, template: job, states });
+  group.settle();
+  t.is(group.take('counted')[0]?.count, 3);
+});
+
 test('on a full node, a step can grow its tuple, and other puts cannot [10.4]', (t) => {
   const group = newGroup();
   const session = withSession(group);
