@@ -50,8 +50,8 @@ const ends: readonly Mutant[] = [
     'operation: sent.message.operation,\n            part: ready.part,',
     'operation: undefined,\n            part: ready.part,',
   ),
-  one('a lost claim counts no failure', life, 'if (jobs.of(row).claim !== lostClaim)', 'if (true)'),
-  one('claims outlive their session', apply, 'held = [...held, loseClaims(state, session)];', ''),
+  one('a lost claim counts no failure', life, "if (loss === 'crashed')", 'if (false)'),
+  one('claims outlive their session', apply, 'loseClaims(state, session);', ''),
   several(
     "a claim without a session ends with its node's session",
     {

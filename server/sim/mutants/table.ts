@@ -218,7 +218,7 @@ const receipts: readonly Mutant[] = [
     edits: [
       {
         file: apply,
-        find: 'const held = state.sessions.raiseLowWatermark(session, lowWatermark);\n    if (held.length > 0)\n        returnUnreceived(state, held);',
+        find: 'const held = state.sessions.raiseLowWatermark(session, lowWatermark);\n    if (held.length > 0)\n        returnUnreceived(state, held.flat());',
         replace: 'state.sessions.raiseLowWatermark(session, lowWatermark);',
       },
       {

@@ -438,26 +438,7 @@ export class Leader implements RowObserver {
     return false;
   }
 
-  /**
-   * The tuples of lost claims are hidden until they have returned, which can take several entries. A call that does not
-   * wait for matches would take them for absent. Returns whether it must wait for these entries.
-   */
-  #awaitsReturns(from: RouterId, message: ToLeader): boolean {
-    if (this.#context.state.returns.count === 0) return false;
-    const concludes =
-      message.kind === 'get' ||
-      message.kind === 'count' ||
-      (message.kind === 'read' && message.waitEnded) ||
-      (message.kind === 'validate' && !message.waits);
-    if (!concludes) return false;
-    this.#context.propose({ kind: 'give-back' }, () =>
-      this.#context.awake.push(() => this.#dispatch(from, message)),
-    );
-    return true;
-  }
-
   #dispatch(from: RouterId, message: ToLeader): void {
-    if (this.#awaitsReturns(from, message)) return;
     this.#keepWhole(message);
     switch (message.kind) {
       case 'take':

@@ -46,10 +46,9 @@ import {
   handleTimeout,
   handTuple,
   keepOrigin,
+  loseClaim,
   loseClaims,
-  outlastsClient,
   returnTuples,
-  unclaim,
 } from './jobs/job-life.ts';
 import { jobWork } from './jobs/job-work.ts';
 import { removeLost } from './jobs/lost-tuples.ts';
@@ -275,7 +274,7 @@ function applyReceipt(state: PartitionParts, command: ReceiptCommand): Outcome {
     confirmTake(state, row);
   }
   for (const sequence of command.returned)
-    returnUnreceived(state, [sessions.recall(command.session, sequence)]);
+    returnUnreceived(state, sessions.recall(command.session, sequence));
   raiseLowWatermark(state, command.session, command.lowWatermark);
   return { kind: 'received' };
 }
@@ -395,13 +394,13 @@ function* droppedRows(state: PartitionParts, space: SpaceId): Generator<Row> {
  * claimed.
  */
 function applyEnd(state: PartitionParts, { session }: EndCommand): Outcome {
-  let held = state.sessions.end(session, state.timestampMs);
-  if (state.jobs.count > 0) {
-    const { rows } = state.tuples;
-    held = held.map((taken) => taken.filter((row) => !rows.isClaimed(row)));
-    held = [...held, loseClaims(state, session)];
-  }
-  returnTuples(state, held);
+  const { rows } = state.tuples;
+  const held = state.sessions.end(session, state.timestampMs).flat();
+  returnTuples(
+    state,
+    held.filter((row) => !rows.isClaimed(row)),
+  );
+  loseClaims(state, session);
   return { kind: 'done' };
 }
 
@@ -415,14 +414,18 @@ function raiseLowWatermark(
   lowWatermark: Sequence,
 ): void {
   const held = state.sessions.raiseLowWatermark(session, lowWatermark);
-  if (held.length > 0) returnUnreceived(state, held);
+  if (held.length > 0) returnUnreceived(state, held.flat());
 }
 
 /** If such a tuple is claimed, its worker never got it, so this does not count as a failure. */
-function returnUnreceived(state: PartitionParts, held: readonly (readonly Row[])[]): void {
-  const returning = held.map((rows) => rows.filter((row) => !outlastsClient(state, row)));
-  for (const row of returning.flat()) unclaim(state, row);
-  returnTuples(state, returning);
+function returnUnreceived(state: PartitionParts, held: readonly Row[]): void {
+  const { rows } = state.tuples;
+  const claimed = held.filter((row) => rows.isClaimed(row));
+  returnTuples(
+    state,
+    held.filter((row) => !rows.isClaimed(row)),
+  );
+  for (const row of claimed) loseClaim(state, row, 'unreceived');
 }
 
 /**

@@ -22,6 +22,7 @@ import type {
 } from '../../../base/ids.ts';
 import type {
   ClaimKey,
+  ClaimLoss,
   ClaimOptions,
   EndingCause,
   FailClaim,
@@ -37,7 +38,7 @@ import { endedAs, reasonFor } from '../events/event-codec.ts';
 import { handedBytes } from '../sessions/sessions.ts';
 import { endOf } from '../store/deadlines.ts';
 import { failuresCounted, noRow, type Row } from '../store/rows.ts';
-import { type Claim, type Ending, type Job, lostClaim, noJob, type Rules } from './job.ts';
+import { type Claim, type Ending, type Job, noJob, type Rules } from './job.ts';
 import type { JobParts } from './job-parts.ts';
 import { jobWork } from './job-work.ts';
 import { jobReasons } from './reasons.ts';
@@ -79,7 +80,9 @@ function endDelay(state: JobParts, row: Row): void {
 /** The lease, the delay, the wait or the claim of a tuple has run out. */
 export function handleTimeout(state: JobParts, row: Row): void {
   const { rows } = state.tuples;
-  if (rows.isClaimed(row)) {
+  const loss = state.jobs.of(row).claim?.loss;
+  if (loss !== undefined) endLostClaim(state, row, loss);
+  else if (rows.isClaimed(row)) {
     forgetTake(state, row);
     failJob(state, row, { reason: jobReasons.timedOut, isCrash: true });
   } else if (rows.leaseEndMs(row) <= state.timestampMs) expire(state, row);
@@ -188,8 +191,8 @@ export function confirmTake(state: JobParts, row: Row): void {
 
 /** The claim ends, so the take that claimed the tuple needs no receipt any more. */
 export function forgetTake(state: JobParts, row: Row): void {
-  const { session, sequence } = state.jobs.of(row).claim ?? lostClaim;
-  if (session === 0 || sequence === 0) return;
+  const { session, sequence } = state.jobs.of(row).claim ?? {};
+  if (!session || !sequence) return;
   state.sessions.receive(session, sequence, row, handedBytes(state.tuples.rows.size(row)));
 }
 
@@ -314,64 +317,55 @@ function batchMaxAfterCrash({ rules, failures }: Job, crashes: number): number |
   return Math.ceil((failures.batchMax ?? rules.batch) / batchShrinking);
 }
 
-/**
- * Ends the claims of a session that has ended, and returns their rows, sorted by age. The tuples
- * wait until they can return to the space.
- */
-export function loseClaims(state: JobParts, session: SessionId): Row[] {
-  const { tuples, jobs } = state;
-  const { rows } = tuples;
-  const lost: Row[] = [];
-  const claims = [...jobs.claimedBy(session)];
-  for (const row of claims.sort((a, b) => rows.counter(a) - rows.counter(b))) {
-    const { claim } = jobs.of(row);
+/** Ends the claims of a session that has ended, the oldest job first. Detached claims continue. */
+export function loseClaims(state: JobParts, session: SessionId): void {
+  const { rows } = state.tuples;
+  const claimed = [...state.jobs.claimedBy(session)];
+  for (const row of claimed.sort((a, b) => rows.counter(a) - rows.counter(b))) {
+    const { claim } = state.jobs.of(row);
     if (claim?.isDetached) change(state, row, { claim: { ...claim, session: 0, sequence: 0 } });
-    else if (!outlastsClient(state, row)) {
-      tuples.setState(row, 'handed');
-      change(state, row, { claim: lostClaim });
-      lost.push(row);
-    }
+    else loseClaim(state, row, 'crashed');
   }
-  return lost;
 }
 
 /**
- * T4: a claim cannot end while an intent relies on its tuple. Instead, it times out as soon as that has ended.
- * Returns whether that is the case.
+ * Ends a claim that has lost its client. That must wait if this entry is full, or if an intent relies on the
+ * tuple (T4). Then the claim times out as soon as it can, and reads find the tuple meanwhile.
  */
-export function outlastsClient(state: JobParts, row: Row): boolean {
-  const { claim } = state.jobs.of(row);
-  if (!state.tuples.rows.isClaimed(row) || !claim || !state.intents.protectorOf(row)) return false;
-  change(state, row, { claim: { ...claim, session: 0, sequence: 0 } });
+export function loseClaim(state: JobParts, row: Row, loss: ClaimLoss): void {
+  const isFree = state.intents.protectorOf(row) === undefined;
+  if (isFree && state.returns.admits(state.appliedIndex, jobWork(state, row))) {
+    endLostClaim(state, row, loss);
+    return;
+  }
+  const claim = present(state.jobs.of(row).claim, 'only a claim can be lost');
+  change(state, row, { claim: { ...claim, session: 0, sequence: 0, loss } });
   state.tuples.extend(row, state.timestampMs + 1);
-  return true;
 }
 
-/** The client has closed the take before it got the tuple, so returning it is not a failure. */
-export function unclaim(state: JobParts, row: Row): void {
-  if (!state.tuples.rows.isClaimed(row)) return;
-  state.tuples.setState(row, 'handed');
-  endClaim(state, row);
+function endLostClaim(state: JobParts, row: Row, loss: ClaimLoss): void {
+  if (loss === 'crashed') failJob(state, row, { reason: crashReason, isCrash: true });
+  else {
+    // No handler has begun, so this is not a release by the worker.
+    endClaim(state, row);
+    releaseJob(state, row);
+  }
 }
 
 /**
- * Returns tuples to the space whose clients have not confirmed them, or whose claims ended with a
- * session. This entry returns a limited number, and GIVE-BACK entries return the rest.
+ * Returns tuples to the space whose takes removed them, but whose clients have not confirmed them.
+ * This entry returns a limited number, and GIVE-BACK entries return the rest.
  */
-export function returnTuples(state: JobParts, held: readonly (readonly Row[])[]): void {
-  if (held.every((rows) => rows.length === 0)) return;
-  for (const rows of held) state.returns.add(rows);
+export function returnTuples(state: JobParts, handed: readonly Row[]): void {
+  if (handed.length === 0) return;
+  state.returns.add(handed);
   giveBack(state);
 }
 
 /** Returns waiting tuples to the space, as many as one entry can. */
 export function giveBack(state: JobParts): void {
-  const { jobs, appliedIndex } = state;
-  const next = (): Row => state.returns.next(appliedIndex, (row) => jobWork(state, row));
-  for (let row = next(); row !== noRow; row = next()) {
-    if (jobs.of(row).claim !== lostClaim) releaseJob(state, row);
-    else failJob(state, row, { reason: crashReason, isCrash: true });
-  }
+  const next = (): Row => state.returns.next(state.appliedIndex, (row) => jobWork(state, row));
+  for (let row = next(); row !== noRow; row = next()) releaseJob(state, row);
 }
 
 /**

@@ -2,7 +2,7 @@ import { NumberMap } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import type { SessionId, SpaceId } from '../../../base/ids.ts';
 import type { Row, TupleRows } from '../store/rows.ts';
-import { isEmpty, type Job, lostClaim, noJob } from './job.ts';
+import { isEmpty, type Job, noJob } from './job.ts';
 import { bytesOfSteps } from './steps.ts';
 
 /**
@@ -119,11 +119,11 @@ export class JobTable {
   set(row: Row, job: Job): void {
     this.delete(row);
     if (isEmpty(job)) return;
-    const { claimedAtMs, session } = job.claim ?? lostClaim;
+    const session = job.claim?.session ?? 0;
     const { schedule } = job.origin;
     this.#jobs.set(row, job);
     this.#countBytes(row, job, 1);
-    if (claimedAtMs > 0) this.#claimed.add(row);
+    if (job.claim !== undefined) this.#claimed.add(row);
     if (schedule !== undefined) addTo(this.#scheduled, this.#keyOf(row, schedule), row);
     if (session !== 0) addTo(this.#claims, session, row);
   }
@@ -131,7 +131,7 @@ export class JobTable {
   delete(row: Row): void {
     const job = this.#jobs.get(row);
     if (job === undefined) return;
-    const { session } = job.claim ?? lostClaim;
+    const session = job.claim?.session ?? 0;
     const { schedule } = job.origin;
     this.#jobs.delete(row);
     this.#countBytes(row, job, -1);
@@ -172,10 +172,12 @@ export class JobTable {
       bytes += bytesOf(job);
       steps += bytesOfSteps(job.steps) + (job.origin.trace?.length ?? 0);
       const state = this.#rows.state(row);
-      const { claimedAtMs, session } = job.claim ?? lostClaim;
-      assert((state === 'claimed') === claimedAtMs > 0, 'only a claimed tuple can have a claim');
+      const session = job.claim?.session ?? 0;
+      assert(
+        (state === 'claimed') === (job.claim !== undefined),
+        'only a claimed tuple can have a claim',
+      );
       assert((state === 'claimed') === this.#claimed.has(row), 'claims must be listed');
-      assert(job.claim !== lostClaim || state === 'handed', 'a lost claim must return its tuple');
       assert(job.wait === undefined || state === 'delayed', 'a job that waits must be delayed');
       if (session === 0) continue;
       claims += 1;

@@ -1,6 +1,6 @@
 /** What a partition knows about the work on a tuple. Only job-life.ts decides how it changes. */
 import type { Sequence, SessionId, TimestampMs, TupleId } from '../../../base/ids.ts';
-import type { ClaimOptions, EndingCause, Step, Wait } from '../../../schema/gen/log.ts';
+import type { ClaimLoss, ClaimOptions, EndingCause, Step, Wait } from '../../../schema/gen/log.ts';
 import type { Attempt } from '../../../schema/gen/results.ts';
 import type { RedrivenWait, Restart, SnapshotJob } from '../../../schema/gen/snapshot.ts';
 
@@ -33,10 +33,11 @@ export interface Claim {
   readonly session: SessionId | 0;
   /** The take that has claimed the tuple. 0 after the client has confirmed it. */
   readonly sequence: Sequence | 0;
-  /** 0 in `lostClaim`. */
-  readonly claimedAtMs: TimestampMs | 0;
+  readonly claimedAtMs: TimestampMs;
   /** Whether the claim continues when the session ends. */
   readonly isDetached: boolean;
+  /** Set if the claim has lost its client, but could not end in that entry. */
+  readonly loss?: ClaimLoss | undefined;
 }
 
 /** When a job is dead or ending. */
@@ -72,14 +73,6 @@ export interface Origin {
   readonly trace?: string | undefined;
 }
 
-/** The claim of a session that has ended. It counts as a crash when the tuple returns to the space. */
-export const lostClaim: Claim = {
-  session: 0,
-  sequence: 0,
-  claimedAtMs: 0,
-  isDetached: false,
-};
-
 /** The job of a tuple that has none. */
 export const noJob: Job = {
   claim: undefined,
@@ -111,9 +104,9 @@ export function savedJob(tuple: TupleId, job: Job): SnapshotJob {
     tuple,
     session: claim?.session || undefined,
     sequence: claim?.sequence || undefined,
-    claimedAtMs: claim?.claimedAtMs || undefined,
+    claimedAtMs: claim?.claimedAtMs,
     detached: claim?.isDetached ?? false,
-    lost: claim === lostClaim,
+    loss: claim?.loss,
     failuresMax: rules.failuresMax,
     crashesMax: rules.crashesMax,
     canEnd: rules.canEnd,
@@ -137,7 +130,7 @@ export function savedJob(tuple: TupleId, job: Job): SnapshotJob {
 
 /** The opposite of `savedJob`. Shares the empty parts, because a million jobs can wait. */
 export function loadedJob(saved: SnapshotJob): Job {
-  const { session, sequence, claimedAtMs, detached: isDetached } = saved;
+  const { session, sequence, claimedAtMs, detached: isDetached, loss } = saved;
   const { failuresMax, crashesMax, canEnd, deadlineMs, batch } = saved;
   const { crashes, reasons, failedAtMs: lastMs, batchMax, stop, schedule, trace } = saved;
   const claim: Claim | undefined = claimedAtMs && {
@@ -145,11 +138,12 @@ export function loadedJob(saved: SnapshotJob): Job {
     sequence: sequence ?? 0,
     claimedAtMs,
     isDetached,
+    loss,
   };
   const hasRules = failuresMax > 0 || (crashesMax ?? canEnd ?? deadlineMs ?? batch) !== undefined;
   const hasFailures = crashes + reasons.length > 0 || (lastMs ?? batchMax) !== undefined;
   return {
-    claim: saved.lost ? lostClaim : claim,
+    claim,
     rules: hasRules ? { failuresMax, crashesMax, canEnd, deadlineMs, batch } : noJob.rules,
     failures: hasFailures ? { crashes, reasons, lastMs, batchMax } : noJob.failures,
     attempts: saved.attempts?.length ? saved.attempts : noJob.attempts,

@@ -54,18 +54,24 @@ export class Returns {
    * its limit.
    */
   next(entry: LogIndex, workOf: (row: Row) => number): Row {
-    this.#begin(entry);
     const row = this.#rows.first();
-    if (row === undefined || this.#tuples >= this.#limits.batchTuplesMax) return noRow;
-    this.#work += workOf(row);
+    if (row === undefined || !this.admits(entry, workOf(row))) return noRow;
+    this.#rows.shift();
+    return row;
+  }
+
+  /** Whether the entry with this index can return one more tuple. If so, it counts the tuple. */
+  admits(entry: LogIndex, work: number): boolean {
+    this.#begin(entry);
+    if (this.#tuples >= this.#limits.batchTuplesMax) return false;
+    this.#work += work;
     if (this.#tuples > 0 && this.#work > this.#limits.batchWorkMax) {
       // Keep the order: a smaller tuple must not return before this one.
       this.#tuples = this.#limits.batchTuplesMax;
-      return noRow;
+      return false;
     }
     this.#tuples += 1;
-    this.#rows.shift();
-    return row;
+    return true;
   }
 
   #begin(entry: LogIndex): void {

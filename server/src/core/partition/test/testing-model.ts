@@ -18,6 +18,7 @@ import type {
 import type {
   AbortCommand,
   CancelCommand,
+  ClaimLoss,
   ClaimOptions,
   Command,
   CommitCommand,
@@ -74,10 +75,14 @@ export interface ModelTuple {
   leaseEndMs: TimestampMs | undefined;
   dueMs: number;
   claim:
-    | { session: SessionId | 0; sequence: number; options: ClaimOptions; atMs: TimestampMs }
+    | {
+        session: SessionId | 0;
+        sequence: number;
+        options: ClaimOptions;
+        atMs: TimestampMs;
+        loss?: ClaimLoss;
+      }
     | undefined;
-  /** The terms of the claim, if the claim ended with its session. */
-  lost: ClaimOptions | undefined;
   crashes: number;
   reasons: string[];
   failedAtMs?: TimestampMs | undefined;
@@ -480,7 +485,7 @@ export class StateModel {
     }: { reason: string; isCrash?: boolean } & Partial<FailClaim>,
   ): void {
     const isCrash = how.isCrash === true;
-    const { failuresMax = 0, crashesMax } = tuple.claim?.options ?? tuple.lost ?? {};
+    const { failuresMax = 0, crashesMax } = tuple.claim?.options ?? {};
     if (this.#endsRun(tuple)) return;
     tuple.deliveries += 1;
     tuple.failures = (tuple.failures ?? 0) + 1;
@@ -493,7 +498,7 @@ export class StateModel {
     const isBeingEnded = tuple.canEnd && tuple.stop?.isEnding === true;
     const isOver = isFinal || (max > 0 && count >= max && !isBeingEnded);
     if (isOver && (isBeingEnded || !tuple.canEnd)) {
-      Object.assign(tuple, { claim: undefined, lost: undefined, dueMs: Infinity });
+      Object.assign(tuple, { claim: undefined, dueMs: Infinity });
       tuple.revision = this.index;
       tuple.state = 'dead';
       this.#event('dead', tuple.id, { reason });
@@ -511,7 +516,7 @@ export class StateModel {
 
   #retry(tuple: ModelTuple, pauseMs: number, kind: SpaceEvent['kind'], reason?: string): void {
     const retryMs = tuple.stop?.isEnding === false ? 0 : pauseMs;
-    Object.assign(tuple, { claim: undefined, lost: undefined });
+    Object.assign(tuple, { claim: undefined });
     tuple.revision = this.index;
     tuple.dueMs = retryMs > 0 ? this.timestampMs + retryMs : Infinity;
     tuple.state = retryMs > 0 ? 'delayed' : 'ready';
@@ -760,7 +765,8 @@ export class StateModel {
       if (tuple.state === 'claimed') {
         if (!isDue) continue;
         this.#forgetTake(tuple);
-        this.#fail(tuple, { reason: 'the claim has timed out', isCrash: true });
+        if (tuple.claim?.loss) this.#endLostClaim(tuple, tuple.claim.loss);
+        else this.#fail(tuple, { reason: 'the claim has timed out', isCrash: true });
       } else if (this.#over(tuple)) {
         this.#event('expired', id);
         this.tuples.delete(id);
@@ -802,19 +808,12 @@ export class StateModel {
     this.known.delete(command.session);
     const held = this.#sorted(known).flatMap(([, record]) => record.handed);
     const taken = held.filter((id) => this.tuples.get(id)?.claim === undefined);
-    const lost: TupleId[] = [];
+    this.#letGo(taken);
     for (const tuple of [...this.tuples.values()].sort((a, b) => a.id - b.id)) {
       if (tuple.claim?.session !== command.session) continue;
-      if (tuple.claim.options.detached) {
-        tuple.claim = { ...tuple.claim, session: 0, sequence: 0 };
-        continue;
-      }
-      if (this.#outlastsClient(tuple.id)) continue;
-      tuple.lost = tuple.claim.options;
-      Object.assign(tuple, { state: 'handed', claim: undefined, dueMs: Infinity });
-      lost.push(tuple.id);
+      if (tuple.claim.options.detached) tuple.claim = { ...tuple.claim, session: 0, sequence: 0 };
+      else this.#loseClaim(tuple, 'crashed');
     }
-    this.#letGo([...taken, ...lost]);
     const home = this.home.get(command.session);
     if (home !== undefined) home.state = 'ended';
     const isMarked = home === undefined || home.touched.has(this.partition);
@@ -876,31 +875,33 @@ export class StateModel {
     const known = this.known.get(session);
     if (known === undefined || lowWatermark <= known.lowWatermark) return;
     known.lowWatermark = lowWatermark;
-    for (const [sequence, record] of this.#sorted(known)) {
-      if (sequence >= lowWatermark) continue;
-      known.operations.delete(sequence);
-      this.#unreceived(record.handed);
-    }
+    const passed = this.#sorted(known).filter(([sequence]) => sequence < lowWatermark);
+    for (const [sequence] of passed) known.operations.delete(sequence);
+    this.#unreceived(passed.flatMap(([, record]) => record.handed));
   }
 
   /** Tuples that their client did not get. If they are claimed, the claims end. */
   #unreceived(all: readonly TupleId[]): void {
-    const handed = all.filter((id) => !this.#outlastsClient(id));
-    for (const id of handed) {
-      const tuple = this.tuples.get(id);
-      if (tuple?.claim === undefined) continue;
-      Object.assign(tuple, { state: 'handed', claim: undefined, dueMs: Infinity });
-    }
-    this.#letGo(handed);
+    const tuples = all.flatMap((id) => this.tuples.get(id) ?? []);
+    const claimed = tuples.filter(({ claim }) => claim !== undefined);
+    this.#letGo(tuples.filter(({ claim }) => claim === undefined).map(({ id }) => id));
+    for (const tuple of claimed) this.#loseClaim(tuple, 'unreceived');
   }
 
-  /** A claim under an intent loses its client, and times out after the intent. */
-  #outlastsClient(id: TupleId): boolean {
-    const tuple = this.tuples.get(id);
-    if (tuple?.claim === undefined || !isProtected(this, id)) return false;
-    tuple.claim = { ...tuple.claim, session: 0, sequence: 0 };
+  /** Under an intent or in a full entry, the claim times out later. */
+  #loseClaim(tuple: ModelTuple, loss: ClaimLoss): void {
+    if (!isProtected(this, tuple.id) && this.#returned < this.limits.batchTuplesMax) {
+      this.#returned += 1;
+      this.#endLostClaim(tuple, loss);
+      return;
+    }
+    tuple.claim = tuple.claim && { ...tuple.claim, session: 0, sequence: 0, loss };
     tuple.dueMs = this.timestampMs + 1;
-    return true;
+  }
+
+  #endLostClaim(tuple: ModelTuple, loss: ClaimLoss): void {
+    if (loss === 'unreceived') this.#release(tuple, 0);
+    else this.#fail(tuple, { reason: 'the worker’s session has ended', isCrash: true });
   }
 
   /**
@@ -918,8 +919,7 @@ export class StateModel {
     for (const id of ids) {
       const tuple = this.tuples.get(id);
       if (tuple === undefined) throw new Error('handed tuples exist');
-      if (tuple.lost === undefined) this.#release(tuple, 0);
-      else this.#fail(tuple, { reason: 'the worker’s session has ended', isCrash: true });
+      this.#release(tuple, 0);
     }
   }
 
@@ -1001,7 +1001,7 @@ export class StateModel {
 
 function newJob() {
   const failed = { failures: undefined, crashes: 0, reasons: [] };
-  const claimed = { deliveries: 0, claim: undefined, lost: undefined, canEnd: false };
+  const claimed = { deliveries: 0, claim: undefined, canEnd: false };
   return { ...failed, ...claimed, steps: [], stop: undefined, restart: undefined };
 }
 

@@ -118,7 +118,7 @@ for (const cause of ['their claims time out', 'their session ends'])
     const ready: number[] = [];
     group.onApplied = () => ready.push(group.state.tuples.counts().ready);
     if (cause === 'their session ends') applyDirectly(group, { kind: 'end', session });
-    else group.pass(50);
+    group.pass(cause === 'their session ends' ? 1 : 50);
     group.settle();
     t.deepEqual(ready, [3, 6, 9, 10]);
   });
@@ -139,6 +139,8 @@ test('the end of a session does not read all its tuples from files for a waiting
   group.onApplied = () => totals.push(reads);
   applyDirectly(group, { kind: 'end', session });
   t.true((totals[0] ?? 0) < 10, `${totals[0]} reads`);
+  group.pass(1);
+  group.settle();
   t.is(group.take('found')[0]?.tuples.length, 10);
 });
 

@@ -532,7 +532,7 @@ test('a count finds the jobs of an ended session, although they return in severa
   }
   group.leader?.logCommand({ kind: 'end', session }, () => undefined);
   group.commit(1);
-  t.true(group.state.returns.count > 0);
+  t.is(group.state.tuples.counts().claimed, 2);
   const states = ['ready', 'claimed', 'delayed'] as const;
   group.receive(1, { kind: 'count', call: 9, space: testSpace, template: job, states });
   group.settle();
