@@ -1,11 +1,5 @@
 /** `TupletError`, the only error of the SDK: its properties, reasons and codes. */
 import { type ErrorReason, errorRow, shortMessage } from '@tuplet/proto';
-import type { Written } from './tuples/written.ts';
-
-/** The result for one tuple of `writeMany`. */
-export type WriteOutcome =
-  | { readonly kind: 'written'; readonly written: Written }
-  | { readonly kind: 'failed'; readonly error: TupletError };
 
 /** The names of the gRPC status codes from 1, in numerical order. OK is left out. */
 const codes = [
@@ -46,7 +40,7 @@ export type TupletErrorInfo = Pick<
   TupletError,
   'reason' | 'code' | 'definite' | 'retryable' | 'message' | 'cause'
 > & {
-  readonly [Name in 'field' | 'retryAfterMs' | 'operation' | 'outcomes' | 'condition']?:
+  readonly [Name in 'field' | 'retryAfterMs' | 'operation' | 'condition']?:
     | TupletError[Name]
     | undefined;
 };
@@ -87,8 +81,6 @@ export class TupletError extends Error {
   declare readonly retryAfterMs?: number;
   /** The method that failed, such as `write` or `createSpace`. */
   declare readonly operation?: string;
-  /** The outcome of each tuple, in order, if `writeMany` did not write all of them. */
-  declare readonly outcomes?: readonly WriteOutcome[];
   /** In a transaction: the template or the tuple whose condition has failed, as your program has passed it. */
   declare readonly condition?: unknown;
 
@@ -101,7 +93,6 @@ export class TupletError extends Error {
     if (info.field !== undefined) this.field = info.field;
     if (info.retryAfterMs !== undefined) this.retryAfterMs = info.retryAfterMs;
     if (info.operation !== undefined) this.operation = info.operation;
-    if (info.outcomes !== undefined) this.outcomes = info.outcomes;
     if (info.condition !== undefined) this.condition = info.condition;
   }
 

@@ -20,7 +20,7 @@ export type {
   SpaceQuotas,
   SpaceSettings,
 } from './admin/space-settings.ts';
-export type { Copy, Original, SpaceCopies } from './calls/copies.ts';
+export type { Copy, CopyOutcome, Original, SpaceCopies } from './calls/copies.ts';
 export type {
   CallOptions,
   CancelManyOptions,
@@ -53,7 +53,6 @@ export {
   // For `tuplet/testing` only.
   renewSessions,
 } from './client.ts';
-export type { WriteOutcome } from './error.ts';
 export { type Code, type Reason, TupletError, type TupletErrorInfo } from './error.ts';
 export type { EventKind, EventPlace, SyncEvent, SyncKind, TupleEvent } from './events/event.ts';
 export type {

@@ -88,23 +88,17 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
   }
 
   /**
-   * Writes 1 to 1,000 tuples. The tuples of one partition are written together or not at all. If a
-   * partition fails, the call retries it, and no tuple is written twice.
-   *
-   * Rejects unless all tuples are written. If some are, `outcomes` in the error tells for each tuple
-   * whether it was written:
-   *
-   * ```ts
-   * const failed = jobs.filter((_, at) => error.outcomes?.[at]?.kind !== 'written');
-   * ```
+   * Writes 1 to 1,000 tuples, all or none, and resolves with their ids. If a unique key exists, rejects with
+   * BATCH_HAS_DUPLICATE.
    */
   writeMany<const Tuples extends readonly (readonly unknown[])[]>(
     tuples: TuplesFor<Tuple, Tuples>,
     options?: WriteManyOptions,
-  ): Promise<readonly Written[]> {
+  ): Promise<readonly number[]> {
     return this.#calls.run(methods.writeMany, options, writeManyChecks, () => {
       checkTuples('tuples', tuples);
-      return this.#calls.writeMany(toWriteItems(tuples as readonly unknown[], options), options);
+      const items = toWriteItems(tuples as readonly unknown[], options);
+      return this.#calls.send('writeMany', { items }, options, ({ tupleIds }) => tupleIds);
     });
   }
 
@@ -181,8 +175,8 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
   }
 
   /**
-   * Removes and returns up to `limit` matches. They all come from one partition, and the list is
-   * shorter if it would exceed 3.5 MiB. To take every match, repeat the call until the list is empty.
+   * Removes and returns up to `limit` matches. The list is shorter if it would exceed 3.5 MiB, and can be
+   * shorter with `waitMs`. To take every match, repeat the call until the list is empty.
    */
   takeMany<const From extends TemplateFor<Tuple>>(
     template: Fitting<Tuple, From>,

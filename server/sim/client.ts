@@ -12,7 +12,6 @@ import {
   type Responses,
   type SpaceReference,
   TupletError,
-  WriteOutcomes,
 } from '@tuplet/client/engine';
 import { DecodeError, Layout, Routing } from '@tuplet/proto';
 import { ExchangeResponse, TupleSpaceService } from '@tuplet/proto/contract';
@@ -28,7 +27,7 @@ import {
 import type { Recorder } from './check/recorder.ts';
 import type { Net } from './network.ts';
 import type { SimProcess } from './scheduler.ts';
-import { type AnswerJson, answerOf, manyWritten, Request } from './wire.ts';
+import { type AnswerJson, answerOf, Request } from './wire.ts';
 import { allSpaces } from './workload.ts';
 
 /** The operations that a client can start. */
@@ -155,7 +154,6 @@ export type Told = (outcome: OutcomeJson, result: ResultJson, cancelled: boolean
 class RecordedOperation extends Operation {
   readonly #name: AnyAsked;
   readonly #tell: (operation: RecordedOperation, outcome: OutcomeJson, result: ResultJson) => void;
-  readonly #outcomes: WriteOutcomes | undefined;
   #answer: AnswerJson = { outcome: 'unknown', result: {} };
 
   constructor(
@@ -166,11 +164,9 @@ class RecordedOperation extends Operation {
     super(input);
     this.#name = name;
     this.#tell = tell;
-    if (name === 'write-many') this.#outcomes = new WriteOutcomes(this);
   }
 
-  read(response: Responses[CallName]): TupletError | undefined {
-    if (this.#outcomes !== undefined) return this.#outcomes.add(response as Responses['writeMany']);
+  read(response: Responses[CallName]): void {
     const bytes = TupleSpaceService.methods[kindOf[this.#name]].response.encode(response as never);
     try {
       this.#answer = answerOf(this.#name, bytes, 0, bytes.length);
@@ -178,20 +174,14 @@ class RecordedOperation extends Operation {
       if (error instanceof DecodeError) throw error;
       throw new DecodeError({ reason: 'MALFORMED_MESSAGE', field: '', message: String(error) });
     }
-    return undefined;
   }
 
   succeed(): void {
-    const outcomes = this.#outcomes?.known;
-    const { outcome, result } = outcomes === undefined ? this.#answer : manyWritten(outcomes);
+    const { outcome, result } = this.#answer;
     this.#tell(this, outcome, result);
   }
 
   fail(error: TupletError): void {
-    if (this.#outcomes?.known !== undefined) {
-      this.succeed();
-      return;
-    }
     const { reason, definite } = error;
     const cancelled = reason === 'CANCELLED' && definite;
     if (reason === 'CONDITION_FAILED') this.#tell(this, 'nothing', {});

@@ -3,7 +3,7 @@
  * wait (the engine adds those), and answers in the form of a history. Field numbers are those of
  * `tuplet/v1/space.proto`.
  */
-import type { WriteOutcome } from '@tuplet/client';
+
 import {
   decodeTuple,
   decodeValue,
@@ -18,6 +18,7 @@ import {
   writeTemplate,
   writeTuple,
 } from '@tuplet/proto';
+import { WriteManyResponse } from '@tuplet/proto/contract';
 import { assert, present } from '../src/base/assert.ts';
 import type { TupleState } from '../src/schema/gen/results.ts';
 import type {
@@ -337,21 +338,6 @@ function waited(fields: ReadonlyMap<number, Field[]>): AnswerJson {
   return { outcome: outcome === 2 ? 'nothing' : 'cancelled', result: {} };
 }
 
-/** The results of a write-many, as the SDK combines them over all attempts. */
-export function manyWritten(known: readonly WriteOutcome[]): AnswerJson {
-  const outcomes = known.map((each) => {
-    if (each.kind === 'written') {
-      const { leaseEnd, ...written } = each.written;
-      return { written: { ...written, leaseEndMs: timestampMsOf(leaseEnd ?? null) } };
-    }
-    const { reason, definite } = each.error;
-    return definite ? { failed: reason } : { unknown: reason };
-  });
-  const ok = outcomes.some((each) => 'written' in each);
-  const unknown = outcomes.some((each) => 'unknown' in each);
-  return { outcome: ok ? 'ok' : unknown ? 'unknown' : 'failed', result: { outcomes } };
-}
-
 /** Reasons in proto/errors.json after which the operation may have taken effect. */
 const indefinite = new Set(['OUTCOME_UNKNOWN', 'INTERNAL', 'TIMED_OUT']);
 
@@ -382,6 +368,11 @@ export function answerOf(
         ? { outcome: 'nothing', result: {} }
         : { outcome: 'ok', result: { written } };
     }
+    case 'write-many':
+      return {
+        outcome: 'ok',
+        result: { ids: WriteManyResponse.decode(bytes.subarray(start, end)).tupleIds },
+      };
     case 'increment': {
       const sum = present(message(fields, 3), 'an increment has a sum');
       return { outcome: 'ok', result: { sum: Number(decodeValue(sum)) } };

@@ -190,7 +190,7 @@ export class Workload implements Application {
   readMany(): Plan {
     const asked = this.#template();
     const max = this.#random.between(1, 8);
-    const min = asked.pinned ? this.#random.between(1, Math.min(3, max)) : 1;
+    const min = this.#random.between(1, Math.min(3, max));
     return this.#plan('read-many', { ...asked, max, min, waitMs: this.#wait() });
   }
 

@@ -1,9 +1,9 @@
 /** Runs an operation of a history through the SDK. */
-import { type Space, TupletError } from '@tuplet/client';
+import type { Space, TupletError } from '@tuplet/client';
 import type { ArgumentsJson, OutcomeJson, ResultJson } from '../sim/check/history.ts';
 import type { Asked } from '../sim/client.ts';
 import { unreachable } from '../src/base/assert.ts';
-import { foundJson, outcomesJson, templateOf, tupleOf, writtenJson } from './convert.ts';
+import { foundJson, templateOf, tupleOf, writtenJson } from './convert.ts';
 
 /** The outcome of an operation. */
 export interface Ended {
@@ -48,14 +48,7 @@ export function call(
         .write(tupleOf(tuple), lease)
         .then((written) => ok({ written: writtenJson(written) }));
     case 'write-many':
-      return space
-        .writeMany(tuples.map(tupleOf), lease)
-        .then((all) => all.map((written) => ({ kind: 'written', written }) as const))
-        .catch((error: unknown) => {
-          if (error instanceof TupletError && error.outcomes !== undefined) return error.outcomes;
-          throw error;
-        })
-        .then((outcomes) => ok(outcomesJson(outcomes)));
+      return space.writeMany(tuples.map(tupleOf), lease).then((ids) => ok({ ids }));
     case 'read':
       return space.read(template, wait).then(oneFound);
     case 'take':

@@ -8,16 +8,9 @@ import {
   type Timestamp,
   type TupleEvent,
   t,
-  type WriteOutcome,
   type Written,
 } from '@tuplet/client';
-import type {
-  EventJson,
-  EventKindJson,
-  FoundJson,
-  ResultJson,
-  WrittenJson,
-} from '../sim/check/history.ts';
+import type { EventJson, EventKindJson, FoundJson, WrittenJson } from '../sim/check/history.ts';
 import type {
   FieldJson,
   MatcherJson,
@@ -113,17 +106,6 @@ export function foundJson(values: unknown): FoundJson {
   const { id, partition, revision, deliveries, leaseEnd, state } = meta;
   const leaseEndMs = eventTimestampMs(leaseEnd);
   return { id, partition, revision, deliveries, leaseEndMs, state, tuple: tupleJson(values) };
-}
-
-/** The outcomes of `writeMany`. */
-export function outcomesJson(outcomes: readonly WriteOutcome[]): ResultJson {
-  return {
-    outcomes: outcomes.map((outcome) => {
-      if (outcome.kind === 'written') return { written: writtenJson(outcome.written) };
-      const { definite, reason } = outcome.error;
-      return definite ? { failed: reason } : { unknown: reason };
-    }),
-  };
 }
 
 /** The history's event kinds, by those of the SDK. */

@@ -1,4 +1,5 @@
 import { connect, type Space, type Transaction, t } from '@tuplet/client';
+import { partitionOfId } from '@tuplet/proto';
 import { startTupletNodes } from '../cluster/tuplet.ts';
 import { Latency } from '../latency.ts';
 import { MeasuredServer } from '../server-process.ts';
@@ -44,7 +45,7 @@ async function fill(space: Space): Promise<void> {
     space.writeMany(numbers.map((at) => [there, at, 0])),
     space.writeMany(Array.from({ length: jobs }, () => [job, anyAccount()])),
   ]);
-  const partitions = new Set(written.flat().map(({ partition }) => partition));
+  const partitions = new Set(written.flat().map(partitionOfId));
   if (partitions.size !== written.length) throw new Error('two of the tags share a partition');
 }
 

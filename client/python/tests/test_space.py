@@ -157,9 +157,9 @@ asyncio.run(main())
     assert paused.stdout.read() == "('n', 2)\n"
 
 
-async def test_write_many_says_which_tuples_are_written(client, create_space):
+async def test_write_many_writes_all_or_nothing(client, create_space):
     small = client.space(create_space(max_tuples=2))
     with pytest.raises(tuplet.TupletError) as raised:
         await small.write_many([(tag,) for tag in "abcdefghhh"])
-    assert len(raised.value.outcomes) == 10
-    assert raised.value.outcomes.count(None) == await small.count()
+    assert raised.value.definite
+    assert await small.count() == 0

@@ -282,7 +282,7 @@ class Client:
 
     async def _call(self, method: str, **fields: Any) -> Any:
         """Calls a method with the fields of its request, and the options of `_send`."""
-        names = fields.keys() & {"wait", "timeout", "resend", "check"}
+        names = fields.keys() & {"wait", "timeout", "resend"}
         options = {name: fields.pop(name) for name in names}
         request = message(f"tuplet.v1.{method}Request")(**fields)
         answer = message(f"tuplet.v1.{method}Response")
@@ -296,7 +296,6 @@ class Client:
         *,
         wait: Seconds | None = 0,
         timeout: Seconds | None = None,
-        check: Callable[[Any], TupletError | None] = lambda _: None,
         resend: bool = True,
     ) -> Any:
         """Sends a request until there is an answer, and returns it.
@@ -305,7 +304,6 @@ class Client:
             answer: the class of the answer.
             wait: how long the server waits for a match. None: without a limit.
             timeout: how long the call can take in addition to that. Default: that of the client.
-            check: returns the error that an answer contains.
             resend: False to raise the first error.
         """
         check_size(request.ByteSize())
@@ -335,9 +333,9 @@ class Client:
             except asyncio.CancelledError:
                 call.cancel()
                 raise
-            is_ok = call.code() is grpc.StatusCode.OK
-            if (error := check(call.result()) if is_ok else self._failed(call, server)) is None:
+            if call.code() is grpc.StatusCode.OK:
                 return call.result()
+            error = self._failed(call, server)
             # Each call has its own stream, so a proxy can answer it with "Content Too Large".
             if error.reason == "CONNECTION_LOST" and "status: 413" in error.message:
                 text = f"a proxy rejected a request of {request.ByteSize()} bytes"
@@ -349,8 +347,7 @@ class Client:
                 raise error
             pause = pause_after(failures, error)
             if time.monotonic() + pause >= end:
-                late = TupletError("DEADLINE", f"gave up: {error.message}", error.fix, definite)
-                raise error if error.outcomes else late
+                raise TupletError("DEADLINE", f"gave up: {error.message}", error.fix, definite)
             await asyncio.sleep(pause)
 
     def _serve(self) -> None:

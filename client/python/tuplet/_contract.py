@@ -78,7 +78,6 @@ class TupletError(Exception):
         message: what has failed.
         fix: what to do.
         condition: if a transaction has failed: the template or the tuple that was the cause.
-        outcomes: if `write_many` has failed in part: the error of each tuple, or None if it is written.
     """
 
     def __init__(self, reason: str, message: str, fix: str = "", definite: bool = True) -> None:
@@ -93,7 +92,6 @@ class TupletError(Exception):
         self.condition: Sequence[Any] | None = None
         # The position of the change that has failed in a commit.
         self._change: int | None = None
-        self.outcomes: list[TupletError | None] = []
         super().__init__(f"{reason}: {message}. {self.fix}")
 
 

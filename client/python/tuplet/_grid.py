@@ -125,7 +125,7 @@ class Grid(Queries):
         priority: Field = "",
         concurrency: Mapping[str, int] | None = None,
         rate: Mapping[str, str] | None = None,
-        split: bool | None = None,
+        split: bool = True,
         version: int = 1,
     ) -> None:
         """Gives a tag a key, an order or limits. Call it at each start. All options combine.
@@ -143,7 +143,6 @@ class Grid(Queries):
             concurrency: how many jobs can run at the same time: `{"total": 50, "per_key": 2}`.
             rate: how many jobs can start within any period: `{"total": "100/s", "per_key": "5/m"}`.
             split: False keeps the tag in one partition. By default, a busy or large tag splits.
-                Set True, with a higher version, only if the alarm CANNOT_SPLIT says so.
             version: only a higher version replaces a definition. With the same version, the call
                 raises DEFINITION_DIFFERS. With a lower one, it changes nothing, and logs a warning.
         """
@@ -163,8 +162,7 @@ class Grid(Queries):
             priority=str(priority),
             concurrency=concurrency,
             rate=rate,
-            forbids_split=split is False,
-            allows_split=split is True,
+            forbids_split=not split,
             version=version,
         )
         answer = await self._call("Define", definition=definition)

@@ -82,12 +82,11 @@ class Space(Grid):
     async def write_many(
         self, tuples: Sequence[Sequence[Any]], *, lease: Seconds | None = None, delay: Seconds = 0
     ) -> None:
-        """Writes 1 to 1,000 tuples. Those of one partition are written together or not at all."""
+        """Writes 1 to 1,000 tuples, all or none."""
         times = {"lease": duration_of(lease), "delay": duration_of(delay or None)}
         items = [{"tuple": tuple_of(each), **times} for each in tuples]
         with self._writing(next(iter(tuples), ())) as trace:
-            request = {"operation": new_id(), "items": items, "trace": trace}
-            await self._call("WriteMany", check=_partial_error, **request)
+            await self._call("WriteMany", operation=new_id(), items=items, trace=trace)
 
     async def read(
         self,
@@ -344,14 +343,3 @@ class Space(Grid):
 def _claim_options(timeout: Seconds | None, errors: int | None, crashes: int | None) -> Any:
     limits = {"errors_max": limit_of(errors), "crashes_max": limit_of(crashes)}
     return {"timeout": duration_of(timeout), **limits}
-
-
-def _partial_error(answer: Any) -> TupletError | None:
-    """The error of a WriteMany. A retry with the same id writes only the missing tuples."""
-    errors = [status_error(one.error) if one.HasField("error") else None for one in answer.outcomes]
-    if (first := next(filter(None, errors), None)) is None:
-        return None
-    is_definite = all(each and each.definite for each in errors)
-    error = TupletError(first.reason, first.message, definite=is_definite)
-    error.outcomes, error.retry_after = errors, first.retry_after
-    return error

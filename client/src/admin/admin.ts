@@ -267,10 +267,12 @@ export class Admin {
     what: { readonly partition: number } | { readonly space: string; readonly tag: Writable },
     options?: CallOptions,
   ): Promise<contract.SplitPartitionResponse> {
-    const request = () =>
-      'tag' in what
+    const request = () => ({
+      ...('tag' in what
         ? { space: checkedName(what.space), tag: encodeValue(toStored(what.tag)) }
-        : what;
+        : what),
+      requestId: randomBytes(16),
+    });
     return await this.#call('splitPartition', request, options);
   }
 

@@ -8,9 +8,7 @@ import {
 } from '../engine/operation.ts';
 import { cancelled } from '../engine/reasons.ts';
 import type { TupletError } from '../error.ts';
-import type { Written } from '../tuples/written.ts';
 import { onAbort } from './on-abort.ts';
-import { WriteOutcomes } from './write-outcomes.ts';
 
 /** Converts a response to the result of its call. Throws DecodeError. */
 export type ReadResponse<Name extends CallName, Result> = (
@@ -44,9 +42,8 @@ export class Call<Result, Name extends CallName = CallName> extends Operation<Na
     });
   }
 
-  override read(response: Responses[Name]): TupletError | undefined {
+  override read(response: Responses[Name]): void {
     this.#result = this.#read(response as never, this);
-    return undefined;
   }
 
   override succeed(): void {
@@ -62,31 +59,5 @@ export class Call<Result, Name extends CallName = CallName> extends Operation<Na
   override unconfirmed(tupleIds: readonly number[]): void {
     // Later, because an error of the listener must not keep the engine from ending other calls.
     queueMicrotask(() => this.onUnconfirmed?.(tupleIds));
-  }
-}
-
-/**
- * A `writeMany` call. The engine retries it while the failure of a partition is retryable. If some
- * tuples are not written, it rejects with the outcomes that are known.
- */
-export class WriteManyCall extends Call<readonly Written[], 'writeMany'> {
-  readonly #outcomes = new WriteOutcomes(this);
-
-  constructor(input: OperationInput<'writeMany'>) {
-    super(input, () => this.#outcomes.written);
-  }
-
-  override read(response: Responses['writeMany']): TupletError | undefined {
-    return this.#outcomes.add(response) ?? super.read(response);
-  }
-
-  override succeed(): void {
-    const { error } = this.#outcomes;
-    if (error === undefined) super.succeed();
-    else super.fail(error);
-  }
-
-  override fail(error: TupletError): void {
-    super.fail(this.#outcomes.error ?? error);
   }
 }

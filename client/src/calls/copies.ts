@@ -1,7 +1,8 @@
 /** Writes copies of tuples from another space, for imports (semantics 3.38). */
-import { encodeValue, manyMax } from '@tuplet/proto';
+import { encodeValue, manyMax, readStatus } from '@tuplet/proto';
 import { type EndingCause, type StoredTupleInit, WriteItem } from '@tuplet/proto/contract';
-import { TupletError, type WriteOutcome } from '../error.ts';
+import { errorOf } from '../engine/status.ts';
+import { TupletError } from '../error.ts';
 import { endingCauses, type Job, type TupleMeta } from '../tuples/answers.ts';
 import { toStored, type Writable } from '../tuples/value.ts';
 import { type CallOptions, callChecks, stateNumbers } from './options.ts';
@@ -24,6 +25,9 @@ export interface Copy {
   readonly original: Original;
 }
 
+/** What has become of a copy: its id, or why it may not have been written. */
+export type CopyOutcome = number | TupletError;
+
 /** For tools that copy spaces. */
 export class SpaceCopies {
   readonly #calls: SpaceCalls;
@@ -39,26 +43,30 @@ export class SpaceCopies {
    * Resolves with an outcome for each copy. If one has failed, so have the later ones of its partition.
    * `timeoutMs` applies to each batch of up to 1,000 copies.
    */
-  write(copies: readonly Copy[], options?: CallOptions): Promise<readonly WriteOutcome[]> {
+  write(copies: readonly Copy[], options?: CallOptions): Promise<readonly CopyOutcome[]> {
     return this.#calls.run(methods.write, options, callChecks, () =>
       this.#write(copies.map(encodeCopy), options),
     );
   }
 
-  async #write(copies: readonly Uint8Array[], options?: CallOptions): Promise<WriteOutcome[]> {
-    const outcomes: WriteOutcome[] = [];
+  async #write(copies: readonly Uint8Array[], options?: CallOptions): Promise<CopyOutcome[]> {
+    const outcomes: CopyOutcome[] = [];
     // One call follows the other, because a retry would change the order.
     for (const batch of batchesOf(copies)) {
       // Unlike the arguments, the encoded copies cannot have changed in the meantime.
       const items = batch.map((item) => WriteItem.decode(item));
       try {
-        const all = await this.#calls.writeMany(items, options);
-        outcomes.push(...all.map((written) => ({ kind: 'written', written }) as const));
+        const { tupleIds, copyError } = await this.#calls.send(
+          'writeMany',
+          { items },
+          options,
+          (answer) => answer,
+        );
+        outcomes.push(...tupleIds);
+        if (copyError !== null) throw errorOf(readStatus(copyError));
       } catch (cause) {
         const error = TupletError.from(cause);
-        outcomes.push(...(error.outcomes ?? []));
-        const failed = { kind: 'failed', error } as const;
-        return copies.map((_, at) => outcomes[at] ?? failed);
+        return copies.map((_, at) => outcomes[at] || error);
       }
     }
     return outcomes;

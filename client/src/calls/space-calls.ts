@@ -2,7 +2,7 @@
 
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { manyMax } from '@tuplet/proto';
-import type { CommitResponse, TransactionInit, WriteItemInit } from '@tuplet/proto/contract';
+import type { CommitResponse, TransactionInit } from '@tuplet/proto/contract';
 import type { Engine } from '../engine/engine.ts';
 import type { CallName, Operation, Requests } from '../engine/operation.ts';
 import { errorFor, TupletError } from '../error.ts';
@@ -11,8 +11,7 @@ import type { HeartbeatThread } from '../heartbeat/heartbeat.ts';
 import { Traces } from '../tracing/traces.ts';
 import { asStored, tupleOf } from '../tuples/answers.ts';
 import type { Converter } from '../tuples/template.ts';
-import type { Written } from '../tuples/written.ts';
-import { Call, type ReadResponse, type UnconfirmedListener, WriteManyCall } from './call.ts';
+import { Call, type ReadResponse, type UnconfirmedListener } from './call.ts';
 import { callerOf, failed, type Method, rejected } from './caller.ts';
 import {
   type CallOptions,
@@ -116,12 +115,6 @@ export class SpaceCalls {
   ): Promise<Result> {
     const timeoutMs = timeoutOf(options, waitMs);
     const call = new Call({ name, request, space: this.#address, waitMs, timeoutMs }, read);
-    return this.#start(call, options?.signal);
-  }
-
-  writeMany(items: readonly WriteItemInit[], options?: CallOptions): Promise<readonly Written[]> {
-    const [space, timeoutMs] = [this.#address, timeoutOf(options)];
-    const call = new WriteManyCall({ name: 'writeMany', request: { items }, space, timeoutMs });
     return this.#start(call, options?.signal);
   }
 

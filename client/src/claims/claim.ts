@@ -13,7 +13,6 @@ import type { BegunStep, Returned, StepResult } from './steps.ts';
 export interface WaitForOptions {
   /**
    * Waits until this many tuples match, 0 to 10,000, and takes them all at once. The result is then a list.
-   * More than 1 needs a pinned template.
    */
   readonly count?: number;
   /**

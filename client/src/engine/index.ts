@@ -1,7 +1,6 @@
 /** What the simulator and tests import from the engine. */
 
 export { Placement } from '../calls/placement.ts';
-export { WriteOutcomes } from '../calls/write-outcomes.ts';
 export { TupletError } from '../error.ts';
 export { Engine } from './engine.ts';
 export * from './operation.ts';

@@ -225,11 +225,8 @@ export abstract class Operation<Name extends CallName = CallName> {
     return { kind: { kind: 'session', value } };
   }
 
-  /**
-   * Reads the answer, and stores the result for `succeed`. Returns an error if a part of the operation
-   * has failed, and a retry can help. If it throws DecodeError, no tuple is acknowledged.
-   */
-  abstract read(response: Responses[Name]): TupletError | undefined;
+  /** Reads the answer, and stores the result for `succeed`. If it throws DecodeError, no tuple is acknowledged. */
+  abstract read(response: Responses[Name]): void;
 
   /** Returns the stored result to the program. Must not throw. */
   abstract succeed(): void;

@@ -249,8 +249,8 @@ function read(operation: Operation, response: ReplyResponse | null): TupletError
     const { kind } = operation.request;
     if (response?.kind !== kind)
       throw malformed(`this SDK does not understand the reply to ${kind}`);
-    // The other parts have succeeded. In another session, a retry would repeat them.
-    return operation.read(response.value)?.asIndefinite();
+    operation.read(response.value);
+    return undefined;
   } catch (error) {
     if (!(error instanceof DecodeError)) throw error;
     return answerUnreadable(error);

@@ -38,7 +38,7 @@ export interface Definition {
   readonly rate?: Limits<string>;
   /**
    * False keeps the tag in one partition. By default, a busy or large tag splits between its keys, and jobs
-   * can then overtake a few others. Set true, with a higher version, only if the alarm CANNOT_SPLIT says so.
+   * can then overtake a few others.
    */
   readonly split?: boolean;
   /** Only a higher version replaces a definition. Default: 1. */
@@ -92,23 +92,12 @@ export function toDefinitionMessage(
     weights: Object.entries(weights).map(([name, weight]) => ({ key: name, weight })),
     priority: String(priority),
     forbidsSplit: split === false,
-    allowsSplit: split === true,
   };
 }
 
 export function toTagDefinition(message: contract.Definition): TagDefinition {
-  const {
-    tags,
-    key,
-    weights,
-    priority,
-    concurrency,
-    rate,
-    forbidsSplit,
-    allowsSplit: _,
-    version,
-    ...flags
-  } = message;
+  const { tags, key, weights, priority, concurrency, rate, forbidsSplit, version, ...flags } =
+    message;
   const fields = key.map(toField);
   const options = {
     key: fields.length > 1 ? fields : fields[0],

@@ -51,20 +51,12 @@ function fatesOf(history: History): Map<string, Fate> {
     });
   };
   for (const operation of history.operations) {
-    const { operation: name, arguments: asked, outcome, result } = operation;
-    if (name === 'write-many') {
-      for (const [at, tuple] of (asked.tuples ?? []).entries()) {
-        const one = result.outcomes?.[at];
-        const failed = one?.failed !== undefined || outcome === 'failed';
-        const written = one?.written !== undefined ? 'yes' : failed ? 'no' : 'unknown';
-        put(operation, tuple, written, one?.written?.id);
-      }
-    } else {
-      const written = outcome === 'ok' ? 'yes' : outcome === 'unknown' ? 'unknown' : 'no';
-      if (asked.tuple !== undefined) put(operation, asked.tuple, written, result.written?.id);
-      // The results of completed work.
-      for (const tuple of asked.tuples ?? []) put(operation, tuple, written);
-    }
+    const { arguments: asked, outcome, result } = operation;
+    const written = outcome === 'ok' ? 'yes' : outcome === 'unknown' ? 'unknown' : 'no';
+    if (asked.tuple !== undefined) put(operation, asked.tuple, written, result.written?.id);
+    // Those of a write-many, or the results of completed work.
+    for (const [at, tuple] of asked.tuples?.entries() ?? [])
+      put(operation, tuple, written, result.ids?.[at]);
   }
   return fates;
 }

@@ -64,11 +64,8 @@ export interface ArgumentsJson {
 /** The result. */
 export interface ResultJson {
   readonly written?: WrittenJson;
-  readonly outcomes?: readonly {
-    readonly written?: WrittenJson;
-    readonly failed?: string;
-    readonly unknown?: string;
-  }[];
+  /** Those of a write-many. */
+  readonly ids?: readonly number[];
   readonly found?: readonly FoundJson[];
   /** The ids of tuples that a take has delivered after a pause, so its session may have ended. */
   readonly late?: readonly number[];

@@ -274,10 +274,12 @@ class Bounds {
     if (name === 'write') {
       this.#deed(operation, `written ${uniqueOf(asked.tuple ?? []) ?? ''}`, sure, result.written);
     } else if (name === 'write-many') {
-      for (const [at, tuple] of (asked.tuples ?? []).entries()) {
-        const written = result.outcomes?.[at]?.written;
-        this.#deed(operation, `written ${uniqueOf(tuple) ?? ''}`, written !== undefined, written);
-      }
+      const deeds = asked.tuples?.map((tuple) => `written ${uniqueOf(tuple) ?? ''}`) ?? [];
+      // Semantics 3.2: all or none, even if the client has got no answer.
+      const isWritten = sure || deeds.some((deed) => this.#byDeed.has(deed));
+      if (isWritten && !deeds.every((deed) => this.#byDeed.has(deed)))
+        this.#say('only some tuples of a write-many were written', [operation.id]);
+      for (const deed of deeds) this.#deed(operation, deed, sure, undefined);
     } else if (asked.version !== undefined) {
       for (const tuple of asked.tuples ?? []) {
         this.#deed(operation, `written ${uniqueOf(tuple) ?? ''}`, sure, undefined);

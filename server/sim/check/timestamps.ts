@@ -48,7 +48,7 @@ function leasesOf(history: History): Map<number, Lease[]> {
         if (outcome === 'unknown') grant(asked.tupleId, 0, operation);
       }
     } else if (outcome === 'ok') grant(result.written?.id, asked.leaseMs, operation);
-    for (const each of result.outcomes ?? []) grant(each.written?.id, asked.leaseMs, operation);
+    for (const id of result.ids ?? []) grant(id, asked.leaseMs, operation);
   }
   // If the answer to a write was lost, its lease is unknown, and a renewal may have changed it.
   for (const [id, granted] of leases) {

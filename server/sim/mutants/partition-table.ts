@@ -92,18 +92,21 @@ export const partitionMutants: readonly Mutant[] = [
     '',
   ),
   // C1, C3: a router resends what it sent on a broken link, even to the same leadership.
-  several(
-    'a take is not resent after a broken link',
-    {
-      file: 'server/dist/src/node/router/kinds/direct-take.js',
-      find: 'if (partition === this.#partition)\n            this.#epoch = undefined;',
-      replace: '',
-    },
-    {
-      file: 'server/dist/src/node/router/kinds/offered-take.js',
-      find: 'this.#epochs[at] = undefined;',
-      replace: '',
-    },
+  focused(
+    'links',
+    several(
+      'a take is not resent after a broken link',
+      {
+        file: 'server/dist/src/node/router/kinds/direct-take.js',
+        find: 'if (partition === this.#partition)\n            this.#epoch = undefined;',
+        replace: '',
+      },
+      {
+        file: 'server/dist/src/node/router/kinds/offered-take.js',
+        find: 'this.#epochs[at] = undefined;',
+        replace: '',
+      },
+    ),
   ),
   // S4: a node pauses together with the home of its session.
   one(

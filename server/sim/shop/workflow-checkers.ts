@@ -8,6 +8,7 @@ import type { RunRecord } from '../run-record.ts';
 import {
   type AskedSweep,
   type AskedWait,
+  canBeSpread,
   deadlineMs,
   decodeFields,
   isSelected,
@@ -135,8 +136,17 @@ function checkWake(
 ): void {
   const { id, revision } = claim.tuple;
   const say = (text: string): void => record.say('wakes', `job ${id}, ${wait.name}: ${text}`);
-  const later = books.claimsOf(claim.tuple).filter(({ tuple }) => tuple.revision > revision);
-  const steps = later.map(({ tuple }) => tuple.job?.steps.find(({ name }) => name === wait.name));
+  const stepOf = ({ tuple }: WorkflowClaim) =>
+    tuple.job?.steps.find(({ name }) => name === wait.name);
+  const claims = books.claimsOf(claim.tuple);
+  // A5: such a job runs again without the step. Its wait counts from the first of these claims.
+  if (claims.find((each) => each.wait === wait) !== claim) return;
+  const later = claims
+    .filter(({ tuple }) => tuple.revision > revision)
+    .filter((each) => !canBeSpread(wait) || stepOf(each));
+  if (claims.filter((each) => each.wait === wait).length > 1)
+    record.count('a job repeated a wait for tuples of several partitions');
+  const steps = later.map(stepOf);
   const results = steps.map((step) => step && (step.tuples ?? []).map(decodeFields));
   if (new Set(results.map((each) => JSON.stringify(each))).size > 1) say('its result has changed');
   // A stop or a deadline can end the wait at any time.
@@ -146,9 +156,13 @@ function checkWake(
   if (taken === undefined) say('the job has continued without this step');
   else if (taken.length === 0) {
     record.count(signals === undefined ? 'a job slept' : 'a wait timed out');
-    const [began, woke] = books
+    const [began, ...events] = books
       .eventsOf(claim.tuple)
       .filter(({ place }) => place.revision > revision);
+    const lastRevision = later[0].tuple.revision;
+    const woke = canBeSpread(wait)
+      ? events.findLast(({ place }) => place.revision < lastRevision)
+      : events[0];
     const waitedMs = (woke?.timestampMs ?? 0) - (began?.timestampMs ?? 0);
     if (waitedMs < timeoutMs && !setsClocks)
       say(`it has ended after ${waitedMs} of ${timeoutMs} ms`);

@@ -13,6 +13,7 @@ import type { ShopPlace } from './shop.ts';
 import {
   type AskedSweep,
   type AskedWait,
+  canBeSpread,
   deadlineMs,
   decodeFields,
   type Fields,
@@ -128,8 +129,13 @@ export class Workflows {
     const { job } = claim.tuple;
     await this.#clients.pause(random.pick([5, 100]));
     const choice = random.below(10);
+    const { wait } = this.#books.claimsOf(claim.tuple).findLast((each) => each !== claim) ?? {};
+    const hasStep = job?.steps.some(({ name }) => name === wait?.name);
+    // A5: a handler comes to the same wait again.
+    if (wait && canBeSpread(wait) && !hasStep && job?.stopReason === undefined)
+      await this.#beginWait(claim, wait);
     // An ending job dies of this, and an ordinary one becomes ending.
-    if (choice < (job?.stopReason === undefined ? 1 : 4))
+    else if (choice < (job?.stopReason === undefined ? 1 : 4))
       await this.#settle(claim, { kind: 'fail', reason: 'never', retryMs: 0, isFinal: true });
     else if (job?.stopReason !== undefined || choice === 9)
       await this.#settle(claim, { kind: 'complete', changes: [] });
@@ -157,7 +163,7 @@ export class Workflows {
     const random = this.#random;
     const isSleep = random.chance(1, 5);
     const count = random.pick([1, 1, 2, 3]);
-    const key = count > 1 || random.chance(1, 2) ? random.below(keysCount) : undefined;
+    const key = random.chance(1, 2) ? random.below(keysCount) : undefined;
     const owner = random.chance(1, 4) ? sharedTopic : decodeFields(claim.tuple.bytes).number;
     const wait: AskedWait = {
       name: `wait ${claim.tuple.revision}`,
@@ -173,8 +179,13 @@ export class Workflows {
         .pause(spreadMs)
         .then(() => this.#write(this.#fields('signal', owner, key)));
     await this.#clients.pause(150);
+    await this.#beginWait(claim, wait);
+  }
+
+  async #beginWait(claim: WorkflowClaim, wait: AskedWait): Promise<void> {
     const template = wait.signals && templateOf(['signal'], wait.signals);
-    const { name, timeoutMs } = wait;
+    const { name, count, timeoutMs } = wait;
+    claim.wait = wait;
     await this.#settle(claim, { kind: 'wait', name, template, count, timeoutMs });
   }
 

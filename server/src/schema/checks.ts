@@ -157,7 +157,8 @@ function checkWait({ template, count }: Pick<Wait, 'template' | 'count'>): void 
     throw malformed('a wait must have a valid template and count');
 }
 
-function checkStep({ result, wait }: Step): void {
+function checkStep({ result, wait, tuples = [] }: Step): void {
+  for (const bytes of tuples) checkBytes({ bytes });
   if (wait?.template) checkWait(wait);
   if (result !== undefined && canonicalValue(result) !== result)
     throw malformed('the result of a step is not a value in canonical form');

@@ -54,6 +54,11 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
     'ROUTE_CHANGES',
     () => 'an increment cannot change the key of a tuple; take the old tuple and write the new one',
   ],
+  'open-key': [
+    'REQUEST_INVALID',
+    () =>
+      'the template of an increment needs plain values for the tag, and for its key if it has one; to change any of several records, use transact with tx.read and tx.put',
+  ],
   'no-match': ['CONDITION_FAILED', () => 'no tuple matches the template of the increment'],
   conflict: [
     'CONFLICT',

@@ -26,7 +26,7 @@ async function run(code: string | undefined, server: string, language = 'sh'): P
 test('copied code does what the buttons do, whatever the tuples contain', async (t) => {
   const { client, space: jobs, node } = await startHouse(t);
   const calls = consoleCalls(client, new Feed(client, false));
-  const ids = (await jobs.writeMany(hostile)).map(({ id }) => id);
+  const ids = [...(await jobs.writeMany(hostile))];
   await jobs.write(['other']);
   const { codes, matches } = await calls.code({ search: { space, q: '' }, ids });
   t.is(matches, hostile.length);

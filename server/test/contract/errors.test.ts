@@ -20,7 +20,7 @@ const failing: readonly (readonly [string, (client: BareClient) => Promise<CallF
   ['SPACE_NOT_FOUND', (c) => c.failure(methods.count, { space: { name: 'none' } })],
   ['SPACE_EXISTS', (c) => c.failure(admin.createSpace, { name: 'jobs' })],
   ['TUPLE_ARITY', (c) => c.failure(methods.write, { space: jobs, tuple: new Uint8Array(0) })],
-  ['NOT_PINNED', (c) => c.failure(methods.commit, increment(template(any, any)))],
+  ['REQUEST_INVALID', (c) => c.failure(methods.commit, increment(template(any, any)))],
   ['FIELD_NOT_NUMERIC', (c) => c.failure(methods.commit, increment(job))],
   ['CONDITION_FAILED', (c) => c.failure(methods.commit, increment(template('job', 7)))],
   [

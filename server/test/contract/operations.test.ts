@@ -64,7 +64,7 @@ test('write many is atomic within a partition, and has an outcome for each tuple
   }
   t.true(revisions.size > 1, 'the tuples belong to several partitions');
   for (const of of revisions.values()) t.is(of.size, 1, 'one revision per partition');
-  for (const [at, { id }] of all.entries()) {
+  for (const [at, id] of all.entries()) {
     const stored = await (at % 97 === 0 ? space.read([`tag-${at % 5}`, at]) : undefined);
     if (stored !== undefined) t.is(metaOf(stored)?.id, id, 'in order');
   }
@@ -153,24 +153,15 @@ test('read many and take many wait for min tuples, and return up to max from one
   t.is((await space.takeMany(['job', m.int], { limit: 2, min: 2, waitMs: 0 })).length, 2);
 });
 
-test('for an unpinned template, min must be 1, and each partition returns one instant [3.7]', async (t) => {
+test('a read of several tags sees each write many completely or not at all [3.2, 3.6]', async (t) => {
   const { space } = await startHouse(t);
-  const error = await t.throwsAsync(space.readMany([m.any, m.int], { min: 2 }), {
-    instanceOf: TupletError,
-  });
-  t.is(error.reason, 'NOT_PINNED');
-  // Each write adds one tuple of a pair in the same partition. A consistent answer never has half a
-  // pair.
   const writing = (async () => {
     for (let round = 0; round < 60; round += 1)
-      await space.writeMany([
-        ['x', round],
-        ['x', round],
-      ]);
+      await space.writeMany([...'abcd'].map((tag) => [tag, round]));
   })();
   for (let round = 0; round < 60; round += 1) {
     const found = await space.readMany([m.string, m.int], { waitMs: 0 });
-    t.is(found.length % 2, 0);
+    t.is(found.length % 4, 0);
   }
   await writing;
 });
@@ -241,7 +232,7 @@ test('an increment that overflows in either direction changes nothing [3.12]', a
   }
 });
 
-test('count returns the number of matches without changing anything, pinned or over all partitions [3.13, 3.33]', async (t) => {
+test('count returns the number of matches without changing anything, pinned or over all partitions [3.13]', async (t) => {
   const { bare, space } = await startHouse(t);
   const tags = ['a', 'b', 'c', 'd', 'e', 'f'];
   await space.writeMany(

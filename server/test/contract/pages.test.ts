@@ -94,7 +94,7 @@ for (const isSplit of [false, true]) {
     // Small tuples of one partition would still fit after another partition has left out a large one.
     const ids = range(60);
     const probes = await space.writeMany(ids.map((id) => ['user', id]));
-    const partitions = probes.map(({ id }) => partitionOfId(id));
+    const partitions = probes.map(partitionOfId);
     const large = ids.filter((id) => partitions[id] === partitions[0]).slice(0, 5);
     for (const id of ids)
       await space.write(['user', id, 'x'.repeat(large.includes(id) ? 900_000 : 50_000)]);

@@ -1,5 +1,6 @@
 /** Order, limits, fairness and priorities over a real node (semantics 7.7 to 7.14). */
 import { t as m, type Space, TupletError, templateBytes } from '@tuplet/client';
+import { partitionOfId } from '@tuplet/proto';
 import { Outcome, TupleSpaceService } from '@tuplet/proto/contract';
 import test from 'ava';
 import { BareSession, countOf, ifExists, jobs, startHouse } from './house.ts';
@@ -412,8 +413,8 @@ for (const limit of [{ ordered: true }, { concurrency: { perKey: 1 } }])
     await space.define('account', { key: 1, unique: true });
     await space.define('payment', { key: 1, ...limit });
     const account = await space.put(['account', 'ann', 0]);
-    const [job] = await space.writeMany(Array.from({ length: 50 }, () => ['payment', 'ann']));
-    t.not(job?.partition, account.partition);
+    const [job = 0] = await space.writeMany(Array.from({ length: 50 }, () => ['payment', 'ann']));
+    t.not(partitionOfId(job), account.partition);
     await using _ = space.worker(
       ['payment', m.string],
       async ([, name], claim) => {

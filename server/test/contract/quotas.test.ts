@@ -50,10 +50,11 @@ test('a full space rejects writes and changes nothing, until a take makes room [
   t.is(await space.count(), 4);
 });
 
-test('if only some of many tuples are written, writeMany rejects and tells which [3.2]', async (t) => {
+test('if only some of many tuples fit, writeMany writes none [3.2]', async (t) => {
   const needsOneNode = 'simultaneous writes at two leaders can exceed a quota (semantics 10.11)';
   const { client, space } = await startHouse(t, { needsOneNode });
-  await client.admin.setSpaceQuotas('jobs', { maxTuples: 2 });
+  await client.admin.setSpaceQuotas('jobs', { maxTuples: 3 });
+  await space.write(['old']);
   // Both tags fit alone, but not together. They belong to different partitions.
   const jobs = [
     ['mail', 1],
@@ -61,14 +62,15 @@ test('if only some of many tuples are written, writeMany rejects and tells which
     ['page', 2],
   ] as const;
   const error = await t.throwsAsync(space.writeMany(jobs), { instanceOf: TupletError });
-  t.like(error, { reason: 'SPACE_FULL', definite: false, retryable: false });
-  const written = await space.count();
-  t.regex(error.message, new RegExp(`writeMany: wrote ${written} of 3 tuples .* is full`));
-  const failed = jobs.filter((_, at) => error.outcomes?.[at]?.kind !== 'written');
-  t.is(failed.length, 3 - written);
-  await client.admin.setSpaceQuotas('jobs', { maxTuples: 0 });
-  t.is((await space.writeMany(failed)).length, failed.length);
-  t.is(await space.count(), 3);
+  t.like(error, { reason: 'SPACE_FULL', definite: true, retryable: false });
+  t.is(await space.count(), 1);
+});
+
+test('a writeMany for several partitions passes although it uses up the rate of writes [10.10]', async (t) => {
+  const { client, space } = await startHouse(t);
+  await client.admin.setSpaceQuotas('jobs', { maxWriteRate: 2 });
+  const tuples = Array.from({ length: 40 }, (_, at) => [`tag ${at % 8}`, at]);
+  t.is((await space.writeMany(tuples, { timeoutMs: 5_000 })).length, 40);
 });
 
 test('in a full space, workers can return results, and tuples can be changed [10.10, 10.11]', async (t) => {

@@ -113,7 +113,7 @@ test('§3 a write wakes a blocked take, pinned or not [3.19, 6.11]', async (t) =
 test('§3 many tuples can be written, read and taken at once [3.2, 3.6]', async (t) => {
   const { space } = await start(t);
   const written = await space.writeMany(Array.from({ length: 100 }, (_, i) => ['many', i]));
-  t.is(new Set(written.map(({ id }) => id)).size, 100);
+  t.is(new Set(written).size, 100);
   t.is((await space.readMany(['many', m.int], { limit: 10 })).length, 10);
   t.is((await space.takeMany(['many', m.int], { limit: 60 })).length, 60);
   t.is(await space.count(['many', m.any]), 40);
@@ -298,5 +298,5 @@ test('§10 an error has a reason, a code and a field [1.21, 10.1]', async (t) =>
   const unpinned = await t.throwsAsync(space.increment([m.any, m.int], 1), {
     instanceOf: TupletError,
   });
-  t.like(unpinned, { reason: 'NOT_PINNED', code: 'INVALID_ARGUMENT' });
+  t.like(unpinned, { reason: 'REQUEST_INVALID', code: 'INVALID_ARGUMENT' });
 });

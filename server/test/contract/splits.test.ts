@@ -1,7 +1,8 @@
 /** What programs see while partitions split, over a real node (semantics 6.17 to 6.21). */
 
 import { t as m, type Space } from '@tuplet/client';
-import { countersPerPartition } from '@tuplet/proto';
+import { countersPerPartition, encodeValue } from '@tuplet/proto';
+import { AdminService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import type { TestNodeOptions } from '../../src/testing.ts';
@@ -133,7 +134,7 @@ test('a fair key that is alone in its partition gets no more jobs than others [7
   await space.cancel(['job', m.int]);
   const keysIn = (partition: number): number[] =>
     numbers(40).filter(
-      (key) => Math.floor((samples[key]?.id ?? 0) / countersPerPartition) === partition,
+      (key) => Math.floor((samples[key] ?? 0) / countersPerPartition) === partition,
     );
   const [alone = 0] = keysIn(1);
   for (const key of [alone, ...keysIn(2).slice(0, 9)])
@@ -333,18 +334,24 @@ test('the new partitions and their large tuples survive a restart [6.17]', async
   );
 });
 
+test('a repeated request for a split makes only one [6.17]', async (t) => {
+  const { space, bare, partitions } = await start(t);
+  await fillUsers(space, 10);
+  const request = { space: 'jobs', tag: encodeValue('user'), requestId: Uint8Array.of(1) };
+  const split = () => bare.call(AdminService.methods.splitPartition, request);
+  const answers = [...(await Promise.all([split(), split()])), await split()];
+  t.deepEqual(answers, Array(3).fill({ parent: 1, child: 2 }));
+  t.is((await partitions()).length, 2);
+});
+
 test('a tag that cannot split is named with the cure [6.18]', async (t) => {
   const { space, split } = await start(t);
   await space.define('limited', { key: 1, concurrency: { total: 5 } });
   await space.define('whole', { key: 1, split: false });
-  await space.define('counted', { key: 1 });
-  await space.write(['counted', 1, 0]);
-  await space.increment(['counted', m.int, m.int], 2);
   const cures = {
     plain: /no definition; check its name/,
     limited: /total limit/,
     whole: /split: false/,
-    counted: /contain the key, then define it with split: true and version 2/,
   };
   for (const [tag, cure] of Object.entries(cures)) {
     const error = await t.throwsAsync(split(tag), { message: cure });
@@ -355,16 +362,6 @@ test('a tag that cannot split is named with the cure [6.18]', async (t) => {
     (await space.definitions()).find(({ tags }) => tags[0] === 'whole'),
     { split: false },
   );
-});
-
-test('a tag that a call has needed whole stays so in later definitions, until one allows a split [6.18]', async (t) => {
-  const { space, split } = await start(t);
-  await space.define('count', { key: 1 });
-  await space.increment(['count', m.int, m.int], 2);
-  await space.define('count', { key: 1, ordered: true, version: 2 });
-  t.like(await t.throwsAsync(split('count')), { reason: 'CANNOT_SPLIT' });
-  await space.define('count', { key: 1, split: true, version: 3 });
-  await split('count');
 });
 
 test('a split by bytes divides a few large tuples, and not many small ones [6.20]', async (t) => {
@@ -412,7 +409,6 @@ test('a tag that has split keeps its key, and can change all else in each partit
   for (const [changed, message] of [
     [{ key: 2 }, /cannot change their key/],
     [{ key: 1, unique: true }, /cannot become unique/],
-    [{ key: 1, rate: { total: '5/s' } }, /cannot get a total limit/],
     [{ key: 1, split: false }, /split: false/],
   ] as const) {
     const error = await t.throwsAsync(space.define('job', { ...changed, version: 2 }), { message });
@@ -425,16 +421,4 @@ test('a tag that has split keeps its key, and can change all else in each partit
   for (const _ of numbers(3))
     claimed.push(...(await space.claimMany(['job', m.rest], 40, { waitMs: 0 })));
   t.is(claimed.length, 20);
-});
-
-test('after a split, calls that need all matches in one partition need the key [6.18]', async (t) => {
-  const { space, split } = await start(t);
-  await space.define('count', { key: 1 });
-  await space.write(['count', 'a', 0]);
-  await split('count');
-  t.like(await t.throwsAsync(space.increment(['count', m.string, m.int], 2)), {
-    reason: 'NOT_PINNED',
-  });
-  await space.increment(['count', 'a', m.int], 2);
-  t.deepEqual(await space.read(['count', m.rest]), ['count', 'a', 1]);
 });

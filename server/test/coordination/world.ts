@@ -309,6 +309,7 @@ export class SimGroup {
           epoch: 1,
           spaces: () => [],
           timestampMs: 1 as TimestampMs,
+          splits: [],
           spaceById: () => undefined,
           wasDropped: () => false,
         },

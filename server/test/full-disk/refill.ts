@@ -68,7 +68,7 @@ async function write(client: Client, tupleBytes: number): Promise<boolean> {
     await client.space('default').writeMany(tuples);
     return true;
   } catch (error) {
-    if (error instanceof TupletError && error.outcomes !== undefined) return false;
+    if (error instanceof TupletError && error.code === 'RESOURCE_EXHAUSTED') return false;
     throw error;
   }
 }

@@ -117,9 +117,7 @@ async function change(space: Space, tags: readonly Writable[], changes: Changes)
     throw new UsageError(
       `these tags have different definitions (${kept.map(definitionText).join('; ')}); to replace them with a shared one, add --reset and all its options`,
     );
-  // Only a new version lets a tag split that the server has kept whole, and the list does not show that.
-  const version = changes.split ? 1 + (kept[0]?.version ?? 0) : 0;
-  await redefine(space, all, { ...changed(kept[0] ?? {}, changes), tags, version });
+  await redefine(space, all, { ...changed(kept[0] ?? {}, changes), tags, version: 0 });
 }
 
 function changed(present: Definition, changes: Changes): Definition {

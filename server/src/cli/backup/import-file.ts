@@ -194,12 +194,12 @@ async function writeCopies(
   let failure: TupletError | undefined;
   for (const [at, outcome] of outcomes.entries()) {
     const [place, copy] = copies[at] as PlacedCopy;
-    if (outcome.kind !== 'failed') fates[place] = 'written';
-    else if (outcome.error.reason === 'REQUEST_TOO_LARGE' && copies.length > 1)
+    if (typeof outcome === 'number') fates[place] = 'written';
+    else if (outcome.reason === 'REQUEST_TOO_LARGE' && copies.length > 1)
       rejected.push([place, copy]);
     else {
-      fates[place] = outcome.error;
-      failure ??= outcome.error;
+      fates[place] = outcome;
+      failure ??= outcome;
     }
   }
   if (failure !== undefined) throw failure;

@@ -417,7 +417,9 @@ export class ClusterMap {
   }
 
   /** Y1: reserves the next partition. */
-  #beginSplit({ parent, cut }: BeginSplitCommand): MapProblem | undefined {
+  #beginSplit({ parent, cut, requestId }: BeginSplitCommand): MapProblem | undefined {
+    const begun = [...this.#splits, this.#pendingSplit];
+    if (requestId && begun.some((split) => split?.requestId === requestId)) return undefined;
     const placement = this.placement(parent);
     if (this.#pendingSplit !== undefined)
       return busy(`partition ${this.#pendingSplit.parent} is splitting`);
@@ -428,17 +430,18 @@ export class ClusterMap {
       return { reason: 'CANNOT_SPLIT', field: '', message, limit: splitPartitionsMax };
     }
     const child = (this.partitions + 1) as PartitionId;
-    this.#pendingSplit = { attempt: this.#now.appliedIndex, parent, child, cut };
+    this.#pendingSplit = { attempt: this.#now.appliedIndex, parent, child, cut, requestId };
     return undefined;
   }
 
   #endSplit({ attempt, split }: EndSplitCommand): void {
     if (attempt !== this.#pendingSplit?.attempt) return;
+    const { requestId } = this.#pendingSplit;
     this.#pendingSplit = undefined;
     this.#placementVersion += 1;
     this.#now.epoch += 1;
     if (split === undefined) return;
-    this.#splits = [...this.#splits, split];
+    this.#splits = [...this.#splits, { ...split, requestId }];
     this.#placements.addChild(split.parent, split.child);
   }
 

@@ -1,10 +1,17 @@
 /** Checks the names and settings of spaces. Does not compare them with existing spaces. */
 
-import { encodeValue, failureLimitMax, failuresMaxDefault, limits, Routing } from '@tuplet/proto';
+import {
+  encodeValue,
+  failureLimitMax,
+  failuresMaxDefault,
+  Layout,
+  limits,
+  Routing,
+} from '@tuplet/proto';
 import { assert } from '../../base/assert.ts';
 import { frameBytesMax, nameBytesMax, tagBytesMax, tagsMax } from '../../base/limits.ts';
 import type { MapProblem } from '../../schema/gen/coordination.ts';
-import type { SpaceQuotas, SpaceRecord, SpaceSettings } from '../../schema/gen/map.ts';
+import type { SpaceQuotas, SpaceRecord, SpaceSettings, Split } from '../../schema/gen/map.ts';
 
 assert(
   2 * nameBytesMax + tagsMax * tagBytesMax < frameBytesMax / 2,
@@ -128,4 +135,13 @@ export function tagGroupsBytes({ tagGroups = [] }: SpaceSettings): number {
 /** Maps the tuples of a space to slots. */
 export function routingOf({ routingName, settings }: SpaceRecord): Routing {
   return new Routing(routingName, settings.tagGroups, settings.together);
+}
+
+/** Where the tuples of a space are after these splits. */
+export function layoutOf(
+  space: SpaceRecord,
+  initialPartitions: number,
+  splits: readonly Split[],
+): Layout {
+  return new Layout({ id: space.id, routing: routingOf(space) }, initialPartitions, splits);
 }

@@ -22,7 +22,6 @@ import type {
   DropSpace,
   Get,
   PlanSplit,
-  Prepare,
   Read,
   SplitPlanned,
   ToLeader,
@@ -52,8 +51,10 @@ import { beginWork, rowBytes } from './search/comparison-budget.ts';
 import type { Queue } from './search/queues/queue.ts';
 import type { SearchCaller } from './search/searches.ts';
 import { Admission, SessionHome } from './sessions/sessions.ts';
-import { dependsOnLayout, templatesForOnePartition } from './splits/layout-checks.ts';
+import { dependsOnLayout } from './splits/layout-checks.ts';
+import { Limiter } from './splits/limiter.ts';
 import { planSplit } from './splits/plan-split.ts';
+import { Shares } from './splits/shares.ts';
 import { TransactionReads } from './transactions/transaction-reads.ts';
 import { Validations } from './transactions/validations.ts';
 import { OutboxMessages } from './tuples/outbox-delivery.ts';
@@ -97,6 +98,8 @@ export class Leader implements RowObserver {
   readonly #historyLimits: HistoryLimits;
   readonly #sweeps: Sweeps;
   readonly #waitingJobs: WaitingJobs;
+  readonly #shares: Shares;
+  readonly #limiter: Limiter;
 
   constructor(options: LeaderOptions) {
     const context = new LeaderContext(options);
@@ -118,9 +121,9 @@ export class Leader implements RowObserver {
     this.#defines = new DefineCalls(context);
     this.#historyLimits = new HistoryLimits(context);
     this.#sweeps = new Sweeps(context, this.#outboxMessages);
-    this.#waitingJobs = new WaitingJobs(context, (space, template) =>
-      this.#defines.keepWhole(space, template),
-    );
+    this.#waitingJobs = new WaitingJobs(context);
+    this.#shares = new Shares(context);
+    this.#limiter = new Limiter(context);
   }
 
   /** Call it first. From now on, the leader observes the tuples. */
@@ -142,7 +145,6 @@ export class Leader implements RowObserver {
   /** Handles a message from a router. */
   receive(from: RouterId, message: ToLeader): void {
     this.#historyLimits.refresh();
-    this.#defines.resume();
     this.#settle();
     const { newestChild } = this.#context.state.family;
     if (newestChild > (message.layout ?? 0) && dependsOnLayout(message))
@@ -206,7 +208,6 @@ export class Leader implements RowObserver {
         this.#outboxMessages.delivered(message);
         return;
       case 'prepare':
-        this.#keepWhole(message);
         this.#mutations.coordinator.prepare(message);
         return;
       case 'vote':
@@ -214,6 +215,12 @@ export class Leader implements RowObserver {
         return;
       case 'outcome-query':
         this.#mutations.coordinator.asked(message);
+        return;
+      case 'grant':
+        this.#shares.receive(message);
+        return;
+      case 'usage':
+        this.#limiter.receive(message);
         return;
       default:
         unreachable(message);
@@ -267,6 +274,7 @@ export class Leader implements RowObserver {
     this.#reads.forgetCopies();
     this.#outboxMessages.flush();
     this.#sweeps.flush();
+    this.#shares.flush();
     if (!this.hasSlices) return;
     this.#claims.settle();
     this.#reads.settle();
@@ -302,7 +310,9 @@ export class Leader implements RowObserver {
     const calls = this.#takes.count + this.#admission.parkedCount;
     const others =
       this.#sweeps.count + this.#mutations.coordinator.count + outbox.receivers().length;
-    return known + home + calls + others === 0 && !this.#context.needsTicks;
+    const needsTicks =
+      this.#context.needsTicks || this.#limiter.needsTicks || this.#transactionReads.needsTicks;
+    return known + home + calls + others === 0 && !needsTicks;
   }
 
   /**
@@ -310,7 +320,6 @@ export class Leader implements RowObserver {
    */
   tick(): void {
     this.#historyLimits.refresh();
-    this.#defines.resume();
     this.#takes.tick();
     this.#housekeeping.tick();
     this.#home.tick();
@@ -320,6 +329,8 @@ export class Leader implements RowObserver {
     this.#mutations.coordinator.tick();
     this.#waitingJobs.tick();
     this.#readers.tick();
+    this.#limiter.tick();
+    this.#transactionReads.tick();
     this.#context.tick();
     this.flush();
   }
@@ -439,7 +450,6 @@ export class Leader implements RowObserver {
   }
 
   #dispatch(from: RouterId, message: ToLeader): void {
-    this.#keepWhole(message);
     switch (message.kind) {
       case 'take':
         this.#takes.take(from, message);
@@ -515,11 +525,6 @@ export class Leader implements RowObserver {
     else if (message.kind === 'read') this.#reads.read(from, message);
     else if (message.kind === 'count') this.#reads.tally(from, message);
     else this.#reads.get(from, message);
-  }
-
-  #keepWhole(message: ToLeader | Prepare): void {
-    for (const { space, template } of templatesForOnePartition(message))
-      this.#defines.keepWhole(space, template);
   }
 
   /** E3. Always logs an entry. If this leader was replaced, its own state may be outdated. */

@@ -81,7 +81,6 @@ export function definitionOf(message: contract.Definition | null): Definition {
     total: limitOf(concurrency?.total, rate?.total, 'definition.rate.total'),
     perKey: limitOf(concurrency?.perKey, rate?.perKey, 'definition.rate.per_key'),
     forbidsSplit: message.forbidsSplit || undefined,
-    allowsSplit: message.allowsSplit || undefined,
     version: message.version || 1,
     salt: crypto.getRandomValues(new Uint32Array(1))[0],
   };

@@ -5,7 +5,6 @@ import type * as contract from '@tuplet/proto/contract';
 import { EndingCause, Outcome, TupleState } from '@tuplet/proto/contract';
 import { assert } from '../../base/assert.ts';
 import { partitionOf } from '../../base/ids.ts';
-import { type Failure, isFailure } from '../../node/router/failure.ts';
 import type { ReaderSummary, Success } from '../../node/router/request.ts';
 import { fromByteString } from '../../schema/fields.ts';
 import type { StepWait } from '../../schema/gen/log.ts';
@@ -84,7 +83,7 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
         value: answer.kind === 'cancelled' ? {} : committed(only(answer, 'committed')),
       };
     case 'writeMany':
-      return { kind, value: { outcomes: only(answer, 'outcomes').outcomes.map(outcomeOf) } };
+      return { kind, value: batchOf(only(answer, 'batch')) };
     case 'renew': {
       const { found, leaseEndMs } = only(answer, 'renewed');
       return { kind, value: { renewed: found, leaseEnd: instant(leaseEndMs) } };
@@ -167,9 +166,11 @@ function only<Kind extends Success['kind']>(
   return answer as Extract<Success, { readonly kind: Kind }>;
 }
 
-function outcomeOf(outcome: WrittenTuple | Failure): contract.WriteOutcomeInit {
-  if (isFailure(outcome)) return { kind: { kind: 'error', value: statusOf(outcome) } };
-  return { kind: { kind: 'written', value: written(outcome) } };
+function batchOf({
+  ids,
+  copyError,
+}: Extract<Success, { readonly kind: 'batch' }>): contract.WriteManyResponseInit {
+  return { tupleIds: ids, copyError: copyError && statusOf(copyError) };
 }
 
 function written({ id, revision, leaseEndMs }: WrittenTuple): contract.WrittenInit {

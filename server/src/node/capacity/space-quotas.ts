@@ -80,7 +80,7 @@ export class Quotas {
     const full = this.#fullness(record, quotas, growth, growth.isWork ? workShare : 1);
     if (full !== undefined) return full;
     // The results of workers count, but are always accepted: otherwise finished work would be lost.
-    if (growth.isWork || writeRateMax === 0) return undefined;
+    if (growth.isWork || growth.isPart || writeRateMax === 0) return undefined;
     if (this.#leftOf(id, writeRateMax).count >= 1) return undefined;
     const message = `space ${name} has reached its quota of ${writeRateMax} writes per second; write more slowly, or raise the quota with \`tuplet space set ${name} --max-write-rate NUMBER\``;
     return { reason: 'WRITE_RATE', message };

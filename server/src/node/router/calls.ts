@@ -7,21 +7,25 @@ import { failuresMaxOf } from '../../core/cluster/space-checks.ts';
 import { stateNumbers } from '../../core/partition/store/rows.ts';
 import type { Call, CallPorts } from './call.ts';
 import { cursorInvalid, decodePageCursor, queryFingerprint } from './cursors.ts';
-import { type Failure, invalid, isFailure, notPinned, stopped } from './failure.ts';
+import { type Failure, invalid, isFailure, stopped } from './failure.ts';
 import { changeCall } from './kinds/change-plans.ts';
 import { canonicalKeys, DefinitionsCall, defineCall, GetCall } from './kinds/definition-calls.ts';
 import { DirectTake, type Taking } from './kinds/direct-take.ts';
 import type { NodeSessions } from './kinds/node-sessions.ts';
 import { OfferedTake } from './kinds/offered-take.ts';
-import { ProcedureCall, type ProcedurePorts } from './kinds/procedure.ts';
+import { ProcedureCall, type ProcedurePorts, type Steps, untilFailure } from './kinds/procedure.ts';
 import { ReaderCall } from './kinds/reader-call.ts';
 import { CountCall, ReadCall } from './kinds/reading.ts';
 import { AcknowledgeCall, type Acknowledged, HomeCall } from './kinds/session-calls.ts';
 import { SessionlessTake } from './kinds/sessionless-take.ts';
 import { SweepCall } from './kinds/sweep.ts';
 import { WatchClaimCall } from './kinds/watch-claim.ts';
+import { atomically, getInOnePartition, readAcross } from './procedures/atomic-reads.ts';
+import { OwnTransaction } from './procedures/own-transaction.ts';
 import { createReader, listReaders, removeReader } from './procedures/readers.ts';
 import { deleteSchedule, setSchedule } from './procedures/schedules.ts';
+import { isSpread, settleSpreadWaits } from './procedures/spread-waits.ts';
+import { takeAcross } from './procedures/take-across.ts';
 import type {
   AcknowledgeRequest,
   ChangeJobsRequest,
@@ -31,8 +35,7 @@ import type {
   Request,
   TakeRequest,
 } from './request.ts';
-import { noSuchId, type RoutedSpace, type SpaceDirectory, type Target } from './routing.ts';
-import { AtomicGet } from './transactions/atomic-get.ts';
+import { noSuchId, type RoutedSpace, type SpaceDirectory } from './routing.ts';
 import { commitCall } from './transactions/commit.ts';
 import { TransactionRead } from './transactions/transaction-read.ts';
 
@@ -83,16 +86,20 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
       const claim = { space: space.id, tuple, revision, waits: waitMs > 0 };
       return new WatchClaimCall(ports, number, holders, claim);
     }
+    case 'settle':
+      return request.items.some(({ outcome }) => isSpread(space, outcome))
+        ? run(making, settleSpreadWaits(ownTransaction(making), space, request))
+        : changeCall(maker, number, { request, space, operation });
     case 'set-schedule':
-      return new ProcedureCall(ports, number, setSchedule(space, request));
+      return run(making, untilFailure(setSchedule(space, request)));
     case 'delete-schedule':
-      return new ProcedureCall(ports, number, deleteSchedule(space, request.name));
+      return run(making, untilFailure(deleteSchedule(space, request.name)));
     case 'create-reader':
-      return new ProcedureCall(ports, number, createReader(space, request));
+      return run(making, untilFailure(createReader(space, request)));
     case 'list-readers':
-      return new ProcedureCall(ports, number, listReaders(space));
+      return run(making, untilFailure(listReaders(space)));
     case 'remove-reader':
-      return new ProcedureCall(ports, number, removeReader(space, request.name));
+      return run(making, untilFailure(removeReader(space, request.name)));
     case 'reader': {
       const partitions = space
         .everywhere()
@@ -146,13 +153,28 @@ interface Making {
   readonly space: RoutedSpace;
 }
 
-function get({ maker: { ports }, number, space }: Making, request: GetRequest): Call | Failure {
+function run({ maker, number, space }: Making, steps: Steps): Call {
+  return new ProcedureCall(maker.ports, number, space.id, steps);
+}
+
+function ownTransaction({ maker, number, space }: Making, waitMs = 0): OwnTransaction {
+  return new OwnTransaction(maker.ports, number, space, waitMs);
+}
+
+function get(making: Making, request: GetRequest): Call | Failure {
+  const {
+    maker: { ports },
+    number,
+    space,
+  } = making;
   const keys = canonicalKeys(space, request);
   if (isFailure(keys)) return keys;
-  if (request.transaction === undefined)
-    return keys.length > 1
-      ? new AtomicGet(ports, number, space, keys, request)
-      : new GetCall(ports, number, space, keys);
+  if (request.transaction === undefined && keys.length > 1) {
+    const partitions = new Set(keys.map((key) => space.partitionOfKey(key)));
+    if (partitions.size > 1) return run(making, atomically(ownTransaction(making), request));
+    if (!request.isPlain) return run(making, getInOnePartition(ownTransaction(making), request));
+  }
+  if (request.transaction === undefined) return new GetCall(ports, number, space, keys);
   const slots = keys.slice(0, 1).map((key) => space.slotOfKey(key));
   const transaction = TransactionRead.of(ports, space, request.transaction, { slots });
   return isFailure(transaction)
@@ -160,14 +182,18 @@ function get({ maker: { ports }, number, space }: Making, request: GetRequest): 
     : new GetCall(ports, number, space, keys, transaction);
 }
 
-function read({ maker, number, space }: Making, request: ReadRequest): Call | Failure {
-  const target = blockingTarget(space, request);
+function read(making: Making, request: ReadRequest): Call | Failure {
+  const { maker, number, space } = making;
+  const target = space.target(request.template, 'template', request.waitMs > 0);
   if (isFailure(target)) return target;
   const { max, min, states, failed = false, id: tuple } = request;
   const partitions =
     tuple === undefined ? target.partitions : space.holdersOfTuple(tuple, 'tuple_id');
   if (isFailure(partitions)) return partitions;
   const { order, cursor, returns } = request;
+  const isPlain = request.transaction === undefined && cursor === undefined && tuple === undefined;
+  if (isPlain && partitions.length > 1 && (max > 1 || order !== undefined))
+    return run(making, readAcross(ownTransaction(making, request.waitMs), kept(request)));
   const fingerprint =
     cursor === undefined
       ? undefined
@@ -207,25 +233,32 @@ function read({ maker, number, space }: Making, request: ReadRequest): Call | Fa
   });
 }
 
-function take({ maker, number, space }: Making, request: TakeRequest): Call | Failure {
+function take(making: Making, request: TakeRequest): Call | Failure {
+  const { maker, number, space } = making;
   const { operation } = request;
   if (operation?.kind === 'request') {
     const message = 'a take cannot have a request id; to make it repeatable, use a session';
     return invalid('REQUEST_INVALID', 'operation.request_id', message);
   }
-  const target = blockingTarget(space, request);
+  const target = space.target(request.template, 'template', request.waitMs > 0);
   if (isFailure(target)) return target;
   if (operation === undefined) {
     if (request.claim !== undefined && request.claim.timeoutMs === undefined) {
       const message = 'missing; a claim without a session needs a timeout';
       return invalid('REQUEST_INVALID', 'claim.timeout', message);
     }
-    // Copy the template, because the take may start later, or again in another session.
-    const kept = { ...request, template: request.template.slice() };
     const { sessions } = maker;
-    return new SessionlessTake(maker.ports, number, { sessions, request: kept, space: space.id });
+    return new SessionlessTake(maker.ports, number, {
+      sessions,
+      request: kept(request),
+      space: space.id,
+    });
   }
-  const { max, min, claim, partition, order, needsRoom } = request;
+  const { max, min, claim, partition, order, needsRoom, hold, waitMs } = request;
+  // Semantics 3.34. Otherwise the matches of the best offer will do.
+  const wantsAll = min > 1 || (max > 1 && waitMs === 0 && claim === undefined);
+  if (wantsAll && partition === undefined && target.partitions.length > 1)
+    return run(making, takeAcross(ownTransaction(making, waitMs), kept(request)));
   return takeCall(maker.ports, number, {
     operation,
     partitions: partition === undefined ? target.partitions : [partition],
@@ -241,7 +274,8 @@ function take({ maker, number, space }: Making, request: TakeRequest): Call | Fa
         failuresMax: claim.failuresMax ?? failuresMaxOf(space.record.settings),
       },
     },
-    waits: request.waitMs > 0,
+    waits: waitMs > 0,
+    hold,
   });
 }
 
@@ -255,7 +289,8 @@ export function takeCall(
   return new Take(ports, number, taking);
 }
 
-function count({ maker, number, space }: Making, request: CountRequest): Call | Failure {
+function count(making: Making, request: CountRequest): Call | Failure {
+  const { maker, number, space } = making;
   const target =
     request.template === undefined
       ? { template: undefined, partitions: space.everywhere() }
@@ -263,6 +298,8 @@ function count({ maker, number, space }: Making, request: CountRequest): Call | 
   if (isFailure(target)) return target;
   const { partitions, template } = target;
   const { states, order, summed, explains = false, failed = false } = request;
+  if (request.transaction === undefined && partitions.length > 1 && !explains)
+    return run(making, atomically(ownTransaction(making), request));
   const what = {
     space: space.id,
     template,
@@ -295,13 +332,9 @@ function changeJobs({ maker, number, space }: Making, request: ChangeJobsRequest
   });
 }
 
-/** Finds the target of a read or take, which can wait and can ask for several tuples. */
-function blockingTarget(space: RoutedSpace, request: ReadRequest | TakeRequest): Target | Failure {
-  const target = space.target(request.template, 'template', request.waitMs > 0);
-  if (isFailure(target)) return target;
-  return request.min > 1 && target.slot === undefined
-    ? notPinned('template', `to wait for ${request.min} tuples`)
-    : target;
+/** Copies the template, because a call that waits must not keep the memory of its whole message. */
+function kept<Waiting extends ReadRequest | TakeRequest>(request: Waiting): Waiting {
+  return { ...request, template: request.template.slice() };
 }
 
 function acknowledge(

@@ -51,12 +51,6 @@ export function invalid(
   return limit === undefined ? { reason, field, message } : { reason, field, message, limit };
 }
 
-/** A call needs all matches of its template in one partition. */
-export function notPinned(field: string, purpose: string): Failure {
-  const message = `${purpose}, all matches must be in one partition; give the template plain values for its tag and, if that has split, for the fields of its key`;
-  return invalid('NOT_PINNED', field, message);
-}
-
 /**
  * The matches do not fit into one answer. Returning only some of them would look like a complete
  * answer.
@@ -156,5 +150,7 @@ export const identityReused: Failure = {
   reason: 'OPERATION_MISMATCH',
   message: 'this sequence number or request id was already used for a different operation',
 };
+
+export const aborted: Failure = { reason: 'CANCELLED', message: 'the client has ended the call' };
 
 export const claimLost: Failure = describeRejection(rejected('claim-ended'));

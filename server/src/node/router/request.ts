@@ -6,6 +6,7 @@
 
 import type { FieldPath, Timestamp } from '@tuplet/proto';
 import type {
+  CallId,
   LogIndex,
   PartitionId,
   Sequence,
@@ -109,6 +110,8 @@ export interface RequestedTransaction {
   readonly changes: readonly RequestedChange[];
   /** The contents of its checks. */
   readonly reads: readonly ReadId[];
+  /** Set if the router runs it itself: the call that it serves. */
+  readonly procedure?: CallId;
 }
 
 export interface CommitRequest {
@@ -118,6 +121,8 @@ export interface CommitRequest {
   readonly transaction: RequestedTransaction;
   /** Only without changes: how long to wait for a conflict. 0 to return at once, Infinity to wait without a limit. */
   readonly waitMs: number;
+  /** See Validate. */
+  readonly keepsHolds?: boolean;
 }
 
 /** A transaction that begins now. */
@@ -138,6 +143,8 @@ export interface GetRequest {
   readonly space: SpaceRef;
   readonly tag: Uint8Array;
   readonly keys: readonly Uint8Array[];
+  /** Set to fail with CONFLICT if the keys cannot be read at one instant without a transaction. */
+  readonly isPlain?: boolean;
   readonly transaction?: RequestedTransaction | undefined;
 }
 
@@ -190,6 +197,8 @@ export interface TakeRequest {
   readonly claim?: ClaimRequest | undefined;
   /** Set to ask only this one of the partitions that can have a match. */
   readonly partition?: PartitionId | undefined;
+  /** See Take. Needs `partition`. */
+  readonly hold?: ReadId | undefined;
   /** See Query. */
   readonly needsRoom?: Query['needsRoom'];
   /** Undefined: by age. */
@@ -297,8 +306,8 @@ export interface SettleRequest {
   readonly many: boolean;
 }
 export interface RequestedWait
-  extends Pick<Wait, 'kind' | 'name' | 'timeoutMs' | 'untilMs' | 'count' | 'reads'> {
-  /** Undefined for a sleep, and with `reads`. */
+  extends Pick<Wait, 'kind' | 'name' | 'timeoutMs' | 'untilMs' | 'count' | 'reads' | 'isSpread'> {
+  /** Undefined for a sleep, and for a transaction. */
   readonly template: Uint8Array | undefined;
 }
 export interface SettleItem {
@@ -501,8 +510,8 @@ export type ReaderSummary = Pick<ReaderState, 'options' | 'events' | 'overflowed
 export type Answer =
   | { readonly kind: 'written'; readonly tuple: WrittenTuple }
   | Omit<CommittedResult, 'outboxMessages'>
-  /** write-many: one outcome per tuple, in the order of the request. */
-  | { readonly kind: 'outcomes'; readonly outcomes: readonly (WrittenTuple | Failure)[] }
+  /** write-many: the id of each tuple. Only copies can fail in part: those then have the id 0. */
+  | { readonly kind: 'batch'; readonly ids: readonly number[]; readonly copyError?: Failure }
   /**
    * read, take, get. `delivery` is set if the take ran in one of the node's own sessions.
    */
@@ -514,6 +523,8 @@ export type Answer =
       readonly backlogs?: readonly PartitionId[];
       /** For a get: the positions of the keys without a tuple. */
       readonly missing?: readonly number[] | undefined;
+      /** For the take of a transaction: whether the next match did not fit into the answer. */
+      readonly isCut?: boolean;
       /** For a full page: where the next one begins. */
       readonly cursor?: string;
       /** In a transaction: the contents of its check. */

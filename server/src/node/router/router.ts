@@ -23,10 +23,10 @@ import { messageBytes } from '../../core/partition-leader/context/message-bytes.
 import type { FromLeader, ToLeader } from '../../schema/gen/coordination.ts';
 import type { Call } from './call.ts';
 import { type CallMaker, makeCall } from './calls.ts';
-import { type Failure, isFailure, noLeader, noMapLeader } from './failure.ts';
+import { aborted, type Failure, isFailure, noLeader, noMapLeader } from './failure.ts';
 import { MapLookupCall } from './kinds/map-lookup-call.ts';
 import { NodeSessions } from './kinds/node-sessions.ts';
-import { ProcedureSteps } from './kinds/procedure.ts';
+import { ProcedureCall, ProcedureSteps } from './kinds/procedure.ts';
 import { SearchCall } from './kinds/reading.ts';
 import type { SessionOwner } from './kinds/session-owner.ts';
 import { LeaderChanges } from './leader-changes.ts';
@@ -487,9 +487,13 @@ export class Router {
 
   /** Like `cancel`, but also ends a read or a count that does not wait, because its search can take long. */
   abort(number: CallId): void {
-    const call = this.#calls.get(number)?.call;
-    if (call instanceof SearchCall && !this.waits(number)) call.abort();
-    else this.cancel(number);
+    const { call, request } = this.#calls.get(number) ?? {};
+    if (this.waits(number)) this.cancel(number);
+    else if (call instanceof SearchCall) call.abort();
+    else if (call instanceof ProcedureCall && isSearch(request)) {
+      call.abandon();
+      this.#answer(number, aborted);
+    }
   }
 
   /** Drops a call whose client has disconnected. */
@@ -594,6 +598,8 @@ export class Router {
           return this.#begin(request, known);
         },
         cancel: this.cancel.bind(this),
+        abort: this.abort.bind(this),
+        giveUp: (call) => this.#calls.get(call)?.call.giveUp(),
         steps: this.#steps,
       },
     };
@@ -619,7 +625,9 @@ export class Router {
     if (
       (open.request.kind === 'read' || open.request.kind === 'get') &&
       answer.kind === 'found' &&
-      query !== undefined
+      query !== undefined &&
+      // Its steps have been counted.
+      !(open.call instanceof ProcedureCall)
     )
       this.#reads.set(query.space, (this.#reads.get(query.space) ?? 0) + answer.tuples.length);
     if (open.waitEndMs === noWait) this.#onEnded?.(open.request.kind, tookMs);
@@ -781,6 +789,10 @@ export class Router {
  */
 function isUpkeep({ kind }: Request): boolean {
   return kind === 'keep-session' || kind === 'acknowledge' || kind === 'close-session';
+}
+
+function isSearch(request: Request | undefined): boolean {
+  return request?.kind === 'read' || request?.kind === 'count' || request?.kind === 'get';
 }
 
 /** What a call counts as in the account of its user. */

@@ -11,7 +11,7 @@ import {
   FieldOffsets,
   identityOfValue,
   isProblem,
-  Layout,
+  type Layout,
   type Problem,
   type Routing,
   reservedTagOf,
@@ -31,7 +31,7 @@ import {
 } from '../../base/ids.ts';
 import { holdersOfClaim, holdersOfTuple } from '../../core/cluster/lineage.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
-import { routingOf, spaceNameProblem } from '../../core/cluster/space-checks.ts';
+import { layoutOf, spaceNameProblem } from '../../core/cluster/space-checks.ts';
 import { templates } from '../../schema/fields.ts';
 import type { ClaimKey, NewTuple, ReadId } from '../../schema/gen/log.ts';
 import type { Cut, SpaceRecord, Split } from '../../schema/gen/map.ts';
@@ -94,12 +94,8 @@ export class RoutedSpace {
     this.record = record;
     this.splits = map.splits;
     this.#partitions = partitionIds(map.partitions);
-    this.#routing = routingOf(record);
-    this.#layout = new Layout(
-      { id: record.id, routing: this.#routing },
-      map.initialPartitions,
-      map.splits,
-    );
+    this.#layout = layoutOf(record, map.initialPartitions, map.splits);
+    this.#routing = this.#layout.routing;
   }
 
   /** What messages say about this layout (protocol Y4). Undefined for the initial one. */

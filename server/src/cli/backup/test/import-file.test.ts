@@ -3,7 +3,13 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
-import { type Client, type Copy, TupletError, type WriteOptions } from '@tuplet/client';
+import {
+  type Client,
+  type Copy,
+  type CopyOutcome,
+  TupletError,
+  type WriteOptions,
+} from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { startHouse } from '../../../../test/contract/house.ts';
 import { type ImportOptions, importFile } from '../import-file.ts';
@@ -20,12 +26,9 @@ function fileOf(t: ExecutionContext, text: string): string {
 function clientOf(
   write: (tuple: readonly unknown[], options?: WriteOptions) => Promise<void>,
 ): Client {
-  const outcomeOf = ({ tuple }: Copy, options: WriteOptions): Promise<object> =>
-    write(tuple, options).then(
-      () => ({ kind: 'written' }),
-      (error) => ({ kind: 'failed', error: TupletError.from(error) }),
-    );
-  const writeCopies = (copies: readonly Copy[], options: WriteOptions): Promise<object[]> =>
+  const outcomeOf = ({ tuple }: Copy, options: WriteOptions): Promise<CopyOutcome> =>
+    write(tuple, options).then(() => 1, TupletError.from);
+  const writeCopies = (copies: readonly Copy[], options: WriteOptions): Promise<unknown[]> =>
     Promise.all(copies.map((copy) => outcomeOf(copy, options)));
   return { space: () => ({ copies: { write: writeCopies } }) } as unknown as Client;
 }
@@ -119,11 +122,11 @@ test('an import divides a batch that is too much work for one call [10.15]', asy
 });
 
 test('no line of a divided batch overtakes one that has failed', async (t) => {
-  const write = async (copies: readonly Copy[]): Promise<object[]> =>
+  const write = async (copies: readonly Copy[]): Promise<unknown[]> =>
     copies.map(({ tuple: [number] }) => {
-      if (copies.length === 1 && number !== 2) return { kind: 'written' };
+      if (copies.length === 1 && number !== 2) return 1;
       const reason = copies.length > 1 ? 'REQUEST_TOO_LARGE' : 'TUPLE_TOO_LARGE';
-      return { kind: 'failed', error: Object.assign(new Error('too large'), { reason }) };
+      return Object.assign(new Error('too large'), { reason });
     });
   const client = { space: () => ({ copies: { write } }) } as unknown as Client;
   const done = await importFile(client, optionsOf(fileOf(t, numbered(4))));

@@ -5,7 +5,13 @@ import type { Mutate, Take } from '../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
 import type { RequestRejection } from '../../../schema/rejections.ts';
 import { claimExists } from '../../partition/jobs/job-life.ts';
-import { type Growth, growthOfSettlements, growthOfWrites, memoryBytes } from './growth.ts';
+import {
+  type Growth,
+  growthOfParts,
+  growthOfSettlements,
+  growthOfWrites,
+  memoryBytes,
+} from './growth.ts';
 import type { LeaderContext } from './leader-context.ts';
 
 /** A rejection without the number of the rejected message, which the caller adds. */
@@ -120,6 +126,8 @@ export function rejectionOfChange(
       : (rejectionOfSpace(context, space) as RequestRejection | undefined);
   if (change.kind === 'write')
     rejection ??= rejectionOfGrowth(context, growthOfWrites(space, change.tuples));
+  if (change.kind === 'commit' && change.parts.length > 1)
+    rejection ??= rejectionOfGrowth(context, growthOfParts(change));
   if (change.kind === 'settle') {
     // The steps of lost claims are not stored, and their worker must not wait for room.
     const open = change.claims.filter((each) => claimExists(context.state, each));

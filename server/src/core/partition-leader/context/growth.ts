@@ -1,6 +1,7 @@
 /** How much a change adds to a space, for quotas and full nodes (semantics 10.4, 10.10). */
 import type { SpaceId } from '../../../base/ids.ts';
 import { tupleOverheadBytes } from '../../../base/limits.ts';
+import type { CommitChange } from '../../../schema/gen/coordination.ts';
 import type { Intent, NewTuple, SettledClaim } from '../../../schema/gen/log.ts';
 import { removesTuple } from '../../partition/jobs/effects.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
@@ -24,6 +25,8 @@ export interface Growth {
   readonly isWork: boolean;
   /** Whether it is a copy, to which quotas do not apply. */
   readonly isCopy?: boolean;
+  /** Whether it is one of several parts, whose home has checked the rate of writes for all of them. */
+  readonly isPart?: boolean;
 }
 
 /** The memory that a change needs, in bytes. Negative if it frees some. */
@@ -43,6 +46,22 @@ export function growthOfWrites(space: SpaceId, tuples: readonly NewTuple[]): Gro
     writes: tuples.length,
     isWork: false,
     isCopy,
+  };
+}
+
+/**
+ * What the home checks before it asks other partitions. Each part uses up some of the rate, so the last one could
+ * never pass. Only for a batch is the size known now.
+ */
+export function growthOfParts({ space, parts, isBatch }: CommitChange): Growth {
+  const actions = parts.flatMap(({ changes }) => changes.map(({ action }) => action));
+  const tuples = actions.flatMap((action) => ('tuple' in action ? action.tuple : []));
+  const increments = actions.filter(({ kind }) => kind === 'increment');
+  return {
+    ...growthOfWrites(space, isBatch ? tuples : []),
+    addedBytes: 0,
+    writes: tuples.length + increments.length,
+    isWork: actions.some(({ kind }) => kind === 'claim'),
   };
 }
 

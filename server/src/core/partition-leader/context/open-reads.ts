@@ -50,11 +50,14 @@ export interface ReadSet {
   readonly holdsLack?: boolean;
   /** Whether an order or a limit may hold matches back from that take. */
   readonly isHeldBack?: boolean;
+  /** Whether it has asked only for some states. A change of state is then no conflict, but ends a wait. */
+  readonly hasStates?: boolean;
 }
 
 export class OpenRead {
   readonly space: SpaceId;
-  readonly age: number;
+  /** T12: 0 once its hold no longer gives way to any transaction. */
+  age: number;
   readonly counter: number;
   readonly set: ReadSet;
   /** The partition's clock when it got its answer. */
@@ -68,6 +71,8 @@ export class OpenRead {
   /** Set while its transaction waits. It can then no longer commit. */
   onChanged: ((pauseMs: number) => void) | undefined;
   listeners: Listener[] = [];
+  /** See `ReadSet.hasStates`. */
+  hasNewStates = false;
 
   constructor(space: SpaceId, age: number, counter: number, set: ReadSet) {
     this.space = space;
@@ -114,6 +119,8 @@ export class OpenReads implements RowObserver {
   /** When each read is forgotten, by its counter. */
   readonly #ends = new DeadlineHeap<number>();
   #counter = 0;
+  /** Number of reads with `hasStates`. */
+  #stateReads = 0;
 
   constructor(context: LeaderContext) {
     this.#context = context;
@@ -154,6 +161,7 @@ export class OpenReads implements RowObserver {
     state.tuples.observers.add(this);
     if (holdMs > 0) holds.add(read, holdMs);
     this.#countBytes(read, 1);
+    if (set.hasStates) this.#stateReads += 1;
     for (const oldest of this.#bySpace.get(space)) {
       if ((this.#spaceBytes.get(space) ?? 0) <= spaceBytesMax) break;
       this.#invalidate(oldest, displacedMs);
@@ -175,6 +183,7 @@ export class OpenReads implements RowObserver {
     this.#ends.delete(read.counter);
     this.#bySpace.delete(space, read);
     this.#countBytes(read, -1);
+    if (set.hasStates) this.#stateReads -= 1;
     for (const tuple of set.tuples) this.#byTuple.delete(tuple, read);
     for (const key of set.absentHashes) this.#byKey.delete(key, read);
     this.#unlisten(read);
@@ -198,6 +207,7 @@ export class OpenReads implements RowObserver {
   /** T9: ends the holds of these reads, and calls `onChanged` once, when one has changed. Returns a way to stop. */
   watch(space: SpaceId, ids: readonly ReadId[], onChanged: () => void): () => void {
     let reads = this.allOf(space, ids);
+    if (reads?.some(({ hasNewStates }) => hasNewStates)) reads = undefined;
     let isStopped = false;
     const closeReads = (): void => {
       for (const read of reads ?? []) this.close(read);
@@ -286,14 +296,14 @@ export class OpenReads implements RowObserver {
     const { rows } = this.#context.state.tuples;
     const wasPresent = from !== undefined && from !== 'handed' && from !== 'prepared';
     if (wasPresent !== rows.isPresent(row)) this.#notice(row, true);
-    else if (rows.isReady(row)) this.#notice(row, false);
+    else if (rows.isReady(row) || this.#stateReads > 0) this.#notice(row, false);
   }
 
   removed(row: Row): void {
     if (this.#context.state.tuples.rows.isPresent(row)) this.#notice(row, true, true);
   }
 
-  /** `isEdit`: the tuple has come or gone. Otherwise it has only become ready. */
+  /** `isEdit`: the tuple has come or gone. Otherwise only its state has changed. */
   #notice(row: Row, isEdit: boolean, isLeaving = false): void {
     const { tuples, definitions } = this.#context.state;
     const space = tuples.rows.space(row);
@@ -305,8 +315,11 @@ export class OpenReads implements RowObserver {
         : undefined;
     for (const read of key ? this.#byKey.get(hash32(key)) : [])
       if (read.space === space) changed.add(read);
-    for (const { read, query } of this.#listenersOf(row, this.#byTemplate))
-      if (isEdit || query.template === read.set.lacks) changed.add(read);
+    for (const { read, query } of this.#listenersOf(row, this.#byTemplate)) {
+      read.hasNewStates ||= read.set.hasStates === true;
+      const isLacked = query.template === read.set.lacks && tuples.rows.isReady(row);
+      if (isEdit || isLacked || (read.hasNewStates && read.onChanged)) changed.add(read);
+    }
     for (const read of changed) {
       if (read.onChanged === undefined && read.pins === 0)
         this.#context.conflicts.blame(read.counter, row);

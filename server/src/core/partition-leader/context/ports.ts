@@ -10,7 +10,7 @@ import type {
 } from '../../../base/ids.ts';
 import type { BetweenLeaders, FromLeader, Full } from '../../../schema/gen/coordination.ts';
 import type { Command } from '../../../schema/gen/log.ts';
-import type { SpaceQuotas, SpaceRecord } from '../../../schema/gen/map.ts';
+import type { SpaceQuotas, SpaceRecord, Split } from '../../../schema/gen/map.ts';
 import type { RequestRejection } from '../../../schema/rejections.ts';
 import type { Outcome } from '../../partition/outcome.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
@@ -26,6 +26,7 @@ export interface MapInfo {
   readonly partitions: number;
   /** Number of partitions when the cluster was created. */
   readonly initialPartitions: number;
+  readonly splits: readonly Split[];
   /** The quotas of all spaces that have any. The same object until they change. */
   readonly quotas: ReadonlyMap<SpaceId, SpaceQuotas>;
   /** The clock of the map. */

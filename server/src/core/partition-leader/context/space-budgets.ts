@@ -92,6 +92,8 @@ export class Budgets {
   /** Approximate size of the lists in the result of a change, in bytes. */
   #resultBytes(change: Change): number {
     if (change.kind === 'write') return change.tuples.length * writtenTupleBytes;
+    if (change.kind === 'commit' && change.isBatch)
+      return change.parts.reduce((sum, { changes }) => sum + 8 * changes.length, 0);
     if (change.kind !== 'settle') return 0;
     return 8 * change.claims.filter((claim) => !claimExists(this.#context.state, claim)).length;
   }

@@ -3,7 +3,7 @@
  * definitions that all earlier ones have left.
  */
 
-import { decodeTuple, Fifo, identityOfValue, type Template, valueText } from '@tuplet/proto';
+import { decodeTuple, Fifo, identityOfValue, valueText } from '@tuplet/proto';
 import type { RouterId, SpaceId } from '../../../base/ids.ts';
 import { definitionsBytesMax } from '../../../base/limits.ts';
 import type { Answer, DefinitionCall } from '../../../schema/gen/coordination.ts';
@@ -17,13 +17,10 @@ import {
   isPlain,
   optionsOf,
 } from '../../partition/grid/definition.ts';
-import type { Defined } from '../../partition/grid/definitions.ts';
 import { keyText } from '../../partition/grid/key-checks.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
-import { definitionBlocker } from '../../partition/splits/blockers.ts';
 import { isDropped, lackOfRoom, spaceDropped } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { tagKeys } from '../search/conditions.ts';
 
 /** How many calls can wait for the present one. Each can have 100 kB. */
 const callsMax = 256;
@@ -36,8 +33,6 @@ interface Asked {
 export class DefineCalls {
   readonly #context: LeaderContext;
   readonly #waiting = new Fifo<Asked>();
-  /** The definitions that must get `isUsedWhole`. */
-  readonly #usedWhole = new Set<Defined>();
 
   constructor(context: LeaderContext) {
     this.#context = context;
@@ -53,30 +48,10 @@ export class DefineCalls {
         message: text,
       });
     }
-    this.resume();
+    this.#resume();
   }
 
-  /**
-   * Semantics 6.18: call it for a template whose matches must all be in one partition. If it does not fix the
-   * key, its tags will not split.
-   */
-  keepWhole(space: SpaceId, { alternatives }: Template): void {
-    const { state } = this.#context;
-    if (!state.definitions.hasSpace(space)) return;
-    const hashes = new Set<number | undefined>();
-    for (const pattern of alternatives)
-      for (const tag of tagKeys(pattern) ?? []) {
-        const defined = state.definitions.ofKey(space, tag);
-        if (defined === undefined || definitionBlocker(defined.definition) !== undefined) continue;
-        hashes.add(defined.keyed.hashPattern(pattern));
-        if (hashes.size > 1 || hashes.has(undefined)) this.#usedWhole.add(defined);
-      }
-    this.resume();
-  }
-
-  /** Call it often, before writes. */
-  resume(): void {
-    if (!this.#context.isDefining && this.#usedWhole.size > 0) this.#logUse();
+  #resume(): void {
     while (!this.#context.isDefining && this.#waiting.size > 0) {
       const asked = this.#waiting.shift() as Asked;
       const { space, definition } = asked.message;
@@ -88,19 +63,6 @@ export class DefineCalls {
         this.#log(asked, definition, !isIndexed);
       }
     }
-  }
-
-  #logUse(): void {
-    const [defined] = this.#usedWhole;
-    if (defined === undefined) return;
-    this.#usedWhole.delete(defined);
-    const { space } = defined;
-    if (!this.#context.state.definitions.ofSpace(space).includes(defined)) return;
-    const definition = { ...defined.definition, isUsedWhole: true };
-    this.#context.isDefining = true;
-    this.#context.propose({ kind: 'define', space, definition, isPreparation: false }, () =>
-      this.#next(),
-    );
   }
 
   /** Undefined if the definition must be logged. */
@@ -148,15 +110,12 @@ export class DefineCalls {
     return { reason: 'DEFINITION_INVALID', message };
   }
 
-  #log(asked: Asked, wanted: Definition, isPreparation: boolean): void {
+  #log(asked: Asked, definition: Definition, isPreparation: boolean): void {
     const { space } = asked.message;
-    const before = this.#context.state.definitions.overlapping(space, wanted);
-    const isUsedWhole = !wanted.allowsSplit && before.some((each) => each.definition.isUsedWhole);
-    const definition = { ...wanted, allowsSplit: undefined, isUsedWhole: isUsedWhole || undefined };
     this.#context.isDefining = true;
     this.#context.propose({ kind: 'define', space, definition, isPreparation }, (outcome) => {
       if (outcome.kind === 'prepared') {
-        this.#log(asked, wanted, !outcome.isComplete);
+        this.#log(asked, definition, !outcome.isComplete);
         return;
       }
       if (outcome.kind === 'conflict')
@@ -172,7 +131,7 @@ export class DefineCalls {
 
   #next(): void {
     this.#context.isDefining = false;
-    this.resume();
+    this.#resume();
   }
 
   #answer({ from, message }: Asked, answer: Answer): void {
@@ -218,7 +177,7 @@ function needsOnePartition(
   const broken = [
     !hasKeyOf(definition, cut) && 'change their key',
     isNewlyUnique && 'become unique',
-    definitionBlocker(definition) !== undefined && 'get a total limit or split: false',
+    definition.forbidsSplit === true && 'get split: false',
   ].find((text) => text !== false);
   if (broken === undefined) return undefined;
   const key = cut.key.map(({ text }) => text).join(', ');

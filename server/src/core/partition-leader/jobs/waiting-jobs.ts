@@ -3,9 +3,10 @@
  * tuples, and a new tuple looks up the waits. The entry checks the decision, so no tuple is locked, and takes
  * that already wait come first. After its timeout, a wait searches once more (A4).
  */
-import { FieldOffsets, Fifo, matching, type Template } from '@tuplet/proto';
+import { FieldOffsets, Fifo, type Layout, matching, type Template } from '@tuplet/proto';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import type { WaitRequest } from '../../../schema/gen/log.ts';
+import { layoutOf } from '../../cluster/space-checks.ts';
 import { templateOf } from '../../partition/jobs/wait-table.ts';
 import { canBeTaken } from '../../partition/jobs/waits.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
@@ -38,12 +39,11 @@ export class WaitingJobs implements RowObserver {
   readonly #logged = new Set<WaitRequest | TupleId>();
   /** Ends the watch of a job that waits in a transaction. */
   readonly #watches = new WeakMap<WaitRequest, () => void>();
-  readonly #keepWhole: (space: SpaceId, template: Template) => void;
+  /** Where the tuples of each space are, as far as this partition knows. A split ends the leadership. */
+  readonly #layouts = new Map<SpaceId, Layout>();
 
-  /** `keepWhole` keeps the matches of a template in this partition. */
-  constructor(context: LeaderContext, keepWhole: (space: SpaceId, template: Template) => void) {
+  constructor(context: LeaderContext) {
     this.#context = context;
-    this.#keepWhole = keepWhole;
   }
 
   /** The last leader may have missed any match. Those that it had no time for are the newest. */
@@ -71,7 +71,8 @@ export class WaitingJobs implements RowObserver {
     const all = waits.all();
     if (hasOlderTuples) for (const wait of all) this.#due.inherit(wait);
     for (const wait of all)
-      if (wait.timedOutAtMs !== undefined || wait.template === '') this.#due.add(wait);
+      if (wait.timedOutAtMs !== undefined || wait.template === '' || this.#mayBeSpread(wait))
+        this.#due.add(wait);
   }
 
   tick(): void {
@@ -108,6 +109,7 @@ export class WaitingJobs implements RowObserver {
       if (wait === undefined) break;
       if (!this.#isOpen(wait) || this.#due.isSearching(wait)) continue;
       if (wait.template === '') this.#watch(wait);
+      else if (this.#isSpread(wait)) this.#log(wait, [], true);
       else if (wait.timedOutAtMs === undefined) this.#search(wait);
       else this.#searchLast(wait, wait.timedOutAtMs);
     }
@@ -156,13 +158,29 @@ export class WaitingJobs implements RowObserver {
     this.#watches.set(wait, this.#context.openReads.watch(wait.space, wait.reads ?? [], wake));
   }
 
+  /** Whether a wait for several tuples has begun before the last split. */
+  #mayBeSpread({ count, layout = 0 }: WaitRequest): boolean {
+    return count > 1 && layout < (this.#context.state.family.splits.at(-1)?.child ?? 0);
+  }
+
+  /** A5: whether a split has divided the matches of a wait for several tuples. */
+  #isSpread(wait: WaitRequest): boolean {
+    if (!this.#mayBeSpread(wait)) return false;
+    const { state, ports } = this.#context;
+    const space = ports.map.spaceById(wait.space);
+    // With an outdated map, let the job begin its wait again. That is always safe.
+    if (space === undefined) return true;
+    const layout =
+      this.#layouts.get(space.id) ??
+      layoutOf(space, ports.map.initialPartitions, state.family.splits);
+    this.#layouts.set(space.id, layout);
+    return layout.placeOfTemplate(this.#compiled(wait)).partitions?.length !== 1;
+  }
+
   #search(wait: WaitRequest): void {
     const { state, queues } = this.#context;
     const { space, count } = wait;
-    if (count > 1) {
-      this.#lacking.set(wait, 1);
-      this.#keepWhole(space, this.#compiled(wait));
-    }
+    if (count > 1) this.#lacking.set(wait, 1);
     const found = (rows: readonly Row[]): void => {
       const free = rows.filter(this.#isFree);
       const ids = queues.admitted(free.slice(0, count)).map((row) => state.tuples.idOf(row));
@@ -239,11 +257,11 @@ export class WaitingJobs implements RowObserver {
     }
   }
 
-  #log(wait: WaitRequest, tuples: readonly TupleId[]): void {
+  #log(wait: WaitRequest, tuples: readonly TupleId[], isSpread?: true): void {
     const { queues, locks } = this.#context;
     for (const each of [wait, ...tuples]) this.#logged.add(each);
     for (const tuple of tuples) queues.setMatched(tuple, true);
-    this.#context.propose({ kind: 'match', job: wait.job, tuples }, ({ kind }) => {
+    this.#context.propose({ kind: 'match', job: wait.job, tuples, isSpread }, ({ kind }) => {
       for (const each of [wait, ...tuples]) this.#logged.delete(each);
       for (const tuple of tuples) queues.setMatched(tuple, false);
       if (kind === 'miss') this.#due.add(wait);

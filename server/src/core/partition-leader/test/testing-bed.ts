@@ -106,6 +106,7 @@ export class TestingPartition {
     epoch: 1,
     quotas: new Map(),
     spaces: () => [],
+    splits: [],
     spaceById: () => undefined,
     wasDropped: (space) => this.dropped.has(space),
   };

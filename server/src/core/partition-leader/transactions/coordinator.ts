@@ -34,7 +34,7 @@ import type { PartRequest, Parts, ReadyPart, Refusal } from './parts.ts';
  * is longer than a hold.
  */
 const voteMsMax = 3_000;
-/** Pause before the next attempt if a tuple of another partition is busy, in ms. */
+/** Pause before the next attempt if a tuple of another partition is still busy, in ms. */
 const busyPauseMs = 50;
 
 /** One attempt to commit a transaction. */
@@ -46,6 +46,8 @@ interface Attempt {
   readonly stage: Stage | undefined;
   /** Y5: the positions of claims, once for each partition that does not have them. */
   readonly missing: number[];
+  /** See CommitCommand. Filled in as the votes arrive. */
+  readonly batch: number[] | undefined;
   /** Set once other partitions are asked. */
   prepared: AbortCommand | undefined;
   /** The parts that are asked when the others have voted. */
@@ -108,19 +110,31 @@ export class Coordinator {
     const { changes: requested = [], reads = [] } = parts[0] ?? {};
     const { changes, missing } = withoutMovedClaims(this.#context, requested);
     const isWork = parts.some((part) => part.changes.some(({ action }) => action.kind === 'claim'));
+    const isPart = parts.length > 1;
     // Until the others have voted, they may free any amount.
-    const freed =
-      parts.length > 1
-        ? { tuples: Number.POSITIVE_INFINITY, bytes: Number.POSITIVE_INFINITY }
-        : undefined;
+    const freed = isPart
+      ? { tuples: Number.POSITIVE_INFINITY, bytes: Number.POSITIVE_INFINITY }
+      : undefined;
     const { busyEndMs } = sent;
-    const own = { space, age, changes, reads, isWork, sent, freed, busyEndMs, isCancelled: false };
+    const own = {
+      space,
+      age,
+      changes,
+      reads,
+      isWork,
+      isPart,
+      sent,
+      freed,
+      busyEndMs,
+      isCancelled: false,
+    };
     const attempt: Attempt = {
       sent,
       change,
       own,
       stage,
       missing: [...missing],
+      batch: change.isBatch ? parts.flatMap((part) => part.changes.map(() => 0)) : undefined,
       prepared: undefined,
       unasked: [],
       open: new Map(),
@@ -203,6 +217,7 @@ export class Coordinator {
         isWork,
         layout,
         stage,
+        isBatch: attempt.change.isBatch,
         isFirst: partitions.length === 0 && part.partition === sent.busyIn,
       }),
     );
@@ -223,7 +238,9 @@ export class Coordinator {
 
   vote({ attempt: id, from, verdict }: Vote): void {
     const attempt = this.#attemptOf(id);
-    if (attempt === undefined || !attempt.open.delete(from)) return;
+    const asked = attempt?.open.get(from);
+    if (attempt === undefined || asked === undefined) return;
+    attempt.open.delete(from);
     if (verdict.kind !== 'prepared') this.#refuse(attempt, verdict, from);
     else {
       const { tuples = 0, bytes = 0 } = attempt.own.freed ?? {};
@@ -232,6 +249,8 @@ export class Coordinator {
         bytes: bytes + verdict.freedBytes,
       };
       attempt.missing.push(...verdict.missing);
+      for (const [at, { position }] of attempt.batch ? asked.part.changes.entries() : [])
+        attempt.batch?.fill(verdict.batch?.ids[at] ?? 0, position, position + 1);
       if (attempt.open.size === 0) this.#allVoted(attempt);
     }
   }
@@ -255,6 +274,7 @@ export class Coordinator {
       operation: sent.message.operation,
       part: ready.part,
       prepared,
+      batch: attempt.batch && { ids: attempt.batch },
     };
     attempt.isLogged = true;
     this.#parts.log(ready, command, (outcome) => {
@@ -286,13 +306,15 @@ export class Coordinator {
       return;
     }
     this.#abort(attempt);
+    // The next attempt asks that partition first, and waits there.
+    const pauseMs = from === sent.busyIn ? busyPauseMs : 0;
     if (verdict.kind === 'rejected') this.#changes.reject(sent, verdict);
     else if (verdict.kind === 'moved') this.#changes.answer(sent, verdict);
     else
       this.#changes.awaitHolder(
         { ...sent, busyIn: from },
         verdict.tuple,
-        from === this.#context.partition ? undefined : busyPauseMs,
+        from === this.#context.partition ? undefined : pauseMs,
       );
   }
 

@@ -78,6 +78,7 @@ export class Participant {
         changes,
         reads,
         isWork,
+        isPart: true,
         missing,
         heardAtMs: nowMs,
         isCancelled: false,
@@ -150,8 +151,12 @@ export class Participant {
     if (hasTemplates && openReads.allOf(request.space, request.reads) === undefined)
       this.#vote(request, this.#parts.conflict(request));
     else if (handed !== undefined) this.#vote(request, { kind: 'busy', tuple: handed });
-    else
-      this.#vote(request, { kind: 'prepared', missing: request.missing, ...this.#freedBy(intent) });
+    else {
+      const { message, missing } = request;
+      const ids = message.isBatch && intent?.effects.flatMap(({ tuple }) => tuple ?? []);
+      const batch = ids ? { ids } : undefined;
+      this.#vote(request, { kind: 'prepared', missing, batch, ...this.#freedBy(intent) });
+    }
   }
 
   /** What the part removes beyond what it adds. Its own growth was admitted against its own removals. */

@@ -31,6 +31,8 @@ export interface PartRequest extends Pick<RequestedPart, 'changes' | 'reads'> {
   readonly age: number;
   /** See Prepare. */
   readonly isWork: boolean;
+  /** Whether the transaction has other parts. */
+  readonly isPart: boolean;
   /** In the home: the call. It counts towards the memory of waiting requests. */
   readonly sent?: SentChange;
   /** In the home: what the other parts remove. Quotas limit the sum of all parts. */
@@ -161,7 +163,7 @@ export class Parts {
     if (!this.#canStillTake(footprint, reads)) return this.conflict(request);
     const rejection = rejectionOfGrowth(
       this.#context,
-      growthOfEffects(state, footprint, request.isWork),
+      { ...growthOfEffects(state, footprint, request.isWork), isPart: request.isPart },
       request.freed,
     );
     if (rejection !== undefined) return { kind: 'rejected', ...rejection };

@@ -8,6 +8,7 @@ import { noRow, type Row, untakenStates } from '../../partition/store/rows.ts';
 import { type Obstacle, Plan } from '../../partition/transactions/plan.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { lookupBytes, rowBytes } from '../search/comparison-budget.ts';
+import { tagKeys } from '../search/conditions.ts';
 import type { SearchCaller } from '../search/searches.ts';
 
 /** Maximum number of slow searches for one template. Other entries can outdate one search while the next one runs. */
@@ -91,6 +92,8 @@ class Planner {
     matching.bytes += requested.length * lookupBytes;
     this.#comparedEnd = matching.bytes + limits.entryWorkMax;
     for (const each of requested) {
+      if (each.action.kind === 'increment' && !this.#fixesKey(each.action.template))
+        return { kind: 'veto', rejection: { ...rejected('open-key'), position: each.position } };
       const change =
         each.action.kind === 'increment'
           ? this.#withTarget(plan, each, each.action.template)
@@ -113,6 +116,20 @@ class Planner {
       if (change !== undefined) changes.push(change);
     }
     return { kind: 'planned', plan, changes };
+  }
+
+  /** Semantics 3.11: whether no split can ever divide the matches of a template, which has only one slot. */
+  #fixesKey({ alternatives }: Template): boolean {
+    const { definitions } = this.#context.state;
+    const { space } = this.#planning;
+    const hashes = new Set<number | undefined>();
+    for (const pattern of definitions.hasSpace(space) ? alternatives : [])
+      for (const tag of tagKeys(pattern) ?? []) {
+        const { definition, keyed } = definitions.ofKey(space, tag) ?? {};
+        if (definition?.key.length && !definition.forbidsSplit)
+          hashes.add(keyed?.hashPattern(pattern));
+      }
+    return hashes.size <= 1 && !hashes.has(undefined);
   }
 
   /** Replaces each take by a change for each of its tuples. Undefined if its read is no longer valid. */

@@ -1,8 +1,11 @@
 /** Answers the reads of a transaction as if its changes were made, and remembers what each one depends on. */
 import {
+  compileTemplate,
   countersPerPartition,
+  encodeTemplate,
   FieldOffsets,
   hash32,
+  keyOf,
   manyMax,
   matching,
   type Template,
@@ -23,6 +26,7 @@ import type {
   Found,
   Get,
   Query,
+  Rank,
   Read,
   Reading,
 } from '../../../schema/gen/coordination.ts';
@@ -44,6 +48,9 @@ import type { OpenRead, ReadSet } from '../context/open-reads.ts';
 import { lookupBytes, rowBytes } from '../search/comparison-budget.ts';
 import type { Search, SearchQuery } from '../search/search.ts';
 import { Finder } from '../tuples/finder.ts';
+import { rankOf } from '../tuples/rank.ts';
+import { knownCount } from '../tuples/reads.ts';
+import { KeptSearches } from './kept-searches.ts';
 import { additionsOf, planChanges } from './planner.ts';
 
 /** A hold lasts this long, in ms. It doubles with each conflict after the first one, up to the maximum. */
@@ -57,6 +64,7 @@ const buildPauseMs = 20;
 const addedCounter = countersPerPartition - 2 ** 20;
 
 const offsets = new FieldOffsets();
+const everything = compileTemplate(encodeTemplate([{ matchers: [], rest: true }])) as Template;
 const nothing: ReadSet = { tuples: [], absent: [], absentHashes: new Set(), templates: [] };
 
 /** A read on its way to an answer. */
@@ -64,7 +72,7 @@ interface PendingRead {
   readonly from: RouterId;
   readonly message: Read | Count | Get;
   readonly space: SpaceId;
-  readonly transaction: Reading;
+  transaction: Reading;
   /** Keeps newer transactions away until the read has its answer. */
   reservation: OpenRead | undefined;
   /** Set when it has its answer, or its caller has gone. */
@@ -78,9 +86,19 @@ export class TransactionReads {
   readonly #context: LeaderContext;
   /** By router and call. */
   readonly #pending = new Map<string, PendingRead>();
+  readonly #kept: KeptSearches;
 
   constructor(context: LeaderContext) {
     this.#context = context;
+    this.#kept = new KeptSearches(context);
+  }
+
+  get needsTicks(): boolean {
+    return this.#kept.count > 0;
+  }
+
+  tick(): void {
+    this.#kept.tick();
   }
 
   receive(from: RouterId, message: Read | Count | Get, transaction: Reading): void {
@@ -168,7 +186,7 @@ export class TransactionReads {
         else if (message.kind === 'get') this.#get(call, message, planned.plan);
         else if (message.kind === 'count') this.#count(call, message, planned.plan);
         else if (transaction.takes) this.#take(call, message.query, planned.plan);
-        else this.#read(call, message.query, planned.plan);
+        else this.#read(call, message, planned.plan);
       },
     );
   }
@@ -225,14 +243,17 @@ export class TransactionReads {
 
   // Templates
 
-  #read(call: PendingRead, query: Query, plan: Plan): void {
+  #read(call: PendingRead, { query, states }: Read, plan: Plan): void {
     const { template, max, order } = query;
-    this.#search(call, plan, { ...query, states: untakenStates }, (search) => {
+    const hasStates = query.failed || untakenStates.some((state) => !states.includes(state));
+    this.#search(call, plan, { ...query, states }, (search) => {
       const found = this.#first(query, [...search.rows(), ...changedMatches(plan, template)]);
       const tuples = this.#described(found);
       // Without an order, any matches will do. So if there are enough, others can come and go.
       const set =
-        found.length === max && order === undefined ? this.#tuplesOf(found) : matchesOf(template);
+        found.length === max && order === undefined
+          ? this.#tuplesOf(found)
+          : { ...matchesOf(template), hasStates };
       this.#answer(call, set, {
         kind: 'found',
         tuples,
@@ -242,9 +263,14 @@ export class TransactionReads {
   }
 
   #count(call: PendingRead, message: Count, plan: Plan): void {
-    const { space, summed } = message;
+    const { space, summed, states, failed } = message;
     const template = templateOf(message);
-    const query = { space, template, summed, states: untakenStates, max: Number.POSITIVE_INFINITY };
+    const count = plan.drafts.length === 0 ? knownCount(this.#context.state, message) : undefined;
+    if (count !== undefined) {
+      this.#answer(call, matchesOf(template), { kind: 'counted', count });
+      return;
+    }
+    const query = { space, template, summed, states, failed, max: Number.POSITIVE_INFINITY };
     this.#search(call, plan, query, (search) => {
       const own = changedMatches(plan, template).map(bytesOf);
       const sum = summed && search.sum(own);
@@ -262,10 +288,19 @@ export class TransactionReads {
     const changed = new Set(plan.drafts.map(({ tuple }) => tuple));
     const filter = (row: Row): boolean =>
       !changed.has(state.tuples.idOf(row)) && (query.filter?.(row) ?? true);
-    const search = this.#context.searchFor({ ...query, filter });
-    if (search.begin(limits.searchSliceRows * rowBytes)) {
+    const { procedure, takes } = call.transaction;
+    const key = procedure === undefined || takes ? undefined : callKey(call.from, procedure);
+    const kept = key === undefined ? undefined : this.#kept.get(key);
+    const search = kept ?? this.#context.searchFor({ ...query, filter });
+    const sliceBytes = limits.searchSliceRows * rowBytes;
+    if (kept ? kept.resume(sliceBytes) : search.begin(sliceBytes)) {
       done(search);
       return;
+    }
+    if (key !== undefined) {
+      this.#kept.drop(key);
+      kept?.restart();
+      this.#holdNothing(call);
     }
     const rejection = tooManyWaiters(this.#context, searches.count);
     if (rejection !== undefined) {
@@ -283,7 +318,15 @@ export class TransactionReads {
       if (planned.state === 'closed') this.#fail(call, describeRejection(rejected('conflict')));
       else done(search);
       openReads.close(planned);
+      if (key !== undefined) this.#kept.add(key, search);
     });
+  }
+
+  /** T8: writers must not wait for a long search. If they change its matches, the next attempt only catches up. */
+  #holdNothing(call: PendingRead): void {
+    if (call.reservation !== undefined) this.#context.openReads.close(call.reservation);
+    call.reservation = undefined;
+    call.transaction = { ...call.transaction, conflicts: 0 };
   }
 
   // Takes
@@ -351,7 +394,19 @@ export class TransactionReads {
     const set = { ...this.#tuplesOf(found), templates, taken, ...lacking };
     // The router must not put later tuples of other partitions in the place of those that do not fit.
     const isCut = tuples.length < (isShort ? found.length : max) || undefined;
-    this.#answer(call, set, { kind: 'found', tuples, isCut });
+    const ranks = query.order
+      ? undefined
+      : { all: this.#ranksOf(query, found.slice(0, tuples.length)) };
+    this.#answer(call, set, { kind: 'found', tuples, isCut, ranks });
+  }
+
+  /** The transaction's own tuples come last. */
+  #ranksOf(query: Query, all: readonly Seen[]): Rank[] {
+    const { tuples, timestampMs: writtenAtMs } = this.#context.state;
+    const last = { isLaterStage: false, alternative: 0, key: keyOf(0), writtenAtMs };
+    return all.map((seen) =>
+      typeof seen === 'number' ? rankOf(this.#context, query, tuples.idOf(seen), false) : last,
+    );
   }
 
   /** The first of these tuples and of the transaction's own matches. `isCut`: more stored ones follow these. */
@@ -508,9 +563,7 @@ export class TransactionReads {
 }
 
 function templateOf(message: Read | Count): Template {
-  return message.kind === 'read'
-    ? message.query.template
-    : present(message.template, 'a transaction must name a template');
+  return message.kind === 'read' ? message.query.template : (message.template ?? everything);
 }
 
 function matchesOf(template: Template): ReadSet {

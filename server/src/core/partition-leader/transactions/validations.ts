@@ -20,6 +20,7 @@ export class Validations {
 
   receive(from: RouterId, message: Validate): void {
     if (message.waits) this.#wait(from, message);
+    else if (message.keepsHolds) this.#keepHolds(from, message);
     else this.#validate(from, message);
   }
 
@@ -40,11 +41,21 @@ export class Validations {
     openReads.closeAll(space, message.reads);
     if (reads !== undefined)
       ports.confirm(() => this.#context.answer(from, call, { kind: 'done' }));
+    else if (message.isProcedure) this.#context.answer(from, call, changed);
     else
       this.#context.answer(from, call, {
         kind: 'rejected',
         ...describeRejection(conflicts.count(space, message.reads)),
       });
+  }
+
+  /** T12. Their transaction has all its tuples, and waits for no other, so no deadlock can follow. */
+  #keepHolds(from: RouterId, { call, space, reads: ids }: Validate): void {
+    const { openReads, holds } = this.#context;
+    const reads = openReads.allOf(space, ids);
+    const areHeld = reads?.every((read) => holds.has(read));
+    for (const read of (areHeld && reads) || []) read.age = 0;
+    this.#context.answer(from, call, areHeld ? { kind: 'done' } : changed);
   }
 
   #wait(from: RouterId, { call, space, reads }: Validate): void {

@@ -101,6 +101,7 @@ export class Changes {
       this.#decide({ ...sent, busyEndMs: endMs });
     };
     if (pauseMs === undefined) busy.wait(tuple, { endMs, resume });
+    else if (pauseMs === 0) this.#context.awake.push(resume);
     else this.#context.later(pauseMs, resume);
   }
 

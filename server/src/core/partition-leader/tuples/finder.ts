@@ -25,7 +25,7 @@ export interface Found {
    * answer must not be "nothing found" (W2). Otherwise 0.
    */
   readonly hidden: TupleId | 0;
-  /** Whether a queue is still being built, and may have more matches. */
+  /** Whether a queue is still being built or waits for its share, and may have more matches. */
   readonly isPending: boolean;
 }
 
@@ -88,7 +88,8 @@ export class Finder {
   first(query: Query, filter?: RowFilter): Found | undefined {
     const { queues, matcher } = this.#context;
     const plan = queues.plan(query.space, query.template);
-    const isPending = plan?.queues.some(({ isBuilt }) => !isBuilt) ?? false;
+    const isPending =
+      plan?.queues.some(({ isBuilt, awaitsShare }) => !isBuilt || awaitsShare) ?? false;
     // A partial queue admits only its oldest jobs, and the first one in the order can be any.
     if (isPending && query.order !== undefined) return { ...nothing, isPending };
     const found = this.#collect(query, matcher.walk(query), filter);

@@ -1,4 +1,5 @@
 import { FieldOffsets, hash32, matching, type Run, type Template } from '@tuplet/proto';
+import { present } from '../../../base/assert.ts';
 import type { CallId, RouterId, TupleId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
 import type { Answer, Count, Get, Query, Read } from '../../../schema/gen/coordination.ts';
@@ -8,6 +9,7 @@ import { describeRejection, rejected } from '../../../schema/rejections.ts';
 import { keyWork } from '../../partition/entry-work.ts';
 import { encodeKey } from '../../partition/grid/key-checks.ts';
 import { answerBytes, contentBytes, described } from '../../partition/jobs/described.ts';
+import type { PartitionState } from '../../partition/partition-state.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
 import { answerTooLarge, lockedTooLong, tooManyWaiters } from '../context/admission.ts';
@@ -164,23 +166,14 @@ export class Reads implements RowObserver {
 
   #tally(from: RouterId, message: Count): void {
     const { call, space, template, states, failed, summed, order, explains = false } = message;
-    const { tuples, timestampMs } = this.#context.state;
-    if (template === undefined) {
-      const counts = tuples.counts(space);
-      let count = -tuples.expiredIn(space, states, timestampMs);
-      for (const state of states) count += counts[state];
-      this.#confirmed(from, call, { kind: 'counted', count });
-      return;
-    }
-    const tag = failed || explains || summed ? undefined : onlyTagOf(template);
-    const known = tag && tuples.tags.count(space, tag, states, timestampMs);
+    const known = knownCount(this.#context.state, message);
     if (known !== undefined) {
       this.#confirmed(from, call, { kind: 'counted', count: known });
       return;
     }
     const search = this.#context.searchFor({
       space,
-      template,
+      template: present(template, 'a count without a template must be known'),
       order,
       summed,
       states,
@@ -380,6 +373,20 @@ export class Reads implements RowObserver {
   #confirmed(to: RouterId, call: CallId, answer: Answer): void {
     this.#context.ports.confirm(() => this.#context.answer(to, call, answer));
   }
+}
+
+/** The answer to a count that needs no search. Otherwise undefined. */
+export function knownCount(
+  { tuples, timestampMs }: PartitionState,
+  { space, template, states, failed, summed, explains }: Count,
+): number | undefined {
+  if (template === undefined) {
+    const counts = tuples.counts(space);
+    const all = states.reduce((sum, state) => sum + counts[state], 0);
+    return all - tuples.expiredIn(space, states, timestampMs);
+  }
+  const tag = failed || explains || summed ? undefined : onlyTagOf(template);
+  return tag && tuples.tags.count(space, tag, states, timestampMs);
 }
 
 /** The tag of a template that matches all tuples with this tag. */

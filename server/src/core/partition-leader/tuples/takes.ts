@@ -132,7 +132,9 @@ export class Takes {
 
   /** C1: a take begins, or registers again after it has declined or missed an offer. */
   take(from: RouterId, message: Take): void {
-    const { call, operation, waitEnded } = message;
+    const { call, operation, waitEnded, hold } = message;
+    // T12: no other call comes between this and the search of the take.
+    if (hold !== undefined) this.#context.openReads.closeAll(message.query.space, [hold]);
     const earlier = earlierOf(this.#context.state, operation);
     if (earlier !== undefined) {
       this.#context.answer(from, call, earlier);

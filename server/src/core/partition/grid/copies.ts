@@ -9,6 +9,7 @@ import type { WrittenTuple } from '../../../schema/gen/results.ts';
 import { type Job, noJob } from '../jobs/job.ts';
 import { cancelJob, debounceJob, keepOrigin, makeDead } from '../jobs/job-life.ts';
 import { jobReasons } from '../jobs/reasons.ts';
+import { copyOfStep } from '../jobs/steps.ts';
 import { noRow } from '../store/rows.ts';
 import { writeTuple } from '../tuples/write.ts';
 import type { GridParts } from './definitions.ts';
@@ -47,12 +48,7 @@ function jobOf({ crashes, reasons, failedAtMs, steps, stop, cause, canEnd }: Ori
     ...noJob,
     rules: canEnd ? { ...noJob.rules, canEnd: true } : noJob.rules,
     failures: { crashes, reasons, lastMs: failedAtMs, batchMax: undefined },
-    // Copy the bytes, because the memory of the entry is reused.
-    steps: steps.map(({ result, tuples, ...step }) => ({
-      ...step,
-      result: result?.slice(),
-      ...(tuples && { tuples: tuples.map((tuple) => tuple.slice()) }),
-    })),
+    steps: steps.map(copyOfStep),
     ending:
       stop === undefined ? undefined : { cause: cause ?? 'stopped', reason: stop, hasBegun: false },
   };

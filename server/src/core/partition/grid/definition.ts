@@ -68,8 +68,6 @@ function encoded(definition: Definition): string {
     tags: definition.tags.map(keyOf),
     version: 0,
     salt: undefined,
-    isUsedWhole: undefined,
-    allowsSplit: undefined,
   });
   return writer.view().join();
 }

@@ -18,6 +18,7 @@ import {
 } from './job-life.ts';
 import type { JobParts } from './job-parts.ts';
 import { jobReasons } from './reasons.ts';
+import { copyOfStep } from './steps.ts';
 
 /** Ends an intent, if it exists. */
 export function resolve(state: JobParts, name: AttemptId | ClaimKey, commits: boolean): void {
@@ -49,8 +50,7 @@ export function carryOut(state: JobParts, space: SpaceId, effect: Effect): Row {
     return state.tuples.rowOf(id);
   }
   const row = state.tuples.rowOf(present(tuple, 'only a new tuple can have no id'));
-  // Copy the result, because the memory of the entry is reused.
-  if (step !== undefined) keepStep(state, row, { ...step, result: step.result?.slice() });
+  if (step !== undefined) keepStep(state, row, copyOfStep(step));
   if (contents !== undefined) {
     replace(state, row, effect, contents);
     return row;

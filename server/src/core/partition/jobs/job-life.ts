@@ -442,15 +442,18 @@ export function waitExists(
  * A1: ends a claim, and delays its job until the wait is over. The job has made progress, so it forgets its
  * failures. A sleep counts as finished at once: the delay alone continues it, also in a copy of the job.
  */
-export function beginWait(state: JobParts, row: Row, wait: Wait): void {
+export function beginWait(state: JobParts, row: Row, requested: Wait): void {
   const { rows } = state.tuples;
   if (!returns(state, row)) return;
   if (state.jobs.of(row).ending?.hasBegun === false) {
     releaseJob(state, row);
     return;
   }
-  const { template, count, layout } = wait;
-  if (wait.partitions.length === 0) keepStep(state, row, stepOfWait(wait));
+  const wait = requested.isSpread ? spreadWait(state, row, requested) : requested;
+  const { count, layout, isSpread } = wait;
+  // A5: the partitions only watch the reads of its transaction.
+  const template = isSpread ? '' : wait.template;
+  if (wait.partitions.length === 0 && !isSpread) keepStep(state, row, stepOfWait(wait));
   rows.setReturns(row, rows.deliveries(row) + 1, 0);
   rows.setRevision(row, state.appliedIndex);
   const job = unclaimed(state.jobs.of(row));
@@ -475,10 +478,36 @@ export function beginWait(state: JobParts, row: Row, wait: Wait): void {
   }
 }
 
+/**
+ * A5: returns the wait, or one that is over at once. It times out only in a claim that has begun after its timeout,
+ * because the transaction of an earlier claim may have missed a match that was in time.
+ */
+function spreadWait(state: JobParts, row: Row, wait: Wait): Wait {
+  const { steps, redrivenWait, claim } = state.jobs.of(row);
+  const isStored = steps.some(({ name, isOpen }) => name === wait.name && !isOpen);
+  const isLate =
+    redrivenWait?.name === wait.name && redrivenWait.dueMs <= (claim?.claimedAtMs ?? 0);
+  const hasSearched = wait.partitions.length > 0;
+  if (hasSearched && !isStored && !isLate) return wait;
+  if (hasSearched && !isStored) keepStep(state, row, { ...stepOfWait(wait), tuples: [] });
+  return { ...wait, timeoutMs: 0, partitions: [] };
+}
+
 /** The job keeps this object. With a spread, V8 would give each one a hidden class of 260 bytes. */
 function withRevision(wait: Wait, revision: LogIndex): Wait {
-  const { kind, name, timeoutMs, untilMs, template, count, partitions, layout } = wait;
-  return { kind, name, timeoutMs, untilMs, template, count, partitions, layout, revision };
+  const { kind, name, timeoutMs, untilMs, template, count, partitions, layout, isSpread } = wait;
+  return {
+    kind,
+    name,
+    timeoutMs,
+    untilMs,
+    template,
+    count,
+    partitions,
+    layout,
+    isSpread,
+    revision,
+  };
 }
 
 /** What identifies the wait of a job. */
@@ -512,7 +541,8 @@ export function toggleUndecided(state: JobParts, row: Row, named: readonly Parti
   const undecided = new Set(wait.undecided);
   for (const partition of named) if (!undecided.delete(partition)) undecided.add(partition);
   // A transaction runs again as soon as one of its reads has changed.
-  if (undecided.size === 0 || wait.template === '') finishWait(state, row);
+  if (wait.isSpread && wait.partitions.length > 0) redriveWait(state, row);
+  else if (undecided.size === 0 || wait.template === '') finishWait(state, row);
   else {
     change(state, row, { wait: { ...wait, undecided: [...undecided] } });
     delayUntil(state, row, never);
@@ -559,7 +589,7 @@ function finishWait(
 ): void {
   const { wait } = state.jobs.of(row);
   assert(wait !== undefined, 'only a job that waits can finish its wait');
-  if (wait.template !== '') keepStep(state, row, { ...stepOfWait(wait), tuples });
+  if (wait.template !== '' && !wait.isSpread) keepStep(state, row, { ...stepOfWait(wait), tuples });
   endWait(state, row, from);
   endDelay(state, row);
 }

@@ -55,6 +55,15 @@ export function bytesOfSteps(steps: readonly Step[]): number {
   return results + tuples;
 }
 
+/** A step with its own bytes, because the memory of an entry is reused. */
+export function copyOfStep({ result, tuples, ...step }: Step): Step {
+  return {
+    ...step,
+    result: result?.slice(),
+    ...(tuples && { tuples: tuples.map((tuple) => tuple.slice()) }),
+  };
+}
+
 /** Adds a step, or replaces the one with the same name. */
 export function withStep(steps: readonly Step[], step: Step): readonly Step[] {
   const old = steps.find(({ name }) => name === step.name);

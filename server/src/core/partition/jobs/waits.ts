@@ -12,6 +12,7 @@ import { resolve } from './effects.ts';
 import {
   deadlineOf,
   handleTimeout,
+  redriveWait,
   sendWaitMessage,
   toggleUndecided,
   waitExists,
@@ -41,6 +42,7 @@ export function receiveWaitMessage(state: JobParts, from: PartitionId, message: 
       // The entry that ends the job can be late. A job whose lease is over would lose the matches.
       const endMs = Math.min(state.tuples.rows.leaseEndMs(row), deadlineOf(state, row));
       if (endMs <= state.timestampMs) handleTimeout(state, row);
+      else if (message.kind === 'unmatched' && message.isSpread) redriveWait(state, row);
       else if (message.kind === 'unmatched') toggleUndecided(state, row, message.partitions);
       else {
         // Copy the tuples, because the memory of the entry is reused.

@@ -113,7 +113,9 @@ export function resultBytes(result: ChangeResult): number {
     case 'written':
       return result.tuples.length * writtenTupleBytes;
     case 'committed':
-      return writtenTupleBytes + result.outboxMessages.length * 16;
+      return (
+        writtenTupleBytes + result.outboxMessages.length * 16 + (result.batch?.ids.length ?? 0) * 8
+      );
     case 'cancelled':
     case 'renewed':
       return 16;

@@ -21,8 +21,6 @@ export function definitionBlocker(definition: Definition | undefined): string | 
   if (isLimit(definition.total))
     return 'it has a total limit, which one partition must count; use limits for each key instead';
   if (definition.forbidsSplit) return 'its definition has split: false';
-  if (definition.isUsedWhole)
-    return `its programs may need it in one partition; make sure that the templates of increments and of waits for several tuples contain the key, then define it with split: true and version ${definition.version + 1}`;
   return undefined;
 }
 

@@ -76,6 +76,12 @@ export class Family implements TupleIds {
     );
   }
 
+  /** K4: the child of the first split between the keys of a tag. Undefined if there is none. */
+  limiterOf(space: SpaceId, tag: Value): PartitionId | undefined {
+    const [first] = this.keyCutsOf(space, tag);
+    return first && this.splits.find(({ cut }) => cut.keys === first)?.child;
+  }
+
   /** The splits between the keys of a tag. Empty if all its tuples are in one partition. */
   keyCutsOf(space: SpaceId, tag: Value): readonly KeyCut[] {
     return this.splits.flatMap(({ cut: { keys } }) =>

@@ -37,19 +37,25 @@ export function forward(
 }
 
 /**
- * A4, T9: forgets a wait whose last search has found too few matches, or whose reads have changed. Tells its job which
- * children have it too.
+ * A4, A5, T9: forgets a wait whose last search has found too few matches, whose matches are spread, or whose reads have
+ * changed. Tells its job which children have it too.
  */
 export function sendUnmatched(
   state: ForwardParts & Pick<SplitParts, 'waits' | 'dropped'>,
-  { job }: MatchCommand,
+  { job, isSpread }: MatchCommand,
 ): boolean {
   const wait = state.waits.get(job);
-  if (wait === undefined || (wait.timedOutAtMs === undefined && !wait.reads?.length)) return false;
+  if (wait === undefined) return false;
+  if (wait.timedOutAtMs === undefined && !wait.reads?.length && !isSpread) return false;
   state.waits.delete(job);
   const children = state.family.unknownChildren(wait).map(({ child }) => child);
   const partitions = [state.partition, ...children];
-  sendWaitMessage(state, originOf(job), wait.space, { kind: 'unmatched', job, partitions });
+  sendWaitMessage(state, originOf(job), wait.space, {
+    kind: 'unmatched',
+    job,
+    partitions,
+    isSpread,
+  });
   return true;
 }
 

@@ -15,6 +15,7 @@ import type { CommittedResult, OutboxMessagePlace } from '../../../schema/gen/re
 import type { GridParts } from '../grid/definitions.ts';
 import { encodeKey, keyOfTuple } from '../grid/key-checks.ts';
 import { carryOut, resolve } from '../jobs/effects.ts';
+import { copyOfStep } from '../jobs/steps.ts';
 import { finite } from '../store/deadlines.ts';
 import type { Footprint } from '../store/intents.ts';
 import { noRow, type Row } from '../store/rows.ts';
@@ -31,7 +32,7 @@ const offsets = new FieldOffsets();
 /** T3: commits a transaction. Returns undefined, and changes nothing, if the leader must decide again. */
 export function commit(
   state: GridParts,
-  { part, prepared }: CommitCommand,
+  { part, prepared, batch }: CommitCommand,
 ): CommittedResult | undefined {
   // T2: without an intent, only the leader knows about templates, and only up to this index.
   const { templates = none, since = 0 } = part.checks ?? {};
@@ -41,7 +42,21 @@ export function commit(
   countTakes(state, planned.effects);
   const rows = planned.effects.map((effect) => carryOut(state, part.space, effect));
   const outboxMessages = prepared === undefined ? none : decide(state, prepared, true);
-  return { kind: 'committed', ...resultOf(state, part, planned.effects, rows), outboxMessages };
+  const result = batch
+    ? { batch: { ids: idsOf(state, part, batch.ids, rows) } }
+    : resultOf(state, part, planned.effects, rows);
+  return { kind: 'committed', ...result, outboxMessages };
+}
+
+/** Completes the ids of a batch. Each change of the part has written one of the rows. */
+function idsOf(
+  { tuples }: GridParts,
+  { changes }: Part,
+  others: readonly number[],
+  rows: readonly Row[],
+): number[] {
+  const own = new Map(rows.map((row, at) => [changes[at]?.position, tuples.idOf(row)]));
+  return others.map((id, position) => own.get(position) ?? id);
 }
 
 /** What the only change of a part has done. */
@@ -92,7 +107,7 @@ export function prepare(state: GridParts, { attempt, age, part }: PrepareCommand
 /** A new tuple gets its row now, and with it its age and its key. Copies bytes, because entries share memory. */
 function prepareEffect(state: GridParts, space: SpaceId, effect: Effect): Effect {
   const { kind, contents, delayMsMax, isTaken, completes } = effect;
-  const step = effect.step && { ...effect.step, result: effect.step.result?.slice() };
+  const step = effect.step && copyOfStep(effect.step);
   const isNew = kind === 'insert' && contents !== undefined;
   return {
     kind,

@@ -209,11 +209,9 @@ export class Plan {
     if (steps.some(({ name, isOpen }) => name === step.name && !isOpen))
       return veto(rejected('step-stored', step.name));
     draft.step = step;
-    const problem = stepsProblem(
-      state.tuples.rows.size(row),
-      withStep(steps, step),
-      ending?.hasBegun === true,
-    );
+    const [size, all] = [state.tuples.rows.size(row), withStep(steps, step)];
+    if (step.tuples?.length && roomBytes(size, all) < 0) return veto(rejected('job-too-large'));
+    const problem = stepsProblem(size, all, ending?.hasBegun === true);
     return problem && veto(problem);
   }
 

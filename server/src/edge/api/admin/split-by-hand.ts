@@ -8,7 +8,8 @@ import { memoryBlocker } from '../../../core/cluster/plan-splits.ts';
 import { invalid, isFailure, noLeader } from '../../../node/router/failure.ts';
 import type { RoutedSpace } from '../../../node/router/routing.ts';
 import type { NodeStatus, PlanSplit } from '../../../schema/gen/coordination.ts';
-import type { Split } from '../../../schema/gen/map.ts';
+import type { Cut, Split } from '../../../schema/gen/map.ts';
+import { requestIdOf } from '../decode-fields.ts';
 import { RejectedError, reject } from '../rejected.ts';
 import type { AdminPorts } from './admin.ts';
 import type { ClusterPorts } from './cluster-admin.ts';
@@ -17,14 +18,55 @@ import { catchUp, changeMap } from './map-failure.ts';
 /** How long the call waits for the new partition, in ms. A million tuples take a few seconds. */
 const splitMsMax = 120_000;
 
+type Statuses = readonly (NodeStatus & { readonly node: NodeId })[];
+
 /** Resolves when the split is published. `statuses`: the status of all nodes. Rejects with RejectedError. */
 export async function splitByHand(
   request: contract.SplitPartitionRequest,
-  { clock, map, peerTransport }: ClusterPorts,
+  cluster: ClusterPorts,
   spaces: AdminPorts['spaces'],
-  statuses: readonly (NodeStatus & { readonly node: NodeId })[],
+  statuses: Statuses,
 ): Promise<Split & { readonly where: string }> {
+  const { clock, map, peerTransport } = cluster;
+  // The id also tells this split from others of the same partition.
+  const requestId =
+    request.requestId.length > 0
+      ? requestIdOf(request.requestId, 'request_id')
+      : `${clock.wallMs()} ${clock.monotonicMs()}`;
+  const isOwn = (split: Pick<Split, 'requestId'> | undefined): boolean =>
+    split?.requestId === requestId;
   await catchUp(spaces);
+  let where = 'as an earlier attempt has asked';
+  if (![...map.splits, map.pendingSplit].some(isOwn)) {
+    const { parent, cut, text } = await plan(request, cluster, spaces, statuses);
+    where = text;
+    await changeMap(peerTransport, { kind: 'begin-split', parent, cut, requestId }, 'done');
+    await catchUp(spaces);
+  }
+  if (isOwn(map.pendingSplit)) {
+    const ends: Cancel[] = [];
+    await new Promise<void>((resolve) => {
+      ends.push(
+        clock.after(splitMsMax, resolve),
+        spaces.onChange(() => isOwn(map.pendingSplit) || resolve()),
+      );
+    });
+    for (const end of ends) end();
+  }
+  if (isOwn(map.pendingSplit))
+    reject('OUTCOME_UNKNOWN', '', `the partition is still splitting after ${splitMsMax} ms`);
+  const message =
+    'the partition has not split, because other partitions have not answered it in time, or a definition has changed; see the log of its leader, and try again';
+  return { ...(map.splits.find(isOwn) ?? reject('MOVE_IN_PROGRESS', '', message)), where };
+}
+
+/** Asks the leader of the partition where to cut. */
+async function plan(
+  request: contract.SplitPartitionRequest,
+  { map, peerTransport }: ClusterPorts,
+  spaces: AdminPorts['spaces'],
+  statuses: Statuses,
+): Promise<{ readonly parent: PartitionId; readonly cut: Cut; readonly text: string }> {
   const { partition: parent, only } = chosen(request, spaces, map.partitions);
   const { bytes = 0 } =
     statuses.flatMap(({ groups }) => groups).find(({ group }) => group === parent) ?? {};
@@ -45,25 +87,7 @@ export async function splitByHand(
   });
   if (planned === undefined) throw new RejectedError(noLeader(parent));
   const { cut = reject('CANNOT_SPLIT', '', planned.text) } = planned;
-  const known = map.splits.length;
-  await changeMap(peerTransport, { kind: 'begin-split', parent, cut }, 'done');
-  await catchUp(spaces);
-  const isOver = (): boolean => map.pendingSplit?.parent !== parent || map.splits.length > known;
-  if (!isOver()) {
-    const ends: Cancel[] = [];
-    await new Promise<void>((resolve) => {
-      ends.push(
-        clock.after(splitMsMax, resolve),
-        spaces.onChange(() => isOver() && resolve()),
-      );
-    });
-    for (const end of ends) end();
-  }
-  if (!isOver())
-    reject('OUTCOME_UNKNOWN', '', `partition ${parent} is still splitting after ${splitMsMax} ms`);
-  const message = `partition ${parent} has not split, because other partitions have not answered it in time, or a definition has changed; see the log of its leader, and try again`;
-  const split = map.splits.slice(known).find((each) => each.parent === parent);
-  return { ...(split ?? reject('MOVE_IN_PROGRESS', '', message)), where: planned.text };
+  return { parent, cut, text: planned.text };
 }
 
 function chosen(

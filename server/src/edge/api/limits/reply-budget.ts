@@ -4,7 +4,6 @@ import { NumberMap } from '@tuplet/proto';
 import { nameBytesMax } from '../../../base/limits.ts';
 import { definitionBytes } from '../../../core/partition/grid/definition.ts';
 import { contentBytes } from '../../../core/partition/jobs/described.ts';
-import { isFailure } from '../../../node/router/failure.ts';
 import type { Answer } from '../../../node/router/request.ts';
 import type { RouterCall } from '../decode.ts';
 
@@ -112,11 +111,8 @@ export function tupleBytesOf(answer: Answer): number {
       return answer.value?.length ?? 0;
     case 'definitions':
       return answer.definitions.reduce((sum, each) => sum + definitionBytes(each), 0);
-    case 'outcomes':
-      return answer.outcomes.reduce(
-        (sum, each) => sum + (isFailure(each) ? errorBytes : replyOverheadBytes),
-        0,
-      );
+    case 'batch':
+      return 8 * answer.ids.length + (answer.copyError ? errorBytes : 0);
     case 'readers-listed':
       return answer.readers.reduce(
         (sum, { options }) => sum + (options.template?.length ?? 0) + nameBytesMax,

@@ -107,27 +107,6 @@ test('replies that wait for a slow reader keep no other replies in memory', (t) 
   t.is(exchange.replyBytes, held / 2);
 });
 
-test('replies with many errors do not share a message that is too large for gRPC', (t) => {
-  const stream = new HeldStream();
-  const outcomes = Array(1_000).fill({ reason: 'SPACE_FULL', message: 'full '.repeat(40) });
-  const answers: (() => void)[] = [];
-  const router = {
-    call: (_request: unknown, listener: AnswerListener, callId: number) =>
-      answers.push(() => listener({ kind: 'outcomes', outcomes }, callId, 0)),
-  };
-  begin(t, stream, router);
-  const value = { space: { name: 'jobs' }, items: [{ tuple: tuple('a') }] };
-  const calls = Array.from({ length: 20 }, (_, at) => ({
-    callId: at + 1,
-    request: { kind: 'writeMany', value } as const,
-  }));
-  stream.emit('data', Buffer.from(contract.ExchangeRequest.encode({ calls })));
-  for (const answer of answers) answer();
-  while (stream.taken.length > 0) stream.taken.shift()?.();
-  t.is(answers.length, 20);
-  t.true(Math.max(...stream.sizes) < 1e6, `${stream.sizes}`);
-});
-
 test('a tuple that was given back while its reply waited for a slow reader is not delivered', (t) => {
   const stream = new HeldStream();
   const kinds: string[] = [];

@@ -101,14 +101,11 @@ test('a wait ends before its gRPC deadline [3.21]', async (t) => {
   t.is((await taking.answer).outcome, Outcome.NOTHING);
 });
 
-test('write many writes to several partitions and returns an outcome for each tuple [3.2]', async (t) => {
+test('write many writes to several partitions and returns the id of each tuple [3.2]', async (t) => {
   const { client } = await start(t);
   const items = ['a', 'b', 'c', 'd', 'e'].map((tag) => ({ tuple: tuple(tag, 1) }));
-  const { outcomes } = await client.call(methods.writeMany, { space, items });
-  t.deepEqual(
-    outcomes.map(({ kind }) => kind?.kind),
-    items.map(() => 'written'),
-  );
+  const { tupleIds } = await client.call(methods.writeMany, { space, items });
+  t.is(new Set(tupleIds).size, 5);
   const ask = { space, template: template(any, 1), max: 10, wait: now };
   t.is((await client.call(methods.readMany, ask)).found.length, 5);
 });
@@ -316,12 +313,6 @@ const invalid: readonly (readonly [
     'TEMPLATE_ALTERNATIVES',
     'template',
     (c) => c.failure(methods.read, { space, template: new Uint8Array(0), wait: now }),
-  ],
-  [
-    'NOT_PINNED',
-    'template',
-    (c) =>
-      c.failure(methods.readMany, { space, template: template(any), max: 5, min: 2, wait: now }),
   ],
   [
     'REQUEST_INVALID',

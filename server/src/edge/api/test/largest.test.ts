@@ -38,8 +38,8 @@ test('the largest requests fit in a log with the smallest segments, and survive 
   await client.call(admin.createSpace, { name: 'large', settings });
   await client.call(methods.write, { space, tuple: tupleOfSize(limits.tupleBytesMax) });
   const items = Array.from({ length: 1_000 }, () => ({ tuple: tupleOfSize(3_600) }));
-  const { outcomes } = await client.call(methods.writeMany, { space, items });
-  t.true(outcomes.every(({ kind }) => kind?.kind === 'written'));
+  const { tupleIds } = await client.call(methods.writeMany, { space, items });
+  t.is(tupleIds.length, 1_000);
   client.close();
   await node.close();
   node = await serve();

@@ -73,6 +73,7 @@ class Fixture {
       room: { ...room, fullFor: () => this.full },
       map: {
         ...{
+          splits: [],
           spaceById: () => undefined,
           wasDropped: () => false,
           level: levels.levelMax,
@@ -327,6 +328,7 @@ function threeReplicas(sent: FromLeader[] = []): Members<PartitionGroup> {
       room,
       map: {
         ...{
+          splits: [],
           spaceById: () => undefined,
           wasDropped: () => false,
           level: levels.levelMax,

@@ -636,8 +636,21 @@ export const betweenLeaders: Makers<BetweenLeaders> = {
     ...{ kind: 'outcome-query', attempt: attempt(prng), space: space(prng) },
     ...{ from: partition(prng), wounds: flag(prng) },
   }),
+  grant: (prng) => ({
+    ...{ kind: 'grant', from: partition(prng), space: space(prng), tag: 'mail' },
+    ...{ leadership: prng.uint32(), round: prng.uint32(), isFinal: flag(prng) },
+    ...{ forLeadership: prng.uint32(), forVersion: prng.uint32() },
+    share: flag(prng) ? share(prng) : undefined,
+  }),
+  usage: (prng) => ({
+    ...{ kind: 'usage', from: partition(prng), space: space(prng), tag: 'mail' },
+    ...{ forLeadership: prng.uint32(), forRound: prng.uint32(), leadership: prng.uint32() },
+    ...{ version: prng.uint32(), total: share(prng), used: share(prng) },
+    ...{ hasJobs: flag(prng), lacksShare: flag(prng), newestChild: partition(prng) },
+  }),
 };
 
+const share = (prng: Prng) => ({ atOnce: prng.uint32(), max: prng.uint32() });
 const requestId = (prng: Prng): { readonly requestId?: string } =>
   prng.chance(1, 2) ? {} : { requestId: prng.pick(['0a', 'f'.repeat(128)]) };
 const spaceName = (prng: Prng): string =>

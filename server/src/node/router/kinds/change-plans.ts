@@ -15,7 +15,6 @@ import {
   identityReused,
   invalid,
   isFailure,
-  notPinned,
   rejectedBy,
 } from '../failure.ts';
 import type {
@@ -30,7 +29,7 @@ import type {
 } from '../request.ts';
 import type { RoutedSpace, SpaceDirectory } from '../routing.ts';
 import { type ChangePlan, type PartOutcome, plannedCall } from './change-call.ts';
-import { answerWriteMany, planWriteMany } from './write-many.ts';
+import { writeManyCall } from './write-many.ts';
 
 const noPartitions: readonly PartitionId[] = [];
 
@@ -50,8 +49,7 @@ export function changeCall(
   { request, space, operation }: Asked,
 ): Call | Failure {
   const making = { ports, spaces, number, space, operation };
-  if (request.kind === 'write-many')
-    return plannedCall(making, (routed) => planWriteMany(request, routed), answerWriteMany);
+  if (request.kind === 'write-many') return writeManyCall(making, request);
   return plannedCall(
     making,
     (routed) => planOf(request, routed),
@@ -124,20 +122,20 @@ function settle(request: SettleRequest, space: RoutedSpace): ChangePlan | Failur
   return planFor(space, [...partitions], { kind: 'settle', space: space.id, claims });
 }
 
-function waitOf(
-  { kind, name, timeoutMs, untilMs, template, count, reads }: RequestedWait,
-  space: RoutedSpace,
-): Settlement | Failure {
+function waitOf(requested: RequestedWait, space: RoutedSpace): Settlement | Failure {
+  const { kind, name, timeoutMs, untilMs, template, count, reads, isSpread } = requested;
   if (reads !== undefined) {
     const partitions = [...new Set(reads.map(({ partition }) => partition))];
     const wait = {
       kind,
       name,
       timeoutMs,
-      template: '',
+      untilMs,
+      template: template && isSpread ? toByteString(template) : '',
       count,
       partitions,
       reads,
+      isSpread,
       layout: space.layout,
     };
     return space.rejectionOfReads(reads, 'wait.checks') ?? wait;
@@ -145,8 +143,9 @@ function waitOf(
   const field = 'wait.template';
   const target = template && space.target(template, field);
   if (target && isFailure(target)) return target;
-  if (target && count > 1 && target.slot === undefined)
-    return notPinned(field, `to wait for ${count} tuples`);
+  // A5: a split has overtaken the call. The job runs again, and repeats its wait.
+  if (target && count > 1 && target.partitions.length > 1)
+    return waitOf({ ...requested, isSpread: true, reads: [] }, space);
   // The job keeps this object. With a spread, V8 would give each one a hidden class of 260 bytes.
   return {
     kind,

@@ -1,7 +1,7 @@
 import { present } from '../../../base/assert.ts';
 import type { CallId, PartitionId, Term } from '../../../base/ids.ts';
 import type { FromLeader, Query } from '../../../schema/gen/coordination.ts';
-import type { SessionOperation } from '../../../schema/gen/log.ts';
+import type { ReadId, SessionOperation } from '../../../schema/gen/log.ts';
 import type { Result } from '../../../schema/gen/results.ts';
 import type { Call, CallPorts } from '../call.ts';
 import {
@@ -22,6 +22,8 @@ export interface Taking {
   readonly query: Query;
   /** Whether the take waits for a match. */
   readonly waits: boolean;
+  /** See Take. */
+  readonly hold?: ReadId | undefined;
 }
 
 /**
@@ -34,6 +36,7 @@ export class DirectTake implements Call {
   readonly #operation: SessionOperation;
   readonly query: Query;
   readonly #partition: PartitionId;
+  readonly #hold: ReadId | undefined;
   readonly #beganMs: number;
   /** The epoch of the leader that has the take. Undefined if none has it. */
   #epoch: Term | undefined;
@@ -48,6 +51,7 @@ export class DirectTake implements Call {
     this.#operation = taking.operation;
     this.query = taking.query;
     this.#partition = present(taking.partitions[0], 'a take must have a partition');
+    this.#hold = taking.hold;
     // V8 stores whole numbers in less memory.
     this.#beganMs = Math.floor(ports.nowMs());
     this.#isWaitEnded = !taking.waits;
@@ -133,6 +137,7 @@ export class DirectTake implements Call {
       query: queryAfter(this.query, this.#ports.nowMs() - this.#beganMs),
       direct: true,
       waitEnded: this.#isWaitEnded,
+      hold: this.#hold,
     });
   }
 

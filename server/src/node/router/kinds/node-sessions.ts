@@ -45,8 +45,8 @@ export interface OwnOperation {
   delivered(tuples: readonly TupleId[]): void;
   /** The client did not get the tuples. They return to the space. */
   lost(tuples: readonly TupleId[]): void;
-  /** The partition may have handed over tuples, or still do so. They return to the space. */
-  inDoubt(partition: PartitionId): void;
+  /** The partition may have handed over tuples, or still do so. They return to the space. 0: any partition. */
+  inDoubt(partition: PartitionId | 0): void;
   /** The session has expired, or may have. */
   expired(): void;
 }
@@ -67,7 +67,7 @@ interface Open {
   /** delivered: tuples that the client has received and whose receipts are not confirmed. */
   tuples: readonly TupleId[];
   /** lost: the partition that returns the tuples to the space. */
-  partition: PartitionId | undefined;
+  partition: PartitionId | 0 | undefined;
   /** When the partitions were last told that it has ended. Infinity if they need not be told again. */
   toldMs: number;
 }
@@ -268,9 +268,9 @@ class OwnSession {
       isHeld: () => this.#isHeld(),
       empty: () => this.#close(open),
       delivered: (tuples) => this.#delivered(open, tuples),
-      lost: ([tuple]) => {
-        // A take gets all its tuples from one partition.
-        this.#lost(open, partitionOf(present(tuple, 'a lost take must have tuples')));
+      lost: (tuples) => {
+        const [first = 0, other] = new Set(tuples.map(partitionOf));
+        this.#lost(open, other === undefined ? first : 0);
         this.#ports.soon();
       },
       // Not at once: an overloaded partition rejects many takes, and `tick` sends them together.
@@ -292,7 +292,7 @@ class OwnSession {
     }
   }
 
-  #lost(open: Open, partition: PartitionId): void {
+  #lost(open: Open, partition: PartitionId | 0): void {
     if (open.state !== 'taking') return;
     open.state = 'lost';
     open.partition = partition;

@@ -1,16 +1,25 @@
 import { errorRow, Fifo } from '@tuplet/proto';
 import type { Clock } from '../../../base/environment.ts';
-import type { CallId } from '../../../base/ids.ts';
+import type { CallId, SpaceId } from '../../../base/ids.ts';
 import type { Call } from '../call.ts';
 import { type Failure, isFailure } from '../failure.ts';
 import type { Answer, Request, Success } from '../request.ts';
 import type { OwnTakePorts } from './sessionless-take.ts';
 
 /**
- * Work that consists of several calls. It yields the requests that can run at the same time, and continues
- * with their answers. The first failure ends it, but a conflict is the answer `nothing`. Clients retry, so each of its steps must leave a valid state.
+ * Work that consists of several calls. It yields the requests that can run at the same time, and continues with their
+ * answers.
  */
+export type Steps<Result = Answer> = Generator<readonly Request[], Result, readonly Answer[]>;
+
+/** Steps that never see a failure: see `untilFailure`. */
 export type Procedure<Result = Answer> = Generator<readonly Request[], Result, readonly Success[]>;
+
+/** Makes one call. */
+export function* step(request: Request): Steps {
+  const [answer] = yield [request];
+  return answer as Answer;
+}
 
 /** Makes one call in a procedure. */
 export function* ask(request: Request): Procedure<Success> {
@@ -18,9 +27,36 @@ export function* ask(request: Request): Procedure<Success> {
   return answer as Success;
 }
 
-function unfinished(why: string): Failure {
-  return { reason: 'OUTCOME_UNKNOWN', message: `the call has not finished; repeat it: ${why}` };
+/**
+ * The first failure ends the procedure, but a conflict is the answer `nothing`. Clients retry, so each of its steps must
+ * leave a valid state.
+ */
+export function* untilFailure(procedure: Procedure): Steps {
+  let next = procedure.next([]);
+  while (!next.done) {
+    const answers = yield next.value;
+    const failure = answers.filter(isFailure).find((each) => !isConflict(each));
+    // Earlier steps may have had their effect, so only an error in the request is definite.
+    if (failure !== undefined)
+      return errorRow(failure.reason).retryable ? unfinished(failure) : failure;
+    next = procedure.next(answers.map((each) => (isFailure(each) ? { kind: 'nothing' } : each)));
+  }
+  return next.value;
 }
+
+export function isConflict(answer: Answer): boolean {
+  return isFailure(answer) && answer.reason === 'CONFLICT';
+}
+
+function unfinished({ message }: Failure): Failure {
+  return { reason: 'OUTCOME_UNKNOWN', message: `the call has not finished; repeat it: ${message}` };
+}
+
+const timeIsUp: Failure = {
+  reason: 'OVERLOADED',
+  message: 'the steps of the call took too long; see `tuplet cluster status`',
+  retryMs: 100,
+};
 
 /** One message of a leader can answer thousands of procedures. This many continue in each turn. */
 const stepsPerTurn = 256;
@@ -57,57 +93,80 @@ export class ProcedureSteps {
 
 export interface ProcedurePorts extends OwnTakePorts {
   readonly steps: ProcedureSteps;
+  /** Cancels a call that waits or only searches. */
+  abort(call: CallId): void;
+  /** Makes a call answer now. */
+  giveUp(call: CallId): void;
 }
 
-/** Runs a procedure. */
+/** Runs steps. Those that wait must end by themselves when the wait of this call ends. */
 export class ProcedureCall implements Call {
+  readonly query: { readonly space: SpaceId };
   readonly #ports: ProcedurePorts;
   readonly #number: CallId;
-  readonly #procedure: Procedure;
+  readonly #steps: Steps;
+  /** The calls of the present step. */
+  #calls: CallId[] = [];
+  /** Their answers, once all have arrived. */
+  #answers: readonly Answer[] | undefined = [];
+  /** Once it is set, each new call gets this answer instead. */
+  #refusal: Answer | undefined;
   #isOver = false;
 
-  constructor(ports: ProcedurePorts, number: CallId, procedure: Procedure) {
+  constructor(ports: ProcedurePorts, number: CallId, space: SpaceId, steps: Steps) {
+    this.query = { space };
     this.#ports = ports;
     this.#number = number;
-    this.#procedure = procedure;
+    this.#steps = steps;
   }
 
   start(): void {
-    this.#resume([]);
+    this.#resume();
+  }
+
+  cancel(): void {
+    this.#refusal ??= { kind: 'cancelled' };
+    for (const call of this.#calls) this.#ports.abort(call);
   }
 
   giveUp(): void {
-    this.#end(unfinished('see `tuplet cluster status`'));
+    this.#refusal ??= timeIsUp;
+    for (const call of this.#calls) this.#ports.giveUp(call);
+    this.#resume();
+    if (!this.#isOver) this.#end(unfinished(timeIsUp));
   }
 
   abandon(): void {
     this.#isOver = true;
+    this.cancel();
   }
 
-  #resume(earlier: readonly Success[]): void {
-    const next = this.#procedure.next(earlier);
-    if (next.done) this.#end(next.value);
-    else if (next.value.length === 0) this.#resume([]);
-    else this.#askAll(next.value);
+  #resume(): void {
+    while (this.#answers !== undefined && !this.#isOver) {
+      const next = this.#steps.next(this.#answers);
+      this.#answers = undefined;
+      const refusal = this.#refusal;
+      if (next.done) this.#end(next.value);
+      else if (refusal === undefined && next.value.length > 0) {
+        this.#askAll(next.value);
+        return;
+      } else this.#answers = next.value.flatMap(() => refusal ?? []);
+    }
   }
 
   #askAll(requests: readonly Request[]): void {
-    const answers: Success[] = [];
+    const answers: Answer[] = [];
     let left = requests.length;
-    for (const [at, request] of requests.entries())
-      this.#ports.begin(this.#number, request, (got) => {
-        if (this.#isOver) return;
-        const answer: Answer =
-          isFailure(got) && got.reason === 'CONFLICT' ? { kind: 'nothing' } : got;
-        // Earlier steps may have had their effect, so only an error in the request is definite.
-        if (isFailure(answer))
-          this.#end(errorRow(answer.reason).retryable ? unfinished(answer.message) : answer);
-        else {
-          answers[at] = answer;
-          left -= 1;
-          if (left === 0) this.#ports.steps.add(() => this.#isOver || this.#resume(answers));
-        }
-      });
+    this.#calls = requests.map((request, at) =>
+      this.#ports.begin(this.#number, request, (answer) => {
+        const isAborted = isFailure(answer) && answer.reason === 'CANCELLED';
+        answers[at] = isAborted ? { kind: 'cancelled' } : answer;
+        left -= 1;
+        if (left > 0) return;
+        this.#answers = answers;
+        this.#ports.steps.add(() => this.#resume());
+      }),
+    );
   }
 
   #end(answer: Answer): void {

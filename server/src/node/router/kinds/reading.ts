@@ -11,14 +11,16 @@ import type {
   FromLeader,
   Position,
   Query,
+  Rank,
   ToLeader,
 } from '../../../schema/gen/coordination.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import type { CallPorts } from '../call.ts';
 import { encodePageCursor } from '../cursors.ts';
-import { noLeader, outcomeUnknown, tooManyMatches } from '../failure.ts';
+import { aborted, noLeader, outcomeUnknown, tooManyMatches } from '../failure.ts';
 import type { Answer, PartitionSearch, ReadRequest, States } from '../request.ts';
 import type { TransactionRead } from '../transactions/transaction-read.ts';
+import { compareRanks } from './compare-ranks.ts';
 import { RepeatableCall } from './repeatable-call.ts';
 
 const offsets = new FieldOffsets();
@@ -54,7 +56,7 @@ export abstract class SearchCall extends RepeatableCall {
 
   /** An error is the only answer to a count or a get that cannot be mistaken for a result. */
   abort(): void {
-    this.end({ reason: 'CANCELLED', message: 'the client has ended the call' });
+    this.end(aborted);
   }
 
   /** Ends the searches and waits that this call may have left in partitions. */
@@ -74,30 +76,23 @@ export abstract class SearchCall extends RepeatableCall {
 }
 
 /**
- * A read from one partition, or from all partitions that can contain a match. It can wait. The
- * first tuple wins, but "nothing found" needs an answer from every partition.
+ * A read from one partition, or from all partitions that can contain a match. "Nothing found" needs an answer from
+ * each of them.
  *
- * A read of several tuples from several partitions first collects the matches of all partitions. If
- * there are none, it waits, and the first partition with a match answers. A read with an order, and a
- * page, merge the matches of all partitions.
+ * A read that waits, or wants any one tuple, ends with the first match. All others merge the matches of the partitions.
  */
 export class ReadCall extends SearchCall {
   readonly query: Query;
   readonly #states: States;
-  readonly #partitions: readonly PartitionId[];
-  /**
-   * `collecting` and `completing` need an answer from every partition, unless enough tuples were
-   * found. `waiting` and `ending` accept the first match. In `completing` the call has no wait, and in
-   * `ending` it has timed out.
-   */
-  #phase: 'collecting' | 'completing' | 'waiting' | 'ending';
-  /** What follows if `collecting` finds nothing. Its first answers can be older than the timeout. */
-  #nextPhase: 'waiting' | 'ending' = 'waiting';
+  readonly #takesFirst: boolean;
+  #isWaitEnded: boolean;
   readonly #returns: ReadRequest['returns'];
   readonly #fingerprint: string | undefined;
   #found: StoredTuple[] = [];
   /** The matches that follow each of these tuples are missing, because they did not fit into an answer. */
   readonly #cutAfter: TupleId[] = [];
+  /** For the take of a transaction. */
+  readonly #ranks = new Map<StoredTuple | undefined, Rank>();
 
   constructor(
     ports: CallPorts,
@@ -115,24 +110,19 @@ export class ReadCall extends SearchCall {
     },
   ) {
     super(ports, number, options.partitions, options.transaction);
-    this.#partitions = options.partitions;
     this.query = options.query;
     this.#states = options.states;
     this.#returns = options.returns;
     this.#fingerprint = options.fingerprint;
-    const collects = options.partitions.length > 1 && (options.query.max > 1 || this.#merges);
-    if (collects) this.#phase = options.waits ? 'collecting' : 'completing';
-    else this.#phase = options.waits ? 'waiting' : 'ending';
-  }
-
-  get #merges(): boolean {
-    return this.#fingerprint !== undefined || this.query.order !== undefined;
+    const { query, waits, fingerprint, transaction } = options;
+    const wantsAny = query.max === 1 && query.order === undefined && fingerprint === undefined;
+    this.#takesFirst = waits || (wantsAny && transaction === undefined);
+    this.#isWaitEnded = !waits;
   }
 
   endWait(): void {
-    this.#nextPhase = 'ending';
-    if (this.#phase !== 'waiting') return;
-    this.#phase = 'ending';
+    if (this.#isWaitEnded) return;
+    this.#isWaitEnded = true;
     this.start();
   }
 
@@ -141,7 +131,7 @@ export class ReadCall extends SearchCall {
   }
 
   protected override messageTo(partition: PartitionId, call: CallId): ToLeader {
-    const [query, states, waitEnded] = [this.query, this.#states, this.#phase !== 'waiting'];
+    const [query, states, waitEnded] = [this.query, this.#states, this.#isWaitEnded];
     return {
       kind: 'read',
       call,
@@ -160,36 +150,42 @@ export class ReadCall extends SearchCall {
       if (!isCurrent) this.cancelIn(partition);
       return this.#add(partition, message);
     }
-    if (message.kind !== 'nothing' || !isCurrent) return undefined;
-    if (this.#found.length > 0) return this.#answer();
-    if (this.#phase !== 'collecting' || this.open.size > 1) return this.#answer();
-    this.#phase = this.#nextPhase;
-    for (const each of this.#partitions) this.open.set(each, undefined);
-    this.start();
-    return undefined;
+    return message.kind === 'nothing' && isCurrent ? this.#answer() : undefined;
   }
 
-  /** Adds the matches of a partition. Ends the call if they are enough, or too many. */
-  #add(partition: PartitionId, { tuples, isCut }: Found): Answer | undefined {
+  /** Adds the matches of a partition. Ends the call if they are enough. */
+  #add(partition: PartitionId, { tuples, isCut, ranks }: Found): Answer | undefined {
     this.open.delete(partition);
     const last = tuples.at(-1);
     if (isCut && last !== undefined) this.#cutAfter.push(last.id);
-    const all = [...this.#found, ...tuples];
-    this.#found = this.#fitting(this.#merges && this.#found.length > 0 ? this.#sorted(all) : all);
-    const isEnough =
-      this.#phase === 'waiting' ||
-      this.#phase === 'ending' ||
-      (!this.#merges && this.#isFull(this.#found));
-    if (!isEnough || this.transaction !== undefined) return this.#answer();
+    for (const [at, rank] of ranks?.all.entries() ?? []) this.#ranks.set(tuples[at], rank);
+    this.#found = this.#fitting(this.#merged(this.#found, tuples));
+    if (!this.#takesFirst) return this.#answer();
     this.end(this.#answer());
     return undefined;
   }
 
-  #sorted(tuples: readonly StoredTuple[]): readonly StoredTuple[] {
-    return tuples
-      .map((tuple) => ({ tuple, position: this.#positionOf(tuple) }))
-      .sort((one, other) => comparePositions(one.position, other.position, this.query.order))
-      .map(({ tuple }) => tuple);
+  /** Keeps the order within each list: a take can only get the first tuples of a partition. */
+  #merged(one: readonly StoredTuple[], other: readonly StoredTuple[]): readonly StoredTuple[] {
+    const all: StoredTuple[] = [];
+    let at = 0;
+    for (const tuple of one) {
+      for (let next = other[at]; next && this.#compare(next, tuple) < 0; next = other[++at])
+        all.push(next);
+      all.push(tuple);
+    }
+    return [...all, ...other.slice(at)];
+  }
+
+  /** Negative if `one` comes first. Ids decide only where a cursor needs them, because they say little about age. */
+  #compare(one: StoredTuple, other: StoredTuple): number {
+    const [rank, otherRank] = [this.#ranks.get(one), this.#ranks.get(other)];
+    if (rank && otherRank) return compareRanks(rank, otherRank, this.query);
+    const { order } = this.query;
+    const [position, otherPosition] = [this.#positionOf(one), this.#positionOf(other)];
+    if (this.#fingerprint !== undefined) return comparePositions(position, otherPosition, order);
+    const byKey = comparePositions(position, { ...otherPosition, id: position.id }, order);
+    return byKey || one.writtenAtMs - other.writtenAtMs;
   }
 
   /** The first tuples, as far as they fit into an answer and no match is missing between them. */
@@ -230,7 +226,8 @@ export class ReadCall extends SearchCall {
     }
     if (last === undefined) return { kind: 'nothing' };
     const found = { kind: 'found', tuples, delivery: undefined } as const;
-    if (!this.#isFull(tuples) || this.transaction?.takes) return found;
+    if (!this.#isFull(tuples)) return found;
+    if (this.transaction?.takes) return { ...found, isCut: tuples.length < max };
     if (this.#fingerprint !== undefined)
       return { ...found, cursor: encodePageCursor(this.#fingerprint, this.#positionOf(last)) };
     // Without a cursor, only the caller's own limit can leave matches out (semantics 3.6).
@@ -241,8 +238,8 @@ export class ReadCall extends SearchCall {
 }
 
 /**
- * Counts the matches in one partition, or in all partitions that can contain a match. Each
- * partition counts at a different time.
+ * Counts the matches in one partition, or in all partitions that can contain a match. Outside
+ * a transaction, each partition counts at a different time.
  */
 export class CountCall extends SearchCall {
   readonly #request: Omit<Count, 'kind' | 'call'>;

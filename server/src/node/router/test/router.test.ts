@@ -9,10 +9,12 @@ import {
   type SessionId,
   type SpaceId,
   type Term,
+  type TimestampMs,
   type TupleId,
 } from '../../../base/ids.ts';
 import { TimeSlices } from '../../../base/time-slices.ts';
-import type { SessionOperation } from '../../../schema/gen/log.ts';
+import type { Answer as LeaderAnswer, ToLeader } from '../../../schema/gen/coordination.ts';
+import type { Original, ReadId, SessionOperation } from '../../../schema/gen/log.ts';
 import { leadershipAfter } from '../call.ts';
 import { SessionOwner } from '../kinds/session-owner.ts';
 import { type Answer, commitOf, type Request, transactionOf } from '../request.ts';
@@ -223,11 +225,12 @@ test('a tuple larger than its space allows is rejected with the limit [1.19]', (
   t.like(answers[0], { limit: 64 });
 });
 
-test('write many has an outcome for each tuple, even if one partition fails [3.2]', (t) => {
+test('copies have an outcome for each tuple, even if one partition fails [3.38]', (t) => {
   const bench = new RouterBench({ partitions: 16 });
   const tuples = ['a', 'b', 'c', 'd', 'e', 'f'].map((tag) => ({
     bytes: tuple(tag, 1),
     leaseMs: undefined,
+    original: { reasons: [], steps: [] } as unknown as Original,
   }));
   const { answers } = bench.call({
     kind: 'write-many',
@@ -261,10 +264,10 @@ test('write many has an outcome for each tuple, even if one partition fails [3.2
     message: 'the disk is full',
   });
   const [answer] = answers;
-  if (answer?.kind !== 'outcomes') return t.fail();
-  t.is(answer.outcomes.length, tuples.length);
-  t.is(answer.outcomes.filter((outcome) => 'id' in outcome).length, count);
-  t.true(answer.outcomes.some((outcome) => 'reason' in outcome && outcome.reason === 'DISK_FULL'));
+  if (answer?.kind !== 'batch') return t.fail();
+  t.is(answer.ids.length, tuples.length);
+  t.is(answer.ids.filter((id) => id > 0).length, count);
+  t.is(answer.copyError?.reason, 'DISK_FULL');
 });
 
 test('a change without identity is never sent twice, so its outcome may be unknown', (t) => {
@@ -361,9 +364,9 @@ function increment(matching: Uint8Array, field: number, delta = encodeValue(1)):
   return commitOf(jobs, transactionOf([{ kind: 'increment', template: matching, field, delta }]));
 }
 
-test('an increment needs a pinned template [3.11]', (t) => {
+test('an increment needs a plain tag [3.11]', (t) => {
   const bench = new RouterBench();
-  t.is(reasonOf(bench.call(increment(template(any, 1), 1)).answers[0]), 'NOT_PINNED');
+  t.is(reasonOf(bench.call(increment(template(any, 1), 1)).answers[0]), 'REQUEST_INVALID');
 });
 
 test('an increment of a field that determines the slot is rejected', (t) => {
@@ -426,7 +429,7 @@ test('an unpinned read asks every partition, returns the first tuple, and cancel
   t.true(withdrawn.every(({ message }) => message.kind === 'cancel-read'));
 });
 
-test('an unpinned "nothing" needs an answer from every partition [3.29]', (t) => {
+test('an unpinned "nothing" needs an answer from every partition [3.28]', (t) => {
   const bench = new RouterBench();
   const { answers } = bench.call(read({ template: template(any, any), waitMs: 0 }));
   for (const [at, { to, message }] of bench.sent().entries()) {
@@ -436,19 +439,40 @@ test('an unpinned "nothing" needs an answer from every partition [3.29]', (t) =>
   t.deepEqual(answers, [{ kind: 'nothing' }]);
 });
 
-test('an unpinned read of many collects the tuples of all partitions, up to its maximum [3.7]', (t) => {
+/** Answers the messages of each step of a procedure, until it sends no more. Returns their kinds. */
+function answerSteps(
+  bench: RouterBench,
+  answerOf: (to: PartitionId, message: ToLeader) => LeaderAnswer | undefined,
+): string[] {
+  const kinds = new Set<string>();
+  for (let sent = bench.sent(); sent.length > 0; sent = bench.sent()) {
+    for (const { to, message } of sent) {
+      kinds.add(message.kind);
+      const answer = answerOf(to as PartitionId, message);
+      if (answer !== undefined) bench.reply(message, to, answer);
+    }
+    bench.clock.advance(0);
+  }
+  return [...kinds];
+}
+
+function readIn(partition: PartitionId): ReadId {
+  return { partition, leadership: 1, counter: 1, taken: 0 };
+}
+
+test('T8: a read of many merges the partitions by age, and confirms their answers [3.6]', (t) => {
   const bench = new RouterBench();
   const { answers } = bench.call(read({ template: template(any, any), max: 3 }));
-  const [one, two, three, four] = bench.sent();
-  if (!one || !two || !three || !four) return t.fail();
-  const tuples = [1, 2].map((counter) => stored(1, counter, tuple('job', counter)));
-  bench.reply(one.message, 1, { kind: 'found', tuples });
-  bench.reply(two.message, 2, { kind: 'nothing' });
-  t.deepEqual(answers, []);
-  const more = [1, 2].map((counter) => stored(3, counter, tuple('job', counter)));
-  bench.reply(three.message, 3, { kind: 'found', tuples: more });
-  const [answer] = answers;
-  t.is(answer?.kind === 'found' ? answer.tuples.length : 0, 3);
+  const kinds = answerSteps(bench, (to, { kind }) => {
+    if (kind !== 'read') return kind === 'validate' ? { kind: 'done' } : undefined;
+    const tuples = [1, 2].map((counter) => ({
+      ...stored(to, counter, tuple('job', to)),
+      writtenAtMs: (10 * counter - to) as TimestampMs,
+    }));
+    return { kind: 'found', tuples, read: readIn(to) };
+  });
+  t.deepEqual(kinds, ['read', 'end-reads', 'validate']);
+  t.like(answers, [{ tuples: [{ writtenAtMs: 6 }, { writtenAtMs: 7 }, { writtenAtMs: 8 }] }]);
 });
 
 for (const waitMs of [0, 100]) {
@@ -472,23 +496,23 @@ test('read many never returns an incomplete list if it is cancelled or its node 
   for (const { to, message } of bench.sent())
     if (to > 1) bench.reply(message, to, { kind: 'found', tuples: [stored(to, 1, tuple(1))] });
   bench.router.cancel(calls[0].number);
+  bench.clock.advance(0);
   t.deepEqual(calls[0].answers, [{ kind: 'cancelled' }]);
   bench.router.drain();
+  bench.clock.advance(0);
   t.is(reasonOf(calls[1].answers[0]), 'SHUTTING_DOWN');
 });
 
-test('an unpinned read of many that finds nothing waits for the first tuple', (t) => {
+test('a read of many that waits gets the tuple that has woken it, even if that is gone [3.27]', (t) => {
   const bench = new RouterBench();
   const { answers } = bench.call(read({ template: template(any, any), max: 10 }));
-  for (const { to, message } of bench.sent()) bench.reply(message, to, { kind: 'nothing' });
-  const waiting = bench.sent();
-  t.is(waiting.length, 4);
-  t.true(waiting.every(({ message }) => message.kind === 'read' && !message.waitEnded));
-  const [first] = waiting;
-  if (first === undefined) return t.fail();
   const tuples = [stored(1, 1, tuple('job', 1))];
-  bench.reply(first.message, 1, { kind: 'found', tuples });
-  t.is(answers[0]?.kind, 'found');
+  answerSteps(bench, (to, message) => {
+    if (message.kind !== 'read') return message.kind === 'validate' ? { kind: 'done' } : undefined;
+    if (message.waitEnded) return { kind: 'found', tuples: [], read: readIn(to) };
+    return to === 1 ? { kind: 'found', tuples } : undefined;
+  });
+  t.like(answers, [{ kind: 'found', tuples }]);
 });
 
 test('an unpinned read of many does not time out with answers from before its timeout [3.19]', (t) => {
@@ -496,9 +520,14 @@ test('an unpinned read of many does not time out with answers from before its ti
   const { answers } = bench.call(read({ template: template(any, any), max: 10 }));
   const early = bench.sent();
   bench.clock.advance(1_000);
-  for (const { to, message } of early) bench.reply(message, to, { kind: 'nothing' });
+  for (const { to, message } of early)
+    bench.reply(message, to, { kind: 'found', tuples: [], read: readIn(to as PartitionId) });
+  bench.clock.advance(0);
   t.deepEqual(answers, []);
-  for (const { to, message } of bench.sent()) bench.reply(message, to, { kind: 'nothing' });
+  bench.clock.advance(1);
+  answerSteps(bench, (_, message) =>
+    message.kind === 'read' && message.waitEnded ? { kind: 'nothing' } : undefined,
+  );
   t.deepEqual(answers, [{ kind: 'nothing' }]);
 });
 
@@ -510,11 +539,11 @@ test('a read fails if the tuples of several partitions do not fit in one answer 
     const tuples = [1, 2].map((counter) => stored(to, counter, tuple(large, counter)));
     bench.reply(message, to, { kind: 'found', tuples });
   }
-  const [answer] = answers;
-  t.is(reasonOf(answer), 'REQUEST_TOO_LARGE');
+  bench.clock.advance(0);
+  t.is(reasonOf(answers[0]), 'REQUEST_TOO_LARGE');
 });
 
-test('a count adds up one instant of each partition [3.33]', (t) => {
+test('T8: a count begins again if one partition has changed since its answer [3.13]', (t) => {
   const bench = new RouterBench();
   const { answers } = bench.call({
     kind: 'count',
@@ -522,9 +551,14 @@ test('a count adds up one instant of each partition [3.33]', (t) => {
     template: undefined,
     states: ['ready'],
   });
-  for (const { to, message } of bench.sent())
-    bench.reply(message, to, { kind: 'counted', count: to });
-  t.deepEqual(answers, [{ kind: 'counted', count: 10 }]);
+  let count = 1;
+  answerSteps(bench, (to, { kind }) => {
+    if (kind === 'count') return { kind: 'counted', count, read: readIn(to) };
+    if (kind !== 'validate' || to < 4 || count > 1) return { kind: 'done' };
+    count = 2;
+    return { kind: 'rejected', reason: 'CONFLICT', message: 'changed' };
+  });
+  t.deepEqual(answers, [{ kind: 'counted', count: 8 }]);
 });
 
 test('a cancelled read is answered at once, and its waiters are removed [3.22]', (t) => {

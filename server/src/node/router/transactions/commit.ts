@@ -30,10 +30,11 @@ interface Committing extends Changing {
 /** Creates the call for a commit, or returns why the request is invalid. */
 export function commitCall(committing: Committing, request: CommitRequest): Call | Failure {
   const { ports, number, space } = committing;
-  const { transaction, waitMs } = request;
+  const { transaction, waitMs, keepsHolds } = request;
   const { age = ports.ageOfNow(), changes, reads } = transaction;
   if (changes.length === 0) {
-    const asked = { space: space.id, age, reads, waits: waitMs > 0 };
+    const isProcedure = transaction.procedure !== undefined;
+    const asked = { space: space.id, age, reads, waits: waitMs > 0, isProcedure, keepsHolds };
     return (
       space.rejectionOfReads(reads, 'transaction.checks') ?? new ValidateCall(ports, number, asked)
     );

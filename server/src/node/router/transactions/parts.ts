@@ -5,7 +5,8 @@ import type { PartitionId, TupleId } from '../../../base/ids.ts';
 import { numberBytesMax } from '../../../core/partition/grid/increment.ts';
 import type { RequestedPart } from '../../../schema/gen/coordination.ts';
 import type { Action, PartChange, ReadId } from '../../../schema/gen/log.ts';
-import { type Failure, invalid, isFailure, notPinned } from '../failure.ts';
+import { describeRejection, rejected } from '../../../schema/rejections.ts';
+import { type Failure, invalid, isFailure } from '../failure.ts';
 import type { RequestedChange, RequestedTransaction } from '../request.ts';
 import { type RoutedSpace, rejectedArgument } from '../routing.ts';
 
@@ -122,7 +123,8 @@ function placeIncrement(
   // Copy the template, because the partition may decide later.
   const target = space.target(change.template.slice(), `${path}.template`);
   if (isFailure(target)) return target;
-  if (target.slot === undefined) return notPinned(`${path}.template`, 'for an increment');
+  if (target.slot === undefined)
+    return { ...describeRejection(rejected('open-key')), field: `${path}.template` };
   if (field === 0) {
     const message = 'field 0 is the tag and cannot change; take the tuple and write a new one';
     return invalid('ROUTE_CHANGES', `${path}.field`, message);

@@ -46,13 +46,13 @@ export class TransactionRead {
     transaction: RequestedTransaction,
     scope: Scope,
   ): TransactionRead | Failure {
-    const { age = ports.ageOfNow(), conflicts } = transaction;
+    const { age = ports.ageOfNow(), conflicts, procedure } = transaction;
     const parts = partsOf(space, transaction);
     if (isFailure(parts)) return parts;
     return new TransactionRead(
       space,
       parts,
-      { age, conflicts, takes: scope.takes ?? false },
+      { age, conflicts, takes: scope.takes ?? false, procedure },
       scope,
     );
   }

@@ -9,6 +9,7 @@ import {
   StoredTag,
 } from '@tuplet/proto';
 import type { TupleId } from '../../../../base/ids.ts';
+import type { Share } from '../../../../schema/gen/coordination.ts';
 import type { Definition, Limit } from '../../../../schema/gen/log.ts';
 import { isLimit } from '../../../partition/grid/definition.ts';
 import type { Defined } from '../../../partition/grid/definitions.ts';
@@ -21,6 +22,8 @@ import { QueueIndex } from './queue-index.ts';
 import type { TemplateIndex } from './template-index.ts';
 
 const offsets = new FieldOffsets();
+
+export const noShare: Share = { atOnce: 0, max: 0 };
 
 /** The usage of a key falls to 1/e in this many ms. Far more than the clocks of nodes differ. */
 const usageDecayMs = 2_000;
@@ -106,6 +109,10 @@ export class Queue {
   readonly handed: Map<TupleId, number> = new Map();
   /** The last timestamp at which a take has left no job that could run. */
   emptiedAtMs = 0;
+  /** K4: this partition's part of the total limit. Undefined if it has all of it. */
+  share: Share | undefined;
+  /** Whether the limiter has said that the share cannot grow now. */
+  isShareFinal = false;
   readonly #host: QueueHost;
   readonly #weights: ReadonlyMap<string, number>;
   /** By hash. Has only keys with jobs. */
@@ -138,6 +145,27 @@ export class Queue {
   /** Whether a take that matches all jobs would get one. */
   get hasNext(): boolean {
     return this.#unblocked > 0 && this.#totalRoom() > 0;
+  }
+
+  /** Whether a job could begin without the total limit. */
+  get hasJobs(): boolean {
+    return this.#unblocked > 0;
+  }
+
+  /** Whether its share keeps a job waiting. */
+  get lacksShare(): boolean {
+    return this.share !== undefined && this.hasJobs && this.#totalRoom() <= 0;
+  }
+
+  /** Whether "no job can run" is no answer yet, because the share may be about to grow. */
+  get awaitsShare(): boolean {
+    return !this.isShareFinal && this.lacksShare;
+  }
+
+  /** How much of the total limit it uses. */
+  get used(): Share {
+    const takes = this.defined.takes.count(allKeys, this.#host.timestampMs());
+    return { atOnce: this.reserved.size + this.#running, max: takes + this.#starting };
   }
 
   /** The next job of an index, or `noRow`. */
@@ -295,17 +323,19 @@ export class Queue {
   }
 
   #totalRoom(): number {
-    const slots = freeSlots(this.definition.total, this.reserved.size + this.#running);
+    const { total } = this.definition;
+    const begun = this.reserved.size + this.#running;
+    const slots = freeSlots(total, begun, this.share);
     return Math.min(slots, this.#totalStarts() + this.#resumable);
   }
 
   #totalStarts(): number {
-    return this.#starts(this.definition.total, allKeys, this.#starting);
+    return this.#starts(this.definition.total, allKeys, this.#starting, this.share);
   }
 
   /** How many more jobs a rate lets start now. If none, asks for a `refresh` when it does. */
-  #starts({ max }: Limit, hash: number, reserved: number): number {
-    if (max === 0) return Number.POSITIVE_INFINITY;
+  #starts(limit: Limit, hash: number, reserved: number, { max }: Share = limit): number {
+    if (limit.max === 0) return Number.POSITIVE_INFINITY;
     const { takes } = this.defined;
     const nowMs = this.#host.timestampMs();
     // The takes of reserved jobs are counted when their entries are applied.
@@ -316,6 +346,6 @@ export class Queue {
 }
 
 /** How many more jobs a limit lets run at the same time. */
-function freeSlots({ atOnce }: Limit, begun: number): number {
-  return Math.max(0, (atOnce || Number.POSITIVE_INFINITY) - begun);
+function freeSlots(limit: Limit, begun: number, { atOnce }: Share = limit): number {
+  return limit.atOnce === 0 ? Number.POSITIVE_INFINITY : Math.max(0, atOnce - begun);
 }

@@ -9,14 +9,15 @@ import { DeadlineHeap } from '../../../../base/deadline-heap.ts';
 import type { SpaceId, TimestampMs, TupleId } from '../../../../base/ids.ts';
 import type { StateLimits } from '../../../../base/limits.ts';
 import { ByTag } from '../../../partition/grid/by-tag.ts';
-import { holdsBack } from '../../../partition/grid/definition.ts';
+import { holdsBack, isLimit } from '../../../partition/grid/definition.ts';
+import type { Defined } from '../../../partition/grid/definitions.ts';
 import { noRow, type Row } from '../../../partition/store/rows.ts';
 import type { RowObserver } from '../../../partition/store/tuple-store.ts';
 import { rowBytes } from '../comparison-budget.ts';
 import { tagKeys } from '../conditions.ts';
 import type { TupleMatcher } from '../tuple-matcher.ts';
 import { JobColumns, type Status } from './job-columns.ts';
-import { type Key, Queue, type QueueHost } from './queue.ts';
+import { type Key, noShare, Queue, type QueueHost } from './queue.ts';
 import { QueueIndex } from './queue-index.ts';
 import type { DefinitionSource } from './queued-definitions.ts';
 import { QueuedDefinitions } from './queued-definitions.ts';
@@ -62,6 +63,8 @@ export class Queues implements RowObserver {
   openings = 0;
   /** The spaces in which a queue was built, replaced or closed. All their takes must look again. */
   readonly rebuilt: Set<SpaceId> = new Set();
+  /** K4: the queues whose total limit is divided among partitions. */
+  readonly shared: Set<Queue> = new Set();
   readonly #context: QueueContext;
   readonly #host: QueueHost;
   readonly #columns = new JobColumns();
@@ -338,9 +341,10 @@ export class Queues implements RowObserver {
     const before = this.of(space);
     const queues = this.#definitions.of(space).map((defined) => {
       const known = before.find((each) => each.defined === defined && each.isBuilt);
-      return known ?? new Queue(defined, this.#context.nextSerial(), this.#host);
+      return known ?? this.#newQueue(defined);
     });
     for (const queue of before) queue.isClosed = !queues.includes(queue);
+    for (const queue of before) if (queue.isClosed) this.shared.delete(queue);
     if (queues.length === 0) this.#spaces.delete(space);
     else this.#spaces.set(space, queues);
     this.#byTag.setSpace(space, queues, ({ definition }) => definition.tags);
@@ -354,6 +358,17 @@ export class Queues implements RowObserver {
       if (state.tuples.rows.space(row) === space) begun.push(state.tuples.idOf(row));
     this.#uncounted.set(space, [...begun, ...locks.taken(), ...this.#matched].reverse());
     this.resume(0);
+  }
+
+  #newQueue(defined: Defined): Queue {
+    const queue = new Queue(defined, this.#context.nextSerial(), this.#host);
+    const { total, tags } = defined.definition;
+    const { family } = this.#context.state;
+    if (isLimit(total) && family.keyCutsOf(defined.space, tags[0] ?? null).length > 0) {
+      queue.share = noShare;
+      this.shared.add(queue);
+    }
+    return queue;
   }
 
   /** Reads the jobs of a space that have begun, until `matching` reaches `end`. Returns whether it has all. */

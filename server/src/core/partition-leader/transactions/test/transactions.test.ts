@@ -148,7 +148,7 @@ test('T4: a get, a take and a put wait for an intent [15.1]', (t) => {
   send(there, here);
   ask(there);
   there.receive(1, take(there, operation(withSession(there), 1), template('account', 'a', 0)));
-  commit(there, 20, part(there, [incrementing(accounts, 2, 5)]));
+  commit(there, 20, part(there, [incrementing(template('account', 'a', any), 2, 5)]));
   t.deepEqual(there.kinds(), []);
   deliverBetween(here, there);
   t.deepEqual(found(there), [1]);
@@ -201,7 +201,12 @@ for (const kept of [0, 1])
     there.pass(1_000);
     pass(1_000, here, there);
     t.deepEqual(balances(here, there), [kept, kept]);
-    commit(here, 10, part(here, [setting(1)]), part(there, [incrementing(accounts, 2, 1)]));
+    commit(
+      here,
+      10,
+      part(here, [setting(1)]),
+      part(there, [incrementing(template('account', 'a', any), 2, 1)]),
+    );
     pass(1_000, here, there);
     t.deepEqual(answers(here), ['10 committed']);
     t.deepEqual(balances(here, there), [1, 1], 'the retry commits only if the first call did not');

@@ -113,7 +113,7 @@ test('W1: a call that waited elsewhere before keeps its place in line [3.26]', (
   );
 });
 
-test('W2: EMPTY is sent once, when nothing is ready, and not because of a lock [3.29]', (t) => {
+test('W2: EMPTY is sent once, when nothing is ready, and not because of a lock [3.28]', (t) => {
   const { group, op, offer } = offered();
   const other = operation(op.session, 2);
   group.receive(2, { ...register(group, other, job), waitEnded: true });

@@ -248,7 +248,7 @@ test('C1: a new epoch at another partition gets the open request again', (t) => 
   t.is(caller.sent.length, 1, 'an older epoch is ignored');
 });
 
-test('C4: "nothing" is returned when the wait has ended and every partition has sent EMPTY [3.29]', (t) => {
+test('C4: "nothing" is returned when the wait has ended and every partition has sent EMPTY [3.28]', (t) => {
   const caller = unpinned();
   caller.take.endWait();
   t.is(caller.sent.filter(({ message }) => message.kind === 'end-wait').length, 2);

@@ -53,12 +53,9 @@ public final class Definition {
     return with(copy -> copy.setFair(true));
   }
 
-  /**
-   * False keeps the tag in one partition. By default, a busy or large tag splits between its keys. Set true, with a
-   * higher version, only if the alarm CANNOT_SPLIT says so.
-   */
+  /** False keeps the tag in one partition. By default, a busy or large tag splits between its keys. */
   public Definition split(boolean split) {
-    return with(copy -> copy.setForbidsSplit(!split).setAllowsSplit(split));
+    return with(copy -> copy.setForbidsSplit(!split));
   }
 
   /** With {@link #fair}: sets the share of a key, by its first field, to 1 to 1,000. Default: 1. */

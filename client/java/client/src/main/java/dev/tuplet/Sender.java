@@ -3,7 +3,6 @@ package dev.tuplet;
 import com.google.protobuf.Message;
 import dev.tuplet.v1.Call;
 import dev.tuplet.v1.Reply;
-import dev.tuplet.v1.WriteOutcome;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashSet;
@@ -351,20 +350,6 @@ final class Sender {
 
     @Override
     public void answered(Reply reply) {
-      // Only WriteMany has outcomes. If it is sent again, it writes only the tuples that are
-      // missing.
-      var outcomes = reply.getWriteMany().getOutcomesList();
-      var errors =
-          outcomes.stream()
-              .filter(WriteOutcome::hasError)
-              .map(each -> TupletException.of(each.getError()))
-              .toList();
-      if (!errors.isEmpty()) {
-        definite &=
-            errors.size() == outcomes.size() && errors.stream().allMatch(TupletException::definite);
-        failed(errors.get(0));
-        return;
-      }
       link = null;
       result.complete(reply);
     }

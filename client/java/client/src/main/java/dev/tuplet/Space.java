@@ -70,10 +70,7 @@ public final class Space extends Grid {
     return async(send(writing(tuple), Duration.ZERO, sender.timeout), reply -> null);
   }
 
-  /**
-   * Writes up to 1,000 tuples. Those of one partition, such as all with the same tag and key, are written
-   * together or not at all. If only some are written, the exception is not definite.
-   */
+  /** Writes up to 1,000 tuples, all or none. */
   public void writeMany(List<? extends Record> tuples) {
     if (tuples.isEmpty()) return;
     var request = WriteManyRequest.newBuilder();

@@ -1,0 +1,243 @@
+/**
+ * Divides the total limit of a tag that has split among its partitions (protocol K4). In each round, it sends each one
+ * its share, and learns its usage. A share grows only by what the others have confirmed that they do not use, so the
+ * sum never exceeds the limit. Nothing is logged: a new leader first asks all partitions.
+ */
+import { identityOfValue, type Value } from '@tuplet/proto';
+import type { PartitionId, SpaceId } from '../../../base/ids.ts';
+import type { Share, Usage } from '../../../schema/gen/coordination.ts';
+import { layoutOf } from '../../cluster/space-checks.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import { noShare } from '../search/queues/queue.ts';
+
+/** While partitions have jobs, the shares are reconsidered this often, in ms. */
+const roundMs = 50;
+/** A round waits this long for all answers, in ms. */
+const roundMsMax = 1_000;
+/** How long a `define` can take, in ms. If the partitions still differ after that, it has failed. */
+const defineMsMax = 10_000;
+
+/** A partition without jobs can keep this much of an equal part unused, so that its next job need not wait. */
+const spareShare = 1 / 16;
+
+const units = ['atOnce', 'max'] as const;
+
+/** What the limiter knows about a partition. */
+interface Member {
+  readonly partition: PartitionId;
+  /** Its last answer. */
+  usage: Usage | undefined;
+  hasAnswered: boolean;
+  /** Its share in the last round, and the one that it should get. */
+  share: Share;
+  target: Share;
+  /** The most that it can be using. */
+  bound: Share;
+}
+
+/** The total limit of one tag. */
+interface Total {
+  readonly space: SpaceId;
+  readonly tag: Value;
+  members: readonly Member[];
+  /** 0 before the first round. */
+  round: number;
+  roundAtMs: number;
+  /** Whether another round must follow, even if no answer to this one lacks a share. */
+  isAsked: boolean;
+  /** Rotates the remainder of a limit that does not divide evenly. */
+  turn: number;
+  /** Since when the members have different versions of the definition. */
+  differsSinceMs: number | undefined;
+}
+
+export class Limiter {
+  readonly #context: LeaderContext;
+  /** The totals with running rounds, by space and tag. */
+  readonly #active = new Map<string, Total>();
+  readonly #all = new Map<string, Total>();
+  #rounds = 0;
+
+  constructor(context: LeaderContext) {
+    this.#context = context;
+  }
+
+  get needsTicks(): boolean {
+    return this.#active.size > 0;
+  }
+
+  receive(usage: Usage): void {
+    const { space, tag, forLeadership, forRound } = usage;
+    const name = `${space} ${identityOfValue(tag)}`;
+    const total = this.#all.get(name) ?? newTotal(space, tag);
+    this.#all.set(name, total);
+    if (forRound === 0) {
+      total.isAsked = true;
+      if (total.members.every(({ hasAnswered }) => hasAnswered)) this.#beginRound(total);
+      this.#active.set(name, total);
+      return;
+    }
+    const member = total.members.find(({ partition }) => partition === usage.from);
+    const isCurrent = forLeadership === this.#context.leadership && forRound === total.round;
+    // A child that this node's map lacks may have taken running jobs along.
+    if (!member || !isCurrent || usage.newestChild > this.#context.ports.map.partitions) return;
+    // The member has ignored a share for another leadership or definition.
+    const isSame =
+      usage.leadership === member.usage?.leadership && usage.version === member.usage.version;
+    const share = isSame ? member.share : noShare;
+    Object.assign(member, { usage, share, hasAnswered: true, bound: larger(usage.used, share) });
+    // Takes wait meanwhile, so a share that can grow now does not wait for the next tick.
+    if (total.members.every(({ hasAnswered }) => hasAnswered) && this.#canImprove(total))
+      this.#beginRound(total);
+  }
+
+  tick(): void {
+    const { nowMs, ports } = this.#context;
+    for (const [name, total] of this.#active) {
+      const { members, roundAtMs, isAsked } = total;
+      const isComplete = members.every(({ hasAnswered }) => hasAnswered);
+      if (nowMs < roundAtMs + (isComplete ? roundMs : roundMsMax)) continue;
+      const isIdle = isComplete && !isAsked && !members.some(lacksShare);
+      if (ports.map.wasDropped(total.space)) this.#all.delete(name);
+      if (isIdle || !this.#all.has(name)) this.#active.delete(name);
+      else {
+        if (members.every(hasTarget)) total.turn += 1;
+        this.#beginRound(total);
+      }
+    }
+  }
+
+  /** Whether another round would help a partition that lacks a share. */
+  #canImprove(total: Total): boolean {
+    const shares = total.members.some(lacksShare) ? this.#plan(total) : undefined;
+    return total.members.some(({ share }, at) =>
+      units.some((unit) => (shares?.[at] ?? share)[unit] !== share[unit]),
+    );
+  }
+
+  #beginRound(total: Total): void {
+    const { ports, nowMs, partition: from, leadership } = this.#context;
+    this.#followMap(total);
+    const shares = this.#plan(total);
+    this.#rounds += 1;
+    Object.assign(total, { round: this.#rounds, roundAtMs: nowMs, isAsked: false });
+    const { space, tag, round, members } = total;
+    const limit = newestOf(members)?.total;
+    const isLifted = limit !== undefined && limit.atOnce + limit.max === 0;
+    for (const [at, member] of members.entries()) {
+      const { usage, share: before } = member;
+      const share = shares?.[at] ?? before;
+      Object.assign(member, { share, bound: larger(member.bound, share), hasAnswered: false });
+      const isFinal =
+        shares !== undefined && lacksShare(member) && (hasTarget(member) || isUsedUp(members));
+      // The next round takes that back.
+      total.isAsked ||= isFinal;
+      const grant = {
+        ...({ kind: 'grant', from, space, tag, leadership, round } as const),
+        forLeadership: usage?.leadership ?? 0,
+        forVersion: usage?.version ?? 0,
+        share: isLifted ? undefined : share,
+        isFinal,
+      };
+      // L2: an outdated limiter must not grant anything to a leader that the present one has not reached.
+      ports.confirm(() => ports.sendLeader(member.partition, grant));
+    }
+  }
+
+  #followMap(total: Total): void {
+    const { map } = this.#context.ports;
+    const space = map.spaceById(total.space);
+    const layout = space && layoutOf(space, map.initialPartitions, map.splits);
+    const partitions = (layout?.partitionsOfTag(total.tag) ?? []) as readonly PartitionId[];
+    total.members = partitions.map(
+      (partition) =>
+        total.members.find((each) => each.partition === partition) ?? newMember(partition),
+    );
+  }
+
+  /** Sets the targets, and returns the shares for the next round. Undefined if no share can change yet. */
+  #plan(total: Total): Share[] | undefined {
+    const { members } = total;
+    const { nowMs } = this.#context;
+    const newest = newestOf(members);
+    if (newest === undefined || members.some(({ usage }) => usage === undefined)) return undefined;
+    // A partition with an older definition does not count its jobs yet.
+    const differs = members.some(({ usage }) => usage?.version !== newest.version);
+    total.differsSinceMs = differs ? (total.differsSinceMs ?? nowMs) : undefined;
+    if (nowMs < (total.differsSinceMs ?? -Infinity) + defineMsMax) return undefined;
+    const shares = members.map(() => ({ ...noShare }));
+    for (const unit of units) {
+      const targets = targetsOf(total, unit, newest.total[unit]);
+      let free = newest.total[unit] - sumOf(members, ({ bound }) => bound[unit]);
+      for (const [at, member] of members.entries()) {
+        const target = targets[at] ?? 0;
+        const more = Math.max(0, Math.min(free, target - member.bound[unit]));
+        free -= more;
+        member.target = { ...member.target, [unit]: target };
+        // After the limit was lowered, the bounds can exceed it. Then no job must take the place of one that ends.
+        const kept = free < 0 ? 0 : member.bound[unit];
+        Object.assign(shares[at] ?? {}, { [unit]: Math.min(target, kept + more) });
+      }
+    }
+    return shares;
+  }
+}
+
+/** The partitions with jobs get equal parts. The others keep a little more than they use, up to an equal part. */
+function targetsOf({ members, turn }: Total, unit: keyof Share, limit: number): number[] {
+  const busy = members.filter(({ usage }) => usage?.hasJobs);
+  const takers = busy.length > 0 ? busy : members;
+  const equal = Math.floor(limit / members.length);
+  const keeps = (member: Member): number =>
+    takers.includes(member)
+      ? 0
+      : Math.min(equal, (member.usage?.used[unit] ?? 0) + Math.floor(equal * spareShare));
+  const rest = limit - sumOf(members, keeps);
+  return members.map((member) => {
+    const place = takers.indexOf(member);
+    if (place < 0) return keeps(member);
+    const hasTurn = (place + turn) % takers.length < rest % takers.length;
+    return Math.floor(rest / takers.length) + Number(hasTurn);
+  });
+}
+
+function lacksShare({ usage }: Member): boolean {
+  return usage?.lacksShare === true;
+}
+
+function hasTarget({ share, target }: Member): boolean {
+  return units.every((unit) => share[unit] >= target[unit]);
+}
+
+/** Whether the partitions together have reached the concurrency or the rate. */
+function isUsedUp(members: readonly Member[]): boolean {
+  const { total = noShare } = newestOf(members) ?? {};
+  return units.some(
+    (unit) =>
+      total[unit] > 0 && sumOf(members, ({ usage }) => usage?.used[unit] ?? 0) >= total[unit],
+  );
+}
+
+/** The answer with the highest version of the definition. */
+function newestOf(members: readonly Member[]): Usage | undefined {
+  const answers = members.flatMap(({ usage }) => usage ?? []);
+  return answers.toSorted((one, other) => other.version - one.version)[0];
+}
+
+function larger(one: Share, other: Share): Share {
+  return { atOnce: Math.max(one.atOnce, other.atOnce), max: Math.max(one.max, other.max) };
+}
+
+function sumOf(members: readonly Member[], numberOf: (member: Member) => number): number {
+  return members.reduce((sum, member) => sum + numberOf(member), 0);
+}
+
+function newTotal(space: SpaceId, tag: Value): Total {
+  const times = { roundAtMs: 0, differsSinceMs: undefined };
+  return { space, tag, members: [], round: 0, isAsked: false, turn: 0, ...times };
+}
+
+function newMember(partition: PartitionId): Member {
+  const shares = { share: noShare, target: noShare, bound: noShare };
+  return { partition, usage: undefined, hasAnswered: false, ...shares };
+}

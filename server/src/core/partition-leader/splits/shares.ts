@@ -1,0 +1,92 @@
+/** Gets this partition's shares of total limits from their limiters, and reports how much it uses (protocol K4). */
+import type { Grant, Usage } from '../../../schema/gen/coordination.ts';
+import { noLimit } from '../../partition/grid/definition.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import { askAgainMs } from '../context/ports.ts';
+import { noShare, type Queue } from '../search/queues/queue.ts';
+
+/** The contact between a queue and its limiter. */
+interface Contact {
+  /** The last grant. Undefined if there was none. */
+  readonly grant: Grant | undefined;
+  /** When to ask for a round, if the share is too small and none has come until then. */
+  readonly askAtMs: number;
+}
+
+export class Shares {
+  readonly #context: LeaderContext;
+  readonly #contacts = new WeakMap<Queue, Contact>();
+
+  constructor(context: LeaderContext) {
+    this.#context = context;
+  }
+
+  /** Asks for a round for each queue whose share is too small. */
+  flush(): void {
+    const { queues, state, ports } = this.#context;
+    for (const queue of queues.shared) {
+      const { grant, askAtMs = 0 } = this.#contacts.get(queue) ?? {};
+      const { nowMs } = this.#context;
+      if (nowMs < askAtMs || !queue.lacksShare) continue;
+      this.#contacts.set(queue, { grant, askAtMs: nowMs + askAgainMs });
+      const { space } = queue.defined;
+      const tag = queue.definition.tags[0] ?? null;
+      const limiter = state.family.limiterOf(space, tag);
+      if (limiter !== undefined)
+        ports.sendLeader(limiter, this.#usage({ space, tag, leadership: 0, round: 0 }, queue));
+    }
+  }
+
+  receive(grant: Grant): void {
+    const { state, queues, ports } = this.#context;
+    const defined = state.definitions.ofTag(grant.space, grant.tag);
+    const queue = [...queues.shared].find((each) => each.defined === defined);
+    // It does not know all its running jobs yet.
+    if (queue?.isBuilt === false) return;
+    if (queue !== undefined && !this.#accepts(queue, grant)) return;
+    const usage = this.#usage(grant, queue);
+    // L2: a newer leader may use more.
+    ports.confirm(() => ports.sendLeader(grant.from, usage));
+  }
+
+  /** Sets the share of a queue. Returns false if the grant is outdated. */
+  #accepts(queue: Queue, grant: Grant): boolean {
+    const { queues, leadership, nowMs } = this.#context;
+    const last = this.#contacts.get(queue)?.grant;
+    if (last && (grant.leadership - last.leadership || grant.round - last.round) < 0) return false;
+    const isOwn =
+      grant.forLeadership === leadership && grant.forVersion === queue.definition.version;
+    const { awaitsShare } = queue;
+    queue.share = isOwn ? (grant.share ?? queue.definition.total) : noShare;
+    queue.isShareFinal = isOwn && grant.isFinal;
+    // If its answer lacks nothing, the limiter may rest.
+    this.#contacts.set(queue, { grant, askAtMs: queue.lacksShare ? nowMs + askAgainMs : 0 });
+    queues.opened.add(queue);
+    if (awaitsShare && !queue.awaitsShare) queues.rebuilt.add(grant.space);
+    return true;
+  }
+
+  /** Without a queue, the definition here has no total limit. */
+  #usage(
+    { space, tag, leadership, round }: Pick<Grant, 'space' | 'tag' | 'leadership' | 'round'>,
+    queue: Queue | undefined,
+  ): Usage {
+    const { state, partition } = this.#context;
+    const { version = 0, total = noLimit } = state.definitions.ofTag(space, tag)?.definition ?? {};
+    return {
+      kind: 'usage',
+      from: partition,
+      space,
+      tag,
+      forLeadership: leadership,
+      forRound: round,
+      leadership: this.#context.leadership,
+      version,
+      total,
+      used: queue?.used ?? noShare,
+      hasJobs: queue?.hasJobs ?? false,
+      lacksShare: queue?.lacksShare ?? false,
+      newestChild: state.family.newestChild,
+    };
+  }
+}

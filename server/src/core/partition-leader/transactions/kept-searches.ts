@@ -1,0 +1,53 @@
+/**
+ * Keeps the long searches of a router's own transactions up to date (protocol T8). After a conflict, the next attempt
+ * then needs no time to search, so writers wait for it only briefly.
+ */
+import type { LeaderContext } from '../context/leader-context.ts';
+import { rowBytes } from '../search/comparison-budget.ts';
+import type { Search } from '../search/search.ts';
+
+/** Each search learns of every change, and needs some memory for each tuple of the partition. */
+const searchesMax = 8;
+/** A router has given up on its call by then, in ms. */
+const keptMsMax = 10_000;
+
+export class KeptSearches {
+  readonly #context: LeaderContext;
+  /** By router and procedure, the oldest first. */
+  readonly #all = new Map<string, { readonly search: Search; readonly endMs: number }>();
+
+  constructor(context: LeaderContext) {
+    this.#context = context;
+  }
+
+  get count(): number {
+    return this.#all.size;
+  }
+
+  get(key: string): Search | undefined {
+    return this.#all.get(key)?.search;
+  }
+
+  /** Call it in the turn in which the search has ended. */
+  add(key: string, search: Search): void {
+    const [oldest] = this.#all.keys();
+    if (oldest !== undefined && this.#all.size >= searchesMax) this.drop(oldest);
+    this.drop(key);
+    this.#all.set(key, { search, endMs: this.#context.nowMs + keptMsMax });
+    this.#context.state.tuples.observers.add(search);
+  }
+
+  tick(): void {
+    const { nowMs, limits } = this.#context;
+    for (const [key, { search, endMs }] of this.#all) {
+      if (endMs <= nowMs) this.drop(key);
+      else search.resume(limits.searchSliceRows * rowBytes);
+    }
+  }
+
+  drop(key: string): void {
+    const search = this.get(key);
+    if (search !== undefined) this.#context.state.tuples.observers.delete(search);
+    this.#all.delete(key);
+  }
+}

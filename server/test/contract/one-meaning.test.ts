@@ -1,0 +1,277 @@
+/** A program means the same in one partition and in several: each test runs on both (semantics 6.17). */
+
+import { t as m, metaOf, type Space } from '@tuplet/client';
+import test, { type ExecutionContext } from 'ava';
+import { advanceUntil, type House, startHouse } from './house.ts';
+
+const numbers = (count: number): number[] => Array.from({ length: count }, (_, at) => at);
+const keysOf = (tuples: readonly (readonly unknown[])[]): number[] =>
+  tuples.map(([, key]) => Number(key)).sort((one, other) => one - other);
+
+interface Bed extends House {
+  /** Divides the tag `item` into four partitions, if the test is the split one. */
+  spread(): Promise<void>;
+}
+
+/** The tag `item` has its second field as a unique key, and its third as the priority. */
+function both(title: string, run: (t: ExecutionContext, bed: Bed) => Promise<void>): void {
+  for (const isSplit of [false, true])
+    test(`${isSplit ? 'split' : 'whole'}: ${title} [6.17]`, async (t) => {
+      const house = await startHouse(t, { partitions: 1 });
+      await house.space.define('item', { key: 1, unique: true, priority: 2 });
+      const spread = async (): Promise<void> => {
+        for (const _ of numbers(isSplit ? 3 : 0))
+          await house.client.admin.splitPartition({ space: 'jobs', tag: 'item' });
+      };
+      await run(t, { ...house, spread });
+    });
+}
+
+const items = ['item', m.int, m.int] as const;
+
+function fill(space: Space, count: number, value = (_: number): number => 0): Promise<unknown> {
+  return space.writeMany(numbers(count).map((key) => ['item', key, value(key)]));
+}
+
+/** Repeats `look` while four clients make changes, and returns the different answers. */
+async function seenDuring<Seen>(
+  change: (at: number) => Promise<unknown>,
+  look: () => Promise<Seen>,
+): Promise<Seen[]> {
+  let isOver = false;
+  const lanes = numbers(4).map(async (lane) => {
+    for (const at of numbers(25)) await change(4 * at + lane);
+  });
+  const changes = Promise.all(lanes).finally(() => {
+    isOver = true;
+  });
+  const seen = new Set<Seen>();
+  while (!isOver) seen.add(await look());
+  await changes;
+  return [...seen];
+}
+
+function transfer(space: Space, at: number): Promise<unknown> {
+  return space.transact((tx) => {
+    tx.increment(['item', at % 10, m.int], 2, -1);
+    tx.increment(['item', 10 + (at % 9), m.int], 2, 1);
+  });
+}
+
+both('a sum and a list never show half a transfer [3.6, 3.13]', async (t, { space, spread }) => {
+  await spread();
+  await fill(space, 20, () => 100);
+  const look = async (): Promise<string> => {
+    const listed = (await space.readMany(items)).reduce((sum, [, , value]) => sum + value, 0);
+    return `${await space.sum(items, 2)} ${listed}`;
+  };
+  t.deepEqual(await seenDuring((at) => transfer(space, at), look), ['2000 2000']);
+});
+
+both('a long sum is exact during transfers [3.13]', async (t, { space, spread }) => {
+  await spread();
+  for (const batch of numbers(40))
+    await space.writeMany(numbers(1_000).map((at) => ['item', 1_000 * batch + at, 100]));
+  const sums = await seenDuring(
+    (at) => transfer(space, at),
+    () => space.sum(items, 2),
+  );
+  t.deepEqual(sums, [4_000_000]);
+});
+
+both('a count is exact while jobs become next jobs [3.13]', async (t, { space, spread }) => {
+  await spread();
+  await fill(space, 20);
+  const next = async (at: number): Promise<void> =>
+    (await space.claim(items)).complete([['item', 100 + at, 0]]);
+  t.deepEqual(await seenDuring(next, () => space.count(['item', m.rest])), [20]);
+});
+
+both('a list comes by age [3.24]', async (t, { space, node, spread }) => {
+  await spread();
+  for (const key of numbers(20)) {
+    await space.write(['item', key, 0]);
+    await node.advance(2);
+  }
+  const oldest = await space.readMany(items, { limit: 12 });
+  t.deepEqual(
+    oldest.map(([, key]) => key),
+    numbers(12),
+  );
+});
+
+both('a writeMany with a duplicate writes nothing [3.2]', async (t, { space, spread }) => {
+  await spread();
+  for (const key of [0, 7, 99]) {
+    await space.put(['item', key, 0]);
+    const error = await t.throwsAsync(fill(space, 100));
+    t.like(error, { reason: 'BATCH_HAS_DUPLICATE', definite: true });
+    t.deepEqual(await space.takeMany(items), [['item', key, 0]]);
+  }
+  const ids = await space.writeMany(numbers(100).map((key) => ['item', key, 0]));
+  const found = await space.getMany('item', numbers(100));
+  t.deepEqual(
+    found.map((tuple) => tuple && metaOf(tuple)?.id),
+    ids,
+  );
+});
+
+both('a takeMany gets the most urgent matches, up to its limit [3.34]', async (t, bed) => {
+  const { space } = bed;
+  await bed.spread();
+  await fill(space, 100, (key) => key);
+  const taken = await space.takeMany(items, { limit: 60 });
+  t.deepEqual(
+    taken.map(([, key]) => key),
+    numbers(100).reverse().slice(0, 60),
+  );
+  t.is((await space.takeMany(items, { limit: 100 })).length, 40);
+  t.deepEqual(await space.takeMany(items), []);
+});
+
+both('calls wait for several tuples, also across a split [3.6]', async (t, bed) => {
+  const { space } = bed;
+  const waits = { min: 12, waitMs: 60_000 };
+  const early = space.readMany(['item', m.int, 1], waits);
+  await bed.spread();
+  const calls = [early, space.readMany(['item', m.int, 1], waits)];
+  const taken = space.takeMany(['item', m.int, 2], { ...waits, limit: 12 });
+  for (const key of numbers(24)) await space.write(['item', key, 1 + (key % 2)]);
+  for (const found of await Promise.all(calls))
+    t.deepEqual(
+      keysOf(found),
+      numbers(12).map((at) => 2 * at),
+    );
+  t.is((await taken).length, 12);
+  t.is(await space.count(items), 12);
+});
+
+both('a wait for too many tuples ends with none [3.19]', async (t, { space, node, spread }) => {
+  await spread();
+  await fill(space, 10);
+  const waits = { min: 11, waitMs: 1_000 };
+  const calls = Promise.all([space.takeMany(items, waits), space.readMany(items, waits)]);
+  t.deepEqual(await advanceUntil(node, calls), [[], []]);
+  t.is(await space.count(items, { states: ['ready'] }), 10);
+});
+
+both('a read waits until enough jobs are dead [3.16]', async (t, { space, spread }) => {
+  await spread();
+  await fill(space, 8);
+  const dead = space.readMany(items, { states: ['dead'], min: 8, waitMs: 60_000 });
+  for (const _ of numbers(8)) await (await space.claim(items)).fail('no', { retry: false });
+  t.deepEqual(keysOf(await dead), numbers(8));
+});
+
+both('competing takes of several tuples get each one once [3.5]', async (t, bed) => {
+  const { space } = bed;
+  await bed.spread();
+  const takes = numbers(12).map(() => space.takeMany(items, { min: 5, limit: 5, waitMs: 60_000 }));
+  await Promise.all(numbers(60).map((key) => space.write(['item', key, 0])));
+  const all = await advanceUntil(bed.node, Promise.all(takes));
+  t.deepEqual(keysOf(all.flat()), numbers(60));
+});
+
+/** Starts a job that waits for six items with the value 7, and writes their keys as its result. */
+async function join(space: Space, timeoutMs = 3_600_000): Promise<AsyncDisposable> {
+  await space.write(['parent']);
+  return space.worker(['parent'], async (_, claim) => {
+    const parts = await claim.waitFor('parts', ['item', m.int, 7], { count: 6, timeoutMs });
+    return [['joined', keysOf(parts ?? [])]];
+  });
+}
+
+async function untilWaiting(space: Space): Promise<void> {
+  await space.read(['parent'], { states: ['delayed'], waitMs: 60_000 });
+}
+
+for (const when of ['before', 'after'])
+  both(`a job waits for several tuples, from ${when} the split [5.32]`, async (t, bed) => {
+    const { space } = bed;
+    if (when === 'after') await bed.spread();
+    await using _ = await join(space);
+    await untilWaiting(space);
+    if (when === 'before') await bed.spread();
+    for (const key of numbers(12)) await space.write(['item', key, key % 2 === 0 ? 7 : 0]);
+    const joined = await advanceUntil(bed.node, space.take(['joined', m.any]));
+    t.deepEqual(joined, ['joined', [0, 2, 4, 6, 8, 10]]);
+    t.is(await space.count(items), 6);
+  });
+
+both(
+  'a job that waits for too many tuples times out once, and takes none [5.32]',
+  async (t, bed) => {
+    const { space, node } = bed;
+    await bed.spread();
+    await using _ = await join(space, 10_000);
+    for (const key of numbers(4)) {
+      await untilWaiting(space);
+      await node.advance(2_000);
+      await space.write(['item', key, 7]);
+    }
+    await untilWaiting(space);
+    t.is(await space.count(['joined', m.any]), 0);
+    await node.advance(3_000);
+    t.deepEqual(await space.take(['joined', m.any]), ['joined', []]);
+    t.is(await space.count(items), 4);
+  },
+);
+
+both('an increment needs the key [3.11]', async (t, { space, spread }) => {
+  await spread();
+  await fill(space, 4);
+  const error = await t.throwsAsync(space.increment(items, 2), { message: /for its key/ });
+  t.like(error, { reason: 'REQUEST_INVALID' });
+  t.is(await space.increment(['item', 3, m.int], 2), 1);
+});
+
+const definition = { key: 1, unique: true, priority: 2, version: 2 };
+
+for (const total of [1, 3, 10])
+  both(`a later definition limits the concurrency to ${total} [7.8]`, async (t, bed) => {
+    const { space, node } = bed;
+    await bed.spread();
+    await fill(space, 4 * total + 8);
+    await space.define('item', { ...definition, concurrency: { total } });
+    const claimed = (): Promise<number> => space.count(items, { states: ['claimed'] });
+    for (const _ of numbers(4)) {
+      const claims = await advanceUntil(
+        node,
+        Promise.all(numbers(total).map(() => space.claim(items))),
+      );
+      t.deepEqual(await advanceUntil(node, space.claimMany(items, 5, { waitMs: 0 })), []);
+      t.is(await claimed(), total);
+      await Promise.all(claims.map((claim) => claim.complete()));
+    }
+  });
+
+both('running jobs count towards a new total limit [7.14]', async (t, { space, node, spread }) => {
+  await spread();
+  await fill(space, 40);
+  const running = await Promise.all(numbers(5).map(() => space.claim(items)));
+  await space.define('item', { ...definition, concurrency: { total: 2 } });
+  for (const claim of running.slice(1)) {
+    t.deepEqual(await advanceUntil(node, space.claimMany(items, 5, { waitMs: 1_000 })), []);
+    await claim.complete();
+  }
+  await advanceUntil(node, space.claim(items));
+  t.is(await space.count(items, { states: ['claimed'] }), 2);
+});
+
+both('a later definition limits the rate, and another lifts it [7.9]', async (t, bed) => {
+  const { space, node } = bed;
+  await bed.spread();
+  await fill(space, 200);
+  await space.define('item', { ...definition, rate: { total: '10/m' } });
+  await using _ = space.worker(items, () => undefined, { concurrency: 16 });
+  for (const left of [190, 180, 170]) {
+    await node.advance(30_000);
+    t.is(await space.count(items), left);
+    await node.advance(left === 170 ? 0 : 31_000);
+  }
+  await space.define('item', { ...definition, version: 3 });
+  await advanceUntil(
+    node,
+    space.transact(async (tx) => (await tx.count(items)) === 0 || tx.retry()),
+  );
+});
