@@ -156,8 +156,8 @@ const definitions: readonly Mutant[] = [
   one(
     'running jobs do not count towards a total limit',
     queue,
-    'this.reserved.size + this.#running)',
-    'this.reserved.size)',
+    'begun = this.reserved.size + this.#running;',
+    'begun = this.reserved.size;',
   ),
   one(
     'a new leader forgets the recent takes of a rate',

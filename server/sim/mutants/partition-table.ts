@@ -183,8 +183,8 @@ export const partitionMutants: readonly Mutant[] = [
     one(
       'a read of many omits partitions that did not answer',
       'server/dist/src/node/router/kinds/reading.js',
-      'get #merges() {',
-      'end(answer) {\n        super.end("reason" in answer && this.#found.length > 0 ? this.#answer() : answer);\n    }\n    get #merges() {',
+      'endWait() {',
+      'end(answer) {\n        super.end("reason" in answer && this.#found.length > 0 ? this.#answer() : answer);\n    }\n    endWait() {',
     ),
   ),
 ];

@@ -11,6 +11,7 @@ const forward = `${partition}/splits/forward.js`;
 const clusterMap = 'server/dist/src/core/cluster/cluster-map.js';
 const blockers = `${partition}/splits/blockers.js`;
 const notifyStart = `${node}/notify/notify-start.js`;
+const procedures = `${node}/router/procedures`;
 const notify = `${node}/notify/notify.js`;
 
 function one(name: string, file: string, find: string, replace: string): Mutant {
@@ -321,6 +322,44 @@ export const splitMutants: readonly Mutant[] = [
       notifyStart,
       'isBefore(before.place, atSplit) ? atSplit : before.place',
       'before.place',
+    ),
+  ]),
+  ...killedBy('server/dist/test/contract/one-meaning.test.js', [
+    one(
+      'T12: a take from several partitions ignores its minimum',
+      `${procedures}/take-across.js`,
+      'chosen.tuples.length >= min',
+      'chosen.tuples.length > 0',
+    ),
+    one(
+      'T12: a take waits for its own hold',
+      `${procedures}/take-across.js`,
+      'partition: hold.partition,\n        hold,',
+      'partition: hold.partition,',
+    ),
+    one(
+      'A5: a wait in several partitions leaves its matches',
+      `${procedures}/spread-waits.js`,
+      '[claim, ...takes]',
+      '[claim]',
+    ),
+    one(
+      'A5: a wait in several partitions never times out',
+      life,
+      '!isStored && !isLate',
+      '!isStored',
+    ),
+    one(
+      'K4: each partition gets the whole limit',
+      `${leader}/splits/shares.js`,
+      'grant.share ?? queue.definition.total',
+      'queue.definition.total',
+    ),
+    one(
+      'K4: a share grows while others use more than the limit',
+      `${leader}/splits/limiter.js`,
+      'Math.min(target, kept + more)',
+      'target',
     ),
   ]),
 ];

@@ -10,6 +10,7 @@ const coordinator = `${leader}/transactions/coordinator.js`;
 const openReads = `${leader}/context/open-reads.js`;
 const participant = `${leader}/transactions/participant.js`;
 const reads = `${leader}/tuples/reads.js`;
+const procedures = 'server/dist/src/node/router/procedures';
 const router = 'server/dist/src/node/router/transactions';
 
 /** Runs on one node, which has many partitions. */
@@ -31,12 +32,7 @@ export const transactionMutants: readonly Mutant[] = [
     'isEdit ? this.#byTuple.get(tuples.idOf(row)) : []',
     '[]',
   ),
-  one(
-    'T1: a count stays valid when a match arrives',
-    openReads,
-    'isEdit || query.template === read.set.lacks',
-    'query.template === read.set.lacks',
-  ),
+  one('T1: a count stays valid when a match arrives', openReads, 'isEdit || isLacked', 'isLacked'),
   {
     name: 'T2: an entry does not check its reads again',
     profile: 'transactions',
@@ -115,9 +111,9 @@ export const transactionMutants: readonly Mutant[] = [
   {
     ...one(
       'T8: a get reads each partition by itself',
-      `${router}/atomic-get.js`,
-      'this.open.size === 1',
-      'true',
+      `${procedures}/atomic-reads.js`,
+      'const verdict =',
+      'return withoutReads(answer);\nconst verdict =',
     ),
     test: 'server/dist/src/node/router/test/atomic-get.test.js',
   },

@@ -255,17 +255,21 @@ test('a client that keeps trying to connect leaves no listeners behind', async (
   t.deepEqual(leaks, []);
 });
 
-/** Returns a port on which nothing listens. */
-async function freePort(): Promise<number> {
-  const server = createServer();
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  const { port } = server.address() as AddressInfo;
-  await new Promise((resolve) => server.close(resolve));
-  return port;
+/** Returns a port on which nothing listens. It is below those that the system assigns, so it stays free. */
+async function freePort(from: number): Promise<number> {
+  const server = createServer().listen(from, '127.0.0.1');
+  try {
+    await once(server, 'listening');
+  } catch {
+    return freePort(from + 1);
+  }
+  await once(server.close(), 'close');
+  return from;
 }
 
 test('a connection that was given up does not keep trying, unlike others', async (t) => {
-  const ports = [await freePort(), await freePort()] as const;
+  const first = await freePort(8_000 + (process.pid % 1_000));
+  const ports = [first, await freePort(first + 1)] as const;
   const other = dialer.dial(`127.0.0.1:${ports[1]}`);
   t.teardown(() => other.hangUp());
   other.waitForReady(Number.POSITIVE_INFINITY, quiet);

@@ -25,7 +25,7 @@ public final class TestServer implements AutoCloseable {
       folder = Files.createTempDirectory("tuplet-java-");
       var log = folder.resolve("log");
       var command = System.getProperty("tuplet.command", "tuplet");
-      // Several partitions, so that tests do not rely on atomicity across tags.
+      // Several partitions, as in production.
       var serve = new ProcessBuilder(command, "serve", "--listen=127.0.0.1:0", "--partitions=4");
       serve.command().add("--data=" + folder.resolve("data"));
       serve.command().addAll(List.of(options));
