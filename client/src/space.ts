@@ -106,7 +106,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> extends GridOper
   }
 
   /**
-   * Like `claim`, but claims up to `limit` tuples of one partition with one log entry. Each claim
+   * Like `claim`, but claims up to `limit` tuples. It can get fewer although more match. Each claim
    * ends separately. Resolves with an empty list if nothing matches within `waitMs`.
    */
   claimMany<const From extends TemplateFor<Tuple>>(

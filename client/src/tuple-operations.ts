@@ -189,8 +189,9 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
 
   /**
    * Adds `delta` to the number at position `field` (from 0) of a matching tuple, and resolves with the sum. Resolves
-   * with undefined if nothing matches. The template must have a plain tag. For an int, `delta` must be a whole number,
-   * and a sum beyond ±(2^53−1) is a bigint. If all matches stay claimed for 5 s, rejects with TUPLE_BUSY.
+   * with undefined if nothing matches. The template needs plain values for the tag, and for its key if it has one. For
+   * an int, `delta` must be a whole number, and a sum beyond ±(2^53−1) is a bigint. If all matches stay claimed for 5 s,
+   * rejects with TUPLE_BUSY.
    *
    * ```ts
    * const left = await space.increment(['stock', 'tea', t.atLeast(1)], 2, -1); // undefined: sold out

@@ -49,6 +49,8 @@ export class PathWatch implements BusWatch {
   readonly #changed = new Set<string>();
   /** Operations whose clients were told that they got no tuple. */
   readonly #closed = new Set<string>();
+  /** T12: the takes that can get tuples from several partitions. */
+  readonly #divided = new Set<string>();
   /**
    * The newest revision of each tuple at which a claim had ended. Answers with older claims can
    * still arrive. A tuple gets a new revision when it dies.
@@ -113,6 +115,7 @@ export class PathWatch implements BusWatch {
     if ('operation' in message && message.operation?.kind === 'session') {
       const { operation, kind } = message;
       this.#calls.set(call, { kind, operation: nameOf(operation) });
+      if (kind === 'take' && message.hold !== undefined) this.#divided.add(nameOf(operation));
     }
     switch (message.kind) {
       case 'accept': {
@@ -253,7 +256,9 @@ export class PathWatch implements BusWatch {
     const handed = this.#handed.get(operation) ?? new Map<number, PartitionId>();
     this.#handed.set(operation, handed);
     // Claims that have ended leave an empty map.
-    const isFirst = handed.size === 0;
+    const isFirst = this.#divided.has(operation)
+      ? ![...handed.values()].includes(message.partition)
+      : handed.size === 0;
     let isMore = false;
     for (const { id, revision, state } of message.result.tuples) {
       this.#holder.set(id, operation);

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
 from . import _traces
 from ._awaiting import must_await
 from ._claim import Claim
-from ._contract import TupletError, error_in, message, new_id, number, status_error
+from ._contract import TupletError, error_in, message, new_id, number
 from ._grid import Grid
 from ._jobs import Jobs, Schedules
 from ._notify import Event, Readers, events_of

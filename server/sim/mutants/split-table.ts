@@ -350,13 +350,13 @@ export const splitMutants: readonly Mutant[] = [
       '!isStored',
     ),
     one(
-      'K4: each partition gets the whole limit',
+      'G4: each partition gets the whole limit',
       `${leader}/splits/shares.js`,
       'grant.share ?? queue.definition.total',
       'queue.definition.total',
     ),
     one(
-      'K4: a share grows while others use more than the limit',
+      'G4: a share grows while others use more than the limit',
       `${leader}/splits/limiter.js`,
       'Math.min(target, kept + more)',
       'target',

@@ -99,7 +99,8 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
   'key-exists': ['KEY_EXISTS', keyExists],
   'batch-key-exists': [
     'BATCH_HAS_DUPLICATE',
-    (tag, key, state) => `no tuple of the batch was written, because ${keyExists(tag, key, state)}`,
+    (tag, key, state) =>
+      `no tuple of the batch was written, because it repeats a key, or ${keyExists(tag, key, state)}`,
   ],
   'batch-repeats-key': [
     'BATCH_HAS_DUPLICATE',

@@ -1,8 +1,10 @@
 /** Unique keys, orders, pages and aggregates over a real node (semantics 3.39 to 3.42, and 7.3 to 7.6). */
 import { t as m, metaOf, type Right, type Space } from '@tuplet/client';
+import { TupleSpaceService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { startSecured } from '../gateway/secured.ts';
-import { advanceUntil, type House, startHouse } from './house.ts';
+import { tuple } from '../router/bench.ts';
+import { advanceUntil, type House, jobs, startHouse } from './house.ts';
 
 const unique = { key: 1, unique: true };
 const users = ['user', m.rest] as const;
@@ -316,6 +318,13 @@ test('a copy replaces the tuple with its key when its claim has ended [3.38]', a
   const copy = space.copies.write([{ tuple: ['user', 1, 'copy'], original: { deliveries: 1 } }]);
   await Promise.all([copy, claim.release()]);
   t.deepEqual(await space.takeMany(users), [['user', 1, 'copy']]);
+});
+
+test('a request cannot mix copies with other tuples [3.38]', async (t) => {
+  const { bare } = await startHouse(t);
+  const items = [{ tuple: tuple('user', 1) }, { tuple: tuple('user', 2), original: {} }];
+  const failure = await bare.failure(TupleSpaceService.methods.writeMany, { space: jobs, items });
+  t.is(failure.reason, 'REQUEST_INVALID');
 });
 
 test('a job whose `onDead` has failed keeps its key [7.3]', async (t) => {

@@ -245,6 +245,45 @@ for (const total of [1, 3, 10])
     }
   });
 
+both('takes of several jobs can use all of a later total limit [7.8]', async (t, bed) => {
+  const { space, node } = bed;
+  await bed.spread();
+  await fill(space, 200);
+  await space.define('item', { ...definition, concurrency: { total: 8 } });
+  for (const options of [{ limit: 100 }, { min: 6, waitMs: 60_000 }]) {
+    // Meanwhile the limit is divided, and the last take is confirmed.
+    await node.advance(2_000);
+    t.is((await advanceUntil(node, space.takeMany(items, options))).length, 8);
+  }
+  await node.advance(2_000);
+  t.deepEqual(await advanceUntil(node, space.takeMany(items, { min: 9, waitMs: 500 })), []);
+});
+
+both('one key can use all of a later total limit [7.8]', async (t, { space, node, spread }) => {
+  await space.define('item', { key: 1, version: 2 });
+  await spread();
+  await space.writeMany(numbers(200).map((at) => ['item', at % 10, at]));
+  await space.define('item', { key: 1, concurrency: { total: 8 }, version: 3 });
+  for (const key of numbers(10)) {
+    await node.advance(2_000);
+    const taken = space.takeMany(['item', key, m.int], { min: 8, waitMs: 5_000 });
+    t.is((await advanceUntil(node, taken)).length, 8);
+  }
+});
+
+both('a take that does not wait finds room in an unused total limit [7.8]', async (t, bed) => {
+  const { space, node } = bed;
+  await bed.spread();
+  await fill(space, 12);
+  await space.define('item', { ...definition, concurrency: { total: 1 } });
+  for (const key of numbers(12)) {
+    await node.advance(500);
+    const claim = await advanceUntil(node, space.claim(['item', key, m.int], { waitMs: 0 }));
+    t.truthy(claim, `key ${key}`);
+    await claim?.complete();
+  }
+});
+
 both('running jobs count towards a new total limit [7.14]', async (t, { space, node, spread }) => {
   await spread();
   await fill(space, 40);

@@ -166,21 +166,12 @@ test('a read of several tags sees each write many completely or not at all [3.2,
   await writing;
 });
 
-test('an unpinned take many takes from one partition, and only an empty list means that no more match [3.34]', async (t) => {
+test('a take many that does not wait gets the matches of all partitions [3.34]', async (t) => {
   const { space } = await startHouse(t);
   const tags = Array.from({ length: 40 }, (_, at) => `tag${at}`);
   await space.writeMany(tags.map((tag) => [tag, 1]));
-  const taken: string[] = [];
-  let batches = 0;
-  for (;;) {
-    const found = await space.takeMany([m.string, m.int], { waitMs: 0 });
-    if (found.length === 0) break;
-    batches += 1;
-    t.is(new Set(found.map((tuple) => metaOf(tuple)?.partition)).size, 1);
-    taken.push(...found.map(([tag]) => tag));
-  }
-  t.true(batches > 1);
-  t.deepEqual(taken.sort(), tags.sort());
+  const found = await space.takeMany([m.string, m.int], { waitMs: 0 });
+  t.deepEqual(found.map(([tag]) => tag).sort(), tags.sort());
 });
 
 test('an increment keeps id, age and lease, and gives a new revision [3.11]', async (t) => {

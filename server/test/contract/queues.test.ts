@@ -403,7 +403,7 @@ test('an increment cannot change the key of a tuple [7.6]', async (t) => {
   const { space } = await startHouse(t);
   await space.define('job', { key: 1 });
   await space.write(['job', 7, 1]);
-  t.like(await t.throwsAsync(space.increment(['job', m.int, 1], 1)), { reason: 'ROUTE_CHANGES' });
+  t.like(await t.throwsAsync(space.increment(['job', 7, 1], 1)), { reason: 'ROUTE_CHANGES' });
   t.is(await space.increment(['job', 7, m.int], 2), 2);
 });
 

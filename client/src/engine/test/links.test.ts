@@ -229,13 +229,14 @@ test('a slow answer still arrives', (t) => {
     if (call.name !== 'read') return undefined;
     world.clock.soon(() => busy.add(connection));
     world.clock.after(3_000, () => {
-      if (connection.isOpen) connection.deliver(reply(call.callId, 2, status(3, 'NOT_PINNED')));
+      if (connection.isOpen)
+        connection.deliver(reply(call.callId, 2, status(3, 'REQUEST_INVALID')));
     });
     return true;
   };
   const read = world.run(asking('read', 'a', { waitMs: 0 }));
   world.clock.advance(12_000);
-  t.is(read.reason, 'NOT_PINNED');
+  t.is(read.reason, 'REQUEST_INVALID');
   t.is(world.server.connections.length, 3);
 });
 

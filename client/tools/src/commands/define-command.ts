@@ -117,7 +117,7 @@ async function change(space: Space, tags: readonly Writable[], changes: Changes)
     throw new UsageError(
       `these tags have different definitions (${kept.map(definitionText).join('; ')}); to replace them with a shared one, add --reset and all its options`,
     );
-  await redefine(space, all, { ...changed(kept[0] ?? {}, changes), tags, version: 0 });
+  await redefine(space, all, { ...changed(kept[0] ?? {}, changes), tags });
 }
 
 function changed(present: Definition, changes: Changes): Definition {

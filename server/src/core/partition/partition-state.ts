@@ -173,7 +173,7 @@ export class PartitionState implements PartitionParts {
   }
 
   /**
-   * Does a slice of the work that the next entry needs, if this replica has missed its preparations (K1).
+   * Does a slice of the work that the next entry needs, if this replica has missed its preparations (G1).
    * Returns whether the entry can be applied now.
    */
   prepareFor(command: Command): boolean {

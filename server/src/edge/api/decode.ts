@@ -425,6 +425,10 @@ function itemsOf({ items, trace }: contract.WriteManyRequest): readonly Requeste
   const shared = traceOf(trace, '');
   return items.map((item, position) => {
     const path = `items[${position}].`;
+    if ((item.original === null) !== (items[0]?.original === null)) {
+      const message = 'a request cannot mix copies with other tuples; send them separately';
+      reject('REQUEST_INVALID', `${path}original`, message);
+    }
     if (item.original !== null) return copyOf(item, item.original, path);
     return tupleOf(item.tuple, item.lease, item.delay, path, shared);
   });

@@ -13,7 +13,7 @@ import { canonicalKeys, DefinitionsCall, defineCall, GetCall } from './kinds/def
 import { DirectTake, type Taking } from './kinds/direct-take.ts';
 import type { NodeSessions } from './kinds/node-sessions.ts';
 import { OfferedTake } from './kinds/offered-take.ts';
-import { ProcedureCall, type ProcedurePorts, type Steps, untilFailure } from './kinds/procedure.ts';
+import { type Calls, ProcedureCall, type ProcedurePorts, untilFailure } from './kinds/procedure.ts';
 import { ReaderCall } from './kinds/reader-call.ts';
 import { CountCall, ReadCall } from './kinds/reading.ts';
 import { AcknowledgeCall, type Acknowledged, HomeCall } from './kinds/session-calls.ts';
@@ -24,7 +24,7 @@ import { atomically, getInOnePartition, readAcross } from './procedures/atomic-r
 import { OwnTransaction } from './procedures/own-transaction.ts';
 import { createReader, listReaders, removeReader } from './procedures/readers.ts';
 import { deleteSchedule, setSchedule } from './procedures/schedules.ts';
-import { isSpread, settleSpreadWaits } from './procedures/spread-waits.ts';
+import { needsTransaction, settleSpreadWaits } from './procedures/spread-waits.ts';
 import { takeAcross } from './procedures/take-across.ts';
 import type {
   AcknowledgeRequest,
@@ -87,7 +87,7 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
       return new WatchClaimCall(ports, number, holders, claim);
     }
     case 'settle':
-      return request.items.some(({ outcome }) => isSpread(space, outcome))
+      return request.items.some(({ outcome }) => needsTransaction(space, outcome))
         ? run(making, settleSpreadWaits(ownTransaction(making), space, request))
         : changeCall(maker, number, { request, space, operation });
     case 'set-schedule':
@@ -153,7 +153,7 @@ interface Making {
   readonly space: RoutedSpace;
 }
 
-function run({ maker, number, space }: Making, steps: Steps): Call {
+function run({ maker, number, space }: Making, steps: Calls): Call {
   return new ProcedureCall(maker.ports, number, space.id, steps);
 }
 
@@ -172,7 +172,8 @@ function get(making: Making, request: GetRequest): Call | Failure {
   if (request.transaction === undefined && keys.length > 1) {
     const partitions = new Set(keys.map((key) => space.partitionOfKey(key)));
     if (partitions.size > 1) return run(making, atomically(ownTransaction(making), request));
-    if (!request.isPlain) return run(making, getInOnePartition(ownTransaction(making), request));
+    if (!request.failsOnConflict)
+      return run(making, getInOnePartition(ownTransaction(making), request));
   }
   if (request.transaction === undefined) return new GetCall(ports, number, space, keys);
   const slots = keys.slice(0, 1).map((key) => space.slotOfKey(key));
@@ -191,8 +192,9 @@ function read(making: Making, request: ReadRequest): Call | Failure {
     tuple === undefined ? target.partitions : space.holdersOfTuple(tuple, 'tuple_id');
   if (isFailure(partitions)) return partitions;
   const { order, cursor, returns } = request;
-  const isPlain = request.transaction === undefined && cursor === undefined && tuple === undefined;
-  if (isPlain && partitions.length > 1 && (max > 1 || order !== undefined))
+  const needsOneInstant =
+    request.transaction === undefined && cursor === undefined && tuple === undefined;
+  if (needsOneInstant && partitions.length > 1 && (max > 1 || order !== undefined))
     return run(making, readAcross(ownTransaction(making, request.waitMs), kept(request)));
   const fingerprint =
     cursor === undefined

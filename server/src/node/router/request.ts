@@ -144,7 +144,7 @@ export interface GetRequest {
   readonly tag: Uint8Array;
   readonly keys: readonly Uint8Array[];
   /** Set to fail with CONFLICT if the keys cannot be read at one instant without a transaction. */
-  readonly isPlain?: boolean;
+  readonly failsOnConflict?: boolean;
   readonly transaction?: RequestedTransaction | undefined;
 }
 

@@ -50,8 +50,8 @@ export function growthOfWrites(space: SpaceId, tuples: readonly NewTuple[]): Gro
 }
 
 /**
- * What the home checks before it asks other partitions. Each part uses up some of the rate, so the last one could
- * never pass. Only for a batch is the size known now.
+ * The growth of a whole transaction, which its home checks once. If each part checked the write rate, the earlier parts
+ * could use it up. The size is known only for a WriteMany.
  */
 export function growthOfParts({ space, parts, isBatch }: CommitChange): Growth {
   const actions = parts.flatMap(({ changes }) => changes.map(({ action }) => action));

@@ -1,5 +1,5 @@
 /**
- * Sets and lists definitions (protocol K1). It handles one call at a time, so each one is decided with the
+ * Sets and lists definitions (protocol G1). It handles one call at a time, so each one is decided with the
  * definitions that all earlier ones have left.
  */
 

@@ -1,5 +1,5 @@
 /**
- * Divides the total limit of a tag that has split among its partitions (protocol K4). In each round, it sends each one
+ * Divides the total limit of a tag that has split among its partitions (protocol G4). In each round, it sends each one
  * its share, and learns its usage. A share grows only by what the others have confirmed that they do not use, so the
  * sum never exceeds the limit. Nothing is logged: a new leader first asks all partitions.
  */
@@ -9,6 +9,7 @@ import type { Share, Usage } from '../../../schema/gen/coordination.ts';
 import { layoutOf } from '../../cluster/space-checks.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { noShare } from '../search/queues/queue.ts';
+import { divide, type Need } from './divide-limit.ts';
 
 /** While partitions have jobs, the shares are reconsidered this often, in ms. */
 const roundMs = 50;
@@ -16,9 +17,6 @@ const roundMs = 50;
 const roundMsMax = 1_000;
 /** How long a `define` can take, in ms. If the partitions still differ after that, it has failed. */
 const defineMsMax = 10_000;
-
-/** A partition without jobs can keep this much of an equal part unused, so that its next job need not wait. */
-const spareShare = 1 / 16;
 
 const units = ['atOnce', 'max'] as const;
 
@@ -31,6 +29,8 @@ interface Member {
   /** Its share in the last round, and the one that it should get. */
   share: Share;
   target: Share;
+  /** As in its last grant. */
+  isFinal: boolean;
   /** The most that it can be using. */
   bound: Share;
 }
@@ -72,8 +72,9 @@ export class Limiter {
     const total = this.#all.get(name) ?? newTotal(space, tag);
     this.#all.set(name, total);
     if (forRound === 0) {
-      total.isAsked = true;
       if (total.members.every(({ hasAnswered }) => hasAnswered)) this.#beginRound(total);
+      // That round only collects the present usage.
+      total.isAsked = true;
       this.#active.set(name, total);
       return;
     }
@@ -85,7 +86,10 @@ export class Limiter {
     const isSame =
       usage.leadership === member.usage?.leadership && usage.version === member.usage.version;
     const share = isSame ? member.share : noShare;
-    Object.assign(member, { usage, share, hasAnswered: true, bound: larger(usage.used, share) });
+    member.usage = usage;
+    member.share = share;
+    member.bound = larger(usage.used, share);
+    member.hasAnswered = true;
     // Takes wait meanwhile, so a share that can grow now does not wait for the next tick.
     if (total.members.every(({ hasAnswered }) => hasAnswered) && this.#canImprove(total))
       this.#beginRound(total);
@@ -97,7 +101,8 @@ export class Limiter {
       const { members, roundAtMs, isAsked } = total;
       const isComplete = members.every(({ hasAnswered }) => hasAnswered);
       if (nowMs < roundAtMs + (isComplete ? roundMs : roundMsMax)) continue;
-      const isIdle = isComplete && !isAsked && !members.some(lacksShare);
+      const isSettled = members.every((member) => hasTarget(member) && !lacksShare(member));
+      const isIdle = isComplete && !isAsked && isSettled;
       if (ports.map.wasDropped(total.space)) this.#all.delete(name);
       if (isIdle || !this.#all.has(name)) this.#active.delete(name);
       else {
@@ -110,8 +115,11 @@ export class Limiter {
   /** Whether another round would help a partition that lacks a share. */
   #canImprove(total: Total): boolean {
     const shares = total.members.some(lacksShare) ? this.#plan(total) : undefined;
-    return total.members.some(({ share }, at) =>
-      units.some((unit) => (shares?.[at] ?? share)[unit] !== share[unit]),
+    if (shares === undefined) return false;
+    return total.members.some(
+      (member, at) =>
+        units.some((unit) => shares[at]?.[unit] !== member.share[unit]) ||
+        (!member.isFinal && mustWait(member, total.members)),
     );
   }
 
@@ -120,17 +128,21 @@ export class Limiter {
     this.#followMap(total);
     const shares = this.#plan(total);
     this.#rounds += 1;
-    Object.assign(total, { round: this.#rounds, roundAtMs: nowMs, isAsked: false });
+    total.round = this.#rounds;
+    total.roundAtMs = nowMs;
+    total.isAsked = false;
     const { space, tag, round, members } = total;
     const limit = newestOf(members)?.total;
     const isLifted = limit !== undefined && limit.atOnce + limit.max === 0;
     for (const [at, member] of members.entries()) {
       const { usage, share: before } = member;
       const share = shares?.[at] ?? before;
-      Object.assign(member, { share, bound: larger(member.bound, share), hasAnswered: false });
-      const isFinal =
-        shares !== undefined && lacksShare(member) && (hasTarget(member) || isUsedUp(members));
-      // The next round takes that back.
+      member.share = share;
+      member.bound = larger(member.bound, share);
+      member.hasAnswered = false;
+      const isFinal = shares !== undefined && mustWait(member, members);
+      member.isFinal = isFinal;
+      // Another round must follow, to clear `isFinal`.
       total.isAsked ||= isFinal;
       const grant = {
         ...({ kind: 'grant', from, space, tag, leadership, round } as const),
@@ -165,9 +177,9 @@ export class Limiter {
     const differs = members.some(({ usage }) => usage?.version !== newest.version);
     total.differsSinceMs = differs ? (total.differsSinceMs ?? nowMs) : undefined;
     if (nowMs < (total.differsSinceMs ?? -Infinity) + defineMsMax) return undefined;
-    const shares = members.map(() => ({ ...noShare }));
+    const shares = members.map(() => noShare);
     for (const unit of units) {
-      const targets = targetsOf(total, unit, newest.total[unit]);
+      const targets = divide(newest.total[unit], needsOf(members, unit), total.turn);
       let free = newest.total[unit] - sumOf(members, ({ bound }) => bound[unit]);
       for (const [at, member] of members.entries()) {
         const target = targets[at] ?? 0;
@@ -176,29 +188,19 @@ export class Limiter {
         member.target = { ...member.target, [unit]: target };
         // After the limit was lowered, the bounds can exceed it. Then no job must take the place of one that ends.
         const kept = free < 0 ? 0 : member.bound[unit];
-        Object.assign(shares[at] ?? {}, { [unit]: Math.min(target, kept + more) });
+        shares[at] = { ...(shares[at] ?? noShare), [unit]: Math.min(target, kept + more) };
       }
     }
     return shares;
   }
 }
 
-/** The partitions with jobs get equal parts. The others keep a little more than they use, up to an equal part. */
-function targetsOf({ members, turn }: Total, unit: keyof Share, limit: number): number[] {
-  const busy = members.filter(({ usage }) => usage?.hasJobs);
-  const takers = busy.length > 0 ? busy : members;
-  const equal = Math.floor(limit / members.length);
-  const keeps = (member: Member): number =>
-    takers.includes(member)
-      ? 0
-      : Math.min(equal, (member.usage?.used[unit] ?? 0) + Math.floor(equal * spareShare));
-  const rest = limit - sumOf(members, keeps);
-  return members.map((member) => {
-    const place = takers.indexOf(member);
-    if (place < 0) return keeps(member);
-    const hasTurn = (place + turn) % takers.length < rest % takers.length;
-    return Math.floor(rest / takers.length) + Number(hasTurn);
-  });
+function needsOf(members: readonly Member[], unit: keyof Share): Need[] {
+  return members.map(({ usage }) => ({
+    used: usage?.used[unit] ?? 0,
+    jobs: usage?.jobs ?? 0,
+    demand: usage?.demand ?? 0,
+  }));
 }
 
 function lacksShare({ usage }: Member): boolean {
@@ -209,13 +211,13 @@ function hasTarget({ share, target }: Member): boolean {
   return units.every((unit) => share[unit] >= target[unit]);
 }
 
-/** Whether the partitions together have reached the concurrency or the rate. */
-function isUsedUp(members: readonly Member[]): boolean {
+/** Whether the concurrency or the rate has too little room for a member that lacks a share. */
+function mustWait(member: Member, members: readonly Member[]): boolean {
   const { total = noShare } = newestOf(members) ?? {};
-  return units.some(
-    (unit) =>
-      total[unit] > 0 && sumOf(members, ({ usage }) => usage?.used[unit] ?? 0) >= total[unit],
-  );
+  const demand = Math.max(1, member.usage?.demand ?? 0);
+  const unused = (unit: keyof Share): number =>
+    total[unit] - sumOf(members, ({ usage }) => usage?.used[unit] ?? 0);
+  return lacksShare(member) && units.some((unit) => total[unit] > 0 && unused(unit) < demand);
 }
 
 /** The answer with the highest version of the definition. */
@@ -239,5 +241,5 @@ function newTotal(space: SpaceId, tag: Value): Total {
 
 function newMember(partition: PartitionId): Member {
   const shares = { share: noShare, target: noShare, bound: noShare };
-  return { partition, usage: undefined, hasAnswered: false, ...shares };
+  return { partition, usage: undefined, hasAnswered: false, isFinal: false, ...shares };
 }

@@ -1,4 +1,4 @@
-/** Gets this partition's shares of total limits from their limiters, and reports how much it uses (protocol K4). */
+/** Gets this partition's shares of total limits from their limiters, and reports how much it uses (protocol G4). */
 import type { Grant, Usage } from '../../../schema/gen/coordination.ts';
 import { noLimit } from '../../partition/grid/definition.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
@@ -56,13 +56,15 @@ export class Shares {
     if (last && (grant.leadership - last.leadership || grant.round - last.round) < 0) return false;
     const isOwn =
       grant.forLeadership === leadership && grant.forVersion === queue.definition.version;
-    const { awaitsShare } = queue;
     queue.share = isOwn ? (grant.share ?? queue.definition.total) : noShare;
     queue.isShareFinal = isOwn && grant.isFinal;
-    // If its answer lacks nothing, the limiter may rest.
+    if (queue.demand > 0 && (queue.isShareFinal || queue.meetsDemand)) {
+      queue.demand = 0;
+      queues.rebuilt.add(grant.space);
+    }
+    // The limiter stops its rounds when no share is too small, so be ready to ask at once.
     this.#contacts.set(queue, { grant, askAtMs: queue.lacksShare ? nowMs + askAgainMs : 0 });
     queues.opened.add(queue);
-    if (awaitsShare && !queue.awaitsShare) queues.rebuilt.add(grant.space);
     return true;
   }
 
@@ -84,7 +86,8 @@ export class Shares {
       version,
       total,
       used: queue?.used ?? noShare,
-      hasJobs: queue?.hasJobs ?? false,
+      jobs: queue?.unblocked ?? 0,
+      demand: queue?.demand ?? 0,
       lacksShare: queue?.lacksShare ?? false,
       newestChild: state.family.newestChild,
     };

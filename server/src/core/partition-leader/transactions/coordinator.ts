@@ -249,8 +249,9 @@ export class Coordinator {
         bytes: bytes + verdict.freedBytes,
       };
       attempt.missing.push(...verdict.missing);
-      for (const [at, { position }] of attempt.batch ? asked.part.changes.entries() : [])
-        attempt.batch?.fill(verdict.batch?.ids[at] ?? 0, position, position + 1);
+      if (attempt.batch !== undefined)
+        for (const [at, { position }] of asked.part.changes.entries())
+          attempt.batch[position] = verdict.batch?.ids[at] ?? 0;
       if (attempt.open.size === 0) this.#allVoted(attempt);
     }
   }

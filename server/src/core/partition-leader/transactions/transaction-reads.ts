@@ -245,7 +245,6 @@ export class TransactionReads {
 
   #read(call: PendingRead, { query, states }: Read, plan: Plan): void {
     const { template, max, order } = query;
-    const hasStates = query.failed || untakenStates.some((state) => !states.includes(state));
     this.#search(call, plan, { ...query, states }, (search) => {
       const found = this.#first(query, [...search.rows(), ...changedMatches(plan, template)]);
       const tuples = this.#described(found);
@@ -253,7 +252,7 @@ export class TransactionReads {
       const set =
         found.length === max && order === undefined
           ? this.#tuplesOf(found)
-          : { ...matchesOf(template), hasStates };
+          : matchesIn(template, states, query.failed);
       this.#answer(call, set, {
         kind: 'found',
         tuples,
@@ -265,16 +264,17 @@ export class TransactionReads {
   #count(call: PendingRead, message: Count, plan: Plan): void {
     const { space, summed, states, failed } = message;
     const template = templateOf(message);
+    const set = matchesIn(template, states, failed);
     const count = plan.drafts.length === 0 ? knownCount(this.#context.state, message) : undefined;
     if (count !== undefined) {
-      this.#answer(call, matchesOf(template), { kind: 'counted', count });
+      this.#answer(call, set, { kind: 'counted', count });
       return;
     }
     const query = { space, template, summed, states, failed, max: Number.POSITIVE_INFINITY };
     this.#search(call, plan, query, (search) => {
       const own = changedMatches(plan, template).map(bytesOf);
       const sum = summed && search.sum(own);
-      this.#answer(call, matchesOf(template), {
+      this.#answer(call, set, {
         kind: 'counted',
         count: search.count + own.length,
         sum,
@@ -334,13 +334,16 @@ export class TransactionReads {
   #take(call: PendingRead, query: Query, plan: Plan): void {
     const { state, matcher, queues } = this.#context;
     const { space, template, order } = query;
-    const finder = new Finder(this.#context, olderThan(call.transaction.age));
+    const isAhead = olderThan(call.transaction.age);
+    const finder = new Finder(this.#context, isAhead);
+    const finderAfter = (found: readonly TupleId[]): Finder =>
+      new Finder(this.#context, isAhead, found.length === 0);
     const isUnchanged = (row: Row): boolean =>
       plan.draftOf(row) === undefined && canBeTaken(state, row);
     const free = order === undefined ? finder.free(query, isUnchanged) : undefined;
     if (free !== undefined) {
       this.#choose(call, query, plan, free.tuples, () =>
-        finder.free({ ...query, min: free.tuples.length + 1 }, isUnchanged),
+        finderAfter(free.tuples).free({ ...query, min: free.tuples.length + 1 }, isUnchanged),
       );
       return;
     }
@@ -356,7 +359,7 @@ export class TransactionReads {
         matcher.withKnown(template, rows, () => {
           const { tuples = [] } = finder.first(query, isUnchanged) ?? {};
           this.#choose(call, query, plan, tuples, () =>
-            finder.first({ ...query, min: tuples.length + 1 }, isUnchanged),
+            finderAfter(tuples).first({ ...query, min: tuples.length + 1 }, isUnchanged),
           );
         });
     });
@@ -579,4 +582,9 @@ function changedMatches(plan: Plan, template: Template): Draft[] {
 
 function bytesOf({ contents }: Draft): Uint8Array {
   return present(contents, 'a draft that is seen must have contents').bytes;
+}
+
+function matchesIn(template: Template, states: Read['states'], failed = false): ReadSet {
+  const hasStates = failed || untakenStates.some((state) => !states.includes(state));
+  return { ...matchesOf(template), hasStates };
 }

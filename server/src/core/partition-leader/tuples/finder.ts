@@ -34,9 +34,12 @@ const nothing: Found = { tuples: [], isEnough: false, hidden: 0, isPending: fals
 export class Finder {
   readonly #context: LeaderContext;
   readonly #isAhead: IsAhead;
+  /** False if the take has enough tuples, and only looks for more. */
+  readonly #needsShare: boolean;
 
   /** It passes over the tuples of the holds for which `isAhead` is true. */
-  constructor(context: LeaderContext, isAhead: IsAhead = () => false) {
+  constructor(context: LeaderContext, isAhead: IsAhead = () => false, needsShare = true) {
+    this.#needsShare = needsShare;
     this.#context = context;
     this.#isAhead = isAhead;
   }
@@ -88,8 +91,7 @@ export class Finder {
   first(query: Query, filter?: RowFilter): Found | undefined {
     const { queues, matcher } = this.#context;
     const plan = queues.plan(query.space, query.template);
-    const isPending =
-      plan?.queues.some(({ isBuilt, awaitsShare }) => !isBuilt || awaitsShare) ?? false;
+    const isPending = plan?.queues.some(({ isBuilt }) => !isBuilt) ?? false;
     // A partial queue admits only its oldest jobs, and the first one in the order can be any.
     if (isPending && query.order !== undefined) return { ...nothing, isPending };
     const found = this.#collect(query, matcher.walk(query), filter);
@@ -129,9 +131,17 @@ export class Finder {
       usesQueues ? [...locked, ...walk.reserved()].filter((row) => filter?.(row) ?? true) : locked,
       min - tuples.length,
     );
-    return hidden === undefined
-      ? undefined
-      : { tuples, isEnough, hidden, isPending: usesQueues && walk.isPending };
+    if (hidden === undefined) return undefined;
+    const isPending = (usesQueues && walk.isPending) || this.#demandsShare(query, tuples.length);
+    return { tuples, isEnough, hidden, isPending };
+  }
+
+  /** G4: whether a larger share of a total limit would give the take more jobs. If so, asks for it. */
+  #demandsShare({ space, template, min }: Query, found: number): boolean {
+    const { queues } = this.#context;
+    if (queues.shared.size === 0 || !this.#needsShare) return false;
+    const own = queues.plan(space, template)?.queues ?? [];
+    return own.filter((queue) => queue.demandShare(found, min)).length > 0;
   }
 
   /**

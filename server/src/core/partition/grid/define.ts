@@ -1,5 +1,5 @@
 /**
- * Applies a new definition (protocol K1). A new unique key needs an index of all tuples with the tag, which is
+ * Applies a new definition (protocol G1). A new unique key needs an index of all tuples with the tag, which is
  * too much work for one entry. So the leader first logs *preparations*, with which each replica indexes a slice.
  * They change no replicated state: a replica that has missed them does the rest before the last entry.
  */
@@ -26,9 +26,9 @@ export interface Conflict {
 }
 
 export type DefineOutcome =
-  /** K1: how far this replica has got with the index of a new unique key. */
+  /** G1: how far this replica has got with the index of a new unique key. */
   | { readonly kind: 'prepared'; readonly isComplete: boolean }
-  /** K1: a tuple contradicts the key. Replicas can find different ones. */
+  /** G1: a tuple contradicts the key. Replicas can find different ones. */
   | { readonly kind: 'conflict'; readonly conflict: Conflict }
   | { readonly kind: 'done' };
 
@@ -133,7 +133,7 @@ export function prepareDefine(state: DefineParts, command: DefineCommand): boole
   );
 }
 
-/** K1 `DEFINE`. The leader has compared the versions, and logs one definition at a time. */
+/** G1 `DEFINE`. The leader has compared the versions, and logs one definition at a time. */
 export function applyDefine(state: DefineParts, command: DefineCommand): DefineOutcome {
   const { space, definition, isPreparation } = command;
   let keys = definition.isUnique ? existingKeys(state, space, definition) : undefined;

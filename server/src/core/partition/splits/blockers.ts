@@ -18,8 +18,7 @@ export function isQuiet({
 export function definitionBlocker(definition: Definition | undefined): string | undefined {
   if (definition === undefined || definition.key.length === 0)
     return 'it has no key; define one, such as the field with the id of a job';
-  if (isLimit(definition.total))
-    return 'it has a total limit, which one partition must count; use limits for each key instead';
+  if (isLimit(definition.total)) return 'it has a total limit; use limits for each key instead';
   if (definition.forbidsSplit) return 'its definition has split: false';
   return undefined;
 }

@@ -76,7 +76,7 @@ export class Family implements TupleIds {
     );
   }
 
-  /** K4: the child of the first split between the keys of a tag. Undefined if there is none. */
+  /** G4: the child of the first split between the keys of a tag. Undefined if there is none. */
   limiterOf(space: SpaceId, tag: Value): PartitionId | undefined {
     const [first] = this.keyCutsOf(space, tag);
     return first && this.splits.find(({ cut }) => cut.keys === first)?.child;

@@ -36,7 +36,7 @@ export async function splitByHand(
   const isOwn = (split: Pick<Split, 'requestId'> | undefined): boolean =>
     split?.requestId === requestId;
   await catchUp(spaces);
-  let where = 'as an earlier attempt has asked';
+  let where = 'continued from an earlier attempt';
   if (![...map.splits, map.pendingSplit].some(isOwn)) {
     const { parent, cut, text } = await plan(request, cluster, spaces, statuses);
     where = text;

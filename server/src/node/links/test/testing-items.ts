@@ -646,7 +646,8 @@ export const betweenLeaders: Makers<BetweenLeaders> = {
     ...{ kind: 'usage', from: partition(prng), space: space(prng), tag: 'mail' },
     ...{ forLeadership: prng.uint32(), forRound: prng.uint32(), leadership: prng.uint32() },
     ...{ version: prng.uint32(), total: share(prng), used: share(prng) },
-    ...{ hasJobs: flag(prng), lacksShare: flag(prng), newestChild: partition(prng) },
+    ...{ jobs: prng.uint32(), demand: prng.uint32() },
+    ...{ lacksShare: flag(prng), newestChild: partition(prng) },
   }),
 };
 

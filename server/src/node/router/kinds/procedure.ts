@@ -10,18 +10,18 @@ import type { OwnTakePorts } from './sessionless-take.ts';
  * Work that consists of several calls. It yields the requests that can run at the same time, and continues with their
  * answers.
  */
-export type Steps<Result = Answer> = Generator<readonly Request[], Result, readonly Answer[]>;
+export type Calls<Result = Answer> = Generator<readonly Request[], Result, readonly Answer[]>;
 
-/** Steps that never see a failure: see `untilFailure`. */
+/** Like `Calls`, but it never sees a failure: see `untilFailure`. */
 export type Procedure<Result = Answer> = Generator<readonly Request[], Result, readonly Success[]>;
 
 /** Makes one call. */
-export function* step(request: Request): Steps {
+export function* perform(request: Request): Calls {
   const [answer] = yield [request];
   return answer as Answer;
 }
 
-/** Makes one call in a procedure. */
+/** Like `perform`, for a `Procedure`. */
 export function* ask(request: Request): Procedure<Success> {
   const [answer] = yield [request];
   return answer as Success;
@@ -31,7 +31,7 @@ export function* ask(request: Request): Procedure<Success> {
  * The first failure ends the procedure, but a conflict is the answer `nothing`. Clients retry, so each of its steps must
  * leave a valid state.
  */
-export function* untilFailure(procedure: Procedure): Steps {
+export function* untilFailure(procedure: Procedure): Calls {
   let next = procedure.next([]);
   while (!next.done) {
     const answers = yield next.value;
@@ -104,7 +104,7 @@ export class ProcedureCall implements Call {
   readonly query: { readonly space: SpaceId };
   readonly #ports: ProcedurePorts;
   readonly #number: CallId;
-  readonly #steps: Steps;
+  readonly #steps: Calls;
   /** The calls of the present step. */
   #calls: CallId[] = [];
   /** Their answers, once all have arrived. */
@@ -113,7 +113,7 @@ export class ProcedureCall implements Call {
   #refusal: Answer | undefined;
   #isOver = false;
 
-  constructor(ports: ProcedurePorts, number: CallId, space: SpaceId, steps: Steps) {
+  constructor(ports: ProcedurePorts, number: CallId, space: SpaceId, steps: Calls) {
     this.query = { space };
     this.#ports = ports;
     this.#number = number;

@@ -1,6 +1,6 @@
 /** Reads and counts the tuples of several partitions at one instant (protocol T8). */
 import { isFailure } from '../failure.ts';
-import { isConflict, type Steps, step } from '../kinds/procedure.ts';
+import { type Calls, isConflict, perform } from '../kinds/procedure.ts';
 import type { Answer, CountRequest, GetRequest, ReadRequest } from '../request.ts';
 import { type OwnTransaction, readsOf } from './own-transaction.ts';
 
@@ -9,42 +9,70 @@ export function* atomically(
   own: OwnTransaction,
   request: GetRequest | ReadRequest | CountRequest,
   isWanted: (answer: Answer) => boolean = () => true,
-): Steps {
+): Calls {
   for (; ; own.conflict()) {
-    const answer = yield* step({ ...request, space: own.space, transaction: own.attempt() });
+    const answer = yield* perform({ ...request, space: own.space, transaction: own.attempt() });
     if (isConflict(answer)) continue;
     if (isFailure(answer) || answer.kind === 'cancelled' || !isWanted(answer)) return answer;
-    const verdict = yield* step(own.validate(readsOf(answer)));
+    const verdict = yield* perform(own.validate(readsOf(answer)));
     if (verdict.kind === 'committed') return withoutReads(answer);
     if (!isConflict(verdict)) return verdict;
   }
 }
 
 /** One partition reads its keys at one instant by itself, unless intents keep preventing that. */
-export function* getInOnePartition(own: OwnTransaction, request: GetRequest): Steps {
-  const answer = yield* step({ ...request, space: own.space, isPlain: true });
+export function* getInOnePartition(own: OwnTransaction, request: GetRequest): Calls {
+  const answer = yield* perform({ ...request, space: own.space, failsOnConflict: true });
   return isConflict(answer) ? yield* atomically(own, request) : answer;
 }
 
+/**
+ * Waits until at least `min` tuples match, or the wait ends. Returns an answer only if the call must end with it. Each
+ * change repeats the search, and a count is much smaller than the tuples.
+ */
+export function* untilEnough(
+  own: OwnTransaction,
+  {
+    template,
+    states,
+    failed = false,
+    min,
+  }: Pick<ReadRequest, 'template' | 'states' | 'failed' | 'min'>,
+): Calls<Answer | undefined> {
+  const search = { kind: 'count', space: own.space, template, states, failed } as const;
+  while (min > 1 && own.waitMs > 0) {
+    const answer = yield* perform({ ...search, transaction: own.attempt() });
+    if (answer.kind === 'counted' && answer.count >= min) {
+      own.forget(readsOf(answer));
+      break;
+    }
+    const end = answer.kind === 'counted' ? yield* perform(own.watch(readsOf(answer))) : answer;
+    if (end.kind !== 'committed' && !isConflict(end)) return end;
+  }
+  return undefined;
+}
+
 /** A read of several tuples, or with an order. It can wait. */
-export function* readAcross(own: OwnTransaction, request: ReadRequest): Steps {
+export function* readAcross(own: OwnTransaction, request: ReadRequest): Calls {
   const isEnough = (answer: Answer): boolean =>
     answer.kind !== 'found' || answer.tuples.length >= request.min;
   const search = { ...request, min: 1, waitMs: 0 };
   // Semantics 3.27: the tuple that has ended the wait counts, even if it was taken at once.
   let woken: Answer | undefined;
   for (;;) {
+    const ended = yield* untilEnough(own, request);
+    if (ended !== undefined) return ended;
     const isLast = own.waitMs === 0 || woken !== undefined;
     const answer = yield* atomically(own, search, (each) => isLast || isEnough(each));
     if (isEnough(answer)) return answer;
     if (isLast) return woken ?? { kind: 'nothing' };
     if (request.min > 1) {
-      const end = yield* step(own.watch(readsOf(answer)));
+      const end = yield* perform(own.watch(readsOf(answer)));
       if (end.kind !== 'committed' && !isConflict(end)) return end;
     } else {
       own.forget(readsOf(answer));
       const waitMs = Math.max(1, own.waitMs);
-      woken = yield* step({ ...search, space: own.space, max: 1, order: undefined, waitMs });
+      woken = yield* perform({ ...search, space: own.space, max: 1, order: undefined, waitMs });
       if (woken.kind !== 'found') return woken;
     }
   }

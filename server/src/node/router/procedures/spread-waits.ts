@@ -1,13 +1,13 @@
 /** Lets a job wait for several tuples that are in several partitions (protocol A5). */
-import { errorRow, manyMax } from '@tuplet/proto';
+import { manyMax } from '@tuplet/proto';
+import { assert } from '../../../base/assert.ts';
 import { jobReasons } from '../../../core/partition/jobs/reasons.ts';
 import { untakenStates } from '../../../core/partition/store/rows.ts';
 import { toByteString } from '../../../schema/fields.ts';
 import type { ReadId, Step } from '../../../schema/gen/log.ts';
 import { type Failure, isFailure } from '../failure.ts';
-import { isConflict, type Steps, step } from '../kinds/procedure.ts';
+import { type Calls, isConflict, perform } from '../kinds/procedure.ts';
 import {
-  type Answer,
   commitOf,
   type RequestedChange,
   type RequestedWait,
@@ -19,6 +19,10 @@ import { type OwnTransaction, readsOf } from './own-transaction.ts';
 
 type TupleWait = RequestedWait & { readonly template: Uint8Array };
 
+const tooLargeReasons = new Set(['TUPLE_TOO_LARGE', 'REQUEST_TOO_LARGE']);
+/** The claim has ended, was stopped or has the step already. Settling it then does the right thing. */
+const claimReasons = new Set(['CLAIM_LOST', 'TUPLE_STOPPED', 'STEP_CHANGED']);
+
 /** What the takes of a transaction have found. */
 interface Matches {
   readonly tuples: readonly Uint8Array[];
@@ -29,7 +33,10 @@ interface Matches {
 }
 
 /** Whether no single partition can decide when a wait has enough matches. */
-export function isSpread(space: RoutedSpace, outcome: SettleItem['outcome']): outcome is TupleWait {
+export function needsTransaction(
+  space: RoutedSpace,
+  outcome: SettleItem['outcome'],
+): outcome is TupleWait {
   if (outcome.kind !== 'wait' || outcome.count <= 1 || outcome.isSpread) return false;
   const target = outcome.template && space.target(outcome.template, 'wait.template');
   return target !== undefined && !isFailure(target) && target.partitions.length > 1;
@@ -40,16 +47,16 @@ export function* settleSpreadWaits(
   own: OwnTransaction,
   space: RoutedSpace,
   request: SettleRequest,
-): Steps {
+): Calls {
   const items: SettleItem[] = [];
   for (const item of request.items) {
-    const outcome = isSpread(space, item.outcome)
+    const outcome = needsTransaction(space, item.outcome)
       ? yield* tryWait(own, item, item.outcome)
       : item.outcome;
     if (outcome.kind === undefined) return outcome;
     items.push({ ...item, outcome });
   }
-  return yield* step({ ...request, space: own.space, items });
+  return yield* perform({ ...request, space: own.space, items });
 }
 
 /** Stores the matches as the step of the wait, if there are enough. Returns how the claim must end. */
@@ -57,7 +64,7 @@ function* tryWait(
   own: OwnTransaction,
   { tuple, revision }: SettleItem,
   wait: TupleWait,
-): Steps<SettleItem['outcome'] | Failure> {
+): Calls<SettleItem['outcome'] | Failure> {
   const { name, count } = wait;
   const reason = jobReasons.matchesTooLarge(name);
   const tooLarge = { kind: 'fail', reason, retryMs: 0, isFinal: true } as const;
@@ -74,11 +81,10 @@ function* tryWait(
     const stored = { template: toByteString(wait.template), count };
     const result: Step = { kind: 'step', name, result: undefined, tuples, wait: stored };
     const claim = { kind: 'claim', claim: { tuple, revision }, step: result } as const;
-    const answer = yield* step(commitOf(own.space, own.attempt([claim, ...takes])));
+    const answer = yield* perform(commitOf(own.space, own.attempt([claim, ...takes])));
     if (isConflict(answer)) continue;
-    if (isFailure(answer) && errorRow(answer.reason).retryable) return answer;
-    if (isTooLarge(answer)) return tooLarge;
-    // If the claim has ended, was stopped or has the step already, settling it does the right thing.
+    if (isFailure(answer) && tooLargeReasons.has(answer.reason)) return tooLarge;
+    if (isFailure(answer) && !claimReasons.has(answer.reason)) return answer;
     return { ...wait, isSpread: true, reads: [] };
   }
 }
@@ -86,7 +92,7 @@ function* tryWait(
 function* takeMatches(
   own: OwnTransaction,
   { template, count }: TupleWait,
-): Steps<Matches | Failure> {
+): Calls<Matches | Failure> {
   const matches = {
     tuples: [] as Uint8Array[],
     takes: [] as RequestedChange[],
@@ -96,16 +102,16 @@ function* takeMatches(
   for (;;) {
     const max = Math.min(manyMax, count - matches.tuples.length);
     const transaction = own.attempt([...matches.takes]);
-    const answer = yield* step({ kind: 'read', ...search, max, takes: true, transaction });
-    if (answer.kind !== 'found') return answer as Failure;
+    const answer = yield* perform({ kind: 'read', ...search, max, takes: true, transaction });
+    if (isFailure(answer)) {
+      own.forget(matches.reads);
+      return answer;
+    }
+    assert(answer.kind === 'found', 'the read of a transaction must answer with its matches');
     matches.tuples.push(...answer.tuples.map(({ bytes }) => bytes));
     matches.takes.push({ kind: 'take', reads: readsOf(answer) });
     matches.reads.push(...readsOf(answer));
     if (answer.tuples.length < max || matches.tuples.length === count)
       return { ...matches, isCut: answer.isCut === true };
   }
-}
-
-function isTooLarge(answer: Answer): boolean {
-  return isFailure(answer) && ['TUPLE_TOO_LARGE', 'REQUEST_TOO_LARGE'].includes(answer.reason);
 }

@@ -1,4 +1,4 @@
-/** Takes several tuples from several partitions, all or none (protocol T12). */
+/** Takes several tuples from several partitions, so that the caller gets all or none (protocol T12). */
 
 import { errorRow } from '@tuplet/proto';
 import type { PartitionId } from '../../../base/ids.ts';
@@ -6,25 +6,30 @@ import { untakenStates } from '../../../core/partition/store/rows.ts';
 import type { ReadId } from '../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import { type Failure, isFailure } from '../failure.ts';
-import { isConflict, type Steps, step } from '../kinds/procedure.ts';
+import { type Calls, isConflict, perform } from '../kinds/procedure.ts';
 import type { Answer, TakeRequest } from '../request.ts';
+import { untilEnough } from './atomic-reads.ts';
 import { type OwnTransaction, readsOf } from './own-transaction.ts';
 
 /** A transaction chooses and holds the tuples. Then each partition hands its own over, as for any take. */
-export function* takeAcross(own: OwnTransaction, request: TakeRequest): Steps {
+export function* takeAcross(own: OwnTransaction, request: TakeRequest): Calls {
   const { template, max, min, order } = request;
   const search = { space: own.space, template, max, min: 1, waitMs: 0, order, takes: true };
   for (;;) {
+    const ended = yield* untilEnough(own, { template, states: ['ready'], min });
+    if (ended !== undefined) return ended;
     const isLast = own.waitMs === 0;
     const transaction = own.attempt();
-    const chosen = yield* step({ kind: 'read', ...search, states: untakenStates, transaction });
+    const chosen = yield* perform({ kind: 'read', ...search, states: untakenStates, transaction });
     if (chosen.kind !== 'found') {
       if (!isConflict(chosen)) return chosen;
     } else if (chosen.tuples.length >= min || chosen.isCut) {
       const answer = yield* handOver(own, request, chosen.tuples, readsOf(chosen));
       if (answer !== undefined && !isConflict(answer)) return answer;
     } else {
-      const end = yield* step(isLast ? own.validate(readsOf(chosen)) : own.watch(readsOf(chosen)));
+      const end = yield* perform(
+        isLast ? own.validate(readsOf(chosen)) : own.watch(readsOf(chosen)),
+      );
       if (end.kind !== 'committed' && !isConflict(end)) return end;
       if (!isLast) continue;
       if (end.kind === 'committed') return { kind: 'nothing' };
@@ -39,12 +44,12 @@ function* handOver(
   request: TakeRequest,
   chosen: readonly StoredTuple[],
   reads: readonly ReadId[],
-): Steps<Answer | undefined> {
+): Calls<Answer | undefined> {
   const holds = reads.filter(({ taken }) => taken > 0);
   const min = Math.min(request.min, chosen.length);
   own.forget(reads.filter(({ taken }) => taken === 0));
   if (min > 1 && holds.length > 1) {
-    const kept = yield* step({ ...own.validate(holds), keepsHolds: true });
+    const kept = yield* perform({ ...own.validate(holds), keepsHolds: true });
     if (kept.kind !== 'committed') {
       own.forget(holds);
       return kept;
@@ -63,14 +68,14 @@ function* handOver(
   const failures = answers.filter(isFailure);
   const isInDoubt = failures.some(({ reason }) => !errorRow(reason).definite);
   if (!isInDoubt && tuples.length === 0) return answers.find(({ kind }) => kind !== 'nothing');
-  if (isInDoubt || tuples.length < min) return handedInPart;
+  if (failures.length > 0 || tuples.length < min) return handedInPart;
   const places = new Map(chosen.map(({ id }, place) => [id, place]));
   const placeOf = ({ id }: StoredTuple): number => places.get(id) ?? chosen.length;
   tuples.sort((one, other) => placeOf(one) - placeOf(other));
   return { kind: 'found', tuples, delivery: undefined };
 }
 
-/** K3. */
+/** The client returns such a take (K3). */
 const handedInPart: Failure = {
   reason: 'OUTCOME_UNKNOWN',
   message: 'the take may have got some of its tuples; return it, and take again',

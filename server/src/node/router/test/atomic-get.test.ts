@@ -21,9 +21,11 @@ test('T8: a get of keys in two partitions is answered only when both have confir
     const missing = message.kind === 'get' ? [...message.keys.keys()] : [];
     bench.reply(message, to, { kind: 'found', tuples: [], missing, read });
   }
+  bench.clock.turn();
   t.deepEqual(answers, []);
   const validations = bench.sent().filter(({ message }) => message.kind === 'validate');
   t.deepEqual(new Set(validations.map(({ to }) => to)), new Set([parent, child]));
   for (const { to, message } of validations) bench.reply(message, to, { kind: 'done' });
+  bench.clock.turn();
   t.like(answers, [{ kind: 'found' }]);
 });

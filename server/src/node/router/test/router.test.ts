@@ -17,7 +17,13 @@ import type { Answer as LeaderAnswer, ToLeader } from '../../../schema/gen/coord
 import type { Original, ReadId, SessionOperation } from '../../../schema/gen/log.ts';
 import { leadershipAfter } from '../call.ts';
 import { SessionOwner } from '../kinds/session-owner.ts';
-import { type Answer, commitOf, type Request, transactionOf } from '../request.ts';
+import {
+  type Answer,
+  commitOf,
+  type Request,
+  type TakeRequest,
+  transactionOf,
+} from '../request.ts';
 import { Account } from '../user-account.ts';
 
 const jobs = { name: 'jobs' };
@@ -49,7 +55,7 @@ function read(options: Partial<Extract<Request, { kind: 'read' }>> = {}): Reques
   };
 }
 
-function takeOf(operation: SessionOperation, template: Uint8Array): Request {
+function takeOf(operation: SessionOperation, template: Uint8Array): TakeRequest {
   return { kind: 'take', space: jobs, operation, template, max: 1, min: 1, waitMs: 1_000 };
 }
 
@@ -451,7 +457,7 @@ function answerSteps(
       const answer = answerOf(to as PartitionId, message);
       if (answer !== undefined) bench.reply(message, to, answer);
     }
-    bench.clock.advance(0);
+    bench.clock.turn();
   }
   return [...kinds];
 }
@@ -496,10 +502,10 @@ test('read many never returns an incomplete list if it is cancelled or its node 
   for (const { to, message } of bench.sent())
     if (to > 1) bench.reply(message, to, { kind: 'found', tuples: [stored(to, 1, tuple(1))] });
   bench.router.cancel(calls[0].number);
-  bench.clock.advance(0);
+  bench.clock.turn();
   t.deepEqual(calls[0].answers, [{ kind: 'cancelled' }]);
   bench.router.drain();
-  bench.clock.advance(0);
+  bench.clock.turn();
   t.is(reasonOf(calls[1].answers[0]), 'SHUTTING_DOWN');
 });
 
@@ -522,7 +528,7 @@ test('an unpinned read of many does not time out with answers from before its ti
   bench.clock.advance(1_000);
   for (const { to, message } of early)
     bench.reply(message, to, { kind: 'found', tuples: [], read: readIn(to as PartitionId) });
-  bench.clock.advance(0);
+  bench.clock.turn();
   t.deepEqual(answers, []);
   bench.clock.advance(1);
   answerSteps(bench, (_, message) =>
@@ -539,7 +545,7 @@ test('a read fails if the tuples of several partitions do not fit in one answer 
     const tuples = [1, 2].map((counter) => stored(to, counter, tuple(large, counter)));
     bench.reply(message, to, { kind: 'found', tuples });
   }
-  bench.clock.advance(0);
+  bench.clock.turn();
   t.is(reasonOf(answers[0]), 'REQUEST_TOO_LARGE');
 });
 
@@ -559,6 +565,46 @@ test('T8: a count begins again if one partition has changed since its answer [3.
     return { kind: 'rejected', reason: 'CONFLICT', message: 'changed' };
   });
   t.deepEqual(answers, [{ kind: 'counted', count: 8 }]);
+});
+
+test('T8: a read that waits for several tuples only counts until there are enough [3.6]', (t) => {
+  const bench = new RouterBench();
+  bench.call(read({ template: template(any, any), min: 10, max: 10 }));
+  const kinds = answerSteps(bench, (to, { kind }) =>
+    kind === 'count' ? { kind: 'counted', count: 2, read: readIn(to) } : undefined,
+  );
+  t.deepEqual(kinds, ['count', 'validate']);
+});
+
+test('T12: a take is returned if one of its partitions fails [3.31]', (t) => {
+  const bench = new RouterBench();
+  const take = { ...takeOf(operation(), template(any, any)), max: 4, waitMs: 0 };
+  const { answers } = bench.call(take);
+  answerSteps(bench, (to, { kind }) => {
+    const tuples = [stored(to, 1, tuple('job', to))];
+    if (kind === 'read') return { kind: 'found', tuples, read: { ...readIn(to), taken: 1 } };
+    if (kind !== 'take') return undefined;
+    if (to > 1) return { kind: 'result', result: { kind: 'handed', tuples } };
+    return { kind: 'rejected', reason: 'OVERLOADED', message: 'busy' };
+  });
+  t.is(reasonOf(answers[0]), 'OUTCOME_UNKNOWN');
+});
+
+test('A5: a wait in several partitions fails if its step has no room [10.4]', (t) => {
+  const bench = new RouterBench();
+  const wait = { name: 'parts', template: template(any, any), count: 4, timeoutMs: 1_000 };
+  const outcome = { kind: 'wait', untilMs: undefined, ...wait } as const;
+  const items = [{ tuple: idIn(1 as PartitionId, 9) as TupleId, revision: 5 as LogIndex, outcome }];
+  const settle = { kind: 'settle', space: jobs, operation: operation(), many: false } as const;
+  const { answers } = bench.call({ ...settle, items });
+  answerSteps(bench, (to, message) => {
+    const tuples = [stored(to, 1, tuple('job', to))];
+    if (message.kind === 'read')
+      return { kind: 'found', tuples, read: { ...readIn(to), taken: 1 } };
+    if (message.kind !== 'mutate' || message.change.kind !== 'commit') return undefined;
+    return { kind: 'rejected', reason: 'MEMORY_FULL', message: 'full' };
+  });
+  t.is(reasonOf(answers[0]), 'MEMORY_FULL');
 });
 
 test('a cancelled read is answered at once, and its waiters are removed [3.22]', (t) => {

@@ -16,7 +16,7 @@ type WalkContext = Pick<QueueContext, 'state' | 'matcher'> & { readonly queues: 
 /** Works like `Walk`, but the caller must reserve each job before it asks for the next one. */
 export class QueueWalk {
   isOver = false;
-  /** Whether a queue or an index is still being built, or waits for its share, so that the walk may have missed jobs. */
+  /** Whether a queue or an index is still being built, so that the walk may have missed jobs. */
   isPending = false;
   readonly #context: WalkContext;
   readonly #query: Query;
@@ -80,7 +80,7 @@ export class QueueWalk {
     let own = queues.findIndex(queue, template, this.#rank);
     while (!this.#hasGivenUp) {
       const isPartial = !queue.isBuilt || (own !== undefined && own.unread !== noRow);
-      this.isPending ||= isPartial || queue.awaitsShare;
+      this.isPending ||= isPartial;
       // The older jobs come first in a partial queue, which is only wrong if they have priorities.
       if (isPartial && queue.definition.priority !== undefined) return noRow;
       const row = queue.next(own?.index ?? queue.all);

@@ -109,10 +109,12 @@ export class Queue {
   readonly handed: Map<TupleId, number> = new Map();
   /** The last timestamp at which a take has left no job that could run. */
   emptiedAtMs = 0;
-  /** K4: this partition's part of the total limit. Undefined if it has all of it. */
+  /** G4: this partition's part of the total limit. Undefined if it has all of it. */
   share: Share | undefined;
   /** Whether the limiter has said that the share cannot grow now. */
   isShareFinal = false;
+  /** The most jobs that one take needs at once, of the takes that wait for a larger share. 0: none waits. */
+  demand = 0;
   readonly #host: QueueHost;
   readonly #weights: ReadonlyMap<string, number>;
   /** By hash. Has only keys with jobs. */
@@ -147,19 +149,26 @@ export class Queue {
     return this.#unblocked > 0 && this.#totalRoom() > 0;
   }
 
-  /** Whether a job could begin without the total limit. */
-  get hasJobs(): boolean {
-    return this.#unblocked > 0;
+  /** How many jobs could begin without the total limit. */
+  get unblocked(): number {
+    return this.#unblocked;
   }
 
-  /** Whether its share keeps a job waiting. */
+  /** Whether its share keeps a job or a take waiting. */
   get lacksShare(): boolean {
-    return this.share !== undefined && this.hasJobs && this.#totalRoom() <= 0;
+    return this.demand > 0 || this.#isLimitedTo(0);
   }
 
-  /** Whether "no job can run" is no answer yet, because the share may be about to grow. */
-  get awaitsShare(): boolean {
-    return !this.isShareFinal && this.lacksShare;
+  /** For a take that has found too few jobs. Returns true if it must wait for the limiter before it answers "nothing". */
+  demandShare(found: number, min: number): boolean {
+    if (this.isShareFinal || !this.#isLimitedTo(found)) return false;
+    this.demand = Math.max(this.demand, min);
+    return true;
+  }
+
+  /** Whether its share has room for its demand. */
+  get meetsDemand(): boolean {
+    return this.#totalRoom() >= this.demand;
   }
 
   /** How much of the total limit it uses. */
@@ -320,6 +329,10 @@ export class Queue {
   /** `noRow` unless the keys are ordered. */
   #oldestOf(key: Key): Row {
     return this.definition.isOrdered ? this.all.firstOf(key) : noRow;
+  }
+
+  #isLimitedTo(jobs: number): boolean {
+    return this.share !== undefined && this.#unblocked > jobs && this.#totalRoom() <= jobs;
   }
 
   #totalRoom(): number {

@@ -63,7 +63,7 @@ export class Queues implements RowObserver {
   openings = 0;
   /** The spaces in which a queue was built, replaced or closed. All their takes must look again. */
   readonly rebuilt: Set<SpaceId> = new Set();
-  /** K4: the queues whose total limit is divided among partitions. */
+  /** G4: the queues whose total limit is divided among partitions. */
   readonly shared: Set<Queue> = new Set();
   readonly #context: QueueContext;
   readonly #host: QueueHost;
