@@ -135,6 +135,15 @@ export const transactionMutants: readonly Mutant[] = [
     ),
     world: 'partition',
   },
+  {
+    ...one(
+      'T10: a wounded transaction prepares again before its intents have ended',
+      coordinator,
+      'retryWhenDelivered(sent, prepared?.partitions ?? [])',
+      'retryWhenDelivered(sent, [])',
+    ),
+    test: `${leader}/transactions/test/transactions.test.js`,
+  },
   one(
     'T11: a conflict leads to no hold',
     `${leader}/context/holds.js`,

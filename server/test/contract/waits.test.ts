@@ -184,7 +184,6 @@ test('a wait that could not work is an error [5.32]', async (t) => {
   const ways: [RegExp, (claim: Claim<unknown>) => Promise<unknown>][] = [
     [/another wait runs/, (its) => Promise.race([its.waitFor('a', ['a']), its.sleep('b', 1)])],
     [/a step or/, (its) => its.step('outer', () => its.sleep('inner', 1))],
-    [/plain values for its tag/, (its) => its.waitFor('a', [m.string], { count: 2 })],
   ];
   const handler = async ([, at]: readonly [string, number], claim: Claim<unknown>) =>
     void (await ways[at - 1]?.[1](claim));

@@ -344,17 +344,20 @@ export class Coordinator {
     this.#changes.settle(attempt.sent, outcome);
   }
 
+  /** T10: the old intents must end first. Otherwise an older call would wake up to new ones, and wound them forever. */
   #retry(attempt: Attempt): void {
-    this.#abort(attempt);
-    this.#changes.retry(attempt.sent);
+    const { sent, prepared } = attempt;
+    this.#abort(attempt, () => this.#changes.retryWhenDelivered(sent, prepared?.partitions ?? []));
+    if (prepared === undefined) this.#changes.retry(sent);
   }
 
-  #abort(attempt: Attempt): void {
+  /** Calls `logged` when the entry is applied, if the attempt needs one. */
+  #abort(attempt: Attempt, logged = (): void => undefined): void {
     const { prepared } = attempt;
     this.#stopAsking(attempt);
     if (prepared === undefined) return;
     this.#open.delete(prepared.attempt.counter);
-    this.#context.propose(prepared, () => undefined);
+    this.#context.propose(prepared, logged);
   }
 
   #stopAsking(attempt: Attempt): void {

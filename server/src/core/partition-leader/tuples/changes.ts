@@ -84,6 +84,12 @@ export class Changes {
     this.#context.awake.push(() => this.#decide(sent));
   }
 
+  /** Like `retry`, but first waits until these partitions have applied what the outbox has for them now. */
+  retryWhenDelivered(sent: SentChange, partitions: readonly PartitionId[]): void {
+    if (!this.#outboxMessages.whenAllDelivered(() => this.retry(sent), partitions))
+      this.retry(sent);
+  }
+
   /**
    * Waits until a client no longer has a tuple. Rejects the change if that takes too long. For a tuple of another
    * partition, it only pauses.

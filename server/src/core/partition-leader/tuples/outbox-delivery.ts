@@ -70,11 +70,11 @@ export class OutboxMessages {
   }
 
   /** Like `whenDelivered`, for all messages that are in the outbox now. */
-  whenAllDelivered(done: () => void): boolean {
-    const { outbox } = this.#context.state;
-    const last = outbox
-      .receivers()
-      .map((partition) => ({ partition, number: this.#lastTo(partition) }));
+  whenAllDelivered(
+    done: () => void,
+    receivers: readonly PartitionId[] = this.#context.state.outbox.receivers(),
+  ): boolean {
+    const last = receivers.map((partition) => ({ partition, number: this.#lastTo(partition) }));
     return this.whenDelivered(last, done);
   }
 

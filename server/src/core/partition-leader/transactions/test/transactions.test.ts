@@ -301,6 +301,30 @@ test('T10: of two transactions that each have what the other one needs, the olde
   t.deepEqual(balances(here, there), [20, 20]);
 });
 
+test('T10: a wounded transaction cannot keep an older take waiting by preparing again [15.3]', (t) => {
+  const [here, there] = newPair();
+  commit(here, 20, part(here, [setting(1)]), part(there, [writing(newTuple('clamp', 1))]));
+  send(here, there);
+  const transaction = { age: 10, conflicts: 0, changes: [], takes: true };
+  const search = {
+    query: query(template('clamp', any)),
+    states: ['ready'],
+    waitEnded: true,
+  } as const;
+  there.receive(1, { kind: 'read', call: 900, ...search, transaction });
+  there.settle();
+  // Each wound arrives before the vote, as it does if a third partition is slower.
+  for (let round = 0; round < 4; round += 1) {
+    for (const { message } of there.between.splice(0))
+      if (message.kind !== 'vote') here.receiveLeader(message);
+    here.settle();
+    send(here, there);
+  }
+  t.is(there.take('found').length, 1);
+  pass(2_000, here, there);
+  t.deepEqual(answers(here), ['20 committed']);
+});
+
 test('T10: a newer transaction waits for an intent, and does not wound it [15.3]', (t) => {
   const [here, there] = prepared();
   commit(there, 20, part(there, [setting(20)]));
