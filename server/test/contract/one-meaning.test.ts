@@ -20,8 +20,12 @@ function both(title: string, run: (t: ExecutionContext, bed: Bed) => Promise<voi
       const house = await startHouse(t, { partitions: 1 });
       await house.space.define('item', { key: 1, unique: true, priority: 2 });
       const spread = async (): Promise<void> => {
+        // A split can wait for a message that is resent after a pause.
         for (const _ of numbers(isSplit ? 3 : 0))
-          await house.client.admin.splitPartition({ space: 'jobs', tag: 'item' });
+          await advanceUntil(
+            house.node,
+            house.client.admin.splitPartition({ space: 'jobs', tag: 'item' }),
+          );
       };
       await run(t, { ...house, spread });
     });

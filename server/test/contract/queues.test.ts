@@ -167,10 +167,17 @@ test('higher priorities run first, also inside a record, and a job without one h
 test('a worker that already waits gets the most urgent job of a batch [7.11]', async (t) => {
   const { space } = await startHouse(t);
   await space.define('job', { priority: 1 });
-  const waiting = space.take(['job', m.int]);
-  await space.count();
-  await space.writeMany([1, 3, 2].map((rank) => ['job', rank]));
-  t.deepEqual(await waiting, ['job', 3]);
+  for (const [tag, options] of [
+    ['job', {}],
+    ['bid', { orderBy: 1, descending: true }],
+  ] as const) {
+    await space.takeIfExists([tag, m.int]);
+    const waiting = space.take([tag, m.int], options);
+    // This call reaches the same partition after the take.
+    await space.count([tag, m.int]);
+    await space.writeMany([1, 3, 2].map((rank) => [tag, rank]));
+    t.deepEqual(await waiting, [tag, 3]);
+  }
 });
 
 test('keys take turns by their weights, and a new key does not wait for a backlog [7.11]', async (t) => {

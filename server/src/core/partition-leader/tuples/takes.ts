@@ -414,7 +414,11 @@ export class Takes {
    * entry is applied. The take must be direct and need only one tuple, and no older match may be in
    * flight.
    */
-  receiver(space: SpaceId, { bytes, slot, delayMs, original }: NewTuple): Waiter | undefined {
+  receiver(
+    space: SpaceId,
+    { bytes, slot, delayMs, original }: NewTuple,
+    isAlone: boolean,
+  ): Waiter | undefined {
     // The tuple may not be ready when it is written.
     if (delayMs !== undefined || original !== undefined) return undefined;
     const { queues, isDefining } = this.#context;
@@ -422,6 +426,9 @@ export class Takes {
     const waiter = this.#line.first(space, bytes, this.#offsets.scan(bytes));
     if (waiter?.isDirect !== true || waiter.query.min > 1 || this.#awake.has(waiter))
       return undefined;
+    // A later tuple of the entry may be the better one.
+    const { order, template } = waiter.query;
+    if (!isAlone && (order || template.ranked || queues.plan(space, template))) return undefined;
     // It may also match an older tuple in flight, and must get the oldest match.
     if (this.#writes[slot] !== 0) return undefined;
     this.#enter(waiter, 'logged');
@@ -513,8 +520,17 @@ export class Takes {
     this.#enter(waiter, 'waiting');
     waiter.lacking = waiter.query.min - found.tuples.length;
     // A queue that is still being built may have the most urgent job.
-    if (!found.isPending) this.#pass(waiter);
+    if (!found.isPending && !this.#awaitsHold(waiter, found.hidden)) this.#pass(waiter);
     this.#sayEmpty(waiter, found);
+  }
+
+  /** C6: a match that a read holds may be the best one. Otherwise a count could make takes ignore priorities. */
+  #awaitsHold(waiter: Waiter, hidden: TupleId | 0): boolean {
+    const { state, holds, blocked } = this.#context;
+    if (hidden === 0 || waiter.isDirect || waiter.hasPassed) return false;
+    const hold = holds.onTuple(state.tuples.rowOf(hidden), ({ serial }) => serial < waiter.serial);
+    if (hold !== undefined) blocked.wait(hold, Number.POSITIVE_INFINITY, () => this.#wake(waiter));
+    return hold !== undefined;
   }
 
   /**
