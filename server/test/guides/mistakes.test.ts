@@ -52,9 +52,9 @@ const mistakes: { readonly [mistake: string]: Mistake } = {
     code: `await client.space<Jobs>('default').take(['done', t.int]);`,
     compiler: /"match the other fields too, or end with t.rest"/,
   },
-  'an unpinned template in increment': {
+  'an increment without a plain tag': {
     code: `await space.increment([t.string, t.int], 1);`,
-    error: /increment: .*plain values for its tag/,
+    error: /increment: .*plain values for the tag/,
   },
   'a call of the space in a transaction': {
     code: `await space.transact(async () => { await space.write(['job', 2]); });`,

@@ -235,5 +235,5 @@ test('only an administrator can write a copy [3.38]', async (t) => {
   await admin.admin.createSpace('shop');
   const space = (await client(await user('ann', ['read', 'write', 'take']))).space('shop');
   const denied = { reason: 'PERMISSION_DENIED' };
-  t.like((await space.copies.write([{ tuple: ['job'], original: {} }]))[0], { error: denied });
+  t.like((await space.copies.write([{ tuple: ['job'], original: {} }]))[0], denied);
 });
