@@ -463,6 +463,7 @@ export class SessionHome {
       const asked = this.#touching.get(key) ?? epoch;
       this.#touching.delete(key);
       const isOpen = outcome.kind === 'session' && outcome.open;
+      if (isOpen) this.#served.get(session)?.add(partition);
       ports.sendLeader(partition, { kind: 'session-state', session, epoch: asked, isOpen });
     });
   }

@@ -495,6 +495,19 @@ test('S2: END is resent to each touched partition until it is applied there, the
   t.is(home.state.sessions.home(session), undefined);
 });
 
+test('S2: END also reaches a partition that was created after the session [4.7]', (t) => {
+  const { home, session } = pair();
+  const child = newGroup(200);
+  put(child, newTuple('job', 1));
+  child.receive(1, take(child, operation(session, 1), job));
+  deliverBetween(home, child);
+  t.is(child.state.tuples.counts().handed, 1);
+  home.receive(98, { kind: 'close-session', call: 2, session });
+  home.settle();
+  deliverBetween(home, child);
+  t.is(child.state.tuples.counts().ready, 1);
+});
+
 test('S2: a new leader of the home continues to deliver ends', (t) => {
   const { home, other, session } = pair();
   other.receive(1, write(other, operation(session, 1), newTuple('job', 1)));
