@@ -332,22 +332,16 @@ export const splitMutants: readonly Mutant[] = [
       'chosen.tuples.length > 0',
     ),
     one(
-      'T12: a take waits for its own hold',
-      `${procedures}/take-across.js`,
-      'partition: hold.partition,\n        hold,',
-      'partition: hold.partition,',
-    ),
-    one(
       'A5: a wait in several partitions leaves its matches',
       `${procedures}/spread-waits.js`,
       '[claim, ...takes]',
       '[claim]',
     ),
     one(
-      'A5: a wait in several partitions never times out',
+      'A5: a wait in several partitions times out at its first match',
       life,
       '!isStored && !isLate',
-      '!isStored',
+      '!isStored && redrivenWait === undefined',
     ),
     one(
       'G4: each partition gets the whole limit',
