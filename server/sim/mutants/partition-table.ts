@@ -92,9 +92,8 @@ export const partitionMutants: readonly Mutant[] = [
     '',
   ),
   // C1, C3: a router resends what it sent on a broken link, even to the same leadership.
-  focused(
-    'links',
-    several(
+  {
+    ...several(
       'a take is not resent after a broken link',
       {
         file: 'server/dist/src/node/router/kinds/direct-take.js',
@@ -107,7 +106,8 @@ export const partitionMutants: readonly Mutant[] = [
         replace: '',
       },
     ),
-  ),
+    test: 'server/dist/src/node/router/kinds/test/takes.test.js',
+  },
   // S4: a node pauses together with the home of its session.
   one(
     'a node delivers tuples of its own session after the lease',
@@ -178,13 +178,13 @@ export const partitionMutants: readonly Mutant[] = [
     'if (full !== undefined && !isMajority(half',
     'if (false && !isMajority(half',
   ),
-  focused(
-    'reads',
-    one(
+  {
+    ...one(
       'a read of many omits partitions that did not answer',
       'server/dist/src/node/router/kinds/reading.js',
       'endWait() {',
       'end(answer) {\n        super.end("reason" in answer && this.#found.length > 0 ? this.#answer() : answer);\n    }\n    endWait() {',
     ),
-  ),
+    test: 'server/dist/src/node/router/test/router.test.js',
+  },
 ];

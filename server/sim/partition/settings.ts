@@ -87,8 +87,7 @@ export interface ClusterSettings {
  * leaders fail. `reads`: reads of many tuples wait while partitions have no leader. `transactions`: the
  * bank is busy while its partitions lose their leaders. `backups`: one snapshot of the cluster after the
  * other, over slow links. `machines`: as `moves`, with several nodes on a machine. `shop`: hardly any other
- * clients, while leaders fail and replicas move. `splits`: partitions split all the time. `links`: takes wait while
- * links break, and all leaders stay.
+ * clients, while leaders fail and replicas move. `splits`: partitions split all the time.
  */
 export const clusterProfiles = [
   'moves',
@@ -98,7 +97,6 @@ export const clusterProfiles = [
   'machines',
   'shop',
   'splits',
-  'links',
 ] as const;
 /** The name of a profile. */
 export type ClusterProfile = (typeof clusterProfiles)[number];
@@ -129,13 +127,6 @@ function focused(settings: ClusterSettings, profile: ClusterProfile): ClusterSet
     const size = { nodes: 3, initialMembers: 3, replicaCount: 3, partitions: 3 };
     const mixed = { ...faults, 'cut one way': 4, transfer: 4 };
     return { ...settings, ...size, base: few, hasShop: false, faultEveryMs: 1_500, faults: mixed };
-  }
-  if (profile === 'links') {
-    const workload = { ...base.workload, waitPercent: 90, foreverPercent: 50 };
-    const size = { nodes: 3, initialMembers: 3, replicaCount: 3, partitions: 3 };
-    const breaks = { ...(none as ClusterSettings['faults']), 'break link': 1 };
-    const few = { ...base, workload, banks: 0 };
-    return { ...settings, ...size, base: few, hasShop: false, faultEveryMs: 3_000, faults: breaks };
   }
   if (profile === 'backups') {
     const busy = { ...base, clients: 0, banks: 4, workMs: 15_000, thinkMsMax: 20 };
