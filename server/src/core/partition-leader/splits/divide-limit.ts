@@ -29,6 +29,8 @@ export function divide(limit: number, needs: readonly Need[], turn: number): num
     part.share = used + demand;
     unused -= demand;
   }
+  // Running jobs keep their room. If it counted as free, an unused share could take the place of a demand.
+  if (parts.some(({ share }) => share > 0)) for (const part of parts) part.share ||= part.need.used;
   fill(inTurn, limit, ({ used, jobs }) => used + jobs);
   // With a spare share, the next job of a partition need not wait for a round.
   fill(inTurn, limit, () => limit);

@@ -77,6 +77,8 @@ interface PendingRead {
   reservation: OpenRead | undefined;
   /** Set when it has its answer, or its caller has gone. */
   isOver: boolean;
+  /** Set when a take with too few matches has waited for intents that could add more. */
+  hasAwaitedIntents?: boolean;
 }
 
 /** A tuple as the transaction sees it: unchanged, or with new contents. */
@@ -289,7 +291,10 @@ export class TransactionReads {
     const filter = (row: Row): boolean =>
       !changed.has(state.tuples.idOf(row)) && (query.filter?.(row) ?? true);
     const { procedure, takes } = call.transaction;
-    const key = procedure === undefined || takes ? undefined : callKey(call.from, procedure);
+    const key =
+      procedure === undefined || takes
+        ? undefined
+        : `${call.message.kind} ${callKey(call.from, procedure)}`;
     const kept = key === undefined ? undefined : this.#kept.get(key);
     const search = kept ?? this.#context.searchFor({ ...query, filter });
     const sliceBytes = limits.searchSliceRows * rowBytes;
@@ -433,7 +438,10 @@ export class TransactionReads {
     more: ReturnType<Finder['free']>,
     intents: readonly Intent[],
   ): boolean {
-    if (intents.length > 0) this.#afterIntents(call, intents);
+    // T10: several writers could always have a new intent. The commit checks those that come later.
+    const mustWait = intents.length > 0 && (!call.hasAwaitedIntents || more?.hidden !== 0);
+    call.hasAwaitedIntents ||= mustWait;
+    if (mustWait) this.#afterIntents(call, intents);
     else if (more === undefined || more.isPending)
       this.#context.later(buildPauseMs, () => this.#plan(call));
     else if (more.hidden === 0) return false;

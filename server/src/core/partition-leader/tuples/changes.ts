@@ -17,6 +17,9 @@ import { busyMsMax } from '../context/busy-tuples.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { OutboxMessages } from './outbox-delivery.ts';
 
+/** A retry waits at most this long for the outbox, in ms. A receiver may have no leader. */
+const deliveryMsMax = 1_000;
+
 /** A change that a client has requested, and the router that gets the answer. */
 export interface SentChange {
   readonly from: RouterId;
@@ -86,8 +89,20 @@ export class Changes {
 
   /** Like `retry`, but first waits until these partitions have applied what the outbox has for them now. */
   retryWhenDelivered(sent: SentChange, partitions: readonly PartitionId[]): void {
-    if (!this.#outboxMessages.whenAllDelivered(() => this.retry(sent), partitions))
+    if (this.#context.keep(sent.message) !== undefined) {
       this.retry(sent);
+      return;
+    }
+    // The outbox can keep `resume` for long, so that must let go of the request.
+    const waiting = [sent];
+    const resume = (): void => {
+      for (const each of waiting.splice(0)) {
+        this.#context.release(each.message);
+        this.retry(each);
+      }
+    };
+    this.#context.later(deliveryMsMax, resume);
+    this.#outboxMessages.whenAllDelivered(resume, partitions);
   }
 
   /**

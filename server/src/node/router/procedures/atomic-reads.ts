@@ -28,7 +28,8 @@ export function* getInOnePartition(own: OwnTransaction, request: GetRequest): Ca
 
 /**
  * Waits until at least `min` tuples match, or the wait ends. Returns an answer only if the call must end with it. Each
- * change repeats the search, and a count is much smaller than the tuples.
+ * change repeats the search, and a count is much smaller than the tuples. Call it only after a search has found too
+ * few, because it would count a whole backlog.
  */
 export function* untilEnough(
   own: OwnTransaction,
@@ -59,8 +60,8 @@ export function* readAcross(own: OwnTransaction, request: ReadRequest): Calls {
   const search = { ...request, min: 1, waitMs: 0 };
   // Semantics 3.27: the tuple that has ended the wait counts, even if it was taken at once.
   let woken: Answer | undefined;
-  for (;;) {
-    const ended = yield* untilEnough(own, request);
+  for (let isFirst = true; ; isFirst = false) {
+    const ended = isFirst ? undefined : yield* untilEnough(own, request);
     if (ended !== undefined) return ended;
     const isLast = own.waitMs === 0 || woken !== undefined;
     const answer = yield* atomically(own, search, (each) => isLast || isEnough(each));

@@ -15,8 +15,9 @@ import { type OwnTransaction, readsOf } from './own-transaction.ts';
 export function* takeAcross(own: OwnTransaction, request: TakeRequest): Calls {
   const { template, max, min, order } = request;
   const search = { space: own.space, template, max, min: 1, waitMs: 0, order, takes: true };
-  for (;;) {
-    const ended = yield* untilEnough(own, { template, states: ['ready'], min });
+  const wanted = { template, states: ['ready'], min } as const;
+  for (let isFirst = true; ; isFirst = false) {
+    const ended = isFirst ? undefined : yield* untilEnough(own, wanted);
     if (ended !== undefined) return ended;
     const isLast = own.waitMs === 0;
     const transaction = own.attempt();

@@ -570,10 +570,15 @@ test('T8: a count begins again if one partition has changed since its answer [3.
 test('T8: a read that waits for several tuples only counts until there are enough [3.6]', (t) => {
   const bench = new RouterBench();
   bench.call(read({ template: template(any, any), min: 10, max: 10 }));
-  const kinds = answerSteps(bench, (to, { kind }) =>
-    kind === 'count' ? { kind: 'counted', count: 2, read: readIn(to) } : undefined,
-  );
-  t.deepEqual(kinds, ['count', 'validate']);
+  const asked: string[] = [];
+  answerSteps(bench, (to, { kind }) => {
+    if (to === 1 && (kind === 'read' || kind === 'count')) asked.push(kind);
+    if (kind === 'read') return { kind: 'found', tuples: [], read: readIn(to) };
+    if (kind === 'count') return { kind: 'counted', count: 2, read: readIn(to) };
+    const changes = kind === 'validate' && asked.length < 3;
+    return changes ? { kind: 'rejected', reason: 'CONFLICT', message: 'changed' } : undefined;
+  });
+  t.deepEqual(asked, ['read', 'count', 'count']);
 });
 
 test('T12: a take is returned if one of its partitions fails [3.31]', (t) => {

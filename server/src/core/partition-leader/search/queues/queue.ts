@@ -113,7 +113,7 @@ export class Queue {
   share: Share | undefined;
   /** Whether the limiter has said that the share cannot grow now. */
   isShareFinal = false;
-  /** The most jobs that one take needs at once, of the takes that wait for a larger share. 0: none waits. */
+  /** The lowest `min` of the takes that wait for a larger share. 0: none waits. */
   demand = 0;
   readonly #host: QueueHost;
   readonly #weights: ReadonlyMap<string, number>;
@@ -162,7 +162,7 @@ export class Queue {
   /** For a take that has found too few jobs. Returns true if it must wait for the limiter before it answers "nothing". */
   demandShare(found: number, min: number): boolean {
     if (this.isShareFinal || !this.#isLimitedTo(found)) return false;
-    this.demand = Math.max(this.demand, min);
+    this.demand = Math.min(this.demand || min, min);
     return true;
   }
 

@@ -130,10 +130,9 @@ test('takes in flight, waiting takes and takes of several tuples share fairly, t
   const all = ['a', 'a', 'a', 'a', 'a', 'a', 'a', 'a', 'b', 'b', 'b', 'b', 'b', 'b', 'b', 'b'];
   put(bed.group, ...all.map((tenant) => newTuple('job', tenant, 0)));
   const tenants = (): string => bed.got().map(tenantOf).sort().join('');
-  // These takes get their tuples with the write, before it is known what follows.
-  t.is(tenants().length, 4);
+  t.is(tenants(), 'aabb');
   bed.ask(jobs, 6);
-  t.is(tenants(), 'abbbbb');
+  t.is(tenants(), 'aaabbb');
   for (let each = 0; each < 4; each += 1) bed.ask();
   t.is(tenants(), 'aabb');
 });

@@ -21,3 +21,8 @@ test('G4: a take gets its whole demand or nothing extra, so that two cannot bloc
   t.deepEqual(divide(8, [need(100, 6), need(100, 6)], 1), [2, 6]);
   t.deepEqual(divide(8, [need(100, 6), need(100, 0, 3)], 0), [4, 4]);
 });
+
+test('G4: a demand gets the room that running jobs leave, before any unused share', (t) => {
+  for (const turn of [0, 1, 2])
+    t.deepEqual(divide(4, [need(1, 1), need(0, 0, 3), need(5)], turn), [1, 3, 0]);
+});
