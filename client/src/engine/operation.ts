@@ -127,8 +127,6 @@ export abstract class Operation<Name extends CallName = CallName> {
   sequence = 0;
   /** Identifies a write without a session. */
   requestId: Uint8Array | undefined;
-  /** How often it was sent with this identity. */
-  sends = 0;
   /** When it was last sent. Once it may have had an effect, a write keeps the time of that attempt. */
   sentMs = 0;
   /** The link and the number of its latest attempt. */
@@ -206,7 +204,6 @@ export abstract class Operation<Name extends CallName = CallName> {
   /** Begins an attempt, and returns its request. */
   attempt(nowMs: number): CallRequestInit {
     this.stage = 'sent';
-    this.sends += 1;
     if (this.effect !== 'writes' || !this.mayHaveActed) this.sentMs = nowMs;
     const envelope = this.request.value as Envelope;
     const waitMs = Math.max(0, this.waitEndMs - nowMs);

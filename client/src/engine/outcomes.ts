@@ -263,5 +263,4 @@ function reset(operation: Operation, returned?: () => void): void {
   operation.actedBefore ||= operation.mayAct;
   operation.mayHaveActed = false;
   operation.session = undefined;
-  operation.sends = 0;
 }

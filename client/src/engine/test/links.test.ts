@@ -104,7 +104,7 @@ test('K1: if a node dies, its open calls are sent again over another stream', (t
   dying.break();
   world.clock.settle();
   t.is(write.told.kind, 'written');
-  t.is(write.sends, 2);
+  t.is(world.server.named('write').length, 2);
   t.deepEqual(wayOf(world, 2), [undefined]);
   t.is(world.server.named('open_session').length, 1, 'the session continues');
   world.server.rejects = false;
@@ -246,6 +246,7 @@ test('a server that receives a large message over a slow network is not silent',
   const { last } = world.server;
   world.server.topology = () => undefined;
   world.server.instead = () => true;
+  const sent = world.server.named('write').length;
   const write = world.run(writing(['large', 1]));
   // HTTP/2 confirms each part that has arrived.
   for (let each = 0; each < 20; each += 1) {
@@ -253,7 +254,8 @@ test('a server that receives a large message over a slow network is not silent',
     world.clock.advance(900);
   }
   t.true(last.isOpen);
-  t.is(write.sends, 1);
+  t.is(write.told.kind, 'waiting');
+  t.is(world.server.named('write').length, sent + 1);
   world.clock.advance(2_000);
   t.false(last.isOpen, 'nothing more arrives');
 });
@@ -266,7 +268,7 @@ test('a healthy node that has lost a leadership keeps the calls that were sent t
   world.cluster.tell(1);
   world.clock.advance(5_000);
   t.true(old.isOpen);
-  t.is(take.sends, 1);
+  t.is(world.server.named('take').length, 1);
   world.put('later', 1);
   t.is(take.told.kind, 'found');
 });

@@ -7,7 +7,6 @@ import {
   hash32,
   keyOf,
   manyMax,
-  matching,
   type Template,
 } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
@@ -33,9 +32,7 @@ import type {
 import type { Intent, StoredRejection } from '../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import { describeRejection, type RequestRejection, rejected } from '../../../schema/rejections.ts';
-import { keyWork } from '../../partition/entry-work.ts';
 import { holdsBack } from '../../partition/grid/definition.ts';
-import { encodeKey, type UniqueKey } from '../../partition/grid/key-checks.ts';
 import { contentBytes, described } from '../../partition/jobs/described.ts';
 import { canBeTaken } from '../../partition/jobs/waits.ts';
 import { comparePositions, noKey, sortKey } from '../../partition/store/order.ts';
@@ -45,11 +42,11 @@ import { answerTooLarge, lockedTooLong, tooManyWaiters } from '../context/admiss
 import { olderThan } from '../context/holds.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { OpenRead, ReadSet } from '../context/open-reads.ts';
-import { lookupBytes, rowBytes } from '../search/comparison-budget.ts';
+import { rowBytes } from '../search/comparison-budget.ts';
 import type { Search, SearchQuery } from '../search/search.ts';
 import { Finder } from '../tuples/finder.ts';
 import { rankOf } from '../tuples/rank.ts';
-import { knownCount } from '../tuples/reads.ts';
+import { type KeyedRow, knownCount, lookUp } from '../tuples/reads.ts';
 import { KeptSearches } from './kept-searches.ts';
 import { additionsOf, planChanges } from './planner.ts';
 
@@ -196,32 +193,22 @@ export class TransactionReads {
   // Keys
 
   /** What a get depends on, with the row of each key. */
-  #keysOf({
-    space,
-    keys,
-  }: Get): (ReadSet & { readonly found: readonly [UniqueKey, Row][] }) | StoredRejection {
-    const { state, limits } = this.#context;
-    const tuples: TupleId[] = [];
-    const absent: Uint8Array[] = [];
-    const absentHashes = new Set<number>();
-    const found: [UniqueKey, Row][] = [];
-    let work = 0;
-    for (const each of keys) {
-      matching.bytes += lookupBytes + each.length;
-      work += keyWork(state, space, each);
-      if (work > limits.entryWorkMax) return rejected('too-much-work', work, limits.entryWorkMax);
-      const key = encodeKey(state, space, each);
-      if ('cause' in key) return key;
-      const row = key.keys.rowWith(key.bytes);
-      const isPresent = row !== noRow && state.tuples.rows.isPresent(row);
-      if (isPresent) tuples.push(state.tuples.idOf(row));
-      else {
-        absent.push(each.slice());
-        absentHashes.add(hash32(key.bytes));
-      }
-      found.push([key, isPresent ? row : noRow]);
-    }
-    return { tuples, absent, absentHashes, templates: [], found };
+  #keysOf(message: Get): (ReadSet & { readonly found: readonly KeyedRow[] }) | StoredRejection {
+    const { tuples } = this.#context.state;
+    const found = lookUp(this.#context, message);
+    if ('cause' in found) return found;
+    const absent = found.filter(({ row }) => !this.#isPresent(row));
+    return {
+      tuples: found.flatMap(({ row }) => (this.#isPresent(row) ? tuples.idOf(row) : [])),
+      absent: absent.map(({ tagAndKey }) => tagAndKey.slice()),
+      absentHashes: new Set(absent.map(({ key }) => hash32(key.bytes))),
+      templates: [],
+      found,
+    };
+  }
+
+  #isPresent(row: Row): boolean {
+    return row !== noRow && this.#context.state.tuples.rows.isPresent(row);
   }
 
   #get(call: PendingRead, message: Get, plan: Plan): void {
@@ -233,9 +220,9 @@ export class TransactionReads {
     const { found, ...set } = keys;
     const seen: Seen[] = [];
     const missing: number[] = [];
-    for (const [position, [key, row]] of found.entries()) {
-      const draft = plan.draftOfKey(key) ?? plan.draftOf(row);
-      if (draft ? exists(draft) : row !== noRow) seen.push(draft?.contents ? draft : row);
+    for (const [position, { key, row }] of found.entries()) {
+      const draft = plan.draftOfKey(key) ?? (this.#isPresent(row) ? plan.draftOf(row) : undefined);
+      if (draft ? exists(draft) : this.#isPresent(row)) seen.push(draft?.contents ? draft : row);
       else missing.push(position);
     }
     const tuples = this.#described(seen);

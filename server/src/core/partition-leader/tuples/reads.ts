@@ -3,18 +3,18 @@ import { present } from '../../../base/assert.ts';
 import type { CallId, RouterId, TupleId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
 import type { Answer, Count, Get, Query, Read } from '../../../schema/gen/coordination.ts';
-import type { Intent } from '../../../schema/gen/log.ts';
+import type { Intent, StoredRejection } from '../../../schema/gen/log.ts';
 import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
 import { describeRejection, rejected } from '../../../schema/rejections.ts';
 import { keyWork } from '../../partition/entry-work.ts';
-import { encodeKey } from '../../partition/grid/key-checks.ts';
+import { encodeKey, type UniqueKey } from '../../partition/grid/key-checks.ts';
 import { answerBytes, contentBytes, described } from '../../partition/jobs/described.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
 import { answerTooLarge, lockedTooLong, tooManyWaiters } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { rowBytes } from '../search/comparison-budget.ts';
+import { lookupBytes, rowBytes } from '../search/comparison-budget.ts';
 import { WaitingIndex } from '../search/waiting-index.ts';
 import { WaitingCall } from './waiter.ts';
 
@@ -123,22 +123,16 @@ export class Reads implements RowObserver {
   /** Reads by unique keys, all at one instant. If intents keep preventing that, the router needs a transaction. */
   get(from: RouterId, message: Get, hasWaited = false): void {
     const { call, space, keys } = message;
-    const { state, limits } = this.#context;
+    const { state } = this.#context;
+    const found = lookUp(this.#context, message);
+    if ('cause' in found) {
+      this.#confirmed(from, call, { kind: 'rejected', ...describeRejection(found) });
+      return;
+    }
     const rows: Row[] = [];
     const missing: number[] = [];
     const intents: Intent[] = [];
-    let work = 0;
-    for (const [position, each] of keys.entries()) {
-      work += keyWork(state, space, each);
-      const key =
-        work > limits.entryWorkMax
-          ? rejected('too-much-work', work, limits.entryWorkMax)
-          : encodeKey(state, space, each);
-      if ('cause' in key) {
-        this.#confirmed(from, call, { kind: 'rejected', ...describeRejection(key) });
-        return;
-      }
-      const row = key.keys.rowWith(key.bytes);
+    for (const [position, { key, row }] of found.entries()) {
       const intent =
         state.intents.count > 0 &&
         (state.intents.changerOf(row) ?? state.intents.changerOfKey(space, hash32(key.bytes)));
@@ -373,6 +367,31 @@ export class Reads implements RowObserver {
   #confirmed(to: RouterId, call: CallId, answer: Answer): void {
     this.#context.ports.confirm(() => this.#context.answer(to, call, answer));
   }
+}
+
+/** A unique key, and the row that has it in any state, or `noRow`. */
+export interface KeyedRow {
+  readonly tagAndKey: Uint8Array;
+  readonly key: UniqueKey;
+  readonly row: Row;
+}
+
+/** Finds the keys of a get, or returns why they are invalid or too much work. */
+export function lookUp(
+  { state, limits }: LeaderContext,
+  { space, keys }: Get,
+): KeyedRow[] | StoredRejection {
+  const found: KeyedRow[] = [];
+  let work = 0;
+  for (const each of keys) {
+    matching.bytes += lookupBytes + each.length;
+    work += keyWork(state, space, each);
+    if (work > limits.entryWorkMax) return rejected('too-much-work', work, limits.entryWorkMax);
+    const key = encodeKey(state, space, each);
+    if ('cause' in key) return key;
+    found.push({ tagAndKey: each, key, row: key.keys.rowWith(key.bytes) });
+  }
+  return found;
 }
 
 /** The answer to a count that needs no search. Otherwise undefined. */
