@@ -38,7 +38,7 @@ export { groupsText } from './groups-text.ts';
 export { type Hash64, hash32, hash64, hashInto } from './hash.ts';
 export { identityOfValue, keyOf, keyOfStored, writeFieldKey, writeKey } from './key.ts';
 export {
-  countersPerPartition,
+  idBase,
   initialPartitionOf,
   KeyedTags,
   Layout,

@@ -236,12 +236,15 @@ export function initialPartitionOf(slot: number, initialPartitions: number): num
   return 1 + Math.floor((slot * initialPartitions) / limits.slotCount);
 }
 
-/** An id is the partition's number times this, plus a counter. So is a revision in a child. */
-export const countersPerPartition: number = 2 ** 44;
+/**
+ * An id is this, plus 256 times a counter, plus the number of the partition that has assigned it. So is a revision,
+ * unless it is a plain log index below this.
+ */
+export const idBase: number = 2 ** 44;
 
 /** Returns the partition, from 1, that has written a tuple or opened a session. 0: none. */
 export function partitionOfId(id: number): number {
-  return Math.floor(id / countersPerPartition);
+  return id > idBase ? ((id - 1) & 0xff) + 1 : 0;
 }
 
 /** Returns the partition in which a tuple has got a revision, such as that of a claim (protocol Y5). */

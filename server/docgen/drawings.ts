@@ -8,7 +8,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Value } from '@tuplet/proto';
 import { present } from '../src/base/assert.ts';
-import type { PartitionId, SessionId, TupleId } from '../src/base/ids.ts';
+import { idIn, type PartitionId, type SessionId, type TupleId } from '../src/base/ids.ts';
 import {
   any,
   newTuple,
@@ -117,16 +117,12 @@ const scenes: Readonly<Record<string, () => Scene>> = {
       'leader of partition 7': ['partition 7'],
     });
     const [session] = sessions as [SessionId];
-    scene.partition(
-      3,
-      { kind: 'open-session', leaseMs, name: '', partitions: 0 },
-      { kind: 'touch', session, partition: 7 as PartitionId },
-    );
+    scene.partition(3, { kind: 'open-session', leaseMs, name: '' });
     scene.partition(7, written(['job', 1]), {
       kind: 'hand',
       operation: operationOf(session, 1),
       claim: undefined,
-      tuples: [(7 * 2 ** 44 + 1) as TupleId],
+      tuples: [idIn(7 as PartitionId, 1) as TupleId],
     });
     scene.pass(leaseMs + 100);
     scene.run();

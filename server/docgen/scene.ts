@@ -3,13 +3,14 @@
  * logged.
  */
 import { present } from '../src/base/assert.ts';
-import type {
-  PartitionId,
-  RouterId,
-  SessionId,
-  Term,
-  TimestampMs,
-  TupleId,
+import {
+  idIn,
+  type PartitionId,
+  type RouterId,
+  type SessionId,
+  type Term,
+  type TimestampMs,
+  type TupleId,
 } from '../src/base/ids.ts';
 import type { Outcome } from '../src/core/partition/outcome.ts';
 import type { PartitionState } from '../src/core/partition/partition-state.ts';
@@ -39,7 +40,7 @@ type Receipts = Pick<ReceiptCommand, 'session' | 'receipts' | 'returned'>;
 const clientsFrom = 100;
 /** Sessions whose home is partition 3. */
 export const sessions: readonly SessionId[] = [1, 2].map(
-  (counter) => (3 * 2 ** 44 + counter) as SessionId,
+  (counter) => idIn(3 as PartitionId, counter) as SessionId,
 );
 
 /** A small cluster that records what happens in it. */
@@ -134,6 +135,12 @@ export class Scene extends CoordinationWorld implements ApplyWatcher, ClientWatc
   }
 
   override betweenLeaders(to: PartitionId, message: BetweenLeaders): void {
+    // The home of a session tells all partitions of its end, but a drawing has only some.
+    if (message.kind === 'deliver-end' && !this.groups.has(to)) {
+      const { session, home } = message;
+      super.betweenLeaders(home, { kind: 'end-applied', session, from: to });
+      return;
+    }
     const home = message.kind === 'deliver-end' ? message.home : undefined;
     const from = 'from' in message ? message.from : home;
     this.#send(`partition ${from}`, `partition ${to}`, this.#textOf(message));

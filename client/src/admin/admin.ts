@@ -407,18 +407,20 @@ export class Admin {
 }
 
 function clusterOf(answer: contract.DescribeClusterResponse): cluster.ClusterDescription {
-  const { nodes, groups, spaces, waiting, ...others } = answer;
+  const { nodes, groups, closedGroups, spaces, waiting, ...others } = answer;
   return {
     ...others,
     nodes: nodes.map(nodeOf),
-    groups: groups.map((group) => ({
-      ...group,
-      leader: group.leader || undefined,
-      replicas: group.replicas.map((each) => ({ ...each, role: nameOf(roleNumbers, each.role) })),
-    })),
+    groups: groups.map(groupOf),
+    closedGroups: closedGroups.map(groupOf),
     waiting: waiting.map(({ oldest, ...calls }) => ({ ...calls, oldestMs: toMs(oldest) ?? 0 })),
     spaces: spaces.map((load) => ({ ...withAge(load), tags: load.tags.map(withAge) })),
   };
+}
+
+function groupOf({ leader, replicas, ...group }: contract.ClusterGroup): cluster.ClusterGroup {
+  const named = replicas.map((each) => ({ ...each, role: nameOf(roleNumbers, each.role) }));
+  return { ...group, leader: leader || undefined, replicas: named };
 }
 
 function nodeOf({ uptime, ...node }: contract.ClusterNode): cluster.ClusterNode {

@@ -11,11 +11,16 @@ export type ReplicaRole = 'learner' | 'joining' | 'voter' | 'leaving';
 
 /** The cluster, as the answering node sees it. */
 export interface ClusterDescription
-  extends Omit<contract.DescribeClusterResponse, 'nodes' | 'groups' | 'spaces' | 'waiting'> {
+  extends Omit<
+    contract.DescribeClusterResponse,
+    'nodes' | 'groups' | 'closedGroups' | 'spaces' | 'waiting'
+  > {
   /** All nodes, sorted by number. Includes removed ones. */
   readonly nodes: readonly ClusterNode[];
   /** The cluster map and all partitions, sorted by number. */
   readonly groups: readonly ClusterGroup[];
+  /** Partitions that have merged. They have no tuples, and stay until their events and finished jobs have expired. */
+  readonly closedGroups: readonly ClusterGroup[];
   /** The spaces, sorted by name. Empty unless you set `withSpaces`. */
   readonly spaces: readonly SpaceLoad[];
   /** Calls that wait for a tuple, the oldest first. Empty unless you set `withWaiting`. */

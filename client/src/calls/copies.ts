@@ -1,7 +1,6 @@
 /** Writes copies of tuples from another space, for imports (semantics 3.38). */
-import { encodeValue, manyMax, readStatus } from '@tuplet/proto';
+import { encodeValue, manyMax } from '@tuplet/proto';
 import { type EndingCause, type StoredTupleInit, WriteItem } from '@tuplet/proto/contract';
-import { errorOf } from '../engine/status.ts';
 import { TupletError } from '../error.ts';
 import { endingCauses, type Job, type TupleMeta } from '../tuples/answers.ts';
 import { toStored, type Writable } from '../tuples/value.ts';
@@ -40,7 +39,7 @@ export class SpaceCopies {
   /**
    * Writes tuples with the age, lease, delay, failures, steps, stop and trace
    * of their originals, in this order. Only administrators can do this, and quotas do not apply.
-   * Resolves with an outcome for each copy. If one has failed, so have the later ones of its partition.
+   * Resolves with an outcome for each copy. If one has failed, so have all later ones.
    * `timeoutMs` applies to each batch of up to 1,000 copies.
    */
   write(copies: readonly Copy[], options?: CallOptions): Promise<readonly CopyOutcome[]> {
@@ -56,14 +55,13 @@ export class SpaceCopies {
       // Unlike the arguments, the encoded copies cannot have changed in the meantime.
       const items = batch.map((item) => WriteItem.decode(item));
       try {
-        const { tupleIds, copyError } = await this.#calls.send(
+        const { tupleIds } = await this.#calls.send(
           'writeMany',
           { items },
           options,
           (answer) => answer,
         );
         outcomes.push(...tupleIds);
-        if (copyError !== null) throw errorOf(readStatus(copyError));
       } catch (cause) {
         const error = TupletError.from(cause);
         return copies.map((_, at) => outcomes[at] || error);

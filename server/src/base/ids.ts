@@ -4,7 +4,7 @@
  */
 
 import type { Brand } from '@tuplet/proto';
-import { countersPerPartition, partitionOfId, partitionOfRevision } from '@tuplet/proto';
+import { idBase, partitionOfId, partitionOfRevision } from '@tuplet/proto';
 import { assert } from './assert.ts';
 import type { Random } from './environment.ts';
 
@@ -16,7 +16,10 @@ export type GroupId = Brand<number, 'GroupId'>;
 export type PartitionId = GroupId & { readonly __partition: true };
 /** Number of a leadership, from 1 (Ongaro 2014 §3.3). The protocol calls it epoch. */
 export type Term = Brand<number, 'Term'>;
-/** Position in the log of a group, from 1. 0 is the position before the first entry. */
+/**
+ * Position in the log of a group, from 1. 0 is the position before the first entry. Revisions have this type too, but
+ * equal the position only until a partition's first merge, and never in a child (protocol Y5).
+ */
 export type LogIndex = Brand<number, 'LogIndex'>;
 /**
  * Milliseconds since 1970 on a partition's own clock, which only advances with its log (semantics
@@ -27,9 +30,9 @@ export type TimestampMs = Brand<number, 'TimestampMs'>;
 export type Slot = Brand<number, 'Slot'>;
 /** A space, from 1. Never reused. */
 export type SpaceId = Brand<number, 'SpaceId'>;
-/** A tuple: the partition that has written it × 2^44 + a counter that starts at 1. */
+/** A tuple. See `idIn`. A newer tuple of a partition has a higher id. */
 export type TupleId = Brand<number, 'TupleId'>;
-/** A session: home partition × 2^44 + a counter that starts at 1. */
+/** A session. See `idIn`. */
 export type SessionId = Brand<number, 'SessionId'>;
 /** Sequence number of an operation in a session, from 1. */
 export type Sequence = Brand<number, 'Sequence'>;
@@ -38,16 +41,25 @@ export type RouterId = number;
 /** Number that a router gives to a call. Unique in this router. */
 export type CallId = number;
 
-/** Returns the id of a new tuple or session in a partition. */
+const partitionNumbers = 256;
+/** Counters stay below this, so that ids and revisions fit into 52 bits. */
+export const countersMax: number = 2 ** 44 - 2 ** 37;
+
+/** Returns an id or a revision that a partition assigns. The counter comes first, so that merges keep their order. */
 export function idIn(partition: PartitionId, counter: number): number {
   assert(counter > 0, 'a counter must be at least 1');
-  assert(counter < countersPerPartition, 'the partition has no ids left');
-  return partition * countersPerPartition + counter;
+  assert(counter < countersMax, 'the partition has no ids left');
+  return idBase + counter * partitionNumbers + partition;
 }
 
-/** Returns the counter in an id. `%` would be many times slower with such large numbers. */
+/** Returns the counter in an id. Negative for a number below all ids. */
 export function counterOf(id: number): number {
-  return id - partitionOfId(id) * countersPerPartition;
+  return Math.floor((id - idBase - 1) / partitionNumbers);
+}
+
+/** Like `counterOf`. A plain log index is its own counter. */
+export function counterOfRevision(revision: LogIndex): number {
+  return revision > idBase ? counterOf(revision) : revision;
 }
 
 /** Returns the home of a session, or the partition that has written a tuple. */

@@ -196,7 +196,7 @@ export class NodeLog {
     // Never suppressed: this line is all that remains of the data.
     if (event.kind === 'loss')
       this.#logger.error(`${event.message}, because no replica has an intact copy`);
-    else if (event.kind === 'split-failed') this.#warnings.log(this.#detailText(event), {});
+    else if (event.kind === 'change-failed') this.#warnings.log(this.#detailText(event), {});
     else if (this.#logger.isLevelEnabled('debug')) this.#logger.debug(this.#detailText(event));
   }
 
@@ -215,8 +215,8 @@ export class NodeLog {
       case 'damage':
       case 'loss':
         return event.message;
-      case 'split-failed':
-        return `partition ${event.partition} has not split: ${event.why}`;
+      case 'change-failed':
+        return `partition ${event.partition} has not ${event.change === 'split' ? 'split' : 'merged'}: ${event.why}`;
       case 'snapshot-cut': {
         const { group, index, bytes, tookMs } = event;
         const took = `${Math.round(tookMs)} ms`;

@@ -25,11 +25,11 @@ import { PeerLinks } from '../node/links/peer-links.ts';
 import type { JoinVerdict } from '../node/links/peer-server.ts';
 import { PeerTransport } from '../node/peers/peer-transport.ts';
 import { Allocator } from '../node/placement/allocator.ts';
-import { AutoSplit } from '../node/placement/auto-split.ts';
+import { LayoutDriver } from '../node/placement/layout-driver.ts';
+import { LayoutPlanner } from '../node/placement/layout-planner.ts';
 import { LoadWatch } from '../node/placement/load-watch.ts';
 import { Reconciler } from '../node/placement/reconciler.ts';
 import { ReplicaLocations } from '../node/placement/replica-locations.ts';
-import { SplitDriver } from '../node/placement/split-driver.ts';
 import {
   type HandOverOptions,
   handOverWhile,
@@ -177,7 +177,7 @@ export class Membership {
     if (peers === undefined) {
       this.peerTransport.open(host, undefined);
       this.#ends = [this.#describe(host, {}), this.#finishUpgrade(host)];
-      this.#beginSplits(host);
+      this.#manageLayout(host);
       return;
     }
     checkLog(host, start);
@@ -368,7 +368,7 @@ export class Membership {
       askRoom: (answer) => this.peerTransport.askRoom(answer),
       onNoRoom: (message) => monitor.blocked('NO_ROOM', message),
       slowDisks: () => monitor.nodesWith('SLOW_FSYNC'),
-      watch: this.#beginSplits(host),
+      watch: this.#manageLayout(host),
       handOver: (move) => this.peerTransport.handOver(move),
       replaceAfterMs,
       onPlanned: (message) => logger.info(message),
@@ -395,13 +395,13 @@ export class Membership {
     ];
   }
 
-  /** Starts to measure the load of partitions, and to split them. */
-  #beginSplits(host: PartitionHost): LoadWatch {
+  /** Starts to measure the load of partitions, and to split and merge them. */
+  #manageLayout(host: PartitionHost): LoadWatch {
     const { clock, logger, monitor } = this.#environment;
     const { peerTransport } = this;
     const common = { clock, cluster: host.map.cluster, change: peerTransport.change };
-    const driver = new SplitDriver({ ...common, host, directory: peerTransport.directory });
-    const autoSplit = new AutoSplit({
+    const driver = new LayoutDriver({ ...common, host, directory: peerTransport.directory });
+    const planner = new LayoutPlanner({
       ...common,
       planSplit: (request) => peerTransport.planSplit(request),
       onPlanned: (message) => logger.info(message),
@@ -412,9 +412,10 @@ export class Membership {
       leadsMap: () => host.map.epoch() !== undefined,
       reachable: () => peerTransport.reachable(),
       statusOf: (node, answer) => peerTransport.statusOf(node, answer),
-      onRound: () => void autoSplit.poll(watch),
+      onRound: () => void planner.poll(watch),
     });
-    this.#ends = [...this.#ends, ...[driver, autoSplit, watch].map((each) => () => each.close())];
+    const parts = [driver, planner, watch].map((each) => () => each.close());
+    this.#ends = [...this.#ends, ...parts, host.map.onChange(() => planner.merge(watch))];
     return watch;
   }
 

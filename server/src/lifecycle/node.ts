@@ -14,7 +14,7 @@ import {
   logSegmentBytes,
   raftTickMs,
 } from '../base/limits.ts';
-import { mapGroup } from '../core/cluster/placements.ts';
+import type { ClusterMap } from '../core/cluster/cluster-map.ts';
 import type { PartitionState } from '../core/partition/partition-state.ts';
 import type { Diagnostics } from '../edge/api/admin/admin-streams.ts';
 import type { ClusterPorts } from '../edge/api/admin/cluster-admin.ts';
@@ -29,6 +29,7 @@ import {
   socketFolderOf,
   type WithoutTls,
 } from '../node/links/peer-credentials.ts';
+import type { PeerTransport } from '../node/peers/peer-transport.ts';
 import type { Restore } from '../node/recovery/restoring.ts';
 import { permanentExitCode, restoredBefore, StartError } from '../node/recovery/start-error.ts';
 import { DroppedSpaces } from '../node/router/dropped-spaces.ts';
@@ -44,7 +45,7 @@ import { MemoryLimit, memoryBytesDefault, memoryTaken } from '../node/system/mem
 import { connectionsAllowed } from '../node/system/open-files.ts';
 import { hostRandom } from '../node/system/random.ts';
 import { type CertificatePaths, certificatesFrom } from '../node/tls/certificate-files.ts';
-import type { GroupPlacement, NodeRecord } from '../schema/gen/map.ts';
+import type { NodeRecord } from '../schema/gen/map.ts';
 import { version } from '../version.ts';
 import type { Sibling } from './address-book.ts';
 import {
@@ -238,8 +239,10 @@ export interface RunningNode {
   readonly dataBytes: number;
   /** This node in the cluster map. Undefined while a new node's map is behind. */
   readonly record: NodeRecord | undefined;
-  /** The replicas of the map. Each node has one, from when it joins until after its removal. */
-  readonly mapPlacement: GroupPlacement | undefined;
+  /** This node's copy of the cluster map. */
+  readonly map: ClusterMap;
+  /** Plans splits, and changes the map. For tests. */
+  readonly peerTransport: Pick<PeerTransport, 'planSplit' | 'change'>;
   /** The states of the partitions with a replica on this node. For the test clock. */
   states(): readonly PartitionState[];
   /** The node that leads each group, as far as this node knows. For tests. */
@@ -637,9 +640,8 @@ function runningNode(
     get record() {
       return host.map.cluster.node(membership.self);
     },
-    get mapPlacement() {
-      return host.map.cluster.placement(mapGroup);
-    },
+    map: host.map.cluster,
+    peerTransport: membership.peerTransport,
     states: () => host.partitions().map(({ state }) => state),
     leaders: () => membership.peerTransport.directory.leaders(),
     dueInMs: () => {
@@ -727,7 +729,8 @@ function tellStart(
   { host, logger, log }: NodeParts,
   gateway: Gateway,
 ): void {
-  const { clusterId, partitions } = host.map.cluster;
+  const { clusterId, lineage } = host.map.cluster;
+  const { length: partitions } = lineage.partitions;
   const { address } = gateway;
   logger.info({ address, clusterId, partitions, version }, 'serving');
   if (host.starter.wasRestored) logger.warn(restoredBefore);
@@ -748,7 +751,8 @@ function tellStart(
  * case, because it has already joined, or has run with these options before.
  */
 function warnOfIgnored(options: NodeOptions, { map }: PartitionHost, logger: Logger): void {
-  const { initialPartitions: partitions, replicaCount } = map.cluster;
+  const { lineage, replicaCount } = map.cluster;
+  const { initialPartitions: partitions } = lineage;
   const { replicas = replicaCount } = options;
   if (replicas !== replicaCount)
     logger.warn(

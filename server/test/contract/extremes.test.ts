@@ -41,7 +41,7 @@ test('a cursor with a partition that cannot exist is rejected [8.7]', async (t) 
   const real = present(first.cursors[0] && decodeCursor(first.cursors[0].cursor), 'a cursor');
   const [id, place] = present([...real.places][0], 'a place');
   for (const places of [
-    new Map([[id, { ...place, knownChild: 257 }]]),
+    new Map([[257 as typeof id, place]]),
     new Map(Array.from({ length: 200_000 }, (_, at) => [(id + at) as typeof id, place])),
   ]) {
     const value = encodeCursor({ ...real, places });

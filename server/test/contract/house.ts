@@ -6,6 +6,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { type Client, type ConnectOptions, connect, t as formal, type Space } from '@tuplet/client';
 import * as contract from '@tuplet/proto/contract';
 import type { ExecutionContext } from 'ava';
+import { present } from '../../src/base/assert.ts';
 import { startNode } from '../../src/lifecycle/node.ts';
 import { startTestNode, type TestNode, type TestNodeOptions } from '../../src/testing.ts';
 import { BareClient } from '../gateway/client.ts';
@@ -34,6 +35,8 @@ export interface House {
   sdkClient(options?: ConnectOptions): Promise<Client>;
   /** The partitions, as their leaders describe them. In a cluster, `describeNode` shows none. */
   partitions(): Promise<Partitions>;
+  /** Undoes all splits at once. The clock moves a little. */
+  mergeAll(): Promise<void>;
 }
 
 type Partitions = contract.DescribeNodeResponse['partitions'];
@@ -75,7 +78,16 @@ export async function startHouse(t: ExecutionContext, options: HouseOptions = {}
   const bare = bareClient();
   const leaders = server?.leaderAddresses?.map(bareClient) ?? [bare];
   const partitions = (): Promise<Partitions> => ledPartitions(leaders);
-  return { node, client, space, bare, bareClient, sdkClient, partitions };
+  const mergeAll = (): Promise<void> => undoSplits(node, present(server, 'the node has started'));
+  return { node, client, space, bare, bareClient, sdkClient, partitions, mergeAll };
+}
+
+async function undoSplits(node: TestNode, { map, peerTransport }: ContractServer): Promise<void> {
+  for (let last = map.lineage.splits.at(-1); last; last = map.lineage.splits.at(-1)) {
+    if (map.pendingChange === undefined)
+      peerTransport.change({ kind: 'begin-merge', child: last.child }, () => undefined);
+    await node.advance(20);
+  }
 }
 
 async function ledPartitions(nodes: readonly BareClient[]): Promise<Partitions> {

@@ -1,5 +1,7 @@
 /** Semantics §3 against a real node: what each operation does. */
+
 import { float, t as m, metaOf, Timestamp, TupletError, type Writable } from '@tuplet/client';
+import { partitionOfId } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { Outcome, TupleState } from '@tuplet/proto/contract';
 import test from 'ava';
@@ -16,14 +18,13 @@ import {
 
 const { methods } = contract.TupleSpaceService;
 /** Ids contain their partition above this value. */
-const idsAPartition = 2 ** 44;
 
 test('write returns the id, the revision and the end of the lease [3.1, 3.15]', async (t) => {
   const { node, space } = await startHouse(t);
   const forever = await space.write(['job', 1]);
   t.true(forever.id > 0 && forever.revision > 0);
   t.is(forever.leaseEnd, undefined);
-  t.is(Math.floor(forever.id / idsAPartition), forever.partition, 'the id contains the partition');
+  t.is(partitionOfId(forever.id), forever.partition, 'the id contains the partition');
   const leased = await space.write(['job', 2], { leaseMs: 5_000 });
   t.true(leased.revision > forever.revision);
   const meta = metaOf(await space.read(['job', 2]));

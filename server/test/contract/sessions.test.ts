@@ -1,6 +1,6 @@
 /** Semantics §4 against a real node: sessions, exact retries, hand-overs, receipts. */
 import { t as m } from '@tuplet/client';
-import { encodeValue, GrpcCode } from '@tuplet/proto';
+import { encodeValue, GrpcCode, partitionOfId } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { Outcome, TupleState } from '@tuplet/proto/contract';
 import test from 'ava';
@@ -34,7 +34,7 @@ test('a session is stored at the home given by its id, and keep-alives need no l
   const { node, bare } = house;
   const opened = await bare.call(sessions.openSession, {});
   t.deepEqual(opened.lease, { seconds: 10, nanos: 0 }, 'the default lease');
-  const home = Math.floor(opened.sessionId / 2 ** 44);
+  const home = partitionOfId(opened.sessionId);
   t.true(home >= 1 && home <= 16);
   const before = await entries(house);
   for (let each = 0; each < 10; each += 1) {
@@ -84,7 +84,7 @@ test('no partition serves a session that its home does not know [4.6]', async (t
   const { bare, space } = await startHouse(t);
   const session = await BareSession.open(bare);
   await bare.call(sessions.closeSession, { sessionId: session.id });
-  const unknown = { ...session, id: session.id + 1_000 };
+  const unknown = { ...session, id: session.id + 1_000 * 256 };
   for (const [at, { id }] of [session, unknown].entries()) {
     for (let tag = 0; tag < 20; tag += 1) {
       const value = { sessionId: id, sequence: tag + 1, lowWatermark: 1 };

@@ -1,7 +1,7 @@
 /** What programs see while partitions split, over a real node (semantics 6.17 to 6.21). */
 
 import { t as m, type Space } from '@tuplet/client';
-import { countersPerPartition, encodeValue } from '@tuplet/proto';
+import { encodeValue, idBase, partitionOfId } from '@tuplet/proto';
 import { AdminService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
@@ -133,9 +133,7 @@ test('a fair key that is alone in its partition gets no more jobs than others [7
   const samples = await space.writeMany(numbers(40).map((key) => ['job', key]));
   await space.cancel(['job', m.int]);
   const keysIn = (partition: number): number[] =>
-    numbers(40).filter(
-      (key) => Math.floor((samples[key] ?? 0) / countersPerPartition) === partition,
-    );
+    numbers(40).filter((key) => partitionOfId(samples[key] ?? 0) === partition);
   const [alone = 0] = keysIn(1);
   for (const key of [alone, ...keysIn(2).slice(0, 9)])
     await space.writeMany(numbers(400).map(() => ['job', key]));
@@ -272,7 +270,7 @@ test('the oldest events of a key have no gap if only its new partition has remov
   await split('user');
   const moved: number[] = [];
   for (const id of numbers(10))
-    if ((await space.put(['user', id, 1, ''])).revision > countersPerPartition) moved.push(id);
+    if ((await space.put(['user', id, 1, ''])).revision > idBase) moved.push(id);
   const [busy = t.fail()] = moved;
   for (const turn of numbers(40).slice(2))
     await space.put(['user', busy, turn, 'x'.repeat(500_000)]);

@@ -77,6 +77,8 @@ export async function startThreeNodes(
   };
   return {
     address: entry.address,
+    map: entry.map,
+    peerTransport: entry.peerTransport,
     leaderAddresses: storing.map(({ address }) => address),
     states: () => storing.flatMap(ledStates),
     dueInMs: () => Math.min(...nodes.map((node) => node.dueInMs())),
@@ -130,7 +132,7 @@ async function drain(entry: RunningNode, { access }: NodeOptions): Promise<void>
 
 /** Whether the entry node could lead a partition or the map. */
 function hasVote(entry: RunningNode): boolean {
-  const inMap = entry.mapPlacement?.replicas.find(({ node }) => node === entryId);
+  const inMap = entry.map.placement(mapGroup)?.replicas.find(({ node }) => node === entryId);
   return entry.states().length > 0 || inMap?.role !== 'learner';
 }
 
@@ -197,7 +199,7 @@ async function whileTimePasses<Result>(
 }
 
 /** Fails a test if a node logs a closed link, a rejected message or entry, or any error. */
-class Referee {
+export class Referee {
   /** False while the cluster starts or stops. */
   expectsLinks = false;
   hasFailed = false;

@@ -5,6 +5,7 @@ import { t as m, metaOf, type Space, type TupleState, templateBytes } from '@tup
 import { decodeTuple, encodeTuple, readStatus } from '@tuplet/proto';
 import type { Assignment, ReportInit, WorkStartInit } from '@tuplet/proto/contract';
 import test from 'ava';
+import { counterOf, idIn, type PartitionId } from '../../src/base/ids.ts';
 import { BareWorker } from './bare-worker.ts';
 import { advanceUntil, completion, splitTag, startHouse } from './house.ts';
 
@@ -227,9 +228,10 @@ test('a job that never arrived also returns from a session before the last one [
 test('a worker that names a future session only loses its stream [14.3]', async (t) => {
   const { node } = await startHouse(t, { partitions: 1 });
   const last = await new BareWorker(t, node.address).first(({ sessionId }) => sessionId);
+  const idAfter = (count: number): number => idIn(1 as PartitionId, counterOf(last) + count);
   const running = Array.from({ length: 100 }, (_, at) => ({
-    claim: { tupleId: last + at, revision: 1 },
-    sessionId: last + 1 + at,
+    claim: { tupleId: idAfter(at), revision: 1 },
+    sessionId: idAfter(1 + at),
     sequence: 1,
   }));
   const worker = new BareWorker(t, node.address, { concurrency: 101, running });

@@ -1,7 +1,14 @@
 /** Clients of the simulation: protocol K1 to K3, with the answers that each client got. */
 
 import { assert } from '../../src/base/assert.ts';
-import type { PartitionId, RouterId, Sequence, SessionId, TupleId } from '../../src/base/ids.ts';
+import {
+  type PartitionId,
+  partitionOf,
+  type RouterId,
+  type Sequence,
+  type SessionId,
+  type TupleId,
+} from '../../src/base/ids.ts';
 import { isFailure } from '../../src/node/router/failure.ts';
 import type { Change, FromLeader, Query } from '../../src/schema/gen/coordination.ts';
 import type { SessionOperation } from '../../src/schema/gen/log.ts';
@@ -153,7 +160,7 @@ export class CoordinationClient {
   acknowledge(operation: SimOperation): void {
     const { tuple } = operation;
     if (this.isGivenUp || operation.state !== 'receipting' || tuple === undefined) return;
-    const partition = Math.floor(tuple.id / 2 ** 44) as PartitionId;
+    const partition = partitionOf(tuple.id);
     const { sequence } = this.identity(operation);
     this.#world.toLeader(this.id, partition, {
       kind: 'acknowledge',
@@ -192,7 +199,7 @@ export class CoordinationClient {
   }
 
   close(): void {
-    const home = Math.floor(this.session / 2 ** 44) as PartitionId;
+    const home = partitionOf(this.session);
     const { session } = this;
     this.#world.toLeader(this.id, home, { kind: 'close-session', call: 0, session });
   }

@@ -53,7 +53,7 @@ export class CoordinationGateway {
     this.id = id;
     for (const group of world.groups.values()) this.#epochs.set(group.partition, group.epoch);
     this.#ports = {
-      afterSplit: () => undefined,
+      afterLayout: () => undefined,
       after: (delayMs, run) => {
         const timer = { dueMs: world.nowMs + delayMs, run };
         this.#timers.add(timer);

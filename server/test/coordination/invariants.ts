@@ -1,7 +1,7 @@
 /** Protocol I1 to I9, checked at every applied entry and at every answer. */
 
 import { decodeTuple, FieldOffsets, matchTuple } from '@tuplet/proto';
-import type { LogIndex, PartitionId, TupleId } from '../../src/base/ids.ts';
+import { type LogIndex, type PartitionId, partitionOf, type TupleId } from '../../src/base/ids.ts';
 import type { Outcome } from '../../src/core/partition/outcome.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
 import { resultIn } from '../../src/core/partition/test/testing-driver.ts';
@@ -101,7 +101,7 @@ export class Invariants implements ApplyWatcher, ClientWatcher {
   got(client: CoordinationClient, _operation: SimOperation, { id }: StoredTuple): void {
     const receivers = this.#receivers.get(id) ?? [];
     for (const earlier of receivers) {
-      const home = Math.floor(earlier.session / 2 ** 44) as PartitionId;
+      const home = partitionOf(earlier.session);
       const isOpen = this.#world.group(home).state.sessions.home(earlier.session)?.state === 'open';
       check(!isOpen, 'I1: a tuple was handed out again while its receiver lives');
     }
@@ -135,7 +135,7 @@ export class Invariants implements ApplyWatcher, ClientWatcher {
     }
     for (const [content, ids] of this.written) {
       for (const id of ids) {
-        const { state } = this.#world.group(Math.floor(id / 2 ** 44) as PartitionId);
+        const { state } = this.#world.group(partitionOf(id));
         if (state.tuples.rowOf(id) >= 0) continue;
         const had = this.#receivers.get(id) ?? [];
         check(had.length > 0 || content.includes('leased'), 'I7: a tuple is gone that nobody had');

@@ -4,7 +4,14 @@
  */
 
 import { fieldPaths, type Template, type Value } from '@tuplet/proto';
-import type { PartitionId, SessionId, SpaceId, TimestampMs } from '../../src/base/ids.ts';
+import {
+  idIn,
+  type PartitionId,
+  partitionOf,
+  type SessionId,
+  type SpaceId,
+  type TimestampMs,
+} from '../../src/base/ids.ts';
 import { plainDefinition } from '../../src/core/partition/grid/definition.ts';
 import { incrementing } from '../../src/core/partition/test/testing-changes.ts';
 import {
@@ -180,7 +187,7 @@ class Simulation {
     homes.forEach((home, i) => {
       const counter = (opened.get(home) ?? 0) + 1;
       opened.set(home, counter);
-      const session = (home * 2 ** 44 + counter) as SessionId;
+      const session = idIn(home as PartitionId, counter) as SessionId;
       const operations = this.#operations(partitions);
       this.#clients.push(
         new CoordinationClient({
@@ -476,7 +483,7 @@ class Simulation {
   #moveClients(): void {
     for (const client of this.#clients) {
       if (client.isGivenUp) {
-        const home = Math.floor(client.session / 2 ** 44) as PartitionId;
+        const home = partitionOf(client.session);
         if (this.#world.group(home).state.sessions.home(client.session)?.state === 'open')
           client.close();
         continue;
@@ -519,7 +526,7 @@ class Simulation {
   #isStill(): boolean {
     return this.#clients.every((client) => {
       if (client.isGivenUp) {
-        const home = Math.floor(client.session / 2 ** 44) as PartitionId;
+        const home = partitionOf(client.session);
         return this.#world.group(home).state.sessions.home(client.session) === undefined;
       }
       if (client.returning.size > 0) return false;
@@ -568,7 +575,7 @@ function openEntry(): Entry {
   return {
     level: levels.levelMax,
     timestampMs: 1 as TimestampMs,
-    command: { kind: 'open-session', leaseMs: 1_000_000_000, name: '', partitions: 0 },
+    command: { kind: 'open-session', leaseMs: 1_000_000_000, name: '' },
   };
 }
 

@@ -7,6 +7,7 @@ import { fieldPaths } from '@tuplet/proto';
 import { assert } from '../../src/base/assert.ts';
 import type { LogIndex, PartitionId, RouterId, Term, TimestampMs } from '../../src/base/ids.ts';
 import { limits } from '../../src/base/limits.ts';
+import { Lineage } from '../../src/core/cluster/lineage.ts';
 import { plainDefinition } from '../../src/core/partition/grid/definition.ts';
 import type { Outcome } from '../../src/core/partition/outcome.ts';
 import { PartitionState } from '../../src/core/partition/partition-state.ts';
@@ -288,6 +289,7 @@ export class SimGroup {
           return (state.appliedIndex + ahead) as LogIndex;
         },
         send: (to, message) => world.fromLeader(this.partition, to, message),
+        merge: () => assert(false, 'no child merges here'),
         sendLeader: (to, message) => world.betweenLeaders(to, message),
         full: () => undefined,
         usedReserveBytes: () => 0,
@@ -299,17 +301,13 @@ export class SimGroup {
         exceedsQuota: () => false,
         map: {
           level: levels.levelMax,
-          get initialPartitions() {
-            return world.groups.size;
-          },
-          get partitions() {
-            return world.groups.size;
+          get lineage() {
+            return new Lineage(Math.max(0, ...world.groups.keys()));
           },
           quotas,
           epoch: 1,
           spaces: () => [],
           timestampMs: 1 as TimestampMs,
-          splits: [],
           spaceById: () => undefined,
           wasDropped: () => false,
         },

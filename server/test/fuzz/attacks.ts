@@ -1,10 +1,12 @@
 /** The ways in which a user with a small quota can try to make a node hold much memory, or stall it. */
+
 import { randomBytes } from 'node:crypto';
 import { type ClientHttp2Session, type ClientHttp2Stream, connect } from 'node:http2';
 import { setTimeout as pause } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import { encodeValue } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
+import { idIn, type PartitionId } from '../../src/base/ids.ts';
 import { completion } from '../contract/house.ts';
 import type { BareClient } from '../gateway/client.ts';
 import type { Prng } from '../prng.ts';
@@ -48,8 +50,8 @@ const emptyItems = frame(
 const bomb = frame(gzipSync(largest), 1);
 /** Jobs that do not exist, in as many sessions as a worker can name. */
 const invented = Array.from({ length: 16_000 }, (_, at) => ({
-  claim: { tupleId: 2 ** 44 + 1e9 + at, revision: 1 },
-  sessionId: 2 ** 44 + 1e9 + (at % 1_024),
+  claim: { tupleId: idIn(1 as PartitionId, 1e9 + at), revision: 1 },
+  sessionId: idIn(1 as PartitionId, 1e9 + (at % 1_024)),
   sequence: 1,
 }));
 const idleStart = workStart({});

@@ -2,6 +2,7 @@
  * Every command, and a small program, while one node of three is frozen, cut off or replaced by
  * another service. Clients reach each node through a proxy, which can lead elsewhere.
  */
+
 import { spawn } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer as createHttpServer } from 'node:http2';
@@ -11,6 +12,7 @@ import { join } from 'node:path';
 import { Server as GrpcServer, ServerCredentials } from '@grpc/grpc-js';
 import test from 'ava';
 import type { Command } from 'commander';
+import { idIn, type PartitionId } from '../../src/base/ids.ts';
 import { tupletProgram } from '../../src/cli/program.ts';
 import { freePorts } from '../cluster/free-ports.ts';
 import { startCommand } from '../process/command.ts';
@@ -57,7 +59,7 @@ const commands: {
   notify: () => [['--past']],
   work: () => [['none', '--exit-when-idle', '100ms', '--', 'true']],
   jobs: () => [[]],
-  job: () => [[String(2 ** 44 + 2 ** 40)], 3],
+  job: () => [[String(idIn(1 as PartitionId, 2 ** 40))], 3],
   history: () => [['none'], 3],
   redrive: () => [['none'], 3],
   cancel: () => [['none'], 3],

@@ -12,6 +12,7 @@ import type {
   TupleId,
 } from '../../src/base/ids.ts';
 import { idIn } from '../../src/base/ids.ts';
+import { Lineage } from '../../src/core/cluster/lineage.ts';
 import type { SessionOwner } from '../../src/node/router/kinds/session-owner.ts';
 import type { Answer } from '../../src/node/router/request.ts';
 import { type Partitions, Router, type RouterLimits } from '../../src/node/router/router.ts';
@@ -211,10 +212,8 @@ export class RouterBench {
     const bench = this;
     return {
       map: {
-        partitions: count + splits.length,
         clusterId: '',
-        initialPartitions: count,
-        splits,
+        lineage: new Lineage(count, { splits, layout: splits.length }),
         get epoch() {
           return bench.epoch;
         },

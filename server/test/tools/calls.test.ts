@@ -4,6 +4,7 @@ import type { ConsoleCalls, Order, Search } from '@tuplet/tools/console/api';
 import { consoleCalls } from '@tuplet/tools/console/calls';
 import { Feed } from '@tuplet/tools/console/feed';
 import test, { type ExecutionContext } from 'ava';
+import { idIn, type PartitionId } from '../../src/base/ids.ts';
 import { startHouse } from '../contract/house.ts';
 
 const job = ['job', m.rest] as const;
@@ -33,7 +34,7 @@ test('a tuple has a short template and is found by its id, however long it is', 
     t.is(found?.id, id, template);
     t.true((found?.fields[1]?.length ?? 0) >= (fields[1]?.length ?? 0) - 1);
   }
-  t.is(await calls.tuple({ space, id: 2 ** 44 + 1_000 }), null);
+  t.is(await calls.tuple({ space, id: idIn(1 as PartitionId, 1_000) }), null);
 });
 
 test('`explain` names the field that keeps a tuple out, and what the template wants', async (t) => {

@@ -127,7 +127,7 @@ test('`tuplet job` tells the story of a job that waits, has failed, or is done',
   await jobs.jobs.redrive(['pay', m.int]);
   await (await jobs.claim(['pay', m.int])).complete();
   t.regex(await story(), /^pay,17\ncompleted \d+ \w+ ago/);
-  t.is(await storyOf(client, jobs, id + 1), undefined);
+  t.is(await storyOf(client, jobs, id + 256), undefined);
 });
 
 test('schedules do not count as delayed jobs', async (t) => {

@@ -11,7 +11,7 @@ const pinned = new PreparedTemplate(['job', 7, formal.any]).encode();
 const open = new PreparedTemplate([formal.any, formal.any, formal.any]).encode();
 const tuple = tupleBytes(['job', 7, 'x']);
 const other = tupleBytes(['other', 8, 'x']);
-const idOf11 = 11 * 2 ** 44 + 5;
+const idOf11 = 2 ** 44 + 5 * 256 + 11;
 
 const placeOf = (request: CallRequestInit): number => placement.partitionOf(request);
 

@@ -5,7 +5,7 @@ import type { FakeConnection } from '../../../test/fake-server.ts';
 import { asking, type TestOperation, testSpace, writing } from '../../../test/operations.ts';
 import { makeWorld, type World } from '../../../test/world.ts';
 
-const idOf = (partition: number, counter: number): number => partition * 2 ** 44 + counter;
+const idOf = (partition: number, counter: number): number => 2 ** 44 + counter * 256 + partition;
 
 interface ClusterWorld extends World {
   readonly cluster: FakeCluster;
@@ -98,13 +98,14 @@ test('K1: if a node dies, its open calls are sent again over another stream', (t
   const dying = world.cluster.to(2);
   world.server.instead = (call, connection) =>
     connection === dying && call.name === 'write' ? true : undefined;
+  const before = world.server.named('write').length;
   const write = world.run(to(2, writing(['a', 1])));
   t.is(write.told.kind, 'waiting');
   world.server.rejects = ({ address }) => address === addressOf(2);
   dying.break();
   world.clock.settle();
   t.is(write.told.kind, 'written');
-  t.is(world.server.named('write').length, 2);
+  t.is(world.server.named('write').length - before, 2);
   t.deepEqual(wayOf(world, 2), [undefined]);
   t.is(world.server.named('open_session').length, 1, 'the session continues');
   world.server.rejects = false;

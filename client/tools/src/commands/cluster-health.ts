@@ -106,7 +106,7 @@ export function stopBlocker(
   cluster: ClusterDescription,
   ...nodes: readonly number[]
 ): string | undefined {
-  const here = cluster.groups.filter(({ replicas }) =>
+  const here = groupsOf(cluster).filter(({ replicas }) =>
     replicas.some(({ node }) => nodes.includes(node)),
   );
   const leaderless = here.filter(({ leader }) => leader === undefined);
@@ -168,8 +168,9 @@ export function unanswered(
   return late.length === 0 ? undefined : `${namesOf({ nodes }, late)} did not answer in time`;
 }
 
-function leaderless({ nodes, groups }: ClusterDescription): readonly Problem[] {
-  const found = groups.filter(({ leader }) => leader === undefined);
+function leaderless(cluster: ClusterDescription): readonly Problem[] {
+  const { nodes } = cluster;
+  const found = groupsOf(cluster).filter(({ leader }) => leader === undefined);
   if (found.length === 0) return [];
   const unreachable = nodes.filter(({ reachable }) => !reachable).map(({ node }) => node);
   const votersAway = found.flatMap(({ replicas }) => {
@@ -343,9 +344,14 @@ function behind({ nodes, groups }: ClusterDescription): readonly Problem[] {
   });
 }
 
+/** Includes the closed partitions, because streams, searches of the history and backups need them. */
+export function groupsOf({ groups, closedGroups }: ClusterDescription): readonly ClusterGroup[] {
+  return [...groups, ...closedGroups];
+}
+
 /** Number of partitions with a replica on one of these nodes. */
-export function partitionsOn({ groups }: ClusterDescription, ...nodes: readonly number[]): number {
-  return groups.filter((group) => group.group > 0 && isOn(group, nodes)).length;
+export function partitionsOn(cluster: ClusterDescription, ...nodes: readonly number[]): number {
+  return groupsOf(cluster).filter((group) => group.group > 0 && isOn(group, nodes)).length;
 }
 
 /** Whether a group has a replica on one of these nodes. */
@@ -354,8 +360,9 @@ export function isOn({ replicas }: ClusterGroup, nodes: readonly number[]): bool
 }
 
 /** Number of partitions that these nodes lead. */
-export function ledBy({ groups }: ClusterDescription, nodes: readonly number[]): number {
-  return groups.filter(({ group, leader = 0 }) => group > 0 && nodes.includes(leader)).length;
+export function ledBy(cluster: ClusterDescription, nodes: readonly number[]): number {
+  return groupsOf(cluster).filter(({ group, leader = 0 }) => group > 0 && nodes.includes(leader))
+    .length;
 }
 
 /** Whether a node has neither replicas of partitions nor a vote on changes of the cluster map. */

@@ -3,7 +3,7 @@
  * for example if nodes run different versions.
  */
 import type { ClusterDescription, ClusterGroup, ClusterNode, ClusterReplica } from '@tuplet/client';
-import { countersPerPartition, groupsText } from '@tuplet/proto';
+import { groupsText } from '@tuplet/proto';
 import { formatAge, formatSize } from '../duration.ts';
 import { exitCodes } from '../exit.ts';
 import {
@@ -21,6 +21,7 @@ import { table } from '../output.ts';
 import { say } from '../terminal.ts';
 import {
   distinctAlarms,
+  groupsOf,
   hasAlarm,
   isAlone,
   isBehind,
@@ -149,7 +150,7 @@ export function headOf(cluster: ClusterDescription): string {
  * Lists facts that are not problems: different versions or clocks, moving replicas, empty nodes.
  */
 export function hintsOf(cluster: ClusterDescription): readonly string[] {
-  const moving = cluster.groups.filter(isMoving);
+  const moving = groupsOf(cluster).filter(isMoving);
   const empty = cluster.nodes.filter(
     ({ state, node }) => (state === 'draining' || state === 'gone') && isEmpty(cluster, node),
   );
@@ -344,8 +345,7 @@ function groupRow(group: ClusterGroup, names: ReadonlyMap<number, string>): stri
     group.group === 0 ? 'map' : String(group.group),
     leader === undefined ? '-' : (names.get(leader) ?? String(leader)),
     String(term),
-    // The log of a partition that has split off begins at a high index.
-    String(committed % countersPerPartition),
+    String(committed),
     group.group === 0 ? '-' : formatSize(group.bytes),
     replicas.map((replica) => replicaText(group, replica, names)).join(', '),
   ];

@@ -21,7 +21,7 @@ const searchedMax = 100;
 const shownMax = 20;
 /** Number of failed jobs that are grouped in each space. Each takes about 10 µs. */
 const groupedMax = 20_000;
-/** Ids have at least this value, because they contain their partition. */
+/** Ids have at least this value, so a small number is never mistaken for one. */
 const firstId = 2 ** 44;
 
 /** The finished jobs that match in a space. */

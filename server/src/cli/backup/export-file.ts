@@ -142,7 +142,7 @@ async function writeTuples(
     definition: (item) => definitions.push(item),
     add: () => lines.flush(),
     end: async (read, partitions) => {
-      await out.writeFile(definitionLines(map, spaces, definitions, read.group));
+      await out.writeFile(definitionLines(map, spaces, definitions, read));
       // Any partition can have the outcome of an intent. Later lines wait too, because they must not overtake it.
       hasIntents ||= read.intents.length > 0;
       if (!hasIntents) await writeLines();
@@ -185,16 +185,16 @@ function matcherOf(
 
 /** `found`: the definitions in a partition. */
 function definitionLines(
-  { partitions, splits = [] }: ClusterMapState,
+  { partitions }: ClusterMapState,
   spaces: readonly SpaceRecord[],
   found: readonly SpaceDefinition[],
-  partition: number,
+  { group: partition, family }: GroupRead,
 ): string {
   const lines = spaces.flatMap((space) => {
     const { id, name } = space;
     const own = found.filter((each) => each.space === id).map(({ definition }) => definition);
     // After a split, other partitions have copies, which can be outdated.
-    const layout = new Layout({ id, routing: routingOf(space) }, partitions, splits);
+    const layout = new Layout({ id, routing: routingOf(space) }, partitions, family?.splits ?? []);
     return own
       .filter(({ tags }) => layout.partitionsOfTag(tags[0] ?? null)[0] === partition)
       .map((definition) => `${definitionLine(name, definition)}\n`);

@@ -176,10 +176,12 @@ async function importBatch(
   return fates;
 }
 
+const dividingReasons: readonly string[] = ['REQUEST_TOO_LARGE', 'BATCH_HAS_DUPLICATE'];
+
 /**
  * Writes copies, and sets the fates at their places. The work of a call also depends on the tuples that it
- * replaces (semantics 10.15), so a batch that exceeds the limit is resent in halves. Rejects after a failed
- * copy, because later ones must not overtake it.
+ * replaces (semantics 10.15), so a batch that exceeds the limit is resent in halves. So is one that repeats
+ * a unique key. Rejects after a failed copy, because later ones must not overtake it.
  */
 async function writeCopies(
   target: Space,
@@ -195,7 +197,7 @@ async function writeCopies(
   for (const [at, outcome] of outcomes.entries()) {
     const [place, copy] = copies[at] as PlacedCopy;
     if (typeof outcome === 'number') fates[place] = 'written';
-    else if (outcome.reason === 'REQUEST_TOO_LARGE' && copies.length > 1)
+    else if (dividingReasons.includes(outcome.reason) && copies.length > 1)
       rejected.push([place, copy]);
     else {
       fates[place] = outcome;

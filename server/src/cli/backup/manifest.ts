@@ -66,7 +66,8 @@ export function decodeManifest(bytes: Uint8Array): Manifest {
   // Accept only names of files in the same folder. Their SHA-256 shows any other mistake.
   const isWhole =
     groups.length === partitions + 1 &&
-    groups.every(({ group, file }, at) => group === at && /^[a-z0-9-]+\.snapshot$/.test(file));
+    groups[0]?.group === 0 &&
+    groups.every(({ file }) => /^[a-z0-9-]+\.snapshot$/.test(file));
   if (isWhole) return found as Manifest;
   throw new BackupError(
     `${manifestName} is incomplete: it must list the cluster map and every partition`,

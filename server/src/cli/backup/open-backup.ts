@@ -9,12 +9,12 @@ import { present } from '../../base/assert.ts';
 import { FormatError } from '../../base/format-error.ts';
 import type { PartitionId } from '../../base/ids.ts';
 import { decodeMessage } from '../../base/wire-fields.ts';
+import { Lineage } from '../../core/cluster/lineage.ts';
 import { TupleReader } from '../../core/partition/snapshot/tuple-reader.ts';
 import type { Restore } from '../../node/recovery/restoring.ts';
 import { type ClusterMapState, readClusterMapState } from '../../schema/gen/map.ts';
 import { BackupError } from './backup-error.ts';
 import { decodeManifest, type GroupFile, type Manifest, manifestName } from './manifest.ts';
-import { withLayout } from './read-cluster.ts';
 import { restoredMapOf } from './restored-map.ts';
 
 const readBytes = 262_144;
@@ -45,19 +45,21 @@ async function opened(folder: string): Promise<Backup> {
   });
   const manifest = decodeManifest(bytes);
   const [mapFile, ...partitions] = manifest.groups;
-  const newest = await readMapFile(folder, present(mapFile, 'the manifest must list the map'));
-  const map = withLayout(newest, manifest.partitions);
-  const count = map.partitions + (map.splits?.length ?? 0);
-  if (map.clusterId !== manifest.clusterId || count !== manifest.partitions)
-    throw new BackupError(
-      `${folder}: the cluster map and ${manifestName} are from different clusters`,
-    );
+  const map = await readMapFile(folder, present(mapFile, 'the manifest must list the map'));
   for (const file of partitions) {
     // Find tuples that this version cannot load before a cluster is bootstrapped.
     const reader = new TupleReader({ begun: () => undefined, tuple: () => undefined });
     await checkFile(folder, file, (chunk) => reader.add(chunk));
     reader.finish();
   }
+  const { groups } = new Lineage(map.partitions, map);
+  if (
+    map.clusterId !== manifest.clusterId ||
+    `${groups}` !== `${partitions.map(({ group }) => group)}`
+  )
+    throw new BackupError(
+      `${folder}: the cluster map and ${manifestName} are from different clusters`,
+    );
   const ageMs = Date.now() - Date.parse(manifest.takenAt);
   if (Number.isNaN(ageMs))
     throw new BackupError(`${folder}: takenAt in ${manifestName} is not a time`);
@@ -71,7 +73,10 @@ async function opened(folder: string): Promise<Backup> {
       chunksOf: (partition: PartitionId) =>
         checkedChunks(
           folder,
-          present(manifest.groups[partition], 'the manifest must list all partitions'),
+          present(
+            partitions.find(({ group }) => group === partition),
+            'the manifest must list all partitions',
+          ),
         ),
     },
   };

@@ -9,14 +9,21 @@ import { type Client, type ClusterSnapshot, TupletError } from '@tuplet/client';
 import { malformed } from '@tuplet/proto';
 import { present } from '../../base/assert.ts';
 import { dataFormat, FormatError } from '../../base/format-error.ts';
-import type { SpaceId } from '../../base/ids.ts';
-import { decodeMessage } from '../../base/wire-fields.ts';
+import type { SpaceId, Term } from '../../base/ids.ts';
+import { decodeMessage, encodeMessage } from '../../base/wire-fields.ts';
+import { firstLaterReplica } from '../../core/cluster/placements.ts';
 import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';
 import { TupleReader } from '../../core/partition/snapshot/tuple-reader.ts';
+import type { Family } from '../../core/partition/splits/family.ts';
 import { nameOf } from '../../core/partition/store/intents.ts';
 import { unpackRecord } from '../../node/storage/file-store.ts';
 import type { Intent, OutboxMessage, SpaceDefinition } from '../../schema/gen/log.ts';
-import { type ClusterMapState, readClusterMapState } from '../../schema/gen/map.ts';
+import {
+  type ClusterMapState,
+  type Merge,
+  readClusterMapState,
+  writeClusterMapState,
+} from '../../schema/gen/map.ts';
 import type { SnapshotJob, SnapshotOutboxMessage } from '../../schema/gen/snapshot.ts';
 
 /** Milliseconds between two attempts to read a group whose leader has changed or failed. */
@@ -44,6 +51,8 @@ export interface GroupRead {
   readonly outbox: readonly SnapshotOutboxMessage[];
   /** Number of the last outbox message from each partition that was written here. */
   readonly received: ReadonlyMap<number, number>;
+  /** Its splits and merges. Undefined for the map. */
+  readonly family?: Family;
 }
 
 /** Summary of a cluster that was read. */
@@ -57,11 +66,10 @@ export interface ClusterRead {
 export function undelivered(
   groups: readonly GroupRead[],
 ): readonly (OutboxMessage & { readonly to: number })[] {
+  const received = new Map(groups.map((each) => [each.group, each.received]));
   return groups.flatMap(({ group, outbox }) =>
     outbox
-      .filter(
-        ({ to, outboxMessage }) => outboxMessage.number > (groups[to]?.received.get(group) ?? 0),
-      )
+      .filter(({ to, outboxMessage }) => outboxMessage.number > (received.get(to)?.get(group) ?? 0))
       .map(({ to, outboxMessage }) => ({ ...outboxMessage, to })),
   );
 }
@@ -107,7 +115,7 @@ export interface ClusterReader {
 }
 
 /**
- * Reads all partitions as they were at one instant, and then the map. Rejects with TupletError,
+ * Reads all partitions as they were at one instant. The reader then gets the map. Rejects with TupletError,
  * DecodeError, FormatError and any error of the callbacks.
  */
 export async function readCluster(client: Client, reader: ClusterReader): Promise<ClusterRead> {
@@ -117,8 +125,8 @@ export async function readCluster(client: Client, reader: ClusterReader): Promis
     try {
       return await readGroups(client, { ...reader, signal }, held.snapshot);
     } catch (error) {
-      const isLost =
-        held.lost.aborted || (error instanceof TupletError && error.reason === 'SNAPSHOT_ENDED');
+      const hasEnded = error instanceof TupletError && error.reason === 'SNAPSHOT_ENDED';
+      const isLost = held.lost.aborted || hasEnded || error instanceof LayoutChanged;
       if (!isLost || reader.signal.aborted) throw error;
       if (restarts >= restartsMax) throw held.lost.aborted ? held.lost.reason : error;
     } finally {
@@ -129,25 +137,47 @@ export async function readCluster(client: Client, reader: ClusterReader): Promis
   }
 }
 
+class LayoutChanged extends Error {
+  constructor() {
+    super('partitions have split or merged each time that the reading began; try again');
+  }
+}
+
 async function readGroups(
   client: Client,
   reader: ClusterReader,
   snapshot: ClusterSnapshot | undefined,
 ): Promise<ClusterRead> {
-  const partitions =
-    snapshot?.nodes.length ?? (await client.admin.describeCluster()).groups.length - 1;
+  const numbers = snapshot?.nodes.flatMap((node, at) => (node === 0 ? [] : at + 1)) ?? [];
+  const { length: partitions } = numbers;
   const groups: GroupRead[] = [];
   const route = { asksNode: true };
-  for (let group = 1; group <= partitions; group += 1) {
+  // Read the map right after the snapshot, while it still has the same layout.
+  const { map: known } = await readMap(client, {
+    signal: reader.signal,
+    progress: reader.progress,
+  });
+  for (const group of numbers) {
     const read = await readGroup(client, { group, snapshot, route }, reader, (chunks) =>
       readPartition(group, chunks, reader),
     );
     groups.push(read);
     await reader.end?.(read, partitions);
   }
-  const { read, map } = await readMap(client, reader);
-  await reader.end?.(read, partitions);
-  return { map: withLayout(map, partitions), groups: [read, ...groups] };
+  if (layoutOf(groups) !== (known.layout ?? 0)) throw new LayoutChanged();
+  return await withMap(known, groups, reader);
+}
+
+/** Gives the map to the reader, with the layout that these partitions have. */
+export async function withMap(
+  known: ClusterMapState,
+  groups: readonly GroupRead[],
+  reader: ClusterReader,
+): Promise<ClusterRead> {
+  const map = { ...known, ...lineageOf(known, groups), pendingChange: undefined };
+  const { read } = await readMapState([encodeMessage(writeClusterMapState, map)], reader);
+  await reader.end?.(read, groups.length);
+  return { map, groups: [read, ...groups.toSorted((one, other) => one.group - other.group)] };
 }
 
 /** This command decodes the snapshots of the servers, so it needs their format. Throws FormatError. */
@@ -162,9 +192,41 @@ export async function checkClusterFormat({ admin }: Client, signal: AbortSignal)
   });
 }
 
-/** The map is read last, so it can have splits that came after the snapshot. This removes them. */
-export function withLayout(map: ClusterMapState, partitions: number): ClusterMapState {
-  return { ...map, splits: map.splits?.filter(({ child }) => child <= partitions) ?? [] };
+function layoutOf(groups: readonly GroupRead[]): number {
+  return Math.max(0, ...groups.map(({ family }) => family?.layout ?? 0));
+}
+
+/** The partitions decide, because the map in a data folder can be older or newer than they are. */
+function lineageOf(
+  map: ClusterMapState,
+  groups: readonly GroupRead[],
+): Pick<ClusterMapState, 'splits' | 'merges' | 'layout'> {
+  const families = groups.flatMap(({ family }) => family ?? []);
+  const splits = families
+    .flatMap(({ children }) => children)
+    .map((split) => map.splits?.find((each) => each.layout === split.layout) ?? split)
+    .sort((one, other) => one.layout - other.layout);
+  // A new cluster has not used these numbers, so it needs no higher replica ids and terms.
+  const removal = { nextReplica: firstLaterReplica, nextTerm: 1 as Term };
+  const isClosed = ({ layout }: Merge): boolean =>
+    families.some(({ closing }) => closing?.layout === layout);
+  const merges = mergesOf(map, groups).map((merge) => ({
+    ...merge,
+    removal: isClosed(merge) ? undefined : removal,
+  }));
+  return { splits, merges, layout: layoutOf(groups) || undefined };
+}
+
+/** The last merge of each number that these partitions have behind them, the oldest first. */
+export function mergesOf(map: ClusterMapState, groups: readonly GroupRead[]): readonly Merge[] {
+  const families = groups.flatMap(({ family }) => family ?? []);
+  const living = families.flatMap(({ children }) => children.map(({ layout }) => layout));
+  const all = [...families.flatMap(({ merges }) => merges), ...(map.merges ?? [])]
+    .filter(({ split, layout }) => layout <= layoutOf(groups) && !living.includes(split.layout))
+    .sort((one, other) => one.layout - other.layout);
+  return all.filter(
+    (merge) => merge === all.findLast(({ split }) => split.child === merge.split.child),
+  );
 }
 
 /** A snapshot that the nodes keep until `free`. */
@@ -200,7 +262,7 @@ export async function readMap(
 const nothing = { bySpace: new Map(), intents: [], outbox: [], received: new Map() };
 
 /** Reads the cluster map from its snapshot. */
-export async function readMapState(
+async function readMapState(
   snapshot: Chunks,
   reader: ClusterReader,
 ): Promise<{ readonly read: GroupRead; readonly map: ClusterMapState }> {
@@ -222,7 +284,7 @@ export async function readPartition(
   chunks: Chunks,
   reader: ClusterReader,
 ): Promise<GroupRead> {
-  let head: { readonly index: number; readonly timestampMs: number } | undefined;
+  let head: Pick<GroupRead, 'index' | 'timestampMs' | 'family'> | undefined;
   let tuples = 0;
   const lost = { tuples: 0, jobs: 0 };
   const bySpace = new Map<SpaceId, number>();
@@ -230,8 +292,8 @@ export async function readPartition(
   const sent: SnapshotOutboxMessage[] = [];
   const intents: Intent[] = [];
   const parser = new TupleReader({
-    begun: ({ appliedIndex, timestampMs, outbox, lostTuples }) => {
-      head = { index: appliedIndex, timestampMs };
+    begun: ({ appliedIndex, timestampMs, outbox, lostTuples, family }) => {
+      head = { index: appliedIndex, timestampMs, family };
       lost.tuples = lostTuples;
       for (const { partition, number } of outbox.numbers().received)
         received.set(partition, number);

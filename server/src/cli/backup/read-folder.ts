@@ -1,23 +1,17 @@
 /** Reads the contents of a cluster from the data folder of one of its servers, without a server. */
 
 import { statSync } from 'node:fs';
-import { countersPerPartition } from '@tuplet/proto';
 import { type Disk, DiskError } from '../../base/environment.ts';
 import { FormatError } from '../../base/format-error.ts';
-import {
-  counterOf,
-  type GroupId,
-  type LogIndex,
-  type PartitionId,
-  type TupleId,
-} from '../../base/ids.ts';
-import { encodeMessage } from '../../base/wire-fields.ts';
-import { ancestry } from '../../core/cluster/lineage.ts';
+import type { GroupId, LogIndex, PartitionId, TupleId } from '../../base/ids.ts';
+import { decodeMessage } from '../../base/wire-fields.ts';
+import { ancestry, Lineage } from '../../core/cluster/lineage.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import { mapGroup } from '../../core/cluster/placements.ts';
 import { removeTuple } from '../../core/partition/jobs/job-life.ts';
 import { PartitionState } from '../../core/partition/partition-state.ts';
 import { SnapshotCut } from '../../core/partition/snapshot/snapshot.ts';
+import { addContents } from '../../core/partition/splits/merge.ts';
 import { checkFolderFormat } from '../../lifecycle/folder-format.ts';
 import { spilledIn } from '../../node/files/repair/records.ts';
 import { completeSplit, loadLastCopy, RecoveredState } from '../../node/recovery/recovery.ts';
@@ -26,15 +20,17 @@ import { FileDamaged, SnapshotDamaged } from '../../node/storage/damage.ts';
 import { FileStore, unpackRecord } from '../../node/storage/file-store.ts';
 import { type KeptGroup, NothingToSurvey, survey } from '../../node/storage/survey.ts';
 import { HostDisk } from '../../node/system/disk.ts';
-import { type Split, writeClusterMapState } from '../../schema/gen/map.ts';
+import type { Split } from '../../schema/gen/map.ts';
+import { readChildContents } from '../../schema/gen/snapshot.ts';
 import { folderOf, otherProcessesIn } from '../processes/folders.ts';
 import { BackupError } from './backup-error.ts';
 import {
   type ClusterRead,
   type ClusterReader,
   type GroupRead,
-  readMapState,
+  mergesOf,
   readPartition,
+  withMap,
 } from './read-cluster.ts';
 
 /** Errors that concern the data folder. Those of the reader can concern other files. */
@@ -82,72 +78,111 @@ async function readGroups(
   const { epoch, nextSpaceId } = known;
   if (known.partitions === 0)
     throw new BackupError(`${folder} has no cluster map: use the folder of another node`);
-  const splits = [...(known.splits ?? [])];
-  let partitions = known.partitions + splits.length;
+  const lineage = new Lineage(known.partitions, known);
   // The parent still has the tuples of a child, unless its snapshot is newer than the split.
   const isInParent = (partition: PartitionId): boolean =>
-    splits.some(
+    lineage.splits.some(
       ({ parent, child, index }) =>
         child === partition && kept.has(parent) && (kept.get(parent)?.snapshot?.index ?? 0) < index,
     );
-  const missing = partitionIds(partitions).filter((each) => !kept.has(each) && !isInParent(each));
+  const { length: count } = lineage.partitions;
+  const missing = lineage.partitions.filter((each) => !kept.has(each) && !isInParent(each));
   const losses = [
     ...(missing.length === 0
       ? []
-      : [`${missing.length} of ${partitions} partitions are missing (${missing.join(', ')})`]),
+      : [`${missing.length} of ${count} partitions are missing (${missing.join(', ')})`]),
     ...(damage === undefined ? [] : [damage]),
   ];
   if (losses.length > 0) onLoss(losses.join('; '));
   const groups: GroupRead[] = [];
   let homeless = 0;
-  /** The children that have come out of the logs of their parents. */
-  const divided = new Map<
-    PartitionId,
-    { readonly state: PartitionState; readonly files: FileStore }
-  >();
-  for (let partition = 1 as PartitionId; partition <= partitions; partition++) {
+  // Each parent says which children it has, because the replicas and the map can each lack changes of the others.
+  const unread: Unread[] = partitionIds(known.partitions).map((partition) => ({ partition }));
+  const readNext = async (next: Unread): Promise<void> => {
+    const { partition, split, divided, hasMerged } = next;
     const recovered = await load(partition);
     const own = recovered.states.get(partition);
-    // The replica of a child can be empty.
-    const isOwn =
-      own !== undefined && (partition <= known.partitions || own.family.splits.length > 0);
-    const { state, files } = (isOwn ? undefined : divided.get(partition)) ?? {
-      state: isOwn ? own : emptyState(partition, splits, epoch),
+    // The replica of a child can be empty, or belong to another partition with its number.
+    const isOwn = own !== undefined && own.family.birth?.layout === split?.layout;
+    if (hasMerged && !(isOwn && own.family.closing)) return;
+    const { state, files } = (isOwn ? undefined : divided) ?? {
+      state: isOwn ? own : emptyState(next, lineage, epoch),
       files: filesOf(partition),
     };
-    divided.delete(partition);
-    agreeOnSplits(recovered, state, splits);
-    partitions = known.partitions + splits.length;
-    for (const [child, its] of recovered.states)
-      if (child !== partition) divided.set(child, { state: its, files });
+    if (!hasMerged) reopen(state, onLoss);
+    catchUp(recovered, state, lineage);
+    unread.push(...childrenOf(state, recovered, files));
     // After the level was lowered, some of the data can still need the higher one.
     const level = Math.max(state.level, recovered.pastOf(partition).dataLevel);
     const loss = removeDamaged(state, files);
     if (loss !== undefined) onLoss(loss);
     const chunks = withRecords(chunksOf(state, level, reader.signal), files);
     const read = await readPartition(partition, chunks, { ...reader, onLoss });
-    await reader.end?.(read, partitions);
     groups.push(read);
+    await reader.end?.(read, Math.max(count, groups.length, unread.length));
     for (const [id, tuples] of read.bySpace) if (id >= nextSpaceId) homeless += tuples;
-  }
+  };
+  // This loop also visits the children that it adds.
+  for (const next of unread) await readNext(next);
+  for (const { split, removal } of mergesOf(known, groups))
+    if (removal === undefined && !groups.some(({ group }) => group === split.child))
+      await readNext({ partition: split.child, split, hasMerged: true });
   // The map of this node can be older than its partitions.
   if (homeless > 0) onLoss(`${homeless} tuples are in spaces that this node does not know yet`);
-  const map = { ...known, splits, pendingSplit: undefined };
-  const { read } = await readMapState([encodeMessage(writeClusterMapState, map)], reader);
-  await reader.end?.(read, partitions);
-  return { map, groups: [read, ...groups] };
+  return await withMap(known, groups, reader);
 }
 
-/** A replica and the map can each have a split that the other lacks. Adds it to both. */
-function agreeOnSplits(recovered: RecoveredState, state: PartitionState, splits: Split[]): void {
-  for (const split of state.family.children)
-    if (!splits.some(({ child }) => child === split.child)) splits.push(split);
-  for (const split of splits) {
-    if (split.parent !== state.partition || split.child <= state.family.newestChild) continue;
-    state.family.addChild(split);
+/** A partition that is still to be read. */
+interface Unread {
+  readonly partition: PartitionId;
+  /** The split that has created it. */
+  readonly split?: Split;
+  /** Its state at that split, if that has come out of its parent's log. */
+  readonly divided?: { readonly state: PartitionState; readonly files: FileStore } | undefined;
+  /** Whether its parent has its tuples, so that only its history is wanted. */
+  readonly hasMerged?: boolean;
+}
+
+function childrenOf(
+  { family }: PartitionState,
+  { states }: RecoveredState,
+  files: FileStore,
+): Unread[] {
+  return family.children.map((split) => {
+    const state = states.get(split.child);
+    return { partition: split.child, split, divided: state && { state, files } };
+  });
+}
+
+/** Makes the splits that the map has, but a replica lacks. It cannot pass a merge that it lacks, too. */
+function catchUp(recovered: RecoveredState, state: PartitionState, lineage: Lineage): void {
+  const { partition, family } = state;
+  const isLacking = (change: { readonly layout: number }, { parent }: Split): boolean =>
+    parent === partition && change.layout > family.layout;
+  const merge = lineage.merges.find((each) => isLacking(each, each.split));
+  for (const split of lineage.splits) {
+    if (!isLacking(split, split) || split.layout > (merge?.layout ?? split.layout)) continue;
+    state.tupleCounter = Math.max(state.tupleCounter, split.counter);
+    family.addChild(split);
     state.division = { split, voters: [] };
     completeSplit(recovered, state);
   }
+}
+
+/** Gives a closed child its contents back, because the replica of its parent lacks their merge. */
+function reopen(state: PartitionState, onLoss: (what: string) => void): void {
+  const { partition, family, outbox } = state;
+  const { split } = family.closing ?? {};
+  if (split === undefined) return;
+  const { closed, number = 0 } = outbox.to(split.parent).at(-1) ?? {};
+  family.merges = family.merges.slice(0, -1);
+  outbox.delivered(split.parent, number);
+  if (closed !== undefined)
+    addContents(state, decodeMessage(readChildContents, closed.contents), closed.merge);
+  else
+    onLoss(
+      `partition ${partition} has merged into ${split.parent}, whose replica here lacks its tuples`,
+    );
 }
 
 /** The groups of all processes of a server. A group that was moving has two copies: the newer one counts. */
@@ -247,18 +282,24 @@ function* chunksOf(
  * those that the missing one has assigned, because clients and other partitions may know them: each
  * restore raises them and the epoch by the same number.
  */
-function emptyState(partition: PartitionId, all: readonly Split[], epoch: number): PartitionState {
-  const line = [partition, ...ancestry(all, partition).map(({ parent }) => parent)];
-  const splits = all.filter(
-    ({ parent, child }) => parent === partition || (line.includes(parent) && child <= partition),
+function emptyState({ partition, split }: Unread, lineage: Lineage, epoch: number): PartitionState {
+  const earlier = split === undefined ? [] : [...ancestry(lineage.splits, split.parent), split];
+  const line = earlier.map(({ parent }) => parent);
+  const known = lineage.splits.filter(
+    ({ parent, layout }) =>
+      parent === partition || (line.includes(parent) && layout < (split?.layout ?? 0)),
+  );
+  const splits = [...known, ...(split ? [split] : [])].sort(
+    (one, other) => one.layout - other.layout,
   );
   const state = new PartitionState({ partition, splits });
+  const merges = lineage.merges.filter((merge) => merge.split.parent === partition);
+  const counter = Math.max(0, ...[...splits, ...merges].map((each) => each.counter)) + epoch;
   // The log of a restored partition continues at this index, so it cannot be 0.
-  const first = line.length > 1 ? partition * countersPerPartition : 1;
-  const atLastSplit = Math.max(0, ...splits.map(({ index }) => counterOf(index)));
-  state.appliedIndex = (first + atLastSplit + epoch) as LogIndex;
-  state.tupleCounter = Math.max(0, ...splits.map(({ counter }) => counter)) + epoch;
+  state.appliedIndex = (1 + counter) as LogIndex;
+  state.revisionOffset = splits.length + merges.length > 0 ? 0 : undefined;
+  state.tupleCounter = counter;
   state.sessionCounter = epoch;
-  state.outbox.skipNumbers(epoch);
+  state.outbox.skipNumbers(counter);
   return state;
 }

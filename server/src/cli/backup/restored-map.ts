@@ -39,6 +39,8 @@ export function restoredMapOf(
     spaces,
     access,
     splits = [],
+    merges = [],
+    layout,
   }: ClusterMapState,
   backup: string,
   ageMs = 0,
@@ -54,6 +56,8 @@ export function restoredMapOf(
     nextSpaceId,
     spaces,
     splits,
+    merges,
+    layout,
     ...(access === undefined ? {} : { access }),
   };
   const found = {

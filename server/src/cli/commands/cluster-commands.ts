@@ -7,6 +7,7 @@ import type { ClusterDescription, ClusterGroup, ClusterNode, NodeState } from '@
 import { groupsText } from '@tuplet/proto';
 import { clientCommand, examples, type Session, withClient } from '@tuplet/tools/client-command';
 import {
+  groupsOf,
   isEmpty,
   isMoving,
   isOn,
@@ -172,7 +173,7 @@ async function untilReplicas(session: Session, count: number): Promise<number> {
       say(`tuplet: another command has set the number of replicas to ${described.replicaCount}`);
       return exitCodes.failed;
     }
-    const left = described.groups.filter(
+    const left = groupsOf(described).filter(
       (each) => each.group > 0 && (each.replicas.length !== count || isMoving(each)),
     );
     if (left.length === 0) {
@@ -180,7 +181,7 @@ async function untilReplicas(session: Session, count: number): Promise<number> {
       return exitCodes.ok;
     }
     return {
-      text: `waiting for ${left.length} of ${described.groups.length - 1} partitions`,
+      text: `waiting for ${left.length} of ${groupsOf(described).length - 1} partitions`,
       toCopy: left.filter(
         ({ replicas }) => replicas.filter(({ role }) => role === 'voter').length < count,
       ),
@@ -273,13 +274,14 @@ function addTransfer(cluster: Command): void {
     .action(
       withClient(async ({ client, show }, partition: number, text: string) => {
         const described = await client.admin.describeCluster();
-        const last = described.groups.length - 1;
-        if (partition > last)
+        const { replicas } = groupsOf(described).find(({ group }) => group === partition) ?? {};
+        if (replicas === undefined) {
+          const known = groupsText(described.groups.slice(1).map(({ group }) => group));
           throw new Error(
-            `no partition ${partition}: choose 1 to ${last}, or 0 for the cluster map`,
+            `no partition ${partition}: choose one of ${known}, or 0 for the cluster map`,
           );
+        }
         const { nodes } = unitCalled(described, text);
-        const replicas = described.groups[partition]?.replicas ?? [];
         const { node, name } =
           nodes.find((each) =>
             replicas.some(({ node, role }) => node === each.node && role === 'voter'),
@@ -501,7 +503,7 @@ export async function emptied(session: Session, unit: Unit, called: string): Pro
     const count = partitionsOn(described, ...numbersOf(unit));
     return {
       text: `${titleOf(unit)} still has replicas of ${count} partition${count === 1 ? '' : 's'}`,
-      toCopy: described.groups.filter((group) => isOn(group, numbersOf(unit))),
+      toCopy: groupsOf(described).filter((group) => isOn(group, numbersOf(unit))),
     };
   });
 }
@@ -524,7 +526,7 @@ async function watchMoves(
   try {
     for (;;) {
       const described = await session.client.admin.describeCluster({ signal });
-      if (described.groups.some(isMoving)) session.progress();
+      if (groupsOf(described).some(isMoving)) session.progress();
       const waiting = check(described);
       if (typeof waiting === 'number') return waiting;
       const bytes = bytesToCopy(waiting.toCopy);
@@ -546,7 +548,7 @@ async function watchMoves(
 }
 
 function progressOf(described: ClusterDescription, text: string, rest: string): string {
-  const moving = described.groups.filter(isMoving).length;
+  const moving = groupsOf(described).filter(isMoving).length;
   // If no replica is moving, print the problem that prevents it.
   const blockers = moving > 0 ? [] : problemsOf(described).map(({ message }) => message);
   return [`${text}, ${moving} moving${moving > 0 ? `, ${rest}` : ''}`, ...blockers].join('; ');

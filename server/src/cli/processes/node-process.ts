@@ -2,6 +2,7 @@
 import { resolve } from 'node:path';
 import { exitCodes } from '@tuplet/tools/exit';
 import { whenOrphaned } from '@tuplet/tools/supervision';
+import { mapGroup } from '../../core/cluster/placements.ts';
 import type { Pages } from '../../edge/monitoring/operator-port.ts';
 import type { RunningNode } from '../../lifecycle/node.ts';
 import { StartError } from '../../node/recovery/start-error.ts';
@@ -116,7 +117,8 @@ async function reportPage(pages: Pages, { id, path, query }: PageOrder): Promise
 }
 
 function servingOf(node: RunningNode): Serving {
-  const { address, isNew, wasRestored, mapPlacement } = node;
+  const { address, isNew, wasRestored } = node;
+  const mapPlacement = node.map.placement(mapGroup);
   const { name = '', machine = '', state = 'member' } = node.record ?? {};
   const blocker =
     state === 'draining'

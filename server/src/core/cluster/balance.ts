@@ -9,6 +9,8 @@ export interface PartitionLoad {
   readonly bytes: number;
   /** How many tuples are changed or read in a second. */
   readonly workPerS: number;
+  /** Whether it is a child that is small enough to merge. */
+  readonly isSmall?: boolean | undefined;
 }
 
 /** A partition that is missing has no load. */
@@ -37,7 +39,7 @@ export class Balance {
     held: readonly (readonly [GroupId, NodeId])[],
     nodeCount: number,
     loads: Loads,
-    fields: readonly (keyof PartitionLoad)[],
+    fields: readonly ('bytes' | 'workPerS')[],
   ) {
     const each = nodeCount / Math.max(1, held.length);
     this.#measures = [

@@ -1,11 +1,12 @@
 import { equalBytes, limits } from '@tuplet/proto';
-import { assert } from '../../base/assert.ts';
+import { assert, present } from '../../base/assert.ts';
 import type {
   GroupId,
   LogIndex,
   NodeId,
   PartitionId,
   SpaceId,
+  Term,
   TimestampMs,
 } from '../../base/ids.ts';
 import { groupMax, replicasMax, spacesMax, splitPartitionsMax } from '../../base/limits.ts';
@@ -13,6 +14,7 @@ import { isNodeKey } from '../../schema/checks.ts';
 import type { MapOutcome, MapProblem } from '../../schema/gen/coordination.ts';
 import type {
   AddNodeCommand,
+  BeginMergeCommand,
   BeginMoveCommand,
   BeginPairCommand,
   BeginSplitCommand,
@@ -21,28 +23,29 @@ import type {
   CreateSpaceCommand,
   DropMapSpaceCommand,
   DroppedSpace,
-  EndSplitCommand,
+  EndChangeCommand,
   GroupPlacement,
   MapEntry,
   NodeDescription,
   NodeRecord,
-  PendingSplit,
+  PendingChange,
+  RemovePartitionCommand,
   SetAccessCommand,
   SetLevelCommand,
   SetNodeCommand,
   SetQuotasCommand,
   SpaceQuotas,
   SpaceRecord,
-  Split,
 } from '../../schema/gen/map.ts';
 import { levels, levelsText, supports } from '../../schema/levels.ts';
 import { placeInitialReplicas } from './initial-placement.ts';
+import { Lineage } from './lineage.ts';
 import { bootstrapLearners } from './machines.ts';
 import { MapResults } from './map-results.ts';
 import { mergeQuotas } from './merge-quotas.ts';
 import { isPresent, type NodeOutcome, Nodes, nodeProblem } from './nodes.ts';
 import { partitionIds } from './partition-ids.ts';
-import { isMoving, mapGroup, Placements } from './placements.ts';
+import { childReplicaNodes, isMoving, mapGroup, Placements } from './placements.ts';
 import {
   historyProblem,
   readerBytesProblem,
@@ -58,13 +61,24 @@ import {
  */
 const tagGroupsBytesMax = 768 * 1_024;
 
+/** The replicas of a removed partition can hold a few more elections, until their nodes have deleted them. */
+const termsSkipped = 1_000;
+
 const defaultSpaceName = 'default';
 
 /** The part of the contents that changes only as a whole. */
 type Plain = {
   -readonly [K in keyof Omit<
     ClusterMapState,
-    'spaces' | 'dropped' | 'nodes' | 'placements' | 'results' | 'splits' | 'pendingSplit'
+    | 'spaces'
+    | 'dropped'
+    | 'nodes'
+    | 'placements'
+    | 'results'
+    | 'splits'
+    | 'merges'
+    | 'layout'
+    | 'pendingChange'
   >]: ClusterMapState[K];
 };
 
@@ -98,8 +112,8 @@ export class ClusterMap {
   #nodes = new Nodes();
   #placements = new Placements();
   #results = new MapResults();
-  #splits: readonly Split[] = [];
-  #pendingSplit: PendingSplit | undefined;
+  #lineage = new Lineage(0);
+  #pendingChange: PendingChange | undefined;
   /** Computed when first needed. Never changes. */
   #initialPlaces: readonly (readonly NodeId[])[] | undefined;
   #placementVersion = 0;
@@ -118,9 +132,10 @@ export class ClusterMap {
 
   /** Replaces the contents with a snapshot from the leader. References to the map stay valid. */
   restore(state: ClusterMapState): void {
-    const { spaces, dropped, nodes, placements, results, splits, pendingSplit, ...plain } = state;
-    this.#splits = splits ?? [];
-    this.#pendingSplit = pendingSplit;
+    const { spaces, dropped, nodes, placements, results, pendingChange, ...rest } = state;
+    const { splits = [], merges = [], layout = 0, ...plain } = rest;
+    this.#lineage = new Lineage(plain.partitions, { splits, merges, layout });
+    this.#pendingChange = pendingChange;
     this.#now = { ...plain, access: plain.access };
     for (const each of [this.#byName, this.#byId, this.#dropped]) each.clear();
     this.#tagGroupsBytes = 0;
@@ -166,24 +181,14 @@ export class ClusterMap {
     return this.#now.clusterId;
   }
 
-  /** Number of partitions, which is also the version of the layout. 0 until the cluster is created. */
-  get partitions(): number {
-    return this.#now.partitions + this.#splits.length;
+  /** The partitions, with their published splits and merges. The same object until they change. */
+  get lineage(): Lineage {
+    return this.#lineage;
   }
 
-  /** Number of partitions when the cluster was created. */
-  get initialPartitions(): number {
-    return this.#now.partitions;
-  }
-
-  /** The published splits, the oldest first. The same array until the next one. */
-  get splits(): readonly Split[] {
-    return this.#splits;
-  }
-
-  /** The split that has begun, but is not published. */
-  get pendingSplit(): PendingSplit | undefined {
-    return this.#pendingSplit;
+  /** The split or merge that has begun, but is not published. */
+  get pendingChange(): PendingChange | undefined {
+    return this.#pendingChange;
   }
 
   /** Planned number of replicas per partition. */
@@ -247,8 +252,15 @@ export class ClusterMap {
 
   /** The node of a replica. Undefined if the map does not contain the replica. */
   nodeOf(group: GroupId, replica: number): NodeId | undefined {
-    const pending = this.#pendingSplit;
-    return this.#placements.nodeOf(group === pending?.child ? pending.parent : group, replica);
+    return this.#placements.nodeOf(group, replica) ?? this.#unbornNodeOf(group, replica);
+  }
+
+  /** Y1: the child of the pending split has no placement yet. */
+  #unbornNodeOf(group: GroupId, replica: number): NodeId | undefined {
+    const pending = this.#pendingChange;
+    const parent = pending?.cut && group === pending.child && this.placement(pending.parent);
+    if (!parent) return undefined;
+    return childReplicaNodes(parent, this.#lineage.mergeOf(group)?.removal).get(replica);
   }
 
   /**
@@ -257,17 +269,16 @@ export class ClusterMap {
    */
   initialMembersOf(group: GroupId): readonly NodeId[] {
     if (group === mapGroup) return this.#now.bootstrap.initialMembers.map(({ id }) => id);
-    const { initialMembers, replicaCount } = this.#now.bootstrap;
-    this.#initialPlaces ??= placeInitialReplicas(
-      initialMembers,
-      this.#now.partitions + (this.#now.bootstrap.restoredSplits ?? 0),
-      replicaCount,
-    );
+    const { initialMembers, replicaCount, restoredChildren = [] } = this.#now.bootstrap;
+    const { partitions } = this.#now;
     // The child of a split begins on the nodes of its parent, and without a bootstrap.
+    if (group > partitions && !restoredChildren.includes(group as PartitionId)) return [];
+    const count = Math.max(partitions, ...restoredChildren);
+    this.#initialPlaces ??= placeInitialReplicas(initialMembers, count, replicaCount);
     return this.#initialPlaces[group - 1] ?? [];
   }
 
-  /** Increases by one whenever a space is created or dropped, or a split ends. */
+  /** Increases by one whenever a space is created or dropped, or the partitions may have changed. */
   get epoch(): number {
     return this.#now.epoch;
   }
@@ -324,8 +335,10 @@ export class ClusterMap {
       nodes: this.nodes(),
       placements: this.placements(),
       results: this.#results.all(),
-      splits: this.#splits,
-      pendingSplit: this.#pendingSplit,
+      splits: this.#lineage.splits,
+      merges: this.#lineage.merges,
+      layout: this.#lineage.layout || undefined,
+      pendingChange: this.#pendingChange,
     };
   }
 
@@ -364,8 +377,13 @@ export class ClusterMap {
         return this.#begun(this.#beginMove(command));
       case 'begin-split':
         return this.#begun(this.#beginSplit(command));
-      case 'end-split':
-        this.#endSplit(command);
+      case 'end-change':
+        this.#endChange(command);
+        return { kind: 'done' };
+      case 'begin-merge':
+        return this.#begun(this.#beginMerge(command));
+      case 'remove-partition':
+        this.#removePartition(command);
         return { kind: 'done' };
       case 'placed': {
         const isRemoved = (node: NodeId): boolean => this.node(node)?.state === 'removed';
@@ -410,39 +428,82 @@ export class ClusterMap {
   #beginMove(command: BeginMoveCommand | BeginPairCommand): MapProblem | undefined {
     const { group } = command;
     const recordOf = (node: NodeId): NodeRecord | undefined => this.node(node);
-    if (group === this.#pendingSplit?.parent) return busy(`partition ${group} is splitting`);
+    if (group === this.#pendingChange?.parent && this.#pendingChange.cut !== undefined)
+      return busy(`partition ${group} is splitting`);
     return command.kind === 'begin-move'
       ? this.#placements.begin(command, recordOf)
       : this.#placements.beginPair(command, recordOf);
   }
 
-  /** Y1: reserves the next partition. */
+  /** Y1: reserves a number for the child. */
   #beginSplit({ parent, cut, requestId }: BeginSplitCommand): MapProblem | undefined {
-    const begun = [...this.#splits, this.#pendingSplit];
+    const { splits, merges, partitions, groups } = this.#lineage;
+    const begun = [...splits, ...merges.map(({ split }) => split), this.#pendingChange];
     if (requestId && begun.some((split) => split?.requestId === requestId)) return undefined;
     const placement = this.placement(parent);
-    if (this.#pendingSplit !== undefined)
-      return busy(`partition ${this.#pendingSplit.parent} is splitting`);
-    if (placement === undefined || isMoving(placement))
-      return busy(`replicas of partition ${parent} are moving`);
-    if (this.partitions >= splitPartitionsMax) {
-      const message = `the cluster already has ${this.partitions} partitions, which is the limit; copy it into a new one with \`tuplet export\` and \`tuplet import\``;
+    if (this.#pendingChange !== undefined) return stillChanging(this.#pendingChange);
+    if (placement === undefined || !partitions.includes(parent))
+      return busy(`partition ${parent} has merged`);
+    if (isMoving(placement)) return busy(`replicas of partition ${parent} are moving`);
+    const child = partitionIds(splitPartitionsMax).find((each) => !groups.includes(each));
+    if (child === undefined) {
+      const message = `the cluster already has ${groups.length} partitions, which is the limit; drop spaces that you no longer need, so that theirs can merge`;
       return { reason: 'CANNOT_SPLIT', field: '', message, limit: splitPartitionsMax };
     }
-    const child = (this.partitions + 1) as PartitionId;
-    this.#pendingSplit = { attempt: this.#now.appliedIndex, parent, child, cut, requestId };
+    this.#pendingChange = { attempt: this.#now.appliedIndex, parent, child, cut, requestId };
     return undefined;
   }
 
-  #endSplit({ attempt, split }: EndSplitCommand): void {
-    if (attempt !== this.#pendingSplit?.attempt) return;
-    const { requestId } = this.#pendingSplit;
-    this.#pendingSplit = undefined;
+  /** M1. */
+  #beginMerge({ child }: BeginMergeCommand): MapProblem | undefined {
+    if (this.#pendingChange !== undefined) return stillChanging(this.#pendingChange);
+    const split = this.#lineage.splits.find((each) => each.child === child);
+    if (split === undefined || !this.#lineage.canUndo(split))
+      return busy(`other partitions must merge before partition ${child}`);
+    const { appliedIndex: attempt } = this.#now;
+    this.#pendingChange = { attempt, parent: split.parent, child, cut: undefined };
+    return undefined;
+  }
+
+  #endChange({ attempt, split, merge }: EndChangeCommand): void {
+    if (attempt !== this.#pendingChange?.attempt) return;
+    const { requestId, child } = this.#pendingChange;
+    const { splits, merges } = this.#lineage;
+    this.#pendingChange = undefined;
     this.#placementVersion += 1;
     this.#now.epoch += 1;
-    if (split === undefined) return;
-    this.#splits = [...this.#splits, { ...split, requestId }];
-    this.#placements.addChild(split.parent, split.child);
+    if (split !== undefined) {
+      const published = { ...split, requestId, publishedAtMs: this.#now.timestampMs };
+      this.#placements.addChild(split.parent, child, this.#lineage.mergeOf(child)?.removal);
+      this.#lineage = this.#lineage.with({ layout: split.layout, splits: [...splits, published] });
+    } else if (merge !== undefined) {
+      const undone = present(
+        splits.find((each) => each.child === child),
+        'a merge must undo a split',
+      );
+      this.#lineage = this.#lineage.with({
+        layout: merge.layout,
+        splits: splits.filter((each) => each !== undone),
+        merges: [
+          ...merges.filter((each) => each.split.child !== child),
+          { ...merge, split: undone },
+        ],
+      });
+    }
+  }
+
+  /** M8. */
+  #removePartition({ partition, layout, term }: RemovePartitionCommand): void {
+    const merge = this.#lineage.mergeOf(partition);
+    if (merge?.layout !== layout || merge.removal !== undefined) return;
+    const { nextReplica } = this.#placements.remove(partition);
+    const removal = { nextReplica, nextTerm: (term + termsSkipped) as Term };
+    const merges = this.#lineage.merges.map((each) =>
+      each === merge ? { ...each, removal } : each,
+    );
+    this.#lineage = this.#lineage.with({ merges });
+    this.#placementVersion += 1;
+    this.#now.epoch += 1;
   }
 
   /** The stored result of a repeated request, if any. */
@@ -541,14 +602,15 @@ export class ClusterMap {
     this.#now.clusterId = clusterId;
     this.#now.partitions = partitions;
     this.#now.replicaCount = replicaCount;
+    const { splits = [], merges = [], layout = 0 } = restored ?? {};
+    this.#lineage = new Lineage(partitions, { splits, merges, layout });
     this.#now.bootstrap = {
       replicaCount,
       initialMembers: initialMembers.map(({ id, zone, machine }) => ({ id, zone, machine })),
       backup: restored?.backup ?? '',
-      restoredSplits: restored?.splits?.length || undefined,
+      restoredChildren: this.#lineage.groups.slice(partitions),
       idsSkipped: restored?.idsSkipped,
     };
-    this.#splits = restored?.splits ?? [];
     for (const initialMember of initialMembers)
       this.#nodes.put({ ...initialMember, key: '', state: 'member' });
     this.#placements.found(
@@ -556,7 +618,7 @@ export class ClusterMap {
       this.initialMembersOf(mapGroup),
       bootstrapLearners(initialMembers),
     );
-    for (const group of partitionIds(this.partitions))
+    for (const group of this.#lineage.groups)
       this.#placements.found(group, this.initialMembersOf(group));
     this.#placementVersion += 1;
     if (restored !== undefined) {
@@ -657,6 +719,10 @@ export class ClusterMap {
 
 function quotasProblem(quotas: SpaceQuotas | undefined, field: string): MapProblem | undefined {
   return readerBytesProblem(quotas, field) ?? historyProblem(quotas, field);
+}
+
+function stillChanging({ parent, child, cut }: PendingChange): MapProblem {
+  return busy(cut ? `partition ${parent} is splitting` : `partition ${child} is merging`);
 }
 
 function busy(why: string): MapProblem {

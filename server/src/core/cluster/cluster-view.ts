@@ -17,8 +17,8 @@ export interface PartitionLeader {
 export interface ClusterView {
   readonly clusterId: string;
   readonly self: NodeId;
-  /** Number of partitions. */
-  readonly partitions: number;
+  /** The partitions that have replicas, sorted. */
+  readonly groups: readonly PartitionId[];
   /** Sorted by id. */
   nodes(): readonly ReachableNode[];
   /** Returns the leader of a partition. Undefined if unknown. */

@@ -1,4 +1,5 @@
-/** Finds the partitions to which splits can have moved a tuple (protocol Y5). */
+/** Finds the partitions to which splits and merges can have moved a tuple (protocol Y5, M6). */
+import { KeyedTags, keyOf } from '@tuplet/proto';
 import {
   counterOf,
   originOf,
@@ -7,7 +8,110 @@ import {
   type TupleId,
 } from '../../base/ids.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
-import type { Split } from '../../schema/gen/map.ts';
+import type { ClusterMapState, Cut, Merge, Split } from '../../schema/gen/map.ts';
+import { partitionIds } from './partition-ids.ts';
+
+type SavedLineage = Pick<ClusterMapState, 'layout' | 'splits' | 'merges'>;
+
+/** The partitions of a cluster in one layout. It never changes. */
+export class Lineage {
+  /** The version of the layout. */
+  readonly layout: number;
+  readonly initialPartitions: number;
+  /** Those that no merge has undone, the oldest first. */
+  readonly splits: readonly Split[];
+  /** The last merge of each number that has had one, the oldest first. */
+  readonly merges: readonly Merge[];
+  /** The partitions that serve calls, sorted. One shared array, because every waiting call keeps a reference. */
+  readonly partitions: readonly PartitionId[];
+  /** These, and the closed ones that still keep events or a history. Sorted. */
+  readonly groups: readonly PartitionId[];
+
+  constructor(
+    initialPartitions: number,
+    { layout = 0, splits = [], merges = [] }: SavedLineage = {},
+  ) {
+    this.layout = layout;
+    this.initialPartitions = initialPartitions;
+    this.splits = splits;
+    this.merges = merges;
+    const initial = partitionIds(initialPartitions);
+    this.partitions = sorted([...initial, ...splits.map(({ child }) => child)]);
+    const closed = merges.flatMap(({ split, removal }) => (removal ? [] : split.child));
+    this.groups = sorted([...this.partitions, ...closed]);
+  }
+
+  with(changed: SavedLineage): Lineage {
+    return new Lineage(this.initialPartitions, { ...this, ...changed });
+  }
+
+  /** The last merge of a partition with this number. A newer partition may have the number now. */
+  mergeOf(partition: number): Merge | undefined {
+    return this.merges.find(({ split }) => split.child === partition);
+  }
+
+  /** Whether a partition has this number, or has had it. */
+  knows(partition: number): boolean {
+    return this.partitions.includes(partition as PartitionId) || Boolean(this.mergeOf(partition));
+  }
+
+  /** The partition itself, or the one that has got its tuples and stored results. */
+  heirOf(partition: PartitionId): PartitionId {
+    if (this.merges.length === 0 || this.partitions.includes(partition)) return partition;
+    const merge = this.mergeOf(partition);
+    return merge === undefined ? partition : this.heirOf(merge.split.parent);
+  }
+
+  /** The partitions that can have a tuple. Undefined if this layout is too old for the id, or it is invalid. */
+  holdersOfTuple(tuple: TupleId): readonly PartitionId[] | undefined {
+    const counter = counterOf(tuple);
+    return this.#holders(partitionOf(tuple), counter, (split) => split.counter >= counter);
+  }
+
+  /** The same for a tuple with this revision. Usually there is one. */
+  holdersOfClaim(claim: ClaimKey): readonly PartitionId[] | undefined {
+    const { revision } = claim;
+    return this.#holders(
+      originOf(claim),
+      counterOf(revision),
+      (split) => split.revision >= revision,
+    );
+  }
+
+  #holders(
+    writer: PartitionId,
+    counter: number,
+    isLater: (split: Split) => boolean,
+  ): readonly PartitionId[] | undefined {
+    // M6: the map does not remember all partitions that have had a number.
+    if (counter <= (this.mergeOf(writer)?.counter ?? Number.NEGATIVE_INFINITY))
+      return [...new Set([this.heirOf(writer), ...this.partitions])];
+    return this.partitions.includes(writer) ? descendants(this.splits, writer, isLater) : undefined;
+  }
+
+  /**
+   * M1: whether the child of a split can return its tuples to its parent. That needs a child without children, and no
+   * later split of the parent that would have moved these tuples.
+   */
+  canUndo(split: Split): boolean {
+    return !this.splits.some(
+      ({ parent, layout, cut }) =>
+        parent === split.child ||
+        (parent === split.parent && layout > split.layout && covers(cut, split.cut)),
+    );
+  }
+}
+
+/** Whether a later cut would move the tuples of an earlier one, if they were still in its partition. */
+function covers({ slot, keys }: Cut, earlier: Cut): boolean {
+  if (keys === undefined) return earlier.slot >= slot;
+  const tag = keyOf(earlier.keys?.tags[0] ?? null);
+  return earlier.keys?.space === keys.space && new KeyedTags(keys).hasTag(tag);
+}
+
+function sorted(partitions: readonly PartitionId[]): PartitionId[] {
+  return partitions.toSorted((one, other) => one - other);
+}
 
 /** A partition, followed by the descendants that have come from the splits that pass `isFollowed`. */
 export function descendants(
@@ -21,21 +125,12 @@ export function descendants(
   return all;
 }
 
-/** The partitions that can have a tuple. */
-export function holdersOfTuple(splits: readonly Split[], tuple: TupleId): readonly PartitionId[] {
-  const counter = counterOf(tuple);
-  return descendants(splits, partitionOf(tuple), (split) => split.counter >= counter);
-}
-
-/** The partitions that can have a tuple with this revision. Usually there is one. */
-export function holdersOfClaim(splits: readonly Split[], claim: ClaimKey): readonly PartitionId[] {
-  return descendants(splits, originOf(claim), (split) => split.index >= claim.revision);
-}
-
 /** The splits that have led to a partition, the oldest first. Empty for an initial partition. */
 export function ancestry(splits: readonly Split[], partition: PartitionId): readonly Split[] {
   const last = splits.find(({ child }) => child === partition);
-  return last === undefined ? [] : [...ancestry(splits, last.parent), last];
+  if (last === undefined) return [];
+  const earlier = splits.filter(({ layout }) => layout < last.layout);
+  return [...ancestry(earlier, last.parent), last];
 }
 
 /** The initial partition from which a partition descends. */

@@ -12,6 +12,7 @@ import type {
   GroupPlacement,
   NodeRecord,
   PlacedCommand,
+  Removal,
   ReplicaPlace,
   ReplicaRole,
 } from '../../schema/gen/map.ts';
@@ -24,7 +25,20 @@ export const mapGroup = 0 as GroupId;
  * The first replicas of a group have the numbers of their nodes. Replicas that are added later get
  * ids from this number on.
  */
-const firstLaterReplica = 256;
+export const firstLaterReplica = 256;
+
+/** Y1: the id of the child's replica that the parent's replica at this position creates. */
+export function childReplica(position: number, earlier: Removal | undefined): number {
+  return (earlier?.nextReplica ?? firstLaterReplica) + position;
+}
+
+/** The nodes of a child's first replicas, by their ids. */
+export function childReplicaNodes(
+  { replicas }: GroupPlacement,
+  earlier: Removal | undefined,
+): ReadonlyMap<number, NodeId> {
+  return new Map(replicas.map(({ node }, position) => [childReplica(position, earlier), node]));
+}
 
 /** Whether replicas of the group are being moved. */
 export function isMoving({ replicas }: GroupPlacement): boolean {
@@ -82,7 +96,7 @@ export class Placements {
 
   /** All placements, sorted by group. */
   all(): readonly GroupPlacement[] {
-    return [...this.#byGroup.values()];
+    return [...this.#byGroup.values()].sort((one, other) => one.group - other.group);
   }
 
   get(group: GroupId): GroupPlacement | undefined {
@@ -103,9 +117,21 @@ export class Placements {
     this.#byGroup.set(group, { group, replicas, nextReplica, placedAt: 0 as LogIndex });
   }
 
-  /** Adds the child of a split, whose replicas are on the nodes of its parent and have the same ids. */
-  addChild(parent: GroupId, child: GroupId): void {
-    this.#byGroup.set(child, { ...this.#present(parent), group: child, placedAt: 0 as LogIndex });
+  /** Adds the child of a split, whose replicas are on the nodes of its parent. */
+  addChild(parent: GroupId, group: GroupId, earlier: Removal | undefined): void {
+    const nodes = childReplicaNodes(this.#present(parent), earlier);
+    const replicas = Array.from(nodes, ([replica, node]): ReplicaPlace => {
+      return { replica, node, role: 'voter' };
+    });
+    const nextReplica = 1 + Math.max(...nodes.keys());
+    this.#byGroup.set(group, { group, replicas, nextReplica, placedAt: 0 as LogIndex });
+  }
+
+  /** Returns the placement that the group had. */
+  remove(group: GroupId): GroupPlacement {
+    const placement = this.#present(group);
+    this.#byGroup.delete(group);
+    return placement;
   }
 
   /** Adds a new node to group 0, as a learner. */
@@ -167,6 +193,8 @@ export class Placements {
     const { group, index } = command;
     const placement = this.#byGroup.get(group);
     if (placement === undefined || index < placement.placedAt) return false;
+    // M8: the report can come from an earlier partition with this number.
+    if (!placement.replicas.some(({ replica }) => command.voters.includes(replica))) return false;
     const replicas = placement.replicas.flatMap((place) => placedAs(command, place, isRemoved));
     this.#byGroup.set(group, { ...placement, replicas, placedAt: index });
     const isShorter = replicas.length < placement.replicas.length;

@@ -10,7 +10,7 @@ import type { PlannedMap } from './plan-replica-moves.ts';
 /** A node is busy if it has worked for this share of the last seconds, and overloaded at the second one. */
 const busyShares = { busy: 0.7, overloaded: 0.9 };
 /** A partition with less work is not what keeps a node busy. */
-const workPerSMin = 200;
+export const workPerSMin = 200;
 /** A partition is too coarse to balance if it has this many times the share of one node. */
 const coarseness = 1.3;
 /** A larger partition splits, because calls wait during a split, and a move copies all of it. */
@@ -22,7 +22,7 @@ const memoryShare = 1 / 16;
 /** A partition with less than this share of all bytes does not split for its size, so that 255 are enough. */
 const dataShare = 1 / 64;
 /**
- * After this many splits for each node, the cluster no longer splits for load. Otherwise hot spots that come and go, or one hostile user,
+ * With this many splits for each node, the cluster no longer splits for load. Otherwise one hostile user
  * would use up the numbers of partitions, and new nodes could no longer help.
  */
 const splitsPerNodeMax = 8;
@@ -51,7 +51,7 @@ export interface SplitCandidate extends Omit<PlanSplit, 'kind'> {
 
 /** The partitions that are too busy or too large. */
 export function splitCandidates(
-  map: PlannedMap & Pick<ClusterMap, 'splits'>,
+  map: PlannedMap & Pick<ClusterMap, 'lineage'>,
   loads: ReadonlyMap<PartitionId, PartitionLoad>,
   nodes: ReadonlyMap<NodeId, NodeUse>,
 ): readonly SplitCandidate[] {
@@ -66,8 +66,8 @@ export function splitCandidates(
     ? Math.max(balancedBytesMin, (coarseness * total.bytes) / members.length)
     : bytesMax;
   const loadBlocker =
-    map.splits.length >= splitsPerNodeMax * members.length
-      ? `the cluster has split ${splitsPerNodeMax} times for each node; add a node, or run \`tuplet cluster split\``
+    map.lineage.splits.length >= splitsPerNodeMax * members.length
+      ? `the cluster has ${splitsPerNodeMax} splits for each node; add a node, or run \`tuplet cluster split\``
       : undefined;
   const candidates: SplitCandidate[] = [];
   for (const [partition, { workPerS, bytes }] of loads) {
@@ -91,9 +91,7 @@ export function splitCandidates(
         blocker: blocker ?? loadBlocker,
       });
     }
-    const memoryBytes =
-      memoryShare * Math.min(...uses.map((use) => use.memoryLimitBytes || Infinity));
-    if (bytes > Math.max(dataShare * total.bytes, Math.min(bytesMax, memoryBytes, evenBytes))) {
+    if (bytes > Math.max(dataShare * total.bytes, Math.min(largeBytesOf(uses), evenBytes))) {
       const isUrgent = uses.some((use) => use.memoryUsedBytes >= tightShare * use.memoryLimitBytes);
       candidates.push({
         partition,
@@ -107,6 +105,11 @@ export function splitCandidates(
     }
   }
   return candidates;
+}
+
+/** Above this size, a partition on these nodes is too large. In bytes. */
+export function largeBytesOf(uses: readonly NodeUse[]): number {
+  return Math.min(bytesMax, ...uses.map((use) => memoryShare * (use.memoryLimitBytes || Infinity)));
 }
 
 /** Why a partition of this size must not split on these nodes. The moving tuples exist twice for a moment. */

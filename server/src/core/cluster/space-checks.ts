@@ -11,7 +11,8 @@ import {
 import { assert } from '../../base/assert.ts';
 import { frameBytesMax, nameBytesMax, tagBytesMax, tagsMax } from '../../base/limits.ts';
 import type { MapProblem } from '../../schema/gen/coordination.ts';
-import type { SpaceQuotas, SpaceRecord, SpaceSettings, Split } from '../../schema/gen/map.ts';
+import type { SpaceQuotas, SpaceRecord, SpaceSettings } from '../../schema/gen/map.ts';
+import type { Lineage } from './lineage.ts';
 
 assert(
   2 * nameBytesMax + tagsMax * tagBytesMax < frameBytesMax / 2,
@@ -140,8 +141,7 @@ export function routingOf({ routingName, settings }: SpaceRecord): Routing {
 /** Where the tuples of a space are after these splits. */
 export function layoutOf(
   space: SpaceRecord,
-  initialPartitions: number,
-  splits: readonly Split[],
+  { initialPartitions, splits }: Pick<Lineage, 'initialPartitions' | 'splits'>,
 ): Layout {
   return new Layout({ id: space.id, routing: routingOf(space) }, initialPartitions, splits);
 }

@@ -6,14 +6,7 @@
 
 import { type Fifo, matching } from '@tuplet/proto';
 import { unreachable } from '../../base/assert.ts';
-import type {
-  LogIndex,
-  PartitionId,
-  RouterId,
-  Sequence,
-  SessionId,
-  SpaceId,
-} from '../../base/ids.ts';
+import type { LogIndex, RouterId, Sequence, SessionId, SpaceId } from '../../base/ids.ts';
 import type {
   Acknowledge,
   Answer,
@@ -51,7 +44,8 @@ import { beginWork, rowBytes } from './search/comparison-budget.ts';
 import type { Queue } from './search/queues/queue.ts';
 import type { SearchCaller } from './search/searches.ts';
 import { Admission, SessionHome } from './sessions/sessions.ts';
-import { dependsOnLayout } from './splits/layout-checks.ts';
+import { encodedContents, isObsolete } from './splits/closing.ts';
+import { hasMoved } from './splits/layout-checks.ts';
 import { Limiter } from './splits/limiter.ts';
 import { planSplit } from './splits/plan-split.ts';
 import { Shares } from './splits/shares.ts';
@@ -146,17 +140,17 @@ export class Leader implements RowObserver {
   receive(from: RouterId, message: ToLeader): void {
     this.#historyLimits.refresh();
     this.#settle();
-    const { newestChild } = this.#context.state.family;
-    if (newestChild > (message.layout ?? 0) && dependsOnLayout(message))
-      this.#context.answer(from, message.call, this.#moved(message, newestChild as PartitionId));
+    if (hasMoved(this.#context.state.family, message))
+      this.#context.answer(from, message.call, this.#moved(message));
     else if (this.#admits(from, message)) this.#dispatch(from, message);
   }
 
   /** Y4. MOVED also promises that a take has got no tuple before the split. */
-  #moved(message: ToLeader, child: PartitionId): Answer {
+  #moved(message: ToLeader): Answer {
     const { state } = this.#context;
     const isKnown = message.kind === 'take' && state.sessions.known(message.operation.session);
-    return (isKnown && earlierOf(state, message.operation)) || { kind: 'moved', child };
+    const { layout } = state.family;
+    return (isKnown && earlierOf(state, message.operation)) || { kind: 'moved', layout };
   }
 
   /** How many tuples this leader has changed or read. */
@@ -169,7 +163,17 @@ export class Leader implements RowObserver {
     return planSplit(this.#context, request);
   }
 
-  /** Y2: call it in each turn before a split. Returns whether the partition has finished its work for others. */
+  /** M2: see `encodedContents`. Call it after `windDown`. */
+  contents(): Uint8Array | string {
+    return encodedContents(this.#context);
+  }
+
+  /** M8: whether the partition can be removed. */
+  get isObsolete(): boolean {
+    return isObsolete(this.#context);
+  }
+
+  /** Y2: call it in each turn before a split or a close. Returns whether the partition has finished its work for others. */
   windDown(): boolean {
     this.#context.proposeWaiting();
     this.#outboxMessages.isPaused = true;

@@ -13,7 +13,6 @@ import type {
   Command,
   CommitCommand,
   DropSpaceCommand,
-  EndCommand,
   ExpireCommand,
   HandCommand,
   LeadCommand,
@@ -28,10 +27,9 @@ import type {
   UnchangedCommand,
   WriteCommand,
 } from '../../schema/gen/log.ts';
-import type { Result, StoredTuple, WrittenTuple } from '../../schema/gen/results.ts';
+import type { Result, StoredTuple } from '../../schema/gen/results.ts';
 import { rejected } from '../../schema/rejections.ts';
 import { callWork } from './entry-work.ts';
-import { writeCopy } from './grid/copies.ts';
 import { applyDefine } from './grid/define.ts';
 import { writeBlocker } from './grid/key-checks.ts';
 import { cancelOrStop, changeJobs } from './jobs/cancel.ts';
@@ -42,22 +40,24 @@ import {
   cancelJob,
   claimJob,
   confirmTake,
+  endSession,
   giveBack,
   handleTimeout,
   handTuple,
   keepOrigin,
   loseClaim,
-  loseClaims,
   returnTuples,
 } from './jobs/job-life.ts';
 import { jobWork } from './jobs/job-work.ts';
 import { removeLost } from './jobs/lost-tuples.ts';
 import { sendMatches } from './jobs/waits.ts';
 import type { OperationOutcome, Outcome } from './outcome.ts';
-import { allPartitions, type ChangeResult, handedBytes, resultBytes } from './sessions/sessions.ts';
+import { type ChangeResult, handedBytes, resultBytes } from './sessions/sessions.ts';
 import { setClock } from './set-clock.ts';
 import { deliver, settle, stepsRejection } from './settle.ts';
+import { applyClose } from './splits/close.ts';
 import { forward, sendUnmatched } from './splits/forward.ts';
+import { applyMerge, returnMessages } from './splits/merge.ts';
 import { applySplit } from './splits/split.ts';
 import type { SplitParts } from './splits/split-parts.ts';
 import { batches } from './store/batches.ts';
@@ -71,7 +71,6 @@ const noRows: readonly Row[] = [];
 /** All parts of a partition's state that commands change. */
 export interface PartitionParts extends SplitParts {
   sessionCounter: number;
-  lostTuples: number;
 }
 
 /** Applies the command of an entry. */
@@ -116,19 +115,19 @@ export function applyCommand(state: PartitionParts, command: Command): Outcome {
       return applyExpire(state, command);
     case 'open-session':
       return openSession(state, command);
-    case 'touch': // S1
-      return { kind: 'session', open: state.sessions.touch(command.session, command.partition) };
     case 'know': // S1
       return { kind: 'session', open: state.sessions.know(command.session) };
     case 'end':
-      return applyEnd(state, command);
+      endSession(state, command.session);
+      return { kind: 'done' };
     case 'settle':
       return applySettle(state, command);
     case 'deliver': // D1
       deliver(state, command);
       return { kind: 'done' };
     case 'delivered': // D1
-      state.outbox.delivered(command.to, command.number);
+      if (command.hasMerged) returnMessages(state, command.to, command.number);
+      else state.outbox.delivered(command.to, command.number);
       return { kind: 'done' };
     case 'give-back':
       giveBack(state);
@@ -142,6 +141,10 @@ export function applyCommand(state: PartitionParts, command: Command): Outcome {
       return state.dropped.has(command.space) ? { kind: 'miss' } : applyDefine(state, command);
     case 'split':
       return { kind: applySplit(state, command) ? 'done' : 'miss' };
+    case 'close':
+      return { kind: applyClose(state, command) ? 'done' : 'miss' };
+    case 'merge':
+      return { kind: applyMerge(state, command) ? 'done' : 'miss' };
     case 'reader':
       return applyReader(state, command);
     case 'keep-done':
@@ -194,15 +197,11 @@ function applyWrite(state: PartitionParts, command: WriteCommand): Outcome {
   if (blocker !== undefined && 'busy' in blocker) return { kind: 'miss', ...blocker };
   if (blocker !== undefined)
     return finish(state, command, { kind: 'unchanged', rejection: blocker });
-  const tuples: WrittenTuple[] = [];
-  for (const tuple of command.tuples) {
-    if (tuple.original !== undefined) tuples.push(writeCopy(state, space, tuple, tuple.original));
-    else {
-      const written = writeTuple(state, space, tuple);
-      keepOrigin(state, written.id, tuple);
-      tuples.push(written);
-    }
-  }
+  const tuples = command.tuples.map((tuple) => {
+    const written = writeTuple(state, space, tuple);
+    keepOrigin(state, written.id, tuple);
+    return written;
+  });
   const outcome = finish(state, command, { kind: 'written', tuples });
   if (command.handOvers.length === 0) return outcome;
   // Each hand-over is checked separately, like an E1 entry. If it is rejected, its tuple stays ready.
@@ -281,9 +280,9 @@ function applyReceipt(state: PartitionParts, command: ReceiptCommand): Outcome {
 
 function applyCancel(state: PartitionParts, command: CancelCommand): Outcome {
   const early = begin(state, command.operation) ?? lockedBy(state, [command.tuple]);
-  return (
-    early ?? finish(state, command, { kind: 'cancelled', found: cancelOrStop(state, command) })
-  );
+  if (early !== undefined) return early;
+  const identity = identityIfHere(state, command, [command]);
+  return finish(state, identity, { kind: 'cancelled', found: cancelOrStop(state, command) });
 }
 
 /** Renews the lease of a tuple in any state. An expired lease cannot be renewed. */
@@ -296,7 +295,8 @@ function applyRenew(state: PartitionParts, command: RenewCommand): Outcome {
     row !== noRow && rows.space(row) === command.space && rows.leaseEndMs(row) > state.timestampMs;
   if (found) state.tuples.renew(row, endOf(state.timestampMs, command.leaseMs));
   const leaseEndMs = found ? finite(rows.leaseEndMs(row)) : undefined;
-  return finish(state, command, { kind: 'renewed', found, leaseEndMs });
+  const identity = identityIfHere(state, command, [command]);
+  return finish(state, identity, { kind: 'renewed', found, leaseEndMs });
 }
 
 /** E6 `SETTLE`. */
@@ -307,7 +307,18 @@ function applySettle(state: PartitionParts, command: SettleCommand): Outcome {
   if (state.dropped.has(command.space)) return { kind: 'miss' };
   const rejection = stepsRejection(state, command);
   if (rejection !== undefined) return finish(state, command, { kind: 'unchanged', rejection });
-  return finish(state, command, settle(state, command));
+  const identity = identityIfHere(state, command, command.claims);
+  return finish(state, identity, settle(state, command));
+}
+
+/** M6: a call by id stores no result where its tuple is not, because a merge can still bring it there. */
+function identityIfHere(
+  { tuples, family }: PartitionParts,
+  command: Pick<UnchangedCommand, 'operation' | 'space'>,
+  named: readonly { readonly tuple: TupleId }[],
+): Pick<UnchangedCommand, 'operation' | 'space'> {
+  const isHere = named.some(({ tuple }) => tuples.rowOf(tuple) !== noRow);
+  return isHere || family.splits.length === 0 ? command : { ...command, operation: undefined };
 }
 
 /** Creates or removes a named reader, or turns its oldest events into tuples (R1). */
@@ -387,21 +398,6 @@ function* droppedRows(state: PartitionParts, space: SpaceId): Generator<Row> {
   for (let row = list.oldest; row !== noRow; row = rows.next(row)) {
     if (!rows.isReady(row) && rows.state(row) !== 'handed') yield row;
   }
-}
-
-/**
- * E4: ends a session. Returns its unconfirmed tuples to the space, and then the tuples that it has
- * claimed.
- */
-function applyEnd(state: PartitionParts, { session }: EndCommand): Outcome {
-  const { rows } = state.tuples;
-  const held = state.sessions.end(session, state.timestampMs).flat();
-  returnTuples(
-    state,
-    held.filter((row) => !rows.isClaimed(row)),
-  );
-  loseClaims(state, session);
-  return { kind: 'done' };
 }
 
 /**
@@ -511,9 +507,8 @@ function applyLead(state: PartitionParts, { lost }: LeadCommand): Outcome {
 
 function openSession(state: PartitionParts, command: OpenSessionCommand): Outcome {
   const id = nextSession(state);
-  const { leaseMs, name, owner, partitions } = command;
-  const touched = allPartitions(partitions);
-  state.sessions.open({ id, leaseMs, name, owner, state: 'open', touched });
+  const { leaseMs, name, owner } = command;
+  state.sessions.open({ id, leaseMs, name, owner, state: 'open' });
   return { kind: 'session-opened', session: id, leaseMs };
 }
 

@@ -57,6 +57,9 @@ export function callWork(state: GridParts, command: Command): number {
     case 'receipt':
     case 'remove-done':
       return 0;
+    // The leader has limited the size of a child.
+    case 'close':
+    case 'merge':
     // These copy no tuples.
     case 'accept-loss':
     case 'delivered':
@@ -68,7 +71,6 @@ export function callWork(state: GridParts, command: Command): number {
     case 'set-clock':
     case 'skip':
     case 'split':
-    case 'touch':
     case 'unchanged':
       return 0;
     default:

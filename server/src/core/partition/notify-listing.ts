@@ -14,13 +14,16 @@ const rowsMax = 1_000;
 /** Maximum number of bytes that templates compare for one slice. See `matching`. */
 const comparedMax: number = notifyMessageBytes;
 
+/** Higher than any id: a stream has no more present tuples to send. */
+export const allListed: number = Number.MAX_SAFE_INTEGER;
+
 /** Where a stream is in a partition. */
 export interface ReadPlace extends EventPlace {
-  /** The newest child of the partition that the stream knows (protocol Y10). 0: none. */
-  readonly knownChild: number;
+  /** The layout of the partition's last split or merge that the stream has passed (protocol Y10). 0: none. */
+  readonly layout: number;
 }
 
-/** Events, present tuples, a split, or that some of the events are no longer kept. */
+/** Events, present tuples, a split, a merge, or that some of the events are no longer kept. */
 export type NextRead = Exclude<EventsOutcome, { readonly kind: 'cut' }>;
 
 /** The answer while a damaged file is repaired, or the state is divided. The stream is woken afterwards. */
@@ -39,20 +42,48 @@ export function readNext(
 ): NextRead {
   if (state.isTainted || state.division !== undefined) return nothingYet;
   // Before its first tuple, a stream needs no events.
-  const needsEvents = listing === undefined || (listing.follows && listing.after > 0);
+  const needsEvents =
+    !beginsAtMerge(after) && (listing === undefined || (listing.follows && listing.after > 0));
   const records = needsEvents ? state.eventLog.records(after, countMax, bytesMax) : [];
   if (records === 'compacted') return { kind: records };
-  const split = state.family.children.find(({ child }) => child > after.knownChild);
-  if (split !== undefined) {
-    const earlier = records.filter((record) => placeOf(record).revision <= split.index);
-    return earlier.length > 0 ? { kind: 'events', records: earlier } : { kind: 'split', split };
+  const change = nextChange(state, after.layout);
+  const hasMerge = state.family.merges.some(({ layout }) => layout === after.layout + 1);
+  if (beginsAtMerge(after) && state.family.layout > after.layout && !hasMerge)
+    return { kind: 'compacted' };
+  if (change !== undefined) {
+    const { revision } = change.kind === 'split' ? change.split : change.merge;
+    // The events of a merge's own entry can be about the tuples that it has moved.
+    const earlier = records.filter((record) => placeOf(record).revision < revision);
+    return earlier.length > 0 ? { kind: 'events', records: earlier } : change;
   }
   // A replica that lags would show the tuples as they were before.
-  const isBehind = state.appliedIndex < after.revision;
-  if (records.length > 0 || listing === undefined || isBehind) return { kind: 'events', records };
+  const isBehind = state.revision < after.revision || beginsAtMerge(after);
+  if (records.length > 0 || listing === undefined || listing.after === allListed || isBehind)
+    return { kind: 'events', records };
   const { misses } = state.files;
   const slice = sliceOf(state, listing, [countMax, bytesMax]);
   return state.files.misses === misses ? slice : nothingYet;
+}
+
+/** Y10: whether a stream comes from a child, and needs nothing of its parent before their merge. */
+export function beginsAtMerge({ revision, layout }: ReadPlace): boolean {
+  return revision === 0 && layout > 0;
+}
+
+/** The partition's first split or merge after a layout. */
+function nextChange(
+  { family, partition }: PartitionState,
+  layout: number,
+): Extract<NextRead, { readonly kind: 'split' | 'merge' }> | undefined {
+  if (family.layout <= layout) return undefined;
+  const undone = family.merges.flatMap(({ split }) => (split.parent === partition ? split : []));
+  const [split] = [...family.children, ...undone]
+    .filter((each) => each.layout > layout)
+    .sort((one, other) => one.layout - other.layout);
+  const merge = family.merges.find((each) => each.layout > layout);
+  if (merge !== undefined && merge.layout < (split?.layout ?? Number.POSITIVE_INFINITY))
+    return { kind: 'merge', merge };
+  return split && { kind: 'split', split };
 }
 
 function sliceOf(
@@ -60,7 +91,7 @@ function sliceOf(
   listing: Listing,
   [tuplesMax, bytesMax]: readonly [number, number],
 ): TupleSlice {
-  const { appliedIndex: revision } = state;
+  const { revision } = state;
   const kind = 'tuples';
   const tuples: StoredTuple[] = [];
   const comparedEnd = matching.bytes + comparedMax;

@@ -37,8 +37,7 @@ export type Outcome =
     }
   | { readonly kind: 'session-opened'; readonly session: SessionId; readonly leaseMs: number }
   /**
-   * TOUCH: whether the session is open at its home. KNOW: whether the partition now knows the
-   * session.
+   * KNOW: whether the partition now knows the session.
    */
   | { readonly kind: 'session'; readonly open: boolean }
   | { readonly kind: 'done' };

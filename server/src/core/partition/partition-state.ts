@@ -5,10 +5,16 @@
  */
 
 import { assert } from '../../base/assert.ts';
-import type { LogIndex, PartitionId, SpaceId, TimestampMs, TupleId } from '../../base/ids.ts';
+import {
+  idIn,
+  type LogIndex,
+  type PartitionId,
+  type SpaceId,
+  type TimestampMs,
+  type TupleId,
+} from '../../base/ids.ts';
 import { limits, type StateLimits } from '../../base/limits.ts';
 import type { Command, Entry } from '../../schema/gen/log.ts';
-import type { Split } from '../../schema/gen/map.ts';
 import { levels } from '../../schema/levels.ts';
 import { rejected } from '../../schema/rejections.ts';
 import type { PartitionParts } from './apply.ts';
@@ -25,7 +31,7 @@ import type { Outcome } from './outcome.ts';
 import { Returns } from './sessions/redelivery.ts';
 import { RequestResults } from './sessions/request-results.ts';
 import { handedBytes, Sessions } from './sessions/sessions.ts';
-import { Family } from './splits/family.ts';
+import { beforeMerge, Family, type SavedFamily } from './splits/family.ts';
 import type { Division } from './splits/split-parts.ts';
 import { PartitionFiles, type ReadRecord } from './store/file-references.ts';
 import { Intents } from './store/intents.ts';
@@ -60,10 +66,8 @@ export interface Skip {
   readonly through: LogIndex;
 }
 
-interface PartitionOptions {
+interface PartitionOptions extends SavedFamily {
   readonly partition: PartitionId;
-  /** See `Family.splits`. */
-  readonly splits?: readonly Split[] | undefined;
   /** Limits that replace those in `base/limits.ts`. They must be equal on all replicas. */
   readonly limits?: Partial<StateLimits>;
   /** Reads the files of this node. Undefined if the state never has data in files. */
@@ -112,6 +116,8 @@ export class PartitionState implements PartitionParts {
   snapshotLevel = 0;
   /** Index of the last applied entry. 0 if there is none. */
   appliedIndex: LogIndex = 0 as LogIndex;
+  /** Y5: the counter in its revisions, minus the log index. Undefined while its revisions are plain log indexes. */
+  revisionOffset: number | undefined;
   /** The partition's clock at the last applied entry (semantics 4.24). */
   timestampMs: TimestampMs = 0 as TimestampMs;
   /**
@@ -130,21 +136,21 @@ export class PartitionState implements PartitionParts {
   /** The last assigned ids. */
   tupleCounter = 0;
   sessionCounter = 0;
-  /** The last attempt to split that the log contains. 0: none. */
-  splitAttempt = 0;
+  /** The last attempt to split or to close that the log contains. 0: none. */
+  changeAttempt = 0;
   /** Set from the entry of a split until `divide` is complete. Nothing else must use the state meanwhile. */
   division: Division | undefined;
   readonly #options: PartitionOptions;
 
   constructor(options: PartitionOptions) {
     this.#options = options;
-    const { partition, splits, limits: changed, read } = options;
+    const { partition, limits: changed, read } = options;
     this.partition = partition;
-    this.family = new Family(partition, splits);
+    this.family = new Family(partition, options);
     this.limits = { ...limits, ...changed };
     this.files = new PartitionFiles(read);
-    this.tuples = new TupleStore(this.family, this.files, this.limits.largeBytesMin);
-    this.sessions = new Sessions(partition, this.limits);
+    this.tuples = new TupleStore(this.files, this.limits.largeBytesMin);
+    this.sessions = new Sessions(this.limits);
     this.requests = new RequestResults(this.limits);
     this.eventLog = new EventLog(this.limits);
     this.returns = new Returns(this.limits);
@@ -167,9 +173,22 @@ export class PartitionState implements PartitionParts {
     return this.failedCommand !== undefined;
   }
 
+  /** The revision of the last applied entry. */
+  get revision(): LogIndex {
+    return this.revisionAt(this.appliedIndex);
+  }
+
+  /** The revision of an entry. No merge may lie between it and the last applied one. */
+  revisionAt(index: LogIndex): LogIndex {
+    const offset = this.revisionOffset;
+    return offset === undefined ? index : (idIn(this.partition, index + offset) as LogIndex);
+  }
+
   /** A partition without data that has this one as its parent. */
   emptyChild(partition: PartitionId): PartitionState {
-    return new PartitionState({ ...this.#options, partition, splits: this.family.splits });
+    const { limits, read } = this.#options;
+    const { splits } = this.family;
+    return new PartitionState({ partition, splits, read, ...(limits && { limits }) });
   }
 
   /**
@@ -227,8 +246,17 @@ export class PartitionState implements PartitionParts {
     this.sessions.endEntry(this.timestampMs);
     this.requests.endEntry(this.timestampMs);
     this.eventLog.endEntry(this.timestampMs);
+    if (this.family.merges.length > 0) this.#forgetMerge();
     if (this.files.misses > misses) this.isTainted = true;
     return outcome;
+  }
+
+  /** Y10: streams need a merge for as long as the events before it are kept. */
+  #forgetMerge(): void {
+    const merge = this.family.forgetMerge(
+      (this.timestampMs - this.limits.eventAgeMs) as TimestampMs,
+    );
+    if (merge !== undefined) this.eventLog.cutBefore(beforeMerge(merge));
   }
 
   /** The call of a failed entry is rejected, or its retry would stop the partition again. Later calls can be retried. */
@@ -256,6 +284,7 @@ export class PartitionState implements PartitionParts {
       this.eventLog.forgetMs(this.timestampMs),
       this.requests.forgetMs,
       this.finished.dueMs,
+      this.family.oldestMergeMs + this.limits.eventAgeMs,
     );
   }
 

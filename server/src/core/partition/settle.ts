@@ -27,7 +27,7 @@ import {
   reviveJob,
 } from './jobs/job-life.ts';
 import { changedStep, isStepCheck, stepOfWait, stepsProblem, withStep } from './jobs/steps.ts';
-import { receiveWaitMessage } from './jobs/waits.ts';
+import { receiveWaitMessage, wakeWait } from './jobs/waits.ts';
 import { forward } from './splits/forward.ts';
 import type { SplitParts } from './splits/split-parts.ts';
 import { endOf } from './store/deadlines.ts';
@@ -157,10 +157,15 @@ function rowWith(state: SettleParts, space: SpaceId, { tuple, revision }: ClaimK
  */
 export function deliver(state: SettleParts, { from, outboxMessages }: DeliverCommand): void {
   for (const message of outboxMessages) {
-    const { number, space, resolution, wait } = message;
+    const { number, space, resolution, wait, layout = 0, isForwarded } = message;
     if (number <= state.outbox.receivedFrom(from)) continue;
     state.outbox.receive(from, number);
     if (state.dropped.has(space)) continue;
+    // M8: the message was for an earlier partition with this number.
+    if (layout < (state.family.birth?.layout ?? 0) && !isForwarded) {
+      if (wait?.kind === 'request') wakeWait(state, wait);
+      continue;
+    }
     for (const tuple of forward(state, from, message)) writeTuple(state, space, tuple);
     if (resolution !== undefined) resolve(state, resolution.attempt, resolution.commits);
     if (wait !== undefined) receiveWaitMessage(state, from, wait);

@@ -12,7 +12,6 @@ import type { JobInfo, StoredTuple, WrittenTuple } from '../../schema/gen/result
 import { encodeCheck } from './check-codec.ts';
 import { type RouterCall, readerKindBits } from './decode.ts';
 import { definitionMessage } from './definition-codec.ts';
-import { statusOf } from './status.ts';
 
 type ReplyInit = Exclude<contract.ReplyResponseInit, { readonly kind: 'error' }>;
 
@@ -168,9 +167,8 @@ function only<Kind extends Success['kind']>(
 
 function batchOf({
   ids,
-  copyError,
 }: Extract<Success, { readonly kind: 'batch' }>): contract.WriteManyResponseInit {
-  return { tupleIds: ids, copyError: copyError && statusOf(copyError) };
+  return { tupleIds: ids };
 }
 
 function written({ id, revision, leaseEndMs }: WrittenTuple): contract.WrittenInit {

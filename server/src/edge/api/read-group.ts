@@ -1,4 +1,5 @@
 /** ReadGroup streams the state of a group, as fast as the client reads. */
+import { groupsText } from '@tuplet/proto';
 import type { GroupId, PartitionId } from '../../base/ids.ts';
 import type { ClusterView } from '../../core/cluster/cluster-view.ts';
 import type { PartitionHost } from '../../node/host/partition-host.ts';
@@ -34,8 +35,8 @@ export function readGroupMethod(): AdminMethods<'readGroup'>['readGroup'] {
     reads += 1;
     try {
       const { group, snapshot } = request as typeof request & { readonly group: GroupId };
-      if (group > view.partitions) {
-        const message = `must be 0 (the cluster map) to ${view.partitions}, got ${group}`;
+      if (group !== 0 && !view.groups.includes(group as PartitionId)) {
+        const message = `must be 0 (the cluster map) or one of ${groupsText(view.groups)}, got ${group}`;
         throw new RejectedError(invalid('VALUE_OUT_OF_RANGE', 'group', message));
       }
       const state = await stateOf(group, snapshot);

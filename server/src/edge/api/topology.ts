@@ -54,7 +54,7 @@ export class TopologyFeed {
 function messageOf(view: ClusterView): contract.TopologyInit {
   const leaders: contract.PartitionLeaderInit[] = [];
   // A child has its first leader before the map has the child.
-  for (const partition of partitionIds(view.partitions + 1)) {
+  for (const partition of partitionIds(Math.max(0, ...view.groups) + 1)) {
     const leader = view.leaderOf(partition);
     if (leader !== undefined) leaders.push({ partition, ...leader });
   }

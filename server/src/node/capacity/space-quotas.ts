@@ -278,12 +278,12 @@ function useIn({ state, proposed }: QuotaGroup, id: SpaceId): TupleUse {
 function growthOf(command: Command): Growth | undefined {
   if (command.kind === 'write') {
     const { tuples } = command;
-    if (tuples[0]?.original !== undefined) return undefined;
     return { tuples: tuples.length, bytes: sizeOf(tuples), writes: tuples.length };
   }
   if (command.kind !== 'commit' && command.kind !== 'prepare') return undefined;
   const { changes, locked } = command.part;
   const tuples = changes.flatMap(({ action }) => ('tuple' in action ? action.tuple : []));
+  if (tuples[0]?.original !== undefined) return undefined;
   const added = tuples.slice(locked.length);
   const increments = changes.filter(({ action }) => action.kind === 'increment');
   return { tuples: added.length, bytes: sizeOf(added), writes: tuples.length + increments.length };

@@ -278,6 +278,11 @@ export abstract class Group<Command, Outcome = unknown> {
     return this.appliedIndex;
   }
 
+  /** A replica that has applied this entry has all tuples up to the returned revision. */
+  revisionKnownAt(_index: number): number {
+    return 0;
+  }
+
   abstract get appliedIndex(): LogIndex;
   /** The level at which a snapshot would be written now. */
   abstract get stateLevel(): number;

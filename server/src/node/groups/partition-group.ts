@@ -30,7 +30,13 @@ import type {
   FromLeader,
   ToLeader,
 } from '../../schema/gen/coordination.ts';
-import type { Command, LeadCommand, SplitCommand } from '../../schema/gen/log.ts';
+import type {
+  CloseCommand,
+  Command,
+  LeadCommand,
+  MergeCommand,
+  SplitCommand,
+} from '../../schema/gen/log.ts';
 import { readEntry, writeEntry } from '../../schema/gen/log.ts';
 import { rejected } from '../../schema/rejections.ts';
 import type { FullNode } from '../capacity/full-disk-or-memory.ts';
@@ -75,13 +81,16 @@ export interface PartitionHooks {
   steppedDown(partition: PartitionId, epoch: Term): void;
   /** The entry of a split is applied, so the state must be divided. */
   divide?(group: PartitionGroup): void;
-  /** The leader rejects a split. */
-  onSplitFailed?(partition: PartitionId, why: string): void;
+  /** The leader rejects a split, or its own merge. */
+  onChangeFailed?(partition: PartitionId, change: 'split' | 'close', why: string): void;
   /** A tuple is removed, because no replica has an intact copy. */
   lost?(tuple: TupleId, space: SpaceId): void;
   /** A session has ended. Called only on the leader of its home partition. */
   sessionEnded?(partition: PartitionId, session: SessionId, client: string): void;
 }
+
+/** An entry that changes which tuples a partition has. It is the last one of its leadership. */
+export type LayoutCommand = SplitCommand | CloseCommand | MergeCommand;
 
 /** Limits for the pending proposals of a partition. Above them, messages wait in the inbox. */
 interface PipelineLimits {
@@ -113,10 +122,10 @@ export class PartitionGroup extends Group<Command, Outcome> {
   #leader: Leader | undefined;
   /** The entries after `from` up to `to` have only logged the clock. */
   #idle = { from: 0, to: 0 };
-  /** The split that the leader logs when it has finished its work. */
-  #nextSplit: { readonly command: SplitCommand; readonly windDown: WindDown } | undefined;
-  /** The term in which this replica has last proposed a split. */
-  #splitTerm = 0;
+  /** What the leader logs when it has finished its work. */
+  #nextChange: { readonly command: LayoutCommand; readonly windDown: WindDown } | undefined;
+  /** The term in which this replica has last proposed such an entry. */
+  #changeTerm = 0;
   /** Changes with each `drain`, so that slow reads and other calls take turns. */
   #prefersSlowReads = false;
   #nowMs = 0;
@@ -165,9 +174,17 @@ export class PartitionGroup extends Group<Command, Outcome> {
     return this.#state.isTainted || this.#hooks.damaged.has(this.id);
   }
 
+  override revisionKnownAt(index: number): number {
+    const { family } = this.#state;
+    if (index <= (family.birth?.index ?? 0)) return 0;
+    const revision = this.#state.revisionAt(index as LogIndex);
+    // A later merge has brought tuples with older revisions.
+    return revision < (family.merges.at(-1)?.revision ?? 0) ? 0 : revision;
+  }
+
   /** Y1: until then, the log must keep the entry of a split, so that each replica can still create the child. */
   override get canSnapshot(): boolean {
-    const isPublished = this.#state.family.newestChild <= this.#hooks.map.partitions;
+    const isPublished = this.#state.family.layout <= this.#hooks.map.lineage.layout;
     // A snapshot does not say that the next entries are skipped.
     const isSkipping = this.#state.skips.some(({ through }) => through > this.appliedIndex);
     return super.canSnapshot && isPublished && !isSkipping && this.unstoredChildren === 0;
@@ -224,7 +241,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
 
   /** Whether `drain` has work to do. */
   get wantsDrain(): boolean {
-    const count = this.#nextSplit === undefined ? this.waitingCount : this.fromLeaders.size;
+    const count = this.#nextChange === undefined ? this.waitingCount : this.fromLeaders.size;
     if (count === 0 || !this.takesWork || !this.#hasRoom()) return false;
     // Other replicas may have applied more, because a majority can have an entry before the leader's
     // own disk has it. The leader must apply these entries before it searches, or it would miss
@@ -302,7 +319,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
       if (between !== undefined) this.#lead((leader) => leader.receiveLeader(between));
       else {
         const waiting =
-          this.#nextSplit === undefined ? this.inbox.shift(this.#prefersSlowReads) : undefined;
+          this.#nextChange === undefined ? this.inbox.shift(this.#prefersSlowReads) : undefined;
         if (waiting === undefined) return;
         const { from, message } = waiting;
         if (message === undefined) this.#lead((leader) => leader.routerGone(from));
@@ -356,35 +373,56 @@ export class PartitionGroup extends Group<Command, Outcome> {
       leader.flush();
       // Unfinished searches must continue in the next turn, even if nothing else happens.
       if (leader.hasSlices) this.touched = true;
-      if (this.#nextSplit !== undefined) this.#resumeSplit(leader, nowMs);
+      if (this.#nextChange !== undefined) this.#resumeChange(leader, nowMs);
     });
   }
 
   /**
-   * Y2: stops to read the calls of routers, and logs the split when the leader has finished its work. Call it
+   * Y2: stops to read the calls of routers, and logs the command when the leader has finished its work. Call it
    * until the state has this attempt. Does nothing unless the group takes work.
    */
-  split(command: SplitCommand, nowMs: number): void {
+  changeLayout(command: LayoutCommand, nowMs: number): void {
     this.settleRole(nowMs);
-    if (!this.takesWork) return;
-    this.#nextSplit ??= { command, windDown: new WindDown(nowMs) };
+    if (this.takesWork) this.#beginChange(command, nowMs);
+  }
+
+  #beginChange(command: LayoutCommand, nowMs: number): void {
+    this.#nextChange ??= { command, windDown: new WindDown(nowMs) };
     this.touched = true;
   }
 
-  #resumeSplit(leader: Leader, nowMs: number): void {
-    const { command, windDown } = present(this.#nextSplit, 'a split must be due');
-    const isDone = leader.windDown() && this.inFlightEntries === 0;
-    if (!isDone) {
-      if (windDown.keepWaiting(this.#state, this.inFlightEntries, nowMs)) return;
-      this.#hooks.onSplitFailed?.(this.partition, windDown.problem(this.#state, nowMs));
-    } else if (command.cut !== undefined && !canCut(this.#state, command.cut))
-      this.#hooks.onSplitFailed?.(this.partition, 'the definition of its tag has changed');
-    // No entry must follow the split, because it could be for a tuple of the child.
+  #resumeChange(leader: Leader, nowMs: number): void {
+    const { command, windDown } = present(this.#nextChange, 'a change must be due');
+    // A parent keeps its outbox and its intents.
+    const isDone = (command.kind === 'merge' || leader.windDown()) && this.inFlightEntries === 0;
+    if (!isDone && windDown.keepWaiting(this.#state, this.inFlightEntries, nowMs)) return;
+    const problem = isDone ? undefined : windDown.problem(this.#state, nowMs);
+    const last = command.kind === 'merge' ? command : this.#decided(leader, command, problem);
+    // No entry must follow, because the leader has decided it for other tuples.
     leader.stepDown();
     this.#leader = undefined;
-    this.#nextSplit = undefined;
-    this.#splitTerm = this.replica.term;
-    this.proposeBarrier(isDone ? command : { ...command, cut: undefined }, nowMs);
+    this.#nextChange = undefined;
+    this.#changeTerm = this.replica.term;
+    this.proposeBarrier(last, nowMs);
+  }
+
+  /** The entry for an attempt. With a problem, it rejects the attempt. */
+  #decided(
+    leader: Leader,
+    command: SplitCommand | CloseCommand,
+    problem: string | undefined,
+  ): Command {
+    const failed = (why: string): void =>
+      this.#hooks.onChangeFailed?.(this.partition, command.kind, why);
+    if (command.kind === 'close') {
+      const contents = problem ?? leader.contents();
+      if (typeof contents !== 'string') return { ...command, contents };
+      failed(contents);
+      return command;
+    }
+    if (problem === undefined && command.cut && canCut(this.#state, command.cut)) return command;
+    failed(problem ?? 'the definition of its tag has changed');
+    return { ...command, cut: undefined };
   }
 
   /** Calls `done` with whether the command had its effect, unless the leadership ends before that is known. */
@@ -501,15 +539,16 @@ export class PartitionGroup extends Group<Command, Outcome> {
     if (outcome === undefined) return;
     if (entry.settle !== undefined) this.proposed?.applied(entry.command);
     if (!this.isDamaged) this.#lead((leader) => leader.applied(index, entry, outcome));
-    if (entry.command.kind === 'split') this.#splitApplied();
+    const { kind } = entry.command;
+    if (kind === 'split' || kind === 'close' || kind === 'merge') this.#changeApplied();
   }
 
-  /** Routers resend their calls to a leader with a new term, and so learn of the child. */
-  #splitApplied(): void {
-    if (this.#splitTerm === this.replica.term && this.epoch !== undefined) this.replica.renewTerm();
-    if (this.#state.division === undefined) return;
+  /** Routers resend their calls to a leader with a new term, and so learn of the new layout. */
+  #changeApplied(): void {
+    if (this.#changeTerm === this.replica.term && this.epoch !== undefined)
+      this.replica.renewTerm();
     this.#limitEvents();
-    this.#hooks.divide?.(this);
+    if (this.#state.division !== undefined) this.#hooks.divide?.(this);
   }
 
   /**
@@ -555,7 +594,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
   protected override endLeading(term: Term): void {
     this.#leader?.stepDown();
     this.#leader = undefined;
-    this.#nextSplit = undefined;
+    this.#nextChange = undefined;
     this.proposed = undefined;
     this.fromLeaders.clear();
     for (let next = this.inbox.shift(); next !== undefined; next = this.inbox.shift()) {
@@ -625,6 +664,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
         this.proposed ??= new Proposed();
         this.#hooks.quotas?.proposes(this.proposed, logged);
       },
+      merge: (command) => this.#beginChange(command, this.#nowMs),
       // A partition can also have more tuples than it can address.
       full: () => (slabs.hasRoom ? room.fullFor(this) : 'memory'),
       memoryText: this.#hooks.memoryText,

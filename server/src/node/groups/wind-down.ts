@@ -1,4 +1,4 @@
-/** Decides how long a leader waits for its outbox and its intents before it rejects a split (protocol Y2). */
+/** Decides how long a leader waits for its outbox and its intents before it rejects a split or a merge (protocol Y2). */
 import { groupsText } from '@tuplet/proto';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 
@@ -34,7 +34,7 @@ export class WindDown {
     return nowMs - this.#beganMs < Math.min(allowedMs, totalMsMax);
   }
 
-  /** Why the split has failed, for the log. */
+  /** Why the attempt has failed, for the log. */
   problem({ outbox, intents }: Unfinished, nowMs: number): string {
     const homes = intents.all().flatMap(({ attempt }) => attempt?.home ?? []);
     const awaited = [...new Set([...outbox.receivers(), ...homes])].sort((a, b) => a - b);

@@ -36,8 +36,9 @@ export type HostEvent =
       readonly message: string;
     }
   | {
-      /** The leader on this node has rejected a split. */
-      readonly kind: 'split-failed';
+      /** The leader on this node has rejected a split, or its own merge. */
+      readonly kind: 'change-failed';
+      readonly change: 'split' | 'close';
       readonly partition: PartitionId;
       readonly why: string;
     }

@@ -78,9 +78,9 @@ export function createHostParts(given: HostOptions, data: OpenedData): HostParts
   // All replicas must get the same limit, so it depends on the splits that the state knows.
   const eventBytesMax = (state?: PartitionState): number => {
     const { allEventsBytesMax = Number.POSITIVE_INFINITY } = options;
-    const known = state
-      ? (state.family.splits.at(-1)?.child ?? cluster.initialPartitions)
-      : cluster.partitions;
+    const { initialPartitions, groups } = cluster.lineage;
+    const children = state?.family.splits.map(({ child }) => child);
+    const known = children ? Math.max(initialPartitions, ...children) : groups.length;
     const fittingBytes = Math.floor(allEventsBytesMax / known);
     return Math.min(stateLimits.eventBytesMax ?? limits.eventBytesMax, fittingBytes);
   };
@@ -138,7 +138,8 @@ export function createHostParts(given: HostOptions, data: OpenedData): HostParts
       starter.checkStarted();
     },
     divide: (group) => splitter.divide(group),
-    onSplitFailed: (partition, why) => onEvent?.({ kind: 'split-failed', partition, why }),
+    onChangeFailed: (partition, change, why) =>
+      onEvent?.({ kind: 'change-failed', partition, change, why }),
     lost: (tuple, space) => {
       const message = `tuple ${tuple} of space ${cluster.spaceById(space)?.name ?? space} is lost`;
       onEvent?.({ kind: 'loss', of: 'tuple', message });

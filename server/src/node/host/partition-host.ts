@@ -3,6 +3,7 @@ import type { FileAddress } from '../../base/file-address.ts';
 import type { GroupId, LogIndex, PartitionId, Term, TimestampMs } from '../../base/ids.ts';
 import { logSegmentBytes, tupleOverheadBytes } from '../../base/limits.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
+import { isSmall } from '../../core/partition/splits/close.ts';
 import type { Leader, LeaderStats } from '../../core/partition-leader/leader.ts';
 import { isCaughtUp } from '../../core/raft/caught-up.ts';
 import type { Change } from '../../core/raft/change.ts';
@@ -17,7 +18,7 @@ import type {
   ReplicaSize,
   SpaceUse,
 } from '../../schema/gen/coordination.ts';
-import type { Command, SplitCommand } from '../../schema/gen/log.ts';
+import type { CloseCommand, Command, SplitCommand } from '../../schema/gen/log.ts';
 import type { Split } from '../../schema/gen/map.ts';
 import { copyOf } from '../files/repair/records.ts';
 import type { GroupsLoad } from '../groups/groups.ts';
@@ -321,9 +322,11 @@ export class PartitionHost {
   }
 
   /** The size and the work of a partition. Undefined unless this node serves it. */
-  loadOf(group: GroupId): Pick<GroupStatus, 'bytes' | 'work'> | undefined {
+  loadOf(group: GroupId): Pick<GroupStatus, 'bytes' | 'work' | 'isSmall'> | undefined {
     const led = this.#parts.groups.partition(group as PartitionId);
-    return led?.leader && { bytes: led.state.dataBytes, work: led.leader.work };
+    if (led?.leader === undefined) return undefined;
+    const { state, leader } = led;
+    return { bytes: state.dataBytes, work: leader.work, isSmall: isSmall(state) || undefined };
   }
 
   /** Estimates what each replica of a partition needs on this node. */
@@ -347,11 +350,16 @@ export class PartitionHost {
   }
 
   /** See `PartitionGroup.split`. */
-  split(partition: PartitionId, command: SplitCommand): void {
+  changeLayout(partition: PartitionId, command: SplitCommand | CloseCommand): void {
     const { life, groups, loop } = this.#parts;
     const group = life.isServing ? groups.partition(partition) : undefined;
-    group?.split(command, loop.nowMs);
+    group?.changeLayout(command, loop.nowMs);
     loop.wake(group);
+  }
+
+  /** M8: whether this node leads a closed partition that nothing needs any more. */
+  isObsolete(partition: PartitionId): boolean {
+    return this.#parts.groups.partition(partition)?.leader?.isObsolete === true;
   }
 
   /**

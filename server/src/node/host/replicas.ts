@@ -76,6 +76,16 @@ export class Replicas {
     }
   }
 
+  /** Resolves when this node has no replica of a partition with a lower id. */
+  async removeOlder(partition: PartitionId, replica: number): Promise<void> {
+    const { groups, storage } = this.#parts;
+    const running = groups.partition(partition)?.replica.id ?? replica;
+    await (running < replica ? this.remove(partition) : this.#burials.get(partition));
+    const known = storage.log.replicaOf(partition);
+    if (known?.state === 'living' && known.replica < replica)
+      await this.#bury(partition, known.replica);
+  }
+
   /** Resolves when no removal is pending. Errors go to the callers of `remove`. */
   buried(): Promise<unknown> {
     return Promise.allSettled(this.#burials.values());

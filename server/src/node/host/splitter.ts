@@ -3,6 +3,7 @@
 import { DiskError } from '../../base/environment.ts';
 import type { PartitionId } from '../../base/ids.ts';
 import { turnSliceMs } from '../../base/limits.ts';
+import { childReplica } from '../../core/cluster/placements.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import { divide } from '../../core/partition/splits/division.ts';
 import type { Division } from '../../core/partition/splits/split-parts.ts';
@@ -65,7 +66,11 @@ export class Splitter {
     const { storage, spiller, loop } = this.#parts;
     const { state, replica } = parent;
     const { child } = division.split;
-    const isWanted = this.#lacks(child, replica.id) && division.voters.includes(replica.id);
+    const position = division.voters.indexOf(replica.id);
+    const id = childReplica(position, division.removal);
+    const isWanted = position >= 0 && this.#lacks(child, id);
+    // M8: this node's map may not know yet that an earlier partition with this number was removed.
+    if (isWanted) await this.#parts.replicas.removeOlder(child, id);
     // From now on, no tuple of the parent moves to another file.
     await spiller.idle(parent);
     const files = new Map<number, number>();
@@ -82,7 +87,7 @@ export class Splitter {
       loop.wake(parent);
       // A replica that could not read a key may have divided wrongly. Its child then gets a snapshot later.
       if (divided !== undefined && isWanted && (!state.isTainted || replica.isAlone))
-        await this.#create(divided, replica.id, division.voters);
+        await this.#create(divided, id, division);
     } finally {
       release();
     }
@@ -92,7 +97,7 @@ export class Splitter {
   #lacks(child: PartitionId, replica: number): boolean {
     const { storage, groups } = this.#parts;
     const known = storage.log.replicaOf(child);
-    if (known === undefined) return true;
+    if (known === undefined || known.replica < replica) return true;
     return (
       known.state === 'living' && known.replica === replica && groups.partition(child) === undefined
     );
@@ -118,13 +123,18 @@ export class Splitter {
   async #create(
     state: PartitionState,
     replica: number,
-    initialMembers: readonly number[],
+    { voters, removal }: Division,
   ): Promise<void> {
+    const initialMembers = voters.map((_, position) => childReplica(position, removal));
     const { storage, life, replicas, loop } = this.#parts;
     const { partition } = state;
     const around = { storage, clock: this.#options.clock, isEnding: () => life.isEnding };
     const stored = await this.#withRoom(() =>
-      storeFirstState(state, { partition, replica, initialMembers }, around),
+      storeFirstState(
+        state,
+        { partition, replica, initialMembers, term: removal?.nextTerm },
+        around,
+      ),
     );
     if (stored === undefined || life.isEnding) return;
     this.#recovered.states.set(partition, state);

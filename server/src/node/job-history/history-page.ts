@@ -4,7 +4,7 @@ import type { Clock } from '../../base/environment.ts';
 import type { NodeId, PartitionId } from '../../base/ids.ts';
 import { groupMax } from '../../base/limits.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
-import { partitionIds } from '../../core/cluster/partition-ids.ts';
+import type { Lineage } from '../../core/cluster/lineage.ts';
 import type {
   FindFinished,
   FinishedFound,
@@ -49,7 +49,7 @@ export interface HistoryPage {
 
 export interface PageSources {
   readonly clock: Pick<Clock, 'monotonicMs'>;
-  readonly map: Pick<ClusterMap, 'partitions' | 'initialPartitions' | 'placement' | 'node'>;
+  readonly map: Pick<ClusterMap, 'lineage' | 'placement' | 'node'>;
   /** The node that leads a partition, if it is known and reachable. */
   readonly leaderOf: (partition: PartitionId) => NodeId | undefined;
   readonly invoke: PeerRpc['invoke'];
@@ -74,8 +74,8 @@ export async function historyPage(
   { query, max, cursor, fingerprint, removes, isCancelled }: PageRequest,
 ): Promise<HistoryPage | Failure> {
   const { clock, map } = sources;
-  const begun =
-    cursor === '' ? start(map.partitions) : parsed(cursor, fingerprint, map.initialPartitions);
+  const { lineage } = map;
+  const begun = cursor === '' ? start(lineage.groups) : parsed(cursor, fingerprint, lineage);
   if (begun === undefined) return cursorInvalid;
   let { sinceMs, isCut } = begun;
   const endMs = clock.monotonicMs() + pageMs;
@@ -111,7 +111,7 @@ export async function historyPage(
     for (const found of answers) {
       if (isFailure(found)) return found;
       // Y4: the first page must know all partitions, because a child can have jobs that have already ended.
-      if (cursor === '' && (found.newestChild ?? 0) > begun.all.length) return hasSplit;
+      if (cursor === '' && (found.layout ?? 0) > lineage.layout) return hasSplit;
       sinceMs = Math.max(sinceMs, found.sinceMs);
       isCut ||= found.isCut;
       removed += found.removed ?? 0;
@@ -188,7 +188,7 @@ function damaged(damage: string): Failure {
 
 const hasSplit: Failure = {
   reason: 'NO_LEADER',
-  message: 'a partition is splitting',
+  message: 'a partition is splitting or merging',
   retryMs: 100,
 };
 
@@ -197,8 +197,8 @@ interface Progress extends Pick<HistoryPage, 'sinceMs' | 'isCut'> {
   readonly all: readonly Source[];
 }
 
-function start(partitions: number): Progress {
-  const all = partitionIds(partitions).map((partition) => ({
+function start(partitions: readonly PartitionId[]): Progress {
+  const all = partitions.map((partition) => ({
     partition,
     jobs: [],
     before: beyond,
@@ -214,13 +214,14 @@ function cursorOf(fingerprint: string, { all, sinceMs, isCut }: Progress): strin
   for (const number of [sinceMs, Number(isCut)]) writer.uint64(number);
   for (const source of all) {
     const next = source.jobs.at(-1);
+    writer.uint32(source.partition);
     writer.uint64(next === undefined ? source.before : next.number + 1);
     writer.uint64(boundOf(source));
   }
   return Buffer.from(writer.view()).toString('base64url');
 }
 
-function parsed(cursor: string, fingerprint: string, partitions: number): Progress | undefined {
+function parsed(cursor: string, fingerprint: string, lineage: Lineage): Progress | undefined {
   const reader = new Reader(Buffer.from(cursor, 'base64url'));
   try {
     if (reader.string() !== fingerprint) return undefined;
@@ -228,11 +229,16 @@ function parsed(cursor: string, fingerprint: string, partitions: number): Progre
     const all: Source[] = [];
     // Partitions that have split off since the first page have only newer jobs.
     while (reader.position < reader.end && all.length < groupMax) {
-      const partition = (all.length + 1) as PartitionId;
+      const partition = reader.uint32() as PartitionId;
+      if (partition <= (all.at(-1)?.partition ?? 0) || partition > groupMax) return undefined;
       all.push({ partition, jobs: [], before: reader.uint64(), restMs: reader.uint64() });
     }
-    const isValid = reader.position === reader.end && all.length >= partitions && sinceMs < 2 ** 47;
-    return isValid ? { all, sinceMs, isCut } : undefined;
+    const isWhole = reader.position === reader.end && all.length >= lineage.initialPartitions;
+    // A partition is removed only when its history is empty.
+    const left = all.filter(
+      ({ partition }) => lineage.groups.includes(partition) || !lineage.knows(partition),
+    );
+    return isWhole && sinceMs < 2 ** 47 ? { all: left, sinceMs, isCut } : undefined;
   } catch (error) {
     if (error instanceof DecodeError) return undefined;
     throw error;

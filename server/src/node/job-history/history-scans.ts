@@ -113,7 +113,7 @@ export class HistoryScans {
       sinceMs: history?.sinceMs ?? 0,
       isCut: history?.isCut(state.timestampMs) ?? false,
       applied: state.appliedIndex,
-      newestChild: state.family.newestChild || undefined,
+      layout: state.family.layout || undefined,
     };
   }
 }

@@ -6,7 +6,12 @@ import type { Cancel, Clock } from '../../base/environment.ts';
 import type { LogIndex, NodeId, PartitionId } from '../../base/ids.ts';
 import { placeOf } from '../../core/partition/events/event-codec.ts';
 import { comparePlaces } from '../../core/partition/events/event-log.ts';
-import { type NextRead, type ReadPlace, readNext } from '../../core/partition/notify-listing.ts';
+import {
+  allListed,
+  type NextRead,
+  type ReadPlace,
+  readNext,
+} from '../../core/partition/notify-listing.ts';
 import type { EventsOutcome, Listing } from '../../schema/gen/coordination.ts';
 import type { EventPlace } from '../../schema/gen/results.ts';
 import type { EventHost } from '../peers/requests/handlers.ts';
@@ -36,8 +41,8 @@ export interface EventsSources {
   readonly isOnlyVoter: (partition: PartitionId) => boolean;
   /** Reachable nodes that have a replica, the best first. */
   readonly others: (partition: PartitionId) => readonly NodeId[];
-  /** Asks the partition's leader for its committed index (ReadIndex). */
-  readonly readIndex: (partition: PartitionId, answer: IndexAnswer) => void;
+  /** Asks the partition's leader for the revision of its committed index (ReadIndex). */
+  readonly readRevision: (partition: PartitionId, answer: IndexAnswer) => void;
   /** Calls `run` when replicas may have been added or removed. */
   readonly onChange: (run: () => void) => Cancel;
 }
@@ -79,8 +84,8 @@ export class ClusterEventReader implements EventReader {
 
   bounds(after: EventPlace | undefined, answer: (bounds: EventsBounds | undefined) => void): void {
     const own = this.#own();
-    if (own !== undefined && after !== undefined && after.revision <= own.appliedIndex) {
-      answer(boundsUpTo(own.appliedIndex, own.eventLog.cutPlace));
+    if (own !== undefined && after !== undefined && after.revision <= own.revision) {
+      answer(boundsUpTo(own.revision, own.eventLog.cutPlace));
     } else this.#decided(after, answer);
   }
 
@@ -94,10 +99,10 @@ export class ClusterEventReader implements EventReader {
     answer: (bounds: EventsBounds | undefined) => void,
     beyondSinceMs?: number,
   ): void {
-    const { clock, readIndex, isOnlyVoter } = this.#sources;
-    readIndex(this.#partition, (index) => {
+    const { clock, readRevision, isOnlyVoter } = this.#sources;
+    readRevision(this.#partition, (revision) => {
       if (this.#isClosed) return;
-      if (index === undefined) {
+      if (revision === undefined) {
         this.#silentSinceMs ??= clock.monotonicMs();
         if (this.#isUnavailable) answer(undefined);
         else this.#later(() => this.#decided(after, answer, beyondSinceMs));
@@ -105,13 +110,13 @@ export class ClusterEventReader implements EventReader {
       }
       const nowMs = clock.monotonicMs();
       const sinceMs = beyondSinceMs ?? nowMs;
-      const isBeyond = after !== undefined && after.revision > index;
+      const isBeyond = after !== undefined && after.revision > revision;
       // The reader may have received events from a leader that had not fsynced them. Conclude that
       // they are lost only if the log stays shorter for `eventsUnavailableMs`. Without other
       // voters they are certainly lost, and new events could soon take their positions.
       if (isBeyond && !isOnlyVoter(this.#partition) && nowMs - sinceMs < eventsUnavailableMs)
         this.#later(() => this.#decided(after, answer, sinceMs));
-      else this.#cut((cut) => answer(cut && boundsUpTo(index, cut)));
+      else this.#cut((cut) => answer(cut && boundsUpTo(revision, cut)));
     });
   }
 
@@ -189,13 +194,13 @@ export class ClusterEventReader implements EventReader {
     };
     if (node === undefined) answered(undefined);
     else {
-      const knownChild = after?.knownChild || undefined;
+      const layout = after?.layout || undefined;
       const what = {
         partition: this.#partition,
         after,
         bytesMax: this.#pageBytes,
         listing,
-        knownChild,
+        layout,
       };
       invoke(node, { kind: 'read-events', ...what }, (found) => answered(found?.outcome));
     }
@@ -238,11 +243,12 @@ function unreadOf(
     const records = page.records.filter((record) => comparePlaces(placeOf(record), after) > 0);
     return records.length === 0 ? undefined : { kind: 'events', records };
   }
-  if (page?.kind === 'split' && page.split.child <= after.knownChild) return undefined;
+  if (page?.kind === 'split' && page.split.layout <= after.layout) return undefined;
+  if (page?.kind === 'merge' && page.merge.layout <= after.layout) return undefined;
   if (page?.kind !== 'tuples') return page;
   // In the meantime, the stream may have read a local replica.
   const isOld = listing === undefined || page.revision < after.revision;
-  if (isOld || (page.last !== undefined && page.last <= listing.after)) return undefined;
+  if (isOld || (page.last ?? allListed) <= listing.after) return undefined;
   return { ...page, tuples: page.tuples.filter(({ id }) => id > listing.after) };
 }
 

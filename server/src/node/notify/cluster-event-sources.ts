@@ -1,6 +1,5 @@
 import type { Clock } from '../../base/environment.ts';
 import type { GroupId, NodeId, PartitionId } from '../../base/ids.ts';
-import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import type { PartitionHost } from '../host/partition-host.ts';
 import type { EventHost } from '../peers/requests/handlers.ts';
 import type { PeerRpc } from '../peers/requests/peer-rpc.ts';
@@ -28,9 +27,9 @@ export class ClusterEventSources {
     const { clock, host } = options;
     this.ages = new ReplicaAges({
       clock,
-      replicas: () => partitionIds(host.map.cluster.partitions).filter((id) => host.isObserved(id)),
+      replicas: () => host.map.cluster.lineage.groups.filter((id) => host.isObserved(id)),
       stateOfPartition: (partition) => host.stateOfPartition(partition),
-      invoke: (partition, answer) => this.#readIndex(partition, answer),
+      invoke: (partition, answer) => this.#readIndex(partition, 'index', answer),
     });
   }
 
@@ -45,7 +44,7 @@ export class ClusterEventSources {
         this.#isOwn(partition) && host.hasReplica(partition) && this.ages.keepsUp(partition),
       isOnlyVoter: (partition) => this.#votersOf(partition).length === 1,
       others: (partition) => this.#others(partition),
-      readIndex: (partition, answer) => this.#readIndex(partition, answer),
+      readRevision: (partition, answer) => this.#readIndex(partition, 'revision', answer),
       onChange: (run) => host.map.onChange(run),
     };
     return {
@@ -56,12 +55,12 @@ export class ClusterEventSources {
   }
 
   /** Asks the partition's leader for its committed index. */
-  #readIndex(partition: PartitionId, answer: IndexAnswer): void {
+  #readIndex(partition: PartitionId, field: 'index' | 'revision', answer: IndexAnswer): void {
     const leader = this.#options.leaderOf(partition);
     if (leader === undefined) answer(undefined);
     else
       this.#options.invoke(leader, { kind: 'read-index', group: partition }, (found) =>
-        answer(found?.index),
+        answer(found?.[field]),
       );
   }
 

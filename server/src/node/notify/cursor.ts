@@ -5,6 +5,7 @@
 import { DecodeError, Reader, Writer } from '@tuplet/proto';
 import type { LogIndex, PartitionId } from '../../base/ids.ts';
 import { groupMax } from '../../base/limits.ts';
+import { allListed } from '../../core/partition/notify-listing.ts';
 
 /** How far a stream has sent what it reads from a partition. */
 export interface Place {
@@ -17,12 +18,21 @@ export interface Place {
    * tuples up to this one.
    */
   readonly listed: number;
-  /** The newest child of the partition that the stream knows. 0: none. */
-  readonly knownChild: number;
+  /** See `ReadPlace`. */
+  readonly layout: number;
+  /** Set after a merge, while the stream has listed more of one partition than of the other. */
+  readonly sides?: readonly Side[] | undefined;
 }
 
-/** Higher than any id: the stream has no more present tuples to send. */
-export const allListed: number = Number.MAX_SAFE_INTEGER;
+/** How far a stream had listed the tuples of a partition before it merged. The first side that has a tuple counts. */
+export interface Side {
+  /** The merge whose child had these tuples. 0: all others. */
+  readonly layout: number;
+  readonly listed: number;
+}
+
+/** A stream that meets more merges while it lists must begin again. */
+export const sidesMax = 64;
 
 interface Cursor {
   /** See `queryFingerprint`. */
@@ -36,13 +46,15 @@ export function encodeCursor({ fingerprint, places }: Cursor): Uint8Array {
   const writer = new Writer(64 + 20 * places.size);
   writer.string(fingerprint);
   writer.uint32(places.size);
-  for (const [partition, { revision, position, listed, knownChild }] of places) {
+  for (const [partition, { revision, position, listed, layout, sides = [] }] of places) {
     writer.uint32(partition);
     writer.uint64(revision);
     writer.uint32(position);
     // The usual value needs one byte instead of eight.
     writer.uint64(allListed - listed);
-    writer.uint32(knownChild);
+    writer.uint64(layout);
+    writer.uint32(sides.length);
+    for (const side of sides) for (const each of [side.layout, side.listed]) writer.uint64(each);
   }
   return writer.finish();
 }
@@ -65,9 +77,14 @@ function read(reader: Reader): Cursor | undefined {
     const revision = reader.uint64() as LogIndex;
     const position = reader.uint32();
     const listed = allListed - reader.uint64();
-    const knownChild = reader.uint32();
-    if (partition > groupMax || knownChild > groupMax) return undefined;
-    places.set(partition, { revision, position, listed, knownChild });
+    const layout = reader.uint64();
+    const length = reader.uint32();
+    if (partition > groupMax || length > sidesMax) return undefined;
+    const sides = Array.from({ length }, () => ({
+      layout: reader.uint64(),
+      listed: reader.uint64(),
+    }));
+    places.set(partition, { revision, position, listed, layout, ...(length > 0 && { sides }) });
   }
   return reader.position === reader.end ? { fingerprint, places } : undefined;
 }

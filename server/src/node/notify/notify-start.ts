@@ -3,17 +3,18 @@
  * after a cursor and the events that the client has received since then.
  */
 
-import { countersPerPartition } from '@tuplet/proto';
+import { groupBy } from '../../base/group-by.ts';
 import type { PartitionId } from '../../base/ids.ts';
-import { notifyMessageBytes, splitPartitionsMax } from '../../base/limits.ts';
-import { ancestry } from '../../core/cluster/lineage.ts';
+import { notifyMessageBytes } from '../../base/limits.ts';
+import { ancestry, type Lineage } from '../../core/cluster/lineage.ts';
+import { allListed, beginsAtMerge } from '../../core/partition/notify-listing.ts';
 import type { Split } from '../../schema/gen/map.ts';
 import type { EventPlace } from '../../schema/gen/results.ts';
 import { cursorInvalid, queryFingerprint } from '../router/cursors.ts';
 import { type Failure, invalid, isFailure } from '../router/failure.ts';
 import type { SpaceRef } from '../router/request.ts';
 import type { SpaceDirectory } from '../router/routing.ts';
-import { allListed, decodeCursor, type Place } from './cursor.ts';
+import { decodeCursor, type Place } from './cursor.ts';
 import type { EventReader, EventSources, EventsBounds } from './event-sources.ts';
 import {
   cursorCompacted,
@@ -22,6 +23,7 @@ import {
   NotifyStream,
   type Wanted,
 } from './notify.ts';
+import { placeAtBirth, Relatives } from './relatives.ts';
 
 /** The request that opens a stream. */
 export interface NotifyRequest {
@@ -43,7 +45,7 @@ export interface NotifyRequest {
    */
   readonly seen: readonly {
     readonly partition: number;
-    readonly place: Omit<Place, 'knownChild'>;
+    readonly place: Omit<Place, 'layout' | 'sides'>;
   }[];
 }
 
@@ -91,15 +93,12 @@ export function openNotify(
     states: [...present.states].sort(),
     kinds: [...kinds].sort(),
   });
-  const places = placesOf(request, {
-    fingerprint,
-    // A cursor has only the children that the stream would open at their splits.
-    partitions: partitions.filter((partition) =>
-      ancestry(space.splits, partition).every(({ cut }) => space.mayMove(cut, template)),
-    ),
-    partitionCount: spaces.partitions,
-    splits: space.splits,
-  });
+  const { lineage } = space;
+  const splits = withUndone(lineage);
+  // A cursor has only the children that the stream would open at their splits.
+  const mayMatch = (partition: PartitionId): boolean =>
+    ancestry(splits, partition).every(({ cut }) => space.mayMove(cut, template));
+  const places = placesOf(request, fingerprint, lineage, partitions.filter(mayMatch), mayMatch);
   if (isFailure(places)) {
     opened(places);
     return;
@@ -128,14 +127,20 @@ export function openNotify(
   const pageBytes = Math.floor(notifyMessageBytes / places.size);
   const open = (partition: PartitionId): EventReader =>
     eventSources.open(partition, () => wakeFor(partition), pageBytes);
-  const openChild = ({ child, cut }: Split): EventReader | undefined =>
-    space.mayMove(cut, template) ? open(child) : undefined;
-  openEventSources(open, { places, follows: present.follows, splits: space.splits }, (starts) => {
+  const relatives = new Relatives(space, template, open);
+  const unknown = [...places].find(
+    ([, place]) => typeof place === 'object' && !relatives.knowsSides(place),
+  );
+  if (unknown !== undefined) {
+    opened(cursorCompacted(unknown[0]));
+    return;
+  }
+  openEventSources(open, { places, follows: present.follows, lineage }, (starts) => {
     if (isFailure(starts)) {
       opened(starts);
       return;
     }
-    const first = request.cursor === 'oldest' ? parentsFirst(starts, space.splits) : starts;
+    const first = request.cursor === 'oldest' ? parentsFirst(starts, splits) : starts;
     const parts = {
       space: space.id,
       fingerprint,
@@ -144,7 +149,7 @@ export function openNotify(
       present,
       places: first,
       woken,
-      openChild,
+      relatives,
     };
     opened(new NotifyStream(eventSources, parts));
   });
@@ -154,51 +159,58 @@ function isListing(after: After): boolean {
   return after === 'all' || (typeof after === 'object' && after.listed !== allListed);
 }
 
+/** The splits whose children still have events, the oldest first. */
+function withUndone({ splits, merges }: Lineage): readonly Split[] {
+  const undone = merges.flatMap(({ split, removal }) => (removal ? [] : split));
+  return [...splits, ...undone].sort((one, other) => one.layout - other.layout);
+}
+
+/** `partitions` can have matches now. */
 function placesOf(
   request: NotifyRequest,
-  addressed: {
-    readonly fingerprint: string;
-    readonly partitions: readonly PartitionId[];
-    readonly partitionCount: number;
-    readonly splits: readonly Split[];
-  },
+  fingerprint: string,
+  lineage: Lineage,
+  partitions: readonly PartitionId[],
+  mayMatch: (partition: PartitionId) => boolean,
 ): StartPositions | Failure {
-  const { fingerprint, partitions, splits } = addressed;
   const { cursor: given } = request;
-  const lineOf = (partition: PartitionId): PartitionId[] => [
-    ...ancestry(splits, partition).map(({ parent }) => parent),
-    partition,
-  ];
-  // The oldest events of a key can be in a partition that it has left.
-  if (given === 'oldest') return new Map(partitions.flatMap(lineOf).map((each) => [each, given]));
+  const lines = partitions.map((each) => [
+    ...ancestry(lineage.splits, each).map(({ parent }) => parent),
+    each,
+  ]);
   if (given === undefined || given === 'all')
-    return new Map(partitions.map((each) => [each, given]));
-  const cursor = decodeCursor(given);
-  if (cursor?.fingerprint !== fingerprint) return cursorInvalid;
-  const places = new Map<PartitionId, Place>();
-  for (const each of partitions) {
-    // Y10: the stream finds a child when it has read the parent up to their split.
-    const line = lineOf(each);
-    const known = line.findLast((partition) => cursor.places.has(partition));
-    const place = known && cursor.places.get(known);
-    const heir = known && line[line.indexOf(known) + 1];
-    if (
-      known === undefined ||
-      place === undefined ||
-      (heir !== undefined && heir <= place.knownChild)
-    )
-      return cursorInvalid;
-    places.set(known, place);
+    return new Map(connected(lines).map((each) => [each, given]));
+  if (given === 'oldest') {
+    // The oldest events of a key can be in a partition that it has left.
+    const line = lines.flat();
+    const closed = lineage.groups.filter(
+      (each) =>
+        !lineage.partitions.includes(each) && mayMatch(each) && line.includes(lineage.heirOf(each)),
+    );
+    return new Map([...line, ...closed].map((each) => [each, given]));
   }
-  // The cursor can come from a node with a newer map.
-  const newestKnown = Math.max(...[...cursor.places.values()].map(({ knownChild }) => knownChild));
-  for (const [partition, place] of cursor.places)
-    if (
-      partition > addressed.partitionCount &&
-      partition <= Math.min(newestKnown, splitPartitionsMax)
-    )
-      places.set(partition, place);
+  const cursor = decodeCursor(given);
+  if (cursor?.fingerprint !== fingerprint || cursor.places.size === 0) return cursorInvalid;
+  // Y10: the stream finds all other partitions at their splits and merges.
+  const places = new Map(cursor.places);
+  for (const [partition, { layout }] of places) {
+    // The cursor can come from a node with a newer map.
+    if (lineage.groups.includes(partition) || layout > lineage.layout) continue;
+    return lineage.knows(partition) ? cursorCompacted(partition) : cursorInvalid;
+  }
   return withSeen(request, places) ?? places;
+}
+
+/**
+ * The last partitions of these lines of descent, and those that lie between them. A parent waits only for its child at a
+ * merge, so a gap could let it overtake a grandchild.
+ */
+function connected(lines: readonly (readonly PartitionId[])[]): PartitionId[] {
+  return [...groupBy(lines, ([root]) => root).values()].flatMap((family) => {
+    const [first = []] = family;
+    const shared = first.findLastIndex((each, at) => family.every((line) => line[at] === each));
+    return family.flatMap((line) => line.slice(shared));
+  });
 }
 
 /** Moves the positions to the latest events that the client has received. */
@@ -211,7 +223,7 @@ function withSeen(request: NotifyRequest, places: Map<PartitionId, Place>): Fail
     }
     const listed = at.listed === allListed ? allListed : place.listed;
     if (isBefore(at, place) || at.listed < listed)
-      places.set(partition as PartitionId, { ...place, listed, knownChild: at.knownChild });
+      places.set(partition as PartitionId, { ...at, ...place, listed });
   }
   return undefined;
 }
@@ -224,11 +236,11 @@ function openEventSources(
   {
     places,
     follows,
-    splits,
+    lineage,
   }: {
     readonly places: StartPositions;
     readonly follows: boolean;
-    readonly splits: readonly Split[];
+    readonly lineage: Lineage;
   },
   opened: (starts: readonly Start[] | Failure) => void,
 ): void {
@@ -254,9 +266,7 @@ function openEventSources(
         fail(eventsUnavailable(partition));
         return;
       }
-      const newestChild = splits.findLast(({ parent }) => parent === partition)?.child ?? 0;
-      const knownChild = typeof after === 'object' ? after.knownChild : newestChild;
-      const place = startOf(partition, { after, seen, knownChild }, bounds);
+      const place = startOf(partition, { after, seen, layout: lineage.layout }, bounds);
       if (isFailure(place)) fail(place);
       else starts.push({ partition, place, last: bounds.last, eventLog });
       if (starts.length === readers.length) opened(starts);
@@ -270,17 +280,21 @@ function openEventSources(
  */
 function parentsFirst(starts: readonly Start[], splits: readonly Split[]): Start[] {
   const open = new Map(starts.map((start) => [start.partition, start]));
-  for (const { parent, child, index } of splits.toReversed()) {
+  for (const split of splits.toReversed()) {
+    const { parent, child, revision, layout } = split;
     const [before, after] = [open.get(parent), open.get(child)];
-    if (before === undefined || after === undefined || before.place.knownChild > child) continue;
-    const { revision, knownChild } = after.place;
-    if (revision === child * countersPerPartition && knownChild === 0) continue;
-    const atSplit = before.last.revision < index ? before.last : { revision: index, position: 0 };
+    if (before === undefined || after === undefined || before.place.layout > layout) continue;
+    if (
+      after.place.revision === placeAtBirth(split, after.place).revision &&
+      after.place.layout === 0
+    )
+      continue;
+    const atSplit = before.last.revision < revision ? before.last : { revision, position: 0 };
     const from = isBefore(before.place, atSplit) ? atSplit : before.place;
-    open.set(parent, { ...before, place: { ...from, listed: allListed, knownChild: child } });
+    open.set(parent, { ...before, place: { ...from, listed: allListed, layout } });
   }
-  for (const { parent, child } of splits) {
-    if (child <= (open.get(parent)?.place.knownChild ?? 0)) continue;
+  for (const { parent, child, layout } of splits) {
+    if (layout <= (open.get(parent)?.place.layout ?? 0)) continue;
     open.get(child)?.eventLog.close();
     open.delete(child);
   }
@@ -288,8 +302,8 @@ function parentsFirst(starts: readonly Start[], splits: readonly Split[]): Start
 }
 
 /** A stream that has sent no tuple of a partition, or that sends only tuples, skips old events. */
-function needsEvents({ listed }: Place, follows: boolean): boolean {
-  return follows && listed > 0;
+function needsEvents(place: Place, follows: boolean): boolean {
+  return follows && place.listed > 0 && !beginsAtMerge(place);
 }
 
 /** `seen`: the position from which the stream needs all events. */
@@ -298,15 +312,14 @@ function startOf(
   {
     after,
     seen,
-    knownChild,
-  }: { readonly after: After; readonly seen: Place | undefined; readonly knownChild: number },
+    layout,
+  }: { readonly after: After; readonly seen: Place | undefined; readonly layout: number },
   { cut, last }: EventsBounds,
 ): Place | Failure {
-  if (after === 'oldest') return { ...cut, listed: allListed, knownChild: 0 };
-  if (seen === undefined) {
-    const listed = after === 'all' ? 0 : (after?.listed ?? allListed);
-    return { ...last, listed, knownChild };
-  }
+  if (after === 'oldest') return { ...cut, listed: allListed, layout: 0 };
+  if (typeof after !== 'object')
+    return { ...last, listed: after === 'all' ? 0 : allListed, layout };
+  if (seen === undefined) return beginsAtMerge(after) ? after : { ...after, ...last };
   if (isBefore(seen, cut)) return cursorCompacted(partition);
   // The client has seen events that this event log has lost. Fail, because the stream would skip
   // the new events that take their place.

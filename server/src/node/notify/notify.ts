@@ -5,13 +5,7 @@
  * partition and buffers at most one message.
  */
 
-import {
-  countersPerPartition,
-  FieldOffsets,
-  matching,
-  matchTuple,
-  type Template,
-} from '@tuplet/proto';
+import { FieldOffsets, matching, matchTuple, type Template } from '@tuplet/proto';
 import { present } from '../../base/assert.ts';
 import type { LogIndex, PartitionId, SpaceId } from '../../base/ids.ts';
 import { notifyEventsMax, notifyMessageBytes } from '../../base/limits.ts';
@@ -24,12 +18,14 @@ import {
   tuplesIn,
 } from '../../core/partition/events/event-codec.ts';
 import { contentBytes } from '../../core/partition/jobs/described.ts';
+import { allListed } from '../../core/partition/notify-listing.ts';
 import type { Listing, TupleSlice } from '../../schema/gen/coordination.ts';
-import type { Split } from '../../schema/gen/map.ts';
+import type { Merge, Split } from '../../schema/gen/map.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import type { Failure } from '../router/failure.ts';
-import { allListed, encodeCursor, type Place } from './cursor.ts';
+import { encodeCursor, type Place } from './cursor.ts';
 import { type EventReader, type EventSources, positionMax } from './event-sources.ts';
+import { afterMerge, placeAtBirth, type Relatives } from './relatives.ts';
 
 /** How many events a notify stream checks in one step. This takes about 1 ms. */
 const notifyChecksMax = 1_000;
@@ -96,6 +92,8 @@ interface Reading {
   heldIsLast: boolean;
   /** Whether all revisions that were sent are complete. */
   atBoundary: boolean;
+  /** Set when all events of a child that has closed were read. */
+  hasEnded: boolean;
 }
 
 /** The stream was too slow: its next events were evicted from the event log. */
@@ -119,7 +117,7 @@ export class NotifyStream {
   readonly #kinds: ReadonlySet<NotifyKind>;
   readonly #present: Wanted;
   readonly #readings: Reading[];
-  readonly #openChild: (split: Split) => EventReader | undefined;
+  readonly #relatives: Relatives;
   readonly #woken: Set<PartitionId>;
   readonly #offsets: FieldOffsets = new FieldOffsets();
   /**
@@ -156,8 +154,7 @@ export class NotifyStream {
        * from it.
        */
       readonly woken: Set<PartitionId>;
-      /** Opens the event log of a child. Undefined if none of its tuples can match. */
-      readonly openChild: (split: Split) => EventReader | undefined;
+      readonly relatives: Relatives;
     },
   ) {
     this.#eventSources = eventSources;
@@ -168,7 +165,7 @@ export class NotifyStream {
     this.#present = options.present;
     this.#isListing = options.places.some(({ place }) => place.listed !== allListed);
     this.#woken = options.woken;
-    this.#openChild = options.openChild;
+    this.#relatives = options.relatives;
     this.#readings = options.places.map(newReading);
   }
 
@@ -245,16 +242,13 @@ export class NotifyStream {
     while (hasRoom() && !this.hasMore) {
       this.#woken.delete(reading.partition);
       const listing = this.#listingOf(reading);
-      if (listing === undefined && !this.#present.follows) return bytes;
       const read = reading.eventLog.read(reading.place, room.events, room.bytes, listing);
       if (read === 'unavailable') return read;
       if (read.kind === 'compacted') return read.kind;
       if (read.kind === 'events' && read.records.length === 0) return bytes;
       this.#woken.add(reading.partition);
-      if (read.kind === 'split') {
-        this.#addChild(reading, read.split);
-        return bytes;
-      }
+      if (read.kind === 'split') return this.#addChild(reading, read.split) ?? bytes;
+      if (read.kind === 'merge') return this.#merge(reading, read.merge) ?? bytes;
       if (read.kind === 'tuples') {
         for (const tuple of read.tuples) {
           if (!hasRoom() || this.#cursorComesBefore(reading, 1, events.length)) return bytes;
@@ -284,22 +278,70 @@ export class NotifyStream {
   }
 
   /** Y10: the stream has read a partition up to a split. */
-  #addChild(parent: Reading, split: Split): void {
-    const { child: partition } = split;
-    parent.place = { ...parent.place, knownChild: partition };
+  #addChild(parent: Reading, split: Split): 'compacted' | undefined {
+    parent.place = { ...parent.place, layout: split.layout };
     // Otherwise a client could resume with later events of the parent, but without the child.
     this.#cursorWanted = true;
-    const eventLog = this.#openChild(split);
-    if (eventLog === undefined) return;
-    const revision = (partition * countersPerPartition) as LogIndex;
-    const place = { revision, position: 0, listed: parent.place.listed, knownChild: 0 };
-    this.#readings.push(newReading({ partition, eventLog, place }));
+    if (!this.#relatives.mayMatch(split.cut)) return undefined;
+    // The stream has fallen so far behind that the number is in use again.
+    if (this.#readingOf(split.child) !== undefined) return 'compacted';
+    this.#open(split.child, placeAtBirth(split, parent.place));
+    return undefined;
+  }
+
+  /** Y10: the stream has read a parent or its child up to their merge. The parent continues when both are there. */
+  #merge(reading: Reading, merge: Merge): 'compacted' | undefined {
+    const [parent, found] = [merge.split.parent, merge.split.child].map((each) =>
+      this.#readingOf(each),
+    );
+    const child = found && found.place.layout < merge.layout ? found : undefined;
+    if (reading === child) {
+      this.#cursorWanted ||= !child.hasEnded;
+      child.hasEnded = true;
+      this.#woken.delete(child.partition);
+      if (parent === undefined) {
+        const place = { ...child.place, revision: 0 as LogIndex, layout: merge.layout - 1 };
+        this.#open(merge.split.parent, place);
+      }
+      // While it lists, the parent needs to know how far the child has come.
+      if (parent === undefined || (isListed(parent) && isListed(child))) this.#remove(child);
+      this.#woken.add(merge.split.parent);
+      return undefined;
+    }
+    if (child?.hasEnded === false) {
+      this.#woken.delete(reading.partition);
+      this.#woken.add(child.partition);
+      return undefined;
+    }
+    const place = afterMerge(merge, reading.place, child?.place);
+    if (place === undefined) return 'compacted';
+    if (place.sides !== undefined) this.#relatives.remember(merge);
+    reading.place = place;
+    this.#cursorWanted = true;
+    if (child !== undefined) this.#remove(child);
+    return undefined;
+  }
+
+  #readingOf(partition: PartitionId): Reading | undefined {
+    return this.#readings.find((each) => each.partition === partition);
+  }
+
+  #open(partition: PartitionId, place: Place): void {
+    this.#readings.push(
+      newReading({ partition, eventLog: this.#relatives.open(partition), place }),
+    );
     this.#woken.add(partition);
   }
 
-  /** Which present tuples come next. Undefined: all were sent. */
+  #remove(reading: Reading): void {
+    reading.eventLog.close();
+    this.#readings.splice(this.#readings.indexOf(reading), 1);
+    this.#cursorWanted = true;
+  }
+
+  /** Which present tuples come next. Undefined: only events. A stream without events still follows merges. */
   #listingOf({ place }: Reading): Listing | undefined {
-    if (place.listed === allListed) return undefined;
+    if (place.listed === allListed && this.#present.follows) return undefined;
     return {
       ...this.#present,
       space: this.#space,
@@ -311,7 +353,9 @@ export class NotifyStream {
   /** Adds a present tuple to the message. Returns its size in bytes. */
   #list(reading: Reading, slice: TupleSlice, tuple: StoredTuple, events: NotifyEvent[]): number {
     const { partition } = reading;
+    const isSent = this.#relatives.isListed(reading.place, tuple);
     reading.place = placeIn(reading, slice, tuple.id);
+    if (isSent) return 0;
     const kind = 'present' as const;
     const { place } = reading;
     const { writtenAtMs: timestampMs } = tuple;
@@ -337,13 +381,13 @@ export class NotifyStream {
     const { partition } = reading;
     let bytes = 0;
     this.#checks += label.space === this.#space ? 1 : otherSpaceChecks;
-    const { listed, knownChild } = reading.place;
+    const { listed, layout, sides } = reading.place;
     const { revision, position } = label.place;
-    reading.place = { revision, position, listed, knownChild };
+    reading.place = { revision, position, listed, layout, sides };
     this.#readSinceCursor += record.length;
     // The client gets a newer tuple later, as it is then.
-    const event = label.id > listed ? undefined : this.#wanted(label, record);
-    if (event !== undefined) {
+    const event = label.id > listed && !sides ? undefined : this.#wanted(label, record);
+    if (event !== undefined && this.#relatives.isListed(reading.place, event.tuple)) {
       if (reading.held !== undefined) {
         events.push({ event: reading.held, partition, last: false, listed: this.#listed(reading) });
         reading.atBoundary = false;
@@ -411,7 +455,7 @@ export class NotifyStream {
 }
 
 function newReading(start: Pick<Reading, 'partition' | 'place' | 'eventLog'>): Reading {
-  return { ...start, held: undefined, heldIsLast: false, atBoundary: true };
+  return { ...start, held: undefined, heldIsLast: false, atBoundary: true, hasEnded: false };
 }
 
 function isListed({ place }: Reading): boolean {
@@ -420,7 +464,8 @@ function isListed({ place }: Reading): boolean {
 
 /** After a slice, the client knows these tuples as they were after the last entry before it. */
 function placeIn({ place }: Reading, { revision }: TupleSlice, listed: number): Place {
-  return { revision, position: positionMax, listed, knownChild: place.knownChild };
+  const sides = listed === allListed ? undefined : place.sides;
+  return { revision, position: positionMax, listed, layout: place.layout, sides };
 }
 
 /** Whether the partition is between two revisions and no event is held. */

@@ -20,7 +20,7 @@ export type IndexAnswer = (index: LogIndex | undefined) => void;
 interface ReplicaAgesOptions {
   readonly clock: Clock;
   /** Partitions whose local replica is being read. Requests about others would wake idle groups. */
-  readonly replicas: () => Iterable<PartitionId>;
+  readonly replicas: () => readonly PartitionId[];
   /** The applied state of a local replica. */
   readonly stateOfPartition: (partition: PartitionId) => { readonly appliedIndex: LogIndex };
   /** Asks the partition's leader for its committed index (ReadIndex). */
@@ -57,7 +57,11 @@ export class ReplicaAges {
     const { clock, replicas } = this.#options;
     this.#beganMs = clock.monotonicMs();
     this.#cancelTick = every(clock, replicaAgeMs, () => {
-      for (const partition of replicas()) {
+      const present = replicas();
+      // A new partition can get the number of a removed one, and has a shorter log.
+      for (const partition of this.#asked.keys())
+        if (!present.includes(partition)) this.#asked.delete(partition);
+      for (const partition of present) {
         this.#settle(partition);
         this.#invoke(partition);
       }

@@ -1,11 +1,12 @@
 import type { Cancel, Clock } from '../../base/environment.ts';
-import type { GroupId, NodeId } from '../../base/ids.ts';
+import type { GroupId, NodeId, PartitionId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import type {
   ClusterView,
   PartitionLeader,
   ReachableNode,
 } from '../../core/cluster/cluster-view.ts';
+import { Lineage } from '../../core/cluster/lineage.ts';
 import type { Announcement, Full, Leadership } from '../../schema/gen/coordination.ts';
 
 /**
@@ -15,7 +16,7 @@ import type { Announcement, Full, Leadership } from '../../schema/gen/coordinati
 const leadAgainMs = 5_000;
 
 /** The part of the map that clients can see. */
-type ViewMap = Pick<ClusterView, 'clusterId' | 'partitions'> & Pick<ClusterMap, 'wasRemoved'>;
+type ViewMap = Pick<ClusterMap, 'clusterId' | 'lineage' | 'wasRemoved'>;
 
 interface PeerDirectoryOptions {
   readonly self: NodeId;
@@ -28,7 +29,7 @@ interface PeerDirectoryOptions {
  */
 export class PeerDirectory implements ClusterView {
   /** The cluster map. Set it before clients connect. */
-  map: ViewMap = { clusterId: '', partitions: 0, wasRemoved: () => false };
+  map: ViewMap = { clusterId: '', lineage: new Lineage(0), wasRemoved: () => false };
   readonly #options: PeerDirectoryOptions;
   readonly #announced = new Map<NodeId, Announcement>();
   /** The newest leader of each group, while it leads and is reachable. */
@@ -51,8 +52,8 @@ export class PeerDirectory implements ClusterView {
     return this.map.clusterId;
   }
 
-  get partitions(): number {
-    return this.map.partitions;
+  get groups(): readonly PartitionId[] {
+    return this.map.lineage.groups;
   }
 
   nodes(): readonly ReachableNode[] {

@@ -52,11 +52,17 @@ class Rate {
   }
 }
 
+interface Measured {
+  bytes: number;
+  readonly isSmall?: boolean | undefined;
+  readonly work: Rate;
+}
+
 export class LoadWatch {
   /** Increases when `loads` may have changed. */
   version = 0;
   readonly #options: LoadWatchOptions;
-  readonly #partitions = new Map<PartitionId, { bytes: number; readonly work: Rate }>();
+  readonly #partitions = new Map<PartitionId, Measured>();
   readonly #nodes = new Map<NodeId, { status: NodeStatus; readonly busy: Rate }>();
   readonly #cancel: Cancel;
   /** The share that the next split of each partition should move. */
@@ -76,11 +82,11 @@ export class LoadWatch {
   /** Unknown in the first seconds. */
   get loads(): ReadonlyMap<PartitionId, PartitionLoad> | 'unknown' {
     if (this.#rounds < roundsMin) return 'unknown';
-    this.#divideParents();
+    this.#followLayout();
     return new Map(
-      Array.from(this.#partitions, ([partition, { bytes, work }]) => [
+      Array.from(this.#partitions, ([partition, { bytes, isSmall, work }]) => [
         partition,
-        { bytes, workPerS: 1_000 * work.perMs },
+        { bytes, isSmall, workPerS: 1_000 * work.perMs },
       ]),
     );
   }
@@ -116,18 +122,23 @@ export class LoadWatch {
     const busy = this.#nodes.get(node)?.busy ?? new Rate(decays.busy);
     busy.add(0, status.health.busyMs);
     this.#nodes.set(node, { status, busy });
-    this.#divideParents();
-    for (const { group, term, bytes, work: count = 0 } of status.groups) {
-      if (bytes === undefined || group > this.#options.cluster.partitions) continue;
+    this.#followLayout();
+    for (const { group, term, bytes, isSmall, work: count = 0 } of status.groups) {
+      const { partitions } = this.#options.cluster.lineage;
+      if (bytes === undefined || !partitions.includes(group as PartitionId)) continue;
       const work = this.#partitions.get(group as PartitionId)?.work ?? new Rate(decays.work);
       work.add(term, count);
-      this.#partitions.set(group as PartitionId, { bytes, work });
+      this.#partitions.set(group as PartitionId, { bytes, isSmall, work });
     }
   }
 
   /** A child inherits a part of the measurements. Otherwise all partitions would not have the same past. */
-  #divideParents(): void {
-    for (const { parent, child } of this.#options.cluster.splits) {
+  #followLayout(): void {
+    const { partitions, splits } = this.#options.cluster.lineage;
+    // A child that has merged was cold.
+    for (const partition of this.#partitions.keys())
+      if (!partitions.includes(partition)) this.#partitions.delete(partition);
+    for (const { parent, child } of splits) {
       const load = this.#partitions.get(parent);
       if (load === undefined || this.#partitions.has(child) || this.#rounds < roundsMin) continue;
       const share = this.#expected.get(parent) ?? 0.5;

@@ -146,7 +146,10 @@ export class Reconciler {
     const { self, host, onMade } = this.#options;
     const place = replicas.find(({ node }) => node === self);
     // Y1: a replica that has got a snapshot of the parent after a split needs one of the child, too.
-    const split = this.#cluster.splits.find(({ child }) => child === group);
+    const { splits, merges } = this.#cluster.lineage;
+    const split = [...splits, ...merges.map((each) => each.split)].find(
+      ({ child }) => child === group,
+    );
     const hasMissedSplit =
       split !== undefined && place?.role === 'voter' && !host.awaitsSplit(split);
     if (place === undefined || group === mapGroup) return;

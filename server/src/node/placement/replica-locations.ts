@@ -7,11 +7,11 @@ import { mapGroup } from '../../core/cluster/placements.ts';
  * removal.
  */
 export class ReplicaLocations {
-  readonly #map: Pick<ClusterMap, 'placements' | 'placementVersion' | 'pendingSplit'>;
+  readonly #map: Pick<ClusterMap, 'placements' | 'placementVersion' | 'nodeOf'>;
   readonly #nodes = new Map<GroupId, Map<number, NodeId>>();
   #version = -1;
 
-  constructor(map: Pick<ClusterMap, 'placements' | 'placementVersion' | 'pendingSplit'>) {
+  constructor(map: Pick<ClusterMap, 'placements' | 'placementVersion' | 'nodeOf'>) {
     this.#map = map;
   }
 
@@ -20,8 +20,7 @@ export class ReplicaLocations {
     // In group 0, replicas have the numbers of their nodes.
     if (group === mapGroup) return replica as NodeId;
     if (this.#version !== this.#map.placementVersion) this.#poll();
-    const pending = this.#map.pendingSplit;
-    return this.#nodes.get(group === pending?.child ? pending.parent : group)?.get(replica);
+    return this.#nodes.get(group)?.get(replica) ?? this.#map.nodeOf(group, replica);
   }
 
   #poll(): void {

@@ -134,7 +134,7 @@ export class GroupStarter {
   checkStarted(): void {
     const { map, partitions } = this.#parts.groups;
     if (this.#whenServing === undefined || map.epoch === undefined) return;
-    if (partitions.length < map.map.partitions) return;
+    if (partitions.length < map.map.lineage.groups.length) return;
     if (partitions.some((group) => group.epoch === undefined && !group.state.isStopped)) return;
     this.#whenServing();
     this.#whenServing = undefined;
@@ -163,15 +163,17 @@ export class GroupStarter {
 
   /** Creates this node's replicas of the partitions, from disk or new. */
   #makePartitions(made: () => void): void {
-    const { partitions, backup } = this.#parts.groups.map.map;
+    const { lineage, backup } = this.#parts.groups.map.map;
     const { replicas, buried } = this.#recovered;
     const bootstrapped: PartitionId[] = [];
+    const isRemoved = (partition: PartitionId): boolean => !lineage.groups.includes(partition);
     // This node's map may not have the child of a split yet.
-    for (const partition of partitionIds(Math.max(partitions, ...replicas.keys()))) {
+    for (const partition of partitionIds(Math.max(...lineage.groups, ...replicas.keys()))) {
       const start = replicas.get(partition);
       if (start !== undefined && !this.#isUnrestored(start))
         this.#parts.replicas.add({ start, past: this.#recovered.pastOf(partition) });
-      else if (!buried.has(partition) && this.#bootstraps(partition)) bootstrapped.push(partition);
+      else if (!buried.has(partition) && this.#bootstraps(partition) && !isRemoved(partition))
+        bootstrapped.push(partition);
     }
     const { restore } = this.#options;
     const problem = restoreProblem(backup, restore?.map.backup, bootstrapped.length > 0);
@@ -252,7 +254,8 @@ export class GroupStarter {
    * Whether a crash interrupted a restore or a split: the replica exists, but does not contain its first state.
    */
   #isUnrestored(start: ReplicaStart): boolean {
-    const isChild = this.#initialMembersOf(start.group).length === 0;
+    const { initialPartitions } = this.#parts.groups.map.map.lineage;
+    const isChild = start.group > initialPartitions && start.id !== this.#bootstrap.replica;
     if (isChild) return isUnrestored(start) && start.log.hardState.term === 0;
     const isFirst = start.id === this.#bootstrap.replica && this.#bootstraps(start.group);
     return this.#parts.groups.map.map.backup !== '' && isFirst && isUnrestored(start);

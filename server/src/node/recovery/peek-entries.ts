@@ -7,13 +7,14 @@ import type { PartitionState, Skip } from '../../core/partition/partition-state.
 import { type Entry, EntryKind } from '../../core/raft/message.ts';
 import { type Command, readEntry } from '../../schema/gen/log.ts';
 
-/** The fields `define`, `split` and `skip` of `Entry` in log.proto. */
-const rareTags: readonly number[] = [32, 35, 36].map(lengthTag);
+/** The fields `define`, `split`, `skip` and `merge` of `Entry` in log.proto. */
+const rareTags: readonly number[] = [32, 35, 36, 38].map(lengthTag);
 
-/** Whether an entry needs several turns, so that only the running host can apply it. */
+/** Whether an entry needs several turns or changes the limit for events, so that only the running host can apply it. */
 export function needsHost(state: PartitionState, entry: Entry): boolean {
   const command = rareCommand(entry);
-  return command !== undefined && (command.kind === 'split' || !state.prepareFor(command));
+  if (command === undefined) return false;
+  return command.kind === 'split' || command.kind === 'merge' || !state.prepareFor(command);
 }
 
 /**

@@ -404,10 +404,10 @@ function checkComplete({ map, replicas, states }: RecoveredState): void {
   const isShared = start !== undefined && !isAlone(start.configuration, start.id);
   if (!map.bootstrapped && isShared) return;
   for (const partition of states.keys()) {
-    const isPending = partition === map.pendingSplit?.child || (isShared && map.bootstrapped);
-    if (partition <= map.partitions || isPending) continue;
+    const isPending = partition === map.pendingChange?.child || (isShared && map.bootstrapped);
+    if (map.lineage.knows(partition) || isPending) continue;
     const message = map.bootstrapped
-      ? `the data folder has partition ${partition}, but the cluster map has only ${map.partitions}`
+      ? `the data folder has partition ${partition}, but the cluster map has only ${map.lineage.groups.length}`
       : `the data folder has partition ${partition}, but no cluster map`;
     throw new StartError('DATA_INCOMPLETE', message);
   }

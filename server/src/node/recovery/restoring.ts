@@ -4,7 +4,7 @@
  */
 
 import type { Clock } from '../../base/environment.ts';
-import type { PartitionId } from '../../base/ids.ts';
+import type { PartitionId, Term } from '../../base/ids.ts';
 import type { StateLimits } from '../../base/limits.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import { RestoredState } from '../../core/partition/snapshot/restored-state.ts';
@@ -119,7 +119,7 @@ async function restoreWith(
 
 /** The replica must be on disk before it can have a snapshot. */
 async function storeReplica(storage: Storage, { partition, replica }: Beginning): Promise<void> {
-  if (storage.log.replicaOf(partition) === undefined)
+  if (storage.log.replicaOf(partition)?.replica !== replica)
     await storage.log.save(joiningWrite(partition, replica));
 }
 
@@ -129,19 +129,19 @@ export async function storeFirstState(
   beginning: Beginning,
   around: SnapshotSurroundings,
 ): Promise<RestoredPartition | undefined> {
-  const { partition, replica, initialMembers } = beginning;
+  const { partition, replica, initialMembers, term = bootstrapTerm } = beginning;
   const { storage } = around;
   await storeReplica(storage, beginning);
   const configuration = configurationOf(initialMembers);
   const index = state.appliedIndex;
-  const mark: SnapshotMark = { group: partition, index, term: bootstrapTerm };
+  const mark: SnapshotMark = { group: partition, index, term };
   const files = storage.files.named(state.files.used.keys());
   const origin = { replica, context: encodeConfiguration(configuration), files };
   const bytes = await writeSnapshot(state, mark, { origin, around });
   if (bytes === undefined) return undefined;
-  const hardState = { term: bootstrapTerm, vote: 0, commit: index };
+  const hardState = { term, vote: 0, commit: index };
   await storage.log.save({ group: partition, mark, hardState });
-  const snapshot = { index, term: bootstrapTerm, configuration, payload: noBytes };
+  const snapshot = { index, term, configuration, payload: noBytes };
   return {
     state,
     start: {
@@ -152,7 +152,7 @@ export async function storeFirstState(
       log: {
         hardState,
         baseIndex: index,
-        baseTerm: bootstrapTerm,
+        baseTerm: term,
         entries: [],
         snapshot,
       },
@@ -160,7 +160,7 @@ export async function storeFirstState(
     past: {
       ...noPast,
       snapshotBytes: state.stateBytes,
-      appliedTerm: bootstrapTerm,
+      appliedTerm: term,
       dataLevel: state.level,
     },
   };
@@ -171,6 +171,8 @@ interface Beginning {
   readonly replica: number;
   /** Ids of the first replicas on all nodes. */
   readonly initialMembers: readonly number[];
+  /** The term of its first state, if it must be higher than usual. */
+  readonly term?: Term | undefined;
 }
 
 interface Surroundings {

@@ -25,8 +25,8 @@ export function checkOptions({ partitions: wanted, restore }: HostOptions): void
 export function checkData(options: HostOptions, recovered: RecoveredState): void {
   const { map, replicas } = recovered;
   const wanted = options.partitions;
-  if (map.bootstrapped && wanted !== undefined && wanted !== map.initialPartitions) {
-    const message = `the cluster began with ${map.initialPartitions} partitions, not ${wanted}`;
+  if (map.bootstrapped && wanted !== undefined && wanted !== map.lineage.initialPartitions) {
+    const message = `the cluster began with ${map.lineage.initialPartitions} partitions, not ${wanted}`;
     throw new StartError('PARTITIONS_FIXED', message);
   }
   checkAlone(options, recovered);
@@ -47,7 +47,7 @@ function checkAlone({ peers }: HostOptions, { map, replicas }: RecoveredState): 
     // Skip this group: the restore or the split will define its members.
     if (
       group !== mapGroup &&
-      (map.backup !== '' || group > map.initialPartitions) &&
+      (map.backup !== '' || group > map.lineage.initialPartitions) &&
       isUnrestored(start)
     )
       continue;

@@ -18,8 +18,8 @@ export interface CallPorts {
   epochOf(partition: PartitionId): Term | undefined;
   /** Ends call `number` with its answer. Call this once. */
   answer(number: CallId, answer: Answer): void;
-  /** Calls `run` when this node's map has a partition. That can be now. */
-  afterSplit(child: PartitionId, run: () => void): void;
+  /** Calls `run` when this node's map has a layout, or a newer one. That can be now. */
+  afterLayout(layout: number, run: () => void): void;
   /** Calls `run` after a short time. Only for the few calls that need a timer besides their deadline. */
   after(delayMs: number, run: () => void): Cancel;
   /** Monotonic clock in ms. The router reads it once per event. */
@@ -40,10 +40,12 @@ export interface Call {
   /** Handles a message from a leader. */
   receive?(message: FromLeader): void;
   /**
-   * Y4: a partition has split. Returns true if the call deals with that. Otherwise the router abandons it, and
+   * Y4: a partition has split or merged. Returns true if the call deals with that. Otherwise the router abandons it, and
    * makes a new one from the request.
    */
-  moved?(partition: PartitionId, child: PartitionId): boolean;
+  moved?(partition: PartitionId, layout: number): boolean;
+  /** Whether it still needs an answer of a partition. Only for calls that wait. */
+  awaits?(partition: PartitionId): boolean;
   /** A partition has a new leader. Resends requests that are still open there. */
   newEpoch?(partition: PartitionId, epoch: Term): void;
   /**

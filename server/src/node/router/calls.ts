@@ -1,8 +1,7 @@
 /** Validates a request and builds the state machine that serves it. */
 
 import { type CallId, type PartitionId, partitionOf, type SessionId } from '../../base/ids.ts';
-import { descendants, holdersOfTuple, rootOf } from '../../core/cluster/lineage.ts';
-import { partitionIds } from '../../core/cluster/partition-ids.ts';
+import { descendants, rootOf } from '../../core/cluster/lineage.ts';
 import { failuresMaxOf } from '../../core/cluster/space-checks.ts';
 import { stateNumbers } from '../../core/partition/store/rows.ts';
 import type { Call, CallPorts } from './call.ts';
@@ -58,7 +57,7 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
   // The partition that stores the session must exist.
   const identity = 'operation' in request ? request.operation : undefined;
   if (identity?.kind === 'session' && !hasHome(maker, identity.session))
-    return noHome(identity.session);
+    return stopped('unknown-session');
   // Request ids are unique per space.
   const operation = identity?.kind === 'request' ? { ...identity, space: space.id } : identity;
   const making = { maker, number, space };
@@ -121,15 +120,15 @@ function sessionCall(
 ): Call | Failure {
   if (request.kind === 'open-session')
     return new HomeCall(maker.ports, number, nextHome(maker, number), request);
-  if (!hasHome(maker, request.session)) return noHome(request.session);
+  if (!hasHome(maker, request.session)) return stopped('unknown-session');
   return request.kind === 'acknowledge'
     ? acknowledge(maker, number, request)
     : new HomeCall(maker.ports, number, partitionOf(request.session), request);
 }
 
-/** Assigns home partitions to sessions in turn. Prefers partitions with a leader. */
+/** Assigns home partitions to sessions in turn. Prefers partitions with a leader. A child is no home, because it can merge. */
 function nextHome({ spaces, ports }: CallMaker, number: CallId): PartitionId {
-  const { partitions } = spaces;
+  const { initialPartitions: partitions } = spaces.lineage;
   const first = (1 + (number % partitions)) as PartitionId;
   for (let each = 0; each < partitions; each += 1) {
     const home = (1 + ((number + each) % partitions)) as PartitionId;
@@ -138,13 +137,10 @@ function nextHome({ spaces, ports }: CallMaker, number: CallId): PartitionId {
   return first;
 }
 
-/** Whether the partition exists that a session id names. */
+/** Whether the partition that a session id names can be its home. */
 function hasHome({ spaces }: CallMaker, session: SessionId): boolean {
-  return spaces.hasPartition(partitionOf(session));
-}
-
-function noHome(session: SessionId): Failure {
-  return { ...stopped('unknown-session'), unknownPartition: partitionOf(session) };
+  const home = partitionOf(session);
+  return home >= 1 && home <= spaces.lineage.initialPartitions;
 }
 
 interface Making {
@@ -263,7 +259,7 @@ function take(making: Making, request: TakeRequest): Call | Failure {
     return run(making, takeAcross(ownTransaction(making, waitMs), kept(request)));
   return takeCall(maker.ports, number, {
     operation,
-    partitions: partition === undefined ? target.partitions : [partition],
+    partitions: partition === undefined ? target.partitions : [space.lineage.heirOf(partition)],
     query: {
       space: space.id,
       template: target.template,
@@ -344,7 +340,8 @@ function acknowledge(
   number: CallId,
   request: AcknowledgeRequest,
 ): Call | Failure {
-  const { splits } = spaces;
+  const { lineage } = spaces;
+  const { splits } = lineage;
   const parts = new Map<PartitionId, Acknowledged>();
   const partOf = (partition: PartitionId): Acknowledged => {
     const part = parts.get(partition) ?? { receipts: [], returned: [] };
@@ -354,17 +351,16 @@ function acknowledge(
   // Y3: a split can have divided the tuples of a take among all descendants of an initial partition.
   const family = (partition: PartitionId | 0): readonly PartitionId[] =>
     partition === 0
-      ? partitionIds(spaces.partitions)
-      : descendants(splits, rootOf(splits, partition));
+      ? lineage.partitions
+      : descendants(splits, rootOf(splits, lineage.heirOf(partition)));
   for (const [position, receipt] of request.receipts.entries()) {
-    if (!spaces.hasPartition(partitionOf(receipt.tuple)))
-      return noSuchId(`receipts[${position}].tuple_id`, receipt.tuple);
-    for (const holder of holdersOfTuple(splits, receipt.tuple))
-      partOf(holder).receipts.push(receipt);
+    const holders = lineage.holdersOfTuple(receipt.tuple);
+    if (holders === undefined) return noSuchId(`receipts[${position}].tuple_id`, receipt.tuple);
+    for (const holder of holders) partOf(holder).receipts.push(receipt);
   }
   for (const [position, take] of request.returned.entries()) {
     const { partition } = take;
-    if (partition !== 0 && !spaces.hasPartition(partition)) {
+    if (partition !== 0 && !lineage.knows(partition)) {
       const field = `returned[${position}].partition`;
       const failure = invalid('REQUEST_INVALID', field, `there is no partition ${partition}`);
       return { ...failure, unknownPartition: partition };

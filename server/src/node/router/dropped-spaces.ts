@@ -1,6 +1,6 @@
 import type { Cancel, Clock } from '../../base/environment.ts';
 import type { PartitionId, RouterId, SpaceId, Term } from '../../base/ids.ts';
-import { partitionIds } from '../../core/cluster/partition-ids.ts';
+import type { Lineage } from '../../core/cluster/lineage.ts';
 import type { FromLeader } from '../../schema/gen/coordination.ts';
 import type { MapPort } from '../groups/map-port.ts';
 import type { Partitions } from './router.ts';
@@ -14,8 +14,7 @@ const partitionsPerSpace = 1_024;
 /** Functions of the cluster map that the removal of dropped spaces uses. */
 interface DroppingMap {
   readonly cluster: {
-    readonly partitions: number;
-    readonly initialPartitions: number;
+    readonly lineage: Lineage;
     /** Dropped spaces whose tuples may not all be removed yet. */
     dropped(): readonly SpaceId[];
   };
@@ -40,8 +39,8 @@ export class DroppedSpaces {
   readonly #cancels: readonly Cancel[];
   /** Dropped spaces, with the partitions that have not confirmed the removal. */
   readonly #drops = new Map<SpaceId, Set<PartitionId>>();
-  /** The number of partitions when `#drops` were begun. */
-  #layout = 0;
+  /** The partitions when `#drops` were begun. */
+  #lineage: Lineage | undefined;
   #timer: Cancel | undefined;
 
   constructor(options: {
@@ -77,13 +76,14 @@ export class DroppedSpaces {
   /** If this node leads group 0, starts to remove the spaces that the map lists as dropped. */
   #poll(): void {
     const dropped = this.#map.epoch() === undefined ? [] : this.#map.cluster.dropped();
-    // A child can have inherited tuples of the space.
-    if (this.#layout !== this.#map.cluster.partitions) this.#drops.clear();
-    this.#layout = this.#map.cluster.partitions;
+    const { lineage } = this.#map.cluster;
+    // A split or a merge can have moved tuples of the space.
+    if (this.#lineage !== lineage) this.#drops.clear();
+    this.#lineage = lineage;
     for (const space of this.#drops.keys()) if (!dropped.includes(space)) this.#drops.delete(space);
     for (const space of dropped) {
       if (this.#drops.has(space)) continue;
-      this.#drops.set(space, new Set(partitionIds(this.#map.cluster.partitions)));
+      this.#drops.set(space, new Set(lineage.groups));
       this.#ask(space);
     }
     if (this.#drops.size > 0) this.#timer ??= this.#clock.after(askAgainMs, () => this.#askAgain());
@@ -100,7 +100,7 @@ export class DroppedSpaces {
   #ask(space: SpaceId): void {
     const waiting = this.#drops.get(space);
     if (waiting === undefined) return;
-    const layout = this.#layout > this.#map.cluster.initialPartitions ? this.#layout : undefined;
+    const layout = this.#lineage?.layout || undefined;
     for (const partition of waiting) {
       const call = space * partitionsPerSpace + partition;
       this.#partitions.send(partition, this.#id, { kind: 'drop-space', call, space, layout });

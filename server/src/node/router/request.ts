@@ -510,8 +510,8 @@ export type ReaderSummary = Pick<ReaderState, 'options' | 'events' | 'overflowed
 export type Answer =
   | { readonly kind: 'written'; readonly tuple: WrittenTuple }
   | Omit<CommittedResult, 'outboxMessages'>
-  /** write-many: the id of each tuple. Only copies can fail in part: those then have the id 0. */
-  | { readonly kind: 'batch'; readonly ids: readonly number[]; readonly copyError?: Failure }
+  /** write-many: the id of each tuple. */
+  | { readonly kind: 'batch'; readonly ids: readonly number[] }
   /**
    * read, take, get. `delivery` is set if the take ran in one of the node's own sessions.
    */

@@ -296,7 +296,7 @@ export class Router {
     if (!('template' in request)) return 1;
     const { spaces } = this.#maker;
     const space = spaces.resolve(request.space);
-    if (isFailure(space) || request.template === undefined) return spaces.partitions;
+    if (isFailure(space) || request.template === undefined) return spaces.lineage.partitions.length;
     const target = space.target(request.template, 'template');
     return isFailure(target) ? 1 : target.partitions.length;
   }
@@ -345,7 +345,7 @@ export class Router {
       number,
       wireNumber: number,
       call: made,
-      layout: this.#partitions.map.partitions,
+      layout: this.#partitions.map.lineage.layout,
       request: waits ? withoutTemplate(request) : request,
       listener,
       tag,
@@ -387,8 +387,8 @@ export class Router {
     );
   }
 
-  /** Y4: a call begins again when this node's map has the child of a partition that it has asked. */
-  #reroute(open: OpenCall, partition: PartitionId, child: PartitionId): void {
+  /** Y4: a call begins again when this node's map has the layout of a partition that it has asked. */
+  #reroute(open: OpenCall, partition: PartitionId, layout: number): void {
     const { spaces } = this.#maker;
     const { request: kept, call: old } = open;
     const template = old.query?.template;
@@ -408,7 +408,7 @@ export class Router {
       );
     };
     open.call = this.#later(number, request, noLeader(partition), (run) =>
-      spaces.afterSplit(child, () => run(make)),
+      spaces.afterLayout(layout, () => run(make)),
     );
     if (open.waitEndMs === undefined && this.#deadlines.has(open.number)) open.call.endWait?.();
     open.call.start();
@@ -442,7 +442,7 @@ export class Router {
       if (isFailure(real)) this.#answer(number, rejection(request, real));
       else {
         open.call = real;
-        open.layout = this.#partitions.map.partitions;
+        open.layout = this.#partitions.map.lineage.layout;
         real.start();
         if (lookup.isWaitEnded && this.#calls.has(number)) real.endWait?.();
       }
@@ -585,7 +585,7 @@ export class Router {
         nowMs: () => this.#nowMs,
         ageOfNow: () => Math.floor(this.#clock.wallMs()) * agesPerMs + (this.#nextCall % agesPerMs),
         answer: this.#answer.bind(this),
-        afterSplit: (child, run) => spaces.afterSplit(child, run),
+        afterLayout: (layout, run) => spaces.afterLayout(layout, run),
         after: (delayMs, run) =>
           this.#clock.after(delayMs, () => {
             this.#poll();
@@ -606,10 +606,10 @@ export class Router {
   }
 
   #send(to: PartitionId, message: ToLeader): void {
-    const { splits, partitions } = this.#partitions.map;
+    const { layout } = this.#partitions.map.lineage;
     // A change knows the layout of each of its parts.
-    if (splits.length > 0 && message.kind !== 'mutate')
-      Object.assign(message, { layout: this.#calls.get(message.call)?.layout ?? partitions });
+    if (layout > 0 && message.kind !== 'mutate')
+      Object.assign(message, { layout: this.#calls.get(message.call)?.layout ?? layout });
     this.#partitions.send(to, this.id, message);
     this.#sentBytes += messageBytes(message);
     if (this.#pressed === undefined && !this.#partitions.ready(to)) this.#pressed = to;
@@ -640,7 +640,7 @@ export class Router {
   /** Ends the calls that wait in a dropped space, because nothing can match there any more. */
   #mapChanged(): void {
     const { epoch } = this.#partitions.map;
-    // Skip changes of nodes and replicas. Only spaces and splits matter here.
+    // Skip changes of nodes and replicas. Only spaces and partitions matter here.
     if (epoch === this.#mapEpoch) return;
     this.#mapEpoch = epoch;
     const { spaces } = this.#maker;
@@ -651,8 +651,18 @@ export class Router {
       if (open.waitEndMs === noWait || query === undefined || open.ending !== undefined) return;
       open.ending = spaces.dropped(query.space);
       if (open.ending !== undefined) this.cancel(open.number);
+      else this.#leaveRemoved(open);
     });
     spaces.changed();
+  }
+
+  /** M8: if this node was cut off for long, a call can have missed the answer MOVED of a partition that is gone now. */
+  #leaveRemoved(open: OpenCall): void {
+    const merge = this.#partitions.map.lineage.merges.find(
+      ({ split, layout, removal }) =>
+        removal !== undefined && layout > open.layout && open.call.awaits?.(split.child),
+    );
+    if (merge !== undefined) this.#reroute(open, merge.split.child, merge.layout);
   }
 
   #end(open: OpenCall): void {
@@ -669,8 +679,8 @@ export class Router {
       if (open?.wireNumber !== message.call) {
         if (message.kind === 'offer') this.#withdraw(message);
       } else if (message.kind !== 'moved') open.call.receive?.(message);
-      else if (open.call.moved?.(message.partition, message.child) !== true)
-        this.#reroute(open, message.partition, message.child);
+      else if (open.call.moved?.(message.partition, message.layout) !== true)
+        this.#reroute(open, message.partition, message.layout);
     }
     this.#schedule();
   }

@@ -11,6 +11,7 @@ import {
   FieldOffsets,
   identityOfValue,
   isProblem,
+  KeyedTags,
   type Layout,
   type Problem,
   type Routing,
@@ -29,12 +30,11 @@ import {
   type SpaceId,
   type TupleId,
 } from '../../base/ids.ts';
-import { holdersOfClaim, holdersOfTuple } from '../../core/cluster/lineage.ts';
-import { partitionIds } from '../../core/cluster/partition-ids.ts';
+import type { Lineage } from '../../core/cluster/lineage.ts';
 import { layoutOf, spaceNameProblem } from '../../core/cluster/space-checks.ts';
 import { templates } from '../../schema/fields.ts';
 import type { ClaimKey, NewTuple, ReadId } from '../../schema/gen/log.ts';
-import type { Cut, SpaceRecord, Split } from '../../schema/gen/map.ts';
+import type { Cut, SpaceRecord } from '../../schema/gen/map.ts';
 import { scheduleProblem } from '../schedules/schedule.ts';
 import { type Failure, invalid, isFailure, noMapLeader, noSpace } from './failure.ts';
 import type { RequestedTuple, SpaceRef } from './request.ts';
@@ -42,10 +42,7 @@ import type { RequestedTuple, SpaceRef } from './request.ts';
 /** The part of the cluster map that the router reads. */
 export interface MapView {
   readonly clusterId: string;
-  readonly partitions: number;
-  readonly initialPartitions: number;
-  /** The same array until a partition splits. */
-  readonly splits: readonly Split[];
+  readonly lineage: Lineage;
   /** Increases with every change of the spaces. */
   readonly epoch: number;
   space(name: string): SpaceRecord | undefined;
@@ -76,31 +73,25 @@ export class RoutedSpace {
   readonly clusterId: string;
   readonly id: SpaceId;
   readonly record: SpaceRecord;
-  readonly splits: readonly Split[];
+  readonly lineage: Lineage;
   readonly #routing: Routing;
   readonly #layout: Layout;
-  /** All partitions. One shared array, because every waiting call keeps a reference. */
-  readonly #partitions: readonly PartitionId[];
   readonly #offsets: FieldOffsets = new FieldOffsets();
   /** Those of templates with several partitions. Finding them costs more than the rest of a take. */
   readonly #spreadTargets = new WeakMap<Template, Target>();
 
-  constructor(
-    record: SpaceRecord,
-    map: Pick<MapView, 'clusterId' | 'partitions' | 'initialPartitions' | 'splits'>,
-  ) {
+  constructor(record: SpaceRecord, map: Pick<MapView, 'clusterId' | 'lineage'>) {
     this.clusterId = map.clusterId;
     this.id = record.id;
     this.record = record;
-    this.splits = map.splits;
-    this.#partitions = partitionIds(map.partitions);
-    this.#layout = layoutOf(record, map.initialPartitions, map.splits);
+    this.lineage = map.lineage;
+    this.#layout = layoutOf(record, map.lineage);
     this.#routing = this.#layout.routing;
   }
 
   /** What messages say about this layout (protocol Y4). Undefined for the initial one. */
   get layout(): number | undefined {
-    return this.splits.length === 0 ? undefined : this.#partitions.length;
+    return this.lineage.layout || undefined;
   }
 
   /**
@@ -144,7 +135,7 @@ export class RoutedSpace {
     if (isProblem(compiled)) return rejectedArgument(compiled, field);
     const known = this.#spreadTargets.get(compiled);
     if (known !== undefined) return known;
-    const { slot, partitions = this.#partitions } = this.#layout.placeOfTemplate(compiled);
+    const { slot, partitions = this.lineage.partitions } = this.#layout.placeOfTemplate(compiled);
     const target = { template: compiled, slot, partitions } as Target;
     if (lasts && slot === undefined) this.#spreadTargets.set(compiled, target);
     return target;
@@ -205,33 +196,48 @@ export class RoutedSpace {
 
   /** Y5: the partitions that can have a tuple, or why there are none. `field` names the id in the error. */
   holdersOfTuple(tuple: TupleId, field: string): readonly PartitionId[] | Failure {
-    if (!this.#has(partitionOf(tuple))) return noSuchId(field, tuple);
-    return holdersOfTuple(this.splits, tuple);
+    return this.lineage.holdersOfTuple(tuple) ?? noSuchId(field, tuple);
   }
 
   /** The same for a claim. Usually there is only one. */
   holdersOfClaim(claim: ClaimKey, field: string): readonly PartitionId[] | Failure {
-    if (!this.#has(partitionOf(claim.tuple))) return noSuchId(field, claim.tuple);
-    if (this.#has(originOf(claim))) return holdersOfClaim(this.splits, claim);
+    if (!this.lineage.knows(partitionOf(claim.tuple))) return noSuchId(field, claim.tuple);
+    const holders = this.lineage.holdersOfClaim(claim);
+    if (holders !== undefined) return holders;
     const message = `no claim of tuple ${claim.tuple} can have the revision ${claim.revision}`;
     return { ...invalid('REQUEST_INVALID', field, message), unknownPartition: originOf(claim) };
   }
 
   /** Returns an error if one of these reads names no partition. */
   rejectionOfReads(reads: readonly ReadId[], field: string): Failure | undefined {
-    const { partition } = reads.find((read) => !this.#has(read.partition)) ?? {};
+    const { partition } = reads.find((read) => !this.lineage.knows(read.partition)) ?? {};
     if (partition === undefined) return undefined;
     const message = `a check names partition ${partition}, which does not exist; pass the checks of this cluster unchanged`;
     return { ...invalid('REQUEST_INVALID', field, message), unknownPartition: partition };
   }
 
-  #has(partition: PartitionId): boolean {
-    return partition >= 1 && partition <= this.#partitions.length;
+  /**
+   * M6: addresses the reads of partitions that have merged to their heirs. They are no longer valid there, but a
+   * repeated commit finds its result.
+   */
+  atHeirs(reads: readonly ReadId[]): readonly ReadId[] {
+    const { lineage } = this;
+    if (lineage.merges.length === 0) return reads;
+    return reads.map((read) => ({ ...read, partition: lineage.heirOf(read.partition) }));
+  }
+
+  /** Whether a cut has moved a tuple of this space, if its partition had the tuple then. */
+  moves({ slot, keys }: Cut, tuple: Uint8Array): boolean {
+    const offsets = this.#offsets.scan(tuple);
+    if (keys === undefined) return this.#routing.slotOfTuple(tuple, offsets) >= slot;
+    const tags = new KeyedTags(keys);
+    const hasTag = keys.space === this.id && tags.has(tuple, offsets);
+    return hasTag && tags.hashTuple(tuple, offsets) >= keys.hash;
   }
 
   /** All partitions. */
   everywhere(): readonly PartitionId[] {
-    return this.#partitions;
+    return this.lineage.partitions;
   }
 }
 
@@ -248,16 +254,8 @@ export class SpaceDirectory {
     this.checkMap = checkMap;
   }
 
-  get partitions(): number {
-    return this.#map.partitions;
-  }
-
-  get splits(): readonly Split[] {
-    return this.#map.splits;
-  }
-
-  hasPartition(partition: number): boolean {
-    return partition >= 1 && partition <= this.#map.partitions;
+  get lineage(): Lineage {
+    return this.#map.lineage;
   }
 
   /** Finds a space in this node's map, which can be outdated: see `mayLag`. */
@@ -269,7 +267,7 @@ export class SpaceDirectory {
     if (record !== undefined) {
       const routed = this.#routed.get(record.id);
       // The map has a new record when the quotas or the history have changed.
-      const isCurrent = routed?.record === record && routed.splits === this.#map.splits;
+      const isCurrent = routed?.record === record && routed.lineage === this.#map.lineage;
       return isCurrent ? routed : this.#prepare(record);
     }
     if (!isNamed) return invalid('SPACE_NOT_FOUND', 'space.id', `no space has the id ${ref.id}`);
@@ -302,12 +300,12 @@ export class SpaceDirectory {
     return { id, mapEpoch: this.#map.epoch };
   }
 
-  /** Calls `run` when this node's map has a partition. That can be now. */
-  afterSplit(child: PartitionId, run: () => void): void {
-    if (this.hasPartition(child)) run();
+  /** Calls `run` when this node's map has a layout, or a newer one. That can be now. */
+  afterLayout(layout: number, run: () => void): void {
+    if (this.lineage.layout >= layout) run();
     else {
       const cancel = this.onChange(() => {
-        if (!this.hasPartition(child)) return;
+        if (this.lineage.layout < layout) return;
         cancel();
         run();
       });

@@ -66,7 +66,7 @@ export class ClusterSnapshotParts {
       groups.partitions.some(({ id }) => snapshotter.hasBegun(id));
     if (isBusy || !life.isServing || this.#taken.has(snapshot)) return undefined;
     const parts = new Map();
-    let newestChild = 0;
+    let layout = 0;
     for (const group of groups.partitions) {
       const { partition, epoch } = group;
       if (epoch === undefined || !group.canSnapshot) continue;
@@ -74,13 +74,13 @@ export class ClusterSnapshotParts {
       // Avoid an unhandled rejection. Callers that read this part still get the error.
       file.catch(() => undefined);
       parts.set(partition, { epoch, file });
-      newestChild = Math.max(newestChild, group.state.family.newestChild);
+      layout = Math.max(layout, group.state.family.layout);
     }
     this.#newest = snapshot;
     dispatcher.hold();
     const cancelLate = this.#clock.after(heldMsMax, () => this.end(snapshot));
     this.#taken.set(snapshot, { parts, isHolding: true, cancelLate });
-    return { partitions: [...parts.keys()], newestChild: newestChild || undefined };
+    return { partitions: [...parts.keys()], layout: layout || undefined };
   }
 
   /**

@@ -34,15 +34,20 @@ export function wholeChunks(
   return snapshot.hasFiles ? withRecords(chunks, files) : chunks;
 }
 
+/** What the receiver of a snapshot has: the finished jobs up to a log index, and the tuples up to a revision. */
+export interface AppliedThere {
+  readonly index: number;
+  readonly revision: number;
+}
+
 /**
- * Replaces addresses by their records. If the receiver has applied the log up to `appliedThere`, leaves
- * out the tuples that have not changed since, and the finished jobs up to there. Each chunk is
- * valid until the next one is requested. Throws FileDamaged.
+ * Replaces addresses by their records, and leaves out those that the receiver has. Each chunk is valid until the next
+ * one is requested. Throws FileDamaged.
  */
 export async function* withRecords(
   chunks: Chunks,
   files: Pick<FileStore, 'record'>,
-  appliedThere = 0,
+  { index, revision }: AppliedThere = { index: 0, revision: 0 },
 ): AsyncGenerator<Uint8Array, void, undefined> {
   const others = new Writer(chunkBytes);
   const out = new Writer(2 * chunkBytes);
@@ -51,7 +56,7 @@ export async function* withRecords(
   const blocks = new SavedBlocks();
   const readerOf = (address: FileAddress, field: number, reader: Reader): (() => Uint8Array) => {
     const isThere =
-      field === ItemField.history ? blocks.isAt(appliedThere) : isUnchanged(reader, appliedThere);
+      field === ItemField.history ? blocks.isAt(index) : isUnchanged(reader, revision);
     return isThere ? () => nothing : () => files.record(address);
   };
   let address: FileAddress | undefined;

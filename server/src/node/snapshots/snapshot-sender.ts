@@ -7,7 +7,7 @@ import type { Peers } from '../groups/peers.ts';
 import type { HostOptions } from '../host/host-options.ts';
 import type { FileStore } from '../storage/file-store.ts';
 import type { SnapshotStore } from '../storage/snapshots.ts';
-import { withRecords } from './snapshot-records.ts';
+import { type AppliedThere, withRecords } from './snapshot-records.ts';
 
 /** Minimum speed at which a follower writes and loads a snapshot, in bytes per ms. */
 const snapshotLoadedBytesMs = 5_000;
@@ -116,7 +116,8 @@ export class SnapshotSender {
     const known = group.appliedThere.get(message.to) ?? 0;
     const applied = this.#tried.get(key) === known ? 0 : known;
     this.#tried.set(key, applied);
-    const chunks = this.#chunksOf(group.id, message, applied, (size) => {
+    const there = { index: applied, revision: group.revisionKnownAt(applied) };
+    const chunks = this.#chunksOf(group.id, message, there, (size) => {
       progress.bytes += size;
     });
     // The file is damaged or was deleted. The host will write a new snapshot.
@@ -159,7 +160,7 @@ export class SnapshotSender {
   async *#chunksOf(
     group: GroupId,
     { snapshot }: Message,
-    appliedThere: number,
+    appliedThere: AppliedThere,
     read: (bytes: number) => void,
   ): AsyncGenerator<Uint8Array, void, undefined> {
     const { snapshots, files } = this.#options;

@@ -104,10 +104,11 @@ export class Fetcher {
   #take(free: number): void {
     const { options, ports, nowMs } = this.#context;
     const { space, template, claim } = options;
-    if (this.#layout !== ports.spaces.partitions) this.#target = undefined;
-    this.#layout = ports.spaces.partitions;
+    const { layout, partitions } = ports.spaces.lineage;
+    if (this.#layout !== layout) this.#target = undefined;
+    this.#layout = layout;
     this.#target ??= this.#context.target();
-    const count = this.#target?.partitions.length ?? ports.spaces.partitions;
+    const count = this.#target?.partitions.length ?? partitions.length;
     // The jobs that make room can be in any partition.
     const needsRoom = this.#host.needsRoom();
     const partition = count === 1 || needsRoom ? undefined : this.#backlogs.next(count, nowMs);

@@ -6,15 +6,14 @@ import { manyMax } from '@tuplet/proto';
 import { present } from '../../base/assert.ts';
 import { groupBy } from '../../base/group-by.ts';
 import {
+  originOf,
   type PartitionId,
-  partitionOf,
   type Sequence,
   type SessionId,
   type TupleId,
 } from '../../base/ids.ts';
 import { limits } from '../../base/limits.ts';
 import { rootOf } from '../../core/cluster/lineage.ts';
-import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import type { SessionOperation } from '../../schema/gen/log.ts';
 import { type Failure, isFailure } from '../router/failure.ts';
 import type { AcknowledgeRequest } from '../router/request.ts';
@@ -113,9 +112,7 @@ export class WorkerSessions {
   /** X2: the worker has confirmed that it has these jobs. */
   confirm(claims: readonly TakenClaim[]): void {
     for (const [id, ofSession] of groupBy(claims, ({ session }) => session))
-      for (const its of groupBy(ofSession, ({ tuple }) =>
-        this.#rootOf(partitionOf(tuple)),
-      ).values())
+      for (const its of groupBy(ofSession, (claim) => this.#rootOf(originOf(claim))).values())
         this.#sendReceipts(this.#get(id), its);
   }
 
@@ -123,14 +120,13 @@ export class WorkerSessions {
   inherit(lastSession: SessionId | undefined, running: readonly TakenClaim[]): void {
     const bySession = groupBy(running, ({ session }) => session);
     if (lastSession !== undefined && !bySession.has(lastSession)) bySession.set(lastSession, []);
-    const { partitions: count } = this.#context.ports.spaces;
-    const holders = this.#context.target()?.partitions ?? partitionIds(count);
+    const holders = (this.#context.target() ?? this.#context.ports.spaces.lineage).partitions;
     // After a split, a partition must not close the takes before its relatives have their receipts.
     const partitions = [...new Set(holders.map((partition) => this.#rootOf(partition)))];
     // Older sessions too, because the last stream may have ended before it had closed their takes.
     const inherited = Array.from(bySession, ([id, claims]) => ({
       session: this.#add(id, claims.length + partitions.length),
-      claims: groupBy(claims, ({ tuple }) => this.#rootOf(partitionOf(tuple))),
+      claims: groupBy(claims, (claim) => this.#rootOf(originOf(claim))),
     }));
     for (const partition of partitions) this.#closeTakes(partition, [...inherited]);
     this.renew();
@@ -182,7 +178,8 @@ export class WorkerSessions {
   }
 
   #rootOf(partition: PartitionId): PartitionId {
-    return rootOf(this.#context.ports.spaces.splits, partition);
+    const { lineage } = this.#context.ports.spaces;
+    return rootOf(lineage.splits, lineage.heirOf(partition));
   }
 
   #open(): void {

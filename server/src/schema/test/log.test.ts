@@ -24,11 +24,13 @@ import type {
   SessionId,
   Slot,
   SpaceId,
+  Term,
   TimestampMs,
   TupleId,
 } from '../../base/ids.ts';
 import type { Command, Entry, NewTuple, Operation, SessionOperation } from '../gen/log.ts';
 import { type ReaderChange, readEntry, writeEntry } from '../gen/log.ts';
+import type { Merge } from '../gen/map.ts';
 import { levels, levelsText } from '../levels.ts';
 
 /** The loader's codecs are those of the protobufjs runtime. */
@@ -211,12 +213,29 @@ const rejection = fc.option(
   { nil: undefined },
 );
 
+const merge: Merge = {
+  split: {
+    ...{ parent: 1 as PartitionId, child: 3 as PartitionId, cut: { slot: 9 as Slot } },
+    ...{ index: 5 as LogIndex, revision: 5 as LogIndex, counter: 6, layout: 1 },
+  },
+  ...{ layout: 2, counter: 2 ** 40, timestampMs: 8 as TimestampMs, revision: 9 as LogIndex },
+};
+
 /** One generator for each kind. A missing kind is a compile error. */
 const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind: K }> } = {
   write,
   split: fc.constant({
     ...{ kind: 'split', attempt: 7 as LogIndex, child: 3 as PartitionId },
     ...{ cut: { slot: 9 as Slot }, voters: [1, 2, 3] },
+    ...{ layout: 4, earlier: { ...merge, removal: { nextReplica: 259, nextTerm: 1_002 as Term } } },
+  }),
+  close: fc.record({
+    ...{ kind: fc.constant('close' as const), attempt: as<LogIndex>(wide), layout: wide },
+    contents: fc.option(bytes, { nil: undefined }),
+  }),
+  merge: fc.record({
+    ...{ kind: fc.constant('merge' as const), number: wide },
+    closed: fc.record({ merge: fc.constant(merge), contents: bytes }),
   }),
   define: fc.record({
     ...{ kind: fc.constant('define' as const), space },
@@ -260,17 +279,11 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
   expire: fc.record({ kind: fc.constant('expire'), tuples }),
   'open-session': fc.record({
     kind: fc.constant('open-session'),
-    partitions: fc.nat({ max: 3 }),
     leaseMs: wide,
     name: fc.string({ unit: 'grapheme', maxLength: 20 }),
     owner: fc.option(fc.string({ unit: 'grapheme', minLength: 1, maxLength: 20 }), {
       nil: undefined,
     }),
-  }),
-  touch: fc.record({
-    kind: fc.constant('touch'),
-    session: as<SessionId>(wide),
-    partition: as<PartitionId>(fc.integer({ min: 1, max: 256 })),
   }),
   know: one('know'),
   end: one('end'),
@@ -305,7 +318,12 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
     claims: fc.array(settledClaim, { minLength: 1, maxLength: 3 }),
   }),
   deliver: fc.record({ kind: fc.constant('deliver'), from: partition, outboxMessages }),
-  delivered: fc.record({ kind: fc.constant('delivered'), to: partition, number: wide }),
+  delivered: fc.record({
+    kind: fc.constant('delivered'),
+    to: partition,
+    number: wide,
+    hasMerged: fc.constantFrom(true, undefined),
+  }),
 };
 const entry: fc.Arbitrary<Entry> = fc.record({
   level: fc.constant(levels.levelMax),

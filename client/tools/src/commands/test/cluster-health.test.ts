@@ -20,6 +20,7 @@ function cluster(
     level: 17,
     dataFormat: 1,
     answeringNode: 1,
+    closedGroups: [],
     nodes: [1, 2, 3].map((node) => ({
       ...{ node, name: `node-${node}`, zone: '', machine: '', state: 'member', reachable: true },
       ...{ peerAddress: `h${node}:7448`, clientAddress: `h${node}:7447` },

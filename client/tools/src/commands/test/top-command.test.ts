@@ -24,6 +24,7 @@ function sample(
       dataFormat: 1,
       replicaCount: 1,
       answeringNode: 1,
+      closedGroups: [],
       nodes: [],
       waiting: [],
       sessions: [],

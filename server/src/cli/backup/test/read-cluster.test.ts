@@ -7,7 +7,15 @@ import { join } from 'node:path';
 import { type Client, type ClusterSnapshot, TupletError } from '@tuplet/client';
 import { encodeTuple, errorRow } from '@tuplet/proto';
 import test from 'ava';
-import type { LogIndex, NodeId, PartitionId, Slot, TimestampMs } from '../../../base/ids.ts';
+import {
+  idIn,
+  type LogIndex,
+  type NodeId,
+  type PartitionId,
+  type Slot,
+  type TimestampMs,
+  type TupleId,
+} from '../../../base/ids.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
 import { ClusterMap } from '../../../core/cluster/cluster-map.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
@@ -257,7 +265,7 @@ test('if a node has lost the snapshot, everything is read again from a new one',
     },
     async *readGroup(group: number, options: { readonly snapshot?: number }) {
       reads.push(`${group} of ${options.snapshot}`);
-      if (snapshots === 1) throw failure('SNAPSHOT_ENDED');
+      if (snapshots === 1 && group > 0) throw failure('SNAPSHOT_ENDED');
       yield* readGroup(group);
     },
   });
@@ -268,7 +276,7 @@ test('if a node has lost the snapshot, everything is read again from a new one',
   const { groups } = await readCluster(client, { signal, restart });
   t.is(groups[1]?.tuples, tuples);
   t.is(restarts, 1);
-  t.deepEqual(reads, ['1 of 1', '1 of 2', '0 of undefined']);
+  t.deepEqual(reads, ['0 of undefined', '1 of 1', '0 of undefined', '1 of 2']);
 });
 
 test('an export has the changes of an intent exactly if its transaction has committed [9.6]', async (t) => {
@@ -282,7 +290,7 @@ test('an export has the changes of an intent exactly if its transaction has comm
   for (const name of ['milk', 'rice']) stock.put(['stock', name, 5]);
   stock.know(away);
   stock.commit([writing(record(['job']))]);
-  const job = stock.claim(op(away, 1), stock.state.tuples.idOf(stock.state.tuples.rowOfCounter(4)));
+  const job = stock.claim(op(away, 1), idIn(stock.state.partition, 4) as TupleId);
   const less = incrementing(templateOf('stock', 'tea', 5), 2, -1, tea);
   stock.prepare(attemptOf(2, 1), [completing(job), less, writing(record(['sold']))]);
   stock.prepare(attemptOf(2, 2), [

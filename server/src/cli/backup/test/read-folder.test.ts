@@ -5,14 +5,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { encodeTuple } from '@tuplet/proto';
 import test, { type ExecutionContext } from 'ava';
-import type {
-  GroupId,
-  LogIndex,
-  PartitionId,
-  Slot,
-  SpaceId,
-  TimestampMs,
-  TupleId,
+import {
+  type GroupId,
+  idIn,
+  type LogIndex,
+  type PartitionId,
+  type Slot,
+  type SpaceId,
+  type TimestampMs,
+  type TupleId,
 } from '../../../base/ids.ts';
 import { restoredIdsSkipped } from '../../../base/limits.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
@@ -155,8 +156,8 @@ test('after the level was lowered, a backup from a folder contains the data that
     await append(bootstrapped());
     await append(logged(4, { kind: 'know', session: away }));
     await append(written(5));
-    const tuple = (2 ** 44 + 1) as TupleId;
-    const anchor = { tuple: (2 * 2 ** 44 + 1) as TupleId, revision: 9 as LogIndex };
+    const tuple = idIn(1 as PartitionId, 1) as TupleId;
+    const anchor = { tuple: idIn(2 as PartitionId, 1) as TupleId, revision: 9 as LogIndex };
     const claim = { timeoutMs: undefined, failuresMax: 0, detached: false, anchor };
     await append(logged(6, { kind: 'hand', operation: op(away, 1), tuples: [tuple], claim }));
     await append(logged(7, { kind: 'know', session: other }, levels.levelMin));

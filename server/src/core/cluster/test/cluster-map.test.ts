@@ -94,7 +94,7 @@ function rejection(outcome: MapOutcome): string {
 
 test('bootstrap fixes the cluster id and the partitions, and creates the space "default"', (t) => {
   const map = bootstrapped(7);
-  t.is(map.partitions, 7);
+  t.is(map.lineage.partitions.length, 7);
   t.is(map.clusterId, '0123456789abcdef0123456789abcdef');
   t.is(map.space('default')?.id, 1 as SpaceId);
   t.is(map.epoch, 1);
@@ -135,7 +135,7 @@ test('a cluster is bootstrapped once: a second attempt changes nothing', (t) => 
   const map = bootstrapped(7);
   const again = found('ff', 16);
   t.is(apply(map, again).kind, 'done');
-  t.is(map.partitions, 7);
+  t.is(map.lineage.partitions.length, 7);
   t.is(map.clusterId, '0123456789abcdef0123456789abcdef');
   t.is(map.epoch, 1);
 });

@@ -35,7 +35,7 @@ function grown(nodes: number, loads: ReadonlyMap<PartitionId, PartitionLoad>) {
     if (next !== undefined) leaders.set(next.group, map.nodeOf(next.group, next.to) as NodeId);
   }
   const sums = (
-    field: keyof PartitionLoad,
+    field: 'bytes' | 'workPerS',
     has: (partition: PartitionId, node: NodeId) => boolean,
   ): number[] =>
     [...alive].map((node) =>
@@ -47,7 +47,7 @@ function grown(nodes: number, loads: ReadonlyMap<PartitionId, PartitionLoad>) {
   return {
     cluster,
     leaders,
-    held: (field: keyof PartitionLoad) =>
+    held: (field: 'bytes' | 'workPerS') =>
       sums(
         field,
         (partition, node) =>
@@ -139,7 +139,7 @@ test('splits for load end at eight for each node, so that a new node always allo
     const { map, alive } = new PlannedCluster(times(nodes, ''), 1, 3);
     const use = { busyShare: 1, memoryUsedBytes: 0, memoryLimitBytes: 0 };
     const uses = new Map([...alive].map((node) => [node, use]));
-    Object.defineProperty(map, 'splits', { value: times(24, {}) });
+    Object.defineProperty(map.lineage, 'splits', { value: times(24, {}) });
     return splitCandidates(map, loadsOf({ workPerS: 3_000 }), uses)[0]?.blocker !== undefined;
   };
   t.deepEqual([isBlocked(3), isBlocked(4)], [true, false]);

@@ -147,5 +147,5 @@ export function growthOfEffects(
     if (store.rows.stubBytes(row) > 0)
       growth.fileBytes += store.rows.size(row) - store.rows.stubBytes(row);
   }
-  return growth;
+  return effects[0]?.contents?.original === undefined ? growth : { ...growth, isCopy: true };
 }

@@ -78,7 +78,7 @@ export class LeaderContext {
   constructor({ partition, epoch, state, ports }: LeaderOptions) {
     this.partition = partition;
     this.epoch = epoch;
-    this.leadership = state.appliedIndex;
+    this.leadership = state.revision;
     this.state = state;
     this.ports = ports;
     this.limits = state.limits;

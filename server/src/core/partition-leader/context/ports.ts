@@ -9,9 +9,10 @@ import type {
   TimestampMs,
 } from '../../../base/ids.ts';
 import type { BetweenLeaders, FromLeader, Full } from '../../../schema/gen/coordination.ts';
-import type { Command } from '../../../schema/gen/log.ts';
-import type { SpaceQuotas, SpaceRecord, Split } from '../../../schema/gen/map.ts';
+import type { Command, MergeCommand } from '../../../schema/gen/log.ts';
+import type { SpaceQuotas, SpaceRecord } from '../../../schema/gen/map.ts';
 import type { RequestRejection } from '../../../schema/rejections.ts';
+import type { Lineage } from '../../cluster/lineage.ts';
 import type { Outcome } from '../../partition/outcome.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import type { Growth } from './growth.ts';
@@ -23,10 +24,7 @@ export type Settle = (outcome: Outcome, index: LogIndex) => void;
 export interface MapInfo {
   /** The level of the cluster (schema/levels.ts). */
   readonly level: number;
-  readonly partitions: number;
-  /** Number of partitions when the cluster was created. */
-  readonly initialPartitions: number;
-  readonly splits: readonly Split[];
+  readonly lineage: Lineage;
   /** The quotas of all spaces that have any. The same object until they change. */
   readonly quotas: ReadonlyMap<SpaceId, SpaceQuotas>;
   /** The clock of the map. */
@@ -48,6 +46,8 @@ export interface LeaderPorts {
    * `settle` to `applied`, if this leader still leads.
    */
   propose(command: Command, settle: Settle): void;
+  /** M3: logs this entry after those in flight, as the last one of this leadership. No other calls arrive meanwhile. */
+  merge(command: MergeCommand): void;
   send(to: RouterId, message: FromLeader): void;
   /**
    * Sends a message to the leader of a partition, which may be this one. The message can be lost.

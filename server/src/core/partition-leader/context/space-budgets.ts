@@ -30,7 +30,7 @@ export class Budgets {
 
   /** Each partition's share of the budget, in bytes. Infinity if there is no limit. */
   shareBytes(space: SpaceId): number {
-    return Math.floor(this.budgetBytes(space) / this.#context.ports.map.partitions);
+    return Math.floor(this.budgetBytes(space) / this.#context.ports.map.lineage.partitions.length);
   }
 
   /** Returns why a change does not fit into the budget of its space, or undefined. */

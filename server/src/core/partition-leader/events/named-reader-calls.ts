@@ -106,7 +106,10 @@ export class ReaderCalls {
       if (tuple !== undefined) tuples.push(tuple);
     }
     // Y8: if the slot has moved, all events are forwarded, so none overtakes another.
-    const partition = initialPartitionOf(maker.slot, ports.map.initialPartitions) as PartitionId;
+    const partition = initialPartitionOf(
+      maker.slot,
+      ports.map.lineage.initialPartitions,
+    ) as PartitionId;
     const written = tuples.length > 0 ? { partition, tuples } : undefined;
     const { name, id } = reader.options;
     this.#writing.add(reader);

@@ -160,7 +160,7 @@ export class WaitingJobs implements RowObserver {
 
   /** Whether a wait for several tuples has begun before the last split. */
   #mayBeSpread({ count, layout = 0 }: WaitRequest): boolean {
-    return count > 1 && layout < (this.#context.state.family.splits.at(-1)?.child ?? 0);
+    return count > 1 && layout < (this.#context.state.family.splits.at(-1)?.layout ?? 0);
   }
 
   /** A5: whether a split has divided the matches of a wait for several tuples. */
@@ -170,9 +170,8 @@ export class WaitingJobs implements RowObserver {
     const space = ports.map.spaceById(wait.space);
     // With an outdated map, let the job begin its wait again. That is always safe.
     if (space === undefined) return true;
-    const layout =
-      this.#layouts.get(space.id) ??
-      layoutOf(space, ports.map.initialPartitions, state.family.splits);
+    const lineage = { ...ports.map.lineage, splits: state.family.splits };
+    const layout = this.#layouts.get(space.id) ?? layoutOf(space, lineage);
     this.#layouts.set(space.id, layout);
     return layout.placeOfTemplate(this.#compiled(wait)).partitions?.length !== 1;
   }

@@ -57,8 +57,8 @@ export class LiveIndex {
   #next: Row;
   /** Older rows that are missing. */
   readonly #postponed = new Set<Row>();
-  /** No row in the index has a higher counter. */
-  #counterMax = 0;
+  /** No row in the index has a higher id. */
+  #idMax = 0;
   #wasComplete = false;
 
   constructor(space: SpaceId, { scope, fields, sortedBy }: IndexShape) {
@@ -97,16 +97,16 @@ export class LiveIndex {
   /** Adds a row now, or leaves that to `build`. */
   insert(row: Row, hasTime: boolean): void {
     const { rows } = this.#scope.tuples;
-    if (this.#next !== noRow && rows.counter(row) >= rows.counter(this.#next)) return;
+    if (this.#next !== noRow && rows.id(row) >= rows.id(this.#next)) return;
     if (hasTime) this.#add(row);
-    else if (rows.counter(row) > this.#counterMax) this.#next = row;
+    else if (rows.id(row) > this.#idMax) this.#next = row;
     else this.#postponed.add(row);
   }
 
   /** Removes a row now, or leaves that to `build`. For `copy`, see `TupleIndex.removeLater`. */
   delete(row: Row, hasTime: boolean, copy: () => OldTuple): void {
     if (this.#next === row) this.#next = this.#scope.after(row);
-    if (this.#scope.tuples.rows.counter(row) > this.#counterMax) return;
+    if (this.#scope.tuples.rows.id(row) > this.#idMax) return;
     this.#postponed.delete(row);
     if (hasTime) this.#remove(row);
     else this.index.removeLater(row, copy);
@@ -120,6 +120,6 @@ export class LiveIndex {
   #add(row: Row): void {
     matching.bytes += updateBytes;
     this.index.add(row);
-    this.#counterMax = Math.max(this.#counterMax, this.#scope.tuples.rows.counter(row));
+    this.#idMax = Math.max(this.#idMax, this.#scope.tuples.rows.id(row));
   }
 }

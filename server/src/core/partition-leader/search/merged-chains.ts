@@ -57,7 +57,7 @@ export class MergedChains {
 
   /** Lower is older. */
   #ageOf(chain: Chain): number {
-    return this.#tuples.rows.counter(headOf(chain));
+    return this.#tuples.rows.id(headOf(chain));
   }
 }
 

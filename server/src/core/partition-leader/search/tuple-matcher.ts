@@ -261,10 +261,8 @@ export class TupleMatcher {
       const [hash = 0] = hashesFor(fixed, index);
       const keys = sortKeyRange(range);
       if (index.count(hash, keys) > max) continue;
-      const found = [...index.read(hash, keys)].filter(
-        (row) => rows.counter(row) > rows.counter(last),
-      );
-      found.sort((one, other) => rows.counter(one) - rows.counter(other));
+      const found = [...index.read(hash, keys)].filter((row) => rows.id(row) > rows.id(last));
+      found.sort((one, other) => rows.id(one) - rows.id(other));
       return listed(found, indexName(index));
     }
     return undefined;

@@ -186,9 +186,9 @@ export class Admission {
   deliverEnd(session: SessionId, dropTakes: (session: SessionId) => boolean): void {
     const { state, partition, ports } = this.#context;
     const home = partitionOf(session);
-    const children = state.family.children.map(({ child }) => child);
+    const layout = state.family.layout || undefined;
     const confirm = (): void =>
-      ports.sendLeader(home, { kind: 'end-applied', session, from: partition, children });
+      ports.sendLeader(home, { kind: 'end-applied', session, from: partition, layout });
     if (state.sessions.state(session) === 'ended') {
       confirm();
       return;
@@ -314,8 +314,9 @@ const stallMs = 1_000;
 
 interface Ending {
   /** Partitions that served the session and have not confirmed its end. */
-  readonly left: Set<PartitionId>;
-  readonly confirmed: Set<PartitionId>;
+  left: Set<PartitionId>;
+  /** Y9: `left` is complete only in this layout. */
+  layout: number | undefined;
   tellAtMs: number;
 }
 
@@ -327,15 +328,10 @@ export class SessionHome {
   readonly #context: LeaderContext;
   readonly #leases = new DeadlineHeap<SessionId>();
   /**
-   * The latest epoch that has asked about a session while its TOUCH entry is in flight. The key
-   * contains the session and the partition that asks.
-   */
-  readonly #touching = new Map<string, Term>();
-  /**
    * For each session that was opened in this epoch, the partitions that got the answer OPEN. Only they must
    * learn of its end. So a partition without a leader does not keep the other sessions from being forgotten.
    */
-  readonly #served = new Map<SessionId, Set<PartitionId>>();
+  readonly #served = new Map<SessionId, Ending>();
   readonly #ending = new Map<SessionId, Ending>();
   #tickedMs: number;
   /** How long this leader did not run. */
@@ -371,12 +367,12 @@ export class SessionHome {
       });
       return;
     }
-    const { partitions } = this.#context.ports.map;
-    this.#context.propose({ kind: 'open-session', leaseMs, name, owner, partitions }, (outcome) => {
+    const { layout } = this.#context.ports.map.lineage;
+    this.#context.propose({ kind: 'open-session', leaseMs, name, owner }, (outcome) => {
       if (outcome.kind !== 'session-opened') return;
       const { session } = outcome;
       this.#leases.set(session, this.#overMs(outcome.leaseMs));
-      this.#served.set(session, new Set());
+      this.#served.set(session, { left: new Set(), layout, tellAtMs: 0 });
       this.#context.answer(from, call, {
         kind: 'session-opened',
         session,
@@ -440,31 +436,14 @@ export class SessionHome {
     return home?.state === 'open' && this.#leases.has(session);
   }
 
-  /**
-   * S1: answers OPEN only if the partition will learn of the session's end. A partition that is newer than
-   * the session needs a TOUCH entry for that.
-   */
+  /** S1: answers OPEN only if the partition will learn of the session's end. */
   askOpen({ session, from: partition, epoch }: OpenQuery): void {
-    const { ports, state } = this.#context;
-    if (!this.#isOpen(session) || state.sessions.home(session)?.touched.has(partition)) {
-      ports.confirm(() => {
-        // The session may have ended while the leadership was being confirmed.
-        const isOpen = this.#isOpen(session);
-        if (isOpen) this.#served.get(session)?.add(partition);
-        ports.sendLeader(partition, { kind: 'session-state', session, epoch, isOpen });
-      });
-      return;
-    }
-    const key = `${session} ${partition}`;
-    const isTouching = this.#touching.has(key);
-    this.#touching.set(key, epoch);
-    if (isTouching) return;
-    this.#context.propose({ kind: 'touch', session, partition }, (outcome) => {
-      const asked = this.#touching.get(key) ?? epoch;
-      this.#touching.delete(key);
-      const isOpen = outcome.kind === 'session' && outcome.open;
-      if (isOpen) this.#served.get(session)?.add(partition);
-      ports.sendLeader(partition, { kind: 'session-state', session, epoch: asked, isOpen });
+    const { ports } = this.#context;
+    ports.confirm(() => {
+      // The session may have ended while the leadership was being confirmed.
+      const isOpen = this.#isOpen(session);
+      if (isOpen) this.#served.get(session)?.left.add(partition);
+      ports.sendLeader(partition, { kind: 'session-state', session, epoch, isOpen });
     });
   }
 
@@ -490,41 +469,31 @@ export class SessionHome {
   #deliver(session: SessionId): void {
     const home = this.#context.state.sessions.home(session);
     if (home === undefined || this.#ending.has(session)) return;
-    const left = new Set(this.#served.get(session) ?? home.touched);
+    const ending = this.#served.get(session) ?? { left: new Set(), layout: undefined, tellAtMs: 0 };
     this.#served.delete(session);
-    const { partition, state } = this.#context;
-    // Y9: the children of a partition can have inherited the session.
-    if (left.delete(partition)) for (const { child } of state.family.children) left.add(child);
-    const ending: Ending = { left, confirmed: new Set([partition]), tellAtMs: 0 };
     this.#ending.set(session, ending);
     this.#tell(session, ending);
   }
 
   #tell(session: SessionId, ending: Ending): void {
-    ending.tellAtMs = this.#context.nowMs + askAgainMs;
-    if (ending.left.size === 0) {
-      this.#forget(session);
-      return;
-    }
-    const home = this.#context.partition;
-    for (const partition of ending.left) {
-      this.#context.ports.sendLeader(partition, { kind: 'deliver-end', session, home });
-    }
+    const { partition: home, ports, nowMs, state } = this.#context;
+    const { layout, partitions } = ports.map.lineage;
+    ending.tellAtMs = nowMs + askAgainMs;
+    // Y9: after a split or a merge, any partition can have inherited the session.
+    if (ending.layout !== layout) ending.left = new Set(partitions);
+    ending.layout = layout;
+    if (state.family.layout <= layout) ending.left.delete(home);
+    else ending.left.add(home);
+    if (ending.left.size === 0) this.#forget(session);
+    for (const partition of ending.left)
+      ports.sendLeader(partition, { kind: 'deliver-end', session, home });
   }
 
-  /** S2: a partition has applied the end of a session. */
-  endApplied({ session, from, children = [] }: EndApplied): void {
+  /** S2: a partition has applied the end of a session. Y9: that says nothing about relatives that are not known here. */
+  endApplied({ session, from, layout = 0 }: EndApplied): void {
     const ending = this.#ending.get(session);
-    if (ending === undefined || !ending.left.delete(from)) return;
-    ending.confirmed.add(from);
-    const home = this.#context.partition;
-    for (const child of children.filter(
-      (each) => !ending.confirmed.has(each) && !ending.left.has(each),
-    )) {
-      ending.left.add(child);
-      this.#context.ports.sendLeader(child, { kind: 'deliver-end', session, home });
-    }
-    if (ending.left.size === 0) this.#forget(session);
+    if (ending === undefined || layout > (ending.layout ?? 0) || !ending.left.delete(from)) return;
+    if (ending.left.size === 0) this.#tell(session, ending);
   }
 
   /** Checks all sessions while no entry is in flight. For tests. */

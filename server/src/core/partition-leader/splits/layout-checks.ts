@@ -1,8 +1,15 @@
-/** Which messages of routers a split can affect. */
+/** Which messages of routers a split or a merge can affect. */
 import type { ToLeader } from '../../../schema/gen/coordination.ts';
+import type { Family } from '../../partition/splits/family.ts';
 
-/** Y4: whether the layout has decided the receiver of a message. The others continue a call, or go to a session's home. */
-export function dependsOnLayout(message: ToLeader): boolean {
+/** Y4: whether the router must route a message again. A closed partition only erases the data of dropped spaces. */
+export function hasMoved(family: Family, message: ToLeader): boolean {
+  const isClosed = family.closing !== undefined && message.kind !== 'drop-space';
+  return (family.layout > (message.layout ?? 0) || isClosed) && dependsOnLayout(message);
+}
+
+/** Whether the layout has decided the receiver of a message. The others continue a call, or go to a session's home. */
+function dependsOnLayout(message: ToLeader): boolean {
   switch (message.kind) {
     case 'end-wait':
     case 'withdraw':

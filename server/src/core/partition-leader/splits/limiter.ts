@@ -40,6 +40,8 @@ interface Total {
   readonly space: SpaceId;
   readonly tag: Value;
   members: readonly Member[];
+  /** The layout from which the members were taken. */
+  layout: number;
   /** 0 before the first round. */
   round: number;
   roundAtMs: number;
@@ -80,8 +82,8 @@ export class Limiter {
     }
     const member = total.members.find(({ partition }) => partition === usage.from);
     const isCurrent = forLeadership === this.#context.leadership && forRound === total.round;
-    // A child that this node's map lacks may have taken running jobs along.
-    if (!member || !isCurrent || usage.newestChild > this.#context.ports.map.partitions) return;
+    // A split or merge that this node's map lacks may have moved running jobs.
+    if (!member || !isCurrent || usage.layout > this.#context.ports.map.lineage.layout) return;
     // The member has ignored a share for another leadership or definition.
     const isSame =
       usage.leadership === member.usage?.leadership && usage.version === member.usage.version;
@@ -159,11 +161,14 @@ export class Limiter {
   #followMap(total: Total): void {
     const { map } = this.#context.ports;
     const space = map.spaceById(total.space);
-    const layout = space && layoutOf(space, map.initialPartitions, map.splits);
+    const layout = space && layoutOf(space, map.lineage);
     const partitions = (layout?.partitionsOfTag(total.tag) ?? []) as readonly PartitionId[];
+    // After a merge, the parent can use more than its bound, so all partitions are asked again.
+    const lastMerge = map.lineage.merges.at(-1)?.layout ?? 0;
+    const known = lastMerge > total.layout ? [] : total.members;
+    total.layout = map.lineage.layout;
     total.members = partitions.map(
-      (partition) =>
-        total.members.find((each) => each.partition === partition) ?? newMember(partition),
+      (partition) => known.find((each) => each.partition === partition) ?? newMember(partition),
     );
   }
 
@@ -236,7 +241,7 @@ function sumOf(members: readonly Member[], numberOf: (member: Member) => number)
 
 function newTotal(space: SpaceId, tag: Value): Total {
   const times = { roundAtMs: 0, differsSinceMs: undefined };
-  return { space, tag, members: [], round: 0, isAsked: false, turn: 0, ...times };
+  return { space, tag, members: [], layout: 0, round: 0, isAsked: false, turn: 0, ...times };
 }
 
 function newMember(partition: PartitionId): Member {

@@ -89,7 +89,7 @@ export class Shares {
       jobs: queue?.unblocked ?? 0,
       demand: queue?.demand ?? 0,
       lacksShare: queue?.lacksShare ?? false,
-      newestChild: state.family.newestChild,
+      layout: state.family.layout,
     };
   }
 }

@@ -162,7 +162,14 @@ test('the plan of a split samples fewer keys if they are large', (t) => {
 
 function countSplitSlices({ state }: TestingPartition, cut: Cut): number {
   const child = 3 as PartitionId;
-  const command = { kind: 'split', attempt: 1 as LogIndex, child, cut, voters: [1] } as const;
+  const command = {
+    kind: 'split',
+    attempt: 1 as LogIndex,
+    child,
+    cut,
+    voters: [1],
+    layout: 1,
+  } as const;
   const { level, timestampMs, appliedIndex } = state;
   state.apply((appliedIndex + 1) as LogIndex, { level, timestampMs, command });
   return [...divide(state, present(state.division, 'the partition splits'), new Map())].length;

@@ -8,7 +8,7 @@ import {
   type Value,
 } from '@tuplet/proto';
 import test from 'ava';
-import type { TupleId } from '../../../base/ids.ts';
+import { idIn, type TupleId } from '../../../base/ids.ts';
 import type { Change } from '../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
 import { describeRejection } from '../../../schema/rejections.ts';
@@ -542,7 +542,7 @@ test('an overflowing increment is rejected', (t) => {
 test('cancel and renew write an entry whether they find the tuple or not', (t) => {
   const group = newGroup();
   const session = withSession(group);
-  const missing = (group.partition * 2 ** 44 + 999) as TupleId;
+  const missing = idIn(group.partition, 999) as TupleId;
   const cancel = { kind: 'cancel', space: testSpace, tuple: missing } as const;
   group.receive(1, mutate(group, operation(session, 1), cancel));
   group.receive(1, mutate(group, operation(session, 2), { ...cancel, kind: 'renew', leaseMs: 10 }));

@@ -15,17 +15,18 @@ import {
   type Value,
 } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
-import type {
-  LogIndex,
-  PartitionId,
-  RouterId,
-  Sequence,
-  SessionId,
-  Slot,
-  SpaceId,
-  Term,
-  TimestampMs,
-  TupleId,
+import {
+  idIn,
+  type LogIndex,
+  type PartitionId,
+  type RouterId,
+  type Sequence,
+  type SessionId,
+  type Slot,
+  type SpaceId,
+  type Term,
+  type TimestampMs,
+  type TupleId,
 } from '../../../base/ids.ts';
 import type { StateLimits } from '../../../base/limits.ts';
 import type {
@@ -51,6 +52,7 @@ import type { SpaceQuotas } from '../../../schema/gen/map.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import { levels } from '../../../schema/levels.ts';
 import type { RequestRejection } from '../../../schema/rejections.ts';
+import { Lineage } from '../../cluster/lineage.ts';
 import { plainDefinition } from '../../partition/grid/definition.ts';
 import { PartitionState } from '../../partition/partition-state.ts';
 import { numbered, type TestChange } from '../../partition/test/testing-changes.ts';
@@ -95,18 +97,14 @@ export class TestingPartition {
   readonly map: MapInfo & {
     quotas: ReadonlyMap<SpaceId, SpaceQuotas>;
     level: number;
-    partitions: number;
+    lineage: Lineage;
   } = {
-    get initialPartitions(): number {
-      return this.partitions;
-    },
     level: levels.levelMax,
-    partitions: 2,
+    lineage: new Lineage(2),
     timestampMs: 1 as TimestampMs,
     epoch: 1,
     quotas: new Map(),
     spaces: () => [],
-    splits: [],
     spaceById: () => undefined,
     wasDropped: (space) => this.dropped.has(space),
   };
@@ -239,6 +237,7 @@ export class TestingPartition {
         });
         return index;
       },
+      merge: () => assert(false, 'no child merges here'),
       send: (to, message) =>
         (message.kind === 'pass' ? this.passes : this.said).push({ to, message }),
       sendLeader: (to, message) => this.between.push({ to, message }),
@@ -274,7 +273,7 @@ export function newGroup(partition = 1, limits: Partial<StateLimits> = {}): Test
 
 /** Creates a session that the group's leader knows, and returns its id. */
 export function withSession(group: TestingPartition, counter = 1): SessionId {
-  const session = (9 * 2 ** 44 + counter) as SessionId;
+  const session = idIn(9 as PartitionId, counter) as SessionId;
   applyDirectly(group, { kind: 'know', session });
   return session;
 }

@@ -191,6 +191,8 @@ export class Coordinator {
     }
     const { partition: home, leadership, nowMs } = this.#context;
     const { space, age, isWork } = attempt.own;
+    const { stage, sent } = attempt;
+    const { layout } = sent.message;
     if (attempt.prepared === undefined) {
       this.#counter += 1;
       this.#open.set(this.#counter, attempt);
@@ -202,11 +204,10 @@ export class Coordinator {
       attempt: id,
       space,
       partitions: [...partitions, ...parts.map((part) => part.partition)],
+      layout,
     };
     attempt.askAgainAtMs = nowMs + askAgainMs;
     attempt.endMs = nowMs + voteMsMax;
-    const { stage, sent } = attempt;
-    const { layout } = sent.message;
     const requests = parts.map(
       (part): Prepare => ({
         kind: 'prepare',
@@ -367,7 +368,7 @@ export class Coordinator {
   }
 
   /** T5: an attempt that is not open can no longer commit. If it has, that message is ahead in the outbox. */
-  asked({ attempt: id, space, from, wounds }: OutcomeQuery): void {
+  asked({ attempt: id, space, from, wounds, layout }: OutcomeQuery): void {
     const attempt = this.#attemptOf(id);
     if (attempt !== undefined) {
       attempt.isWounded ||= wounds;
@@ -381,7 +382,7 @@ export class Coordinator {
     // A newer leader may still commit its own attempts.
     if (isOnItsWay || this.#aborting.has(name) || id.leadership > this.#context.leadership) return;
     this.#aborting.add(name);
-    this.#context.propose({ kind: 'abort', attempt: id, space, partitions: [from] }, () =>
+    this.#context.propose({ kind: 'abort', attempt: id, space, partitions: [from], layout }, () =>
       this.#aborting.delete(name),
     );
   }

@@ -1,5 +1,5 @@
 /** Prepares parts of transactions for their homes, and asks about intents that last (protocol T3, T5, T10). */
-import type { PartitionId, TupleId } from '../../../base/ids.ts';
+import type { TupleId } from '../../../base/ids.ts';
 import type { Prepare, Verdict } from '../../../schema/gen/coordination.ts';
 import type { Intent, PartChange } from '../../../schema/gen/log.ts';
 import { nameOf } from '../../partition/store/intents.ts';
@@ -20,7 +20,7 @@ const busyPartMsMax = 1_000;
 export const splitting: Extract<Refusal, { kind: 'rejected' }> = {
   kind: 'rejected',
   reason: 'NO_LEADER',
-  message: 'a partition of the transaction is splitting',
+  message: 'a partition of the transaction is splitting or merging',
 };
 
 interface Preparing extends PartRequest {
@@ -63,10 +63,9 @@ export class Participant {
     if (known !== undefined) known.heardAtMs = nowMs;
     // The home repeats its request.
     if (known !== undefined || !ports.hasRoom()) return;
-    const { newestChild } = state.family;
     const rejection = this.isPaused ? splitting : rejectionOfSpace(this.#context, space);
-    if (newestChild > layout)
-      this.#send({ kind: 'moved', child: newestChild as PartitionId }, message);
+    if (state.family.layout > layout)
+      this.#send({ kind: 'moved', layout: state.family.layout }, message);
     else if (rejection !== undefined) this.#send({ ...rejection, kind: 'rejected' }, message);
     else {
       const { changes, missing } = withoutMovedClaims(this.#context, part.changes);
@@ -205,7 +204,7 @@ export class Participant {
   }
 
   #ask(intent: Intent): void {
-    const { ports, partition: from } = this.#context;
+    const { state, ports, partition: from } = this.#context;
     const { attempt, space } = intent;
     // The job of a wait always reports its end (A3).
     if (attempt === undefined) return;
@@ -215,6 +214,7 @@ export class Participant {
       space,
       from,
       wounds: this.#wounded.has(intent),
+      layout: state.family.layout || undefined,
     });
   }
 }

@@ -1,7 +1,6 @@
 /** Answers the reads of a transaction as if its changes were made, and remembers what each one depends on. */
 import {
   compileTemplate,
-  countersPerPartition,
   encodeTemplate,
   FieldOffsets,
   hash32,
@@ -13,6 +12,7 @@ import { present } from '../../../base/assert.ts';
 import {
   type CallId,
   callKey,
+  countersMax,
   idIn,
   type RouterId,
   type SpaceId,
@@ -58,7 +58,7 @@ const heldGuardsMax = 16;
 /** Pause before a take looks again in a queue that is being built, in ms. */
 const buildPauseMs = 20;
 /** A tuple that the transaction has added gets an id above this counter, so that it is the newest. */
-const addedCounter = countersPerPartition - 2 ** 20;
+const addedCounter = countersMax - 2 ** 20;
 
 const offsets = new FieldOffsets();
 const everything = compileTemplate(encodeTemplate([{ matchers: [], rest: true }])) as Template;
@@ -507,7 +507,7 @@ export class TransactionReads {
     }
     const bytes = bytesOf(seen);
     if (seen.row !== noRow) return { ...described(state, seen.row), bytes };
-    const { appliedIndex: revision, timestampMs: writtenAtMs } = state;
+    const { revision, timestampMs: writtenAtMs } = state;
     return {
       id: this.#idOf(seen),
       revision,

@@ -1,7 +1,7 @@
 /** Finds the unlocked tuples that a take can get, and says whether locked ones would match, too. */
 
 import { limits as shared } from '@tuplet/proto';
-import type { TupleId } from '../../../base/ids.ts';
+import { counterOf, type TupleId } from '../../../base/ids.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import { answerBytes } from '../../partition/jobs/described.ts';
 import { isReserved } from '../../partition/jobs/job-life.ts';
@@ -174,7 +174,7 @@ export class Finder {
       index: '',
       next: () => {
         const row = next;
-        if (row === noRow || rows.counter(row) <= counter || walk.looked === newestRowsMax)
+        if (row === noRow || counterOf(rows.id(row)) <= counter || walk.looked === newestRowsMax)
           return noRow;
         next = rows.previous(row);
         return row;

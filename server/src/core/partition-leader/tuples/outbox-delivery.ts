@@ -40,6 +40,8 @@ export class OutboxMessages {
   constructor(context: LeaderContext, takes: Takes) {
     this.#context = context;
     this.#takes = takes;
+    // Calls wait until the parent has the last message of a closed child.
+    if (context.state.family.closing !== undefined) return;
     for (const partition of context.state.outbox.receivers())
       this.#delivery(partition).flushed = this.#lastTo(partition);
   }
@@ -92,7 +94,24 @@ export class OutboxMessages {
 
   /** Resends outbox messages without an answer, including those of an earlier leader. */
   tick(): void {
-    for (const partition of this.#context.state.outbox.receivers()) this.#send(partition);
+    for (const partition of this.#context.state.outbox.receivers()) {
+      this.#returnIfMerged(partition);
+      this.#send(partition);
+    }
+  }
+
+  /** M5: takes back the messages for a partition that has merged since they were addressed. */
+  #returnIfMerged(to: PartitionId): void {
+    const { state, ports } = this.#context;
+    const merge = ports.map.lineage.mergeOf(to);
+    if (merge === undefined) return;
+    const messages = state.outbox.to(to);
+    // A forwarded message is for a present child, even if its layout is old.
+    const current = messages.findIndex(
+      ({ layout = 0, isForwarded }) => isForwarded || layout > merge.layout,
+    );
+    const last = messages[current < 0 ? messages.length - 1 : current - 1];
+    if (last !== undefined) this.#confirmed(to, last.number, true);
   }
 
   /** D1: writes outbox messages from another partition, then confirms them. */
@@ -105,8 +124,15 @@ export class OutboxMessages {
     const unwritten = outboxMessages.filter(({ number }) => number > writing);
     // Write only one batch, because the sender cannot know the work here. It resends the rest.
     const [fresh = []] = batches(limits, unwritten, (each) => messageWork(state, each));
+    // M5: a child that has closed applies nothing. Its parent or the sender takes the messages back.
+    if (state.family.closing !== undefined) return;
     if (fresh.length === 0) {
       if (writing === received) this.#confirm(from);
+      return;
+    }
+    const [{ number, closed }] = fresh as [OutboxMessage];
+    if (closed !== undefined) {
+      ports.merge({ kind: 'merge', number, closed });
       return;
     }
     // There is no room. The sender keeps the outbox messages and resends them.
@@ -120,6 +146,10 @@ export class OutboxMessages {
 
   /** D1: removes outbox messages that their receiver has written, and sends the next ones. */
   delivered({ from, number }: Delivered): void {
+    this.#confirmed(from, number, undefined);
+  }
+
+  #confirmed(from: PartitionId, number: number, hasMerged: true | undefined): void {
     const delivery = this.#delivery(from);
     if (number <= delivery.written) return;
     delivery.written = number;
@@ -127,7 +157,7 @@ export class OutboxMessages {
     const { waiting } = delivery;
     delivery.waiting = waiting.filter((each) => each.number > number);
     // No call waits for this entry. It saves a write to disk if it shares one with the next entry.
-    this.#context.proposeLater({ kind: 'delivered', to: from, number }, () => undefined);
+    this.#context.proposeLater({ kind: 'delivered', to: from, number, hasMerged }, () => undefined);
     for (const each of waiting) if (each.number <= number) each.done();
     this.#send(from);
   }
@@ -173,7 +203,8 @@ export class OutboxMessages {
   #isWritten({ partition, number }: OutboxMessagePlace): boolean {
     if (number <= this.#delivery(partition).written) return true;
     const oldest = this.#context.state.outbox.to(partition)[0]?.number;
-    return oldest === undefined || number < oldest;
+    // A result that has moved here names the numbers of another outbox, which was empty then.
+    return oldest === undefined || number < oldest || number > this.#lastTo(partition);
   }
 
   /**

@@ -416,11 +416,11 @@ export class Takes {
    */
   receiver(
     space: SpaceId,
-    { bytes, slot, delayMs, original }: NewTuple,
+    { bytes, slot, delayMs }: NewTuple,
     isAlone: boolean,
   ): Waiter | undefined {
     // The tuple may not be ready when it is written.
-    if (delayMs !== undefined || original !== undefined) return undefined;
+    if (delayMs !== undefined) return undefined;
     const { queues, isDefining } = this.#context;
     if (!this.isWaiting || isDefining || queues.mayHoldBack(space, bytes)) return undefined;
     const waiter = this.#line.first(space, bytes, this.#offsets.scan(bytes));

@@ -354,7 +354,7 @@ export function decodeEvent(record: Uint8Array): SpaceEvent {
 const two32 = 2 ** 32;
 const two48 = 2 ** 48;
 
-/** Bits 48 to 51 of a revision. Only partitions that a split has created need them. */
+/** Bits 48 to 51 of a revision. Only partitions with relatives need them. */
 function topOf(revision: number): number {
   return revision < two48 ? 0 : (revision / two48) | 0;
 }

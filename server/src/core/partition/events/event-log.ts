@@ -151,7 +151,7 @@ export class EventLog {
 
   /** Adds an event about the current state of a row. */
   add(kind: LoggedEventKind, state: EventParts, row: Row, more?: EventMore): void {
-    const { tuples, appliedIndex, timestampMs } = state;
+    const { tuples, revision, timestampMs } = state;
     tuples.meter.addCopy(tuples.rows.size(row));
     const space = tuples.rows.space(row);
     let counts = this.#counts.get(space);
@@ -161,9 +161,9 @@ export class EventLog {
     }
     counts[loggedEventKinds[kind]] = (counts[loggedEventKinds[kind]] ?? 0) + 1;
     const last = this.#last;
-    const isFirst = last.revision !== appliedIndex;
+    const isFirst = last.revision !== revision;
     last.position = isFirst ? 0 : last.position + 1;
-    last.revision = appliedIndex;
+    last.revision = revision;
     last.timestampMs = timestampMs;
     if (state.readers.spaces.has(space)) this.#offer(kind, state, row, more);
     if (this.#keepsNone) {
@@ -191,6 +191,13 @@ export class EventLog {
     ) {
       this.#cutFirst();
     }
+  }
+
+  /** Evicts the events before a revision. A stream can then resume only from there on. */
+  cutBefore(revision: LogIndex): void {
+    while (this.#log.count > 0 && this.#oldest.revision < revision) this.#cutFirst();
+    for (const head of [this.#cut, this.#last])
+      if (head.revision < revision) Object.assign(head, { revision, position: 0 });
   }
 
   /** Call it when the clock is set. Events with a date in the future would keep deleted data for too long. */
@@ -310,6 +317,8 @@ export class EventLog {
 export interface EventParts {
   /** Log index of the entry. */
   readonly appliedIndex: LogIndex;
+  /** The revision of that entry. */
+  readonly revision: LogIndex;
   readonly timestampMs: TimestampMs;
   readonly tuples: TupleStore;
   readonly readers: NamedReaders;

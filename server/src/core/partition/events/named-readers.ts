@@ -165,6 +165,13 @@ export class NamedReaders {
     else this.spaces.delete(space);
   }
 
+  /** A child has lost events of a reader, and has merged. */
+  overflow(space: SpaceId, id: number): void {
+    const kept = this.spaces.get(space);
+    const reader = [...(kept?.readers.values() ?? [])].find(({ options }) => options.id === id);
+    if (kept !== undefined && reader !== undefined) overflow(kept, reader);
+  }
+
   /** Removes the readers of a dropped space. */
   drop(space: SpaceId): void {
     if (this.spaces.delete(space)) this.changes += 1;
@@ -282,7 +289,11 @@ function enforceLimit(kept: SpaceReaders): void {
   while (kept.bytes > kept.bytesMax) {
     const reader = [...kept.readers.values()].reduce((a, b) => (b.bytes > a.bytes ? b : a));
     assert(reader.count > 0, 'kept events must have a reader');
-    advance(kept, reader, kept.counter);
-    reader.overflowed = true;
+    overflow(kept, reader);
   }
+}
+
+function overflow(kept: SpaceReaders, reader: NamedReader): void {
+  advance(kept, reader, kept.counter);
+  reader.overflowed = true;
 }

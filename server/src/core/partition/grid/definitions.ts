@@ -11,7 +11,7 @@ import {
   NumberMap,
   type Value,
 } from '@tuplet/proto';
-import type { SpaceId } from '../../../base/ids.ts';
+import type { LogIndex, SpaceId } from '../../../base/ids.ts';
 import type { StateLimits } from '../../../base/limits.ts';
 import { definitionsBytesMax } from '../../../base/limits.ts';
 import { required } from '../../../base/wire-fields.ts';
@@ -32,6 +32,7 @@ type DefinitionParts = KeyParts & { readonly limits: StateLimits };
 export interface GridParts extends JobParts, KeyParts {
   readonly definitions: Definitions;
   readonly limits: StateLimits;
+  revisionAt(index: LogIndex): LogIndex;
 }
 
 /** A definition that is in force. */

@@ -94,7 +94,7 @@ export function keyOfTuple(
   return bytes === undefined ? lacksKey(defined, tuple) : { defined, keys: defined.keys, bytes };
 }
 
-/** Returns why plain writes of these tuples would break a unique key, or undefined. Copies replace a tuple. */
+/** Returns why plain writes of these tuples would break a unique key, or undefined. */
 export function writeBlocker(
   state: GridParts,
   space: SpaceId,
@@ -103,28 +103,26 @@ export function writeBlocker(
   if (!state.definitions.hasSpace(space)) return undefined;
   const { rows } = state.tuples;
   const written = tuples.length > 1 ? new Set<string>() : undefined;
-  for (const { bytes, original } of tuples) {
+  for (const { bytes } of tuples) {
     const key = keyOfTuple(state, space, bytes, false);
     if (key === undefined) continue;
     if ('cause' in key) return key;
-    if (original === undefined && written?.has(toByteString(key.bytes)))
-      return rejected('batch-repeats-key', ...tagAndKeyTexts(key.defined, bytes));
+    if (written?.has(toByteString(key.bytes))) return repeatsKey(key, bytes);
     written?.add(toByteString(key.bytes));
     const row = key.keys.rowWith(key.bytes);
     if (row === noRow) continue;
     // Its take may have returned already, and then the receipt is on its way.
-    if (!rows.isPresent(row) || (original !== undefined && rows.isClaimed(row)))
-      return { busy: state.tuples.idOf(row) };
+    if (!rows.isPresent(row)) return { busy: state.tuples.idOf(row) };
     // Programs ignore KEY_EXISTS to skip a duplicate. With a batch, they would lose its other tuples.
-    if (original === undefined)
-      return keyExists(
-        key,
-        bytes,
-        rows.state(row),
-        tuples.length > 1 ? 'batch-key-exists' : 'key-exists',
-      );
+    const cause = tuples.length > 1 ? 'batch-key-exists' : 'key-exists';
+    return keyExists(key, bytes, rows.state(row), cause);
   }
   return undefined;
+}
+
+/** Rejects a tuple, because an earlier one of its call has its key. */
+export function repeatsKey({ defined }: UniqueKey, tuple: Uint8Array): StoredRejection {
+  return rejected('batch-repeats-key', ...tagAndKeyTexts(defined, tuple));
 }
 
 /** Rejects a tuple, because another one in this state has its key. */

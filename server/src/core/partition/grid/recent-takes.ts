@@ -69,6 +69,20 @@ export class RecentTakes {
     this.#ends.set(hash, Math.max(0, ...takes.map(({ endMs }) => endMs)));
   }
 
+  /** Adds the takes of a child. Both have those of a key from before their split. `moved` converts its times. */
+  join({ hash, takes }: RateWindow, moved: (timeMs: number) => number): void {
+    const counts = new Map(this.get(hash).map(({ endMs, count }) => [endMs, count]));
+    for (const { endMs: itsEndMs, count } of takes) {
+      const endMs = moved(itsEndMs);
+      const own = counts.get(endMs) ?? 0;
+      counts.set(endMs, hash === allKeys ? own + count : Math.max(own, count));
+    }
+    this.set(
+      hash,
+      Array.from(counts, ([endMs, count]) => ({ endMs, count })),
+    );
+  }
+
   /** Number of takes that count at this time. */
   count(hash: number, nowMs: number): number {
     let sum = 0;

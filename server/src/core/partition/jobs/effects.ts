@@ -5,6 +5,7 @@ import type { AttemptId, ClaimKey, Effect, NewTuple } from '../../../schema/gen/
 import { endOf } from '../store/deadlines.ts';
 import { noRow, type Row } from '../store/rows.ts';
 import { revealTuple, writeTuple } from '../tuples/write.ts';
+import { copyJob, timed } from './copies.ts';
 import {
   cancelJob,
   completeJob,
@@ -42,6 +43,14 @@ export function removesTuple({ kind, contents, completes }: Effect): boolean {
 
 /** Returns the row of the tuple, unless it was removed. */
 export function carryOut(state: JobParts, space: SpaceId, effect: Effect): Row {
+  const { contents } = effect;
+  if (contents?.original === undefined) return change(state, space, effect);
+  const row = change(state, space, { ...effect, contents: timed(contents, state.timestampMs) });
+  copyJob(state, row, contents.original);
+  return row;
+}
+
+function change(state: JobParts, space: SpaceId, effect: Effect): Row {
   const { kind, tuple, contents, step } = effect;
   if (kind === 'insert' && contents !== undefined) {
     const id = tuple ?? writeTuple(state, space, contents).id;
@@ -63,7 +72,7 @@ export function carryOut(state: JobParts, space: SpaceId, effect: Effect): Row {
 
 /** Semantics 15.5: however a record is changed, it keeps its id and its age, and has one event. */
 function replace(state: JobParts, row: Row, effect: Effect, contents: NewTuple): void {
-  const { tuples, timestampMs, appliedIndex } = state;
+  const { tuples, timestampMs, revision } = state;
   const { rows } = tuples;
   const { kind, completes, delayMsMax } = effect;
   const old = tuples.kept(row);
@@ -74,7 +83,7 @@ function replace(state: JobParts, row: Row, effect: Effect, contents: NewTuple):
     state.sessions.resize(session, sequence, row, contents.bytes.length - rows.size(row));
   tuples.replace(row, {
     // The revision of a claimed tuple identifies the claim.
-    revision: rows.isClaimed(row) && !completes ? rows.revision(row) : appliedIndex,
+    revision: rows.isClaimed(row) && !completes ? rows.revision(row) : revision,
     bytes: contents.bytes,
     leaseEndMs: kind === 'increment' ? rows.leaseEndMs(row) : endOf(timestampMs, contents.leaseMs),
   });

@@ -158,7 +158,7 @@ export function claimJob(
   const { timeoutMs, detached: isDetached, worker = '' } = options;
   const job = jobs.of(row);
   state.definitions.countTake(row);
-  tuples.rows.setRevision(row, state.appliedIndex);
+  tuples.rows.setRevision(row, state.revision);
   tuples.setState(row, 'claimed', endOf(claimedAtMs, timeoutMs));
   jobs.set(row, {
     ...job,
@@ -282,7 +282,7 @@ export function failJob(
   const isOver = isFinal || isExhausted(job, isCrash, crashes, rows.failures(row));
   if (isOver && (job.rules.canEnd !== true || job.ending?.hasBegun)) {
     // A late request by its last worker must not revive the tuple.
-    rows.setRevision(row, state.appliedIndex);
+    rows.setRevision(row, state.revision);
     makeDead(state, row, reason);
     return;
   }
@@ -317,11 +317,22 @@ function batchMaxAfterCrash({ rules, failures }: Job, crashes: number): number |
   return Math.ceil((failures.batchMax ?? rules.batch) / batchShrinking);
 }
 
+/** E4: ends a session. Returns its unconfirmed tuples to the space, and then the tuples that it has claimed. */
+export function endSession(state: JobParts, session: SessionId): void {
+  const { rows } = state.tuples;
+  const held = state.sessions.end(session, state.timestampMs).flat();
+  returnTuples(
+    state,
+    held.filter((row) => !rows.isClaimed(row)),
+  );
+  loseClaims(state, session);
+}
+
 /** Ends the claims of a session that has ended, the oldest job first. Detached claims continue. */
-export function loseClaims(state: JobParts, session: SessionId): void {
+function loseClaims(state: JobParts, session: SessionId): void {
   const { rows } = state.tuples;
   const claimed = [...state.jobs.claimedBy(session)];
-  for (const row of claimed.sort((a, b) => rows.counter(a) - rows.counter(b))) {
+  for (const row of claimed.sort((a, b) => rows.id(a) - rows.id(b))) {
     const { claim } = state.jobs.of(row);
     if (claim?.isDetached) change(state, row, { claim: { ...claim, session: 0, sequence: 0 } });
     else loseClaim(state, row, 'crashed');
@@ -401,7 +412,7 @@ export function unclaimed(job: Job): Job {
 
 function retry(state: JobParts, row: Row, retryMs: number): void {
   // A late request by its last worker must change nothing.
-  state.tuples.rows.setRevision(row, state.appliedIndex);
+  state.tuples.rows.setRevision(row, state.revision);
   // A job that has become ending during its claim must not wait for its end.
   if (retryMs === 0 || state.jobs.of(row).ending?.hasBegun === false)
     state.tuples.setState(row, 'ready', state.timestampMs);
@@ -455,14 +466,14 @@ export function beginWait(state: JobParts, row: Row, requested: Wait): void {
   const template = isSpread ? '' : wait.template;
   if (wait.partitions.length === 0 && !isSpread) keepStep(state, row, stepOfWait(wait));
   rows.setReturns(row, rows.deliveries(row) + 1, 0);
-  rows.setRevision(row, state.appliedIndex);
+  rows.setRevision(row, state.revision);
   const job = unclaimed(state.jobs.of(row));
   const { failures } = noJob;
-  const begun = withRevision(wait, state.appliedIndex);
+  const begun = withRevision(wait, state.revision);
   state.jobs.set(row, { ...job, failures, wait: begun, redrivenWait: undefined, isResuming: true });
   delayUntil(state, row, dueMsOf(wait, job, state.timestampMs));
   state.eventLog.add('returned', state, row);
-  const key = { tuple: state.tuples.idOf(row), revision: state.appliedIndex };
+  const key = { tuple: state.tuples.idOf(row), revision: state.revision };
   const space = rows.space(row);
   const bytesMax = Math.max(0, roomBytes(rows.size(row), job.steps));
   const request = { kind: 'request', job: key, space, template, count, bytesMax, layout } as const;
@@ -725,7 +736,7 @@ export function startOver(
   // The keys of steps contain this time, so it must differ from that of an earlier run.
   const hasRun = rows.isClaimed(row) || rows.deliveries(row) > 0;
   rows.setWrittenAt(row, Math.max(sinceMs, hasRun ? rows.writtenAtMs(row) + 1 : 0) as TimestampMs);
-  rows.setRevision(row, state.appliedIndex);
+  rows.setRevision(row, state.revision);
   rows.setReturns(row, 0, 0);
   endWait(state, row);
   jobs.set(row, { ...noJob, origin: jobs.of(row).origin });
@@ -766,7 +777,7 @@ export function reviveJob(state: JobParts, row: Row, retryMs: number): void {
 function forgetFailures(state: JobParts, row: Row, dueMs: number): void {
   const { tuples, timestampMs } = state;
   tuples.rows.clearFailures(row);
-  tuples.rows.setRevision(row, state.appliedIndex);
+  tuples.rows.setRevision(row, state.revision);
   change(state, row, { failures: noJob.failures });
   tuples.setState(row, dueMs > timestampMs ? 'delayed' : 'ready', dueMs);
 }

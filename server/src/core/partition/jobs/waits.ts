@@ -6,7 +6,7 @@
 
 import { unreachable } from '../../../base/assert.ts';
 import { originOf, type PartitionId } from '../../../base/ids.ts';
-import type { MatchCommand, WaitEnd, WaitMessage } from '../../../schema/gen/log.ts';
+import type { MatchCommand, WaitEnd, WaitMessage, WaitRequest } from '../../../schema/gen/log.ts';
 import { noRow, type Row } from '../store/rows.ts';
 import { resolve } from './effects.ts';
 import {
@@ -96,12 +96,15 @@ export function sendMatches(state: JobParts, { job, tuples: ids }: MatchCommand)
     ...noLocks,
   });
   const copies = sent.map((row) => tuples.kept(row).bytes);
-  sendWaitMessage(state, originOf(job), wait.space, {
-    kind: 'matches',
-    job,
-    tuples: copies,
-  });
+  const message = { kind: 'matches', job, tuples: copies } as const;
+  sendWaitMessage(state, originOf(job), wait.space, message, wait.layout);
   return true;
+}
+
+/** M4: tells a job to begin its wait again, because a partition that it has asked has merged. */
+export function wakeWait(state: JobParts, { job, space, layout }: WaitRequest): void {
+  const message = { kind: 'unmatched', job, partitions: [], isSpread: true } as const;
+  sendWaitMessage(state, originOf(job), space, message, layout);
 }
 
 /** A3: forgets a wait, and removes or unlocks the matches that it has here. */

@@ -153,6 +153,11 @@ export class RequestResults {
     this.#append(record, request, timestampMs);
   }
 
+  /** Like `load`, for the result of a child, which can be a copy of one that is here. */
+  inherit(record: Uint8Array): void {
+    if (this.get(decode(record).request) === undefined) this.load(record);
+  }
+
   /** Checks that every result can be found and that the limit is met. Expensive, for tests. */
   verify(): void {
     const shares = [...this.#shares.values()];

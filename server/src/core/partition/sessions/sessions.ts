@@ -5,7 +5,7 @@
 
 import { NumberMap } from '@tuplet/proto';
 import { assert, unreachable } from '../../../base/assert.ts';
-import type { PartitionId, Sequence, SessionId, SpaceId, TimestampMs } from '../../../base/ids.ts';
+import type { Sequence, SessionId, SpaceId, TimestampMs } from '../../../base/ids.ts';
 import type { StateLimits } from '../../../base/limits.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
 import type { HandedResult, Rejection, Result } from '../../../schema/gen/results.ts';
@@ -82,20 +82,6 @@ export interface HomeSession {
   /** The only user that can use the session. Undefined if only administrators can. */
   readonly owner?: string | undefined;
   readonly state: 'open' | 'ended';
-  /** The partitions that learn of its end. Sessions share the set of all partitions. */
-  readonly touched: ReadonlySet<PartitionId>;
-}
-
-/** The sets of all partitions, by their number. Each split can add one. */
-const everyPartition = new Map<number, ReadonlySet<PartitionId>>();
-
-/** Returns the partitions 1 to `count`. */
-export function allPartitions(count: number): ReadonlySet<PartitionId> {
-  const known = everyPartition.get(count);
-  if (known !== undefined) return known;
-  const all = new Set(Array.from({ length: count }, (_, at) => (at + 1) as PartitionId));
-  everyPartition.set(count, all);
-  return all;
 }
 
 /** How many bytes an unconfirmed tuple of this size adds to the load of its session. */
@@ -139,7 +125,6 @@ export class Sessions {
   readonly #ended = new Map<SessionId, TimestampMs>();
   /** Memory of the results in each space, in bytes. */
   readonly #held = new NumberMap<number>();
-  readonly #partition: PartitionId;
   readonly #markMs: number;
   readonly #operationsMax: number;
   #oldestEndMs = Number.POSITIVE_INFINITY;
@@ -148,11 +133,7 @@ export class Sessions {
   /** The last session that was looked up, because one entry needs its session about five times. */
   #recent: KnownSession | undefined;
 
-  constructor(
-    partition: PartitionId,
-    limits: Pick<StateLimits, 'endedMarkMs' | 'sessionOperationsMax'>,
-  ) {
-    this.#partition = partition;
+  constructor(limits: Pick<StateLimits, 'endedMarkMs' | 'sessionOperationsMax'>) {
     this.#markMs = limits.endedMarkMs;
     this.#operationsMax = limits.sessionOperationsMax;
   }
@@ -348,9 +329,6 @@ export class Sessions {
   /**
    * E4: ends a session. Drops its results, marks it as ended, and updates its home
    * record. Returns the rows that it had, one list per operation, sorted by sequence number.
-   *
-   * A home that never served the session needs no mark: it never got an OPEN, so no late one can
-   * arrive (S3).
    */
   end(session: SessionId, timestampMs: TimestampMs): readonly (readonly Row[])[] {
     const returned: (readonly Row[])[] = [];
@@ -366,7 +344,7 @@ export class Sessions {
     }
     const home = this.#home.get(session);
     if (home !== undefined) this.#home.set(session, { ...home, state: 'ended' });
-    if (home === undefined || home.touched.has(this.#partition)) this.mark(session, timestampMs);
+    this.mark(session, timestampMs);
     return returned;
   }
 
@@ -390,16 +368,10 @@ export class Sessions {
     this.#home.set(session.id, session);
   }
 
-  /**
-   * S1: stores that the session has used the partition. Returns false if the session is not open
-   * here.
-   */
-  touch(session: SessionId, partition: PartitionId): boolean {
-    const home = this.#home.get(session);
-    if (home === undefined || home.state === 'ended') return false;
-    if (home.touched.has(partition)) return true;
-    this.#home.set(session, { ...home, touched: new Set([...home.touched, partition]) });
-    return true;
+  /** Only for a partition that serves no calls any more. */
+  forgetEnded(): void {
+    this.#ended.clear();
+    this.#oldestEndMs = Number.POSITIVE_INFINITY;
   }
 
   /** Deletes the home record of an ended session. Does nothing if the session is open. */

@@ -6,9 +6,9 @@
  * the old cluster. Named readers keep their events, and spaces their history. Jobs that wait for tuples
  * begin their waits again, because the snapshots of other partitions can be older or newer.
  */
-import { countersPerPartition, malformed } from '@tuplet/proto';
+import { malformed } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
-import { counterOf, type LogIndex, type SpaceId } from '../../../base/ids.ts';
+import { counterOfRevision, countersMax, type LogIndex, type SpaceId } from '../../../base/ids.ts';
 import { restoredIdsSkipped, type StateLimits } from '../../../base/limits.ts';
 import type { SnapshotJob } from '../../../schema/gen/snapshot.ts';
 import { loadedJob } from '../jobs/job.ts';
@@ -86,15 +86,12 @@ export class RestoredState {
     // The backup exists only because an operator has accepted the loss.
     state.lostTuples = 0;
     // The log of the new cluster's map begins again.
-    state.splitAttempt = 0;
+    state.changeAttempt = 0;
     const { lastPlace } = state.eventLog;
     state.eventLog.loadPlaces(lastPlace, lastPlace);
     // The old cluster may have assigned more ids and revisions after the snapshot, and clients may
     // know them. Never use those again.
-    assert(
-      counterOf(state.appliedIndex) + idsSkipped < countersPerPartition,
-      'no revisions are left',
-    );
+    assert(counterOfRevision(state.revision) + idsSkipped < countersMax, 'no revisions are left');
     state.appliedIndex = (state.appliedIndex + idsSkipped) as LogIndex;
     state.tupleCounter += idsSkipped;
     state.sessionCounter += idsSkipped;
@@ -102,8 +99,8 @@ export class RestoredState {
     // not assigned yet.
     state.outbox.skipNumbers(idsSkipped);
     for (const job of this.#jobs) restoreJob(state, job);
-    assert(state.tupleCounter < countersPerPartition, 'no ids are left for tuples');
-    assert(state.sessionCounter < countersPerPartition, 'no ids are left for sessions');
+    assert(state.tupleCounter < countersMax, 'no ids are left for tuples');
+    assert(state.sessionCounter < countersMax, 'no ids are left for sessions');
     return state;
   }
 

@@ -191,7 +191,10 @@ export function writeHeader(
     ledSinceMs: state.requests.ledSinceMs || undefined,
     lostTuples: state.lostTuples || undefined,
     splits: state.family.splits,
-    splitAttempt: state.splitAttempt || undefined,
+    merges: state.family.merges,
+    layout: state.family.layout || undefined,
+    revisionOffset: state.revisionOffset,
+    changeAttempt: state.changeAttempt || undefined,
   });
 }
 
@@ -203,12 +206,11 @@ export function writeHeader(
  */
 export function writeTuple(
   writer: Writer,
-  id: TupleId,
   row: RowContent,
   slabs: Slabs,
   whole?: Uint8Array,
 ): void {
-  const { revision, space, slot, writtenAtMs, leaseEndMs, deliveries, place } = row;
+  const { id, revision, space, slot, writtenAtMs, leaseEndMs, deliveries, place } = row;
   const isStub = row.stubBytes > 0 && whole === undefined;
   const size = isStub ? row.stubBytes - addressBytes : row.size;
   if (isStub) {
@@ -272,9 +274,9 @@ function writeKnown(writer: Writer, known: ItemContents['known']): void {
 }
 
 function writeHome(writer: Writer, home: HomeSession): void {
-  const { id: session, leaseMs, name, state, touched, owner } = home;
+  const { id: session, leaseMs, name, state, owner } = home;
   const ended = state === 'ended';
-  writeHomeSession(writer, { session, leaseMs, name, ended, touched: [...touched], owner });
+  writeHomeSession(writer, { session, leaseMs, name, ended, owner });
 }
 
 /** Writes the result of a request, which is already encoded, but perhaps at a higher level. */

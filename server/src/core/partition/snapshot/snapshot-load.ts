@@ -27,7 +27,6 @@ import {
 import { loadedJob } from '../jobs/job.ts';
 import { PartitionState } from '../partition-state.ts';
 import {
-  allPartitions,
   closedOperation,
   handedBytes,
   type KnownSession,
@@ -207,9 +206,10 @@ export function readHeader(
   read?: ReadRecord,
 ): { readonly state: PartitionState; readonly tuples: number } {
   const header = readSnapshotHeader(reader);
-  const { partition, splits } = header;
-  const state = new PartitionState({ partition, splits, limits, read });
-  state.splitAttempt = header.splitAttempt ?? 0;
+  const { partition, splits, merges, layout } = header;
+  const state = new PartitionState({ partition, splits, merges, layout, limits, read });
+  state.revisionOffset = header.revisionOffset;
+  state.changeAttempt = header.changeAttempt ?? 0;
   state.level = header.entryLevel ?? header.level;
   state.snapshotLevel = header.level;
   state.appliedIndex = header.appliedIndex;
@@ -219,7 +219,7 @@ export function readHeader(
   state.requests.ledSinceMs = header.ledSinceMs ?? 0;
   state.lostTuples = header.lostTuples ?? 0;
   state.eventLog.loadPlaces(header.cut, header.last);
-  state.outbox.loadNumbers(header.sent, header.received);
+  state.outbox.loadNumbers(header);
   if (!state.dropped.load(header.droppedSpaces))
     throw malformed('the ranges of dropped spaces are invalid');
   return { state, tuples: header.tuples };
@@ -234,7 +234,7 @@ function heldRow(state: PartitionState, id: TupleId): Row {
 }
 
 function loadHome(reader: Reader, state: PartitionState): void {
-  const { session, leaseMs, name, ended, touched, owner } = readHomeSession(reader);
+  const { session, leaseMs, name, ended, owner } = readHomeSession(reader);
   if (state.sessions.home(session) !== undefined) throw malformed('a session appears twice');
   state.sessions.open({
     id: session,
@@ -242,9 +242,6 @@ function loadHome(reader: Reader, state: PartitionState): void {
     name,
     owner,
     state: ended ? 'ended' : 'open',
-    touched: touched.every((partition, at) => partition === at + 1)
-      ? allPartitions(touched.length)
-      : new Set(touched),
   });
 }
 

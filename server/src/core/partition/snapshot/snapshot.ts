@@ -7,19 +7,19 @@
 
 import { type NumberMap, Writer } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
-import type { Sequence, SessionId, TimestampMs, TupleId } from '../../../base/ids.ts';
+import type { SessionId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import type { Intent, WaitRequest } from '../../../schema/gen/log.ts';
 import type {
   DefinitionItem,
   ReaderItem,
-  OperationRecord as SavedOperation,
   SnapshotOutboxMessage,
 } from '../../../schema/gen/snapshot.ts';
 import { levels } from '../../../schema/levels.ts';
 import type { SavedItem } from '../jobs/history/finished-jobs.ts';
 import { type Job, savedJob } from '../jobs/job.ts';
 import type { PartitionState } from '../partition-state.ts';
-import { closedOperation, type HomeSession, type KnownSession } from '../sessions/sessions.ts';
+import { type SavedSession, saveKnown } from '../sessions/saved-session.ts';
+import type { HomeSession, KnownSession } from '../sessions/sessions.ts';
 import { type ByteLogCut, recordsOf, runsOf } from '../store/byte-log.ts';
 import { type PageColumns, pageRows, RowContent, readCell } from '../store/rows.ts';
 import {
@@ -40,15 +40,6 @@ import {
 
 /** Default size of a chunk, in bytes. It takes about a millisecond. */
 const chunkBytes = 256 * 1_024;
-
-/** A session with its operations. Contains tuple ids, because rows differ between replicas. */
-interface SavedSession {
-  readonly id: SessionId;
-  readonly lowWatermark: Sequence;
-  readonly dividedTake: Sequence | undefined;
-  readonly closed: readonly Sequence[];
-  readonly operations: readonly SavedOperation[];
-}
 
 /** A snapshot that is being written. Call `next` until it returns undefined, or call `abort`. */
 export class SnapshotCut {
@@ -213,36 +204,20 @@ export class SnapshotCut {
   }
 
   *#writePage(page: PageColumns, firstRow: number): Generator<void, number> {
-    const { family, tuples } = this.#state;
+    const { tuples } = this.#state;
     const writer = this.#writer;
     const content = this.#content;
     let count = 0;
     for (let cell = 0; cell < pageRows; cell += 1) {
       if (!readCell(page, cell, content)) continue;
-      const id = family.idOf(content.counter);
-      writeTuple(writer, id, content, tuples.slabs);
+      writeTuple(writer, content, tuples.slabs);
       const job = this.#jobsByRow.get(firstRow + cell);
-      if (job !== undefined) this.#jobs.push({ id, job });
+      if (job !== undefined) this.#jobs.push({ id: content.id, job });
       count += 1;
       if (writer.position >= this.#sliceBytes) yield;
     }
     return count;
   }
-}
-
-/** A session as it is now. */
-export function saveKnown(
-  { tuples }: PartitionState,
-  { id, lowWatermark, operations, dividedTake }: KnownSession,
-): SavedSession {
-  const closed: Sequence[] = [];
-  const saved: SavedOperation[] = [];
-  for (const sequence of operations.keys() as Sequence[]) {
-    const { handed, change } = operations.get(sequence) ?? closedOperation;
-    if (handed.length === 0 && change === undefined) closed.push(sequence);
-    else saved.push({ sequence, change, handed: handed.map((row) => tuples.idOf(row)) });
-  }
-  return { id, lowWatermark, dividedTake: dividedTake || undefined, closed, operations: saved };
 }
 
 /** Throws LevelTooLow before any tuples are written, because that can be gigabytes of work. */

@@ -4,12 +4,11 @@
  * so tests also compare how partitions behave after loading.
  */
 import { type Hash64, hashInto, Writer } from '@tuplet/proto';
-import type { TupleId } from '../../../base/ids.ts';
 import { levels } from '../../../schema/levels.ts';
 import type { PartitionState } from '../partition-state.ts';
+import { saveKnown } from '../sessions/saved-session.ts';
 import { recordsOf } from '../store/byte-log.ts';
 import { type Row, RowContent } from '../store/rows.ts';
-import { saveKnown } from './snapshot.ts';
 import {
   jobItems,
   outboxMessageItems,
@@ -107,9 +106,8 @@ function addTuples(sum: Sum, state: PartitionState): void {
   const content = new RowContent();
   for (let row = 0 as Row; row < rows.rowCount; row = (row + 1) as Row) {
     if (!rows.read(row, content)) continue;
-    const id: TupleId = tuples.idOf(row);
     // Replicas have different tuples in files.
     const whole = content.stubBytes > 0 ? tuples.bytesOf(row) : undefined;
-    sum.add(0, (writer) => writeTuple(writer, id, content, tuples.slabs, whole));
+    sum.add(0, (writer) => writeTuple(writer, content, tuples.slabs, whole));
   }
 }

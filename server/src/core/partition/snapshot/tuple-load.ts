@@ -10,6 +10,7 @@ import {
   type Slot,
   type SpaceId,
   type TimestampMs,
+  type TupleId,
 } from '../../../base/ids.ts';
 import {
   lengthTag,
@@ -60,9 +61,7 @@ export const tupleTags: Readonly<Record<TupleField, number>> = {
 
 /** The last tuple that was read. The object is reused for all tuples of a snapshot. */
 export class LoadedTuple implements TupleColumns {
-  id = 0;
-  /** The counter in the id. */
-  counter = 0;
+  id: TupleId = 0 as TupleId;
   revision: LogIndex = 0 as LogIndex;
   space: SpaceId = 0 as SpaceId;
   slot: Slot = 0 as Slot;
@@ -99,12 +98,12 @@ export function readAddress(reader: Reader): FileAddress {
 export function readTuple(
   reader: Reader,
   tuple: LoadedTuple,
-  { family, tupleCounter }: Pick<PartitionState, 'family' | 'tupleCounter'>,
+  { tupleCounter }: Pick<PartitionState, 'tupleCounter'>,
 ): void {
   readTupleFields(reader, tuple);
-  if (tuple.counter === 0 || tuple.id !== family.idOf(tuple.counter))
-    throw malformed('a tuple belongs to another partition');
-  if (tuple.counter > tupleCounter)
+  const counter = counterOf(tuple.id);
+  if (counter < 1) throw malformed('the id of a tuple is invalid');
+  if (counter > tupleCounter)
     throw malformed('the id of a tuple is above the highest id in the header');
   if (tuple.size > 0 !== ((tuple.address ?? tuple.record) !== undefined))
     throw malformed('a tuple has only one of a stub and a record');
@@ -144,8 +143,7 @@ export function readTupleFields(reader: Reader, tuple: LoadedTuple): void {
       tuple.to = tuple.from + size;
     } else throw unknownField();
   }
-  tuple.id = id;
-  tuple.counter = counterOf(positive(id));
+  tuple.id = positive(id) as TupleId;
   tuple.revision = positive(revision) as LogIndex;
   tuple.space = positive(space) as SpaceId;
   tuple.slot = slot as Slot;

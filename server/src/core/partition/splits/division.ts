@@ -3,15 +3,9 @@
  * replica. The work is done in slices, because a million tuples take seconds.
  */
 
-import { countersPerPartition, FieldOffsets, fieldPaths, KeyedTags } from '@tuplet/proto';
+import { FieldOffsets, fieldPaths, KeyedTags } from '@tuplet/proto';
 import { addressOf, placeAt } from '../../../base/file-address.ts';
-import {
-  counterOf,
-  type LogIndex,
-  type PartitionId,
-  type Sequence,
-  type SpaceId,
-} from '../../../base/ids.ts';
+import type { PartitionId, Sequence, SpaceId } from '../../../base/ids.ts';
 import type { Cut } from '../../../schema/gen/map.ts';
 import { handedBytes } from '../sessions/sessions.ts';
 import { recordsOf } from '../store/byte-log.ts';
@@ -52,9 +46,11 @@ export function* divide<State extends SplitParts>(
 ): Generator<void, State> {
   const child = parent.emptyChild(split.child);
   const { misses } = parent.files;
-  const start = { revision: (split.child * countersPerPartition) as LogIndex, position: 0 };
-  // The child continues its parent's count, because before a restore, another child may have had its number.
-  child.appliedIndex = (start.revision + counterOf(split.index)) as LogIndex;
+  child.appliedIndex = split.index;
+  child.revisionOffset = split.counter - split.index;
+  // M8: receivers may remember the numbers of an earlier partition.
+  child.outbox.skipNumbers(split.counter);
+  const start = { revision: child.revision, position: 0 };
   child.eventLog.loadPlaces(start, start);
   yield* copySettings(parent, child, split.cut);
   const moving = yield* copyTuples(parent, child, split.cut, files);

@@ -1,69 +1,87 @@
 /** What a partition knows about its ancestors and its children. */
 
-import { countersPerPartition, KeyedTags, keyOf, type Value } from '@tuplet/proto';
-import {
-  counterOf,
-  idIn,
-  type PartitionId,
-  partitionOf,
-  type SpaceId,
-  type TupleId,
-} from '../../../base/ids.ts';
+import { KeyedTags, keyOf, type Value } from '@tuplet/proto';
+import type { LogIndex, PartitionId, SpaceId, TimestampMs } from '../../../base/ids.ts';
 import type { OutboxMessage } from '../../../schema/gen/log.ts';
-import type { KeyCut, Split } from '../../../schema/gen/map.ts';
-import { ancestry, rootOf } from '../../cluster/lineage.ts';
-import type { TupleIds } from '../store/tuple-store.ts';
+import type { KeyCut, Merge, Split } from '../../../schema/gen/map.ts';
+import { rootOf } from '../../cluster/lineage.ts';
 
-export class Family implements TupleIds {
-  /** The splits of this partition, and the earlier ones of its ancestors. The oldest first. */
+/** The part of a family that snapshots contain. */
+export interface SavedFamily {
+  readonly splits?: readonly Split[] | undefined;
+  readonly merges?: readonly Merge[] | undefined;
+  readonly layout?: number | undefined;
+}
+
+/** Where a stream is in a parent when it has reached a merge. No entry has this revision. */
+export function beforeMerge({ revision }: Merge): LogIndex {
+  return (revision - 1) as LogIndex;
+}
+
+export class Family {
+  /** The splits of this partition, and the earlier ones of its ancestors, unless it has undone them. The oldest first. */
   splits: readonly Split[];
   /** Its own splits. */
-  children: readonly Split[];
-  /** 0 if it has none. */
-  newestChild: PartitionId | 0;
+  children: readonly Split[] = [];
+  /** The recent merges of its children, and at last its own. The oldest first. */
+  merges: readonly Merge[];
+  /** The layout that its last split or merge has created, or else its birth. */
+  layout: number;
+  /** The split that has created it. Undefined for an initial partition. */
+  readonly birth: Split | undefined;
   readonly #partition: PartitionId;
-  readonly #ancestry: readonly Split[];
 
-  constructor(partition: PartitionId, splits: readonly Split[] = []) {
+  constructor(partition: PartitionId, { splits = [], merges = [], layout }: SavedFamily = {}) {
     this.#partition = partition;
-    this.#ancestry = ancestry(splits, partition);
+    // The number of an ancestor's child can have been free since.
+    this.birth = splits.findLast(({ child }) => child === partition);
     this.splits = splits;
-    this.children = splits.filter(({ parent }) => parent === partition);
-    this.newestChild = this.children.at(-1)?.child ?? 0;
+    this.merges = merges;
+    this.layout = layout ?? splits.at(-1)?.layout ?? 0;
+    this.#setSplits(splits);
   }
 
   /** The initial partition from which this one descends. */
   get root(): PartitionId {
-    return rootOf(this.splits, this.#partition);
+    return this.birth === undefined ? this.#partition : rootOf(this.splits, this.birth.parent);
+  }
+
+  /** Set once it has returned its tuples to its parent. */
+  get closing(): Merge | undefined {
+    const last = this.merges.at(-1);
+    return last?.split.child === this.#partition ? last : undefined;
   }
 
   addChild(split: Split): void {
-    this.splits = [...this.splits, split];
-    this.children = [...this.children, split];
-    this.newestChild = split.child;
+    this.#setSplits([...this.splits, split]);
+    this.layout = split.layout;
   }
 
-  /**
-   * The id of the tuple with this counter. A child continues the counter of its parent, so a newer tuple
-   * always has a higher id.
-   */
-  idOf(counter: number): TupleId {
-    for (const split of this.#ancestry)
-      if (counter <= split.counter) return idIn(split.parent, counter) as TupleId;
-    return idIn(this.#partition, counter) as TupleId;
+  /** Records the merge of a child, or of this partition. */
+  addMerge(merge: Merge): void {
+    if (merge.split.parent === this.#partition)
+      this.#setSplits(this.splits.filter(({ layout }) => layout !== merge.split.layout));
+    this.merges = [...this.merges, merge];
+    this.layout = merge.layout;
   }
 
-  /** The highest counter in this partition whose id is at most `id`. Any partition can have written `id`. */
-  counterUpTo(id: number): number {
-    const [writer, counter] = [partitionOf(id as TupleId), counterOf(id)];
-    let older = 0;
-    for (const split of this.#ancestry) {
-      if (writer < split.parent) return older;
-      if (writer === split.parent) return Math.max(older, Math.min(counter, split.counter));
-      older = split.counter;
-    }
-    if (writer === this.#partition) return Math.max(older, counter);
-    return writer < this.#partition ? older : countersPerPartition;
+  /** When the oldest merge happened that it can forget, or Infinity. The map may not have its last change yet. */
+  get oldestMergeMs(): number {
+    const [oldest] = this.merges;
+    return oldest && oldest.layout < this.layout ? oldest.timestampMs : Number.POSITIVE_INFINITY;
+  }
+
+  /** Forgets that merge, if it has happened until this time. Returns it. */
+  forgetMerge(untilMs: TimestampMs): Merge | undefined {
+    if (this.oldestMergeMs > untilMs) return undefined;
+    const [oldest] = this.merges;
+    this.merges = this.merges.slice(1);
+    return oldest;
+  }
+
+  #setSplits(splits: readonly Split[]): void {
+    this.splits = splits;
+    this.children = splits.filter(({ parent }) => parent === this.#partition);
   }
 
   /** The children that can have tuples of a message's space, and that its sender has not known. */
@@ -72,7 +90,7 @@ export class Family implements TupleIds {
     layout = 0,
   }: Pick<OutboxMessage, 'space' | 'layout'>): readonly Split[] {
     return this.children.filter(
-      ({ child, cut }) => child > layout && (cut.keys?.space ?? space) === space,
+      (split) => split.layout > layout && (split.cut.keys?.space ?? space) === space,
     );
   }
 
@@ -92,8 +110,7 @@ export class Family implements TupleIds {
   /** The hashes of a tag's keys that this partition has: from the first number up to, but without, the second. */
   hashesOf(space: SpaceId, tag: Value): readonly [number, number] {
     const cuts = this.keyCutsOf(space, tag);
-    const own = this.#ancestry.at(-1)?.cut.keys;
-    const from = own?.hash ?? 0;
+    const from = this.birth?.cut.keys?.hash ?? 0;
     return [from, Math.min(2 ** 32, ...cuts.map(({ hash }) => hash).filter((hash) => hash > from))];
   }
 }

@@ -50,12 +50,8 @@ export function sendUnmatched(
   state.waits.delete(job);
   const children = state.family.unknownChildren(wait).map(({ child }) => child);
   const partitions = [state.partition, ...children];
-  sendWaitMessage(state, originOf(job), wait.space, {
-    kind: 'unmatched',
-    job,
-    partitions,
-    isSpread,
-  });
+  const message = { kind: 'unmatched', job, partitions, isSpread } as const;
+  sendWaitMessage(state, originOf(job), wait.space, message, wait.layout);
   return true;
 }
 

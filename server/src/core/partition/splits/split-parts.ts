@@ -1,6 +1,6 @@
-/** The parts of a partition's state that a split copies or divides. */
+/** The parts of a partition's state that a split or a merge moves. */
 import type { LogIndex, TimestampMs } from '../../../base/ids.ts';
-import type { Split } from '../../../schema/gen/map.ts';
+import type { Removal, Split } from '../../../schema/gen/map.ts';
 import type { DefineParts } from '../grid/define.ts';
 import type { RequestResults } from '../sessions/request-results.ts';
 import type { PartitionFiles } from '../store/file-references.ts';
@@ -14,13 +14,17 @@ export interface SplitParts extends DefineParts {
   appliedIndex: LogIndex;
   timestampMs: TimestampMs;
   isTainted: boolean;
-  splitAttempt: number;
+  revisionOffset: number | undefined;
+  lostTuples: number;
+  changeAttempt: number;
   division: Division | undefined;
 }
 
 /** A split whose entry is applied, but whose tuples have not moved yet. */
 export interface Division {
   readonly split: Split;
-  /** The first replicas of the child. */
+  /** The replicas of the parent. Each one creates a replica of the child. */
   readonly voters: readonly number[];
+  /** Set if an earlier partition has had the child's number. */
+  readonly removal?: Removal | undefined;
 }

@@ -3,7 +3,7 @@
  * ready is *hidden* but keeps its place, so returning it needs no search (semantics 3.25).
  *
  * Hidden tuples next to each other form a *run*. The first and last tuple of a run point to each
- * other, so a search for ready tuples skips a run in one step. A run covers at most 1,024 ids. So
+ * other, so a search for ready tuples skips a run in one step. A run has about 1,024 tuples at most. So
  * its ends are found quickly from the middle, and a million delayed tuples are skipped in a
  * thousand steps.
  */
@@ -24,7 +24,7 @@ export class AgeList {
   #oldest = noRow;
   #youngest = noRow;
   /** Rows from which `after` can start, the oldest first. Their tuples may be gone. */
-  #marks: { readonly counter: number; readonly row: Row }[] = [];
+  #marks: { readonly id: number; readonly row: Row }[] = [];
   #marksMax = marksMin;
   #sinceMark = 0;
 
@@ -59,14 +59,14 @@ export class AgeList {
   }
 
   /**
-   * The oldest row with a higher counter than this, or `noRow`. The tuple with this counter may be
+   * The oldest row with a higher id than this, or `noRow`. The tuple with this id may be
    * gone. Costs about a thousand steps.
    */
-  after(counter: number): Row {
+  after(id: number): Row {
     const rows = this.#rows;
-    const mark = this.#marks.findLast((each) => each.counter <= counter && this.#exists(each));
+    const mark = this.#marks.findLast((each) => each.id <= id && this.#exists(each));
     let row = mark?.row ?? this.#oldest;
-    while (row !== noRow && rows.counter(row) <= counter) row = rows.next(row);
+    while (row !== noRow && rows.id(row) <= id) row = rows.next(row);
     return row;
   }
 
@@ -77,16 +77,36 @@ export class AgeList {
     rows.setNext(row, noRow);
     if (this.#youngest === noRow) this.#oldest = row;
     else {
-      assert(
-        rows.counter(this.#youngest) < rows.counter(row),
-        'a newer tuple must have a higher id',
-      );
+      assert(rows.id(this.#youngest) < rows.id(row), 'a newer tuple must have a higher id');
       rows.setNext(this.#youngest, row);
     }
     this.#youngest = row;
     if (!rows.isReady(row)) this.hide(row);
     this.#sinceMark += 1;
     if (this.#sinceMark === markDistance) this.#mark(row);
+  }
+
+  /** Adds a row of any age, in any state. Costs as much as `after`. */
+  insert(row: Row): void {
+    const rows = this.#rows;
+    // The tuple may have been here before, in the same row. Its old mark must not count.
+    const next = this.after(rows.id(row) - 1);
+    if (next === noRow) {
+      this.append(row);
+      return;
+    }
+    const previous = rows.previous(next);
+    if (this.#areOneRun(previous, next)) {
+      const { begin, end } = this.#runOf(next);
+      this.#link(begin, previous);
+      this.#link(next, end);
+    }
+    rows.setPrevious(row, previous);
+    rows.setNext(row, next);
+    rows.setPrevious(next, row);
+    if (previous === noRow) this.#oldest = row;
+    else rows.setNext(previous, row);
+    if (!rows.isReady(row)) this.hide(row);
   }
 
   /**
@@ -108,16 +128,8 @@ export class AgeList {
   show(row: Row): void {
     const rows = this.#rows;
     const { begin, end } = this.#runOf(row);
-    if (begin !== row) {
-      const last = rows.previous(row);
-      rows.setJump(begin, last);
-      rows.setJump(last, begin);
-    }
-    if (end !== row) {
-      const first = rows.next(row);
-      rows.setJump(first, end);
-      rows.setJump(end, first);
-    }
+    if (begin !== row) this.#link(begin, rows.previous(row));
+    if (end !== row) this.#link(rows.next(row), end);
   }
 
   /** Removes a row from the list. */
@@ -133,7 +145,7 @@ export class AgeList {
     if (this.#areOneRun(previous, next)) this.#join(previous, next);
   }
 
-  /** Checks order, links, counters and runs. Expensive, for tests. */
+  /** Checks order, links and runs. Expensive, for tests. */
   verify(): void {
     const rows = this.#rows;
     let previous = noRow;
@@ -141,7 +153,7 @@ export class AgeList {
     for (let row = this.#oldest; row !== noRow; row = rows.next(row)) {
       assert(rows.previous(row) === previous, 'links must work in both directions');
       if (previous !== noRow)
-        assert(rows.counter(previous) < rows.counter(row), 'tuples must be in age order');
+        assert(rows.id(previous) < rows.id(row), 'tuples must be in age order');
       if (rows.isReady(row)) first = noRow;
       else if (this.#beginsRun(row)) first = row;
       if (first !== noRow && this.#endsRun(row)) {
@@ -155,15 +167,15 @@ export class AgeList {
 
   #mark(row: Row): void {
     this.#sinceMark = 0;
-    this.#marks.push({ counter: this.#rows.counter(row), row });
+    this.#marks.push({ id: this.#rows.id(row), row });
     if (this.#marks.length < this.#marksMax) return;
     this.#marks = this.#marks.filter((mark) => this.#exists(mark));
     this.#marksMax = Math.max(marksMin, 2 * this.#marks.length);
   }
 
-  /** Another tuple that has got the row has another counter. */
-  #exists({ counter, row }: { readonly counter: number; readonly row: Row }): boolean {
-    return !this.#rows.isFree(row) && this.#rows.counter(row) === counter;
+  /** Another tuple that has got the row has another id. */
+  #exists({ id, row }: { readonly id: number; readonly row: Row }): boolean {
+    return !this.#rows.isFree(row) && this.#rows.id(row) === id;
   }
 
   #readyFrom(from: Row): Row {
@@ -177,7 +189,7 @@ export class AgeList {
     const rows = this.#rows;
     if (older === noRow || younger === noRow) return false;
     if (rows.isReady(older) || rows.isReady(younger)) return false;
-    return rows.window(older) === rows.window(younger);
+    return !rows.isBoundary(younger);
   }
 
   #beginsRun(row: Row): boolean {
@@ -190,8 +202,11 @@ export class AgeList {
 
   /** Joins the run that ends with `last` and the run that starts with `first`. */
   #join(last: Row, first: Row): void {
-    const begin = this.#rows.jump(last);
-    const end = this.#rows.jump(first);
+    this.#link(this.#rows.jump(last), this.#rows.jump(first));
+  }
+
+  /** Makes two rows the ends of a run. */
+  #link(begin: Row, end: Row): void {
     this.#rows.setJump(begin, end);
     this.#rows.setJump(end, begin);
   }

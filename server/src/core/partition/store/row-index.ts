@@ -1,5 +1,5 @@
 /**
- * Finds the row of a tuple by its counter. A hash table with linear probing (Knuth vol. 3 §6.4,
+ * Finds the row of a tuple by its id. A hash table with linear probing (Knuth vol. 3 §6.4,
  * algorithms L and R), divided into 64 parts, so that growing moves only a 64th of the entries at a
  * time.
  */
@@ -15,7 +15,7 @@ interface Table {
   count: number;
 }
 
-/** The rows of all tuples by counter. The counters are read from the rows. */
+/** The rows of all tuples by id. The ids are read from the rows. */
 export class RowIndex {
   readonly #rows: TupleRows;
   readonly #tables: Table[] = [];
@@ -33,21 +33,21 @@ export class RowIndex {
     return bytes;
   }
 
-  /** Returns the row with this counter, or `noRow`. */
-  find(counter: number): Row {
-    const hash = hashOf(counter);
+  /** Returns the row with this id, or `noRow`. */
+  find(id: number): Row {
+    const hash = hashOf(id);
     const { cells } = this.#table(hash);
     if (cells.length === 0) return noRow;
     const mask = cells.length - 1;
     for (let at = hash & mask; ; at = (at + 1) & mask) {
       const row = ((cells[at] as number) - 1) as Row;
-      if (row === noRow || this.#rows.counter(row) === counter) return row;
+      if (row === noRow || this.#rows.id(row) === id) return row;
     }
   }
 
-  /** Adds a row. Its counter must be new. */
+  /** Adds a row. Its id must be new. */
   add(row: Row): void {
-    const hash = hashOf(this.#rows.counter(row));
+    const hash = hashOf(this.#rows.id(row));
     const table = this.#table(hash);
     if (table.count * 4 >= table.cells.length * 3) this.#resize(table, table.cells.length * 2);
     put(table.cells, hash, row);
@@ -62,9 +62,9 @@ export class RowIndex {
     for (const table of this.#tables) this.#resize(table, cells);
   }
 
-  /** Removes a row. Call it before the row is freed, because the counter is read from it. */
+  /** Removes a row. Call it before the row is freed, because the id is read from it. */
   remove(row: Row): void {
-    const hash = hashOf(this.#rows.counter(row));
+    const hash = hashOf(this.#rows.id(row));
     const table = this.#table(hash);
     const { cells } = table;
     const mask = cells.length - 1;
@@ -85,7 +85,7 @@ export class RowIndex {
   #close(cells: Uint32Array, from: number, mask: number): void {
     let hole = from;
     for (let at = (hole + 1) & mask; cells[at] !== 0; at = (at + 1) & mask) {
-      const home = hashOf(this.#rows.counter(((cells[at] as number) - 1) as Row)) & mask;
+      const home = hashOf(this.#rows.id(((cells[at] as number) - 1) as Row)) & mask;
       const stays = ((at - home) & mask) < ((at - hole) & mask);
       if (stays) continue;
       cells[hole] = cells[at] as number;
@@ -100,7 +100,7 @@ export class RowIndex {
     table.cells = cells;
     for (let at = 0; at < old.length; at += 1) {
       const row = ((old[at] as number) - 1) as Row;
-      if (row !== noRow) put(cells, hashOf(this.#rows.counter(row)), row);
+      if (row !== noRow) put(cells, hashOf(this.#rows.id(row)), row);
     }
   }
 
@@ -116,9 +116,9 @@ function put(cells: Uint32Array, hash: number, row: Row): void {
   cells[at] = row + 1;
 }
 
-/** Hashes the 44 bits of a counter to 32 (the finalizer of murmur3). */
-function hashOf(counter: number): number {
-  let hash = (counter | 0) ^ Math.imul((counter / 2 ** 32) | 0, 0x9e37_79b1);
+/** Hashes an id to 32 bits (the finalizer of murmur3). */
+function hashOf(id: number): number {
+  let hash = (id | 0) ^ Math.imul((id / 2 ** 32) | 0, 0x9e37_79b1);
   hash = Math.imul(hash ^ (hash >>> 16), 0x85eb_ca6b);
   hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2_ae35);
   return (hash ^ (hash >>> 16)) >>> 0;

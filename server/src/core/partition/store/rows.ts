@@ -6,7 +6,7 @@
 
 import type { Brand } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
-import type { LogIndex, Slot, SpaceId, TimestampMs } from '../../../base/ids.ts';
+import type { LogIndex, Slot, SpaceId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import type { Place } from './slabs.ts';
 
@@ -15,11 +15,10 @@ export type Row = Brand<number, 'Row'>;
 export const noRow: Row = -1 as Row;
 
 /**
- * The fields of a tuple except its bytes. `counter` is the part of the id that the partition
- * assigns.
+ * The fields of a tuple except its bytes.
  */
 export interface TupleColumns {
-  readonly counter: number;
+  readonly id: TupleId;
   readonly revision: LogIndex;
   readonly writtenAtMs: TimestampMs;
   readonly space: SpaceId;
@@ -39,7 +38,7 @@ export interface TupleColumns {
 
 /** All fields of a row except its links. The object is reused for every row of a scan. */
 export class RowContent implements TupleColumns {
-  counter = 0;
+  id: TupleId = 0 as TupleId;
   revision: LogIndex = 0 as LogIndex;
   writtenAtMs: TimestampMs = 0 as TimestampMs;
   space: SpaceId = 0 as SpaceId;
@@ -61,14 +60,14 @@ const pageShift = 10;
 export const pageRows: number = 1 << pageShift;
 const pageMask = pageRows - 1;
 const two32 = 2 ** 32;
-/** Counters and timestamps use 48 bits. */
+/** Timestamps use 48 bits. */
 const wideMax = 2 ** 48;
 /** Revisions use 4 more, because they name their partition (protocol Y5). */
 const revisionMax = 2 ** 52;
 
 // The 32-bit columns of a row are next to each other, and so are its 16-bit columns. Most readers
 // need several of them, and separate columns would each cost a cache line.
-const counterLow = 0;
+const idLow = 0;
 const revisionLow = 1;
 const writtenLow = 2;
 const spaceColumn = 3;
@@ -79,15 +78,15 @@ const placeColumn = 5;
 const sizeColumn = 6;
 const stubShift = 22;
 const sizeMask = 2 ** stubShift - 1;
-const wordColumns = 7;
-const counterHigh = 0;
-const revisionHigh = 1;
-const writtenHigh = 2;
+const idHigh = 7;
+const wordColumns = 8;
+const revisionHigh = 0;
+const writtenHigh = 1;
 /** Bits 48 to 51 of the revision × 2^12 + slot. */
-const slotColumn = 3;
+const slotColumn = 2;
 const slotBits = 12;
 const slotMask = 2 ** slotBits - 1;
-const halfColumns = 4;
+const halfColumns = 3;
 
 /** The states by their stored number, for columns, snapshots and events. */
 export const tupleStates: readonly (TupleState | undefined)[] = [
@@ -110,7 +109,8 @@ export const stateNumbers: Readonly<Record<TupleState, number>> = {
 };
 /** The states of a tuple that no client has taken. */
 export const untakenStates: readonly TupleState[] = ['ready', 'claimed', 'delayed', 'dead'];
-const windowShift = 10;
+/** One in 2^10 tuples is a boundary. */
+const boundaryShift = 22;
 const free = 0;
 const { ready, claimed, delayed, handed, prepared } = stateNumbers;
 const stateMask = 7;
@@ -187,18 +187,15 @@ export class TupleRows {
     return this.#pages.length << pageShift;
   }
 
-  /** The counter in the tuple's id. */
-  counter(row: Row): number {
-    const { words, halves } = this.#page(row);
-    return wide(words[wordOf(row) + counterLow], halves[halfOf(row) + counterHigh]);
+  id(row: Row): TupleId {
+    const { words } = this.#page(row);
+    const word = wordOf(row);
+    return wide(words[word + idLow], words[word + idHigh]) as TupleId;
   }
 
-  /**
-   * If this number is equal for two neighbours in the list by age, their ids are at most 1,023
-   * apart (age-list.ts).
-   */
-  window(row: Row): number {
-    return this.#word(row, counterLow) >>> windowShift;
+  /** Whether a run must begin at this tuple (age-list.ts). Ids have gaps, so their hash decides (Knuth 6.4). */
+  isBoundary(row: Row): boolean {
+    return Math.imul(this.#word(row, idLow) >>> 8, 0x9e37_79b1) >>> boundaryShift === 0;
   }
 
   revision(row: Row): LogIndex {
@@ -331,14 +328,14 @@ export class TupleRows {
 
   /** Creates a row for a tuple with `size` bytes at `place`. */
   add(content: TupleColumns, place: Place, size: number): Row {
-    const { counter, revision, writtenAtMs, leaseEndMs } = content;
-    assert(counter < wideMax, 'a counter must fit into its column');
+    const { id, revision, writtenAtMs, leaseEndMs } = content;
     assert(writtenAtMs < wideMax, 'a timestamp must fit into its column');
     const row = this.#takeFree();
     const page = this.#changing(row);
     const { words, halves } = page;
     const word = wordOf(row);
-    words[word + counterLow] = counter;
+    words[word + idLow] = id;
+    words[word + idHigh] = id / two32;
     words[word + writtenLow] = writtenAtMs;
     words[word + spaceColumn] = content.space;
     words[word + stateColumn] =
@@ -348,13 +345,12 @@ export class TupleRows {
     words[word + placeColumn] = place;
     words[word + sizeColumn] = size;
     const half = halfOf(row);
-    halves[half + counterHigh] = counter / two32;
     halves[half + writtenHigh] = writtenAtMs / two32;
     halves[half + slotColumn] = content.slot;
     writeRevision(page, row, revision);
     if (leaseEndMs < Number.POSITIVE_INFINITY) this.setLeaseEnd(row, leaseEndMs);
     if (content.dueMs < Number.POSITIVE_INFINITY) this.setDue(row, content.dueMs);
-    if (content.originalId) this.#setOriginalId(row, content.originalId);
+    if (content.originalId) this.setOriginalId(row, content.originalId);
     if (content.keyHash) this.setKeyHash(row, content.keyHash);
     return row;
   }
@@ -453,7 +449,7 @@ export class TupleRows {
     }
   }
 
-  #setOriginalId(row: Row, id: number): void {
+  setOriginalId(row: Row, id: number): void {
     const page = this.#changing(row);
     page.originals ??= new Float64Array(pageRows);
     page.originals[row & pageMask] = id;
@@ -603,7 +599,7 @@ export function readCell(page: PageColumns, cell: number, content: RowContent): 
   const stateCell = words[word + stateColumn] as number;
   const state = tupleStates[stateCell & stateMask];
   if (state === undefined) return false;
-  content.counter = wide(words[word + counterLow], halves[half + counterHigh]);
+  content.id = wide(words[word + idLow], words[word + idHigh]) as TupleId;
   content.revision = readRevision(page, word, half);
   content.writtenAtMs = wide(words[word + writtenLow], halves[half + writtenHigh]) as TimestampMs;
   content.space = words[word + spaceColumn] as SpaceId;

@@ -4,7 +4,7 @@
  */
 import { equalBytes, FieldOffsets, hash32, NumberMap, type Run, StoredTag } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
-import type { SpaceId, TimestampMs } from '../../../base/ids.ts';
+import type { SpaceId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import type { TagLoad } from '../../../schema/gen/coordination.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import { noRow, type Row } from './rows.ts';
@@ -31,7 +31,7 @@ class Tag {
   retrying = 0;
   done = 0;
   kept = 0;
-  /** No ready tuple has a lower counter. */
+  /** No ready tuple has a lower id. */
   oldest = 0;
   /** False if older tuples with this tag may be among those that are not counted. */
   readonly isComplete: boolean;
@@ -79,8 +79,8 @@ export class TagCounts {
     else tag.counts[from] -= 1;
     if (to === undefined) tag.tuples -= 1;
     else tag.counts[to] += 1;
-    if (to === 'ready' && (tag.counts.ready === 1 || rows.counter(row) < tag.oldest))
-      tag.oldest = rows.counter(row);
+    if (to === 'ready' && (tag.counts.ready === 1 || rows.id(row) < tag.oldest))
+      tag.oldest = rows.id(row);
     if (from === 'claimed' && to === 'ready' && rows.failures(row) === 0) tag.kept += 1;
     if (to === undefined && (from === 'claimed' || from === 'handed')) tag.done += 1;
     if (stored === number && to !== 'delayed') return;
@@ -152,8 +152,7 @@ export class TagCounts {
       counts[state] -= 1;
       counts.tuples -= 1;
       if (state === 'delayed' && rows.failures(row) > 0) counts.retrying -= 1;
-      if (state === 'ready')
-        assert(rows.counter(row) >= (tags[at]?.oldest ?? 0), 'wrong oldest tuple');
+      if (state === 'ready') assert(rows.id(row) >= (tags[at]?.oldest ?? 0), 'wrong oldest tuple');
     }
     assert(
       left.flatMap(Object.values).every((count) => count === 0),
@@ -165,10 +164,10 @@ export class TagCounts {
   #oldest(space: SpaceId, tag: Tag, number: number): Row {
     const store = this.#store;
     const { rows } = store;
-    let row = store.rowOfCounter(tag.oldest);
+    let row = store.rowOf(tag.oldest as TupleId);
     if (row === noRow) row = store.after(space, tag.oldest);
     for (let left = scannedRowsMax; row !== noRow && left > 0; left -= 1) {
-      tag.oldest = rows.counter(row);
+      tag.oldest = rows.id(row);
       if (rows.tag(row) === number && rows.isReady(row)) return row;
       row = store.nextReady(row);
     }

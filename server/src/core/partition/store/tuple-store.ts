@@ -16,13 +16,7 @@ import {
 } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
 import { addressBytes, type FileAddress, placeAt } from '../../../base/file-address.ts';
-import {
-  counterOf,
-  type LogIndex,
-  type SpaceId,
-  type TimestampMs,
-  type TupleId,
-} from '../../../base/ids.ts';
+import type { LogIndex, SpaceId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import { limits } from '../../../base/limits.ts';
 import type { Order, Position } from '../../../schema/gen/coordination.ts';
 import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
@@ -66,13 +60,6 @@ export interface RowObserver {
    * The tuple, or its contents before a replacement, will be removed. The bytes can still be read.
    */
   removed?(row: Row): void;
-}
-
-/** Converts between the counters in rows and the ids of tuples, which depend on the partition's splits. */
-export interface TupleIds {
-  idOf(counter: number): TupleId;
-  /** The highest counter whose id is at most `id`. */
-  counterUpTo(id: number): number;
 }
 
 /** Keeps an index that every replica has. Must not change the space. */
@@ -154,40 +141,31 @@ export class TupleStore {
   #lastCopy: { readonly row: Row; readonly bytes: Uint8Array } | undefined;
   readonly #heldCopies = new Map<Row, Uint8Array>();
   #heldCopiesBytes = 0;
-  readonly #ids: TupleIds;
   readonly #index = new RowIndex(this.rows);
   // Invariant: contains a space if and only if it has tuples.
   readonly #spaces = new NumberMap<SpaceTuples>();
   readonly #counts = noTuples();
-  /** Loading: the highest counter so far, and whether the tuples have arrived in order. */
-  #loadedCounter = 0;
+  /** Loading: the highest id so far, and whether the tuples have arrived in order. */
+  #loadedId = 0;
   #loadedInOrder = true;
   /** Compaction: the next row to scan, and the chunks to empty. -1 if it is not running. */
   #compactAt = -1;
   #victims = new Set<number>();
 
   constructor(
-    ids: TupleIds,
     files: PartitionFiles = new PartitionFiles(),
     largeBytesMin: number = limits.largeBytesMin,
   ) {
-    this.#ids = ids;
     this.#files = files;
     this.#largeBytesMin = largeBytesMin;
   }
 
   rowOf(id: TupleId): Row {
-    const counter = counterOf(id);
-    return counter > 0 && this.#ids.idOf(counter) === id ? this.#index.find(counter) : noRow;
-  }
-
-  /** The row of the tuple whose id has this counter, or `noRow`. */
-  rowOfCounter(counter: number): Row {
-    return this.#index.find(counter);
+    return this.#index.find(id);
   }
 
   idOf(row: Row): TupleId {
-    return this.#ids.idOf(this.rows.counter(row));
+    return this.rows.id(row);
   }
 
   /**
@@ -330,9 +308,9 @@ export class TupleStore {
   /** Returns a tuple for short-lived use: by default, its bytes share memory with other tuples. */
   stored(row: Row, bytes: Uint8Array = this.#shortCopy(row)): StoredTuple {
     this.rows.read(row, content);
-    const { counter, revision, deliveries, writtenAtMs, leaseEndMs, state, failures } = content;
+    const { id, revision, deliveries, writtenAtMs, leaseEndMs, state, failures } = content;
     return {
-      id: this.#ids.idOf(counter),
+      id,
       revision,
       bytes,
       deliveries,
@@ -370,7 +348,7 @@ export class TupleStore {
 
   /** The oldest row of a space with a higher id than this one, which can be gone or elsewhere. Or `noRow`. */
   after(space: SpaceId, tuple: number): Row {
-    return this.list(space)?.after(this.#ids.counterUpTo(tuple)) ?? noRow;
+    return this.list(space)?.after(tuple) ?? noRow;
   }
 
   /** Spaces with tuples in this partition. */
@@ -421,11 +399,20 @@ export class TupleStore {
 
   /** Adds the newest tuple of a space. The arguments are copied. */
   add(columns: TupleColumns, bytes: Uint8Array): Row {
+    return this.#add(columns, bytes, 'new');
+  }
+
+  /** Like `add`, for a tuple of any age. Only for merges, because a leader expects new tuples at the end. */
+  insert(columns: TupleColumns, bytes: Uint8Array): Row {
+    return this.#add(columns, bytes, 'moved');
+  }
+
+  #add(columns: TupleColumns, bytes: Uint8Array, source: 'new' | 'moved'): Row {
     this.meter.addUpdate();
     const row = this.rows.add(columns, this.slabs.add(bytes), bytes.length);
     this.#countLarge(bytes.length);
     this.#index.add(row);
-    this.#enlist(row, false);
+    this.#enlist(row, source);
     return row;
   }
 
@@ -445,10 +432,10 @@ export class TupleStore {
     from: number,
     to: number,
   ): boolean {
-    const { counter } = columns;
-    if (counter > this.#loadedCounter) this.#loadedCounter = counter;
+    const { id } = columns;
+    if (id > this.#loadedId) this.#loadedId = id;
     else {
-      if (this.#index.find(counter) !== noRow) return false;
+      if (this.#index.find(id) !== noRow) return false;
       this.#loadedInOrder = false;
     }
     const { address, size = 0 } = columns;
@@ -467,13 +454,13 @@ export class TupleStore {
   /** Loading: sorts the tuples by age. Each step takes about a millisecond. */
   *finishLoad(): Generator<void> {
     const { rows } = this;
-    const order = this.#loadedInOrder ? undefined : yield* rowsByAge(rows, this.#loadedCounter);
+    const order = this.#loadedInOrder ? undefined : yield* rowsByAge(rows, this.#loadedId);
     const count = order?.length ?? rows.rowCount;
     for (let i = 0; i < count; i += 1) {
       if (i % loadedSliceRows === 0) yield;
       // If the tuples have arrived in order, their rows are already sorted.
       const row = (order?.[i] ?? i) as Row;
-      if (!rows.isFree(row)) this.#enlist(row, true);
+      if (!rows.isFree(row)) this.#enlist(row, 'loaded');
     }
   }
 
@@ -718,7 +705,7 @@ export class TupleStore {
     else this.#fileCounts.set(file, count);
   }
 
-  #enlist(row: Row, isLoaded: boolean): void {
+  #enlist(row: Row, source: 'new' | 'moved' | 'loaded'): void {
     const { rows } = this;
     const space = rows.space(row);
     let tuples = this.#spaces.get(space);
@@ -726,12 +713,13 @@ export class TupleStore {
       tuples = { list: new AgeList(rows), counts: noTuples(), bytes: 0, handedBytes: 0 };
       this.#spaces.set(space, tuples);
     }
-    tuples.list.append(row);
+    if (source === 'moved') tuples.list.insert(row);
+    else tuples.list.append(row);
     tuples.bytes += rows.size(row);
     this.#count(tuples, rows.state(row), row, 1);
     this.tags.add(row);
     this.#watchDeadline(row);
-    this.contents?.added(row, isLoaded);
+    this.contents?.added(row, source === 'loaded');
     for (const observer of this.observers) observer.changed(row);
   }
 

@@ -1,12 +1,13 @@
 import { decodeValue, encodeTuple, type Template } from '@tuplet/proto';
 import test from 'ava';
-import type {
-  LogIndex,
-  PartitionId,
-  SessionId,
-  Slot,
-  SpaceId,
-  TupleId,
+import {
+  idIn,
+  type LogIndex,
+  type PartitionId,
+  type SessionId,
+  type Slot,
+  type SpaceId,
+  type TupleId,
 } from '../../../base/ids.ts';
 import type { Command } from '../../../schema/gen/log.ts';
 import { levels } from '../../../schema/levels.ts';
@@ -245,25 +246,19 @@ test('§2: every entry of a session raises its low watermark, and unacknowledged
   t.is(d.state.sessions.admit(op(away, 3)), 'closed');
 });
 
-test('S1: a partition is recorded as touched only while the session is open at its home [4.6]', (t) => {
+test('S1: a home forgets a session only after its end, and never reuses its id [4.6]', (t) => {
   const d = new Driver();
-  const opened = d.do({ kind: 'open-session', leaseMs: 5_000, name: 'worker', partitions: 0 });
-  const session = (2 ** 44 + 1) as SessionId;
+  const opened = d.do({ kind: 'open-session', leaseMs: 5_000, name: 'worker' });
+  const session = idIn(1 as PartitionId, 1) as SessionId;
   t.deepEqual(opened, { kind: 'session-opened', session, leaseMs: 5_000 });
-  const touch = (partition: number) =>
-    d.do({ kind: 'touch', session, partition: partition as PartitionId });
-  t.deepEqual(touch(4), { kind: 'session', open: true });
-  t.deepEqual(touch(4), { kind: 'session', open: true });
   d.do({ kind: 'forget-session', session });
   t.is(d.state.sessions.home(session)?.state, 'open');
   d.end(session);
-  t.deepEqual(touch(5), { kind: 'session', open: false });
-  t.deepEqual([...(d.state.sessions.home(session)?.touched ?? [])], [4]);
+  t.is(d.state.sessions.home(session)?.state, 'ended');
   d.do({ kind: 'forget-session', session });
   t.is(d.state.sessions.home(session), undefined);
-  t.deepEqual(touch(6), { kind: 'session', open: false });
-  const next = d.do({ kind: 'open-session', leaseMs: 5_000, name: '', partitions: 0 });
-  t.deepEqual(next, { kind: 'session-opened', session: session + 1, leaseMs: 5_000 } as never);
+  const next = d.do({ kind: 'open-session', leaseMs: 5_000, name: '' });
+  t.like(next, { kind: 'session-opened', session: idIn(1 as PartitionId, 2) as SessionId });
 });
 
 test('S1, S3: an ended session cannot become known again while its mark exists [4.7]', (t) => {
@@ -277,28 +272,16 @@ test('S1, S3: an ended session cannot become known again while its mark exists [
   t.is(d.state.sessions.state(away), 'unknown');
 });
 
-test('S3: a session leaves a mark at its home only if it touched that partition [4.7]', (t) => {
+test('S3: a session leaves a mark at its home, which stays when the home forgets it [4.7]', (t) => {
   const d = new Driver();
-  const open = (): SessionId => {
-    const opened = d.do({ kind: 'open-session', leaseMs: 5_000, name: '', partitions: 0 });
-    return opened.kind === 'session-opened' ? opened.session : away;
-  };
-  const [near, far, lone] = [open(), open(), open()];
-  d.do({ kind: 'touch', session: near, partition: 1 as PartitionId });
-  d.do({ kind: 'touch', session: far, partition: 2 as PartitionId });
-  for (const session of [near, far, lone]) {
-    d.end(session);
-    t.is(d.state.sessions.home(session)?.state, 'ended');
-  }
-  t.is(d.state.sessions.state(near), 'ended', 'an OPEN may still arrive here');
-  t.deepEqual(
-    [far, lone].map((session) => d.state.sessions.state(session)),
-    ['unknown', 'unknown'],
-  );
-  t.deepEqual(d.state.sessions.counts, { known: 0, home: 3, ended: 1 });
-  d.do({ kind: 'forget-session', session: near });
-  t.is(taken(d.hand(op(near, 1), d.write('a'))), 'ended');
-  t.is(taken(d.hand(op(lone, 1), d.write('b'))), 'unknown-session');
+  const opened = d.do({ kind: 'open-session', leaseMs: 5_000, name: '' });
+  const session = opened.kind === 'session-opened' ? opened.session : away;
+  d.end(session);
+  t.is(d.state.sessions.state(session), 'ended', 'an OPEN may still arrive here');
+  t.deepEqual(d.state.sessions.counts, { known: 0, home: 1, ended: 1 });
+  d.do({ kind: 'forget-session', session });
+  t.is(taken(d.hand(op(session, 1), d.write('a'))), 'ended');
+  t.is(taken(d.hand(op(away, 1), d.write('b'))), 'unknown-session');
 });
 
 test('E4: the end of a session gives back its tuples in their old places, and forgets it [3.25, 4.20]', (t) => {

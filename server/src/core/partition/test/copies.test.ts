@@ -2,6 +2,7 @@ import { encodeTuple } from '@tuplet/proto';
 import test from 'ava';
 import type { TimestampMs } from '../../../base/ids.ts';
 import type { Original } from '../../../schema/gen/log.ts';
+import { writing } from './testing-changes.ts';
 import { Driver, home, tuple } from './testing-driver.ts';
 
 const fresh: Original = {
@@ -21,12 +22,9 @@ const fresh: Original = {
 
 /** Writes a copy, and returns the events as `kind state deliveries`. */
 function copy(d: Driver, original: Partial<Original>): string[] {
-  const tuples = [
-    { ...tuple(''), bytes: encodeTuple(['job']), original: { ...fresh, ...original } },
-  ];
+  const copied = { ...tuple(''), bytes: encodeTuple(['job']), original: { ...fresh, ...original } };
   const before = d.allEvents().length;
-  const command = { kind: 'write', operation: undefined, space: home, tuples } as const;
-  d.do({ ...command, handOvers: [] });
+  d.commit([writing(copied)]);
   const events = d.allEvents().slice(before);
   return events.map(({ kind, tuple }) => `${kind} ${tuple.state} ${tuple.deliveries}`);
 }

@@ -118,7 +118,6 @@ function compareSessions(state: PartitionState, model: StateModel): void {
       name: home.name,
       owner: home.owner,
       state: home.state,
-      touched: home.touched,
     };
     deepStrictEqual(seen, model.home.get(session));
     for (const sequence of testSequences) {

@@ -13,15 +13,16 @@ import {
   type Value,
 } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
-import type {
-  LogIndex,
-  PartitionId,
-  Sequence,
-  SessionId,
-  Slot,
-  SpaceId,
-  TimestampMs,
-  TupleId,
+import {
+  idIn,
+  type LogIndex,
+  type PartitionId,
+  type Sequence,
+  type SessionId,
+  type Slot,
+  type SpaceId,
+  type TimestampMs,
+  type TupleId,
 } from '../../../base/ids.ts';
 import type { StateLimits } from '../../../base/limits.ts';
 import type {
@@ -46,9 +47,9 @@ import { committing, partOf, putting, type TestChange } from './testing-changes.
 import { readEvents } from './testing-events.ts';
 
 /** A session whose home is another partition. */
-export const away: SessionId = (9 * 2 ** 44 + 1) as SessionId;
+export const away: SessionId = idIn(9 as PartitionId, 1) as SessionId;
 /** Another session whose home is another partition. */
-export const other: SessionId = (9 * 2 ** 44 + 2) as SessionId;
+export const other: SessionId = idIn(9 as PartitionId, 2) as SessionId;
 /** The default space for writes. */
 export const home: SpaceId = 1 as SpaceId;
 
@@ -185,7 +186,7 @@ export class Driver {
   claim(operation: SessionOperation, id: TupleId, more: Partial<ClaimOptions> = {}): ClaimKey {
     const claim = { timeoutMs: undefined, failuresMax: 0, detached: false, ...more };
     this.do({ kind: 'hand', operation, tuples: [id], claim });
-    return { tuple: id, revision: this.state.appliedIndex };
+    return { tuple: id, revision: this.state.revision };
   }
 
   /** The fields of the ready tuples, the oldest first. */

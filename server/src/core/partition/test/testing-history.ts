@@ -5,15 +5,16 @@
 
 import { encodeTuple, encodeValue, fieldPaths } from '@tuplet/proto';
 import fc from 'fast-check';
-import type {
-  LogIndex,
-  PartitionId,
-  Sequence,
-  SessionId,
-  Slot,
-  SpaceId,
-  TimestampMs,
-  TupleId,
+import {
+  idIn,
+  type LogIndex,
+  type PartitionId,
+  type Sequence,
+  type SessionId,
+  type Slot,
+  type SpaceId,
+  type TimestampMs,
+  type TupleId,
 } from '../../../base/ids.ts';
 import type {
   AbortCommand,
@@ -52,8 +53,8 @@ export const testPartition: PartitionId = 3 as PartitionId;
  * Sessions whose home is another partition, followed by the first ids that this partition assigns.
  */
 export const testSessions: readonly SessionId[] = [
-  ...[1, 2, 3].map((n) => (7 * 2 ** 44 + n) as SessionId),
-  ...[1, 2].map((n) => (3 * 2 ** 44 + n) as SessionId),
+  ...[1, 2, 3].map((n) => idIn(7 as PartitionId, n) as SessionId),
+  ...[1, 2].map((n) => idIn(3 as PartitionId, n) as SessionId),
 ];
 /** The spaces in the tests. Their slots share no bucket. */
 export const testSpaces: readonly SpaceId[] = [1, 2, 3].map((n) => n as SpaceId);
@@ -116,12 +117,6 @@ const makers: readonly Make[] = [
   (_m, c): Command => ({
     ...{ kind: 'open-session', leaseMs: 1_000 + (c.a % 9), name: `n${c.b % 3}` },
     ...(c.a % 2 === 0 ? { owner: `u${c.b % 2}` } : {}),
-    partitions: c.d % 4,
-  }),
-  (_m, c): Command => ({
-    kind: 'touch',
-    session: pick(testSessions, c.a),
-    partition: ((c.b % 3) + 1) as PartitionId,
   }),
   (_m, c): Command => ({ kind: 'forget-session', session: pick(testSessions, c.a) }),
   (_m, c): Command =>
@@ -176,7 +171,7 @@ function requested(choice: Choice): RequestOperation {
 }
 
 function anyTuple(model: StateModel, by: number): TupleId {
-  const gone = (testPartition * 2 ** 44 + 1 + (by % 90)) as TupleId;
+  const gone = idIn(testPartition, 1 + (by % 90)) as TupleId;
   const ids = [...model.tuples.keys()];
   return by % 7 === 0 || ids.length === 0 ? gone : pick(ids, by);
 }

@@ -5,15 +5,16 @@
 
 import { decodeTuple, encodeValue } from '@tuplet/proto';
 import { unreachable } from '../../../base/assert.ts';
-import type {
-  LogIndex,
-  PartitionId,
-  Sequence,
-  SessionId,
-  Slot,
-  SpaceId,
-  TimestampMs,
-  TupleId,
+import {
+  idIn,
+  type LogIndex,
+  type PartitionId,
+  type Sequence,
+  type SessionId,
+  type Slot,
+  type SpaceId,
+  type TimestampMs,
+  type TupleId,
 } from '../../../base/ids.ts';
 import type {
   AbortCommand,
@@ -46,7 +47,6 @@ import type {
   SettleCommand,
   SettledClaim,
   Step,
-  TouchCommand,
   UnchangedCommand,
   WriteCommand,
 } from '../../../schema/gen/log.ts';
@@ -114,7 +114,6 @@ export interface ModelLimits {
 }
 
 const replaced = 'a newer tuple has replaced it';
-const perPartition = 2 ** 44;
 /** How much later a lease or a claim ends under an intent, in ms. */
 const graceMs = 50;
 
@@ -132,7 +131,6 @@ export class StateModel {
       name: string;
       owner: string | undefined;
       state: 'open' | 'ended';
-      touched: Set<PartitionId>;
     }
   > = new Map();
   readonly dropped: Set<SpaceId> = new Set();
@@ -286,8 +284,6 @@ export class StateModel {
         return this.#expire(command);
       case 'open-session':
         return this.#openSession(command);
-      case 'touch':
-        return this.#touch(command);
       case 'know':
         return this.#know(command);
       case 'end':
@@ -327,6 +323,8 @@ export class StateModel {
       case 'match':
       case 'skip':
       case 'split':
+      case 'close':
+      case 'merge':
         throw new Error(`the model lacks ${command.kind}`);
       default:
         return unreachable(command);
@@ -363,7 +361,7 @@ export class StateModel {
 
   #add(space: SpaceId, tuple: NewTuple): ModelTuple {
     this.tupleCounter += 1;
-    const id = (this.partition * perPartition + this.tupleCounter) as TupleId;
+    const id = idIn(this.partition, this.tupleCounter) as TupleId;
     const { slot, bytes } = tuple;
     const times = { writtenAtMs: this.timestampMs, leaseEndMs: undefined, dueMs: Infinity };
     const added: ModelTuple = {
@@ -777,18 +775,10 @@ export class StateModel {
 
   #openSession(command: OpenSessionCommand): Outcome {
     this.sessionCounter += 1;
-    const session = (this.partition * perPartition + this.sessionCounter) as SessionId;
-    const { leaseMs, name, owner, partitions } = command;
-    const touched = new Set(([1, 2, 3] as PartitionId[]).slice(0, partitions));
-    this.home.set(session, { leaseMs, name, owner, state: 'open', touched });
+    const session = idIn(this.partition, this.sessionCounter) as SessionId;
+    const { leaseMs, name, owner } = command;
+    this.home.set(session, { leaseMs, name, owner, state: 'open' });
     return { kind: 'session-opened', session, leaseMs };
-  }
-
-  #touch(command: TouchCommand): Outcome {
-    const home = this.home.get(command.session);
-    const open = home?.state === 'open';
-    if (open) home.touched.add(command.partition);
-    return { kind: 'session', open };
   }
 
   #know(command: Pick<KnowCommand, 'session'>): Outcome {
@@ -816,9 +806,7 @@ export class StateModel {
     }
     const home = this.home.get(command.session);
     if (home !== undefined) home.state = 'ended';
-    const isMarked = home === undefined || home.touched.has(this.partition);
-    if (isMarked && !this.ended.has(command.session))
-      this.ended.set(command.session, this.timestampMs);
+    if (!this.ended.has(command.session)) this.ended.set(command.session, this.timestampMs);
     return { kind: 'done' };
   }
 

@@ -82,12 +82,13 @@ function resultOf(
 /** T3, T5: tells the partitions that may have an intent. Returns where these messages are in the outbox. */
 export function decide(
   state: GridParts,
-  { attempt, space, partitions }: AbortCommand,
+  { attempt, space, partitions, layout }: AbortCommand,
   commits: boolean,
 ): OutboxMessagePlace[] {
   return partitions.flatMap((partition) => {
+    const resolution = { attempt, commits };
     if (partition !== state.partition)
-      return state.outbox.add(partition, { space, tuples: [], resolution: { attempt, commits } });
+      return state.outbox.add(partition, { space, tuples: [], resolution, layout });
     resolve(state, attempt, commits);
     return [];
   });
@@ -109,10 +110,15 @@ function prepareEffect(state: GridParts, space: SpaceId, effect: Effect): Effect
   const { kind, contents, delayMsMax, isTaken, completes } = effect;
   const step = effect.step && copyOfStep(effect.step);
   const isNew = kind === 'insert' && contents !== undefined;
+  const original = contents?.original;
   return {
     kind,
     tuple: isNew ? prepareTuple(state, space, contents) : effect.tuple,
-    contents: contents && { ...contents, bytes: isNew ? noBytes : contents.bytes.slice() },
+    contents: contents && {
+      ...contents,
+      bytes: isNew ? noBytes : contents.bytes.slice(),
+      original: original && { ...original, steps: original.steps.map(copyOfStep) },
+    },
     delayMsMax,
     isTaken,
     completes,
@@ -142,7 +148,7 @@ function planPart(
   return state.intents.blockerOf(footprint) === undefined ? footprint : undefined;
 }
 
-/** The footprint of plain writes. A copy can replace the tuple with its key. */
+/** The footprint of plain writes. */
 export function footprintOfWrites(
   state: GridParts,
   space: SpaceId,
@@ -180,10 +186,11 @@ function areUnchanged(
   { since, tuples: ids, absent }: Checks,
 ): boolean {
   const { tuples, timestampMs } = state;
+  const revision = state.revisionAt(since);
   const { rows } = tuples;
   const isSame = (row: Row): boolean =>
     row !== noRow &&
-    rows.revision(row) <= since &&
+    rows.revision(row) <= revision &&
     rows.isPresent(row) &&
     !rows.isExpired(row, timestampMs);
   const isAbsent = (tagAndKey: Uint8Array): boolean => {
@@ -212,9 +219,7 @@ export function postponeDeadlines(state: GridParts, lastMs: TimestampMs): void {
       return true;
     });
   // Replicas differ in the order of their heaps.
-  const sorted = due
-    .filter((row) => row !== noRow)
-    .sort((a, b) => rows.counter(a) - rows.counter(b));
+  const sorted = due.filter((row) => row !== noRow).sort((a, b) => rows.id(a) - rows.id(b));
   for (const row of sorted) {
     const isClaimOver = rows.isClaimed(row) && rows.dueMs(row) <= timestampMs;
     if (!(isClaimOver || rows.isExpired(row, timestampMs)) || !intents.protectorOf(row)) continue;

@@ -24,6 +24,7 @@ import {
   encodeKey,
   keyExists,
   keyOfTuple,
+  repeatsKey,
   type UniqueKey,
 } from '../grid/key-checks.ts';
 import { claimExists, interruption } from '../jobs/job-life.ts';
@@ -133,6 +134,10 @@ export class Plan {
       return this.#put(key, { kind: 'put', tuple, restarts: true }, position);
     const draft = this.#draftWithKey(key, position);
     if (!('row' in draft)) return draft;
+    if (tuple.original !== undefined)
+      return draft.kind === 'none'
+        ? (this.#claimedByOther(draft) ?? this.#set(draft, 'rewrite', tuple))
+        : veto(repeatsKey(key, tuple.bytes));
     const { jobs, tuples } = this.#state;
     // After a debounced put, the record is no longer the job that was claimed.
     const isOwnJob =

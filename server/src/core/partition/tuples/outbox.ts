@@ -1,22 +1,26 @@
 import { NumberMap } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import type { PartitionId } from '../../../base/ids.ts';
-import { groupMax } from '../../../base/limits.ts';
 import type { OutboxMessage } from '../../../schema/gen/log.ts';
 import type { OutboxMessagePlace } from '../../../schema/gen/results.ts';
+import type { SnapshotHeader } from '../../../schema/gen/snapshot.ts';
+
+type OutboxNumbers = Pick<SnapshotHeader, 'sent' | 'received' | 'outboxBase'>;
 
 /** Approximate memory of a tuple in an outbox message without its bytes, and of any other part. */
 const tupleBytes = 200;
 
 /**
  * The messages for other partitions that are not delivered yet
- * (protocol D1). The outbox messages to each receiver are numbered from 1 without gaps, and written
+ * (protocol D1). The outbox messages to each receiver are numbered, and written
  * in this order. So the receiver must only store the last number.
  */
 export class Outbox {
   readonly #outboxMessages = new NumberMap<OutboxMessage[]>();
   readonly #sent = new NumberMap<number>();
   readonly #received = new NumberMap<number>();
+  /** The number before the first message to a partition. */
+  #base = 0;
   #bytes = 0;
 
   /** Number of outbox messages that are not delivered yet. */
@@ -27,6 +31,11 @@ export class Outbox {
   /** Approximate memory of the outbox messages, in bytes. */
   get bytes(): number {
     return this.#bytes;
+  }
+
+  /** The highest number that it has assigned. */
+  get lastNumber(): number {
+    return Math.max(this.#base, ...this.#sent.values());
   }
 
   /** Partitions with outbox messages that are not delivered yet. */
@@ -41,7 +50,7 @@ export class Outbox {
 
   /** Adds an outbox message and returns its number. The tuples are copied. */
   add(partition: PartitionId, contents: Omit<OutboxMessage, 'number'>): OutboxMessagePlace {
-    const number = (this.#sent.get(partition) ?? 0) + 1;
+    const number = (this.#sent.get(partition) ?? this.#base) + 1;
     this.#sent.set(partition, number);
     const tuples = contents.tuples.map((tuple) => ({ ...tuple, bytes: tuple.bytes.slice() }));
     this.load(partition, { ...contents, number, tuples });
@@ -81,19 +90,22 @@ export class Outbox {
   }
 
   /** The last number sent to and received from each partition, for snapshots. */
-  numbers(): { readonly sent: OutboxMessagePlace[]; readonly received: OutboxMessagePlace[] } {
-    return { sent: placesOf(this.#sent), received: placesOf(this.#received) };
+  numbers(): OutboxNumbers {
+    const outboxBase = this.#base || undefined;
+    return { sent: placesOf(this.#sent), received: placesOf(this.#received), outboxBase };
   }
 
-  loadNumbers(sent: readonly OutboxMessagePlace[], received: readonly OutboxMessagePlace[]): void {
+  loadNumbers({ sent, received, outboxBase = 0 }: OutboxNumbers): void {
+    this.#base = outboxBase;
     for (const { partition, number } of sent) this.#sent.set(partition, number);
     for (const { partition, number } of received) this.#received.set(partition, number);
   }
 
-  /** After a restore: makes new numbers higher than any number that a receiver can know. */
+  /** After a restore or a split: makes new numbers higher than any number that a receiver can know. */
   skipNumbers(skipped: number): void {
-    for (let partition = 1; partition <= groupMax; partition += 1)
-      this.#sent.set(partition, (this.#sent.get(partition) ?? 0) + skipped);
+    this.#base += skipped;
+    for (const { partition, number } of placesOf(this.#sent))
+      this.#sent.set(partition, number + skipped);
   }
 
   /** Checks numbers. Expensive, for tests. */
@@ -122,8 +134,9 @@ function placesOf(numbers: NumberMap<number>): OutboxMessagePlace[] {
 }
 
 /** Approximate size of an outbox message, in bytes. */
-export function bytesOf({ tuples, resolution, wait }: OutboxMessage): number {
-  let bytes = (resolution ?? wait) === undefined ? 0 : tupleBytes;
+export function bytesOf({ tuples, resolution, wait, closed }: OutboxMessage): number {
+  let bytes = (resolution ?? wait ?? closed) === undefined ? 0 : tupleBytes;
+  bytes += closed?.contents.length ?? 0;
   if (wait?.kind === 'request') bytes += wait.template.length;
   for (const match of wait?.kind === 'matches' ? wait.tuples : []) bytes += match.length;
   for (const tuple of tuples) bytes += tupleBytes + tuple.bytes.length + (tuple.trace?.length ?? 0);

@@ -23,13 +23,21 @@ export interface TupleParts extends EventParts {
   readonly eventLog: EventLog;
   /** The counter in the id of the newest tuple. */
   tupleCounter: number;
+  readonly family: { readonly splits: readonly unknown[] };
 }
+
+/** From this time on (2020), the clock raises counters. Replicas must agree on these three numbers. */
+const clockStartMs = 1_577_836_800_000;
+/** A partition that writes faster runs ahead of the clock for a while. */
+const countersPerMs = 8;
+/** Reached in 2054, or with a wrong clock. Half of the counters remain, and then grow by one for each write. */
+const clockCounterMax = 2 ** 43;
 
 const never = Number.POSITIVE_INFINITY;
 
 /** The fields of a new tuple. The object is reused for every write, because `add` copies it. */
 const newColumns = {
-  counter: 0,
+  id: 0 as TupleId,
   revision: 0 as LogIndex,
   writtenAtMs: 0 as TimestampMs,
   space: 0 as SpaceId,
@@ -43,28 +51,20 @@ const newColumns = {
 };
 
 /** Writes a new tuple. It is ready, unless it has a delay. */
-export function writeTuple(
-  state: TupleParts,
-  space: SpaceId,
-  tuple: NewTuple,
-  writtenAtMs: TimestampMs = state.timestampMs,
-): WrittenTuple {
-  const { appliedIndex: revision, timestampMs } = state;
+export function writeTuple(state: TupleParts, space: SpaceId, tuple: NewTuple): WrittenTuple {
+  const { revision, timestampMs } = state;
   const leaseEndMs = endOf(timestampMs, tuple.leaseMs);
   const dueMs = endOf(timestampMs, tuple.delayMs);
-  newColumns.writtenAtMs = writtenAtMs;
   newColumns.leaseEndMs = leaseEndMs;
   newColumns.dueMs = dueMs;
   newColumns.state = dueMs < never ? 'delayed' : 'ready';
   const row = addRow(state, space, tuple);
   state.eventLog.add('written', state, row, dueMs < never ? dueAt(dueMs) : undefined);
-  const id = idIn(state.partition, state.tupleCounter) as TupleId;
-  return { id, revision, leaseEndMs: finite(leaseEndMs) };
+  return { id: newColumns.id, revision, leaseEndMs: finite(leaseEndMs) };
 }
 
 /** Adds a tuple that no call sees until `revealTuple`. */
 export function prepareTuple(state: TupleParts, space: SpaceId, tuple: NewTuple): TupleId {
-  newColumns.writtenAtMs = state.timestampMs;
   newColumns.leaseEndMs = never;
   newColumns.dueMs = never;
   newColumns.state = 'prepared';
@@ -75,17 +75,27 @@ export function prepareTuple(state: TupleParts, space: SpaceId, tuple: NewTuple)
 export function revealTuple(state: TupleParts, row: Row, { leaseMs, delayMs }: NewTuple): void {
   const { tuples, timestampMs } = state;
   const dueMs = endOf(timestampMs, delayMs);
-  tuples.rows.setRevision(row, state.appliedIndex);
+  tuples.rows.setRevision(row, state.revision);
   if (leaseMs !== undefined) tuples.renew(row, endOf(timestampMs, leaseMs));
   tuples.setState(row, dueMs < never ? 'delayed' : 'ready', dueMs < never ? dueMs : timestampMs);
   state.eventLog.add('written', state, row, dueMs < never ? dueAt(dueMs) : undefined);
 }
 
+/**
+ * M7: relatives keep their counters in step with the clock, so ids still show the order of writes after a merge
+ * (a hybrid logical clock: Kulkarni 2014).
+ */
+function counterAt({ family, timestampMs }: TupleParts): number {
+  if (family.splits.length === 0) return 0;
+  return Math.min((timestampMs - clockStartMs) * countersPerMs, clockCounterMax);
+}
+
 /** The caller has set the times and the state in `newColumns`. */
 function addRow(state: TupleParts, space: SpaceId, { slot, bytes, original }: NewTuple): Row {
-  state.tupleCounter += 1;
-  newColumns.counter = state.tupleCounter;
-  newColumns.revision = state.appliedIndex;
+  state.tupleCounter = Math.max(state.tupleCounter + 1, counterAt(state));
+  newColumns.id = idIn(state.partition, state.tupleCounter) as TupleId;
+  newColumns.revision = state.revision;
+  newColumns.writtenAtMs = original?.writtenAtMs ?? state.timestampMs;
   newColumns.originalId = original?.id ?? 0;
   newColumns.space = space;
   newColumns.slot = slot;

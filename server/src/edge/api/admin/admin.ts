@@ -10,13 +10,14 @@ import {
   timestampOfMs,
 } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
+import type { Lineage } from '../../../core/cluster/lineage.ts';
 import { failuresMaxOf, withHistoryOf } from '../../../core/cluster/space-checks.ts';
 import type { MapPort } from '../../../node/groups/map-port.ts';
 import { type Failure, invalid, isFailure, noSpace } from '../../../node/router/failure.ts';
 import type { Answer } from '../../../node/router/request.ts';
 import type { Router } from '../../../node/router/router.ts';
 import type { SpaceDirectory } from '../../../node/router/routing.ts';
-import type { SpaceQuotas, SpaceRecord, SpaceSettings, Split } from '../../../schema/gen/map.ts';
+import type { SpaceQuotas, SpaceRecord, SpaceSettings } from '../../../schema/gen/map.ts';
 import type { AccessMap } from '../../access/access-control.ts';
 import type { Caller } from '../../access/caller.ts';
 import { callerOf, clientText } from '../authenticate.ts';
@@ -47,9 +48,7 @@ interface PartitionState {
 export interface AdminPorts extends StreamPorts {
   readonly map: Pick<AccessMap, 'access' | 'accessRevision'> & {
     readonly clusterId: string;
-    readonly partitions: number;
-    readonly initialPartitions: number;
-    readonly splits: readonly Split[];
+    readonly lineage: Lineage;
     readonly epoch: number;
     space(name: string): SpaceRecord | undefined;
     spaces(): readonly SpaceRecord[];
@@ -199,8 +198,8 @@ const spaceMethods: AdminMethods<
     const record = map.space(name);
     if (failure !== undefined || record === undefined)
       throw new RejectedError(failure ?? noSpace(name, 'name'));
-    const { epoch, initialPartitions: partitions } = map;
-    const splits = map.splits
+    const { epoch, lineage } = map;
+    const splits = lineage.splits
       .filter(({ cut }) => (cut.keys?.space ?? record.id) === record.id)
       .map(({ parent, child, cut: { slot, keys } }) => {
         const tags = keys?.tags.map((tag) => encodeValue(tag));
@@ -213,7 +212,12 @@ const spaceMethods: AdminMethods<
           hash: keys?.hash,
         };
       });
-    return { space: descriptionOf(record), mapEpoch: epoch, partitions, splits };
+    return {
+      space: descriptionOf(record),
+      mapEpoch: epoch,
+      partitions: lineage.initialPartitions,
+      splits,
+    };
   },
 };
 

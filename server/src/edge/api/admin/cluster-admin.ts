@@ -9,7 +9,7 @@ import { ReplicaRole as WireRole, NodeState as WireState } from '@tuplet/proto/c
 import { addressOf, isNodeAddress } from '../../../base/address.ts';
 import type { Clock } from '../../../base/environment.ts';
 import { dataFormat } from '../../../base/format-error.ts';
-import type { GroupId, NodeId, SessionId } from '../../../base/ids.ts';
+import type { GroupId, NodeId, PartitionId, SessionId } from '../../../base/ids.ts';
 import { replicasDefault, replicasMax } from '../../../base/limits.ts';
 import type { ClusterMap } from '../../../core/cluster/cluster-map.ts';
 import { countMachines } from '../../../core/cluster/machines.ts';
@@ -19,7 +19,7 @@ import {
   numberProblem,
   reachableProblem,
 } from '../../../core/cluster/nodes.ts';
-import { partitionIds } from '../../../core/cluster/partition-ids.ts';
+import { mapGroup } from '../../../core/cluster/placements.ts';
 import type { PeerTransport } from '../../../node/peers/peer-transport.ts';
 import { noDetails, type StatusDetails } from '../../../node/peers/requests/handlers.ts';
 import { type Failure, invalid, isFailure } from '../../../node/router/failure.ts';
@@ -158,7 +158,7 @@ export const clusterMethods: AdminMethods<
   },
   acceptLoss: async ({ skipEntries }, { cluster: { map, peerTransport } }, { changed }) => {
     const skipped: string[] = [];
-    for (const partition of partitionIds(map.partitions)) {
+    for (const partition of map.lineage.groups) {
       const accepted = await peerTransport.acceptLoss(partition, skipEntries);
       // Earlier skips cannot be undone, so the operator must learn of them.
       if (isFailure(accepted))
@@ -329,6 +329,9 @@ function describedOf(
   said: readonly Said[],
 ): contract.DescribeClusterResponseInit {
   const { map, peerTransport } = ports;
+  const groups = map.placements().map((placement) => groupOf(ports, placement, said));
+  const isClosed = (group = 0): boolean =>
+    group !== mapGroup && !map.lineage.partitions.includes(group as PartitionId);
   const spaces = new Map<string, SpaceLoad>();
   for (const load of said.flatMap((each) => each.spaces))
     spaces.set(load.name, sumOf(load, spaces.get(load.name)));
@@ -346,7 +349,8 @@ function describedOf(
         said.find((each) => each.node === node.id),
       ),
     ),
-    groups: map.placements().map((placement) => groupOf(ports, placement, said)),
+    groups: groups.filter(({ group }) => !isClosed(group)),
+    closedGroups: groups.filter(({ group }) => isClosed(group)),
     sessions: said.flatMap(({ sessions }) => sessions),
     waiting: said
       .flatMap(({ waiting }) => waiting)

@@ -1,6 +1,6 @@
 /** Splits a partition because an operator wants it. */
 
-import { decodeValue, KeyedTags, keyOf, type Value } from '@tuplet/proto';
+import { decodeValue, groupsText, KeyedTags, keyOf, type Value } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
 import type { Cancel } from '../../../base/environment.ts';
 import type { NodeId, PartitionId } from '../../../base/ids.ts';
@@ -37,27 +37,27 @@ export async function splitByHand(
     split?.requestId === requestId;
   await catchUp(spaces);
   let where = 'continued from an earlier attempt';
-  if (![...map.splits, map.pendingSplit].some(isOwn)) {
+  if (![...map.lineage.splits, map.pendingChange].some(isOwn)) {
     const { parent, cut, text } = await plan(request, cluster, spaces, statuses);
     where = text;
     await changeMap(peerTransport, { kind: 'begin-split', parent, cut, requestId }, 'done');
     await catchUp(spaces);
   }
-  if (isOwn(map.pendingSplit)) {
+  if (isOwn(map.pendingChange)) {
     const ends: Cancel[] = [];
     await new Promise<void>((resolve) => {
       ends.push(
         clock.after(splitMsMax, resolve),
-        spaces.onChange(() => isOwn(map.pendingSplit) || resolve()),
+        spaces.onChange(() => isOwn(map.pendingChange) || resolve()),
       );
     });
     for (const end of ends) end();
   }
-  if (isOwn(map.pendingSplit))
+  if (isOwn(map.pendingChange))
     reject('OUTCOME_UNKNOWN', '', `the partition is still splitting after ${splitMsMax} ms`);
   const message =
     'the partition has not split, because other partitions have not answered it in time, or a definition has changed; see the log of its leader, and try again';
-  return { ...(map.splits.find(isOwn) ?? reject('MOVE_IN_PROGRESS', '', message)), where };
+  return { ...(map.lineage.splits.find(isOwn) ?? reject('MOVE_IN_PROGRESS', '', message)), where };
 }
 
 /** Asks the leader of the partition where to cut. */
@@ -67,7 +67,7 @@ async function plan(
   spaces: AdminPorts['spaces'],
   statuses: Statuses,
 ): Promise<{ readonly parent: PartitionId; readonly cut: Cut; readonly text: string }> {
-  const { partition: parent, only } = chosen(request, spaces, map.partitions);
+  const { partition: parent, only } = chosen(request, spaces, map.lineage.partitions);
   const { bytes = 0 } =
     statuses.flatMap(({ groups }) => groups).find(({ group }) => group === parent) ?? {};
   const holders = statuses.filter(({ node }) =>
@@ -93,17 +93,22 @@ async function plan(
 function chosen(
   { partition, space: name, tag: encoded }: contract.SplitPartitionRequest,
   spaces: AdminPorts['spaces'],
-  count: number,
+  partitions: readonly PartitionId[],
 ): Pick<PlanSplit, 'partition' | 'only'> {
   if (encoded === null) {
-    if (partition >= 1 && partition <= count)
+    if (partitions.includes(partition as PartitionId))
       return { partition: partition as PartitionId, only: undefined };
-    reject('REQUEST_INVALID', 'partition', `must be 1 to ${count}, got ${partition}`);
+    reject(
+      'REQUEST_INVALID',
+      'partition',
+      `must be one of ${groupsText(partitions)}, got ${partition}`,
+    );
   }
   if (partition !== 0)
     throw new RejectedError(
       invalid('REQUEST_INVALID', 'partition', 'set either a partition or a tag'),
     );
+  if (name === '') reject('REQUEST_INVALID', 'space', 'missing; name the space of the tag');
   const space = spaces.resolve({ name });
   if (isFailure(space)) throw new RejectedError(space);
   const tag = decodeValue(encoded.slice());
@@ -113,7 +118,7 @@ function chosen(
 /** The partition with the widest range of the tag's hashes. */
 function withMostKeys(space: RoutedSpace, tag: Value): PartitionId {
   let widest = { partition: space.partitionsOfTag(tag)[0] as PartitionId, width: 0 };
-  const starts = space.splits.flatMap(({ child, cut: { keys } }) =>
+  const starts = space.lineage.splits.flatMap(({ child, cut: { keys } }) =>
     keys?.space === space.id && new KeyedTags(keys).hasTag(keyOf(tag))
       ? { partition: child, hash: keys.hash }
       : [],

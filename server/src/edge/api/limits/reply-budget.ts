@@ -112,7 +112,7 @@ export function tupleBytesOf(answer: Answer): number {
     case 'definitions':
       return answer.definitions.reduce((sum, each) => sum + definitionBytes(each), 0);
     case 'batch':
-      return 8 * answer.ids.length + (answer.copyError ? errorBytes : 0);
+      return 8 * answer.ids.length;
     case 'readers-listed':
       return answer.readers.reduce(
         (sum, { options }) => sum + (options.template?.length ?? 0) + nameBytesMax,

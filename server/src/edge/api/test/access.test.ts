@@ -1,4 +1,5 @@
 /** What each user may do, and how changes take effect. */
+
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
@@ -22,16 +23,17 @@ import { exportJWK, generateKeyPair, SignJWT } from 'jose';
 import { adding, BareClient, committing, failureOf } from '../../../../test/gateway/client.ts';
 import { startSecured as start } from '../../../../test/gateway/secured.ts';
 import { any, template, tuple } from '../../../../test/router/bench.ts';
+import { idIn, type PartitionId } from '../../../base/ids.ts';
 import type { MethodName } from '../../access/method-rights.ts';
 
 const space = { name: 'default' };
 const now = { seconds: 0, nanos: 0 };
 const job = template('job', any);
 const tag = encodeValue('user');
-const claim = { tupleId: 2 ** 44 + 1, revision: 1 };
+const claim = { tupleId: idIn(1 as PartitionId, 1), revision: 1 };
 const results = [{ tuple: tuple('done', 1) }];
 const result = { kind: 'write', value: { tuple: tuple('done', 1) } } as const;
-const session = { sessionId: 2 ** 44 + 99 };
+const session = { sessionId: idIn(1 as PartitionId, 99) };
 
 function commit(...changes: contract.ChangeInit['kind'][]): contract.CallRequestInit {
   return { kind: 'commit', value: committing(space, ...changes) };

@@ -330,6 +330,8 @@ test('events with the largest tuples fit in their messages: both forms, and seve
   await stream.until(() => stream.cursors.length > 0);
   await client.call(methods.write, { space: large, tuple: form(1) });
   await client.call(methods.commit, committing(large, adding(template('l', 1, any))));
+  // The event log keeps only two of these tuples, so the stream must not fall behind.
+  await stream.until(() => stream.events.length >= 3);
   await client.call(methods.write, { space: large, tuple: form(3) });
   const { openSession, closeSession } = contract.SessionService.methods;
   const { sessionId } = await client.call(openSession, {});
@@ -338,6 +340,7 @@ test('events with the largest tuples fit in their messages: both forms, and seve
     const operation = { kind: { kind: 'session', value } } as const;
     const search = { space: large, template: template('l', any, any), wait: ifExists };
     await client.call(methods.take, { ...search, operation });
+    await stream.until(() => stream.events.length >= 4 + sequence);
   }
   await client.call(closeSession, { sessionId });
   await stream.until(() => stream.events.length >= 8);

@@ -10,7 +10,7 @@ import { freePorts } from '../../../../test/cluster/free-ports.ts';
 import { BareClient } from '../../../../test/gateway/client.ts';
 import { adminToken, type SecuredNode, startSecured } from '../../../../test/gateway/secured.ts';
 import { any, template, tuple } from '../../../../test/router/bench.ts';
-import type { NodeId } from '../../../base/ids.ts';
+import { idIn, type NodeId, type PartitionId } from '../../../base/ids.ts';
 import { startNode } from '../../../lifecycle/node.ts';
 import { MemoryDisk } from '../../../node/system/memory-disk.ts';
 
@@ -125,9 +125,9 @@ test('clients can use neither the sessions of administrators nor those of the no
   const waiting = alice.begin(methods.take, { space, template: job });
   await alice.call(methods.count, { space });
   // The first two sessions of each partition: the one above, and the one that the take waits in.
-  for (const partition of [1, 2])
+  for (const partition of [1, 2] as PartitionId[])
     for (const counter of [1, 2])
-      await alice.call(sessions.closeSession, { sessionId: partition * 2 ** 44 + counter });
+      await alice.call(sessions.closeSession, { sessionId: idIn(partition, counter) });
   await admin.call(sessions.keepSession, opened);
   await alice.call(methods.write, { space, tuple: tuple('job', 1) });
   t.is((await waiting.answer).outcome, Outcome.FOUND);

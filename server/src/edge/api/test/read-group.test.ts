@@ -23,7 +23,7 @@ test('a reader that finds a damaged snapshot has to retry', async (t) => {
         throw new SnapshotDamaged('a bad checksum', { file: 'one', offset: 10 });
       })();
     },
-    view: { partitions: 1 } as ClusterView,
+    view: { groups: [1] } as unknown as ClusterView,
     failed: (error) => t.fail(String(error)),
   };
   const { readGroup } = adminHandlers(ports as AdminPorts);

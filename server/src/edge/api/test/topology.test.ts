@@ -12,7 +12,7 @@ import { TopologyFeed } from '../topology.ts';
 class MovedView implements ClusterView {
   readonly clusterId = 'c0ffee';
   readonly self = 2 as NodeId;
-  readonly partitions = 3;
+  readonly groups = [1, 2, 3] as PartitionId[];
   readonly leaders = new Map<number, PartitionLeader>();
   readonly #observers = new Set<() => void>();
 

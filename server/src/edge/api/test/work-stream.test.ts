@@ -1,7 +1,9 @@
 /** What a worker that names many jobs costs its node, with a router that the test plays. */
+
 import { EventEmitter } from 'node:events';
 import { WorkRequest } from '@tuplet/proto/contract';
 import test from 'ava';
+import { Lineage } from '../../../core/cluster/lineage.ts';
 import type { AnswerListener, Request } from '../../../node/router/request.ts';
 import { WorkStream } from '../work-stream.ts';
 
@@ -37,7 +39,7 @@ function resume(sessions: readonly number[], slices?: object) {
   const ports = {
     router: {
       call,
-      spaces: { partitions: 1, splits: [], resolve: () => ({ reason: 'SPACE_NOT_FOUND' }) },
+      spaces: { lineage: new Lineage(1), resolve: () => ({ reason: 'SPACE_NOT_FOUND' }) },
     },
     clock: {
       monotonicMs: () => 0,

@@ -1,6 +1,13 @@
 import { encodeTuple } from '@tuplet/proto';
 import test from 'ava';
-import type { GroupId, Slot, TimestampMs, TupleId } from '../../../base/ids.ts';
+import {
+  type GroupId,
+  idIn,
+  type PartitionId,
+  type Slot,
+  type TimestampMs,
+  type TupleId,
+} from '../../../base/ids.ts';
 import type { SpaceHistory } from '../../../core/partition/jobs/history/space-history.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
 import { SnapshotCut } from '../../../core/partition/snapshot/snapshot.ts';
@@ -36,7 +43,7 @@ async function replicaOf(jobs: number, spilled: number) {
     const tuples = [{ slot: 0 as Slot, bytes: encodeTuple(['job', job]), leaseMs: undefined }];
     const others = { operation: undefined, handOvers: [] };
     driver.do({ kind: 'write', space: home, tuples, ...others });
-    driver.cancel((2 ** 44 + job) as TupleId);
+    driver.cancel(idIn(1 as PartitionId, job) as TupleId);
     const append: FileWriter['append'] = (records) => writer.append(records);
     if (job <= spilled) await spillBlocks(historyIn(state), append, async () => true);
   }
@@ -52,7 +59,7 @@ function historyIn({ finished }: PartitionState): SpaceHistory {
 /** Returns the state that a snapshot of `from` gives `to`. */
 async function sent(from: Replica, to: Replica, appliedThere = 0): Promise<PartitionState> {
   const chunk = new SnapshotCut(from.state).next(2 ** 20) as Uint8Array;
-  const chunks = withRecords([chunk], from.files, appliedThere);
+  const chunks = withRecords([chunk], from.files, { index: appliedThere, revision: 0 });
   const snapshots = { withReserve: <T>(write: () => Promise<T>) => write() };
   const storage = { files: to.files, snapshots };
   const loader = new SnapshotLoader(limits, (address) => to.files.read(address));

@@ -11,6 +11,7 @@ import type {
   Term,
   TimestampMs,
 } from '../../../base/ids.ts';
+import { Lineage } from '../../../core/cluster/lineage.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
 import { query, read, template } from '../../../core/partition-leader/test/testing-bed.ts';
 import { Message, MessageKind } from '../../../core/raft/message.ts';
@@ -73,12 +74,10 @@ class Fixture {
       room: { ...room, fullFor: () => this.full },
       map: {
         ...{
-          splits: [],
           spaceById: () => undefined,
           wasDropped: () => false,
           level: levels.levelMax,
-          partitions: 1,
-          initialPartitions: 1,
+          lineage: new Lineage(1),
         },
         ...{ quotas: new Map(), timestampMs: 0 as TimestampMs, epoch: 0, spaces: () => [] },
       },
@@ -328,12 +327,10 @@ function threeReplicas(sent: FromLeader[] = []): Members<PartitionGroup> {
       room,
       map: {
         ...{
-          splits: [],
           spaceById: () => undefined,
           wasDropped: () => false,
           level: levels.levelMax,
-          partitions: 1,
-          initialPartitions: 1,
+          lineage: new Lineage(1),
         },
         ...{ quotas: new Map(), timestampMs: 0 as TimestampMs, epoch: 0, spaces: () => [] },
       },
@@ -418,7 +415,8 @@ test('a parent writes no snapshot until the map has its child [6.17]', (t) => {
   const { group } = new Fixture();
   t.true(group.canSnapshot);
   const split = { parent: partition, child: 2 as PartitionId, cut: { slot: 9 as Slot } };
-  group.state.family.addChild({ ...split, index: 1 as LogIndex, counter: 0 });
+  const index = 1 as LogIndex;
+  group.state.family.addChild({ ...split, index, revision: index, counter: 1, layout: 1 });
   t.false(group.canSnapshot);
 });
 

@@ -49,7 +49,7 @@ function largeChange(): Uint8Array {
 test('an empty data folder becomes a cluster of one partition with the space "default" [6.6]', async (t) => {
   const world = new HostWorld();
   const host = await world.start();
-  t.is(host.map.cluster.partitions, 1);
+  t.is(host.map.cluster.lineage.partitions.length, 1);
   t.regex(host.map.cluster.clusterId, /^[0-9a-f]{32}$/);
   t.is(host.map.cluster.space('default')?.id, defaultSpace);
   await world.close(host);
@@ -71,7 +71,7 @@ test('a bootstrapped cluster keeps its number of partitions, and rejects another
   t.is(error?.message, 'the cluster began with 3 partitions, not 4');
   for (const more of [{}, { partitions: 3 }]) {
     const again = await world.start(more);
-    t.is(again.map.cluster.partitions, 3);
+    t.is(again.map.cluster.lineage.partitions.length, 3);
     t.is(again.map.cluster.clusterId, clusterId);
     await world.close(again);
   }

@@ -37,7 +37,8 @@ test('a take in a session with a remote home gets the tuple, and its receipt rem
   const { id, fields } = taken(answer);
   t.deepEqual([...fields], ['job', 42]);
   t.like(host.stateOfPartition(p2).tuples.counts(defaultSpace), { ready: 0, handed: 1 });
-  t.true(host.stateOfPartition(p1).sessions.home(me)?.touched.has(p2));
+  t.is(host.stateOfPartition(p1).sessions.home(me)?.state, 'open');
+  t.is(host.stateOfPartition(p2).sessions.state(me), 'known');
   const receipts = [{ sequence: operationOf(me, 1).sequence, tuple: id }];
   const { lowWatermark } = operationOf(me, 2);
   const call = router.send(p2, {

@@ -75,6 +75,7 @@ import type {
   ForgetSpaceCommand,
   LeadMapCommand,
   MapCommand,
+  Merge,
   NodeDescription,
   SpaceQuotas,
   SpaceRecord,
@@ -511,10 +512,16 @@ const anyPartition = (prng: Prng): PartitionId => prng.between(1, 255) as Partit
 const split = (prng: Prng): Split => ({
   ...{ parent: anyPartition(prng), child: anyPartition(prng), cut: cut(prng) },
   ...{ index: wide<LogIndex>(prng), counter: wide<number>(prng) },
+  ...{ revision: wide<LogIndex>(prng), layout: wide<number>(prng) },
+});
+const merge = (prng: Prng): Merge => ({
+  ...{ split: split(prng), layout: wide<number>(prng), counter: wide<number>(prng) },
+  ...{ timestampMs: wide<TimestampMs>(prng), revision: wide<LogIndex>(prng) },
+  removal: maybe(prng, () => ({ nextReplica: prng.uint32(), nextTerm: wide<Term>(prng) })),
 });
 
 export const answers: Makers<Answer> = {
-  moved: (prng) => ({ kind: 'moved', child: anyPartition(prng) }),
+  moved: (prng) => ({ kind: 'moved', layout: wide(prng) }),
   definitions: (prng) => ({ kind: 'definitions', definitions: several(prng, 0, definition) }),
   offer: (prng) => ({
     kind: 'offer',
@@ -599,7 +606,7 @@ export const betweenLeaders: Makers<BetweenLeaders> = {
   }),
   'end-applied': (prng) => ({
     kind: 'end-applied',
-    children: several(prng, 0, anyPartition),
+    layout: maybe(prng, wide<number>),
     session: wide<SessionId>(prng),
     from: partition(prng),
   }),
@@ -629,7 +636,7 @@ export const betweenLeaders: Makers<BetweenLeaders> = {
       },
       { kind: 'veto', rejection: veto(prng) },
       { kind: 'busy', tuple: wide<TupleId>(prng) },
-      { kind: 'moved', child: partition(prng) },
+      { kind: 'moved', layout: wide<number>(prng) },
     ]),
   }),
   'outcome-query': (prng) => ({
@@ -647,7 +654,7 @@ export const betweenLeaders: Makers<BetweenLeaders> = {
     ...{ forLeadership: prng.uint32(), forRound: prng.uint32(), leadership: prng.uint32() },
     ...{ version: prng.uint32(), total: share(prng), used: share(prng) },
     ...{ jobs: prng.uint32(), demand: prng.uint32() },
-    ...{ lacksShare: flag(prng), newestChild: partition(prng) },
+    ...{ lacksShare: flag(prng), layout: wide<number>(prng) },
   }),
 };
 
@@ -722,7 +729,19 @@ const nodeStates = ['member', 'draining', 'gone', 'removed'] as const;
 /** Changes of nodes and placements by kind. */
 export const placementCommands: Makers<Exclude<MapCommand, SpaceCommand | StartCommand>> = {
   'begin-split': (prng) => ({ kind: 'begin-split', parent: anyPartition(prng), cut: cut(prng) }),
-  'end-split': (prng) => ({ kind: 'end-split', attempt: wide(prng), split: maybe(prng, split) }),
+  'end-change': (prng) => ({
+    kind: 'end-change',
+    attempt: wide(prng),
+    split: maybe(prng, split),
+    merge: maybe(prng, merge),
+  }),
+  'begin-merge': (prng) => ({ kind: 'begin-merge', child: anyPartition(prng) }),
+  'remove-partition': (prng) => ({
+    kind: 'remove-partition',
+    partition: anyPartition(prng),
+    layout: wide(prng),
+    term: wide(prng),
+  }),
   'begin-move': (prng) => ({
     kind: 'begin-move',
     group: prng.below(257) as GroupId,
@@ -805,6 +824,7 @@ export function fromLeaderItem(prng: Prng, answer: Answer): CoordinationItem {
 /** Answers to requests for events by kind. */
 export const eventsOutcomes: Makers<EventsOutcome> = {
   split: (prng) => ({ kind: 'split', split: split(prng) }),
+  merge: (prng) => ({ kind: 'merge', merge: merge(prng) }),
   cut: (prng) => ({ kind: 'cut', place: place(prng) }),
   events: (prng) => ({
     kind: 'events',
@@ -908,7 +928,11 @@ export const rpcResponses: Makers<RpcResponse> = {
       isDamaged: flag(its),
     })),
   }),
-  'read-index': (prng) => ({ kind: 'read-index', index: wide<LogIndex>(prng) }),
+  'read-index': (prng) => ({
+    kind: 'read-index',
+    index: wide<LogIndex>(prng),
+    revision: maybe(prng, wide<LogIndex>),
+  }),
   'read-events': (prng) => ({
     kind: 'read-events',
     outcome: prng.pick(Object.values<(prng: Prng) => EventsOutcome>(eventsOutcomes))(prng),

@@ -70,7 +70,7 @@ class Bench {
       const say = (to: NodeId, item: CoordinationItem): void => this.#deliver(node, to, item);
       const ages = { keepsUp: () => holder.keepsUp, ageMs: () => 0 };
       // None of these replicas leads.
-      const readIndex: EventsSources['readIndex'] = (_, answer) => answer(undefined);
+      const readIndex: EventsSources['readRevision'] = (_, answer) => answer(undefined);
       const answers = peerHandlers({ clock, host: { ...holder.host, readIndex }, ages } as never);
       const isLinked = (to: NodeId): boolean => this.#linked.has(to);
       this.#rpc.set(node, new PeerRpc({ self: node, clock, answers, isLinked, say }));
@@ -86,7 +86,7 @@ class Bench {
       isOwn: () => this.isOwn,
       isOnlyVoter: () => this.isOnlyVoter,
       others: () => [...this.others.keys()],
-      readIndex: (_partition, answer) => answer(this.decided),
+      readRevision: (_partition, answer) => answer(this.decided),
       onChange: (run) => {
         this.#changed = run;
         return () => undefined;
@@ -119,7 +119,7 @@ class Bench {
 
   /** The positions of the events after a place. */
   read(after: EventPlace): number[] | string {
-    const events = this.reader.read({ ...after, knownChild: 0 }, 500, 1_000_000);
+    const events = this.reader.read({ ...after, layout: 0 }, 500, 1_000_000);
     if (events === 'unavailable' || events.kind !== 'events') return String(events);
     return events.records.map((record) => placeOf(record).revision);
   }
@@ -354,12 +354,12 @@ test('present tuples of another node come after its events, page by page and as 
   let after = 0;
   const seen: unknown[] = [];
   for (let round = 0; round < 20 && after < Number.POSITIVE_INFINITY; round += 1) {
-    const read = bench.reader.read({ ...place, knownChild: 0 }, 500, 1_000_000, {
+    const read = bench.reader.read({ ...place, layout: 0 }, 500, 1_000_000, {
       ...listing,
       after,
       follows: true,
     });
-    if (read === 'unavailable' || read.kind === 'compacted' || read.kind === 'split')
+    if (read === 'unavailable' || (read.kind !== 'events' && read.kind !== 'tuples'))
       return t.fail();
     if (read.kind === 'events') {
       for (const record of read.records) {
@@ -387,7 +387,7 @@ test('a replica that lags behind a stream sends it no tuples', (t) => {
   bench.moves(true);
   bench.write('a');
   const listing = { space: home, template: undefined, states: ['ready'], after: 0 } as const;
-  const ahead = { revision: 2 as LogIndex, position: 0, knownChild: 0 };
+  const ahead = { revision: 2 as LogIndex, position: 0, layout: 0 };
   const read = () =>
     bench.reader.read(ahead, 500, 1_000_000, { ...listing, failed: false, follows: true });
   t.deepEqual(read(), { kind: 'events', records: [] });

@@ -1,9 +1,10 @@
 /** Answers the requests of other nodes, for example for events or for the status of this node. */
 import type { Clock } from '../../../base/environment.ts';
-import type { GroupId, NodeId } from '../../../base/ids.ts';
+import type { GroupId, NodeId, PartitionId } from '../../../base/ids.ts';
 import { notifyEventsMax, notifyMessageBytes } from '../../../base/limits.ts';
 import { TimeSlices } from '../../../base/time-slices.ts';
 import { reachableProblem } from '../../../core/cluster/nodes.ts';
+import { mapGroup } from '../../../core/cluster/placements.ts';
 import { readNext } from '../../../core/partition/notify-listing.ts';
 import type { NodeHealth, ReadEvents, ReadStatus } from '../../../schema/gen/coordination.ts';
 import type { PartitionHost } from '../../host/partition-host.ts';
@@ -102,9 +103,11 @@ export function peerHandlers(options: PeerHandlersOptions): AnswerTable {
     'read-index': ({ group }, answer) =>
       // If this node cannot confirm that it leads, the answer waits until it can, or until it is
       // deposed.
-      host.readIndex(group, (index) =>
-        answer(index === undefined ? undefined : { kind: 'read-index', index }),
-      ),
+      host.readIndex(group, (index) => {
+        const state = index && group !== mapGroup && host.stateOfPartition(group as PartitionId);
+        const revision = state ? state.revisionAt(index) : undefined;
+        answer(index === undefined ? undefined : { kind: 'read-index', index, revision });
+      }),
     'transfer-leadership': ({ group, to }, answer) => {
       if (canLead(group, to) && host.isCaughtUp(group, to)) host.handOver(group, to);
       answer(undefined);
@@ -147,7 +150,7 @@ function answerEvents(
   host: EventHost,
   clock: Clock,
   listings: TimeSlices,
-  { partition, after, bytesMax, listing, knownChild = 0 }: ReadEvents,
+  { partition, after, bytesMax, listing, layout = 0 }: ReadEvents,
   answer: AnswerTo<'read-events'>,
 ): void {
   if (after === undefined) {
@@ -161,7 +164,7 @@ function answerEvents(
       answer(undefined);
       return true;
     }
-    const found = readNext(host.stateOfPartition(partition), { ...after, knownChild }, listing, [
+    const found = readNext(host.stateOfPartition(partition), { ...after, layout }, listing, [
       notifyEventsMax,
       bytes,
     ]);

@@ -19,7 +19,7 @@ const keepEveryMs = 2_000;
 /** A snapshot of all partitions at one instant. */
 export interface ClusterSnapshot {
   readonly snapshot: number;
-  /** The node that has each partition. The first is for partition 1. */
+  /** The node that has each partition. The first is for partition 1. 0: no partition has that number. */
   readonly nodes: readonly NodeId[];
 }
 
@@ -53,14 +53,13 @@ export async function* snapshotCluster(
     for (const [node, begun] of answers)
       for (const partition of begun?.partitions ?? []) leaders.set(partition, node);
     // All partitions must have the same layout, or tuples would be missing or there twice.
-    const newestChild = Math.max(0, ...answers.map(([, begun]) => begun?.newestChild ?? 0));
-    if (newestChild !== (map.splits.at(-1)?.child ?? 0)) return moved;
-    const nodes: NodeId[] = [];
-    for (const partition of partitionIds(map.partitions)) {
-      const node = leaders.get(partition);
-      if (node === undefined) return noLeader(partition);
-      nodes.push(node);
-    }
+    const { layout, groups } = map.lineage;
+    if (Math.max(0, ...answers.map(([, begun]) => begun?.layout ?? 0)) !== layout) return moved;
+    const unled = groups.find((partition) => !leaders.has(partition));
+    if (unled !== undefined) return noLeader(unled);
+    const nodes = partitionIds(Math.max(...groups)).map(
+      (partition) => (groups.includes(partition) && leaders.get(partition)) || (0 as NodeId),
+    );
     const keep = { kind: 'keep-snapshot', snapshot, isOver: false } as const;
     const kept = await askAll(invoke, takers, keep, confirmMs);
     if (kept.some(([, answer]) => answer === undefined)) return moved;
@@ -79,7 +78,7 @@ export async function* snapshotCluster(
 
 const moved: Failure = {
   reason: 'NO_LEADER',
-  message: 'a partition got another leader, or has split, when the snapshot began',
+  message: 'a partition got another leader, or has split or merged, when the snapshot began',
   retryMs: 100,
 };
 

@@ -2,15 +2,16 @@ import { encodeTuple } from '@tuplet/proto';
 import test from 'ava';
 import { stored } from '../../../../test/router/bench.ts';
 import { present } from '../../../base/assert.ts';
-import type {
-  GroupId,
-  PartitionId,
-  RouterId,
-  Sequence,
-  SessionId,
-  Slot,
-  SpaceId,
-  Term,
+import {
+  type GroupId,
+  idIn,
+  type PartitionId,
+  type RouterId,
+  type Sequence,
+  type SessionId,
+  type Slot,
+  type SpaceId,
+  type Term,
 } from '../../../base/ids.ts';
 import { frameBytesMax } from '../../../base/limits.ts';
 import { Entry, EntryKind, Message, MessageKind } from '../../../core/raft/message.ts';
@@ -310,7 +311,12 @@ test('a message between leaders goes to the current leader', (t) => {
   const bench = new Bench();
   bench.a.mesh.partitions().attach(new FakeRouter(11));
   bench.turns();
-  const request = { kind: 'open-query', session: 2 ** 44 + 1, from: p2, epoch: 3 } as never;
+  const request = {
+    kind: 'open-query',
+    session: idIn(1 as PartitionId, 1),
+    from: p2,
+    epoch: 3,
+  } as never;
   bench.a.mesh.sendLeader(p1, request);
   bench.turns();
   t.deepEqual(bench.b.host.between, [], 'the leader is unknown');

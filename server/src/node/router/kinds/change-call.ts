@@ -1,9 +1,7 @@
-/** A change in one or more partitions. If one of them splits, its part is planned again (protocol Y4). */
+/** A change, which is planned again if one of its partitions splits or merges (protocol Y4). */
 import type { CallId, PartitionId, Term } from '../../../base/ids.ts';
-import { descendants } from '../../../core/cluster/lineage.ts';
 import type { FromLeader } from '../../../schema/gen/coordination.ts';
 import type { Operation } from '../../../schema/gen/log.ts';
-import type { Split } from '../../../schema/gen/map.ts';
 import type { Result } from '../../../schema/gen/results.ts';
 import type { Call, CallPorts } from '../call.ts';
 import { type Failure, isFailure, outcomeUnknown } from '../failure.ts';
@@ -12,22 +10,22 @@ import type { RoutedSpace, SpaceDirectory } from '../routing.ts';
 import { MutationCall, type Part } from './mutation.ts';
 
 /** How a part has ended. */
-export interface PartOutcome<Its extends Part = Part> {
-  readonly part: Its;
+export interface PartOutcome {
+  readonly part: Part;
   readonly outcome: Result | Failure;
 }
 
-/** The parts of a change in one layout. */
-export interface ChangePlan<Its extends Part = Part> {
-  readonly parts: readonly Its[];
-  readonly splits: readonly Split[];
-}
+/**
+ * The parts of a change in one layout. Only a call by id has several (Y5). Repeating one of these is harmless, because
+ * it either finds no tuple, or has the same effect again.
+ */
+export type ChangePlan = readonly Part[];
 
-interface Planner<Its extends Part> {
+interface Planner {
   /** Plans the change with this node's present map. */
-  plan(): ChangePlan<Its> | Failure;
-  /** Combines the outcomes of all parts. */
-  answer(outcomes: readonly PartOutcome<Its>[]): Answer;
+  plan(): ChangePlan | Failure;
+  /** Combines the outcomes of all parts, also those of earlier plans. */
+  answer(outcomes: readonly PartOutcome[]): Answer;
 }
 
 /** What all changes need for their calls. */
@@ -40,36 +38,38 @@ export interface Changing {
 }
 
 /** Creates the call for a change, or returns why it has no plan. */
-export function plannedCall<Its extends Part>(
+export function plannedCall(
   { ports, spaces, number, space, operation }: Changing,
-  planIn: (space: RoutedSpace) => ChangePlan<Its> | Failure,
-  answer: Planner<Its>['answer'],
+  planIn: (space: RoutedSpace) => ChangePlan | Failure,
+  answer: Planner['answer'],
 ): Call | Failure {
   const first = planIn(space);
   if (isFailure(first)) return first;
-  const plan = (): ChangePlan<Its> | Failure => {
+  const plan = (): ChangePlan | Failure => {
     const present = spaces.resolve(spaces.refTo(space.id));
     return isFailure(present) ? present : planIn(present);
   };
-  return new ChangeCall(ports, number, operation, first.parts, { plan, answer });
+  return new ChangeCall(ports, number, operation, first, { plan, answer });
 }
 
-/** The other parts can have had their effect already, so this call cannot simply begin again. */
-class ChangeCall<Its extends Part> implements Call {
+/** Unlike other calls, it cannot simply begin again, because it must remember whether it may have had an effect. */
+class ChangeCall implements Call {
   readonly #ports: CallPorts;
   readonly #number: CallId;
   readonly #operation: Operation | undefined;
-  readonly #planner: Planner<Its>;
+  readonly #planner: Planner;
   /** The parts without an outcome. */
   #open: readonly MutationCall[];
-  readonly #outcomes: PartOutcome<Its>[] = [];
+  readonly #outcomes: PartOutcome[] = [];
+  /** The layout that the next plan needs. */
+  #layout = 0;
 
   constructor(
     ports: CallPorts,
     number: CallId,
     operation: Operation | undefined,
-    parts: readonly Its[],
-    planner: Planner<Its>,
+    parts: ChangePlan,
+    planner: Planner,
   ) {
     this.#ports = ports;
     this.#number = number;
@@ -86,11 +86,14 @@ class ChangeCall<Its extends Part> implements Call {
     this.#openIn(message.partition)?.receive(message);
   }
 
-  moved(partition: PartitionId, child: PartitionId): boolean {
+  moved(partition: PartitionId, layout: number): boolean {
     const mutation = this.#openIn(partition);
-    // A late answer can be about a part that is already planned again.
-    if (mutation !== undefined && child > (mutation.part.layout ?? 0) && mutation.stop())
-      this.#ports.afterSplit(child, () => this.#planAgain(mutation));
+    // A late answer can be about an earlier plan.
+    if (mutation === undefined || mutation.hasMoved || layout <= (mutation.part.layout ?? 0))
+      return true;
+    mutation.stop();
+    this.#layout = Math.max(this.#layout, layout);
+    this.#continue();
     return true;
   }
 
@@ -114,32 +117,35 @@ class ChangeCall<Its extends Part> implements Call {
     return this.#open.find(({ part }) => part.partition === partition);
   }
 
-  #planAgain(old: MutationCall): void {
-    if (!this.#open.includes(old)) return;
-    const { partition, layout = 0 } = old.part;
-    const plan = this.#planner.plan();
-    if (isFailure(plan)) {
-      this.#settled(old.part as Its, old.isInDoubt ? outcomeUnknown(partition) : plan);
-      return;
-    }
-    const heirs = descendants(plan.splits, partition, ({ child }) => child > layout);
-    const added = plan.parts
-      .filter((part) => heirs.includes(part.partition))
-      .map((part) => this.#mutationFor(part, old.isInDoubt));
-    this.#open = [...this.#open.filter((each) => each !== old), ...added];
-    for (const mutation of added) mutation.start();
+  /** A new plan waits for all parts. Otherwise their answers could pass for those of its own. */
+  #continue(): void {
+    const open = this.#open;
+    if (open.length === 0) this.#ports.answer(this.#number, this.#planner.answer(this.#outcomes));
+    else if (open.every(({ hasMoved }) => hasMoved))
+      this.#ports.afterLayout(this.#layout, () => open === this.#open && this.#planAgain());
   }
 
-  #mutationFor(part: Its, isInDoubt: boolean): MutationCall {
+  #planAgain(): void {
+    const isInDoubt = this.#open.some((each) => each.isInDoubt);
+    const plan = this.#planner.plan();
+    if (isFailure(plan))
+      for (const { part } of this.#open)
+        this.#settled(part, isInDoubt ? outcomeUnknown(part.partition) : plan);
+    else {
+      this.#open = plan.map((part) => this.#mutationFor(part, isInDoubt));
+      this.start();
+    }
+  }
+
+  #mutationFor(part: Part, isInDoubt: boolean): MutationCall {
     const settled = (outcome: Result | Failure): void => this.#settled(part, outcome);
     const options = { part, operation: this.#operation, isInDoubt, settled };
     return new MutationCall(this.#ports, this.#number, options);
   }
 
-  #settled(part: Its, outcome: Result | Failure): void {
+  #settled(part: Part, outcome: Result | Failure): void {
     this.#outcomes.push({ part, outcome });
     this.#open = this.#open.filter((each) => each.part !== part);
-    if (this.#open.length === 0)
-      this.#ports.answer(this.#number, this.#planner.answer(this.#outcomes));
+    this.#continue();
   }
 }

@@ -1,22 +1,14 @@
 /** Checks the requests that change tuples without a transaction, and creates their calls. */
 
 import { present } from '../../../base/assert.ts';
-import { type CallId, type PartitionId, partitionOf, type TupleId } from '../../../base/ids.ts';
-import { rootOf } from '../../../core/cluster/lineage.ts';
+import type { CallId, PartitionId } from '../../../base/ids.ts';
 import { toByteString } from '../../../schema/fields.ts';
 import type { Change } from '../../../schema/gen/coordination.ts';
 import type { Operation, SettledClaim, Settlement } from '../../../schema/gen/log.ts';
 import type { Result } from '../../../schema/gen/results.ts';
 import { describeRejection, rejected } from '../../../schema/rejections.ts';
 import type { Call, CallPorts } from '../call.ts';
-import {
-  claimLost,
-  type Failure,
-  identityReused,
-  invalid,
-  isFailure,
-  rejectedBy,
-} from '../failure.ts';
+import { claimLost, type Failure, identityReused, isFailure, rejectedBy } from '../failure.ts';
 import type {
   Answer,
   CancelRequest,
@@ -59,11 +51,11 @@ export function changeCall(
 
 /** The plan for a change that is the same in each of its partitions. */
 function planFor(
-  { layout, splits }: RoutedSpace,
+  { layout }: RoutedSpace,
   partitions: readonly PartitionId[],
   change: Change,
 ): ChangePlan {
-  return { parts: partitions.map((partition) => ({ partition, change, layout })), splits };
+  return partitions.map((partition) => ({ partition, change, layout }));
 }
 
 function planOf(request: ChangeRequest, space: RoutedSpace): ChangePlan | Failure {
@@ -101,18 +93,11 @@ function cancelOrRenew(
 /** Y5: each partition that can have one of the claims gets the whole request. Usually there is one. */
 function settle(request: SettleRequest, space: RoutedSpace): ChangePlan | Failure {
   const { items } = request;
-  const { splits } = space;
   const partitions = new Set<PartitionId>();
   const claims: SettledClaim[] = [];
-  const root = rootOf(splits, partitionOf(items[0]?.tuple ?? (0 as TupleId)));
   for (const item of items) {
-    const field = 'claim.tuple_id';
-    const holders = space.holdersOfClaim(item, field);
+    const holders = space.holdersOfClaim(item, 'claim.tuple_id');
     if (isFailure(holders)) return holders;
-    if (rootOf(splits, partitionOf(item.tuple)) !== root) {
-      const message = `all claims must be in the same partition, got ${root} and ${partitionOf(item.tuple)}`;
-      return invalid('REQUEST_INVALID', field, message);
-    }
     for (const holder of holders) partitions.add(holder);
     const { tuple, revision, outcome } = item;
     const settlement = outcome.kind === 'wait' ? waitOf(outcome, space) : outcome;
@@ -123,8 +108,9 @@ function settle(request: SettleRequest, space: RoutedSpace): ChangePlan | Failur
 }
 
 function waitOf(requested: RequestedWait, space: RoutedSpace): Settlement | Failure {
-  const { kind, name, timeoutMs, untilMs, template, count, reads, isSpread } = requested;
-  if (reads !== undefined) {
+  const { kind, name, timeoutMs, untilMs, template, count, isSpread } = requested;
+  if (requested.reads !== undefined) {
+    const reads = space.atHeirs(requested.reads);
     const partitions = [...new Set(reads.map(({ partition }) => partition))];
     const wait = {
       kind,

@@ -90,6 +90,10 @@ export class DirectTake implements Call {
     if (partition === this.#partition && epoch > (this.#epoch ?? 0)) this.#send(epoch);
   }
 
+  awaits(partition: PartitionId): boolean {
+    return partition === this.#partition;
+  }
+
   linkBroken(partition: PartitionId): void {
     if (partition === this.#partition) this.#epoch = undefined;
   }

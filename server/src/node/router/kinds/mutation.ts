@@ -32,13 +32,16 @@ export class MutationCall implements Call {
   readonly part: Part;
   /** Whether an earlier leader may have applied the change. */
   isInDoubt: boolean;
+  /** Set when no leader will apply this part any more. */
+  hasMoved = false;
   readonly #ports: CallPorts;
   readonly #call: CallId;
   readonly #operation: Operation | undefined;
   readonly #settled: (outcome: Result | Failure) => void;
   /** The epoch of the leader that may apply the change. Undefined if none can. */
   #sentTo: Term | undefined;
-  #hasMoved = false;
+  /** The epoch of the first leader that was asked. */
+  #firstEpoch = 0;
 
   constructor(
     ports: CallPorts,
@@ -65,6 +68,8 @@ export class MutationCall implements Call {
   }
 
   receive(message: FromLeader): void {
+    // A late answer to an earlier plan.
+    if (message.epoch < this.#firstEpoch) return;
     switch (message.kind) {
       case 'result':
         this.#settled(message.result);
@@ -89,7 +94,7 @@ export class MutationCall implements Call {
   }
 
   newEpoch(partition: PartitionId, epoch: Term): void {
-    if (partition !== this.part.partition || this.#hasMoved) return;
+    if (partition !== this.part.partition || this.hasMoved) return;
     if (this.#sentTo !== undefined && epoch <= this.#sentTo) return;
     if (this.#sentTo !== undefined) this.isInDoubt = true;
     if (this.isInDoubt && this.#operation === undefined) {
@@ -106,12 +111,10 @@ export class MutationCall implements Call {
     if (this.#operation === undefined) this.#fail();
   }
 
-  /** No leader will apply this part any more. Returns false if that was already known. */
-  stop(): boolean {
-    const isNews = !this.#hasMoved;
-    this.#hasMoved = true;
+  /** Call it after MOVED. */
+  stop(): void {
+    this.hasMoved = true;
     this.#sentTo = undefined;
-    return isNews;
   }
 
   giveUp(): void {
@@ -132,6 +135,7 @@ export class MutationCall implements Call {
 
   #send(epoch: Term): void {
     this.#sentTo = epoch;
+    this.#firstEpoch ||= epoch;
     this.#ports.send(this.part.partition, {
       kind: 'mutate',
       call: this.#call,

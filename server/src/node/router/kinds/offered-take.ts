@@ -124,6 +124,11 @@ export class OfferedTake implements Call {
     else this.#send(at);
   }
 
+  awaits(partition: PartitionId): boolean {
+    const accepting = this.#acceptance?.partition ?? partition;
+    return accepting === partition && this.#partitions.includes(partition);
+  }
+
   linkBroken(partition: PartitionId): void {
     const at = this.#partitions.indexOf(partition);
     if (at < 0) return;

@@ -67,6 +67,10 @@ export abstract class RepeatableCall implements Call {
     this.#ask(partition, undefined);
   }
 
+  awaits(partition: PartitionId): boolean {
+    return this.open.has(partition);
+  }
+
   linkBroken(partition: PartitionId): void {
     if (!this.open.has(partition)) return;
     this.#doubt(partition);

@@ -8,7 +8,16 @@ test('T8: a get of keys in two partitions is answered only when both have confir
   const slot = routingOf(space).slotOfTag('account') as Slot;
   const [parent, child] = [initialPartitionOf(slot, 4), 5] as [PartitionId, PartitionId];
   const keys = { space: space.id, tags: ['account'], key: fieldPaths.slice(1, 2), hash: 2 ** 31 };
-  const split = { parent, child, cut: { slot, keys }, index: 1 as LogIndex, counter: 0 };
+  const index = 1 as LogIndex;
+  const split = {
+    parent,
+    child,
+    cut: { slot, keys },
+    index,
+    revision: index,
+    counter: 1,
+    layout: 1,
+  };
   const bench = new RouterBench({ splits: [split] });
   const { answers } = bench.call({
     kind: 'get',

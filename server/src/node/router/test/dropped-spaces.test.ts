@@ -8,6 +8,7 @@ import type { ClusterNode } from '../../../../sim/partition/cluster-node.ts';
 import { HandClock } from '../../../../test/router/bench.ts';
 import { present } from '../../../base/assert.ts';
 import type { PartitionId, SpaceId, Term } from '../../../base/ids.ts';
+import { Lineage } from '../../../core/cluster/lineage.ts';
 import { partitionIds } from '../../../core/cluster/partition-ids.ts';
 import type { DropSpace, FromLeader, ToLeader } from '../../../schema/gen/coordination.ts';
 import { DroppedSpaces } from '../dropped-spaces.ts';
@@ -182,7 +183,7 @@ test('silent partitions are asked again, and then the map, until it has forgotte
       },
     },
     map: {
-      cluster: { partitions: 256, initialPartitions: 256, dropped: () => remembered },
+      cluster: { lineage: new Lineage(256), dropped: () => remembered },
       epoch: () => 1 as Term,
       onChange: () => () => undefined,
       change: () => {

@@ -1,6 +1,12 @@
 import test from 'ava';
 import { any, RouterBench, template, tuple } from '../../../../test/router/bench.ts';
-import type { PartitionId, Sequence, SessionId, Term } from '../../../base/ids.ts';
+import {
+  idIn,
+  type PartitionId,
+  type Sequence,
+  type SessionId,
+  type Term,
+} from '../../../base/ids.ts';
 import { holdMsMax, holdPollMs } from '../../../base/limits.ts';
 import type { Call } from '../call.ts';
 import { LeaderChanges } from '../leader-changes.ts';
@@ -9,7 +15,7 @@ import type { Request } from '../request.ts';
 const jobs = { name: 'jobs' };
 
 function take(sequence: number): Request {
-  const session = (2 ** 44 + 1) as SessionId;
+  const session = idIn(1 as PartitionId, 1) as SessionId;
   const lowWatermark = 1 as Sequence;
   const numbers = { sequence: sequence as Sequence, lowWatermark };
   const operation = { kind: 'session', session, ...numbers } as const;

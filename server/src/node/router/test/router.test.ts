@@ -31,7 +31,7 @@ const jobs = { name: 'jobs' };
 function operation(): SessionOperation {
   return {
     kind: 'session',
-    session: (2 ** 44 + 1) as SessionId,
+    session: idIn(1 as PartitionId, 1) as SessionId,
     sequence: 3 as Sequence,
     lowWatermark: 3 as Sequence,
   };
@@ -134,7 +134,7 @@ test('the lookup of the map counts towards the wait, even for a take without a s
   bench.clock.advance(600);
   looked(true);
   const open = bench.one('open-session');
-  const session = (open.to * 2 ** 44 + 1) as SessionId;
+  const session = idIn(open.to as PartitionId, 1) as SessionId;
   bench.reply(open, open.to, { kind: 'session-opened', session, leaseMs: 10_000 });
   t.false(bench.one('take').waitEnded);
   bench.clock.advance(420);
@@ -231,49 +231,33 @@ test('a tuple larger than its space allows is rejected with the limit [1.19]', (
   t.like(answers[0], { limit: 64 });
 });
 
-test('copies have an outcome for each tuple, even if one partition fails [3.38]', (t) => {
-  const bench = new RouterBench({ partitions: 16 });
-  const tuples = ['a', 'b', 'c', 'd', 'e', 'f'].map((tag) => ({
-    bytes: tuple(tag, 1),
-    leaseMs: undefined,
-    original: { reasons: [], steps: [] } as unknown as Original,
-  }));
-  const { answers } = bench.call({
-    kind: 'write-many',
-    space: jobs,
-    operation: operation(),
-    tuples,
-  });
-  const sent = bench.sent();
-  t.true(sent.length > 1, 'the tags belong to several partitions');
-  const [failing, ...others] = sent;
-  let count = 0;
-  for (const { to, message } of others) {
-    if (message.kind !== 'mutate' || message.change.kind !== 'write') return t.fail();
-    t.deepEqual(message.operation, operation());
-    const result = {
-      kind: 'written' as const,
-      tuples: message.change.tuples.map((_, at) => ({
-        id: (to * 2 ** 44 + at + 1) as TupleId,
-        revision: 9 as LogIndex,
-        leaseEndMs: undefined,
-      })),
-    };
-    count += result.tuples.length;
-    bench.reply(message, to, { kind: 'result', result });
+test('copies are written by one transaction, all or none, also in one partition [3.38]', (t) => {
+  for (const tags of [['a'], ['a', 'b', 'c', 'd', 'e', 'f']]) {
+    const bench = new RouterBench();
+    const tuples = tags.map((tag) => ({
+      bytes: tuple(tag, 1),
+      leaseMs: undefined,
+      original: { reasons: [], steps: [] } as unknown as Original,
+    }));
+    const { answers } = bench.call({
+      kind: 'write-many',
+      space: jobs,
+      operation: operation(),
+      tuples,
+    });
+    const sent = bench.one('mutate');
+    if (sent.change.kind !== 'commit') return t.fail();
+    const { parts } = sent.change;
+    t.deepEqual(sent.operation, operation());
+    t.is(parts.length > 1, tags.length > 1, 'the tags belong to several partitions');
+    t.is(parts.flatMap(({ changes }) => changes).length, tags.length);
+    bench.reply(sent, sent.to, {
+      kind: 'rejected',
+      reason: 'DISK_FULL',
+      message: 'the disk is full',
+    });
+    t.deepEqual(answers.map(reasonOf), ['DISK_FULL']);
   }
-  t.deepEqual(answers, []);
-  if (failing === undefined) return t.fail();
-  bench.reply(failing.message, failing.to, {
-    kind: 'rejected',
-    reason: 'DISK_FULL',
-    message: 'the disk is full',
-  });
-  const [answer] = answers;
-  if (answer?.kind !== 'batch') return t.fail();
-  t.is(answer.ids.length, tuples.length);
-  t.is(answer.ids.filter((id) => id > 0).length, count);
-  t.is(answer.copyError?.reason, 'DISK_FULL');
 });
 
 test('a change without identity is never sent twice, so its outcome may be unknown', (t) => {
@@ -684,7 +668,7 @@ test('receipts go to the partitions of their tuples, and the answer lists the co
 
 test('a session is kept alive and closed at the home given by its id [4.5]', (t) => {
   const bench = new RouterBench();
-  const session = (3 * 2 ** 44 + 1) as SessionId;
+  const session = idIn(3 as PartitionId, 1) as SessionId;
   const kept = bench.call({ kind: 'keep-session', session });
   const keep = bench.one('keep-session');
   t.is(keep.to as number, 3);
@@ -693,16 +677,25 @@ test('a session is kept alive and closed at the home given by its id [4.5]', (t)
   const closed = bench.call({ kind: 'close-session', session });
   bench.reply(bench.one('close-session'), 3, { kind: 'done' });
   t.deepEqual(closed.answers, [{ kind: 'session-closed' }]);
-  const nowhere = bench.call({ kind: 'keep-session', session: (99 * 2 ** 44) as SessionId });
+  const nowhere = bench.call({
+    kind: 'keep-session',
+    session: idIn(99 as PartitionId, 1) as SessionId,
+  });
   t.is(reasonOf(nowhere.answers[0]), 'SESSION_EXPIRED');
 });
 
 test('a session id without a valid partition is rejected without asking any leader [4.5]', (t) => {
   const bench = new RouterBench();
-  for (const id of [5, 17 * 2 ** 44 + 1, 300 * 2 ** 44 + 5, Number.MAX_SAFE_INTEGER]) {
+  for (const id of [
+    5,
+    2 ** 44,
+    idIn(17 as PartitionId, 1),
+    idIn(256 as PartitionId, 5),
+    Number.MAX_SAFE_INTEGER,
+  ]) {
     const session = id as SessionId;
     const stray = { ...operation(), session };
-    const tuple = (2 ** 44 + 1) as TupleId;
+    const tuple = idIn(1 as PartitionId, 1) as TupleId;
     const requests: Request[] = [
       write({ operation: stray }),
       takeOf(stray, template('job', any)),
@@ -713,13 +706,7 @@ test('a session id without a valid partition is rejected without asking any lead
       { kind: 'close-session', session },
     ];
     for (const request of requests) {
-      // A newer map could have partition 17. Receipts that had to wait for it are no error.
-      const isLookedUp = request.kind === 'acknowledge' && id === 17 * 2 ** 44 + 1;
-      t.is(
-        reasonOf(bench.call(request).answers[0]),
-        isLookedUp ? 'received' : 'SESSION_EXPIRED',
-        request.kind,
-      );
+      t.is(reasonOf(bench.call(request).answers[0]), 'SESSION_EXPIRED', request.kind);
     }
   }
   t.deepEqual(bench.sent(), []);
@@ -824,7 +811,7 @@ test('a router at its limit of calls still keeps sessions alive and accepts rece
     'OVERLOADED',
   );
   const { session, lowWatermark } = operation();
-  const receipts = [{ sequence: lowWatermark, tuple: (2 ** 44 + 1) as TupleId }];
+  const receipts = [{ sequence: lowWatermark, tuple: idIn(1 as PartitionId, 1) as TupleId }];
   bench.call({ kind: 'keep-session', session });
   bench.one('keep-session');
   bench.call({ kind: 'acknowledge', session, lowWatermark, receipts, returned: [] });
@@ -884,7 +871,7 @@ test('watches of claims leave room for the calls that end these claims [5.18]', 
   const watch: Request = {
     kind: 'watch-claim',
     space: jobs,
-    tuple: (2 ** 44 + 9) as TupleId,
+    tuple: idIn(1 as PartitionId, 9) as TupleId,
     revision: 7 as LogIndex,
     waitMs: Number.POSITIVE_INFINITY,
   };
@@ -907,13 +894,16 @@ const repeatables: readonly {
     kind: 'acknowledge',
     request: {
       kind: 'acknowledge',
-      session: (2 ** 44 + 1) as SessionId,
+      session: idIn(1 as PartitionId, 1) as SessionId,
       lowWatermark: 1 as Sequence,
-      receipts: [{ sequence: 1 as Sequence, tuple: (2 ** 44 + 9) as TupleId }],
+      receipts: [{ sequence: 1 as Sequence, tuple: idIn(1 as PartitionId, 9) as TupleId }],
       returned: [],
     },
   },
-  { kind: 'keep-session', request: { kind: 'keep-session', session: (2 ** 44 + 1) as SessionId } },
+  {
+    kind: 'keep-session',
+    request: { kind: 'keep-session', session: idIn(1 as PartitionId, 1) as SessionId },
+  },
 ];
 
 for (const { kind, request } of repeatables) {
@@ -975,7 +965,7 @@ test('the next leader to ask is newer than both the one that was asked and the o
 test('if a link breaks and the same leader is reachable again, repeatable calls are resent', (t) => {
   const once = operation();
   const closing = { kind: 'close-session', session: once.session } as const;
-  const receipts = [{ sequence: 1, tuple: (2 ** 44 + 5) as TupleId }] as never;
+  const receipts = [{ sequence: 1, tuple: idIn(1 as PartitionId, 5) as TupleId }] as never;
   const requests: readonly Request[] = [
     write({ operation: once }),
     read(),
@@ -1041,7 +1031,7 @@ test('if an earlier leader answers a read, the waiter at the next one is removed
 for (const kind of ['close-session', 'acknowledge'] as const) {
   test(`the outcome of ${kind} is unknown if its link broke and no leader was reached again`, (t) => {
     const { session, lowWatermark } = operation();
-    const receipts = [{ sequence: lowWatermark, tuple: (2 ** 44 + 1) as TupleId }];
+    const receipts = [{ sequence: lowWatermark, tuple: idIn(1 as PartitionId, 1) as TupleId }];
     const request: Request =
       kind === 'acknowledge'
         ? { kind, session, lowWatermark, receipts, returned: [] }
@@ -1065,7 +1055,10 @@ for (const kind of ['close-session', 'acknowledge'] as const) {
 test('the router asks for the map before it rejects a revision of an unknown child [6.17]', (t) => {
   const bench = new RouterBench();
   bench.looks = [];
-  const claim = { tuple: stored(1, 1, tuple('job')).id, revision: (5 * 2 ** 44 + 1) as LogIndex };
+  const claim = {
+    tuple: stored(1, 1, tuple('job')).id,
+    revision: idIn(5 as PartitionId, 1) as LogIndex,
+  };
   const { answers } = bench.call({
     kind: 'watch-claim',
     space: { name: 'jobs' },

@@ -34,7 +34,15 @@ export function commitCall(committing: Committing, request: CommitRequest): Call
   const { age = ports.ageOfNow(), changes, reads } = transaction;
   if (changes.length === 0) {
     const isProcedure = transaction.procedure !== undefined;
-    const asked = { space: space.id, age, reads, waits: waitMs > 0, isProcedure, keepsHolds };
+    const waits = waitMs > 0;
+    const asked = {
+      space: space.id,
+      age,
+      reads: space.atHeirs(reads),
+      waits,
+      isProcedure,
+      keepsHolds,
+    };
     return (
       space.rejectionOfReads(reads, 'transaction.checks') ?? new ValidateCall(ports, number, asked)
     );
@@ -59,12 +67,9 @@ function planOf(
 ): ChangePlan | Failure {
   const parts = partsOf(space, transaction);
   if (isFailure(parts)) return parts;
-  const { id, layout, splits } = space;
+  const { id, layout } = space;
   const { partition } = present(parts[0], 'a change must have a partition');
-  return {
-    parts: [{ partition, change: { kind: 'commit', space: id, age, parts }, layout }],
-    splits,
-  };
+  return [{ partition, change: { kind: 'commit', space: id, age, parts }, layout }];
 }
 
 function answerOf(

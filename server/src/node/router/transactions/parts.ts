@@ -67,7 +67,7 @@ export function partsOf(
       if (home === undefined || homeRanks[action.kind] > homeRanks[home.action.kind]) home = placed;
     }
   }
-  for (const read of reads) partIn(read.partition).reads.push(read);
+  for (const read of space.atHeirs(reads)) partIn(read.partition).reads.push(read);
   const first = home === undefined ? [] : [partIn(home.partition)];
   const others = [...parts.values()].filter((part) => part !== first[0]);
   return space.rejectionOfReads(reads, 'transaction.checks') ?? [...first, ...others];
@@ -97,7 +97,9 @@ function place(
     case 'take':
       return (
         space.rejectionOfReads(change.reads, `${field}.take`) ??
-        change.reads.map((read) => ({ partition: read.partition, action: { kind: 'take', read } }))
+        space
+          .atHeirs(change.reads)
+          .map((read) => ({ partition: read.partition, action: { kind: 'take', read } }))
       );
     default: {
       // Y5: each partition that can have the claim gets the change.

@@ -1,6 +1,8 @@
 /** The calls that a node makes for a worker. The test plays the worker and its only partition. */
+
 import test from 'ava';
 import { HandClock } from '../../../../test/router/bench.ts';
+import { Lineage } from '../../../core/cluster/lineage.ts';
 import {
   type Answer,
   type Request,
@@ -17,8 +19,7 @@ function start(concurrency: number) {
   const ports: WorkerPorts = {
     clock,
     spaces: {
-      partitions: 1,
-      splits: [],
+      lineage: new Lineage(1),
       resolve: () => ({ reason: 'NO_LEADER', message: '' }),
     } as never,
     call: (request, answer) => {

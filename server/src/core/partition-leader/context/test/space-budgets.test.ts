@@ -2,6 +2,7 @@ import test from 'ava';
 import type { SessionId } from '../../../../base/ids.ts';
 import type { Change } from '../../../../schema/gen/coordination.ts';
 import type { Settlement } from '../../../../schema/gen/log.ts';
+import { Lineage } from '../../../cluster/lineage.ts';
 import { noJob } from '../../../partition/jobs/job.ts';
 import { writtenTupleBytes } from '../../../partition/sessions/sessions.ts';
 import { completing, incrementing } from '../../../partition/test/testing-changes.ts';
@@ -39,7 +40,7 @@ function limitedGroup(): TestingPartition {
 /** The results of nine large changes fill the rest of the budget. */
 function tightGroup(): TestingPartition {
   const group = limitedGroup();
-  group.map.partitions = 256;
+  group.map.lineage = new Lineage(256);
   group.heldElsewhere = budget - 8.5 * 1_000 * writtenTupleBytes;
   return group;
 }
@@ -90,7 +91,7 @@ test('over the budget, each session can still make one small change at a time [1
 
 test('results in other partitions leave a partition its share, which failed searches use too [10.13]', (t) => {
   const group = limitedGroup();
-  group.map.partitions = 128;
+  group.map.lineage = new Lineage(128);
   group.heldElsewhere = budget;
   const session = withSession(group);
   let count = 0;
@@ -166,7 +167,7 @@ test('beyond the budget, a user loses the oldest results of its request ids, and
   const isKept = (id: number, user: string): boolean =>
     group.state.requests.get(requestOf(id, user)) !== undefined;
   // The rest of the budget is in other partitions.
-  group.map.partitions = 256;
+  group.map.lineage = new Lineage(256);
   group.otherRequestBytes = budget;
   sendWithId(0, quiet);
   for (let id = 0; id < 1_000; id += 1) sendWithId(id, busy);

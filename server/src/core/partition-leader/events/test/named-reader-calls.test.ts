@@ -1,6 +1,7 @@
 import test from 'ava';
 import type { ReaderOperation } from '../../../../schema/gen/coordination.ts';
 import type { SpaceRecord } from '../../../../schema/gen/map.ts';
+import { Lineage } from '../../../cluster/lineage.ts';
 import {
   newGroup,
   newTuple,
@@ -55,7 +56,7 @@ test('a limit that is changed back while its entry is in flight is not lost [12.
 
 test('the readers of a space with a quota get a share of its budget [12.6]', (t) => {
   const group = newGroup(1);
-  group.map.partitions = 16;
+  group.map.lineage = new Lineage(16);
   group.map.quotas = new Map([[testSpace, { ...noQuotas, bytesMax: 2e6 }]]);
   create(group, 'it');
   const limit = (): number | undefined => {

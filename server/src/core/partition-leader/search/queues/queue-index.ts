@@ -23,7 +23,7 @@ export class QueueIndex {
   constructor(definition: Definition, columns: JobColumns, rows: TupleRows) {
     this.#columns = columns;
     this.#definition = definition;
-    const byAge = (one: Row, other: Row): number => rows.counter(one) - rows.counter(other);
+    const byAge = (one: Row, other: Row): number => rows.id(one) - rows.id(other);
     const byShare = (one: Row, other: Row): number => {
       const [its, others] = [columns.key(one) as Key, columns.key(other) as Key];
       return its.load - others.load || its.turn - others.turn || byAge(one, other);

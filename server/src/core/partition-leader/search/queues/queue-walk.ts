@@ -66,7 +66,7 @@ export class QueueWalk {
       const row = this.#nextIn(queue, filter);
       if (row === noRow) continue;
       const lead = best === noRow ? 1 : queues.priority(row) - queues.priority(best);
-      if (lead > 0 || (lead === 0 && rows.counter(row) < rows.counter(best))) best = row;
+      if (lead > 0 || (lead === 0 && rows.id(row) < rows.id(best))) best = row;
     }
     if (this.#hasGivenUp) return noRow;
     if (best === this.#other) this.#other = best === noRow ? noRow : undefined;

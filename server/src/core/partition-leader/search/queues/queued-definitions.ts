@@ -27,7 +27,7 @@ export interface DefinitionSource {
   readonly state: PartitionState;
   readonly ports: {
     readonly map: {
-      readonly initialPartitions: number;
+      readonly lineage: { readonly initialPartitions: number };
       spaceById(id: SpaceId): SpaceRecord | undefined;
     };
   };
@@ -78,7 +78,8 @@ export class QueuedDefinitions {
     // A node with an outdated map does not know the slot, and then keeps the queue in each partition.
     const hasEvents =
       record === undefined ||
-      initialPartitionOf(eventSlot(record), ports.map.initialPartitions) === state.family.root;
+      initialPartitionOf(eventSlot(record), ports.map.lineage.initialPartitions) ===
+        state.family.root;
     if (!hasEvents || !state.readers.spaces.has(space)) return queued;
     const events =
       this.of(space).find(({ definition }) => definition === eventDefinition) ??

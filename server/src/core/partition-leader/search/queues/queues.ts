@@ -290,7 +290,7 @@ export class Queues implements RowObserver {
     if (!queue.isBuilt && this.#uncounted.has(queue.defined.space)) return 'absent';
     // An older job of its key may not be known yet.
     const unread = queue.isBuilt ? noRow : (this.#unread.get(queue.defined.space) ?? noRow);
-    if (unread !== noRow && rows.counter(row) >= rows.counter(unread)) return 'absent';
+    if (unread !== noRow && rows.id(row) >= rows.id(unread)) return 'absent';
     if (rows.isReady(row)) return 'waiting';
     return rows.state(row) !== 'dead' && queue.definition.isOrdered ? 'delayed' : 'absent';
   }

@@ -42,7 +42,7 @@ export class TemplateIndex {
   /** Whether a job matches, unless the index will read it later. */
   wants(row: Row): boolean {
     const { rows } = this.#tuples;
-    if (this.isBroken || (this.unread !== noRow && rows.counter(row) >= rows.counter(this.unread)))
+    if (this.isBroken || (this.unread !== noRow && rows.id(row) >= rows.id(this.unread)))
       return false;
     const template = this.#whole.ranked?.[this.#rank] ?? this.#whole;
     const hasTime = matching.bytes < work.comparedEnd;

@@ -1,7 +1,7 @@
 import { decodeTuple, matching, type Template, type Value } from '@tuplet/proto';
 import test from 'ava';
 import { Prng } from '../../../../../test/prng.ts';
-import type { SessionId } from '../../../../base/ids.ts';
+import { idIn, type SessionId, type TupleId } from '../../../../base/ids.ts';
 import type { Definition } from '../../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../../schema/gen/results.ts';
 import { committing, incrementing } from '../../../partition/test/testing-changes.ts';
@@ -107,7 +107,7 @@ test('a tuple that is replaced while it waits counts with its new content [7.11]
   for (const tenant of ['b', 'c', 'd']) bed.add(tenant, 1, 0);
   t.is(bed.run(1, { wanted }), 'a');
   const { state } = bed.group;
-  const tuple = state.tuples.idOf(state.tuples.rowOfCounter(6));
+  const tuple = idIn(state.partition, 6) as TupleId;
   applyDirectly(bed.group, committing(state, incrementing(jobs, 2, 1, tuple)));
   t.is(bed.run(7, { wanted }), 'cdaaaa');
 });

@@ -9,7 +9,13 @@ import {
 } from '@tuplet/proto';
 import test from 'ava';
 import { Prng } from '../../../../../test/prng.ts';
-import type { SessionId, SpaceId, TupleId } from '../../../../base/ids.ts';
+import {
+  idIn,
+  type PartitionId,
+  type SessionId,
+  type SpaceId,
+  type TupleId,
+} from '../../../../base/ids.ts';
 import type { StateLimits } from '../../../../base/limits.ts';
 import type { Read } from '../../../../schema/gen/coordination.ts';
 import type { NewTuple } from '../../../../schema/gen/log.ts';
@@ -167,7 +173,7 @@ class Schedule {
     const { group } = this;
     group.receiveLeader({ kind: 'deliver-end', session: this.#session, home: group.partition });
     this.#sessions += 1;
-    const session = (9 * 2 ** 44 + this.#sessions) as SessionId;
+    const session = idIn(9 as PartitionId, this.#sessions) as SessionId;
     const index = group.state.appliedIndex + group.pending.length + 1;
     group.pending.push({
       index: index as never,

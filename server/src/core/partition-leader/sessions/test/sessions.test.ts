@@ -7,8 +7,10 @@ import {
   type SessionId,
   type Term,
 } from '../../../../base/ids.ts';
+import { Lineage } from '../../../cluster/lineage.ts';
 import {
   any,
+  applyDirectly,
   deliverBetween,
   handed,
   newGroup,
@@ -21,6 +23,7 @@ import {
   type TestingPartition,
   take,
   template,
+  testSlot,
   withSession,
   write,
 } from '../../test/testing-bed.ts';
@@ -143,7 +146,7 @@ test('S2: a partition without a leader does not keep the sessions that it has no
     const home = newGroup(1);
     const away = newGroup(2);
     const other = newGroup(3);
-    home.map.partitions = 3;
+    home.map.lineage = new Lineage(3);
     const session = openSession(home);
     if (isNewLeader) home.elect();
     other.receive(1, write(other, operation(session, 1), newTuple('job', 1)));
@@ -174,31 +177,48 @@ test('S3: a late OPEN does not answer a later request of the same epoch [4.7]', 
   t.deepEqual(other.kinds(), ['stop']);
 });
 
-test('S1: for a partition that was created after the session, the home applies TOUCH before it answers [4.6]', (t) => {
-  const home = newGroup(1);
-  const other = newGroup(2);
-  const command = { kind: 'open-session', leaseMs: 10_000, name: '', partitions: 1 } as const;
-  const index = (home.state.appliedIndex + 1) as LogIndex;
-  home.state.apply(index, { level: 1, timestampMs: home.timestampMs, command });
-  home.elect(2);
-  const session = idIn(home.partition, home.state.sessionCounter) as SessionId;
+/** A layout in which partition 3 has split off partition 2. */
+function afterSplit(): Lineage {
+  const [parent, child] = [2, 3] as [PartitionId, PartitionId];
+  const [index, cut] = [1 as LogIndex, { slot: testSlot }];
+  const split = { parent, child, cut, index, revision: index, counter: 1, layout: 1 };
+  return new Lineage(2, { layout: 1, splits: [split] });
+}
+
+test('S1: a partition that was created after a session, and has served it, learns of its end [4.6]', (t) => {
+  for (const isNewLeader of [false, true]) {
+    const { home, other, session } = pair();
+    const child = newGroup(3);
+    home.map.lineage = afterSplit();
+    child.receive(1, write(child, operation(session, 1), newTuple('job', 1)));
+    t.is(child.pending.length, 0);
+    t.like(child.between, [{ to: 1, message: { kind: 'open-query' } }]);
+    deliverBetween(home, other, child);
+    t.deepEqual(child.kinds(), ['result']);
+    if (isNewLeader) home.elect();
+    home.receive(98, { kind: 'close-session', call: 2, session });
+    deliverBetween(home, other, child);
+    t.is(child.state.sessions.state(session), 'ended');
+    t.is(home.state.sessions.home(session), undefined);
+  }
+});
+
+test('Y9: a child that has inherited a session learns of its end, even if the home has an old map [4.6]', (t) => {
+  const { home, other, session } = pair();
+  const child = newGroup(3);
+  const lineage = afterSplit();
   other.receive(1, write(other, operation(session, 1), newTuple('job', 1)));
-  t.is(other.pending.length, 0);
-  t.deepEqual(
-    other.between.map(({ to, message }) => [to, message.kind]),
-    [[1, 'open-query']],
-  );
-  const ask = other.between.splice(0)[0];
-  if (ask !== undefined) home.receiveLeader(ask.message);
-  t.deepEqual(home.between, [], 'the home answers OPEN after it has applied TOUCH');
-  home.commit();
-  t.true(home.state.sessions.home(session)?.touched.has(other.partition));
-  t.deepEqual(
-    home.between.map(({ message }) => message.kind),
-    ['session-state'],
-  );
   deliverBetween(home, other);
-  t.deepEqual(other.kinds(), ['result']);
+  for (const split of lineage.splits) other.state.family.addChild(split);
+  applyDirectly(child, { kind: 'know', session });
+  home.receive(98, { kind: 'close-session', call: 2, session });
+  deliverBetween(home, other, child);
+  t.is(home.state.sessions.home(session)?.state, 'ended', 'the home waits for its map');
+  home.map.lineage = lineage;
+  home.pass(1_000);
+  deliverBetween(home, other, child);
+  t.is(child.state.sessions.state(session), 'ended');
+  t.is(home.state.sessions.home(session), undefined);
 });
 
 test('I4: a take that is closed while parked gets nothing when its session becomes known', (t) => {
@@ -295,7 +315,7 @@ test('S1: a session becomes known at its own home in the same way', (t) => {
   group.receive(1, write(group, operation(session, 1), newTuple('job', 1)));
   deliverBetween(group);
   t.deepEqual(group.kinds(), ['result']);
-  t.true(group.state.sessions.home(session)?.touched.has(group.partition));
+  t.is(group.state.sessions.state(session), 'known');
 });
 
 test('unknown session ids leave nothing in memory, whichever ids callers send', (t) => {
@@ -314,7 +334,7 @@ test('unknown session ids leave nothing in memory, whichever ids callers send', 
     });
   };
   for (let counter = 1; counter <= 50; counter += 1) {
-    const session = (home.partition * 2 ** 44 + counter) as SessionId;
+    const session = idIn(home.partition, counter) as SessionId;
     receipt(session);
     other.receive(1, write(other, operation(session, 1), newTuple('job', 1)));
     other.receive(1, take(other, operation(session, 2), job));

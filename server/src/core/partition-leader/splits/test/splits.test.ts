@@ -1,7 +1,7 @@
 /** What the leader of a parent does for the tuples that its child may have (protocol Y5 to Y7). */
 
 import test from 'ava';
-import type { LogIndex, PartitionId, TupleId } from '../../../../base/ids.ts';
+import { idIn, type LogIndex, type PartitionId, type TupleId } from '../../../../base/ids.ts';
 import {
   attemptOf,
   incrementing,
@@ -30,7 +30,9 @@ function split(group: TestingPartition): TestingPartition {
     child,
     cut: { slot: testSlot },
     index: state.appliedIndex,
+    revision: state.revision,
     counter: 9,
+    layout: 1,
   });
   return group;
 }
@@ -51,7 +53,7 @@ test('a parent does not prepare a part that was routed before its split [6.17]',
     isWork: false,
     isFirst: false,
   });
-  t.like(group.between, [{ to: other, message: { verdict: { kind: 'moved', child } } }]);
+  t.like(group.between, [{ to: other, message: { verdict: { kind: 'moved', layout: 1 } } }]);
 });
 
 test('a parent confirms a message only after its child has the forwarded part [6.17]', (t) => {
@@ -70,7 +72,7 @@ test('a parent confirms a message only after its child has the forwarded part [6
 
 test('a parent reports a claim as missing if it can be in a child [6.17]', (t) => {
   const group = split(newGroup(1));
-  const claim = { tuple: (2 ** 44 + 9) as TupleId, revision: 1 as LogIndex };
+  const claim = { tuple: idIn(1 as PartitionId, 9) as TupleId, revision: 1 as LogIndex };
   const changes = numbered([{ action: { kind: 'claim', claim, holders: 2 } }]);
   const part = { partition: group.partition, changes, reads: [] };
   group.receiveLeader({
@@ -81,7 +83,7 @@ test('a parent reports a claim as missing if it can be in a child [6.17]', (t) =
     part,
     isWork: true,
     isFirst: false,
-    layout: child,
+    layout: 1,
   });
   group.settle();
   t.like(group.between, [{ message: { verdict: { kind: 'prepared', missing: [0] } } }]);

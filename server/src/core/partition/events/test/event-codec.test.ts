@@ -1,8 +1,7 @@
 import test from 'ava';
 import fc from 'fast-check';
-import type { LogIndex, PartitionId, Slot, SpaceId, TimestampMs } from '../../../../base/ids.ts';
+import type { LogIndex, Slot, SpaceId, TimestampMs, TupleId } from '../../../../base/ids.ts';
 import type { TupleState } from '../../../../schema/gen/results.ts';
-import { Family } from '../../splits/family.ts';
 import type { TupleColumns } from '../../store/rows.ts';
 import { TupleStore } from '../../store/tuple-store.ts';
 import type { LoggedEventKind } from '../event-codec.ts';
@@ -18,7 +17,6 @@ import {
   reasonFor,
 } from '../event-codec.ts';
 
-const partition = 3 as PartitionId;
 const before = 5;
 
 interface Written {
@@ -31,7 +29,7 @@ interface Written {
 
 /** Encodes the event after other bytes, which must not change. */
 function encode(t: { true(value: boolean): void }, event: Written): Uint8Array {
-  const tuples = new TupleStore(new Family(partition));
+  const tuples = new TupleStore();
   const row = tuples.add(event.columns, event.bytes);
   const length = eventBytes(tuples, row, event.more);
   const bytes = new Uint8Array(before + length).fill(0xee);
@@ -43,7 +41,7 @@ function encode(t: { true(value: boolean): void }, event: Written): Uint8Array {
 
 test('events are encoded in memory and in snapshots as specified in snapshot.proto', (t) => {
   const columns = {
-    counter: 0x0102_0304_0506,
+    id: 0x3102_0304_0506 as TupleId,
     revision: 0x1112_1314_1516 as LogIndex,
     writtenAtMs: 0x2122_2324_2526 as TimestampMs,
     space: 0x3132_3334 as SpaceId,
@@ -62,7 +60,7 @@ test('events are encoded in memory and in snapshots as specified in snapshot.pro
     '01 24 42 0a  44 43 02 00', // last, kind and state, slot; position
     '76 75 74 73  56 55 54 53', // revision, timestamp
     '72 71  52 51  34 33 32 31', // their upper halves; space
-    '06 05 04 03  02 31 00 00', // id: partition 3 is 0x3000 × 2^32
+    '06 05 04 03  02 31 00 00', // id
     '16 15 14 13  26 25 24 23', // revision of the form, written
     '66 65 64 63  12 11  22 21', // lease; upper halves of the two before it
     '54 53 12 0b  03 00 00 00', // deliveries and failures, size
@@ -78,7 +76,7 @@ const size = { minLength: 1, maxLength: 300 };
 const kinds = Object.keys(loggedEventKinds) as LoggedEventKind[];
 const anyRevision = fc.integer({ min: 1, max: 2 ** 52 - 1 }) as fc.Arbitrary<LogIndex>;
 const columnsOf = fc.record({
-  counter: fc.integer({ min: 1, max: 2 ** 44 - 1 }),
+  id: fc.integer({ min: 2 ** 44 + 1, max: 2 ** 52 - 1 }) as fc.Arbitrary<TupleId>,
   revision: anyRevision,
   writtenAtMs: fc.nat({ max: 2 ** 48 - 1 }) as fc.Arbitrary<TimestampMs>,
   space: word as fc.Arbitrary<SpaceId>,
@@ -121,7 +119,7 @@ test('an event is decoded unchanged, whatever its numbers and sizes', (t) => {
         space: columns.space,
         slot: columns.slot,
         tuple: {
-          id: partition * 2 ** 44 + columns.counter,
+          id: columns.id,
           revision: columns.revision,
           bytes,
           deliveries: columns.deliveries,

@@ -1,6 +1,12 @@
 import { DecodeError, Reader } from '@tuplet/proto';
 import test from 'ava';
-import type { PartitionId, SessionId, SpaceId, TupleId } from '../../../../base/ids.ts';
+import {
+  idIn,
+  type PartitionId,
+  type SessionId,
+  type SpaceId,
+  type TupleId,
+} from '../../../../base/ids.ts';
 import { described } from '../../jobs/described.ts';
 import type { PartitionState } from '../../partition-state.ts';
 import { attemptOf, committing, completing, putting, writing } from '../../test/testing-changes.ts';
@@ -45,20 +51,23 @@ test('a handed-over tuple is given back in its old place, with one more delivery
   t.deepEqual(d.ready(), ['a', 'b', 'c']);
   t.deepEqual(d.ready(second), ['x']);
   t.like(d.state.tuples.counts(), { ready: 4, handed: 0 });
-  const b = d.state.tuples.stored(d.state.tuples.rowOf((2 ** 44 + 2) as TupleId));
+  const b = d.state.tuples.stored(d.state.tuples.rowOf(idIn(1 as PartitionId, 2) as TupleId));
   t.like(b, { deliveries: 1, leaseEndMs: 1_060_000, state: 'ready' });
-  t.is(d.state.tuples.stored(d.state.tuples.rowOf((2 ** 44 + 1) as TupleId)).deliveries, 0);
+  t.is(
+    d.state.tuples.stored(d.state.tuples.rowOf(idIn(1 as PartitionId, 1) as TupleId)).deliveries,
+    0,
+  );
 });
 
 test('a restored space skips revisions, and keeps the timestamp, but no sessions, results or events', (t) => {
   const before = held();
-  before.do({ kind: 'open-session', leaseMs: 5_000, name: '', partitions: 0 });
+  before.do({ kind: 'open-session', leaseMs: 5_000, name: '' });
   const d = restored(chunksOf(before.state));
   t.is(d.state.appliedIndex - before.state.appliedIndex, 2 ** 32);
   t.is(d.state.timestampMs, before.state.timestampMs);
   t.deepEqual(d.events(), []);
   t.is(d.state.sessions.state(away), 'unknown');
-  t.like(d.hand(op(away, 1), (2 ** 44 + 1) as TupleId), { kind: 'stop' });
+  t.like(d.hand(op(away, 1), idIn(1 as PartitionId, 1) as TupleId), { kind: 'stop' });
 });
 
 test('a copy keeps the id of its original in snapshots and backups [3.38]', (t) => {
@@ -66,11 +75,10 @@ test('a copy keeps the id of its original in snapshots and backups [3.38]', (t) 
   const times = { writtenAtMs: undefined, leaseEndMs: undefined, dueMs: undefined };
   const counts = { deliveries: 0, failures: 0, crashes: 0, isDead: false };
   const job = { reasons: [], steps: [], failedAtMs: undefined, stop: undefined };
-  const tuples = [{ ...tuple('a'), original: { id: 77, ...times, ...counts, ...job } }];
-  const write = { kind: 'write', operation: undefined, handOvers: [] } as const;
+  const copy = { ...tuple('a'), original: { id: 77, ...times, ...counts, ...job } };
   const originalIn = ({ tuples }: PartitionState): unknown =>
     tuples.stored(tuples.oldest(home)).originalId;
-  d.do({ ...write, space: home, tuples });
+  d.commit([writing(copy)]);
   t.is(originalIn(loadState(chunksOf(d.state))), 77);
   t.is(originalIn(restored(chunksOf(d.state)).state), 77);
   d.cancel(d.state.tuples.idOf(d.state.tuples.oldest(home)));
@@ -83,8 +91,8 @@ test('a restored space skips the ids that the original cluster may have used sin
   const d = restored(chunksOf(before.state));
   const since = Array.from({ length: 100 }, () => before.write('y'));
   t.true(d.write('z') > Math.max(...since));
-  const opened = d.do({ kind: 'open-session', leaseMs: 5_000, name: '', partitions: 0 });
-  const opening = before.do({ kind: 'open-session', leaseMs: 5_000, name: '', partitions: 0 });
+  const opened = d.do({ kind: 'open-session', leaseMs: 5_000, name: '' });
+  const opening = before.do({ kind: 'open-session', leaseMs: 5_000, name: '' });
   const id = (outcome: unknown): SessionId => Reflect.get(outcome as object, 'session');
   t.true(id(opened) > id(opening));
 });
@@ -169,7 +177,7 @@ test('a trace survives a restore and counts towards quotas [5.30]', (t) => {
   const write = { kind: 'write', operation: undefined, handOvers: [] } as const;
   before.do({ ...write, space: home, tuples: [{ ...tuple('job'), trace }] });
   const d = restored(chunksOf(before.state));
-  const row = d.state.tuples.rowOf((2 ** 44 + 1) as TupleId);
+  const row = d.state.tuples.rowOf(idIn(1 as PartitionId, 1) as TupleId);
   t.is(described(d.state, row).trace, trace);
   const plain = new Driver();
   plain.do({ ...write, space: home, tuples: [tuple('job')] });
@@ -186,7 +194,12 @@ test('while 50,000 tuples have a trace, new ones get none [5.30]', (t) => {
   for (let count = 0; count < 51; count += 1) d.do({ ...write, space: home, tuples });
   t.is(d.state.keptIn(home).tuples, 51_000);
   t.is(d.state.jobs.count, 50_000);
-  d.do({ kind: 'cancel', operation: undefined, space: home, tuple: (2 ** 44 + 1) as TupleId });
+  d.do({
+    kind: 'cancel',
+    operation: undefined,
+    space: home,
+    tuple: idIn(1 as PartitionId, 1) as TupleId,
+  });
   d.do({ ...write, space: home, tuples });
   t.is(d.state.jobs.count, 50_000);
 });

@@ -5,7 +5,13 @@ import { loadSync, type MessageTypeDefinition } from '@grpc/proto-loader';
 import { DecodeError, Reader } from '@tuplet/proto';
 import test from 'ava';
 import { nextLevel, supportLevelsUpTo } from '../../../../../test/supported-levels.ts';
-import type { PartitionId, SessionId, SpaceId, TupleId } from '../../../../base/ids.ts';
+import {
+  idIn,
+  type PartitionId,
+  type SessionId,
+  type SpaceId,
+  type TupleId,
+} from '../../../../base/ids.ts';
 import { levels } from '../../../../schema/levels.ts';
 import { decodeEvent } from '../../events/event-codec.ts';
 import type { PartitionState } from '../../partition-state.ts';
@@ -50,9 +56,8 @@ const bounds = { batchTuplesMax: 3 };
 /** A space with every kind of content. */
 function full(): Driver {
   const d = new Driver(bounds);
-  const session = (2 ** 44 + 1) as SessionId;
-  d.do({ kind: 'open-session', leaseMs: 5_000, name: 'worker', partitions: 0 });
-  d.do({ kind: 'touch', session, partition: 4 as PartitionId });
+  const session = idIn(1 as PartitionId, 1) as SessionId;
+  d.do({ kind: 'open-session', leaseMs: 5_000, name: 'worker' });
   d.know(away);
   d.know(session);
   const ids = ['a', 'b', 'c', 'd'].map((text) => d.write(text, { leaseMs: 5_000 })) as TupleId[];
@@ -78,7 +83,7 @@ function full(): Driver {
   d.write('y', { space: 2, slot: 9 });
   d.do({ kind: 'drop-space', space: home });
   d.end(other);
-  const third = (9 * 2 ** 44 + 3) as SessionId;
+  const third = idIn(9 as PartitionId, 3) as SessionId;
   d.know(third);
   d.hand(op(third, 1), ...['k', 'l', 'm', 'n', 'o'].map((text) => d.write(text, { space: 3 })));
   d.end(third);
@@ -164,9 +169,9 @@ test('the protobufjs runtime reads every item, and writes the same bytes', (t) =
     if (item.item === 'header')
       t.like(item.header ?? {}, { level: levels.levelMax, partition: 1, droppedSpaces: [1, 1] });
     if (item.item === 'homeSession')
-      t.like(item.homeSession ?? {}, { name: 'worker', leaseMs: 5_000, touched: [4] });
+      t.like(item.homeSession ?? {}, { name: 'worker', leaseMs: 5_000 });
     if (item.item === 'operation' && item.operation?.sequence === 2) {
-      t.deepEqual(item.operation?.handed, [2 ** 44 + 3, 2 ** 44 + 1]);
+      t.deepEqual(item.operation?.handed, [idIn(1 as PartitionId, 3), idIn(1 as PartitionId, 1)]);
     }
     for (const event of item.events === undefined ? [] : eventsOf(item.events)) {
       const read = decodeEvent(event);
@@ -277,12 +282,12 @@ test('states that differ in a single detail have different hashes', (t) => {
   add((d) => d.do({ kind: 'lead' }, 1));
   add((d) => d.giveBack(away, 4));
   add((d) => d.giveBack(away, 1, 2));
-  add((d) => d.know((9 * 2 ** 44 + 77) as SessionId));
-  add((d) => d.end((9 * 2 ** 44 + 77) as SessionId));
+  add((d) => d.know(idIn(9 as PartitionId, 77) as SessionId));
+  add((d) => d.end(idIn(9 as PartitionId, 77) as SessionId));
   add((d) => d.do({ kind: 'give-back' }));
   add((d) => d.write('q', { space: 3 }));
   add((d) => d.write('r', { space: 3 }));
-  add((d) => d.receipt(away, 2, (2 ** 44 + 1) as TupleId));
+  add((d) => d.receipt(away, 2, idIn(1 as PartitionId, 1) as TupleId));
 });
 
 test('a loaded space assigns new ids, remembers requests, and gives back unacknowledged tuples [4.14]', (t) => {

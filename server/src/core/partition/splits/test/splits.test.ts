@@ -1,10 +1,8 @@
 /** The mechanisms of a split whose races the simulator seldom reaches. */
 
 import test from 'ava';
-import { present } from '../../../../base/assert.ts';
-import type { LogIndex, PartitionId, Slot, TupleId } from '../../../../base/ids.ts';
+import { idIn, type LogIndex, type TupleId } from '../../../../base/ids.ts';
 import { toByteString } from '../../../../schema/fields.ts';
-import type { OutboxMessage } from '../../../../schema/gen/log.ts';
 import { earlierOf } from '../../apply.ts';
 import { readNext } from '../../notify-listing.ts';
 import { attemptOf, writing } from '../../test/testing-changes.ts';
@@ -18,39 +16,16 @@ import {
   templateOf,
   tuple,
 } from '../../test/testing-driver.ts';
-import { divide } from '../division.ts';
-
-const child = 3 as PartitionId;
-const elsewhere = 2 as PartitionId;
-/** Tuples in this slot move to the child. */
-const slot = 100 as Slot;
-const command = {
-  kind: 'split',
-  attempt: 5 as LogIndex,
+import {
   child,
-  cut: { slot },
-  voters: [1],
-} as const;
+  splitCommand as command,
+  deliver,
+  elsewhere,
+  slot,
+  split,
+} from './testing-family.ts';
 
-/** Returns the child. */
-function split(parent: Driver): Driver {
-  parent.do({ kind: 'lead' });
-  const { state } = parent;
-  const entry = { level: parent.level, timestampMs: state.timestampMs, command };
-  state.apply((state.appliedIndex + 1) as LogIndex, entry);
-  const steps = divide(state, present(state.division, 'the partition splits'), new Map());
-  let step = steps.next();
-  while (!step.done) step = steps.next();
-  return Object.assign(new Driver(), { state: step.value });
-}
-
-function deliver(to: Driver, message: Partial<OutboxMessage>): void {
-  const number = to.state.outbox.receivedFrom(elsewhere) + 1;
-  const outboxMessages = [{ number, space: home, tuples: [], ...message }];
-  to.do({ kind: 'deliver', from: elsewhere, outboxMessages });
-}
-
-const foreignClaim = { tuple: (elsewhere * 2 ** 44 + 1) as TupleId, revision: 1 as LogIndex };
+const foreignClaim = { tuple: idIn(elsewhere, 1) as TupleId, revision: 1 as LogIndex };
 
 test('a rejected split stays rejected when it is resent [6.17]', (t) => {
   const parent = new Driver();
@@ -127,7 +102,7 @@ test('a stream learns of a split after the older events, and before it lists tup
   const parent = new Driver();
   parent.write('old', { slot });
   split(parent);
-  const start = { revision: 0 as LogIndex, position: 0, knownChild: 0 };
+  const start = { revision: 0 as LogIndex, position: 0, layout: 0 };
   const listing = {
     space: home,
     template: undefined,

@@ -1,13 +1,15 @@
 import test from 'ava';
-import type {
-  LogIndex,
-  PartitionId,
-  Slot,
-  SpaceId,
-  TimestampMs,
-  TupleId,
+import {
+  counterOf,
+  countersMax,
+  idIn,
+  type LogIndex,
+  type PartitionId,
+  type Slot,
+  type SpaceId,
+  type TimestampMs,
+  type TupleId,
 } from '../../../../base/ids.ts';
-import { Family } from '../../splits/family.ts';
 import { noRow, type Row } from '../rows.ts';
 import { TupleStore } from '../tuple-store.ts';
 
@@ -20,13 +22,17 @@ const fresh = {
   dueMs: Number.POSITIVE_INFINITY,
 } as const;
 
+function idOf(counter: number): TupleId {
+  return idIn(2 as PartitionId, counter) as TupleId;
+}
+
 /** A store of `count` tuples of different sizes. Each tuple contains its counter. */
 function filled(count: number, leaseMs?: (counter: number) => number): TupleStore {
-  const tuples = new TupleStore(new Family(2 as PartitionId));
+  const tuples = new TupleStore();
   for (let counter = 1; counter <= count; counter += 1) {
     tuples.add(
       {
-        counter,
+        id: idOf(counter),
         revision: counter as LogIndex,
         writtenAtMs: 5 as TimestampMs,
         space,
@@ -47,7 +53,7 @@ function content(counter: number): Uint8Array {
 }
 
 function rowOf(tuples: TupleStore, counter: number): Row {
-  return tuples.rowOf((2 * 2 ** 44 + counter) as TupleId);
+  return tuples.rowOf(idOf(counter));
 }
 
 /** A fixed sequence of seemingly random numbers below `max` (Numerical Recipes' generator). */
@@ -71,8 +77,8 @@ test('a hundred thousand tuples are found by id, and removed ones are not', (t) 
     const row = rowOf(tuples, counter);
     if ((row === noRow) !== gone.has(counter)) t.fail(`tuple ${counter}`);
   }
-  t.is(tuples.rowOf((3 * 2 ** 44 + 1) as TupleId), noRow);
-  t.is(tuples.rowOf((2 * 2 ** 44 + count + 1) as TupleId), noRow);
+  t.is(tuples.rowOf(idIn(3 as PartitionId, 1) as TupleId), noRow);
+  t.is(tuples.rowOf(idOf(count + 1)), noRow);
   tuples.verify();
 });
 
@@ -80,12 +86,12 @@ test('tuples that are loaded in any order are listed by age, a few lists at a ti
   const count = 50_000;
   const counters = new Set<number>();
   // Half of them are close to each other, the others anywhere.
-  for (const at of scattered(2 ** 44)) {
+  for (const at of scattered(countersMax)) {
     if (at === 0) continue;
     counters.add(counters.size % 2 === 0 ? Math.ceil(at / 2 ** 27) : at);
     if (counters.size === count) break;
   }
-  const tuples = new TupleStore(new Family(2 as PartitionId));
+  const tuples = new TupleStore();
   const bytes = new Uint8Array(8);
   const columns = {
     revision: 1 as LogIndex,
@@ -93,7 +99,8 @@ test('tuples that are loaded in any order are listed by age, a few lists at a ti
     space,
     slot: 0 as Slot,
   };
-  for (const counter of counters) tuples.load({ ...columns, ...fresh, counter }, bytes, 0, 8);
+  for (const counter of counters)
+    tuples.load({ ...columns, ...fresh, id: idOf(counter) }, bytes, 0, 8);
   let listed = 0;
   for (const _ of tuples.finishLoad()) {
     const { ready } = tuples.counts();
@@ -113,7 +120,7 @@ test('rows of removed tuples are reused, and pages do not grow', (t) => {
       tuples.remove(rowOf(tuples, counter));
       tuples.add(
         {
-          counter: counter + 5_000,
+          id: idOf(counter + 5_000),
           revision: 1 as LogIndex,
           writtenAtMs: 5 as TimestampMs,
           space,
@@ -201,7 +208,7 @@ test('bytes that are freed while a snapshot uses them stay unchanged', (t) => {
 });
 
 test('large tuples have their own memory, which is freed with them', (t) => {
-  const tuples = new TupleStore(new Family(2 as PartitionId));
+  const tuples = new TupleStore();
   const bytes = new Uint8Array(3 * 1024 * 1024).fill(3);
   const columns = {
     revision: 1 as LogIndex,
@@ -209,7 +216,7 @@ test('large tuples have their own memory, which is freed with them', (t) => {
     space,
     slot: 0 as Slot,
   };
-  const row = tuples.add({ ...columns, ...fresh, counter: 1 }, bytes);
+  const row = tuples.add({ ...columns, ...fresh, id: idOf(1) }, bytes);
   t.true(Buffer.from(tuples.bytesOf(row)).equals(bytes));
   t.is(tuples.slabs.heldBytes, bytes.length);
   tuples.remove(row);
@@ -225,7 +232,7 @@ test('ready tuples are found among handed-over ones, which return to their old p
     const seen: number[] = [];
     const list = tuples.list(space);
     for (let row = list?.oldestReady ?? noRow; row !== noRow; row = list?.nextReady(row) ?? noRow) {
-      seen.push(tuples.rows.counter(row));
+      seen.push(counterOf(tuples.rows.id(row)));
     }
     return seen;
   };
@@ -264,7 +271,7 @@ test('due deadlines are returned in any order, with limits on number and bytes',
   const due = tuples.due(100 as TimestampMs, 5_000, 1e9);
   const expected = Array.from({ length: 2_000 }, (_, i) => i + 1)
     .filter((counter) => 10 + ((counter * 7_919) % 500) <= 100)
-    .map((counter) => 2 * 2 ** 44 + counter);
+    .map(idOf);
   t.deepEqual([...due].sort((a, b) => a - b) as number[], expected);
   t.is(tuples.due(100 as TimestampMs, 7, 1e9).length, 7);
   t.is(tuples.due(100 as TimestampMs, 7, 1).length, 1);
@@ -278,7 +285,7 @@ test('tuples in answers share memory, and those that are kept have their own', (
   const tuples = filled(count);
   const large = tuples.add(
     {
-      counter: count + 1,
+      id: idOf(count + 1),
       revision: 1 as LogIndex,
       writtenAtMs: 5 as TimestampMs,
       space,
@@ -311,8 +318,8 @@ test('the tuple after any other is found in few steps, also if that one and most
     return next(row);
   };
   const after = (counter: number): number => {
-    const row = tuples.after(space, 2 * 2 ** 44 + counter);
-    return row === noRow ? noRow : rows.counter(row);
+    const row = tuples.after(space, counter === 0 ? 0 : idOf(counter));
+    return row === noRow ? noRow : counterOf(rows.id(row));
   };
   let searches = 0;
   for (let counter = 0; counter < count; counter += 997) {

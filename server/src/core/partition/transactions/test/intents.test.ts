@@ -124,7 +124,7 @@ test('entries do not sort the delays that have ended while an intent has a templ
   for (let at = 0; at < 100; at += 1) d.commit([writing(record(['mail', at], { delayMs: 10 }))]);
   d.prepare(attempt, [], { templates: [records] });
   d.do({ kind: 'lead' }, 50);
-  const compared = mock.method(d.state.tuples.rows, 'counter');
+  const compared = mock.method(d.state.tuples.rows, 'id');
   postponeDeadlines(d.state, d.state.timestampMs);
   t.is(compared.mock.callCount(), 0);
 });

@@ -2,6 +2,7 @@ import { NodeState } from '@tuplet/proto/contract';
 import test from 'ava';
 import type { NodeId } from '../../../../base/ids.ts';
 import { nodeIdMax } from '../../../../base/limits.ts';
+import { Lineage } from '../../../../core/cluster/lineage.ts';
 import type { MapCommand } from '../../../../schema/gen/map.ts';
 import type { AdminPorts } from '../admin.ts';
 import { type ClusterPorts, clusterMethods } from '../cluster-admin.ts';
@@ -80,7 +81,7 @@ test('while a leadership moves, its partition is not described as without a lead
         run();
       },
     },
-    map: { nodes: () => [], placements: () => [placement] },
+    map: { nodes: () => [], placements: () => [placement], lineage: new Lineage(1) },
     peerTransport: { reachable: () => new Set([1]), directory: { self: 1 } },
     nodeOf: () => 1,
     statusOf: (_node: NodeId, answer: (status: object) => void) => {
@@ -177,7 +178,7 @@ test('a leadership is not transferred to a full node', async (t) => {
 test('if a partition cannot skip its entries, the error names those that others have skipped', async (t) => {
   const acceptLoss = async (partition: number) =>
     partition === 1 ? { skipped: '1 write' } : { reason: 'NO_LEADER', message: 'no answer' };
-  const ports = portsOf({ map: { partitions: 2 }, peerTransport: { acceptLoss } });
+  const ports = portsOf({ map: { lineage: new Lineage(2) }, peerTransport: { acceptLoss } });
   t.like(await t.throwsAsync(clusterMethods.acceptLoss({ skipEntries: true }, ports, client)), {
     failure: { reason: 'NO_LEADER', message: '1 write; no answer' },
   });

@@ -7,9 +7,9 @@ import { snapshotCluster } from '../snapshot-cluster.ts';
 
 test('a snapshot of the cluster fails if a partition has a child that the map lacks [6.17]', async (t) => {
   const self = 1 as NodeId;
-  const begin = (newestChild: number | undefined) => {
+  const begin = (layout: number | undefined) => {
     const invoke = (_: NodeId, { kind }: { kind: string }, answer: (found: object) => void) =>
-      answer({ kind, partitions: [1], newestChild });
+      answer({ kind, partitions: [1], layout });
     return snapshotCluster({
       self,
       clock: new HandClock(),
@@ -20,5 +20,5 @@ test('a snapshot of the cluster fails if a partition has a child that the map la
     }).next();
   };
   t.like(await begin(undefined), { value: { nodes: [self] } });
-  t.like(await begin(2), { value: { reason: 'NO_LEADER' } });
+  t.like(await begin(1), { value: { reason: 'NO_LEADER' } });
 });

@@ -49,7 +49,7 @@ function begin(
     send: (to: PartitionId, message: ToLeader) => caller.sent.push({ to, message }),
     answer: (_: number, answer: Answer) => caller.answers.push(answer),
     epochOf: () => (isLed ? epoch : undefined),
-    afterSplit: () => undefined,
+    afterLayout: () => undefined,
     after: (delayMs: number, run: () => void) => {
       timer = { dueMs: nowMs + delayMs, run };
       return () => {

@@ -7,7 +7,13 @@ import {
   template,
   tuple,
 } from '../../../../../test/router/bench.ts';
-import { idIn, type Sequence, type SessionId, type SpaceId } from '../../../../base/ids.ts';
+import {
+  idIn,
+  type PartitionId,
+  type Sequence,
+  type SessionId,
+  type SpaceId,
+} from '../../../../base/ids.ts';
 import type { ToLeader } from '../../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../../schema/gen/log.ts';
 import type { Answer, Request } from '../../request.ts';
@@ -19,7 +25,7 @@ const handed = { kind: 'handed', tuples } as const;
 function operation(): SessionOperation {
   return {
     kind: 'session',
-    session: (2 ** 44 + 1) as SessionId,
+    session: idIn(1 as PartitionId, 1) as SessionId,
     sequence: 3 as Sequence,
     lowWatermark: 3 as Sequence,
   };
@@ -134,7 +140,7 @@ function own(...requests: TakeOptions[]): Own & { readonly answers: Answer[][] }
     (options) => bench.call(take({ operation: undefined, ...options })).answers,
   );
   const open = bench.one('open-session');
-  const session = (open.to * 2 ** 44 + 9) as SessionId;
+  const session = idIn(open.to as PartitionId, 9) as SessionId;
   bench.reply(open, open.to, { kind: 'session-opened', session, leaseMs: 10_000 });
   return { bench, session, home: open.to, answers };
 }
@@ -255,7 +261,7 @@ for (const why of ['was paused', 'was suspended', 'got no keep-alive answers']) 
     bench.reply(sent, sent.to, { kind: 'result', result: handed });
     t.deepEqual(answers[0], []);
     const open = bench.one('open-session');
-    const session = (open.to * 2 ** 44 + 10) as SessionId;
+    const session = idIn(open.to as PartitionId, 10) as SessionId;
     bench.reply(open, open.to, { kind: 'session-opened', session, leaseMs: 10_000 });
     t.is(bench.one('take').operation.session, session, 'the take starts again in a new session');
   });
@@ -319,7 +325,7 @@ test('a take that timed out before the node had a session takes nothing afterwar
   const open = bench.one('open-session');
   bench.clock.advance(100);
   t.deepEqual(answers.map(reasonOf), ['NO_LEADER']);
-  const session = (open.to * 2 ** 44 + 9) as SessionId;
+  const session = idIn(open.to as PartitionId, 9) as SessionId;
   bench.reply(open, open.to, { kind: 'session-opened', session, leaseMs: 10_000 });
   t.deepEqual(bench.sent(), []);
 });
@@ -342,7 +348,7 @@ test('3.20 a take whose wait ends while its session is opened is answered within
   const { answers } = bench.call(take({ operation: undefined, waitMs: 100 }));
   const open = bench.one('open-session');
   bench.clock.advance(120);
-  const session = (open.to * 2 ** 44 + 9) as SessionId;
+  const session = idIn(open.to as PartitionId, 9) as SessionId;
   bench.reply(open, open.to, { kind: 'session-opened', session, leaseMs: 10_000 });
   const sent = bench.one('take');
   t.true(sent.waitEnded, 'the take tries only once');
@@ -361,7 +367,7 @@ test('a take whose session has ended restarts in another session at once', (t) =
   const sent = bench.one('take');
   bench.reply(sent, sent.to, { kind: 'stop', why: 'ended' });
   const open = bench.one('open-session');
-  const session = (open.to * 2 ** 44 + 10) as SessionId;
+  const session = idIn(open.to as PartitionId, 10) as SessionId;
   bench.reply(open, open.to, { kind: 'session-opened', session, leaseMs: 10_000 });
   t.is(bench.one('take').operation.session, session);
   t.deepEqual(answers[0], []);
@@ -372,7 +378,7 @@ test('a take whose session ends after its last deadline is answered, and does no
   const { answers } = bench.call(take({ operation: undefined, waitMs: 0 }));
   const open = bench.one('open-session');
   bench.clock.advance(100);
-  const session = (open.to * 2 ** 44 + 9) as SessionId;
+  const session = idIn(open.to as PartitionId, 9) as SessionId;
   bench.reply(open, open.to, { kind: 'session-opened', session, leaseMs: 60_000 });
   const sent = bench.one('take');
   bench.clock.advance(9_950);
@@ -390,7 +396,7 @@ test('a long-waiting take does not use up the sequence numbers of later ones', (
     bench.call(take({ operation: undefined, waitMs: 0 }));
     const [sent] = bench.sent();
     if (sent?.message.kind === 'open-session') {
-      const next = (sent.to * 2 ** 44 + 10) as SessionId;
+      const next = idIn(sent.to as PartitionId, 10) as SessionId;
       bench.reply(sent.message, sent.to, {
         kind: 'session-opened',
         session: next,
@@ -465,5 +471,5 @@ test('a late delivery on a slow connection is still acknowledged if the session 
   const [answer] = answers;
   if (answer?.kind === 'found') answer.delivery?.delivered();
   bench.clock.turn();
-  t.like(bench.one('acknowledge'), { session, receipts: [{ tuple: 2 ** 44 + 1 }] });
+  t.like(bench.one('acknowledge'), { session, receipts: [{ tuple: idIn(1 as PartitionId, 1) }] });
 });

@@ -1,6 +1,12 @@
 import { encodeTuple } from '@tuplet/proto';
 import test from 'ava';
-import type { Slot, TimestampMs, TupleId } from '../../../../../base/ids.ts';
+import {
+  idIn,
+  type PartitionId,
+  type Slot,
+  type TimestampMs,
+  type TupleId,
+} from '../../../../../base/ids.ts';
 import type { Settlement } from '../../../../../schema/gen/log.ts';
 import { SnapshotCut } from '../../../snapshot/snapshot.ts';
 import { stateHashOf } from '../../../snapshot/state-hash.ts';
@@ -29,7 +35,7 @@ function write(driver: Driver, afterMs = 0): TupleId {
   };
   const command = { operation: undefined, space: home, handOvers: [] };
   driver.do({ kind: 'write', ...command, tuples: [tuple] }, afterMs);
-  return (2 ** 44 + driver.state.tupleCounter) as TupleId;
+  return idIn(1 as PartitionId, driver.state.tupleCounter) as TupleId;
 }
 
 function finish(driver: Driver, count: number, everyMs = 0): void {

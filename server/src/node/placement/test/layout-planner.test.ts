@@ -2,7 +2,7 @@ import test from 'ava';
 import { HandClock } from '../../../../test/router/bench.ts';
 import type { NodeId, PartitionId } from '../../../base/ids.ts';
 import { PlannedCluster } from '../../../core/cluster/test/testing-placement.ts';
-import { AutoSplit } from '../auto-split.ts';
+import { LayoutPlanner } from '../layout-planner.ts';
 import type { LoadWatch } from '../load-watch.ts';
 
 const gib = 1_024 ** 3;
@@ -15,7 +15,7 @@ async function watchLarge(
   const clock = new HandClock();
   const seen = { asked: [] as number[], reported: [] as number[] };
   let second = 0;
-  const autoSplit = new AutoSplit({
+  const planner = new LayoutPlanner({
     clock,
     cluster: cluster.map,
     planSplit: async () => {
@@ -31,7 +31,7 @@ async function watchLarge(
     nodes: new Map([[1 as NodeId, { busyShare: 0, memoryUsedBytes, memoryLimitBytes: 10 * gib }]]),
   } as Partial<LoadWatch> as LoadWatch;
   for (; second < 120; second += 2) {
-    await autoSplit.poll(watch);
+    await planner.poll(watch);
     clock.advance(2_000);
   }
   return seen;

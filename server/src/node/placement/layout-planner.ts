@@ -1,6 +1,7 @@
-/** Splits partitions that stay busy or grow large. Runs on the leader of the cluster map. */
+/** Splits partitions that stay busy or grow large, and merges those that are small and cold. Runs on the leader of the cluster map. */
 import type { Clock } from '../../base/environment.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
+import { mergeCandidates } from '../../core/cluster/plan-merges.ts';
 import { type SplitCandidate, splitCandidates } from '../../core/cluster/plan-splits.ts';
 import type { MapPort } from '../groups/map-port.ts';
 import type { PeerTransport } from '../peers/peer-transport.ts';
@@ -10,24 +11,26 @@ import type { LoadWatch } from './load-watch.ts';
 const againMs = 8_000;
 /** The same for a large partition that can wait. Its leader must scan all its tuples for each attempt. */
 const againLargeMs = 60_000;
+/** The same after an attempt to merge, which can always wait. */
+const againMergeMs = 20_000;
 
-interface AutoSplitOptions {
+interface LayoutPlannerOptions {
   readonly clock: Clock;
   readonly cluster: ClusterMap;
   readonly planSplit: PeerTransport['planSplit'];
   readonly change: MapPort['change'];
-  /** Receives a log line for each split that begins. */
+  /** Receives a log line for each split or merge that begins. */
   readonly onPlanned: (message: string) => void;
   /** Called again and again while a partition urgently needs a split, but cannot have one. */
   readonly onBlocked: (message: string) => void;
 }
 
-export class AutoSplit {
-  readonly #options: AutoSplitOptions;
+export class LayoutPlanner {
+  readonly #options: LayoutPlannerOptions;
   readonly #againAtMs = new Map<string, number>();
   #state: 'idle' | 'planning' | 'closed' = 'idle';
 
-  constructor(options: AutoSplitOptions) {
+  constructor(options: LayoutPlannerOptions) {
     this.#options = options;
   }
 
@@ -35,13 +38,14 @@ export class AutoSplit {
     this.#state = 'closed';
   }
 
-  /** Begins at most one split. */
+  /** Begins at most one split, or else one merge. */
   async poll(watch: LoadWatch): Promise<void> {
     const { loads, nodes } = watch;
     const { clock, cluster } = this.#options;
     if (this.#state !== 'idle' || loads === 'unknown') return;
-    if (cluster.pendingSplit !== undefined) return;
+    if (cluster.pendingChange !== undefined) return;
     this.#state = 'planning';
+    let hasSplit = false;
     for (const candidate of splitCandidates(cluster, loads, nodes)) {
       const key = `${candidate.partition} ${candidate.byLoad} ${candidate.isUseful}`;
       if (
@@ -52,6 +56,7 @@ export class AutoSplit {
       this.#againAtMs.set(key, clock.monotonicMs() + againMs);
       if (await this.#try(candidate)) {
         watch.expect(candidate.partition, candidate.percent / 100);
+        hasSplit = true;
         break;
       }
       if (!candidate.byLoad && !candidate.isUrgent)
@@ -59,6 +64,26 @@ export class AutoSplit {
       if (this.#state !== 'planning') break;
     }
     if (this.#state === 'planning') this.#state = 'idle';
+    if (!hasSplit) this.merge(watch);
+  }
+
+  /** Begins at most one merge. Call it after each change of the map, so that the next one need not wait for a round. */
+  merge({ loads, nodes }: LoadWatch): void {
+    const { clock, cluster, change, onPlanned } = this.#options;
+    if (this.#state !== 'idle' || loads === 'unknown' || cluster.pendingChange !== undefined)
+      return;
+    const nowMs = clock.monotonicMs();
+    for (const { split, cause } of mergeCandidates(cluster, loads, nodes, clock.wallMs())) {
+      const { parent, child } = split;
+      if (nowMs < (this.#againAtMs.get(`${child} merge`) ?? 0)) continue;
+      this.#againAtMs.set(`${child} merge`, nowMs + againMergeMs);
+      this.#state = 'planning';
+      change({ kind: 'begin-merge', child }, ({ kind }) => {
+        if (this.#state === 'planning') this.#state = 'idle';
+        if (kind !== 'rejected') onPlanned(`merging partition ${child} into ${parent}: ${cause}`);
+      });
+      return;
+    }
   }
 
   /** Resolves with whether it has asked the map for the split. */

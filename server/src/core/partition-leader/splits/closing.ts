@@ -1,0 +1,44 @@
+/** What the leader of a child decides about its merge (protocol M2, M8). */
+import { encodeMessage } from '../../../base/wire-fields.ts';
+import { writeChildContents } from '../../../schema/gen/snapshot.ts';
+import { routingOf } from '../../cluster/space-checks.ts';
+import type { Defined } from '../../partition/grid/definitions.ts';
+import {
+  awaitsReceipts,
+  contentsBytesMax,
+  contentsOf,
+  isSmall,
+} from '../../partition/splits/close.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+
+/** `isSmall` does not count definitions and the results of sessions, which get this much more, in bytes. */
+const restBytesMax = 1_024 * 1_024;
+
+/** Returns the encoded contents for the entry CLOSE, or why the partition cannot close. No entry may be in flight. */
+export function encodedContents(context: LeaderContext): Uint8Array | string {
+  const { state, ports } = context;
+  if (!isSmall(state)) return 'it has grown';
+  if (awaitsReceipts(state)) return 'a client has not confirmed its last tuples';
+  const isUnknown = ({ space }: Defined): boolean =>
+    ports.map.spaceById(space) === undefined && !ports.map.wasDropped(space);
+  if (state.definitions.all().some(isUnknown)) return 'its leader has an outdated cluster map';
+  const contents = contentsOf(state, (defined) => isOwn(context, defined));
+  const encoded = encodeMessage(writeChildContents, contents);
+  return encoded.length <= contentsBytesMax + restBytesMax ? encoded : 'it has grown';
+}
+
+/** A child that has got slots has also copied the definitions of all others. */
+function isOwn({ state, ports }: LeaderContext, { space, definition }: Defined): boolean {
+  const record = ports.map.spaceById(space);
+  const { slot = 0, keys } = state.family.birth?.cut ?? {};
+  if (record === undefined) return false;
+  return keys !== undefined || routingOf(record).slotOfTag(definition.tags[0] ?? null) >= slot;
+}
+
+/** Whether the partition has closed so long ago that no stream and no search needs it. */
+export function isObsolete({ state, ports }: LeaderContext): boolean {
+  const { family, finished, limits } = state;
+  const closedAtMs = family.closing?.timestampMs ?? Number.POSITIVE_INFINITY;
+  const hasHistory = [...finished.spaces.values()].some(({ count }) => count > 0);
+  return ports.timestampMs() >= closedAtMs + limits.eventAgeMs && !hasHistory;
+}

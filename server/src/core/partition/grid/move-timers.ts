@@ -1,0 +1,50 @@
+/** Converts the timers of tuples to another clock, so that they keep their remaining time (semantics 4.33). */
+import type { TimestampMs } from '../../../base/ids.ts';
+import { outageMsMax } from '../../../base/limits.ts';
+import { deadlineOf } from '../jobs/job-life.ts';
+import { endOf } from '../store/deadlines.ts';
+import type { Row } from '../store/rows.ts';
+import type { GridParts } from './definitions.ts';
+
+/** Converts a time to a clock that is so many ms ahead. In a row, the time 0 means "never". */
+export function movedBy(byMs: number): (timeMs: number) => number {
+  return (timeMs) =>
+    timeMs === Number.POSITIVE_INFINITY ? timeMs : Math.max(1, endOf(timeMs as TimestampMs, byMs));
+}
+
+/** Converts the leases and delays of some rows from one clock to another. */
+export function moveTimers(
+  state: GridParts,
+  [oldMs, nowMs]: readonly [number, number],
+  isChosen: (row: Row) => boolean,
+): void {
+  const { tuples } = state;
+  const { rows } = tuples;
+  const byMs = nowMs - oldMs;
+  // A larger step forward was no outage for timers: an earlier entry of this kind has moved them.
+  const undoesOutage = byMs < 0 && -byMs <= outageMsMax;
+  const moved = movedBy(byMs);
+  // Such a tuple was written before the clock went ahead, so its lease and delay have the right dates.
+  const isOlder = (row: Row): boolean => undoesOutage && rows.writtenAtMs(row) <= nowMs;
+  // A deadline and `until` are dates. If a wait ended before them, its job would continue too early.
+  const isDate = (row: Row, ms: number): boolean =>
+    rows.state(row) === 'delayed' &&
+    (ms === deadlineOf(state, row) || ms === state.jobs.of(row).wait?.untilMs);
+  rows.changeTimes('leases', (row, ms) =>
+    !isChosen(row) || (ms > oldMs && isOlder(row)) ? ms : moved(ms),
+  );
+  rows.changeTimes('dues', (row, ms) =>
+    !isChosen(row) || isDate(row, ms) || (isOlder(row) && hasFirstDelay(state, row))
+      ? ms
+      : moved(ms),
+  );
+  tuples.deadlines.reorder();
+}
+
+function hasFirstDelay(
+  { tuples: { rows }, jobs }: Pick<GridParts, 'tuples' | 'jobs'>,
+  row: Row,
+): boolean {
+  const isNew = rows.deliveries(row) === 0 && jobs.of(row).ending === undefined;
+  return isNew && rows.state(row) === 'delayed';
+}

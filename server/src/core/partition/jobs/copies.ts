@@ -1,0 +1,43 @@
+/** Gives the copy of a tuple the lease, delay, failures, steps and stop of its original (semantics 3.38). */
+
+import type { TimestampMs } from '../../../base/ids.ts';
+import type { NewTuple, Original } from '../../../schema/gen/log.ts';
+import type { Row } from '../store/rows.ts';
+import { type Job, noJob } from './job.ts';
+import { debounceJob, makeDead } from './job-life.ts';
+import type { JobParts } from './job-parts.ts';
+import { copyOfStep } from './steps.ts';
+
+/** Converts the dates of a copy to a lease and a delay that begin now. Returns other tuples unchanged. */
+export function timed(tuple: NewTuple, nowMs: TimestampMs): NewTuple {
+  if (tuple.original === undefined) return tuple;
+  const { leaseEndMs, dueMs = 0, isReplaced } = tuple.original;
+  // The delay of a replaced job follows its `onDead`.
+  const delayMs = isReplaced || dueMs <= nowMs ? undefined : dueMs - nowMs;
+  return { ...tuple, leaseMs: leaseEndMs === undefined ? undefined : leaseEndMs - nowMs, delayMs };
+}
+
+/** Call it when the copy has its contents. */
+export function copyJob(state: JobParts, row: Row, original: Original): void {
+  const { tuples, jobs, timestampMs } = state;
+  const { id, writtenAtMs = timestampMs, deliveries, failures, dueMs = 0 } = original;
+  tuples.rows.setOriginalId(row, id);
+  tuples.rows.setWrittenAt(row, writtenAtMs);
+  tuples.rows.setReturns(row, deliveries, failures);
+  const startMs = Math.max(dueMs, timestampMs);
+  const restart = original.isReplaced ? { sinceMs: timestampMs, dueMs: startMs } : undefined;
+  jobs.set(row, { ...jobOf(original), restart, origin: jobs.of(row).origin });
+  if (original.isDead) makeDead(state, row);
+  else if (restart !== undefined) debounceJob(state, row, startMs, undefined);
+}
+
+function jobOf({ crashes, reasons, failedAtMs, steps, stop, cause, canEnd }: Original): Job {
+  return {
+    ...noJob,
+    rules: canEnd ? { ...noJob.rules, canEnd: true } : noJob.rules,
+    failures: { crashes, reasons, lastMs: failedAtMs, batchMax: undefined },
+    steps: steps.map(copyOfStep),
+    ending:
+      stop === undefined ? undefined : { cause: cause ?? 'stopped', reason: stop, hasBegun: false },
+  };
+}

@@ -1,0 +1,154 @@
+/** The parent's half of a merge: adds the contents of a child that has closed (protocol M3, M4). */
+import { present } from '../../../base/assert.ts';
+import { counterOfRevision, type PartitionId, type Sequence } from '../../../base/ids.ts';
+import { outageMsMax } from '../../../base/limits.ts';
+import { decodeMessage } from '../../../base/wire-fields.ts';
+import type { MergeCommand, SpaceDefinition } from '../../../schema/gen/log.ts';
+import type { Cut, Merge } from '../../../schema/gen/map.ts';
+import {
+  type ChildContents,
+  type MovedSession,
+  type MovedTuple,
+  readChildContents,
+} from '../../../schema/gen/snapshot.ts';
+import { existingKeys } from '../grid/define.ts';
+import type { Defined } from '../grid/definitions.ts';
+import { movedBy, moveTimers } from '../grid/move-timers.ts';
+import { UniqueKeys } from '../grid/unique-keys.ts';
+import { loadedJob } from '../jobs/job.ts';
+import { awaitsTuples, endSession, redriveWait } from '../jobs/job-life.ts';
+import { wakeWait } from '../jobs/waits.ts';
+import { resultBytes } from '../sessions/sessions.ts';
+import type { Row } from '../store/rows.ts';
+import { writeTuple } from '../tuples/write.ts';
+import type { SplitParts } from './split-parts.ts';
+
+const never = Number.POSITIVE_INFINITY;
+/** The clocks of two partitions can differ by this much although neither is wrong, in ms. */
+const skewMsMax = 30_000;
+
+/** Returns false if the child has merged before. */
+export function applyMerge(state: SplitParts, { number, closed }: MergeCommand): boolean {
+  const { family, outbox } = state;
+  const { split, counter } = closed.merge;
+  if (!family.children.some(({ layout }) => layout === split.layout)) return false;
+  outbox.receive(split.child, number);
+  // The next revision of each moved tuple must be higher than its last one, because it is a fencing token.
+  state.revisionOffset = Math.max(counter, counterOfRevision(state.revision)) - state.appliedIndex;
+  state.tupleCounter = Math.max(counter, state.tupleCounter);
+  const { revision, timestampMs } = state;
+  family.addMerge({ ...closed.merge, revision, timestampMs });
+  state.preparation = undefined;
+  // Copy the contents, because the memory of the entry is reused.
+  const contents = decodeMessage(readChildContents, closed.contents.slice());
+  addContents(state, contents, closed.merge);
+  takeBack(state, split.child, contents.received);
+  return true;
+}
+
+/** Adds what a child had to a state. `closing` is the merge as the child has logged it. */
+export function addContents(state: SplitParts, contents: ChildContents, closing: Merge): void {
+  const { sessions, dropped, timestampMs } = state;
+  const aheadMs = clockAheadMs(timestampMs - closing.timestampMs);
+  addDefinitions(state, contents, closing.split.cut, movedBy(aheadMs));
+  const rows = contents.tuples
+    .filter(({ space }) => !dropped.has(space))
+    .map((tuple) => addTuple(state, tuple));
+  if (aheadMs !== 0) {
+    const added = new Set(rows);
+    moveTimers(state, [closing.timestampMs, timestampMs], (row) => added.has(row));
+  }
+  for (const session of contents.sessions) addSession(state, session);
+  for (const record of contents.requests) state.requests.inherit(record);
+  for (const { space, id } of contents.overflowed) state.readers.overflow(space, id);
+  // M4: no wait crosses a merge, because its messages name the child.
+  for (const row of rows) if (awaitsTuples(state, row)) redriveWait(state, row);
+  for (const wait of contents.waits) wakeWait(state, wait);
+  const inherited = contents.sessions.map(({ known }) => known.session);
+  const ended = [
+    ...inherited.filter((session) => sessions.state(session) === 'ended'),
+    ...contents.ended.filter((session) => sessions.state(session) === 'known'),
+  ];
+  for (const session of ended) endSession(state, session);
+}
+
+/**
+ * By how much the parent's clock is ahead of the child's, given the time between their entries. 0 unless only one of
+ * them has been set (semantics 4.33).
+ */
+function clockAheadMs(betweenMs: number): number {
+  return betweenMs < -skewMsMax || betweenMs > outageMsMax ? betweenMs : 0;
+}
+
+function addDefinitions(
+  state: SplitParts,
+  { definitions: items }: ChildContents,
+  cut: Cut,
+  moved: (timeMs: number) => number,
+): void {
+  let defined: Defined | undefined;
+  for (const item of items)
+    if (item.kind === 'window') defined?.takes.join(item, moved);
+    else defined = state.dropped.has(item.space) ? undefined : define(state, item, cut);
+}
+
+/** A `define` may have reached only one of the two partitions. */
+function define(state: SplitParts, { space, definition }: SpaceDefinition, cut: Cut): Defined {
+  const { definitions } = state;
+  const own = cut.keys && definitions.ofTag(space, definition.tags[0] ?? null);
+  if (own === undefined) {
+    const keys = definition.isUnique ? new UniqueKeys(state, definition) : undefined;
+    return definitions.set(space, definition, keys);
+  }
+  // The tuples of one side may already share keys.
+  const isNewer =
+    own.definition.isUnique === definition.isUnique
+      ? definition.version > own.definition.version
+      : !definition.isUnique;
+  if (!isNewer) return own;
+  const keys = definition.isUnique ? existingKeys(state, space, definition) : undefined;
+  return definitions.set(space, { ...definition, salt: keys?.index.salt || undefined }, keys);
+}
+
+function addTuple({ tuples, jobs }: SplitParts, { job, bytes, ...tuple }: MovedTuple): Row {
+  const { leaseEndMs = never, dueMs = never } = tuple;
+  const row = tuples.insert({ ...tuple, leaseEndMs, dueMs }, bytes);
+  if (job !== undefined) jobs.set(row, loadedJob(job));
+  return row;
+}
+
+/** Afterwards, no operation can act here that the child would have refused. */
+function addSession({ sessions, limits }: SplitParts, { known, operations }: MovedSession): void {
+  const { session, lowWatermark, closed } = known;
+  if (!sessions.know(session, lowWatermark)) return;
+  const own = present(sessions.known(session), 'an open session must be known');
+  // X3: the receipts of its own takes may still be on their way, so the low watermark must not pass these.
+  const sequences = own.operations.keys() as Sequence[];
+  const takes = sequences.filter((each) => own.operations.get(each)?.handed.length);
+  const lowest = Math.min(lowWatermark, ...takes) as Sequence;
+  sessions.raiseLowWatermark(session, lowest);
+  const isNew = (sequence: Sequence): boolean =>
+    sequence >= own.lowWatermark && !own.operations.has(sequence);
+  for (const { sequence, change } of operations)
+    if (change !== undefined && change.kind !== 'handed' && isNew(sequence))
+      sessions.add({ session, sequence }, { handed: [], change, bytes: resultBytes(change) });
+  const length = Math.min(lowWatermark - lowest, limits.sessionOperationsMax);
+  const passed = Array.from({ length }, (_, at) => (lowest + at) as Sequence);
+  for (const sequence of [...passed, ...closed].filter(isNew)) sessions.recall(session, sequence);
+}
+
+/** M5: applies the messages that were forwarded to the child after its last one, in their order. */
+function takeBack(state: SplitParts, child: PartitionId, received: number): void {
+  const messages = state.outbox.to(child);
+  for (const { number, space, tuples } of messages)
+    if (number > received && !state.dropped.has(space))
+      for (const tuple of tuples) writeTuple(state, space, tuple);
+  returnMessages(state, child, messages.at(-1)?.number ?? 0);
+}
+
+/** M5: removes the messages up to a number, because their receiver has merged. Their waits begin again. */
+export function returnMessages(state: SplitParts, to: PartitionId, last: number): void {
+  const messages = state.outbox.to(to).filter(({ number }) => number <= last);
+  state.outbox.delivered(to, last);
+  for (const { wait } of messages) if (wait?.kind === 'request') wakeWait(state, wait);
+}

@@ -1,0 +1,145 @@
+/** What programs see while partitions merge, over a real node (semantics 6.17 and 6.26). */
+import { t as m, type Space } from '@tuplet/client';
+import test, { type ExecutionContext } from 'ava';
+import { type House, type HouseOptions, startHouse } from './house.ts';
+
+const users = ['user', m.int, m.rest] as const;
+const numbers = (count: number): number[] => Array.from({ length: count }, (_, at) => at);
+const sorted = (values: readonly unknown[]): number[] =>
+  values.map(Number).sort((one, other) => one - other);
+
+interface Merging extends House {
+  /** Divides the keys of a tag into four partitions. */
+  split(tag: string): Promise<void>;
+  partitionCount(): Promise<number>;
+}
+
+async function start(t: ExecutionContext, options: HouseOptions = {}): Promise<Merging> {
+  const house = await startHouse(t, { partitions: 1, ...options });
+  const { admin } = house.client;
+  const split = async (tag: string): Promise<void> => {
+    for (const _ of numbers(3)) await admin.splitPartition({ space: 'jobs', tag });
+  };
+  const partitionCount = async (): Promise<number> =>
+    (await admin.describeCluster()).groups.length - 1;
+  await house.space.define('user', { key: 1, unique: true });
+  return { ...house, split, partitionCount };
+}
+
+async function putUsers(space: Space, turn: number, payload = ''): Promise<void> {
+  for (const id of numbers(10)) await space.put(['user', id, turn, payload]);
+}
+
+test('a merge keeps the ids and the keys of tuples, also over a restart [6.17]', async (t) => {
+  const first = await start(t);
+  await first.split('user');
+  const ids = [];
+  for (const key of numbers(10)) ids.push((await first.space.write(['user', key])).id);
+  await first.mergeAll();
+  await first.node.close();
+  const { space, partitionCount } = await start(t, { disk: first.node.disk });
+  t.is(await partitionCount(), 1);
+  for (const [key, id] of ids.entries()) t.is((await space.put(['user', key, 'new'])).id, id);
+  for (const id of ids) t.true(await space.cancel(id));
+  t.is(await space.count(), 0);
+});
+
+test('claims, waiting takes and waiting jobs continue after a merge [6.17]', async (t) => {
+  const { space, split, mergeAll } = await start(t);
+  for (const tag of ['order', 'mail']) await space.define(tag, { key: 1 });
+  for (const tag of ['user', 'order', 'mail']) await split(tag);
+  await putUsers(space, 0);
+  await space.writeMany(numbers(10).map((id) => ['order', id]));
+  await using _worker = space.worker(
+    ['order', m.int],
+    async ([, id], claim) => [['answered', (await claim.waitFor('it', ['mail', id, 'job']))[1]]],
+    { concurrency: 10 },
+  );
+  const takes = numbers(10).map((id) => space.take(['mail', id, 'take']));
+  const claims = [];
+  for (const id of numbers(10)) claims.push(await space.claim(['user', id, m.rest]));
+  while ((await space.count(['order', m.int], { states: ['delayed'] })) < 10);
+  await mergeAll();
+  for (const claim of claims) await claim.complete([['user', claim.tuple[1], 'completed']]);
+  t.is(await space.count(['user', m.int, 'completed']), 10);
+  for (const kind of ['job', 'take'])
+    await space.writeMany(numbers(10).map((id) => ['mail', id, kind]));
+  const answered = await space.takeMany(['answered', m.int], { min: 10 });
+  for (const tuples of [await Promise.all(takes), answered])
+    t.deepEqual(sorted(tuples.map(([, id]) => id)), numbers(10));
+});
+
+test('a stream gets each event of a key in order through splits and merges, from wherever it begins [8.4]', async (t) => {
+  const { space, split, mergeAll } = await start(t);
+  await using live = space.notify(users);
+  await live.ready;
+  const from = live.position ?? t.fail();
+  for (const turn of numbers(4)) {
+    // More than one message can hold.
+    await putUsers(space, turn, 'x'.repeat(30_000));
+    await (turn % 2 === 0 ? split('user') : mergeAll());
+  }
+  await putUsers(space, 4);
+  await using resumed = space.notify(users, { from });
+  await using oldest = space.notify(users, { from: 'oldest' });
+  for (const events of [live, resumed, oldest]) {
+    const turns = numbers(10).map((): unknown[] => []);
+    while (!turns.every((each) => each.includes(4))) {
+      const { tuple } = (await events.next()).value ?? t.fail();
+      turns[tuple[1]]?.push(tuple[2]);
+    }
+    t.deepEqual(turns, Array(10).fill(numbers(5)));
+  }
+});
+
+test('the history has each job once, whether it has ended before or after a merge [6.26]', async (t) => {
+  const { client, space, node, split, mergeAll } = await start(t);
+  await client.admin.setSpaceQuotas('jobs', { keepDone: '30d' });
+  await split('user');
+  await space.writeMany(numbers(30).map((id) => ['user', id]));
+  for (const id of numbers(30)) {
+    if (id === 15) await mergeAll();
+    await (await space.claim(['user', id])).complete();
+  }
+  await node.advance(1_200_000);
+  const ended = [];
+  for await (const { tuple } of space.jobs.history(users)) ended.push(tuple[1]);
+  t.deepEqual(sorted(ended), numbers(30));
+});
+
+test('a tag can change its key when its partitions have merged [6.19]', async (t) => {
+  const { space, split, mergeAll } = await start(t);
+  await split('user');
+  await space.writeMany(numbers(10).map((id) => ['user', id, `name ${id}`]));
+  await mergeAll();
+  await space.define('user', { key: 2, unique: true, version: 2 });
+  await split('user');
+  for (const id of numbers(10)) t.is((await space.get('user', `name ${id}`))?.[1], id);
+});
+
+test('idle partitions merge by themselves, and their numbers are used again [6.26]', async (t) => {
+  const { client, space, node, split, partitionCount } = await start(t);
+  await split('user');
+  await putUsers(space, 0);
+  await node.advance(3_000_000);
+  t.is(await partitionCount(), 4);
+  await node.advance(3_600_000);
+  t.like(await client.admin.describeCluster(), { groups: { length: 2 }, closedGroups: [] });
+  t.like(await client.admin.splitPartition({ space: 'jobs', tag: 'user' }), { child: 2 });
+  await putUsers(space, 1);
+  t.is(await space.sum(['user', m.int, m.int, m.any], 2), 10);
+});
+
+test('300 spaces that split and are dropped leave no partition behind [6.26]', async (t) => {
+  const { client, node, partitionCount } = await start(t, { needsOneNode: 'it takes long' });
+  for (const round of numbers(300)) {
+    const name = `spike-${round}`;
+    await client.admin.createSpace(name);
+    await client.space(name).define('job', { key: 1 });
+    await client.admin.splitPartition({ space: name, tag: 'job' });
+    await client.space(name).writeMany(numbers(10).map((id) => ['job', id]));
+    await client.admin.dropSpace(name);
+    if (round % 10 === 9) await node.advance(400_000);
+  }
+  t.is(await partitionCount(), 1);
+});
