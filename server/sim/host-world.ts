@@ -71,8 +71,7 @@ export class TestRouter implements RouterPort {
   /** Sends a change without an operation. */
   mutate(to: PartitionId, change: Change): CallId {
     const epoch = present(this.epochs.get(to), 'a leader of the partition is known');
-    const { splits } = this.#host.map.cluster;
-    const layout = splits.at(-1)?.child;
+    const layout = this.#host.map.cluster.lineage.layout || undefined;
     return this.send(to, { kind: 'mutate', operation: undefined, epoch, change, layout });
   }
 

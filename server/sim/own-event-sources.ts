@@ -4,15 +4,15 @@ import type { EventSources } from '../src/node/notify/event-sources.ts';
 import type { EventHost } from '../src/node/peers/requests/handlers.ts';
 
 /**
- * The event logs of a host that has or gets a replica of each partition. `readIndex` asks the leaders.
+ * The event logs of a host that has or gets a replica of each partition. `readRevision` asks the leaders.
  * By default, the host leads all partitions.
  */
 export function ownEventSources(
   host: EventHost,
   clock: Clock,
   // The host answers only after it has applied an entry, so the local index is the end.
-  readIndex: EventsSources['readIndex'] = (partition, answer) =>
-    answer(host.stateOfPartition(partition).appliedIndex),
+  readRevision: EventsSources['readRevision'] = (partition, answer) =>
+    answer(host.stateOfPartition(partition).revision),
 ): EventSources {
   const { eventBytesMax } = host;
   const sources: EventsSources = {
@@ -22,7 +22,7 @@ export function ownEventSources(
     isOwn: () => true,
     isOnlyVoter: () => true,
     others: () => [],
-    readIndex,
+    readRevision,
     onChange: () => () => undefined,
   };
   return {

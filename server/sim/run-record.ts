@@ -99,8 +99,7 @@ export class RunRecord {
         );
       }
       tap.compare(seen);
-      const { splits } = seen.map;
-      if (splits.length > 0) this.recorder.layout(splits, tap.homesIn(seen.map));
+      if (seen.map.lineage.layout > 0) this.recorder.layout(tap.homesIn(seen.map));
       for (const { name } of allSpaces) this.#survey(seen, name);
     }
     if (tap.isBlind) this.count('the observer received no events');

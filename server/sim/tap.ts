@@ -4,13 +4,11 @@
  * entry is durable, and replay is deterministic.
  */
 
-import { countersPerPartition, FieldOffsets, Layout } from '@tuplet/proto';
 import { present } from '../src/base/assert.ts';
-import type { PartitionId, SessionId, SpaceId } from '../src/base/ids.ts';
+import { idIn, type PartitionId, type SessionId, type SpaceId } from '../src/base/ids.ts';
 import { limits } from '../src/base/limits.ts';
 import type { ClusterMap } from '../src/core/cluster/cluster-map.ts';
 import { descendants } from '../src/core/cluster/lineage.ts';
-import { routingOf } from '../src/core/cluster/space-checks.ts';
 import type { SpaceEvent } from '../src/core/partition/events/event-codec.ts';
 import { comparePlaces } from '../src/core/partition/events/event-log.ts';
 import { matchesIn } from '../src/core/partition/jobs/history/block-search.ts';
@@ -19,8 +17,9 @@ import type { PartitionState } from '../src/core/partition/partition-state.ts';
 import { readEvents } from '../src/core/partition/test/testing-events.ts';
 import type { PartitionHost } from '../src/node/host/partition-host.ts';
 import type { EventPlace, FinishedJob, StoredTuple } from '../src/schema/gen/results.ts';
-import type { EventJson, EventKindJson, Violation } from './check/history.ts';
+import type { EventJson, EventKindJson, Homes, Violation } from './check/history.ts';
 import type { Recorder } from './check/recorder.ts';
+import { Layouts, partitionIn } from './layouts.ts';
 import type { Seen } from './run-record.ts';
 import { tupleOf } from './wire.ts';
 
@@ -96,6 +95,7 @@ export class Tap {
   isBlind = false;
   /** The ends of jobs that a history can lack, for example after a removal. See `endText`. */
   readonly removable: Set<string> = new Set();
+  readonly layouts: Layouts = new Layouts();
   readonly #recorder: Recorder;
   readonly #streams: Map<string, number> = new Map();
   readonly #followed = new Map<string, (partition: PartitionId, event: SpaceEvent) => void>();
@@ -163,15 +163,14 @@ export class Tap {
    */
   compare(seen: Seen): void {
     for (const partition of seen.partitions) {
-      if (partition <= seen.map.initialPartitions) this.#compare(seen, partition);
+      if (partition <= seen.map.lineage.initialPartitions) this.#compare(seen, partition);
       if (!this.isBlind) this.#compareFinished(seen.stateOfPartition(partition));
     }
   }
 
-  /** By the id of each tuple in the history: the partition that has its place in this map. */
-  homesIn(map: ClusterMap): Record<number, number> {
-    const events = [...this.#lastEvents.values()];
-    return Object.fromEntries(events.map((event) => [event.tuple.id, homeOf(map, event)]));
+  /** The homes of the tuples in the history. `map` is the last one. */
+  homesIn(map: ClusterMap): Homes {
+    return this.layouts.homesOf(map, this.#lastEvents.values());
   }
 
   /** A history must have each end that the events show, once and in order (semantics 13.2). */
@@ -186,6 +185,8 @@ export class Tap {
         .filter((end) => !this.removable.has(end));
       const seen = this.#knownOf(partition)
         .ends.filter((event) => event.space === space && event.timestampMs > sinceMs)
+        // An earlier partition may have had this number.
+        .filter(({ place }) => place.revision >= birthOf(state))
         .map(({ tuple, kind, timestampMs }) => `${tuple.id} ${kind} ${timestampMs}`)
         .filter((end) => !this.removable.has(end));
       if (String(kept) !== String(seen))
@@ -196,7 +197,7 @@ export class Tap {
   #compare(seen: Seen, partition: PartitionId): void {
     const { ready } = this.#knownOf(partition);
     if (ready === undefined) return;
-    const states = descendants(seen.map.splits, partition).map(seen.stateOfPartition);
+    const states = descendants(seen.map.lineage.splits, partition).map(seen.stateOfPartition);
     const names = [...new Set([...this.#streams.keys(), ...this.#followed.keys()])];
     const ids = names.flatMap((name) => seen.map.space(name)?.id ?? []);
     let count = 0;
@@ -204,7 +205,7 @@ export class Tap {
       for (let row = state.tuples.oldestReady(id); row >= 0; row = state.tuples.nextReady(row)) {
         const stored = state.tuples.stored(row);
         const slot = state.tuples.rows.slot(row);
-        if (homeOf(seen.map, { space: id, slot, tuple: stored }) !== state.partition)
+        if (partitionIn(seen.map, { space: id, slot, tuple: stored }) !== state.partition)
           this.#say(`tuple ${stored.id} does not belong into partition ${state.partition}`);
         count += 1;
         const left = ready.get(stored.id);
@@ -302,7 +303,7 @@ export class Tap {
     const events = readEvents(eventLog, last, readMax, readBytesMax);
     if (events === 'compacted') {
       // A snapshot from the leader has skipped events, or they were removed.
-      const isNewChild = eventLog.cutPlace.revision === partition * countersPerPartition;
+      const isNewChild = eventLog.cutPlace.revision === birthOf(host.stateOfPartition(partition));
       if (comparePlaces(known.last, eventLog.cutPlace) < 0 && !isNewChild)
         this.#lost(host.stateOfPartition(partition));
       return this.#readReplica(host, partition, { last: eventLog.cutPlace, atStart });
@@ -378,14 +379,9 @@ export class Tap {
   }
 }
 
-/** The partition that has the place of a tuple in this map. The tuple may have ended in an ancestor. */
-export function homeOf(
-  map: ClusterMap,
-  { space, slot, tuple: { bytes } }: Pick<SpaceEvent, 'space' | 'slot' | 'tuple'>,
-): number {
-  const routing = routingOf(present(map.spaceById(space), 'the space of a tuple exists'));
-  const layout = new Layout({ id: space, routing }, map.initialPartitions, map.splits);
-  return layout.partitionOfTuple(slot, bytes, new FieldOffsets().scan(bytes));
+/** The revision with which a partition has begun. */
+function birthOf({ family: { birth } }: PartitionState): number {
+  return birth === undefined ? 0 : idIn(birth.child, birth.counter);
 }
 
 /** Identifies the end of a job, with the kind of its event. */

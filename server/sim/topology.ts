@@ -10,6 +10,7 @@ import type {
   PartitionLeader,
   ReachableNode,
 } from '../src/core/cluster/cluster-view.ts';
+import { partitionIds } from '../src/core/cluster/partition-ids.ts';
 import type { Prng } from '../test/prng.ts';
 import type { SimProcess } from './scheduler.ts';
 
@@ -41,7 +42,7 @@ export class InventedLeaders {
     return {
       clusterId,
       self: (this.#nodes.find((each) => each.clientAddress === address)?.id ?? 0) as NodeId,
-      partitions: this.#partitions,
+      groups: partitionIds(this.#partitions),
       nodes: () => this.#nodes,
       leaderOf: (partition) => this.#leaders.get(partition),
       onChange: (run): Cancel => {

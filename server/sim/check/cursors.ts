@@ -8,6 +8,8 @@ const nsPerMs = 1_000_000;
 const caughtUpNs = 500 * nsPerMs;
 /** Maximum size of an event without its tuples, in bytes of JSON. */
 const eventBytes = 100;
+/** After these, events are removed as if they were too old. */
+const ageingFaults = ['wall clock jumped', 'a closed partition was removed early'];
 
 /** The last time when the client certainly had a cursor after all earlier events. Undefined: never. */
 function caughtUpAt(history: History, { operation, cursors }: Stream): number | undefined {
@@ -44,11 +46,10 @@ export const cursors: Checker = {
     for (const stream of history.streams) {
       const { operation } = stream;
       if (operation.result.reason !== 'CURSOR_COMPACTED') continue;
-      // After a jump forward, the events are too old to be kept.
-      const hasJumped = history.faults.some(
-        ({ fault, time }) => fault === 'wall clock jumped' && time < operation.completed,
+      const hasAged = history.faults.some(
+        ({ fault, time }) => ageingFaults.includes(fault) && time < operation.completed,
       );
-      if (hasJumped) continue;
+      if (hasAged) continue;
       const from = caughtUpAt(history, stream);
       if (from === undefined) continue;
       const all = [...committed.values()].flat();

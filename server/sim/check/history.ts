@@ -135,9 +135,19 @@ export interface SpaceJson {
   readonly keyLimit?: KeyLimitJson | undefined;
 }
 
-export interface SplitJson {
-  readonly parent: number;
-  readonly child: number;
+/** The revisions of a partition between which it had the keys of a home. Both are included. */
+export interface Stay {
+  readonly partition: number;
+  readonly from: number;
+  readonly until: number;
+}
+
+/** Where splits and merges have moved tuples. A home is a set of keys that have always shared a partition. */
+export interface Homes {
+  /** By tuple. Empty if the layout has never changed. */
+  readonly homes: Readonly<Record<number, number>>;
+  /** By home, in the order of time. */
+  readonly stays: Readonly<Record<number, readonly Stay[]>>;
 }
 
 /** One line. */
@@ -205,12 +215,7 @@ export type Line =
       readonly process?: string;
       readonly forMs?: number;
     }
-  | {
-      readonly kind: 'layout';
-      readonly time: number;
-      readonly splits: readonly SplitJson[];
-      readonly homes: Readonly<Record<number, number>>;
-    }
+  | ({ readonly kind: 'layout'; readonly time: number } & Homes)
   | { readonly kind: 'quiet'; readonly time: number };
 
 /** An operation with its answer. */
@@ -270,7 +275,7 @@ export interface Given {
 }
 
 /** A parsed history. */
-export interface History {
+export interface History extends Homes {
   /** Maximum duration of a request and its answer without faults, in ms. */
   readonly wayMs: number;
   /** Number of bytes of events that each partition keeps. Undefined if the history does not say. */
@@ -291,12 +296,8 @@ export interface History {
   readonly given: ReadonlyMap<string, Given>;
   /** Undefined if the history stops before the system was at rest. */
   readonly quietAt: number | undefined;
-  readonly splits: readonly SplitJson[];
-  /** By tuple: the partition that has its place after all splits. Empty without splits. */
-  readonly homes: Readonly<Record<number, number>>;
   /**
-   * By partition: the events that the observers saw, in order of revision. Undefined without an
-   * observer. A child begins with the events that its keys have had in its ancestors, as if it had always existed.
+   * By home: the events that the observers saw, in order of revision. Undefined without an observer.
    */
   readonly committed: ReadonlyMap<number, readonly Committed[]> | undefined;
 }
@@ -346,7 +347,7 @@ interface Building {
   readonly killed: Set<string>;
   readonly given: Map<string, Given>;
   quietAt: number | undefined;
-  splits: History['splits'];
+  stays: History['stays'];
   homes: History['homes'];
 }
 
@@ -366,7 +367,7 @@ export function historyOf(lines: Iterable<Line>): History {
     killed: new Set(),
     given: new Map(),
     quietAt: undefined,
-    splits: [],
+    stays: {},
     homes: {},
   };
   for (const line of lines) add(building, line);
@@ -410,7 +411,7 @@ function add(building: Building, line: Line): void {
       building.faults.push(line);
       return;
     case 'layout':
-      building.splits = line.splits;
+      building.stays = line.stays;
       building.homes = line.homes;
       return;
     case 'quiet':
@@ -487,10 +488,9 @@ export function homeOf(
   return homes[id] ?? partition;
 }
 
-/** A partition, followed by its parent and additional ancestors. */
-export function lineOf(history: History, partition: number): readonly number[] {
-  const split = history.splits.find(({ child }) => child === partition);
-  return [partition, ...(split === undefined ? [] : lineOf(history, split.parent))];
+/** The partitions that have had the keys of a home. */
+export function staysOf({ stays }: History, home: number): readonly Stay[] {
+  return stays[home] ?? [{ partition: home, from: 0, until: Number.MAX_SAFE_INTEGER }];
 }
 
 function committedOf(

@@ -58,13 +58,13 @@ class StreamCheck {
     return this.violations;
   }
 
-  /** The events of a key keep their order when it moves to a child, whose revisions are higher. */
+  /** The events of a key keep their order when it moves to another partition, whose revisions are higher. */
   #checkOrder(): void {
     const last = new Map<number, EventJson>();
     for (const { event } of this.#stream.events) {
       const home = homeOf(this.#history, event);
       const before = last.get(home);
-      if (before !== undefined && before.partition > event.partition)
+      if (before !== undefined && before.revision > event.revision)
         this.#say(`${placeOf(event)} was sent after ${placeOf(before)}`);
       last.set(home, event);
     }

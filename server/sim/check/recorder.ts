@@ -3,10 +3,10 @@ import type {
   ArgumentsJson,
   EventJson,
   FoundJson,
+  Homes,
   Line,
   OutcomeJson,
   ResultJson,
-  SplitJson,
   Stop,
 } from './history.ts';
 
@@ -93,9 +93,8 @@ export class Recorder {
   }
 
   /** Call it at the end of a run with splits. */
-  layout(splits: readonly SplitJson[], homes: Readonly<Record<number, number>>): void {
-    const own = splits.map(({ parent, child }) => ({ parent, child }));
-    this.#write({ kind: 'layout', time: this.#nowNs(), splits: own, homes });
+  layout(homes: Homes): void {
+    this.#write({ kind: 'layout', time: this.#nowNs(), ...homes });
   }
 
   quiet(): void {

@@ -9,9 +9,10 @@ import {
   type EventJson,
   type History,
   homeOf,
-  lineOf,
+  type Stay,
   type Stop,
   type Stream,
+  staysOf,
   type Violation,
 } from './history.ts';
 import { matches } from './values.ts';
@@ -30,6 +31,10 @@ function apply(tuples: Tuples, stream: Stream, event: EventJson): void {
 /** What both the event that made a tuple and a later `present` event say about it. */
 function shown({ id, tupleRevision, deliveries, tuple, state = 'ready' }: EventJson): string {
   return JSON.stringify([id, tupleRevision, deliveries, tuple, state]);
+}
+
+function isDuring({ partition, revision }: Stop['places'][number], stay: Stay): boolean {
+  return partition === stay.partition && revision >= stay.from && revision <= stay.until;
 }
 
 class ViewCheck {
@@ -54,10 +59,10 @@ class ViewCheck {
       for (const { event } of this.#stream.events.slice(at, stop.events)) this.#see(event);
       at = stop.events;
       for (const partition of new Set([...this.#committed.keys(), ...this.#view.keys()])) {
-        // Before the stream has reached a split, the keys of the child are still in an ancestor.
-        const [place] = lineOf(this.#history, partition).flatMap((each) =>
-          stop.places.filter((its) => its.partition === each),
-        );
+        // The keys are in the last partition to which the stream has followed them.
+        const place = staysOf(this.#history, partition)
+          .flatMap((stay) => stop.places.filter((each) => isDuring(each, stay)))
+          .at(-1);
         if (place !== undefined) this.#compare({ ...place, partition });
       }
       if (this.violations.length > 0) break;

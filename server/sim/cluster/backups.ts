@@ -68,6 +68,7 @@ export class Backups {
   ): Promise<ReadonlyMap<PartitionId, PartitionState> | undefined> {
     const restored = new Map<PartitionId, PartitionState>();
     for (const partition of partitionIds(snapshot.nodes.length)) {
+      if (snapshot.nodes[partition - 1] === 0) continue;
       const state = await this.#restored(snapshot, partition);
       if (state === undefined) return undefined;
       restored.set(partition, state);
@@ -113,13 +114,18 @@ export class Backups {
     return state;
   }
 
+  readonly #hasMerged = (partition: PartitionId): boolean =>
+    this.#cluster.nodes.some(({ host }) => host?.map.cluster.lineage.mergeOf(partition));
+
   #check(
     restored: ReadonlyMap<PartitionId, PartitionState>,
     survey: ReturnType<Bank['beginSurvey']>,
   ): void {
     if ([...restored.values()].some(({ intents }) => intents.count > 0))
       this.#record.count('a snapshot of the cluster had an intent');
-    checkOutboxMessages(restored, (message) => this.#record.say('backups', message));
+    checkOutboxMessages(restored, this.#hasMerged, (message) =>
+      this.#record.say('backups', message),
+    );
     if (deliverAll(restored) > 0)
       this.#record.count('a snapshot of the cluster had results on their way');
     this.#record.count('a snapshot of the cluster was checked');
@@ -134,13 +140,18 @@ export class Backups {
 /** Every outbox message that one partition has sent is either in its outbox or was received. */
 function checkOutboxMessages(
   spaces: ReadonlyMap<PartitionId, PartitionState>,
+  hasMerged: (partition: PartitionId) => boolean,
   say: (message: string) => void,
 ): void {
   for (const [from, sender] of spaces) {
+    // The numbers of a child begin here.
+    const skipped = sender.family.birth?.counter ?? 0;
     for (const [to, state] of spaces) {
-      const last = numbers.get(sender)?.last.get(to) ?? 0;
+      // M5: the sender may have taken messages back.
+      if (hasMerged(to)) continue;
+      const last = numbers.get(sender)?.last.get(to) ?? skipped;
       const first = numbers.get(sender)?.first.get(to) ?? last + 1;
-      const received = state.outbox.receivedFrom(from);
+      const received = Math.max(skipped, state.outbox.receivedFrom(from));
       if (received < first - 1 || received > last)
         say(
           `${to} has outbox messages up to ${received} of ${from}, which has sent ${last} (left: ${first})`,
@@ -155,10 +166,11 @@ function checkOutboxMessages(
 function deliverAll(spaces: ReadonlyMap<PartitionId, PartitionState>): number {
   let count = 0;
   // A child comes after its parent, so it also gets what that one forwards.
-  for (const [to, state] of spaces) {
+  const bornIn = ({ family }: PartitionState): number => family.birth?.layout ?? 0;
+  for (const [to, state] of [...spaces].sort(([, one], [, other]) => bornIn(one) - bornIn(other))) {
     for (const [from, { outbox }] of spaces) {
       const outboxMessages = outbox.to(to);
-      if (outboxMessages.length === 0) continue;
+      if (outboxMessages.length === 0 || state.family.closing !== undefined) continue;
       const { level, timestampMs, appliedIndex } = state;
       const command = { kind: 'deliver', from, outboxMessages } as const;
       state.apply((appliedIndex + 1) as LogIndex, { level, timestampMs, command });

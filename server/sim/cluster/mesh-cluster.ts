@@ -11,10 +11,10 @@ import type { Peers } from '../../src/node/groups/peers.ts';
 import type { EventSources } from '../../src/node/notify/event-sources.ts';
 import { PeerTransport } from '../../src/node/peers/peer-transport.ts';
 import { Allocator } from '../../src/node/placement/allocator.ts';
+import { LayoutDriver } from '../../src/node/placement/layout-driver.ts';
 import { LoadWatch } from '../../src/node/placement/load-watch.ts';
 import { Reconciler } from '../../src/node/placement/reconciler.ts';
 import { ReplicaLocations } from '../../src/node/placement/replica-locations.ts';
-import { SplitDriver } from '../../src/node/placement/split-driver.ts';
 import { transferLeaderships } from '../../src/node/placement/transfer-leaderships.ts';
 import { DroppedSpaces } from '../../src/node/router/dropped-spaces.ts';
 import type { Partitions } from '../../src/node/router/router.ts';
@@ -382,7 +382,7 @@ export class MeshCluster extends Cluster {
         this.buried(partition, replica);
       },
     });
-    const driver = new SplitDriver({ clock, host, change, directory: mesh.directory });
+    const driver = new LayoutDriver({ clock, host, change, directory: mesh.directory });
     const watch = new LoadWatch({
       clock,
       cluster: host.map.cluster,
@@ -427,7 +427,7 @@ export class MeshCluster extends Cluster {
   #countPlaced(command: MapCommand): void {
     const { record } = this.#parts;
     const { kind } = command;
-    if (kind === 'end-split' && !command.split) record.count('a partition has rejected a split');
+    if (kind === 'end-change' && !command.split) record.count('a partition has rejected a split');
     if (kind === 'begin-move' || kind === 'begin-pair') record.count('a move began');
     if (kind === 'placed') record.count('a move was reported');
   }

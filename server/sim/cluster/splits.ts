@@ -1,19 +1,22 @@
-/** An operator who splits partitions, and the faults that are aimed at the steps of a split. */
+/** An operator who splits and merges partitions, and the faults that are aimed at the steps of these changes. */
 
 import { fieldPaths } from '@tuplet/proto';
 import type { GroupId, PartitionId } from '../../src/base/ids.ts';
+import type { ClusterMap } from '../../src/core/cluster/cluster-map.ts';
+import { partitionIds } from '../../src/core/cluster/partition-ids.ts';
 import { plainDefinition } from '../../src/core/partition/grid/definition.ts';
 import type { PartitionHost } from '../../src/node/host/partition-host.ts';
 import { RoutedSpace } from '../../src/node/router/routing.ts';
 import type { PlanSplit } from '../../src/schema/gen/coordination.ts';
-import type { Cut } from '../../src/schema/gen/map.ts';
+import type { Cut, Split } from '../../src/schema/gen/map.ts';
 import { Prng } from '../../test/prng.ts';
 import type { SimGateway } from '../gateway.ts';
+import type { ClusterNode } from '../partition/cluster-node.ts';
 import { strikeNode } from '../partition/faults.ts';
 import type { ClusterWorld } from '../partition/world.ts';
 import type { MeshCluster } from './mesh-cluster.ts';
 
-/** How long the work continues after the last split, in ms. */
+/** How long the work continues after the last change, in ms. */
 const afterLastMs = 1_500;
 
 /** The tags that get their second field as their key. */
@@ -37,34 +40,47 @@ export const splitPaths: readonly string[] = [
   'a partition has rejected a split',
   'a fault hit a split',
   'a replica has missed a split',
+  'a partition has merged',
+  'a fault hit a merge',
+  'the number of a partition was used again',
 ];
 
-/** The steps of a split. Each function says whether a node has reached its step. */
-const steps: readonly ((
-  host: PartitionHost,
-  parent: PartitionId,
-  child: PartitionId,
-) => boolean)[] = [
-  (host) => host.map.cluster.pendingSplit !== undefined,
-  (host, parent, child) =>
-    host.hasReplica(parent) && host.stateOfPartition(parent).family.newestChild === child,
-  (host, _, child) => host.hasReplica(child),
-  (host, _, child) => host.replicaOf(child)?.leads === true,
-  (host, _, child) => host.map.cluster.partitions === child,
-];
+/** A split or merge, and the layout that it creates. */
+interface Change {
+  readonly kind: 'split' | 'merge';
+  readonly parent: PartitionId;
+  readonly child: PartitionId;
+  readonly layout: number;
+}
+
+/** Whether a node has reached a step of a change. */
+type Step = (host: PartitionHost, change: Change) => boolean;
+
+const hasBegun: Step = (host) => host.map.cluster.pendingChange !== undefined;
+const isPublished: Step = (host, { layout }) => host.map.cluster.lineage.layout === layout;
+const isAppliedIn =
+  (side: 'parent' | 'child'): Step =>
+  (host, { [side]: partition, layout }) =>
+    host.hasReplica(partition) && host.stateOfPartition(partition).family.layout === layout;
+const isChildLed: Step = (host, { child }) => host.replicaOf(child)?.leads === true;
+
+const steps: Record<Change['kind'], readonly Step[]> = {
+  split: [hasBegun, isAppliedIn('parent'), isAppliedIn('child'), isChildLed, isPublished],
+  merge: [hasBegun, isAppliedIn('child'), isAppliedIn('parent'), isPublished],
+};
 
 export class Splits {
-  /** Set a while after the last split. */
+  /** Set a while after the last change. */
   isDone = false;
   readonly #world: ClusterWorld;
   readonly #cluster: MeshCluster;
   readonly #gateways: () => readonly SimGateway[];
   readonly #random: Prng;
   readonly #undefined = new Set(keyedTags);
-  /** The next fault, and the step of a split for which it waits. */
-  #aim:
-    | { step: (typeof steps)[number]; readonly parent: PartitionId; readonly child: PartitionId }
-    | undefined;
+  /** The next fault, and the step of a change for which it waits. */
+  #aim: { step: Step; readonly change: Change } | undefined;
+  /** The splits that were published, by layout. */
+  readonly #splits = new Map<number, Split>();
 
   constructor(world: ClusterWorld, cluster: MeshCluster, gateways: () => readonly SimGateway[]) {
     this.#world = world;
@@ -73,7 +89,7 @@ export class Splits {
     this.#random = new Prng(world.settings.base.seed, 'splits');
   }
 
-  /** Splits partitions now and then, while the world works. */
+  /** Changes the layout now and then, while the world works. */
   run(): void {
     const { settings } = this.#world;
     this.#world.after(this.#random.between(1, 2 * settings.splitEveryMs), () => {
@@ -87,33 +103,45 @@ export class Splits {
   /** Call it after each event. Hits the first node that reaches the chosen step, or another replica. */
   poll(): void {
     if (this.#aim === undefined || !this.#world.isWorking) return;
-    const { step, parent, child } = this.#aim;
+    const { step, change } = this.#aim;
     const { nodes } = this.#cluster;
-    const first = nodes.find(({ host }) => host !== undefined && step(host, parent, child));
+    const first = nodes.find(({ host }) => host !== undefined && step(host, change));
     if (first === undefined) return;
     const random = this.#random;
-    const replicas = nodes.filter(({ host }) => host?.hasReplica(parent));
+    const replicas = nodes.filter(({ host }) => host?.hasReplica(change.parent));
     const node = random.chance(1, 2) ? first : random.pick([first, ...replicas]);
-    const later = steps.slice(steps.indexOf(step) + 1);
+    const later = steps[change.kind].slice(steps[change.kind].indexOf(step) + 1);
     if (later.length > 0 && random.chance(1, 4)) this.#aim.step = random.pick(later);
     else this.#aim = undefined;
-    this.#world.record.count('a fault hit a split');
+    this.#world.record.count(`a fault hit a ${change.kind}`);
     this.#world.after(random.pick([0, 0, 1, 10]), () => {
       if (this.#world.isWorking) strikeNode(this.#world, node);
     });
   }
 
-  /** Counts the splits, and checks that none is left open. Call it at rest. */
+  /** Counts the changes, and checks that none is left open. Call it at rest. */
   judge(): void {
     const { record } = this.#world;
     const map = this.#cluster.leaderOf(0 as GroupId)?.host?.map.cluster;
-    if (map?.pendingSplit !== undefined)
-      record.say('liveness', `partition ${map.pendingSplit.parent} never ends its split`);
-    for (const { cut } of map?.splits ?? []) {
-      const name = cut.keys && map?.spaceById(cut.keys.space)?.name;
+    if (map === undefined) return;
+    if (map.pendingChange !== undefined)
+      record.say('liveness', `partition ${map.pendingChange.parent} never ends its split or merge`);
+    this.#learn(map);
+    const children = new Set<PartitionId>();
+    for (const { cut, child } of this.#splits.values()) {
+      const name = cut.keys && map.spaceById(cut.keys.space)?.name;
       record.count('a partition has split');
       record.count(`a split was between ${name === undefined ? 'slots' : `keys of ${name}`}`);
+      if (children.has(child)) record.count('the number of a partition was used again');
+      children.add(child);
     }
+    for (let each = this.#splits.size; each < map.lineage.layout; each += 1)
+      record.count('a partition has merged');
+  }
+
+  #learn({ lineage }: ClusterMap): void {
+    for (const split of [...lineage.splits, ...lineage.merges.map(({ split }) => split)])
+      this.#splits.set(split.layout, split);
   }
 
   #define(): void {
@@ -131,31 +159,63 @@ export class Splits {
 
   #begin(): void {
     const random = this.#random;
-    const { record, settings } = this.#world;
+    const { settings } = this.#world;
     const node = this.#cluster.pickAlive();
     const map = node?.host?.map.cluster;
     if (node === undefined || map?.bootstrapped !== true) return;
-    if (map.splits.length >= settings.splitsMax) {
+    this.#learn(map);
+    if (map.lineage.layout >= settings.splitsMax) {
       this.#world.after(afterLastMs, () => {
         this.isDone = true;
       });
       return;
     }
-    if (map.pendingSplit !== undefined && random.chance(7, 8)) return;
+    if (random.chance(1, 8)) this.#remove(node, map);
+    if (map.pendingChange !== undefined && random.chance(7, 8)) return;
+    const isMerge = map.lineage.splits.length > 0 && random.chance(settings.mergePercent, 100);
+    const change = isMerge ? this.#merge(node, map) : this.#split(node, map);
+    if (change !== undefined && map.pendingChange === undefined && random.chance(1, 3))
+      this.#aim = { step: random.pick(steps[change.kind]), change };
+  }
+
+  #split(node: ClusterNode, { lineage }: ClusterMap): Change | undefined {
+    const { partitions, initialPartitions, groups, layout } = lineage;
     // Children by key have only one tag, so the initial partitions have more to divide.
-    const parent = random.between(
-      1,
-      random.pick([map.initialPartitions, map.partitions]),
-    ) as PartitionId;
+    const parent = this.#random.pick(
+      this.#random.pick([partitionIds(initialPartitions), partitions]),
+    );
     const host = this.#cluster.leaderOf(parent)?.host;
     const cut = host?.epochOf(parent) === undefined ? undefined : this.#cutOf(host, parent);
-    if (cut === undefined) return;
-    const child = (map.partitions + 1) as PartitionId;
-    if (map.pendingSplit === undefined && random.chance(1, 3))
-      this.#aim = { step: random.pick(steps), parent, child };
+    if (cut === undefined) return undefined;
     this.#cluster.meshOf(node)?.change({ kind: 'begin-split', parent, cut }, ({ kind }) => {
-      record.note(`split ${parent} at ${cut.slot} ${cut.keys?.hash} ${kind}`);
+      this.#world.record.note(`split ${parent} at ${cut.slot} ${cut.keys?.hash} ${kind}`);
     });
+    const child = partitionIds(groups.length + 1).find((each) => !groups.includes(each));
+    return child && { kind: 'split', parent, child, layout: layout + 1 };
+  }
+
+  /** Also asks for merges that the map must reject. */
+  #merge(node: ClusterNode, { lineage }: ClusterMap): Change {
+    const { parent, child } = this.#random.pick(lineage.splits);
+    this.#cluster.meshOf(node)?.change({ kind: 'begin-merge', child }, ({ kind }) => {
+      this.#world.record.note(`merge ${child} into ${parent} ${kind}`);
+    });
+    return { kind: 'merge', parent, child, layout: lineage.layout + 1 };
+  }
+
+  /** Removes a closed partition at once. A real one waits for ten minutes, which no run has. */
+  #remove(node: ClusterNode, { lineage }: ClusterMap): void {
+    const closed = lineage.merges.find(({ removal }) => removal === undefined);
+    if (closed === undefined || !this.#world.settings.removesEarly) return;
+    const { child: partition } = closed.split;
+    const host = this.#cluster.leaderOf(partition)?.host;
+    const term = host?.epochOf(partition);
+    if (term === undefined || !host?.stateOfPartition(partition).family.closing) return;
+    this.#world.record.fault('a closed partition was removed early');
+    const { layout } = closed;
+    this.#cluster
+      .meshOf(node)
+      ?.change({ kind: 'remove-partition', partition, layout, term }, () => undefined);
   }
 
   /** A cut that the leader plans. Some are moved, so that they separate few tuples, or none. */

@@ -1,7 +1,6 @@
 /** Deliberate bugs of claims, delays, definitions and outbox messages. See table.ts. */
 import type { Edit, Mutant } from './table.ts';
 
-const apply = 'server/dist/src/core/partition/apply.js';
 const settle = 'server/dist/src/core/partition/settle.js';
 const life = 'server/dist/src/core/partition/jobs/job-life.js';
 const job = 'server/dist/src/core/partition/jobs/job.js';
@@ -28,13 +27,13 @@ const ends: readonly Mutant[] = [
     'a claim reuses the token of the previous one',
     {
       file: life,
-      find: "tuples.rows.setRevision(row, state.appliedIndex);\n    tuples.setState(row, 'claimed'",
+      find: "tuples.rows.setRevision(row, state.revision);\n    tuples.setState(row, 'claimed'",
       replace: "tuples.setState(row, 'claimed'",
     },
     // A tuple that returns gets a new revision, too.
     {
       file: life,
-      find: 'state.tuples.rows.setRevision(row, state.appliedIndex);\n    // A job that has become ending',
+      find: 'state.tuples.rows.setRevision(row, state.revision);\n    // A job that has become ending',
       replace: '// A job that has become ending',
     },
   ),
@@ -51,7 +50,7 @@ const ends: readonly Mutant[] = [
     'operation: undefined,\n            part: ready.part,',
   ),
   one('a lost claim counts no failure', life, "if (loss === 'crashed')", 'if (false)'),
-  one('claims outlive their session', apply, 'loseClaims(state, session);', ''),
+  one('claims outlive their session', life, '    loseClaims(state, session);', ''),
   several(
     "a claim without a session ends with its node's session",
     {
@@ -91,8 +90,8 @@ const failures: readonly Mutant[] = [
   one(
     'snapshots omit failures',
     items,
-    'const { revision, space, slot, writtenAtMs, leaseEndMs, deliveries, place } = row;',
-    'row.failures = 0;\n    const { revision, space, slot, writtenAtMs, leaseEndMs, deliveries, place } = row;',
+    'const { id, revision, space, slot, writtenAtMs, leaseEndMs, deliveries, place } = row;',
+    'row.failures = 0;\n    const { id, revision, space, slot, writtenAtMs, leaseEndMs, deliveries, place } = row;',
   ),
 ];
 

@@ -14,7 +14,7 @@ const installer = 'server/dist/src/node/snapshots/snapshot-installer.js';
 const room = 'server/dist/src/node/capacity/full-disk-or-memory.js';
 const takes = 'server/dist/src/core/partition-leader/tuples/takes.js';
 const sessions = 'server/dist/src/core/partition/sessions/sessions.js';
-const snapshot = 'server/dist/src/core/partition/snapshot/snapshot.js';
+const savedSession = 'server/dist/src/core/partition/sessions/saved-session.js';
 const sessionlessTake = 'server/dist/src/node/router/kinds/sessionless-take.js';
 
 function several(name: string, ...edits: readonly Edit[]): Mutant {
@@ -39,7 +39,7 @@ const returned: readonly Mutant[] = [
     'known.operations.set(sequence, handed.length === 0 ? closedOperation : rest',
     'if (handed.length === 0)\n            known.operations.delete(sequence);\n        else\n            known.operations.set(sequence, rest',
   ),
-  one('snapshots omit closed operations', snapshot, 'closed.push(sequence);', ';'),
+  one('snapshots omit closed operations', savedSession, 'closed.push(sequence);', ';'),
 ];
 
 /** All mutants of this file. */

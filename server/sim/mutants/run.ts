@@ -11,6 +11,7 @@ import { linkModules, repositoryRoot as root } from '../../test/repository.ts';
 import { type WorldName, worldNames } from '../worlds.ts';
 import { claimMutants } from './claims-table.ts';
 import { clusterMutants } from './cluster-table.ts';
+import { mergeMutants } from './merge-table.ts';
 import { partitionMutants } from './partition-table.ts';
 import { raftMutants } from './raft-table.ts';
 import { killsIn, rowStart, tableOf } from './report.ts';
@@ -256,6 +257,7 @@ async function main(): Promise<number> {
     ...partitionMutants,
     ...clusterMutants,
     ...splitMutants,
+    ...mergeMutants,
   ];
   const waiting = all
     .filter(

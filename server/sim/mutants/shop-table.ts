@@ -70,13 +70,13 @@ export const shopMutants: readonly Mutant[] = [
   ),
   one(
     'a copy loses its steps',
-    `${partition}/grid/copies.js`,
+    `${partition}/jobs/copies.js`,
     'steps: steps.map(',
     'steps: [].map(',
   ),
   one(
     'a delay stays when the clock is set',
-    `${partition}/set-clock.js`,
+    `${partition}/grid/move-timers.js`,
     'isOlder(row) && hasFirstDelay(state, row)',
     'true',
   ),

@@ -14,11 +14,11 @@ const notifyStart = `${node}/notify/notify-start.js`;
 const procedures = `${node}/router/procedures`;
 const notify = `${node}/notify/notify.js`;
 
-function one(name: string, file: string, find: string, replace: string): Mutant {
+export function one(name: string, file: string, find: string, replace: string): Mutant {
   return { name, world: 'cluster', profile: 'splits', edits: [{ file, find, replace }] };
 }
 
-function killedBy(test: string, mutants: readonly Mutant[]): Mutant[] {
+export function killedBy(test: string, mutants: readonly Mutant[]): Mutant[] {
   return mutants.map(({ name, edits }) => ({ name, edits, world: 'cluster', test }));
 }
 
@@ -39,7 +39,7 @@ export const splitMutants: readonly Mutant[] = [
   one(
     'a replica that applies a split again overwrites the child',
     splitter,
-    'this.#lacks(child, replica.id) &&',
+    '&& this.#lacks(child, id)',
     '',
   ),
   one('a child uses the files of its parent', splitter, 'files.set(number, linked);', ''),
@@ -59,7 +59,7 @@ export const splitMutants: readonly Mutant[] = [
   one(
     'a parent keeps its term after a split',
     group,
-    'this.#splitTerm === this.replica.term',
+    'this.#changeTerm === this.replica.term',
     'false',
   ),
   // Y3
@@ -68,12 +68,6 @@ export const splitMutants: readonly Mutant[] = [
     division,
     'child.sessions.add({ session, sequence }, record);',
     'void 0;',
-  ),
-  one(
-    'a resent write of many returns the ids of other partitions',
-    `${node}/router/kinds/write-many.js`,
-    'first === undefined || written.length <= part.positions.length',
-    'true',
   ),
   one('a child lacks the definitions', division, 'child.definitions.load(item);', 'void 0;'),
   one(
@@ -88,8 +82,8 @@ export const splitMutants: readonly Mutant[] = [
   one(
     'a parent accepts calls with an old layout',
     `${leader}/leader.js`,
-    'newestChild > (message.layout ?? 0) &&',
-    'false &&',
+    'hasMoved(this.#context.state.family, message)',
+    'false',
   ),
   one(
     'a take begins again after a split while it accepts an offer',
@@ -99,10 +93,10 @@ export const splitMutants: readonly Mutant[] = [
   ),
   // Y5
   one(
-    'the log of a child continues that of its parent',
+    'the revisions of a child do not name it',
     division,
-    'child.appliedIndex = (start.revision + counterOf(split.index));',
-    'child.appliedIndex = parent.appliedIndex;',
+    'child.revisionOffset = split.counter - split.index;',
+    '',
   ),
   one(
     'a call by id goes only to the partition that has written the tuple',
@@ -113,7 +107,7 @@ export const splitMutants: readonly Mutant[] = [
   one(
     'a claim is only looked for where it has begun',
     lineage,
-    'split.index >= claim.revision',
+    'split.revision >= revision',
     'false',
   ),
   // Y6
@@ -138,38 +132,37 @@ export const splitMutants: readonly Mutant[] = [
   ),
   // Y9
   one(
-    'the end of a session does not reach the children of other partitions',
+    'the end of a session does not reach the partitions that have inherited it',
     `${leader}/sessions/sessions.js`,
-    'from: partition, children }',
-    'from: partition }',
-  ),
-  one(
-    'the end of a session does not reach the children of its home',
-    `${leader}/sessions/sessions.js`,
-    'left.add(child);\n        const ending',
-    'void 0;\n        const ending',
+    'ending.left = new Set(partitions);',
+    'void 0;',
   ),
   // Y10
-  one('a stream does not follow a split', notify, 'this.#openChild(split);', 'undefined;'),
+  one(
+    'a stream does not follow a split',
+    notify,
+    'this.#open(split.child, placeAtBirth(split, parent.place));',
+    'undefined;',
+  ),
   one(
     'a stream sends no cursor at a split',
     notify,
-    'this.#cursorWanted = true;\n        const eventLog',
-    'const eventLog',
+    'this.#cursorWanted = true;\n        if (!this.#relatives.mayMatch',
+    'if (!this.#relatives.mayMatch',
   ),
   one(
     'a stream lists the tuples of a child again',
-    notify,
-    'listed: parent.place.listed,',
-    'listed: 0,',
+    `${node}/notify/relatives.js`,
+    'position: 0, listed, layout, sides };',
+    'position: 0, listed: 0, layout, sides };',
   ),
   // These need a narrow race or a second failure, or the simulator lacks their calls.
   ...killedBy(`${partition}/splits/test/splits.test.js`, [
     one(
       'a partition forgets a split that it has rejected',
       `${partition}/splits/split.js`,
-      '    state.splitAttempt = attempt;\n    if (cut === undefined || !canCut(state, cut))\n        return false;',
-      '    if (cut === undefined || !canCut(state, cut))\n        return false;\n    state.splitAttempt = attempt;',
+      '    state.changeAttempt = attempt;\n    if (cut === undefined || !canCut(state, cut))\n        return false;',
+      '    if (cut === undefined || !canCut(state, cut))\n        return false;\n    state.changeAttempt = attempt;',
     ),
     one('a partition splits while its outbox has messages', blockers, 'outbox.count === 0 &&', ''),
     one(
@@ -206,8 +199,8 @@ export const splitMutants: readonly Mutant[] = [
     one(
       'a stream skips a split while it needs no events',
       `${partition}/notify-listing.js`,
-      'if (split !== undefined)',
-      'if (split !== undefined && needsEvents)',
+      'if (change !== undefined)',
+      'if (change !== undefined && needsEvents)',
     ),
     one(
       'a stream reads a child before the older events of its parent',
@@ -220,14 +213,14 @@ export const splitMutants: readonly Mutant[] = [
     one(
       'replicas move while their partition splits',
       clusterMap,
-      'if (group === this.#pendingSplit?.parent)',
+      'if (group === this.#pendingChange?.parent && this.#pendingChange.cut !== undefined)',
       'if (false)',
     ),
     one(
       'a partition splits while its replicas move',
       clusterMap,
-      'placement === undefined || isMoving(placement)',
-      'placement === undefined',
+      'if (isMoving(placement))',
+      'if (false)',
     ),
   ]),
   ...killedBy(`${node}/groups/test/partition-group.test.js`, [
@@ -244,12 +237,12 @@ export const splitMutants: readonly Mutant[] = [
       '',
     ),
   ]),
-  ...killedBy(`${node}/placement/test/split-driver.test.js`, [
+  ...killedBy(`${node}/placement/test/layout-driver.test.js`, [
     one(
       'a split is published before the child has a leader',
-      `${node}/placement/split-driver.js`,
-      'else if (family.newestChild < child)\n                this.#report(attempt, undefined);',
-      'else\n                this.#report(attempt, family.children.find((split) => split.child === child));',
+      `${node}/placement/layout-driver.js`,
+      'this.#ledState(child)?.family.birth',
+      'this.#ledState(parent)?.family.children.at(-1)',
     ),
   ]),
   ...killedBy(`${node}/storage/test/file-store.test.js`, [
@@ -272,7 +265,7 @@ export const splitMutants: readonly Mutant[] = [
     one(
       'a backup has partitions from before and after a split',
       `${node}/peers/requests/snapshot-cluster.js`,
-      'newestChild !== (map.splits.at(-1)?.child ?? 0)',
+      'Math.max(0, ...answers.map(([, begun]) => begun?.layout ?? 0)) !== layout',
       'false',
     ),
   ]),
@@ -302,26 +295,26 @@ export const splitMutants: readonly Mutant[] = [
     one(
       'a search of the history asks only the newer partitions',
       `${node}/job-history/history-page.js`,
-      'partitionIds(partitions).map(',
-      'partitionIds(partitions).map((each) => Math.min(partitions, each + 1)).map(',
+      'start(lineage.groups)',
+      'start(lineage.groups.slice(1))',
     ),
     one(
       'a stream of the oldest events reads a child beside its parent',
       notifyStart,
-      'child <= (open.get(parent)?.place.knownChild ?? 0)',
+      'layout <= (open.get(parent)?.place.layout ?? 0)',
       'true',
     ),
     one(
       'a stream of the oldest events asks only the present partition of a key',
       notifyStart,
-      'partitions.flatMap(lineOf)',
+      'lines.flat()',
       'partitions',
     ),
     one(
       'a stream of the oldest events has a gap at a split',
       notifyStart,
       'isBefore(before.place, atSplit) ? atSplit : before.place',
-      'before.place',
+      '{ revision: 1, position: 0 }',
     ),
   ]),
   ...killedBy('server/dist/test/contract/one-meaning.test.js', [

@@ -37,6 +37,8 @@ export function focused(profile: ClusterProfile, mutant: Mutant): Mutant {
 }
 
 const apply = 'server/dist/src/core/partition/apply.js';
+const notify = 'server/dist/src/node/notify/notify.js';
+const savedSession = 'server/dist/src/core/partition/sessions/saved-session.js';
 const jobLife = 'server/dist/src/core/partition/jobs/job-life.js';
 const sessions = 'server/dist/src/core/partition/sessions/sessions.js';
 const snapshot = 'server/dist/src/core/partition/snapshot/snapshot.js';
@@ -138,8 +140,8 @@ const sessionEnds: readonly Mutant[] = [
   one(
     'the home tells no partition that a session has ended',
     home,
-    'const left = new Set(this.#served.get(session) ?? home.touched);',
-    'const left = new Set();',
+    'if (ending.left.size === 0)\n            this.#forget(session);',
+    'ending.left.clear();\n        this.#forget(session);',
     'sessions',
   ),
   one(
@@ -230,7 +232,7 @@ const receipts: readonly Mutant[] = [
   },
   one(
     'snapshots omit results',
-    snapshot,
+    savedSession,
     'handed: handed.map((row) => tuples.idOf(row)) }',
     'handed: [] }',
     'snapshots',
@@ -391,15 +393,20 @@ const notification: readonly Mutant[] = [
   one(
     'a resumed stream repeats events',
     notifyStart,
-    'if (isBefore(at, place) || at.listed < listed)\n            places.set(partition, { ...place, listed, knownChild: at.knownChild });',
+    'if (isBefore(at, place) || at.listed < listed)\n            places.set(partition, { ...at, ...place, listed });',
     '',
   ),
-  one(
-    'a stream sends the events of tuples that come later',
-    'server/dist/src/node/notify/notify.js',
-    'label.id > listed ? undefined : ',
-    '',
-  ),
+  {
+    name: 'a stream sends the events of tuples that come later',
+    edits: [
+      { file: notify, find: 'label.id > listed && !sides ? undefined : ', replace: '' },
+      {
+        file: notify,
+        find: 'this.#relatives.isListed(reading.place, event.tuple)',
+        replace: 'true',
+      },
+    ],
+  },
   one(
     'a stream skips the events before the next present tuples',
     'server/dist/src/core/partition/notify-listing.js',
@@ -416,8 +423,8 @@ const notification: readonly Mutant[] = [
   one(
     'a resumed stream skips the events since its cursor',
     notifyStart,
-    'places.set(known, place);',
-    'places.set(known, undefined);',
+    'const places = new Map(cursor.places);',
+    'return new Map([...cursor.places.keys()].map((each) => [each, undefined]));\n    const places = new Map();',
   ),
   one(
     'snapshots omit the recent events',

@@ -68,7 +68,7 @@ export class Gateways {
       eventSources:
         this.#cluster.eventSourcesOf(node) ??
         ownEventSources(host, process.clock, (partition, answer) =>
-          this.#readIndex(process, partition, answer),
+          this.#readRevision(process, partition, answer),
         ),
       hasLostQuorum: () => this.#cluster.hasLostQuorum(node),
       givings: givingsOf(this.#record.recorder, this.#watch),
@@ -78,7 +78,7 @@ export class Gateways {
   }
 
   /** Asks all nodes, because only the leader answers. A replica that lags then waits for its entries. */
-  #readIndex(process: SimProcess, partition: PartitionId, answer: IndexAnswer): void {
+  #readRevision(process: SimProcess, partition: PartitionId, answer: IndexAnswer): void {
     let isOpen = true;
     const settle = (index: LogIndex | undefined): void => {
       if (isOpen) answer(index);
@@ -86,7 +86,7 @@ export class Gateways {
     };
     for (const { host } of this.#cluster.nodes)
       host?.readIndex(partition, (index) => {
-        if (index !== undefined) settle(index);
+        if (index !== undefined) settle(host.stateOfPartition(partition).revisionAt(index));
       });
     process.clock.after(readIndexMs, () => settle(undefined));
   }
@@ -94,11 +94,11 @@ export class Gateways {
   /** The view that clients get: the real leaders, up to half a second late. */
   #viewOf(node: ClusterNode, process: SimProcess): ClusterView {
     const cluster = this.#cluster;
-    const { clusterId, partitions } = present(node.host, 'the node serves').map.cluster;
+    const { clusterId, lineage } = present(node.host, 'the node serves').map.cluster;
     return {
       clusterId,
       self: node.id as number as NodeId,
-      partitions,
+      groups: lineage.groups,
       nodes: () =>
         cluster.nodes.map(({ id, address }) => ({
           id: id as number as NodeId,

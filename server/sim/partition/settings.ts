@@ -73,9 +73,13 @@ export interface ClusterSettings {
   readonly backupEveryMs: number;
   /** Whether the clients of `../shop` run, too. */
   readonly hasShop: boolean;
-  /** The number of splits after which a run ends, and the average time between two attempts. */
+  /** The number of splits and merges after which a run ends, and the average time between two attempts. */
   readonly splitsMax: number;
   readonly splitEveryMs: number;
+  /** The share of merges among these attempts. */
+  readonly mergePercent: number;
+  /** Whether closed partitions are removed at once, so that later splits get their numbers. */
+  readonly removesEarly: boolean;
   /** Whether tags have definitions with keys, so that they can split. */
   readonly hasKeys: boolean;
   readonly faultEveryMs: number;
@@ -87,7 +91,7 @@ export interface ClusterSettings {
  * leaders fail. `reads`: reads of many tuples wait while partitions have no leader. `transactions`: the
  * bank is busy while its partitions lose their leaders. `backups`: one snapshot of the cluster after the
  * other, over slow links. `machines`: as `moves`, with several nodes on a machine. `shop`: hardly any other
- * clients, while leaders fail and replicas move. `splits`: partitions split all the time.
+ * clients, while leaders fail and replicas move. `splits`: partitions split and merge all the time.
  */
 export const clusterProfiles = [
   'moves',
@@ -198,13 +202,21 @@ function forSplits(settings: ClusterSettings, few: ClusterSettings['faults']): C
   };
 }
 
-const noSplits = { splitsMax: 0, splitEveryMs: 0, hasKeys: false };
+const noSplits = {
+  splitsMax: 0,
+  splitEveryMs: 0,
+  mergePercent: 0,
+  removesEarly: false,
+  hasKeys: false,
+};
 
-/** Lets partitions split. Such runs keep the newest level. */
+/** Lets partitions split and merge. Such runs keep the newest level. */
 function withSplits(settings: ClusterSettings, splitsMax: number): ClusterSettings {
   const random = new Prng(settings.base.seed, 'has-splits');
   const splitEveryMs = random.pick([30, 100]);
-  return { ...settings, splitsMax, splitEveryMs, hasKeys: random.chance(3, 4) };
+  const hasKeys = random.chance(3, 4);
+  const merging = { mergePercent: random.pick([0, 30, 50, 50]), removesEarly: random.chance(1, 2) };
+  return { ...settings, splitsMax, splitEveryMs, hasKeys, ...merging };
 }
 
 /** Draws the settings of a seed. */

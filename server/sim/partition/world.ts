@@ -266,8 +266,10 @@ export class ClusterWorld {
 
   /** The partitions in the newest map of a running node. */
   get partitions(): readonly PartitionId[] {
-    const counts = this.cluster.nodes.map(({ host }) => host?.map.cluster.partitions ?? 0);
-    return partitionIds(Math.max(this.settings.partitions, ...counts));
+    const [newest] = this.cluster.nodes
+      .flatMap(({ host }) => (host?.map.cluster.bootstrapped ? host.map.cluster.lineage : []))
+      .sort((one, other) => other.layout - one.layout);
+    return newest?.partitions ?? partitionIds(this.settings.partitions);
   }
 
   /** False from the quiet phase on. */
@@ -377,6 +379,8 @@ export class ClusterWorld {
 
   #afterEvent(): void {
     this.#meshed?.splits.poll();
+    for (const { host } of this.cluster.nodes)
+      if (host !== undefined) this.#tap.layouts.learn(host.map.cluster);
     if (this.#scheduler.eventsRun % verifyEvery !== 0) return;
     for (const node of this.cluster.nodes) this.#taps.poll(node);
     this.cluster.verify();

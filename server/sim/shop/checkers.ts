@@ -5,8 +5,9 @@ import type { PartitionState } from '../../src/core/partition/partition-state.ts
 import type { Row } from '../../src/core/partition/store/rows.ts';
 import type { Original } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
+import { type Layouts, partitionIn } from '../layouts.ts';
 import type { RunRecord } from '../run-record.ts';
-import { endText, finishedJobsIn, homeOf } from '../tap.ts';
+import { endText, finishedJobsIn } from '../tap.ts';
 import { type Books, type Claimed, fieldsOf, isRemoval, type ShopEvent } from './books.ts';
 import {
   atOnceMax,
@@ -25,6 +26,7 @@ export interface ShopAtRest {
   readonly options: ShopOptions;
   readonly record: Pick<RunRecord, 'say' | 'count'>;
   readonly map: ClusterMap;
+  readonly layouts: Layouts;
   readonly states: readonly PartitionState[];
   readonly space: SpaceId;
   /** False if events were removed before the observer read them. */
@@ -43,7 +45,9 @@ export function checkShop(shop: ShopAtRest): void {
   for (const state of shop.states) {
     checkWaiting(shop, state);
     checkOutcomes(shop, state);
-    const events = shop.books.events.filter((event) => homeOf(shop.map, event) === state.partition);
+    const events = shop.books.events.filter(
+      (event) => partitionIn(shop.map, event) === state.partition,
+    );
     checkCompletions(shop, events);
     if (!shop.hasAllEvents) continue;
     checkDebouncing(shop, events);
@@ -248,13 +252,13 @@ function checkLimits({ record, options }: ShopAtRest, events: readonly ShopEvent
  * a ready order and fewer claims during all of that time.
  */
 function checkFairness(
-  { books, record, map, options }: ShopAtRest,
+  { books, record, layouts, options }: ShopAtRest,
   { askedAt, tuple }: Claimed,
 ): void {
   const { tag, key } = fieldsOf(tuple);
   if (tag !== 'order') return;
   // After a split, takes get offers, and no event shows that an offer has locked an order.
-  if (map.splits.some(({ cut }) => cut.keys?.tags.includes(tag))) return;
+  if (layouts.hasSpread(tag)) return;
   const orders = books.events.filter(
     (event) => event.tag === tag && event.place.revision < tuple.revision,
   );

@@ -115,7 +115,8 @@ export class Shop {
     const states = seen.partitions.map((partition) => seen.stateOfPartition(partition));
     const [books, options] = [this.#books, this.#options];
     const { map } = seen;
-    const shop = { books, options, record, map, states, space: id, hasAllEvents: !tap.isBlind };
+    const observed = { layouts: tap.layouts, hasAllEvents: !tap.isBlind };
+    const shop = { books, options, record, map, states, space: id, ...observed };
     checkShop(shop);
     this.#readers.check(shop);
     this.#workflows.judge(seen, options.setsClocks);
