@@ -50,6 +50,8 @@ export const suites = {
     steps: [
       ava('client/dist/src', 'server/dist/test/{sdk,contract,pairs}'),
       'CONTRACT_SETUP=three-nodes ava server/dist/test/contract',
+      // The other files have tests that expect a certain layout, or a clock that stands still.
+      'CONTRACT_SETUP=churning ava server/dist/test/contract/{batches,cancel,notify,pages,steps}.test.js',
     ],
   },
   queries: {
