@@ -88,6 +88,8 @@ async function undoSplits(node: TestNode, { map, peerTransport }: ContractServer
       peerTransport.change({ kind: 'begin-merge', child: last.child }, () => undefined);
     await node.advance(20);
   }
+  // Leaders drop their messages for merged partitions at their next ticks (M5).
+  await node.advance(1_000);
 }
 
 async function ledPartitions(nodes: readonly BareClient[]): Promise<Partitions> {

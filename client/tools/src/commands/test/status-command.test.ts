@@ -6,7 +6,14 @@ import { status } from '../status-command.ts';
 const node = { node: 1, name: 'node-1', zone: '', machine: '', state: 'member', reachable: true };
 const unknown = { writesRejected: '', version: '', alarms: [] };
 const nodes = [{ ...node, ...unknown, clientAddress: '', peerAddress: '' }];
-const healthy = { clusterId: 'c', replicaCount: 1, answeringNode: 1, nodes, groups: [] };
+const healthy = {
+  clusterId: 'c',
+  replicaCount: 1,
+  answeringNode: 1,
+  nodes,
+  groups: [],
+  closedGroups: [],
+};
 const full = { ...healthy, nodes: nodes.map((each) => ({ ...each, writesRejected: 'DISK_FULL' })) };
 const silent = new TupletError({
   ...{ reason: 'CONNECTION_LOST', code: 'UNAVAILABLE', message: 'it restarts' },

@@ -24,6 +24,7 @@ async function waited(
     return {
       nodes: [{ ...node, state }],
       groups,
+      closedGroups: [],
       replicaCount: 3,
     } as unknown as ClusterDescription;
   };
@@ -55,7 +56,7 @@ test('if the drain of a machine is rejected for its last node, all its nodes sta
   };
   const session = { client: { admin: { setNodeState } } } as unknown as Session;
   const nodes = [1, 2].map((node) => ({ node, state: 'member' })) as [ClusterNode, ClusterNode];
-  const described = { nodes, groups: [] } as unknown as ClusterDescription;
+  const described = { nodes, groups: [], closedGroups: [] } as unknown as ClusterDescription;
   await t.throwsAsync(setState(session, described, { name: 'db-1', nodes }, 'draining'));
   t.deepEqual(states, ['draining', 'member']);
 });
@@ -70,7 +71,7 @@ test('a rejected drain reports its own error, even if its rollback fails', async
     ClusterNode,
     ClusterNode,
   ];
-  const described = { nodes, groups: [] } as unknown as ClusterDescription;
+  const described = { nodes, groups: [], closedGroups: [] } as unknown as ClusterDescription;
   await t.throwsAsync(setState(session, described, { name: 'db-1', nodes }, 'draining'), {
     message: 'no room',
   });

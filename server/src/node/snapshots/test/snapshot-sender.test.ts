@@ -39,7 +39,8 @@ class Bench {
     const message = new Message(MessageKind.snapshot, 1, 2, 3);
     message.snapshot = { index: 7, term: 3, configuration: emptyConfiguration, payload: noBytes };
     const replica = { reportSnapshot: (to: number) => this.lost.push(to) };
-    return this.sender.send({ id: 4, replica, appliedThere: new Map() } as never, message);
+    const group = { id: 4, replica, appliedThere: new Map(), revisionKnownAt: () => 0 };
+    return this.sender.send(group as never, message);
   }
 
   /** Reads the whole snapshot, as the connection would. */
