@@ -31,7 +31,11 @@ async function transfers(t: ExecutionContext, servers: ServerCluster): Promise<v
     await cluster(servers, 'transfer', '3', 'node-2'),
     /node 2 has no voting replica of partition 3/,
   );
-  failed(t, await cluster(servers, 'transfer', '4', 'fourth'), /no partition 4: choose 1 to 3/);
+  failed(
+    t,
+    await cluster(servers, 'transfer', '4', 'fourth'),
+    /no partition 4: choose from partitions 1-3/,
+  );
 }
 
 test.serial(

@@ -278,7 +278,7 @@ function addTransfer(cluster: Command): void {
         if (replicas === undefined) {
           const known = groupsText(described.groups.slice(1).map(({ group }) => group));
           throw new Error(
-            `no partition ${partition}: choose one of ${known}, or 0 for the cluster map`,
+            `no partition ${partition}: choose from ${known}, or 0 for the cluster map`,
           );
         }
         const { nodes } = unitCalled(described, text);
