@@ -126,7 +126,7 @@ function sessionCall(
     : new HomeCall(maker.ports, number, partitionOf(request.session), request);
 }
 
-/** Assigns home partitions to sessions in turn. Prefers partitions with a leader. A child is no home, because it can merge. */
+/** Assigns the initial partitions as homes in turn, because these never merge. Prefers those with a leader. */
 function nextHome({ spaces, ports }: CallMaker, number: CallId): PartitionId {
   const { initialPartitions: partitions } = spaces.lineage;
   const first = (1 + (number % partitions)) as PartitionId;
