@@ -7,6 +7,7 @@ import { processCpuUs } from './process-cpu.ts';
 import { MeasuredServer } from './server-process.ts';
 
 const pollMs = 500;
+const patiently = { timeoutMs: 60_000 };
 /** A process gets its share in periods of this length, in µs. With the usual 100 ms, it would pause for long. */
 const periodUs = 25_000;
 const isCgroup2 = existsSync('/sys/fs/cgroup/cgroup.controllers');
@@ -60,7 +61,11 @@ export class GrowingCluster {
   }
 
   describe(): Promise<ClusterDescription> {
-    return this.#client.admin.describeCluster({ timeoutMs: 60_000 });
+    return this.admin.describeCluster(patiently);
+  }
+
+  get admin(): Client['admin'] {
+    return this.#client.admin;
   }
 
   /** Adds a node, and resolves when it serves. */
@@ -70,7 +75,10 @@ export class GrowingCluster {
     this.#nodes.push(await MeasuredServer.start(this.#folder, { arguments: joining }));
   }
 
-  /** Limits the nodes that have no limit yet. Returns false if this user cannot create cgroups. */
+  /**
+   * Limits the nodes that have no limit yet. Returns false if this user cannot create cgroups. With cgroup v1, it limits only
+   * their main threads: on a real machine, V8 compiles and collects garbage on other cores.
+   */
   limit(share: number): boolean {
     const quotaUs = Math.round(share * periodUs);
     try {
@@ -83,7 +91,7 @@ export class GrowingCluster {
           writeFileSync(`${group}/cpu.cfs_period_us`, `${periodUs}`);
           writeFileSync(`${group}/cpu.cfs_quota_us`, `${quotaUs}`);
         }
-        writeFileSync(`${group}/cgroup.procs`, `${pid}`);
+        writeFileSync(`${group}/${isCgroup2 ? 'cgroup.procs' : 'tasks'}`, `${pid}`);
       }
       return true;
     } catch {
@@ -91,20 +99,17 @@ export class GrowingCluster {
     }
   }
 
-  /** Drains all nodes but the first three, and stops them. */
-  async shrink(): Promise<void> {
-    const { admin } = this.#client;
-    const leaving = (await this.describe()).nodes
-      .map(({ node }) => node)
-      .filter((node) => node > 3);
-    for (const node of leaving) await admin.setNodeState(node, 'draining');
-    const isEmpty = ({ groups }: ClusterDescription): boolean =>
-      groups.every(({ group, replicas }) =>
-        replicas.every(({ node, role }) => node <= 3 || (group === 0 && role === 'learner')),
+  /** Makes the first `count` nodes members, and drains the others. Resolves when these are empty. They keep running. */
+  async resize(count: number): Promise<void> {
+    for (const { node, state } of (await this.describe()).nodes) {
+      const wanted = node <= count ? 'member' : 'draining';
+      if (state !== wanted) await this.admin.setNodeState(node, wanted, patiently);
+    }
+    const isDone = ({ groups, closedGroups }: ClusterDescription): boolean =>
+      [...groups, ...closedGroups].every(({ group, replicas }) =>
+        replicas.every(({ node, role }) => node <= count || (group === 0 && role === 'learner')),
       );
-    while (!isEmpty(await this.describe())) await delay(pollMs);
-    await Promise.all(this.#nodes.splice(3).map((node) => node.close()));
-    for (const node of leaving) await admin.setNodeState(node, 'removed');
+    while (!isDone(await this.describe())) await delay(pollMs);
   }
 
   async close(): Promise<void> {

@@ -159,7 +159,7 @@ const inspections: readonly Inspection[] = [
   },
   {
     name: 'scale',
-    says: 'one queue, or put and get, while nodes with limited CPU are added: from 3 to 6 to 9, and back',
+    says: 'a queue, a table, or jobs with records, while nodes with limited CPU are added: from 3 to 6 to 9, and back',
     run: (folder, options) => scale(folder, options),
   },
   {
@@ -334,13 +334,8 @@ const program = new Command('bench')
   )
   .option('--answer-ms <ms>', 'in scale: average time of a call', positive, 600)
   .option('--cpu <percent>', 'in scale: share of a core for each node', positive, 12)
-  .option(
-    '--settle <seconds>',
-    'in scale: time from adding nodes to the measurement',
-    positive,
-    150,
-  )
-  .option('--warm-up <seconds>', 'in grid and grids: time to compile the code', positive, 60)
+  .option('--settle <seconds>', 'in scale: time from adding nodes to the measurement', positive, 60)
+  .option('--warm-up <seconds>', 'in grid, grids and scale: time to compile the code', positive, 60)
   .option('--json <file>', 'also write all results to this file')
   .addHelpText('after', help)
   .action((names: string[], options: Options) => main(names, options));

@@ -8,6 +8,7 @@ import type { Sample } from './scale.ts';
 const panel = { width: 400, height: 150, left: 50, top: 30, bottom: 40 };
 const titles: Readonly<Record<string, string>> = {
   jobs: 'jobs a second in one queue',
+  records: 'jobs a second that change their record',
   grid: 'puts and gets a second in one table',
 };
 
@@ -41,14 +42,14 @@ function panelOf(kind: string, curve: readonly Sample[]): string {
 const saved = process.argv
   .slice(2)
   .map((file) => JSON.parse(readFileSync(file, 'utf8')).scale.result);
-const runs: Record<string, { readonly growth: readonly Sample[] }> = Object.assign({}, ...saved);
+const runs: Record<string, { readonly curve: readonly Sample[] }> = Object.assign({}, ...saved);
 const outer = {
   width: panel.left + panel.width + 20,
   height: panel.top + panel.height + panel.bottom,
 };
 const panels = Object.entries(runs).map(
-  ([kind, { growth }], at) =>
-    `<g transform="translate(${at * outer.width + panel.left} ${panel.top})">\n${panelOf(kind, growth)}\n</g>`,
+  ([kind, { curve }], at) =>
+    `<g transform="translate(${at * outer.width + panel.left} ${panel.top})">\n${panelOf(kind, curve)}\n</g>`,
 );
 process.stdout.write(
   `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${panels.length * outer.width} ${outer.height}" font-family="sans-serif" font-size="12">

@@ -14,10 +14,13 @@ const callsMin = 384;
 const adjustMs = 1_000;
 /** Each lane of the grid has so many records of its own. */
 const laneRecords = 4;
+/** Jobs change this many records in turn. */
+const recordCount = 8_192;
 const payload = 'x'.repeat(60);
 const patiently = { timeoutMs: 120_000 };
 
-export const scaleLoads = ['jobs', 'grid'] as const;
+/** `records`: each job changes the record with its own key. */
+export const scaleLoads = ['jobs', 'grid', 'records'] as const;
 export type ScaleLoad = (typeof scaleLoads)[number];
 
 /**
@@ -41,10 +44,10 @@ export class Load {
   #wanted = callsMin;
   #doneBefore = 0;
 
-  private constructor(kind: ScaleLoad, answerMs: number, client: Client) {
+  private constructor(kind: ScaleLoad, answerMs: number, client: Client, space: Space) {
     this.#kind = kind;
     this.#client = client;
-    this.#space = client.space('default');
+    this.#space = space;
     this.#timer = setInterval(() => {
       const fitting = ((this.done - this.#doneBefore) * answerMs) / adjustMs;
       this.#doneBefore = this.done;
@@ -52,20 +55,37 @@ export class Load {
     }, adjustMs);
   }
 
-  static async start(url: string, kind: ScaleLoad, answerMs: number): Promise<Load> {
+  /** Creates the space `name` for it. */
+  static async start(url: string, name: string, kind: ScaleLoad, answerMs: number): Promise<Load> {
     const client = await connect(url, { sessionLeaseMs: 60_000 });
-    await client.space('default').define(kind, { key: 1, unique: kind === 'grid' });
-    const load = new Load(kind, answerMs, client);
-    const { count, concurrency } = workers;
-    for (let worker = 0; kind === 'jobs' && worker < count; worker += 1)
-      load.#space.worker(['jobs', t.int, t.string], ([, id]) => load.#ran(id), { concurrency });
+    const tags = kind === 'records' ? ['jobs', 'record'] : [kind];
+    await client.admin.createSpace(name, tags.length > 1 ? { together: [tags] } : {});
+    const space = client.space(name);
+    await space.define(tags, { key: 1, unique: kind === 'grid' });
+    if (kind === 'records')
+      await space.writeMany(
+        Array.from({ length: recordCount }, (_, key) => ['record', key, 0]),
+        patiently,
+      );
+    const load = new Load(kind, answerMs, client, space);
+    for (let worker = 0; kind !== 'grid' && worker < workers.count; worker += 1) load.#work();
     return load;
   }
 
-  /** From now on, keeps so many times the present calls open, however long they take. */
-  overload(times: number): void {
-    clearInterval(this.#timer);
-    this.#open(times * this.#wanted);
+  #work(): void {
+    const { concurrency } = workers;
+    this.#space.worker(
+      ['jobs', t.int, t.int, t.string],
+      async ([, key, id], claim) => {
+        if (this.#kind === 'records')
+          await claim.complete(async (tx) => {
+            const [, , count] = await tx.take(['record', key, t.int]);
+            tx.write(['record', key, count + 1]);
+          });
+        this.#ran(id);
+      },
+      { concurrency },
+    );
   }
 
   #open(wanted: number): void {
@@ -75,15 +95,20 @@ export class Load {
 
   /** Ends the program, and returns how many jobs or records are lost, and how many jobs have run twice. */
   async stop(): Promise<{ readonly lost: number; readonly repeated: number }> {
-    this.overload(0);
+    clearInterval(this.#timer);
+    this.#open(0);
     for (const resume of this.#waiting.splice(0)) resume();
     await Promise.all(this.#lanes);
     const space = this.#space;
     let lost = 0;
-    if (this.#kind === 'jobs') {
+    if (this.#kind !== 'grid') {
       const states = ['ready', 'claimed', 'delayed'] as const;
       while ((await space.count(['jobs', t.rest], { states, ...patiently })) > 0) await delay(200);
       lost = this.#counts.filter((count) => count === 0).length;
+      if (this.#kind === 'records')
+        lost = Math.abs(
+          this.#counts.length - Number(await space.sum(['record', t.rest], 2, patiently)),
+        );
     } else {
       const stored = new Map<number, number>();
       for await (const [, id, version] of space.readEach(['grid', t.int, t.int, t.string]))
@@ -93,21 +118,23 @@ export class Load {
     await this.#client.close();
     return {
       lost,
-      repeated: this.#kind === 'jobs' ? this.#counts.filter((count) => count > 1).length : 0,
+      repeated: this.#kind !== 'grid' ? this.#counts.filter((count) => count > 1).length : 0,
     };
   }
 
   async #run(lane: number): Promise<void> {
     while (lane < this.#wanted)
-      await (this.#kind === 'jobs' ? this.#produce() : this.#putAndGet(lane));
+      await (this.#kind === 'grid' ? this.#putAndGet(lane) : this.#produce());
     this.#lanes[lane] = undefined;
   }
 
   async #produce(): Promise<void> {
     if (this.#counts.length - this.done >= backlogMax + this.#wanted)
       await new Promise<void>((resume) => this.#waiting.push(resume));
-    else
-      await this.#timed(this.#space.write(['jobs', this.#counts.push(0) - 1, payload], patiently));
+    else {
+      const id = this.#counts.push(0) - 1;
+      await this.#timed(this.#space.write(['jobs', id % recordCount, id, payload], patiently));
+    }
   }
 
   #ran(id: number): void {

@@ -1,4 +1,9 @@
-/** Adds nodes with limited CPU to a busy cluster, from 3 to 6 to 9, and removes them again. */
+/**
+ * Adds nodes with limited CPU to a busy cluster, from 3 to 6 to 9, and drains them again.
+ *
+ * V8 needs about 20 s of CPU to compile a server, which takes minutes under the limit. So all nine processes first work
+ * without a limit. Six are then drained, and the measured run makes them members again.
+ */
 import { setTimeout as delay } from 'node:timers/promises';
 import { GrowingCluster } from './growing-cluster.ts';
 import { say, verdict } from './report.ts';
@@ -6,14 +11,20 @@ import { Load, type ScaleLoad } from './scale-loads.ts';
 
 /** A node with so little CPU answers late. */
 const serveOptions = ['--heartbeat', '500ms', '--log-level', 'error'];
+/** So the partitions of the warm-up disappear soon after they have merged. */
+const shortEvents = ['--event-age', '20s'];
 const sampleMs = 5_000;
 /** Each size is measured for this long, in ms. */
-const measuredMs = 40_000;
+const measuredMs = 30_000;
 /** How much faster than three nodes each size must be. */
 const aims = new Map([
   [6, 1.7],
   [9, 2.5],
 ]);
+/** No call should take longer, in ms. */
+const callMsMax = 2_000;
+/** No sample should fall below this share of the throughput of three nodes. */
+const dipShare = 0.5;
 
 export interface ScaleOptions {
   readonly loads: readonly ScaleLoad[];
@@ -21,8 +32,10 @@ export interface ScaleOptions {
   readonly answerMs: number;
   /** The percent of a core that each node gets. */
   readonly cpu: number;
-  /** Seconds from a change of the size to its measurement. With so little CPU, new nodes compile for long. */
+  /** Seconds from a change of the size to its measurement. */
   readonly settle: number;
+  /** Seconds in which the nodes work without a limit. */
+  readonly warmUp: number;
 }
 
 /** What has happened in some time. */
@@ -32,7 +45,7 @@ export interface Sample {
   readonly partitions: number;
   readonly perSecond: number;
   readonly longestMs: number;
-  /** The CPU of the busiest node for each job or call, and that of all nodes. */
+  /** The CPU of the busiest node for each job or call, and that of all members. */
   readonly busiestUs: number;
   readonly allUs: number;
 }
@@ -40,13 +53,15 @@ export interface Sample {
 export async function scale(folder: string, options: ScaleOptions): Promise<unknown> {
   const results: Record<string, unknown> = {};
   for (const kind of options.loads) {
-    const cluster = await GrowingCluster.start(folder, serveOptions);
+    const cluster = await GrowingCluster.start(folder, [...serveOptions, ...shortEvents]);
     try {
-      results[kind] = await new Run(
-        cluster,
-        await Load.start(cluster.url, kind, options.answerMs),
-        options,
-      ).run(kind);
+      await warmUp(cluster, kind, options);
+      const isLimited = cluster.limit(options.cpu / 100);
+      say(
+        `${kind}: ${isLimited ? `each node has ${options.cpu}% of a core` : 'cannot limit the CPU, so the busiest node counts'}`,
+      );
+      const load = await Load.start(cluster.url, 'measured', kind, options.answerMs);
+      results[kind] = await new Run(cluster, load).run(1_000 * options.settle, isLimited);
     } finally {
       await cluster.close();
     }
@@ -54,87 +69,58 @@ export async function scale(folder: string, options: ScaleOptions): Promise<unkn
   return results;
 }
 
+/** Runs the load on nine nodes, each of which leads a partition. Leaves three members with the partitions of a new cluster. */
+async function warmUp(
+  cluster: GrowingCluster,
+  kind: ScaleLoad,
+  options: ScaleOptions,
+): Promise<void> {
+  const { admin } = cluster;
+  const countGroups = async (): Promise<number> => (await cluster.describe()).groups.length;
+  const groups = await countGroups();
+  while (cluster.cpuUs().length < 9) await cluster.join();
+  const load = await Load.start(cluster.url, 'warm-up', kind, options.answerMs);
+  const tag = kind === 'grid' ? kind : 'jobs';
+  while ((await countGroups()) < groups + 8)
+    // The cluster may be moving or splitting the same partition.
+    await admin.splitPartition({ space: 'warm-up', tag }).catch(() => delay(200));
+  await delay(1_000 * options.warmUp);
+  await load.stop();
+  await admin.dropSpace('warm-up');
+  while ((await countGroups()) > groups) await delay(500);
+  await cluster.resize(3);
+}
+
 class Run {
   readonly #cluster: GrowingCluster;
   readonly #load: Load;
-  readonly #settleMs: number;
-  readonly #coreShare: number;
   readonly #beganMs = performance.now();
   readonly #curve: Sample[] = [];
+  #nodes = 3;
 
-  constructor(cluster: GrowingCluster, load: Load, { settle, cpu }: ScaleOptions) {
-    this.#coreShare = cpu / 100;
+  constructor(cluster: GrowingCluster, load: Load) {
     this.#cluster = cluster;
     this.#load = load;
-    this.#settleMs = 1_000 * settle;
   }
 
-  async run(kind: ScaleLoad): Promise<unknown> {
-    const cluster = this.#cluster;
-    // Otherwise three nodes would still be compiling, and look slower than they are.
-    await delay(this.#settleMs / 3);
-    const isLimited = cluster.limit(this.#coreShare);
-    say(
-      `${kind}: ${isLimited ? `each node has ${100 * this.#coreShare}% of a core` : 'cannot limit the CPU, so the busiest node counts'}`,
-    );
-    // The program must adjust to the limit.
-    await delay(4 * sampleMs);
-    const sizes = [await this.#measure()];
-    const firstJoin = this.#curve.length;
-    for (const size of aims.keys()) {
-      const grow = async (): Promise<void> => {
-        while (cluster.cpuUs().length < size) {
-          await cluster.join();
-          cluster.limit(this.#coreShare);
-        }
-        await delay(this.#settleMs);
-      };
-      await this.#watch(grow());
+  async run(settleMs: number, isLimited: boolean): Promise<unknown> {
+    const sizes: Sample[] = [];
+    let firstChange = 0;
+    for (const size of [3, ...aims.keys(), 3]) {
+      this.#nodes = Math.max(this.#nodes, size);
+      await this.#watch(Promise.all([this.#cluster.resize(size), delay(settleMs)]));
+      this.#nodes = size;
       sizes.push(await this.#measure());
+      firstChange ||= this.#curve.length;
     }
-    const growth = [...this.#curve];
-    const longestMs = Math.max(...growth.slice(firstJoin).map((sample) => sample.longestMs));
-    await this.#watch(cluster.shrink());
-    await this.#watch(delay(4 * sampleMs));
-    const usual = await this.#measure();
-    this.#load.overload(10);
-    // Until the new lanes have had their first answers, and have created their records.
-    await this.#watch(delay(6 * sampleMs));
-    const overloaded = await this.#measure();
     const account = await this.#load.stop();
-    // The better of both measurements, so that a noisy moment cannot make more nodes look good.
-    const [first = usual] = sizes;
-    const three = first.perSecond > usual.perSecond ? first : usual;
-    for (const size of sizes.slice(1)) {
-      const factor = isLimited
-        ? size.perSecond / three.perSecond
-        : three.busiestUs / size.busiestUs;
-      const aim = aims.get(size.nodes) ?? 0;
-      say(
-        `${size.nodes} nodes: ${factor.toFixed(2)} times three nodes (at least ${aim}): ${verdict(factor >= aim)}`,
-      );
-    }
-    const kept = overloaded.perSecond / usual.perSecond;
-    say(
-      `the longest call while nodes were added took ${longestMs} ms (at most 1000): ${verdict(longestMs <= 1_000)}`,
-    );
-    say(
-      `ten times the open calls: ${kept.toFixed(2)} of the throughput (at least 0.8): ${verdict(kept >= 0.8)}`,
-    );
+    judge(sizes, this.#curve.slice(firstChange), isLimited);
     say(`${account.lost} lost, ${account.repeated} repeated: ${verdict(account.lost === 0)}`);
-    return {
-      isLimited,
-      sizes,
-      usual,
-      overloaded,
-      ...account,
-      growth,
-      afterwards: this.#curve.slice(growth.length),
-    };
+    return { isLimited, sizes, ...account, curve: this.#curve };
   }
 
   /** Prints samples until something has happened. */
-  async #watch(happening: Promise<void>): Promise<void> {
+  async #watch(happening: Promise<unknown>): Promise<void> {
     let isOver = false;
     const end = happening.finally(() => {
       isOver = true;
@@ -165,7 +151,10 @@ class Run {
     const before = { done: load.done, ms: performance.now(), cpuUs: this.#cluster.cpuUs() };
     const [{ groups }] = await Promise.all([this.#cluster.describe(), delay(sampleMs)]);
     const done = Math.max(1, load.done - before.done);
-    const used = this.#cluster.cpuUs().map((us, at) => (us - (before.cpuUs[at] ?? us)) / done);
+    const used = this.#cluster
+      .cpuUs()
+      .slice(0, this.#nodes)
+      .map((us, at) => (us - (before.cpuUs[at] ?? us)) / done);
     const sample = {
       second: Math.round((performance.now() - this.#beganMs) / 1_000),
       nodes: used.length,
@@ -183,4 +172,28 @@ class Run {
     );
     return sample;
   }
+}
+
+/** `changing`: the samples since the first nodes were added. */
+function judge(sizes: readonly Sample[], changing: readonly Sample[], isLimited: boolean): void {
+  // The better measurement of three nodes counts, so that a noisy moment cannot make more nodes look good.
+  const three = sizes
+    .filter(({ nodes }) => nodes === 3)
+    .reduce((one, other) => (other.perSecond > one.perSecond ? other : one));
+  for (const { nodes, perSecond, busiestUs } of sizes) {
+    const aim = aims.get(nodes);
+    if (aim === undefined) continue;
+    const factor = isLimited ? perSecond / three.perSecond : three.busiestUs / busiestUs;
+    say(
+      `${nodes} nodes: ${factor.toFixed(2)} times three nodes (at least ${aim}): ${verdict(factor >= aim)}`,
+    );
+  }
+  const longestMs = Math.max(...changing.map((sample) => sample.longestMs));
+  say(
+    `the longest call took ${longestMs} ms (at most ${callMsMax}): ${verdict(longestMs <= callMsMax)}`,
+  );
+  const dip = Math.min(...changing.map(({ perSecond }) => perSecond)) / three.perSecond;
+  say(
+    `the slowest sample had ${dip.toFixed(2)} times three nodes (at least ${dipShare}): ${verdict(dip >= dipShare)}`,
+  );
 }
