@@ -274,8 +274,8 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
     return this.#direct().openWork(events, address);
   }
 
-  chooseNode(seed: number): string | undefined {
-    return this.#engine.chooseNode(seed);
+  reaches(address: string): boolean {
+    return this.#engine.reaches(address);
   }
 
   /**

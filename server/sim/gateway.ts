@@ -1,6 +1,7 @@
 /** One gateway of a simulated node: a router with the handlers of the API. */
 import { GrpcCode } from '@tuplet/proto';
 import type { Cancel } from '../src/base/environment.ts';
+import type { NodeId } from '../src/base/ids.ts';
 import type { ClusterView } from '../src/core/cluster/cluster-view.ts';
 import { Exchange, type ExchangeStream } from '../src/edge/api/exchange.ts';
 import { UnsentBytes } from '../src/edge/api/limits/unsent-bytes.ts';
@@ -164,6 +165,8 @@ export class SimGateway {
       this.#keep(stream);
       new WorkStream(Object.assign(stream, { clientName: workerName }), {
         router: this.#watchedRouter(watch),
+        // Simulated workers change their nodes at random, and need no offers.
+        view: { clusterId: '', self: 1 as NodeId, nodes: () => [], leaderOf: () => undefined },
         workers: this.#workers,
         isLeaving: () => this.#isLeaving,
         hasLostQuorum: this.#hasLostQuorum,

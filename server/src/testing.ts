@@ -20,9 +20,9 @@ import { sessionLeaseMsMax } from './base/limits.ts';
 import { type NodeOptions, type RunningNode, startNode } from './lifecycle/node.ts';
 import { MemoryDisk } from './node/system/memory-disk.ts';
 
-/** Options of a test node. */
+/** Options of a test node. By default, it has 16 `partitions` and `spreadsKeys`, so that a test shows what production does. */
 export interface TestNodeOptions
-  extends Pick<NodeOptions, 'partitions' | 'logger' | 'gatewayLimits'> {
+  extends Pick<NodeOptions, 'partitions' | 'spreadsKeys' | 'logger' | 'gatewayLimits'> {
   /** Disk of an earlier test node that was closed. The new node starts with its data. */
   readonly disk?: MemoryDisk;
 }
@@ -64,6 +64,7 @@ export async function startTestNode(
   clocks.set(disk, clock);
   const node = await start({
     partitions: 16,
+    spreadsKeys: true,
     ...rest,
     disk,
     clock,

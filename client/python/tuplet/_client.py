@@ -180,9 +180,8 @@ class Client:
                 options.append(("grpc.ssl_target_name_override", name))
         elif ca or cert or key:
             raise ValueError(f"use tuplets://… with certificates, got {url!r}")
-        loopback = re.compile(r"(localhost|127(\.\d+){3}|\[::1\]):")
-        is_local = all(map(loopback.match, self._addresses))
-        if self._metadata() and not (parts[1] or is_local or expose_token):
+        self._is_private = bool(parts[1] or expose_token or not self._metadata())
+        if not all(map(self._may_connect, self._addresses)):
             raise ValueError(f"use tuplets://… with a token, or others can read it; got {url!r}")
         # Clients that start together begin with different servers.
         self._server = random.randrange(len(self._addresses))
@@ -372,6 +371,10 @@ class Client:
         if (is_unfit or error.reason in _UNFIT) and self._server == server:
             self._server = (server + 1) % len(self._addresses)
         return error
+
+    def _may_connect(self, address: str) -> bool:
+        """Whether the token is safe on its way to this address."""
+        return self._is_private or bool(re.match(r"(localhost|127(\.\d+){3}|\[::1\]):", address))
 
     def _metadata(self) -> list[tuple[str, str]]:
         token = self._token.read_text() if isinstance(self._token, Path) else self._token

@@ -45,6 +45,10 @@ _PATIENCE_MAX = 8
 _HEALTHY_PINGS = 4
 # Time for the thread to begin a read. gRPC does not tell when it has.
 _READ_SECONDS = 0.02
+# An offered node must answer within this time.
+_PROBE_SECONDS = 5
+# If it does not, or its stream fails, the worker ignores offers for this long.
+_STAY_SECONDS = 60
 
 
 def key_of(claim: Any) -> tuple[int, int]:
@@ -102,6 +106,13 @@ class WorkStream:
         self._patience = 1
         self._channel: Any = None
         self._call: Any = None
+        # The Move for the next stream. Reports wait meanwhile.
+        self._move: Any = None
+        # Whether the stream is cancelled for that move.
+        self._is_leaving = False
+        # The address of the last offer, a connection to it, and its health check.
+        self._probe: tuple[str, Any, Any] | None = None
+        self._stays_until = 0.0
         # Since when the stream is silent, no node is reachable, and a message waits for the loop.
         self._heard_at = self._lost_at = self._posted_at = math.inf
         threading.Thread(target=self._run, name="tuplet-worker", daemon=True).start()
@@ -135,24 +146,34 @@ class WorkStream:
 
     def close(self) -> None:
         """Ends the stream after the reports so far. Jobs with a handler count a crash."""
-        begun = [_version(key) for key in self._worker._claims.copy()]
         with self._lock:
             self._is_closed = True
-            self._slow_start.is_paced = False
-            self._flush()
-            self._outbox.put(Request(quit=True, begun=begun).SerializeToString())
+            # A cancelled stream cannot carry the last reports, so the next one quits.
+            if not self._is_leaving:
+                self._move = None
+                self._quit()
+
+    def _quit(self) -> None:
+        """Needs the lock."""
+        begun = [_version(key) for key in self._worker._claims.copy()]
+        self._slow_start.is_paced = False
+        self._flush()
+        self._outbox.put(Request(quit=True, begun=begun).SerializeToString())
 
     def pause(self) -> list[Any]:
         """Before a fork: waits until the thread has begun its read. Returns the connection."""
         time.sleep(_READ_SECONDS)
         # This call needs the lock that a beginning read holds.
-        return [self._channel] if self._call and self._call.is_active() else []
+        probed = [probe[1]] if (probe := self._probe) else []
+        return [self._channel, *probed] if self._call and self._call.is_active() else []
 
     def _run(self) -> None:
         failure = None
         try:
             self._client._run(self._watch())
-            while error := self._read():
+            while (error := self._read()) or self._move:
+                if error is None:
+                    continue
                 if not error.retryable:
                     raise error
                 self._lost_at = min(self._lost_at, time.monotonic())
@@ -166,24 +187,29 @@ class WorkStream:
     def _read(self) -> TupletError | None:
         """Opens a stream, and reads it to its end. Returns its error."""
         with self._lock:
-            if self._is_closed:
+            if self._is_closed and not self._is_leaving:
                 return None
             outbox = self._outbox = SimpleQueue()
+            move, self._move, self._is_leaving = self._move, None, False
             first = Request(start=self._start)
+            first.start.ticket = move.ticket if move else ""
             for job in self._jobs.values():
                 first.start.running.append(job)
                 first.start.running[-1].ClearField("tuple")
             outbox.put(first.SerializeToString())
             for report in self._reports.values():
-                report.is_in_doubt = True
+                report.is_in_doubt |= not move
             self._slow_start.restart()
             self._unsent = deque(self._reports.values())
             self._flush()
+            if self._is_closed:
+                self._quit()
         # This thread must not enter gRPC while a handler forks, or the child would hang.
         server, forked = self._client._server, self._client._forked
         forked.wait()
         # A new connection, because the last one may be the reason for the silence.
-        with self._client._connect(self._client._addresses[server]) as channel:
+        address = move.address if move else self._client._addresses[server]
+        with self._client._connect(address) as channel:
             self._channel = channel
             work = channel.stream_stream("/tuplet.v1.WorkerService/Work", None, Response.FromString)
             metadata = [*self._client._metadata(), ("client-name-bin", self._client._name.encode())]
@@ -194,16 +220,58 @@ class WorkStream:
                 for response in call:
                     self._receive(response, batch)
                     forked.wait()
+                    if self._is_ready_to_move(response):
+                        call.cancel()
+                        return None
+                self._move = None
             except grpc.RpcError:
+                self._move = None
+                if move:
+                    # Even a rejected token can mean that another cluster has this address.
+                    self._stays_until = time.monotonic() + _STAY_SECONDS
+                    return TupletError("CONNECTION_LOST", f"lost the stream at {address}")
                 error = self._client._failed(call, server, is_unfit=True)
                 if not call.cancelled() and (culprit := self._slow_start.blame(error)):
                     self._give_up(culprit, undeliverable(culprit, error))
                 return error
             finally:
+                self._end_probe()
                 self._heard_at = math.inf
                 outbox.put(None)
                 forked.wait()
         return None
+
+    def _is_ready_to_move(self, response: Any) -> bool:
+        """Follows an offer as soon as no reply can be lost. If that takes until the next ping, tries later."""
+        if response.ping:
+            is_offered = response.HasField("move") and not (self._move or self.is_draining)
+            move = response.move if is_offered and self._reaches(response.move.address) else None
+            with self._lock:
+                self._move = None if self._is_closed else move
+                self._flush()
+        with self._lock:
+            self._is_leaving = bool(self._move) and len(self._reports) == len(self._unsent)
+            return self._is_leaving
+
+    def _reaches(self, address: str) -> bool:
+        """Whether a server has answered at this address. If not, begins to ask."""
+        if time.monotonic() < self._stays_until or not self._client._may_connect(address):
+            return False
+        if self._probe is None or self._probe[0] != address:
+            self._end_probe()
+            channel = self._client._connect(address)
+            check = channel.unary_unary("/grpc.health.v1.Health/Check")
+            self._probe = address, channel, check.future(b"", _PROBE_SECONDS)
+        answer = self._probe[2]
+        if answer.done() and answer.exception():
+            self._end_probe()
+            self._stays_until = time.monotonic() + _STAY_SECONDS
+        return self._probe is not None and bool(answer.done())
+
+    def _end_probe(self) -> None:
+        if probe := self._probe:
+            self._probe = None
+            probe[1].close()
 
     def _with_state(self, request: bytes) -> bytes:
         """Adds `busy` and `drain`, because the node fills a slot as soon as it reads a report."""
@@ -213,7 +281,7 @@ class WorkStream:
     def _flush(self) -> None:
         """Sends the reports that the slow start admits. Needs the lock."""
         # Until the node has answered, a broken stream says nothing about its reports.
-        if self._slow_start.is_paced and self._lost_at < math.inf:
+        if self._move or (self._slow_start.is_paced and self._lost_at < math.inf):
             return
         while self._unsent and self._slow_start.admit(self._unsent[0]):
             self._outbox.put(self._unsent.popleft().request)

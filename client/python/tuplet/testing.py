@@ -19,8 +19,9 @@ def server(command: Sequence[str | Path] = ("tuplet",)) -> Iterator[str]:
         raise FileNotFoundError(f"cannot find {command[0]}; add it to the PATH, or pass `command`")
     with tempfile.TemporaryDirectory(prefix="tuplet-") as folder:
         log, end = Path(folder, "log"), time.monotonic() + _START_SECONDS
-        # Several partitions, as in production.
-        options = ["serve", "--listen=127.0.0.1:0", "--partitions=4", f"--data={folder}/data"]
+        # Tags and keys are in several partitions, as in production.
+        options = ["serve", "--listen=127.0.0.1:0", "--partitions=4", "--spread-keys"]
+        options.append(f"--data={folder}/data")
         with log.open("w") as out:
             process = subprocess.Popen([program, *command[1:], *options], stdout=out, stderr=out)
         try:

@@ -35,11 +35,16 @@ export interface ClusterNode extends Omit<contract.ClusterNode, 'state' | 'uptim
 }
 
 /** A group of replicas. */
-export interface ClusterGroup extends Omit<contract.ClusterGroup, 'leader' | 'replicas'> {
+export interface ClusterGroup extends Omit<contract.ClusterGroup, 'leader' | 'replicas' | 'tags'> {
   /** The node that leads the group. Undefined if no leader is reachable. */
   readonly leader: number | undefined;
   readonly replicas: readonly ClusterReplica[];
+  /** Its 5 busiest and its 5 largest tags, the busiest first. Empty unless you set `withSpaces`. */
+  readonly tags: readonly PartitionTag[];
 }
+
+/** The tuples of a partition with the same tag. */
+export interface PartitionTag extends contract.PartitionTag {}
 
 /** A replica of a group. */
 export interface ClusterReplica extends Omit<contract.ClusterReplica, 'role'> {

@@ -160,10 +160,10 @@ export class Engine {
     this.#learns = true;
   }
 
-  /** See `Links.choose`. */
-  chooseNode(seed: number): string | undefined {
+  /** See `Links.reaches`. */
+  reaches(address: string): boolean {
     this.#wake();
-    return this.#links.choose(seed, this.#clock.nowMs());
+    return this.#links.reaches(address, this.#clock.nowMs());
   }
 
   #rejection({ requestBytes }: Operation): TupletError | undefined {

@@ -2,7 +2,6 @@
  * Chooses the link for each call: one goes to any server that answers, and there is one to each other node
  * that leads a partition in use. Nodes forward calls, so a wrong choice costs only one more network trip.
  */
-import { hash32 } from '@tuplet/proto';
 import type { Topology } from '@tuplet/proto/contract';
 import { errorFor, type TupletError } from '../error.ts';
 import { backOffMs } from './back-off.ts';
@@ -87,18 +86,12 @@ export class Links {
     return this.#clusterId === undefined && this.connect(nowMs)?.send(operation, nowMs) === true;
   }
 
-  /**
-   * Chooses one of the nodes by rendezvous hashing, so that few choices change with the cluster. Returns its address
-   * once it has confirmed its number. Until then, connects to it.
-   */
-  choose(seed: number, nowMs: number): string | undefined {
-    if (this.#addresses.size < 2) return undefined;
-    const weightOf = (node: number): number =>
-      hash32(new Uint8Array(Uint32Array.of(seed, node).buffer));
-    const node = [...this.#addresses.keys()].reduce((one, other) =>
-      weightOf(other) > weightOf(one) ? other : one,
-    );
-    return this.#reach(node, nowMs) && this.#addresses.get(node);
+  /** Whether the node with this address has confirmed its number. Until then, connects to it. */
+  reaches(address: string, nowMs: number): boolean {
+    // A client that only has workers does not know the nodes yet.
+    if (this.#addresses.size === 0) this.connect(nowMs);
+    const [node = 0] = [...this.#addresses].find(([, its]) => its === address) ?? [];
+    return this.#reach(node, nowMs) !== undefined;
   }
 
   /** Returns the link to a node once that has confirmed its number. Until then, connects to it. */

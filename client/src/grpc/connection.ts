@@ -39,8 +39,6 @@ const streamsMax = 10_000;
 
 /** The stream of a worker. */
 export interface WorkChannel {
-  /** The address of its server. */
-  readonly address: string;
   send(bytes: Uint8Array): void;
   /** Cancels the stream. `closed` is not called. `isSilent`: the next stream should use another server. */
   close(isSilent: boolean): void;
@@ -223,7 +221,6 @@ export class Connection {
     };
     const call = this.#stream(workPath, events, isHome ? undefined : address);
     return {
-      address: address ?? home.address,
       send: (bytes) => call.send(bytes),
       close: (isSilent) => {
         call.close();

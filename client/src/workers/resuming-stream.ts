@@ -4,6 +4,7 @@ import { limits, manyMax, msOfDuration, NumberMap, readStatus, timerMsMax } from
 import {
   type Assignment,
   type Interruption,
+  type Move,
   type ReportInit,
   type ReportReply,
   type SettleItemInit,
@@ -29,8 +30,8 @@ const silenceMsMax = 5_000;
 const patienceMax = 8;
 /** After this many pings, a stream counts as healthy. */
 const healthyPings = 4;
-/** A worker moves to its own node when it has got this many jobs at another one. This spreads busy workers. */
-const jobsBeforeMove = 1_000;
+/** If the stream at an offered node fails, the worker ignores offers for this many ms. */
+const stayMs = 60_000;
 /** Time to read the messages that have arrived while the event loop was blocked, in ms. */
 const catchUpMs = 250;
 /** Reports share a message of up to this many bytes. A larger one could have more fields than a node decodes. */
@@ -44,8 +45,8 @@ export interface StreamHost {
   readonly leaseMs: number;
   readonly random: EngineRandom;
   openWork(events: CallEvents, address?: string): WorkChannel;
-  /** The address of the node that a seed selects. Undefined until that node has answered. */
-  chooseNode(seed: number): string | undefined;
+  /** Whether a node of the cluster has answered at this address. If not, begins to connect. */
+  reaches(address: string): boolean;
 }
 
 /** The worker of a stream. */
@@ -103,12 +104,11 @@ export class ResumingStream {
   #heardMs = 0;
   /** The first jobs of a batch that continues in the next message. */
   #batch: Assignment[] = [];
-  /** Decides to which node this worker moves when it is busy. */
-  readonly #seed: number;
-  /** Number of jobs that this channel has brought. */
-  #jobs = 0;
-  /** Set while it waits for the last replies before it moves to this address. */
-  #nextAddress: string | undefined;
+  /** Set while it waits for the last replies before it moves. */
+  #nextMove: Move | undefined;
+  /** Whether this channel is the result of a move. */
+  #hasMoved = false;
+  #staysUntilMs = 0;
   #failures = 0;
   #patience = 1;
   /** Notices a silent node, or begins the next attempt. */
@@ -118,18 +118,18 @@ export class ResumingStream {
   constructor(host: StreamHost, owner: StreamOwner) {
     this.#host = host;
     this.#owner = owner;
-    this.#seed = host.random.uint32();
   }
 
-  open(address?: string): void {
+  open(move?: Move): void {
     if (typeof this.#state !== 'string') return;
+    this.#hasMoved = move !== undefined;
     try {
       this.#channel = this.#host.openWork(
         {
           message: (bytes) => this.#receive(bytes),
           closed: (error) => this.#closed(error),
         },
-        address,
+        move?.address,
       );
     } catch (error) {
       this.#end(TupletError.from(error));
@@ -141,6 +141,7 @@ export class ResumingStream {
       ...this.#owner.start,
       lastSessionId: this.session,
       running: this.#owner.running(),
+      ticket: move?.ticket,
     };
     this.#send({ start });
   }
@@ -194,10 +195,13 @@ export class ResumingStream {
   /** Sends the open reports, and gives up all other jobs. */
   close(): void {
     if (typeof this.#state !== 'string') return;
-    this.#nextAddress = undefined;
+    this.#nextMove = undefined;
     if (this.#state === 'working') this.#state = 'draining';
     this.#slowStart.isPaced = false;
-    this.#flush();
+    // The reports that have waited for a move cannot also wait for the first ping.
+    const isArriving = this.#hasMoved && this.#ping === 0 && this.#channel !== undefined;
+    if (isArriving) this.#unsent = this.#reports.values();
+    this.#flush(isArriving);
     this.#state = 'quitting';
     clearTimeout(this.#timer);
     this.#send({ quit: true, begun: this.#owner.running().flatMap(({ claim }) => claim ?? []) });
@@ -222,11 +226,12 @@ export class ResumingStream {
     if (this.#unsent.push(report) === 1) setImmediate(() => this.#flush());
   }
 
-  #flush(): void {
-    if (this.#nextAddress !== undefined) return;
+  #flush(isEarly = false): void {
+    if (this.#nextMove !== undefined) return;
     const unsent = this.#unsent;
     this.#unsent = [];
-    if (this.#ping === 0 || this.#state === 'quitting' || this.#leaveIfStale()) return;
+    if ((this.#ping === 0 && !isEarly) || this.#state === 'quitting' || this.#leaveIfStale())
+      return;
     let parts: Uint8Array[] = [];
     let size = 0;
     const nowMs = performance.now();
@@ -249,7 +254,8 @@ export class ResumingStream {
 
   #receive(bytes: Uint8Array): void {
     if (this.#leaveIfStale()) return;
-    const { sessionId, jobs, interruptions, replies, warnings, ping } = WorkResponse.decode(bytes);
+    const response = WorkResponse.decode(bytes);
+    const { sessionId, jobs, interruptions, replies, warnings, ping } = response;
     this.#heardMs = performance.now();
     if (sessionId > 0) this.session = sessionId;
     for (const job of jobs)
@@ -259,26 +265,21 @@ export class ResumingStream {
     for (const warning of warnings) this.#owner.warn(warning);
     if (ping > 0) this.#pinged(ping);
     if (this.#slowStart.isPaced) this.#flush();
-    this.#jobs += jobs.length;
-    this.#move(ping > 0);
+    this.#move(response);
   }
 
   /** Moves as soon as no reply can be lost. If that takes until the next ping, it tries again later. */
-  #move(isPinged: boolean): void {
-    if (this.#nextAddress !== undefined && (isPinged || this.#state !== 'working')) {
-      this.#nextAddress = undefined;
-      this.#jobs = 0;
+  #move({ ping, move }: WorkResponse): void {
+    const canMove = this.#state === 'working' && performance.now() >= this.#staysUntilMs;
+    if (this.#nextMove !== undefined && (ping > 0 || !canMove)) {
+      this.#nextMove = undefined;
       this.#flush();
-    } else if (isPinged && this.#jobs >= jobsBeforeMove && this.#state === 'working') {
-      const address = this.#host.chooseNode(this.#seed);
-      if (address !== this.#channel?.address) this.#nextAddress = address;
-    }
-    const address = this.#nextAddress;
-    if (address === undefined || this.#reports.values().some(({ sendings }) => sendings > 0))
-      return;
+    } else if (move !== null && canMove && this.#host.reaches(move.address)) this.#nextMove = move;
+    const next = this.#nextMove;
+    if (next === undefined || this.#reports.values().some(({ sendings }) => sendings > 0)) return;
     this.#channel?.close(false);
     this.#disconnect();
-    this.open(address);
+    this.open(next);
   }
 
   #pinged(ping: number): void {
@@ -372,6 +373,7 @@ export class ResumingStream {
       return;
     }
     this.#failures += 1;
+    if (this.#hasMoved) this.#staysUntilMs = performance.now() + stayMs;
     this.#timer = setTimeout(() => this.open(), backOffMs(this.#failures, this.#host.random));
     const offlineMs = Math.min(this.#owner.offlineTimeoutMs, timerMsMax);
     this.#offlineTimer ??= setTimeout(() => this.#owner.offline(), offlineMs);
@@ -384,8 +386,7 @@ export class ResumingStream {
     this.#slowStart.restart();
     this.#ping = 0;
     this.#batch = [];
-    this.#jobs = 0;
-    this.#nextAddress = undefined;
+    this.#nextMove = undefined;
   }
 
   #end(error?: TupletError): void {

@@ -57,6 +57,7 @@ export async function startWith(options: ServeOptions, parts: NodeParts): Promis
       advertise,
       listenHttp,
       partitions,
+      spreadsKeys: options.spreadKeys,
       replicas,
       eventBytesMax: options.eventBytes,
       eventAgeMs: options.eventAge,

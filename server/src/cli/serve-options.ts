@@ -12,6 +12,7 @@ export interface ServeOptions extends ClusterFlags, ClientPortFlags {
   readonly processes?: number | 'auto';
   readonly processPorts?: number;
   readonly partitions?: number;
+  readonly spreadKeys?: boolean;
   readonly restore?: string;
   readonly eventBytes?: number;
   readonly eventAge?: number;

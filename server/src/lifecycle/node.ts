@@ -30,6 +30,7 @@ import {
   type WithoutTls,
 } from '../node/links/peer-credentials.ts';
 import type { PeerTransport } from '../node/peers/peer-transport.ts';
+import { TagArranger } from '../node/placement/tag-arranger.ts';
 import type { Restore } from '../node/recovery/restoring.ts';
 import { permanentExitCode, restoredBefore, StartError } from '../node/recovery/start-error.ts';
 import { DroppedSpaces } from '../node/router/dropped-spaces.ts';
@@ -163,6 +164,8 @@ export interface NodeOptions {
   readonly access?: AccessOptions;
   /** Number of partitions of a new cluster, 1 to 256. Default: one for each initial member. */
   readonly partitions?: number;
+  /** Whether `define` spreads a tag with a key over several partitions, as load would in production. */
+  readonly spreadsKeys?: boolean;
   /** The value of `--replicas`, if it was given. The node warns if its cluster keeps another one. */
   readonly replicas?: number;
   /** Replaces the default of `partitions`. An existing cluster can have another number. */
@@ -225,6 +228,8 @@ export interface NodeOptions {
    * the node recovers from its log. Default: log the error and exit with code 1.
    */
   readonly onFatal?: (error: Error) => void;
+  /** Lets a test control a node that the command line has started. */
+  readonly onStarted?: (node: RunningNode) => void;
 }
 
 export interface RunningNode {
@@ -318,7 +323,9 @@ export async function startNode(options: NodeOptions): Promise<RunningNode> {
   if (http !== undefined) logger.info({ http }, `health checks and metrics at http://${http}`);
   const closers: Closers = [() => monitor.close()];
   try {
-    return await startMonitored(options, { clock, logger, log, memory, monitor }, closers);
+    const node = await startMonitored(options, { clock, logger, log, memory, monitor }, closers);
+    options.onStarted?.(node);
+    return node;
   } catch (error) {
     for (const close of closers.reverse()) await close();
     throw error;
@@ -354,8 +361,9 @@ async function startMonitored(
   const [id, idOfDrops] = routerIds(random, membership.self);
   const droppedSpaces = new DroppedSpaces({ id: idOfDrops, partitions, map: host.map, clock });
   const onEnded = monitor.callEnded.bind(monitor);
-  const router = new Router({ id, partitions, clock, onEnded });
   const { cluster } = host.map;
+  const arranger = arrangerOf(options, parts);
+  const router = new Router({ id, partitions, clock, arranger, onEnded });
   const access = accessControlOf(tokenChecks, { cluster, router, log }, processBytes(options));
   const schedules = new Schedules({ router, map: host.map, clock });
   closers.push(() => {
@@ -407,6 +415,17 @@ async function startMonitored(
   );
   monitor.serves({ host, router, gateway, watch, clocks, ...monitored });
   return runningNode(options, parts, { router, droppedSpaces, schedules, gateway, watch, clocks });
+}
+
+function arrangerOf({ spreadsKeys = false }: NodeOptions, parts: NodeParts): TagArranger {
+  const { host, logger, membership } = parts;
+  return new TagArranger({
+    partitions: membership.peerTransport.partitions(),
+    peerTransport: membership.peerTransport,
+    isChanging: () => host.map.cluster.pendingChange !== undefined,
+    spreadsKeys,
+    onMerge: (message) => logger.info(message),
+  });
 }
 
 function logClusterChanges({ clock, log, host, membership }: NodeParts): ClusterChangeLog {

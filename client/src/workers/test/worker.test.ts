@@ -54,9 +54,9 @@ class FakeNode {
       heartbeatThread: { start: async () => {}, claimed: () => {} } as never,
       openWork: (events) => {
         this.events = events;
-        return { address: 'node', send, close: () => {} };
+        return { send, close: () => {} };
       },
-      chooseNode: () => undefined,
+      reaches: () => false,
     };
     const template = new PreparedTemplate([m.rest]);
     const traces = { isOn: false };

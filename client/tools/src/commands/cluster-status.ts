@@ -73,8 +73,29 @@ export function showCluster(
   );
   const verdict = verdictOf(cluster);
   const head = [verdict === 'healthy' ? verdict : `${verdict}\n`, headOf(cluster)];
-  const tables = ['', nodeTable, ...(seen.length === 0 ? [] : ['', groupTable])];
+  const tables = [
+    '',
+    nodeTable,
+    ...(seen.length === 0 ? [] : ['', groupTable]),
+    ...tagTable(groups),
+  ];
   return [...head, ...hintsOf(cluster), ...tables].join('\n');
+}
+
+/** Which tags lie where. Empty unless the description has them. */
+function tagTable(groups: readonly ClusterGroup[]): readonly string[] {
+  const rows = groups.flatMap(({ group, tags }) =>
+    tags.map(({ space, tag, tuples, bytes, load }) => [
+      String(group),
+      space,
+      JSON.stringify(tag),
+      String(tuples),
+      formatSize(bytes),
+      `${load}/s`,
+    ]),
+  );
+  const heads = ['PARTITION', 'SPACE', 'TAG', 'TUPLES', 'SIZE', 'LOAD'];
+  return rows.length === 0 ? [] : ['', table(heads, rows)];
 }
 
 /**

@@ -61,7 +61,7 @@ export function addStatus(cluster: Command): void {
     'wait until the cluster is healthy, or the node can be stopped; up to this long',
   );
   clientCommand(cluster, 'status', 'show problems, nodes and partitions of the cluster')
-    .option('-g, --groups', 'list every partition, not only those with problems', false)
+    .option('-g, --groups', 'list every partition, with its busiest and largest tags', false)
     .option('--nodes', 'list every node of a machine, not only those with problems')
     .option(
       '--can-stop <node>',
@@ -122,7 +122,11 @@ async function poll(
   { canStop, groups, nodes = false }: Asked,
   timeoutMs?: number,
 ): Promise<Verdict> {
-  const cluster = await client.admin.describeCluster({ signal, ...defined({ timeoutMs }) });
+  const cluster = await client.admin.describeCluster({
+    signal,
+    withSpaces: groups,
+    ...defined({ timeoutMs }),
+  });
   const problems = problemsOf(cluster);
   if (canStop === undefined)
     return {

@@ -1,5 +1,5 @@
 /** What the pages of `tuplet console` ask its server, and the answers. Only types. */
-import type { EventKind, TupleState } from '@tuplet/client';
+import type { EventKind, PartitionTag, TupleState } from '@tuplet/client';
 import type { RatedLoad } from '../commands/top-command.ts';
 import type { ShownCalls } from '../commands/waiting-command.ts';
 import type { Cause, StuckWork } from '../jobs/causes.ts';
@@ -90,6 +90,8 @@ export interface ShownPartition {
   readonly nodes: readonly ('leads' | 'follows' | 'lags' | 'none')[];
   /** The same as a text. */
   readonly text: string;
+  /** Its busiest and its largest tags. */
+  readonly tags: readonly (PartitionTag & { readonly size: string })[];
 }
 
 /** Which events a page follows. */

@@ -4,6 +4,7 @@ import { isBehind, ledBy, partitionsOn, stopBlocker } from '../commands/cluster-
 import { replicaText, summaryOf, unitStateText, usedText } from '../commands/cluster-status.ts';
 import { type ClusterSample, durationText, latencies, slowestMs } from '../commands/rates.ts';
 import type { Slowness } from '../commands/slow-nodes.ts';
+import { formatSize } from '../duration.ts';
 import { byMachine, numbersOf, presentNodes } from '../machines.ts';
 import type { ShownNode, ShownPartition } from './api.ts';
 
@@ -60,6 +61,7 @@ export function shownPartitions(cluster: ClusterDescription): readonly ShownPart
         partition: group.group,
         nodes: machines.map((nodes) => partOf(group, nodes)),
         text: `${leader === undefined ? 'no leader' : `${leader} leads`}; replicas: ${replicas}`,
+        tags: group.tags.map((tag) => ({ ...tag, size: formatSize(tag.bytes) })),
       };
     });
 }

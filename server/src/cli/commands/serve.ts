@@ -62,7 +62,7 @@ Always start a node with the same command.`;
 /** Parts of a node that tests replace to simulate failures. */
 type ServeEnvironment = (
   dataDir: string,
-) => Promise<Pick<NodeOptions, 'disk' | 'clock' | 'segmentBytes' | 'scrubPauseMs'>>;
+) => Promise<Pick<NodeOptions, 'disk' | 'clock' | 'segmentBytes' | 'scrubPauseMs' | 'onStarted'>>;
 
 /** Hidden, because partitions split by themselves. Tests need it. */
 export function partitionsOption(): Option {
@@ -113,6 +113,7 @@ export function addServe(program: Command, environment?: ServeEnvironment): void
       listenArgument,
     )
     .addOption(partitionsOption())
+    .addOption(new Option('--spread-keys', 'split each tag with a key, for tests').hideHelp())
     .option(
       '--restore <folder>',
       'restore a backup into a new cluster; use the same backup on all initial members',

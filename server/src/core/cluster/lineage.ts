@@ -50,6 +50,11 @@ export class Lineage {
     return this.merges.find(({ split }) => split.child === partition);
   }
 
+  /** Whether a group is a partition that has merged, and only keeps its events and its history. */
+  isClosed(group: number): boolean {
+    return this.mergeOf(group) !== undefined && !this.partitions.includes(group as PartitionId);
+  }
+
   /** Whether a partition has this number, or has had it. */
   knows(partition: number): boolean {
     return this.partitions.includes(partition as PartitionId) || Boolean(this.mergeOf(partition));

@@ -7,7 +7,7 @@ import type { GroupId, NodeId } from '../../base/ids.ts';
 import type { GroupPlacement } from '../../schema/gen/map.ts';
 import { Balance, type Loads } from './balance.ts';
 import { isMoving, mapGroup } from './placements.ts';
-import type { PlannedMap } from './plan-replica-moves.ts';
+import { isBalanced, type PlannedMap } from './plan-replica-moves.ts';
 
 /** A busy node may share no partition with an idle one. The work then passes through up to two other nodes. */
 const chainMax = 3;
@@ -57,6 +57,7 @@ export function nextLeaderMove(
       continue;
     const avoided = slowToAvoid(placement, reachable, slow);
     const mustHandOver = map.node(from)?.state === 'draining' || avoided.has(from);
+    if (!mustHandOver && !isBalanced(map, group)) continue;
     for (const { node, replica, role } of replicas) {
       const isFit =
         role === 'voter' && isMember(node) && !rejecting.has(node) && !avoided.has(node);
@@ -64,7 +65,7 @@ export function nextLeaderMove(
         (mustHandOver ? forced : optional).push({ group, from, to: replica, node });
     }
   }
-  const led = [...leaders].filter(([group]) => group !== mapGroup);
+  const led = [...leaders].filter(([group]) => isBalanced(map, group));
   const count = [...reachable].filter(isMember).length;
   const balance = new Balance(led, count, loads === 'unknown' ? new Map() : loads, ['workPerS']);
   const [urgent] = forced.sort(

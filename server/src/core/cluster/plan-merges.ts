@@ -3,16 +3,21 @@ import type { PartitionId } from '../../base/ids.ts';
 import type { Split } from '../../schema/gen/map.ts';
 import type { PartitionLoad } from './balance.ts';
 import type { ClusterMap } from './cluster-map.ts';
-import { largeBytesOf, type NodeUse, workPerSMin } from './plan-splits.ts';
+import { busyShares, largeBytesOf, type NodeUse, workPerSMin } from './plan-splits.ts';
 
 /** A child is cold below this share of the work at which a partition can split. The gap prevents flapping. */
 const coldShare = 1 / 4;
-/** The same for the size of the merged partition. */
+/** Starved nodes get little done. So while one is busy, a cold child must also have less than this share of a node's work. */
+const minorShare = 1 / 16;
+/** The same as `coldShare` for the size of the merged partition. */
 const smallShare = 1 / 2;
 /** A split is kept for at least this long, in ms, because its child has no measurements of its own before. */
 const keptMs = 30_000;
 /** The same for a split by an operator, who may expect a spike. */
 const requestedKeptMs = 3_600_000;
+
+/** Begins the request ids of the splits with which a test server spreads a tag. They stay for as long as their space. */
+export const spreadPrefix = 'spread ';
 
 export interface MergeCandidate {
   readonly split: Split;
@@ -28,17 +33,24 @@ export function mergeCandidates(
   nowMs: number,
 ): readonly MergeCandidate[] {
   const { lineage } = map;
+  const totalPerS = [...loads.values()].reduce((sum, { workPerS }) => sum + workPerS, 0);
+  const isBusy = [...nodes.values()].some(({ busyShare }) => busyShare >= busyShares.busy);
+  const coldPerS = Math.min(
+    coldShare * workPerSMin,
+    isBusy ? Math.max(1, (minorShare * totalPerS) / nodes.size) : Number.POSITIVE_INFINITY,
+  );
   return lineage.splits.toReversed().flatMap((split) => {
     const [parent, child] = [loads.get(split.parent), loads.get(split.child)];
     if (parent === undefined || child?.isSmall !== true || !lineage.canUndo(split)) return [];
     const { cut, requestId, publishedAtMs = 0 } = split;
     if (cut.keys !== undefined && map.wasDropped(cut.keys.space))
       return { split, cause: 'its space was dropped' };
+    if (requestId?.startsWith(spreadPrefix)) return [];
     const replicas = map.placement(split.parent)?.replicas ?? [];
     const uses = replicas.flatMap(({ node }) => nodes.get(node) ?? []);
     const fits = child.bytes === 0 || parent.bytes + child.bytes < smallShare * largeBytesOf(uses);
     const isOld = nowMs - publishedAtMs >= (requestId ? requestedKeptMs : keptMs);
-    const isCold = child.workPerS < coldShare * workPerSMin;
+    const isCold = child.workPerS < coldPerS;
     return fits && isOld && isCold ? { split, cause: 'it is small and cold' } : [];
   });
 }

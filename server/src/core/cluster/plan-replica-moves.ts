@@ -33,7 +33,7 @@ const machineWeight = replicasMax;
 /** The part of the map that the plan depends on. */
 export type PlannedMap = Pick<
   ClusterMap,
-  'nodes' | 'node' | 'placements' | 'placement' | 'replicaCount'
+  'nodes' | 'node' | 'placements' | 'placement' | 'replicaCount' | 'lineage'
 >;
 
 /** Problems with moves that are not in the map. */
@@ -100,7 +100,7 @@ class Plan {
     for (const placement of map.placements()) this.#countJoining(placement);
     const held = map
       .placements()
-      .filter(({ group }) => group !== mapGroup)
+      .filter(({ group }) => isBalanced(map, group))
       .flatMap((placement) =>
         stayingOf(placement).map(({ node }) => [placement.group, node] as const),
       );
@@ -212,8 +212,8 @@ class Plan {
     );
     let best: { readonly move: BeginMoveCommand; readonly gain: number } | undefined;
     for (const placement of this.#map.placements()) {
-      if (placement.group === mapGroup || isMoving(placement) || !this.#canChange(placement))
-        continue;
+      if (!isBalanced(this.#map, placement.group)) continue;
+      if (isMoving(placement) || !this.#canChange(placement)) continue;
       for (const place of placement.replicas)
         for (const to of targets) {
           const gain = this.#balance.gain(placement.group, place.node, to.id);
@@ -373,6 +373,11 @@ function wantedVoters(map: PlannedMap, placement: GroupPlacement): number {
   // In a small cluster, the map needs no more votes than a partition. Otherwise a draining node
   // might never lose its vote.
   return countMachines([...members, ...gone]) >= 3 ? 3 : Math.min(map.replicaCount, 3);
+}
+
+/** The map is on all nodes, and a closed partition will soon be gone. */
+export function isBalanced({ lineage }: PlannedMap, group: GroupId): boolean {
+  return group !== mapGroup && !lineage.isClosed(group);
 }
 
 function isOn({ replicas }: GroupPlacement, id: NodeId): boolean {

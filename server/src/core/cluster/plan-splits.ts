@@ -2,15 +2,18 @@
 import type { NodeId, PartitionId } from '../../base/ids.ts';
 import type { PlanSplit } from '../../schema/gen/coordination.ts';
 import type { PartitionLoad } from './balance.ts';
-import type { ClusterMap } from './cluster-map.ts';
 import { countMachines } from './machines.ts';
 import { isMoving } from './placements.ts';
 import type { PlannedMap } from './plan-replica-moves.ts';
 
 /** A node is busy if it has worked for this share of the last seconds, and overloaded at the second one. */
-const busyShares = { busy: 0.7, overloaded: 0.9 };
+export const busyShares = { busy: 0.6, overloaded: 0.7 };
+/** A split for load only helps if another node is less busy by this share of the time. */
+const roomShare = 0.25;
 /** A partition with less work is not what keeps a node busy. */
 export const workPerSMin = 200;
+/** Starved nodes get little done, so a partition that cannot split is already reported with this much work. */
+const reportedPerSMin = 50;
 /** A partition is too coarse to balance if it has this many times the share of one node. */
 const coarseness = 1.3;
 /** A larger partition splits, because calls wait during a split, and a move copies all of it. */
@@ -41,7 +44,7 @@ export interface NodeUse {
 }
 
 export interface SplitCandidate extends Omit<PlanSplit, 'kind'> {
-  /** False if the split would only help a larger cluster. */
+  /** False if the split would only help a larger cluster, or no node has room. */
   readonly isUseful: boolean;
   /** Whether an operator must learn if the partition cannot split. */
   readonly isUrgent: boolean;
@@ -51,7 +54,7 @@ export interface SplitCandidate extends Omit<PlanSplit, 'kind'> {
 
 /** The partitions that are too busy or too large. */
 export function splitCandidates(
-  map: PlannedMap & Pick<ClusterMap, 'lineage'>,
+  map: PlannedMap,
   loads: ReadonlyMap<PartitionId, PartitionLoad>,
   nodes: ReadonlyMap<NodeId, NodeUse>,
 ): readonly SplitCandidate[] {
@@ -61,6 +64,7 @@ export function splitCandidates(
     total.workPerS += workPerS;
     total.bytes += bytes;
   }
+  // Otherwise each node applies every change, however many partitions there are.
   const canSpread = members.length > Math.min(map.replicaCount, countMachines(members));
   const evenBytes = canSpread
     ? Math.max(balancedBytesMin, (coarseness * total.bytes) / members.length)
@@ -69,6 +73,7 @@ export function splitCandidates(
     map.lineage.splits.length >= splitsPerNodeMax * members.length
       ? `the cluster has ${splitsPerNodeMax} splits for each node; add a node, or run \`tuplet cluster split\``
       : undefined;
+  const idlest = Math.min(...members.map(({ id }) => nodes.get(id)?.busyShare ?? 1));
   const candidates: SplitCandidate[] = [];
   for (const [partition, { workPerS, bytes }] of loads) {
     const placement = map.placement(partition);
@@ -77,10 +82,12 @@ export function splitCandidates(
     const busyShare = Math.max(...uses.map((use) => use.busyShare));
     const blocker = memoryBlocker(bytes, uses);
     const share = workPerS / total.workPerS;
-    const isBusy = workPerS >= workPerSMin && busyShare >= busyShares.busy;
+    const isBusy = workPerS >= reportedPerSMin && busyShare >= busyShares.busy;
     if (isBusy && share * (members.length + 1) > coarseness) {
       const shares = share * members.length;
-      const [isUseful, isUrgent] = [shares > coarseness, busyShare >= busyShares.overloaded];
+      const hasRoom = canSpread && idlest <= busyShare - roomShare;
+      const isUseful = hasRoom && shares > coarseness && workPerS >= workPerSMin;
+      const isUrgent = busyShare >= busyShares.overloaded;
       candidates.push({
         partition,
         only: undefined,

@@ -1,12 +1,11 @@
-/** Rendezvous hashing (Thaler and Ravishankar 1998): sorts nodes differently for each group. */
+/** Rendezvous hashing (Thaler and Ravishankar 1998): sorts nodes differently for each group, and partitions for each worker. */
 import { hash64, Writer } from '@tuplet/proto';
-import type { GroupId, NodeId } from '../../base/ids.ts';
 
 /**
  * Returns the weight of a node for a group. The heaviest node comes first. The formula must never
  * change.
  */
-function weightOf(group: GroupId, node: NodeId): bigint {
+function weightOf(group: number, node: number): bigint {
   const writer = new Writer(16);
   writer.uint32(group);
   writer.uint32(node);
@@ -17,8 +16,8 @@ function weightOf(group: GroupId, node: NodeId): bigint {
  * Returns the node with the lowest cost. Later costs count only if the earlier ones are equal. If
  * all are equal, the heaviest node wins.
  */
-export function bestBy<T extends { readonly id: NodeId }>(
-  group: GroupId,
+export function bestBy<T extends { readonly id: number }>(
+  group: number,
   nodes: readonly T[],
   costsOf: (node: T) => readonly number[],
 ): T | undefined {

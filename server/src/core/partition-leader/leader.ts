@@ -6,7 +6,14 @@
 
 import { type Fifo, matching } from '@tuplet/proto';
 import { unreachable } from '../../base/assert.ts';
-import type { LogIndex, RouterId, Sequence, SessionId, SpaceId } from '../../base/ids.ts';
+import type {
+  LogIndex,
+  PartitionId,
+  RouterId,
+  Sequence,
+  SessionId,
+  SpaceId,
+} from '../../base/ids.ts';
 import type {
   Acknowledge,
   Answer,
@@ -120,12 +127,21 @@ export class Leader implements RowObserver {
     this.#limiter = new Limiter(context);
   }
 
-  /** Call it first. From now on, the leader observes the tuples. */
-  serve(): void {
+  /** Call it first. From now on, the leader observes the tuples. `leasesLeftMs`: from `prepareSuccessor`, if no other leader was in between. */
+  serve(leasesLeftMs?: ReadonlyMap<SessionId, number>): void {
     this.#context.state.tuples.observers.add(this);
-    this.#home.load();
+    this.#home.load(leasesLeftMs);
     this.#waitingJobs.load();
     this.#context.state.intents.onEnded = (intent) => this.#context.blocked.ended(intent);
+  }
+
+  /**
+   * Y2: call it before `stepDown` for a split or a merge, if no entry is in flight. Returns what is left of each lease, so that
+   * frequent changes do not keep the sessions of dead clients alive.
+   */
+  prepareSuccessor(): ReadonlyMap<SessionId, number> {
+    this.#mutations.returnUnanswered();
+    return this.#home.takeLeases();
   }
 
   /** Call it last, and then discard this leader. */
@@ -229,6 +245,20 @@ export class Leader implements RowObserver {
       default:
         unreachable(message);
     }
+  }
+
+  /**
+   * Another partition has a new leader or layout, so unanswered messages to it are lost. Repeats them without waiting
+   * for a tick. For its own partition, this leader sends what an earlier one has left.
+   */
+  resendTo(partition: PartitionId): void {
+    const { partition: own, state } = this.#context;
+    for (const to of partition === own ? state.outbox.receivers() : [partition])
+      this.#outboxMessages.resendTo(to);
+    if (partition === own) return;
+    this.#mutations.coordinator.resendTo(partition);
+    this.#admission.resendTo(partition);
+    this.#home.resendTo(partition);
   }
 
   /**

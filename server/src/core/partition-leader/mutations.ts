@@ -40,6 +40,7 @@ export class Mutations {
    * again if the entry had no effect, or if the change had to wait.
    */
   begin(sent: SentChange): void {
+    this.#changes.track(sent);
     const { change } = sent.message;
     const { budgets } = this.#context;
     const rejection =
@@ -72,6 +73,11 @@ export class Mutations {
       default:
         unreachable(change);
     }
+  }
+
+  /** See `Changes.returnUnanswered`. */
+  returnUnanswered(): void {
+    this.#changes.returnUnanswered();
   }
 
   /** For a failure, decides the reason and the pause. Semantics 5.8: by default, it doubles with each error. */

@@ -159,7 +159,7 @@ export class Gateway {
       perConnectionMax: bounds.unaryReplyBytesMax,
       max: unaryReplyBytesTotalMax,
     });
-    const shared = { router, clients, topology, streams, meters, unsent };
+    const shared = { router, clients, view, topology, streams, meters, unsent };
     // Streams use the real clock, so that connections make progress even if a test stops the node's
     // clock.
     const exchange = { ...shared, clock: hostClock, failed, limits: bounds, soon: afterTurn };

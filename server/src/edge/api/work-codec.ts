@@ -113,6 +113,7 @@ export function encodeResponse(messages: readonly ToWorker[]): Buffer {
     replies: [] as contract.ReportReplyInit[],
     warnings: [] as string[],
     ping: 0,
+    move: undefined as contract.MoveInit | undefined,
   };
   for (const message of messages)
     switch (message.kind) {
@@ -147,6 +148,7 @@ export function encodeResponse(messages: readonly ToWorker[]): Buffer {
         break;
       case 'ping':
         response.ping = message.number;
+        response.move = message.move;
         break;
       default:
         unreachable(message);

@@ -30,10 +30,12 @@ import {
   decodeRunning,
   encodeResponse,
 } from './work-codec.ts';
+import { type Leaders, WorkerMoves } from './worker-moves.ts';
 
 /** Functions of the gateway that a worker's stream uses. */
 export interface WorkPorts extends Omit<ExchangePorts, 'router' | 'topology' | 'streams'> {
   readonly router: Pick<ExchangePorts['router'], 'spaces' | 'call' | 'cancel'>;
+  readonly view: Leaders;
   /** All open streams of workers. */
   readonly workers: Set<WorkStream>;
   /** Whether the node is shutting down. */
@@ -203,6 +205,7 @@ export class WorkStream {
       : (caller?.rejectionOf('work', options.space) ??
         caller?.owner?.account.rejection('waits', priority));
     if (rejection !== undefined) throw new RejectedError(rejection);
+    const moves = new WorkerMoves(this.#ports.view, start.ticket);
     this.#client = clientText(caller, this.#peer, clientName);
     this.#worker = new Worker(options, {
       clock: {
@@ -212,7 +215,11 @@ export class WorkStream {
       },
       spaces: router.spaces,
       call: (request, answered) => this.#call(request, answered),
-      send: (message) => this.#send(message),
+      send: (message) => {
+        if (message.kind === 'job') moves.jobs += 1;
+        if (message.kind !== 'ping') this.#send(message);
+        else this.#send({ ...message, move: moves.offer(this.#worker?.partitions ?? []) });
+      },
       isCongested: () =>
         this.#unsentBytes > (unsent?.isFull(this.#receiver) ? 0 : limits.replyBytesPause),
       wake: () => this.#wake(),

@@ -15,6 +15,7 @@ import type { StatusDetails } from '../../node/peers/requests/handlers.ts';
 import { type NodeLoad, noLoad } from '../../node/peers/requests/node-status.ts';
 import type { Request } from '../../node/router/request.ts';
 import type { Router } from '../../node/router/router.ts';
+import { busyMs } from '../../node/system/busy-time.ts';
 import type { MemoryLimit } from '../../node/system/memory-limit.ts';
 import type { NodeHealth, NodeStatus } from '../../schema/gen/coordination.ts';
 import type { DiagnosticFile, Diagnostics } from '../api/admin/admin-streams.ts';
@@ -35,6 +36,7 @@ import { Meters } from './meters.ts';
 import { collect, type Metric, type MetricFamily, metricsText } from './metric.ts';
 import { nodeMetrics } from './node-metrics.ts';
 import { notFound, OperatorPort, type Page, type Pages } from './operator-port.ts';
+import { partitionTagMetrics, partitionTags } from './partition-tags.ts';
 import { PeerWatch } from './peer-watch.ts';
 import { measureProcess, processInfo } from './process-metrics.ts';
 import { checksText, Readiness } from './readiness.ts';
@@ -209,7 +211,7 @@ export class Monitor {
     const disk = this.#disk.capacity(this.#node?.host.full === 'disk');
     return {
       uptimeMs: Math.floor(clock.monotonicMs() - this.#beganMs),
-      busyMs: Math.floor(performance.eventLoopUtilization().active),
+      busyMs: Math.floor(busyMs()),
       memoryUsedBytes: memory.usage().bytes,
       memoryLimitBytes: memory.bytesMax,
       diskAvailableBytes: availableBytes,
@@ -247,6 +249,7 @@ export class Monitor {
     const waiting = withWaiting ? node.router.waitingCalls() : [];
     return {
       spaces: totals === undefined ? [] : loadsOf(totals),
+      tags: withSpaces ? partitionTags(spaceSources(node)) : [],
       waiting: waiting.map(({ space, beganMs, ...calls }) => {
         const oldestMs = Math.max(0, Math.floor(this.#options.clock.monotonicMs() - beganMs));
         return { ...calls, space: nameOf(space), oldestMs };
@@ -387,7 +390,10 @@ export class Monitor {
       }
       case '/metrics': {
         const ofProcess = await register.getMetricsAsJSON();
-        return { status: 200, metrics: [...ofProcess, ...this.#collect()] };
+        // Diagnostics leave these out, because a tag is a field of tuples.
+        const tags = this.#node ? partitionTags(spaceSources(this.#node)) : [];
+        const ofTags = partitionTagMetrics(tags).map(collect);
+        return { status: 200, metrics: [...ofProcess, ...this.#collect(), ...ofTags] };
       }
       default:
         return notFound;

@@ -14,6 +14,7 @@ import type {
 } from '../../base/ids.ts';
 import { callEntryBytesMax, logPayloadBytesMax, turnSliceMs } from '../../base/limits.ts';
 import { encodeMessage } from '../../base/wire-fields.ts';
+import { cutText } from '../../core/cluster/cut-text.ts';
 import { rejectCall } from '../../core/partition/apply.ts';
 import type { Outcome } from '../../core/partition/outcome.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
@@ -104,6 +105,8 @@ export class PartitionGroup extends Group<Command, Outcome> {
   readonly inbox: Inbox;
   /** Messages from the leaders of other partitions. They are handled before those in the inbox. */
   readonly fromLeaders: Fifo<BetweenLeaders> = new Fifo();
+  /** The next `flush` passes these to `Leader.resendTo`. */
+  readonly resendsDue: Set<PartitionId> = new Set();
   /** Called after entries were applied, at most once per turn. */
   readonly observers: Set<() => void> = new Set();
   /** The proposals of this leadership that count towards quotas. Undefined if none did. */
@@ -126,6 +129,8 @@ export class PartitionGroup extends Group<Command, Outcome> {
   #nextChange: { readonly command: LayoutCommand; readonly windDown: WindDown } | undefined;
   /** The term in which this replica has last proposed such an entry. */
   #changeTerm = 0;
+  /** What was left of each session's lease then, in ms. */
+  #leasesLeftMs: ReadonlyMap<SessionId, number> | undefined;
   /** Changes with each `drain`, so that slow reads and other calls take turns. */
   #prefersSlowReads = false;
   #nowMs = 0;
@@ -370,6 +375,8 @@ export class PartitionGroup extends Group<Command, Outcome> {
     this.touched = false;
     if (this.#leaderAt(nowMs) === undefined) return;
     this.#lead((leader) => {
+      for (const partition of this.resendsDue) leader.resendTo(partition);
+      this.resendsDue.clear();
       leader.flush();
       // Unfinished searches must continue in the next turn, even if nothing else happens.
       if (leader.hasSlices) this.touched = true;
@@ -398,6 +405,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
     if (!isDone && windDown.keepWaiting(this.#state, this.inFlightEntries, nowMs)) return;
     const problem = isDone ? undefined : windDown.problem(this.#state, nowMs);
     const last = command.kind === 'merge' ? command : this.#decided(leader, command, problem);
+    this.#leasesLeftMs = this.inFlightEntries === 0 ? leader.prepareSuccessor() : undefined;
     // No entry must follow, because the leader has decided it for other tuples.
     leader.stepDown();
     this.#leader = undefined;
@@ -412,8 +420,10 @@ export class PartitionGroup extends Group<Command, Outcome> {
     command: SplitCommand | CloseCommand,
     problem: string | undefined,
   ): Command {
+    const cut = command.kind === 'split' ? command.cut : this.#state.family.birth?.cut;
+    const what = cut === undefined ? '' : ` (${cutText(this.#hooks.map, cut)})`;
     const failed = (why: string): void =>
-      this.#hooks.onChangeFailed?.(this.partition, command.kind, why);
+      this.#hooks.onChangeFailed?.(this.partition, command.kind, `${why}${what}`);
     if (command.kind === 'close') {
       const contents = problem ?? leader.contents();
       if (typeof contents !== 'string') return { ...command, contents };
@@ -583,7 +593,8 @@ export class PartitionGroup extends Group<Command, Outcome> {
     const { partition } = this;
     const epoch = this.replica.term;
     this.#leader = new Leader({ partition, epoch, state: this.#state, ports: this.#ports() });
-    this.#leader.serve();
+    this.#leader.serve(epoch === this.#changeTerm + 1 ? this.#leasesLeftMs : undefined);
+    this.#leasesLeftMs = undefined;
     this.#hooks.serving(partition, epoch);
   }
 

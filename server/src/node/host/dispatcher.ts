@@ -76,6 +76,16 @@ export class Dispatcher {
     this.#parts.loop.wake(group);
   }
 
+  /** See `Leader.resendTo`. Tells all leaders on this node, in the next turn. */
+  resendTo(partition: PartitionId): void {
+    for (const group of this.#parts.groups.partitions) {
+      if (group.leader === undefined) continue;
+      group.resendsDue.add(partition);
+      group.touched = true;
+      this.#parts.loop.wake(group);
+    }
+  }
+
   /** Sends a message from a leader on this node to the leader of another partition, on any node. */
   sendLeader(to: PartitionId, message: BetweenLeaders): void {
     if (this.#parts.groups.partition(to)?.epoch !== undefined) this.receiveLeader(to, message);

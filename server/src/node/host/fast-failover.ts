@@ -80,10 +80,10 @@ export class FastFailovers {
       } else if (replica.term > failover.term) {
         // Another replica has started an election. Give it time to win.
         failover.term = replica.term;
-        failover.atMs = nowMs + this.#againMs(group);
+        failover.atMs = nowMs + this.#againMs(group, failover);
       } else if (nowMs >= failover.atMs) {
         failover.triesLeft -= 1;
-        failover.atMs = nowMs + this.#againMs(group);
+        failover.atMs = nowMs + this.#againMs(group, failover);
         replica.campaign();
         failover.term = replica.term;
       }
@@ -92,11 +92,13 @@ export class FastFailovers {
 
   /**
    * Delay before the next attempt. It is random, so that replicas that have split the vote do not
-   * collide again.
+   * collide again. It doubles with each attempt, because an election on starved nodes can take seconds,
+   * and the next one would end it.
    */
-  #againMs(group: AnyGroup): number {
+  #againMs(group: AnyGroup, { triesLeft }: FastFailover): number {
     const voters = Math.max(1, votersOf(group.replica.configuration).length);
-    return failoverStepMs + (this.#random.uint32() % (voters * failoverStepMs));
+    const stepMs = failoverStepMs * 2 ** Math.max(0, failoverTriesMax - triesLeft - 1);
+    return stepMs + (this.#random.uint32() % (voters * stepMs));
   }
 
   #jitterMs(): number {

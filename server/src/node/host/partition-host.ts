@@ -64,7 +64,7 @@ export class PartitionHost {
   /** The cluster map (group 0). */
   readonly map: MapPort;
   /** How routers and the leaders on other nodes reach the leaders on this one. */
-  readonly dispatcher: Pick<Dispatcher, 'attach' | 'send' | 'ready' | 'receiveLeader'>;
+  readonly dispatcher: Pick<Dispatcher, 'attach' | 'send' | 'ready' | 'receiveLeader' | 'resendTo'>;
   readonly replicas: Pick<Replicas, 'create' | 'remove'>;
   readonly starter: Pick<GroupStarter, 'isNew' | 'wasRestored' | 'hasPartitions'>;
   readonly #unlock: Cancel;

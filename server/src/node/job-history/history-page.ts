@@ -211,7 +211,7 @@ function cursorOf(fingerprint: string, { all, sinceMs, isCut }: Progress): strin
   if (newestOf(all) === undefined) return '';
   const writer = new Writer();
   writer.string(fingerprint);
-  for (const number of [sinceMs, Number(isCut)]) writer.uint64(number);
+  for (const number of [sinceMs, Number(isCut), all.length]) writer.uint64(number);
   for (const source of all) {
     const next = source.jobs.at(-1);
     writer.uint32(source.partition);
@@ -225,7 +225,7 @@ function parsed(cursor: string, fingerprint: string, lineage: Lineage): Progress
   const reader = new Reader(Buffer.from(cursor, 'base64url'));
   try {
     if (reader.string() !== fingerprint) return undefined;
-    const [sinceMs, isCut] = [reader.uint64(), reader.uint64() > 0];
+    const [sinceMs, isCut, count] = [reader.uint64(), reader.uint64() > 0, reader.uint64()];
     const all: Source[] = [];
     // Partitions that have split off since the first page have only newer jobs.
     while (reader.position < reader.end && all.length < groupMax) {
@@ -233,7 +233,9 @@ function parsed(cursor: string, fingerprint: string, lineage: Lineage): Progress
       if (partition <= (all.at(-1)?.partition ?? 0) || partition > groupMax) return undefined;
       all.push({ partition, jobs: [], before: reader.uint64(), restMs: reader.uint64() });
     }
-    const isWhole = reader.position === reader.end && all.length >= lineage.initialPartitions;
+    // Without the count, a cursor that was cut between two partitions would skip jobs.
+    const isWhole =
+      reader.position === reader.end && all.length === count && count >= lineage.initialPartitions;
     // A partition is removed only when its history is empty.
     const left = all.filter(
       ({ partition }) => lineage.groups.includes(partition) || !lineage.knows(partition),

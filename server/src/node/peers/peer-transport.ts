@@ -586,11 +586,13 @@ export class PeerTransport implements Peers {
     this.#heard(peer, now);
   }
 
-  /** Stores an announcement, and tells this node's routers about new leaders. */
+  /** Stores an announcement, and tells this node's routers and leaders about new leaders. */
   #heard(node: NodeId, announcement: Announcement): void {
-    for (const { group, epoch } of this.directory.announced(node, announcement))
-      if (group !== mapGroup)
-        for (const router of this.#routers.values()) router.leadership(group as PartitionId, epoch);
+    for (const { group, epoch } of this.directory.announced(node, announcement)) {
+      if (group === mapGroup) continue;
+      for (const router of this.#routers.values()) router.leadership(group as PartitionId, epoch);
+      this.#parts?.host.dispatcher.resendTo(group as PartitionId);
+    }
   }
 
   #announce(change: Partial<Announcement>): void {

@@ -22,7 +22,10 @@ interface LayoutDriverOptions {
   readonly host: Pick<
     PartitionHost,
     'map' | 'epochOf' | 'stateOfPartition' | 'changeLayout' | 'isObsolete' | 'replicaOf'
-  > & { readonly replicas: Pick<PartitionHost['replicas'], 'remove'> };
+  > & {
+    readonly replicas: Pick<PartitionHost['replicas'], 'remove'>;
+    readonly dispatcher: Pick<PartitionHost['dispatcher'], 'resendTo'>;
+  };
   /** Tells when leaders have changed. */
   readonly directory: Pick<ClusterView, 'onChange'>;
   /** Changes the map on the node that leads it. */
@@ -33,6 +36,8 @@ export class LayoutDriver {
   readonly #options: LayoutDriverOptions;
   readonly #cancels: readonly Cancel[];
   #cancelRetry: Cancel = () => undefined;
+  /** The newest layout that the leaders on this node were told about. */
+  #layout = 0;
   #state: 'idle' | 'reporting' | 'closed' = 'idle';
 
   constructor(options: LayoutDriverOptions) {
@@ -43,6 +48,7 @@ export class LayoutDriver {
       if (host.map.cluster.pendingChange !== undefined) clock.soon(() => this.#poll());
     };
     this.#cancels = [
+      host.map.onChange(() => this.#announceLayout()),
       host.map.onChange(soon),
       directory.onChange(soon),
       every(clock, removalMs, () => this.#removeObsolete()),
@@ -53,6 +59,19 @@ export class LayoutDriver {
   close(): void {
     this.#state = 'closed';
     for (const cancel of [...this.#cancels, this.#cancelRetry]) cancel();
+  }
+
+  /** Until now, the leaders have addressed their messages with an older layout. */
+  #announceLayout(): void {
+    const { map, dispatcher } = this.#options.host;
+    const { layout, splits, merges } = map.cluster.lineage;
+    const changes = [
+      ...splits,
+      ...merges.map((merge) => ({ ...merge.split, layout: merge.layout })),
+    ];
+    for (const { parent, child } of changes.filter((each) => each.layout > this.#layout))
+      for (const partition of [parent, child]) dispatcher.resendTo(partition);
+    this.#layout = layout;
   }
 
   #poll(): void {

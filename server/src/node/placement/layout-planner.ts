@@ -1,6 +1,7 @@
 /** Splits partitions that stay busy or grow large, and merges those that are small and cold. Runs on the leader of the cluster map. */
 import type { Clock } from '../../base/environment.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
+import { cutText } from '../../core/cluster/cut-text.ts';
 import { mergeCandidates } from '../../core/cluster/plan-merges.ts';
 import { type SplitCandidate, splitCandidates } from '../../core/cluster/plan-splits.ts';
 import type { MapPort } from '../groups/map-port.ts';
@@ -80,7 +81,8 @@ export class LayoutPlanner {
       this.#state = 'planning';
       change({ kind: 'begin-merge', child }, ({ kind }) => {
         if (this.#state === 'planning') this.#state = 'idle';
-        if (kind !== 'rejected') onPlanned(`merging partition ${child} into ${parent}: ${cause}`);
+        const what = `partition ${child} (${cutText(cluster, split.cut)})`;
+        if (kind !== 'rejected') onPlanned(`merging ${what} into ${parent}: ${cause}`);
       });
       return;
     }

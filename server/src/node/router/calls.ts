@@ -1,5 +1,6 @@
 /** Validates a request and builds the state machine that serves it. */
 
+import type { Value } from '@tuplet/proto';
 import { type CallId, type PartitionId, partitionOf, type SessionId } from '../../base/ids.ts';
 import { descendants, rootOf } from '../../core/cluster/lineage.ts';
 import { failuresMaxOf } from '../../core/cluster/space-checks.ts';
@@ -7,6 +8,7 @@ import { stateNumbers } from '../../core/partition/store/rows.ts';
 import type { Call, CallPorts } from './call.ts';
 import { cursorInvalid, decodePageCursor, queryFingerprint } from './cursors.ts';
 import { type Failure, invalid, isFailure, stopped } from './failure.ts';
+import { type Arranger, arrangeCall } from './kinds/arrange-call.ts';
 import { changeCall } from './kinds/change-plans.ts';
 import { canonicalKeys, DefinitionsCall, defineCall, GetCall } from './kinds/definition-calls.ts';
 import { DirectTake, type Taking } from './kinds/direct-take.ts';
@@ -20,6 +22,7 @@ import { SessionlessTake } from './kinds/sessionless-take.ts';
 import { SweepCall } from './kinds/sweep.ts';
 import { WatchClaimCall } from './kinds/watch-claim.ts';
 import { atomically, getInOnePartition, readAcross } from './procedures/atomic-reads.ts';
+import { define } from './procedures/define.ts';
 import { OwnTransaction } from './procedures/own-transaction.ts';
 import { createReader, listReaders, removeReader } from './procedures/readers.ts';
 import { deleteSchedule, setSchedule } from './procedures/schedules.ts';
@@ -43,6 +46,7 @@ export interface CallMaker {
   readonly spaces: SpaceDirectory;
   readonly sessions: NodeSessions;
   readonly ports: ProcedurePorts;
+  readonly arranger: Arranger | undefined;
 }
 
 /**
@@ -73,9 +77,13 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
     case 'commit':
       return commitCall({ ports, spaces, number, space, operation }, request);
     case 'define':
-      return defineCall(ports, number, space, request);
+      return request.isChecked
+        ? defineCall(ports, number, space, request)
+        : run(making, define(space, request, maker.arranger?.spreadsKeys === true));
+    case 'arrange':
+      return arrangeCall(maker, number, space, request);
     case 'list-definitions':
-      return listDefinitions(making);
+      return listDefinitions(making, request.tag);
     case 'change-jobs':
       return changeJobs(making, request);
     case 'watch-claim': {
@@ -231,6 +239,11 @@ function read(making: Making, request: ReadRequest): Call | Failure {
   });
 }
 
+const holdMerged: Failure = {
+  reason: 'CONFLICT',
+  message: 'the partition that held the tuples has merged',
+};
+
 function take(making: Making, request: TakeRequest): Call | Failure {
   const { maker, number, space } = making;
   const { operation } = request;
@@ -253,6 +266,8 @@ function take(making: Making, request: TakeRequest): Call | Failure {
     });
   }
   const { max, min, claim, partition, order, needsRoom, hold, waitMs } = request;
+  // T12: its heir may have its own part of this operation, and would answer with the same tuples again.
+  if (hold !== undefined && !space.lineage.partitions.includes(hold.partition)) return holdMerged;
   // Semantics 3.34. Otherwise the matches of the best offer will do.
   const wantsAll = min > 1 || (max > 1 && waitMs === 0 && claim === undefined);
   if (wantsAll && partition === undefined && target.partitions.length > 1)
@@ -314,9 +329,11 @@ function count(making: Making, request: CountRequest): Call | Failure {
   return new CountCall(maker.ports, number, partitions, what, transaction);
 }
 
-function listDefinitions({ maker, number, space }: Making): Call {
+function listDefinitions({ maker, number, space }: Making, tag: Value | undefined): Call {
+  const partitions =
+    tag === undefined ? space.everywhere() : space.partitionsOfTag(tag).slice(0, 1);
   const asked = { space: space.id, definition: undefined, canChange: false };
-  return new DefinitionsCall(maker.ports, number, space.everywhere(), asked);
+  return new DefinitionsCall(maker.ports, number, partitions, asked);
 }
 
 function changeJobs({ maker, number, space }: Making, request: ChangeJobsRequest): Call | Failure {

@@ -4,7 +4,7 @@
  * before the answer arrives.
  */
 
-import type { FieldPath, Timestamp } from '@tuplet/proto';
+import type { FieldPath, Timestamp, Value } from '@tuplet/proto';
 import type {
   CallId,
   LogIndex,
@@ -154,6 +154,16 @@ export interface DefineRequest {
   readonly definition: Definition;
   /** See DefinitionCall. */
   readonly canChange: boolean;
+  /** Set once the procedure `define` has prepared the layout. */
+  readonly isChecked?: boolean;
+}
+
+/** The answer is `nothing` when the tag has this layout. */
+export interface ArrangeRequest {
+  readonly kind: 'arrange';
+  readonly space: SpaceRef;
+  readonly tag: Value;
+  readonly layout: 'whole' | 'spread';
 }
 
 /** `many` only changes the error for too large answers. A plain read has `max` 1 and `min` 1. */
@@ -280,6 +290,8 @@ export interface CreateReaderRequest extends Omit<ReaderOptions, 'id' | 'owner'>
 interface ListRequest {
   readonly kind: 'list-readers' | 'list-definitions';
   readonly space: SpaceRef;
+  /** Set to list only the definitions in the partition that decides about this tag. */
+  readonly tag?: Value;
 }
 interface RemoveNamedRequest {
   readonly kind: 'delete-schedule' | 'remove-reader';
@@ -375,6 +387,7 @@ export type Request =
   | ListRequest
   | GetRequest
   | DefineRequest
+  | ArrangeRequest
   | RemoveNamedRequest
   | ReaderRequest
   | AcknowledgeRequest
@@ -519,8 +532,8 @@ export type Answer =
       readonly kind: 'found';
       readonly tuples: readonly StoredTuple[];
       readonly delivery: Delivery | undefined;
-      /** For a take from several partitions: those that have more tuples. Empty unless their age decides the order. */
-      readonly backlogs?: readonly PartitionId[];
+      /** For a take from several partitions: those that have more tuples. `ranked` unless their age decides the order. */
+      readonly backlogs?: readonly PartitionId[] | 'ranked';
       /** For a get: the positions of the keys without a tuple. */
       readonly missing?: readonly number[] | undefined;
       /** For the take of a transaction: whether the next match did not fit into the answer. */

@@ -24,6 +24,7 @@ import type { FromLeader, ToLeader } from '../../schema/gen/coordination.ts';
 import type { Call } from './call.ts';
 import { type CallMaker, makeCall } from './calls.ts';
 import { aborted, type Failure, isFailure, noLeader, noMapLeader } from './failure.ts';
+import type { Arranger } from './kinds/arrange-call.ts';
 import { MapLookupCall } from './kinds/map-lookup-call.ts';
 import { NodeSessions } from './kinds/node-sessions.ts';
 import { ProcedureCall, ProcedureSteps } from './kinds/procedure.ts';
@@ -170,6 +171,8 @@ export class Router {
     readonly partitions: Partitions;
     readonly clock: Clock;
     readonly limits?: Partial<RouterLimits>;
+    /** Without it, `define` cannot merge a tag. */
+    readonly arranger?: Arranger;
     /** Called for each answered call that did not wait for a match. */
     readonly onEnded?: (kind: Request['kind'], tookMs: number) => void;
   }) {
@@ -192,7 +195,7 @@ export class Router {
       },
       this.#limits.ownSessionLeaseMs,
     );
-    this.#maker = this.#makeMaker();
+    this.#maker = this.#makeMaker(options.arranger);
     this.#leaderChanges = new LeaderChanges({
       soon: (run) => this.#clock.soon(run),
       epochOf: (partition) => this.#partitions.epochOf(partition),
@@ -572,12 +575,13 @@ export class Router {
     this.#steps.clear();
   }
 
-  #makeMaker(): CallMaker {
+  #makeMaker(arranger: Arranger | undefined): CallMaker {
     const spaces = new SpaceDirectory(this.#partitions.map, (run) =>
       this.#partitions.checkMap(run),
     );
     return {
       spaces,
+      arranger,
       sessions: this.#sessions,
       ports: {
         send: this.#send.bind(this),

@@ -29,6 +29,11 @@ export class Backlogs {
   #refreshedTurn = 0;
   #refreshedMs = 0;
 
+  /** Whether no partition is known to have jobs. */
+  get isEmpty(): boolean {
+    return this.#backlogs.size === 0;
+  }
+
   /** Returns the partition with the oldest job, or undefined to ask all `count` partitions. */
   next(count: number, nowMs: number): PartitionId | undefined {
     this.#turn += 1;

@@ -10,11 +10,12 @@ import type { Answer } from '../router/request.ts';
 import { Backlogs } from './backlogs.ts';
 import type { BatchSizes } from './batch-sizes.ts';
 import { type ClaimedJob, detached } from './messages.ts';
+import { Standby, type StandbyTake, standbyMs } from './standby.ts';
 import { WaitingBatch } from './waiting-batch.ts';
 import { retryPauseMs, type WorkerContext } from './worker-context.ts';
 import { sessionLost, type WorkerSessions } from './worker-sessions.ts';
 
-/** Maximum number of open takes. With more, each would return fewer jobs. */
+/** Maximum number of open takes, besides those of `Standby`. With more, each would return fewer jobs. */
 const takesMax = 4;
 /** If a take has no answer this many ms after its wait, other partitions can fill its slots. */
 const lateMs = 1_000;
@@ -34,8 +35,9 @@ interface FetcherHost {
 interface Take {
   readonly operation: SessionOperation;
   readonly max: number;
-  /** Set if the take asks only one of several partitions. It then does not wait. */
+  /** Set if the take asks only one of several partitions. It then waits only on standby. */
   readonly partition: PartitionId | undefined;
+  readonly standby?: StandbyTake;
   /** Whether no other partition can have a match. */
   readonly isOnlyPartition: boolean;
   /** Whether no other take can begin beside it. */
@@ -45,14 +47,20 @@ interface Take {
   readonly cancel: Cancel;
 }
 
+type TakePlan = Omit<Take, 'operation' | 'cancel'> & { readonly waitMs: number };
+
 export class Fetcher {
   readonly #context: WorkerContext;
   readonly #sessions: WorkerSessions;
   readonly #sizes: BatchSizes;
   readonly #host: FetcherHost;
   readonly #backlogs = new Backlogs();
-  /** The open takes, except late ones. */
+  readonly #standby: Standby;
+  /** The open takes, except late ones and those on standby. */
   readonly #takes = new Set<Take>();
+  readonly #standing = new Set<Take>();
+  /** Whether the last take from all partitions has shown that only age decides the order. */
+  #isByAge = false;
   #target: ReturnType<WorkerContext['target']>;
   /** The number of partitions when `#target` was found. */
   #layout = 0;
@@ -73,6 +81,7 @@ export class Fetcher {
     this.#sessions = sessions;
     this.#sizes = sizes;
     this.#host = host;
+    this.#standby = new Standby(context.options.concurrency);
     this.#batch = new WaitingBatch(context, (job) => host.release([job]));
     this.#batchSize = context.options.claim.batch ?? 1;
   }
@@ -86,29 +95,62 @@ export class Fetcher {
   fetch(): void {
     // Once there is room, these takes must not get the newest jobs, or wait for every partition.
     for (const take of this.#takes) if (take.needsRoom && !this.#host.needsRoom()) take.cancel();
-    while (!this.#isBackingOff && this.#takes.size < takesMax) {
-      let free = this.#host.free();
-      for (const { max, isExclusive } of this.#takes) free -= isExclusive ? Infinity : max;
+    if (this.#isBackingOff || this.#standsBy()) return;
+    // The slots of takes on standby must not stay empty while another partition has jobs.
+    if (this.#freeBeside(this.#standing) <= 0 || this.#host.needsRoom())
+      for (const take of this.#standing) take.cancel();
+    while (this.#takes.size < takesMax) {
+      const free = this.#freeBeside(this.#standing, this.#takes);
       if (free < this.#shareMin || !this.#sessions.prepare()) return;
-      this.#take(free);
+      this.#begin(this.#plan(free));
       if (this.#hasOneBacklog) return;
     }
   }
 
   /** Ends the waiting takes, and returns the jobs of an incomplete batch. */
   withdraw(): void {
-    for (const take of this.#takes) take.cancel();
+    for (const take of [...this.#takes, ...this.#standing]) take.cancel();
     this.#host.release(this.#batch.clear());
   }
 
-  #take(free: number): void {
-    const { options, ports, nowMs } = this.#context;
-    const { space, template, claim } = options;
-    const { layout, partitions } = ports.spaces.lineage;
+  /** How many slots these takes leave. */
+  #freeBeside(...open: ReadonlySet<Take>[]): number {
+    let free = this.#host.free();
+    for (const takes of open)
+      for (const { max, isExclusive } of takes) free -= isExclusive ? Infinity : max;
+    return free;
+  }
+
+  /** The partitions that can have jobs. */
+  get #partitions(): readonly PartitionId[] {
+    const { layout, partitions } = this.#context.ports.spaces.lineage;
     if (this.#layout !== layout) this.#target = undefined;
     this.#layout = layout;
     this.#target ??= this.#context.target();
-    const count = this.#target?.partitions.length ?? partitions.length;
+    return this.#target?.partitions ?? partitions;
+  }
+
+  /** X7: while no partition has a backlog, begins the missing takes on standby. Returns whether each partition has one. */
+  #standsBy(): boolean {
+    const isPlain = this.#isByAge && this.#context.options.claim.batch === undefined;
+    if (!isPlain || !this.#backlogs.isEmpty || this.#host.needsRoom()) return false;
+    const partitions = this.#partitions;
+    const free = this.#freeBeside(this.#standing, this.#takes);
+    const missing = partitions.length > 1 && this.#standby.missing(partitions, free);
+    if (!missing) return false;
+    for (const standby of missing) {
+      if (!this.#sessions.prepare()) break;
+      this.#standby.begin(standby);
+      const flags = { isOnlyPartition: false, isExclusive: false, needsRoom: undefined };
+      this.#begin({ ...standby, ...flags, standby, waitMs: standbyMs });
+    }
+    return true;
+  }
+
+  #plan(free: number): TakePlan {
+    const { options, nowMs } = this.#context;
+    const { claim } = options;
+    const count = this.#partitions.length;
     // The jobs that make room can be in any partition.
     const needsRoom = this.#host.needsRoom();
     const partition = count === 1 || needsRoom ? undefined : this.#backlogs.next(count, nowMs);
@@ -118,6 +160,13 @@ export class Fetcher {
     const max =
       claim.batch === undefined ? Math.min(share, manyMax) : this.#batchSize - this.#batch.size;
     const waitMs = partition === undefined ? this.#batch.leftMs : 0;
+    return { max, partition, isOnlyPartition: count === 1, isExclusive, needsRoom, waitMs };
+  }
+
+  #begin(plan: TakePlan): void {
+    const { options, ports } = this.#context;
+    const { space, template, claim } = options;
+    const { max, partition, needsRoom, waitMs } = plan;
     this.#host.takeBegins();
     const operation = this.#sessions.beginTake();
     const cancelTimer =
@@ -142,16 +191,16 @@ export class Fetcher {
         this.#answered(take, answer);
       },
     );
-    const take = {
-      operation,
-      max,
-      partition,
-      isOnlyPartition: count === 1,
-      isExclusive,
-      needsRoom,
-      cancel,
-    };
-    this.#takes.add(take);
+    const take = { ...plan, operation, cancel };
+    (plan.standby === undefined ? this.#takes : this.#standing).add(take);
+  }
+
+  /** Returns whether the take was still open. */
+  #end(take: Take, jobs: number): boolean {
+    this.#standby.earn(jobs);
+    if (take.standby === undefined || !this.#standing.delete(take)) return this.#takes.delete(take);
+    this.#standby.end(take.standby, jobs);
+    return true;
   }
 
   /** With one backlog, a second take needs a quarter of the concurrency. Otherwise small takes would never merge. */
@@ -181,7 +230,7 @@ export class Fetcher {
 
   #found(take: Take, { tuples, backlogs }: Answer & { readonly kind: 'found' }): void {
     const { session, sequence } = take.operation;
-    this.#takes.delete(take);
+    this.#end(take, tuples.length);
     this.#sessions.taken(
       take.operation,
       tuples.map(({ id }) => id),
@@ -191,7 +240,10 @@ export class Fetcher {
     const isEmptied = tuples.length < take.max;
     this.#hasOneBacklog = !isEmptied && take.isOnlyPartition;
     this.#backlogs.served(partition, writtenAtMs, isEmptied);
-    if (backlogs !== undefined) this.#backlogs.refreshed(backlogs, this.#context.nowMs);
+    if (backlogs !== undefined) {
+      this.#isByAge = backlogs !== 'ranked';
+      this.#backlogs.refreshed(backlogs === 'ranked' ? [] : backlogs, this.#context.nowMs);
+    }
     const jobs = tuples.map((stored): ClaimedJob => {
       return { tuple: stored.id, revision: stored.revision, session, sequence, stored };
     });
@@ -204,14 +256,15 @@ export class Fetcher {
     }
   }
 
-  #failed({ operation, partition }: Take, failure: Failure): void {
+  #failed({ operation, partition, standby }: Take, failure: Failure): void {
     const { reason } = failure;
     const isSessionLost = reason === 'SESSION_EXPIRED' || reason === 'CLOSED_OPERATION';
     if (isSessionLost || errorRow(reason).definite) this.#sessions.taken(operation, []);
     else this.#sessions.returnTake(operation, failure.partition ?? partition ?? 0);
     const pauseMs = retryPauseMs(failure);
     if (pauseMs === undefined) this.#context.ports.end(isSessionLost ? sessionLost : failure);
-    else if (partition === undefined) {
+    // A take on standby that was rejected would be repeated at once.
+    else if (partition === undefined || (standby !== undefined && errorRow(reason).definite)) {
       this.#isBackingOff = true;
       this.#context.after(pauseMs, () => {
         this.#isBackingOff = false;
@@ -221,7 +274,7 @@ export class Fetcher {
 
   /** A take has brought no jobs in time. */
   #missed(take: Take): void {
-    if (!this.#takes.delete(take)) return;
+    if (!this.#end(take, 0)) return;
     if (take.partition === undefined) this.#assignBatch();
     else this.#backlogs.drop(take.partition);
   }

@@ -52,6 +52,11 @@ export interface Report {
   readonly rejection?: Failure;
 }
 
+export interface Move {
+  readonly address: string;
+  readonly ticket: string;
+}
+
 export type ToWorker =
   | { readonly kind: 'session'; readonly session: SessionId }
   | { readonly kind: 'job'; readonly assignment: Assignment; readonly stored: StoredTuple }
@@ -63,7 +68,7 @@ export type ToWorker =
       readonly resendMs?: number | undefined;
     }
   | { readonly kind: 'warning'; readonly text: string }
-  | { readonly kind: 'ping'; readonly number: number };
+  | { readonly kind: 'ping'; readonly number: number; readonly move?: Move | undefined };
 
 /** A job that the node has claimed, and not yet given to the worker. */
 export interface ClaimedJob extends TakenClaim {

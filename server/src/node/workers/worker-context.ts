@@ -97,6 +97,12 @@ export class WorkerContext {
     };
   }
 
+  /** Wakes the worker after each change of the map, until the stream ends. */
+  watchLayout(): void {
+    const { spaces, wake } = this.ports;
+    this.#timers?.add(spaces.onChange(wake));
+  }
+
   /** Waits up to `waitMs` until a claim ends, or its job is stopped. */
   watch({ tuple, revision }: ClaimKey, waitMs: number, answered: (answer: Answer) => void): Cancel {
     const { space } = this.options;

@@ -1,6 +1,6 @@
 /** The node's side of a worker's stream: checks that the worker is alive, gives it jobs, and ends the stream. */
 import { groupBy } from '../../base/group-by.ts';
-import type { SessionId } from '../../base/ids.ts';
+import type { PartitionId, SessionId } from '../../base/ids.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
 import type { Failure } from '../router/failure.ts';
 import { AssignedJobs } from './assigned-jobs.ts';
@@ -92,6 +92,11 @@ export class Worker {
     return this.#context.options.template.length + entries * entryBytes + contents;
   }
 
+  /** The partitions that can have its next jobs. */
+  get partitions(): readonly PartitionId[] {
+    return (this.#state === 'working' && this.#context.target()?.partitions) || [];
+  }
+
   /** Whether additional messages of the worker must wait. */
   get hasReportBacklog(): boolean {
     return this.#settlements.bytes > reportBytesMax;
@@ -113,6 +118,8 @@ export class Worker {
     this.#resumed = new WeakSet(distinct);
     this.#sessions.inherit(lastSession, distinct);
     this.#checkAlive();
+    // A new partition needs a take on standby.
+    this.#context.watchLayout();
     watchForStrandedJobs(this.#context, () => this.#settlements.hasWaited);
   }
 

@@ -43,7 +43,7 @@ function cluster(
     waiting: [],
     sessions: [],
     groups: Array.from({ length: 17 }, (_, group) => ({
-      ...{ group, leader: 1, term: 2, committed: 5_000, bytes: 4e6 },
+      ...{ group, leader: 1, term: 2, committed: 5_000, bytes: 4e6, tags: [] },
       replicas: [1, 2, 3].map((node) => ({
         ...{ replica: node, node, role: 'voter', match: 5_000, active: true, ...noCopy },
         ...replicas[node],

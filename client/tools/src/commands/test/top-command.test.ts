@@ -16,7 +16,7 @@ function sample(
   leader?: number,
   stuck: readonly StuckWork[] = [],
 ): readonly string[] {
-  const group = { group: 1, leader, term: 1, bytes: 0, committed: 1, replicas: [] };
+  const group = { group: 1, leader, term: 1, bytes: 0, committed: 1, replicas: [], tags: [] };
   const cluster: ClusterDescription = {
     ...{
       clusterId: 'a',

@@ -1,7 +1,7 @@
 /** The page *Cluster*: its nodes and partitions, and which nodes can be stopped. */
 import type { JSX } from 'preact';
 import type { Sample, ShownNode, ShownPartition } from '../api.ts';
-import { duration, Loading } from './parts.tsx';
+import { duration, Loading, number } from './parts.tsx';
 
 export function Cluster({
   sample: { isLoading, cluster, hints, nodes, partitions },
@@ -29,6 +29,7 @@ export function Cluster({
           <Nodes nodes={nodes} />
           <Speeds nodes={nodes} />
           <Partitions nodes={nodes} partitions={partitions} />
+          {partitions.some(({ tags }) => tags.length > 0) && <Tags partitions={partitions} />}
         </>
       )}
     </>
@@ -180,6 +181,46 @@ function Partitions({
           </li>
         ))}
       </ul>
+    </>
+  );
+}
+
+function Tags({ partitions }: { readonly partitions: readonly ShownPartition[] }): JSX.Element {
+  return (
+    <>
+      <h2>Where the tags are</h2>
+      <p class="hint">
+        The busiest and the largest tags of each partition. The load counts changed and read tuples
+        in the last 10 s.
+      </p>
+      <div class="table cards tags">
+        <table class="numbers">
+          <thead>
+            <tr>
+              {['Tag', 'Partition', 'Tuples', 'Size', 'Load'].map((head) => (
+                <th key={head} scope="col">
+                  {head}
+                </th>
+              ))}
+            </tr>
+          </thead>
+          <tbody>
+            {partitions.flatMap(({ partition, tags }) =>
+              tags.map(({ space, tag, tuples, size, load }) => (
+                <tr key={`${partition} ${space} ${tag}`}>
+                  <th scope="row">
+                    {tag} <span class="hint">in {space}</span>
+                  </th>
+                  <td data-label="partition">{partition}</td>
+                  <td data-label="tuples">{number(tuples)}</td>
+                  <td data-label="size">{size}</td>
+                  <td data-label="load">{number(load)}/s</td>
+                </tr>
+              )),
+            )}
+          </tbody>
+        </table>
+      </div>
     </>
   );
 }

@@ -105,7 +105,9 @@ function wishes(
 ): string[] {
   const { map, alive } = new PlannedCluster(times(nodes, ''), loads.length, 3);
   const usual = { busyShare: 0, memoryUsedBytes: 0, memoryLimitBytes: 16_000 * mib };
+  // The last node has room.
   const uses = new Map([...alive].map((node) => [node, { ...usual, ...use }]));
+  if (nodes > 1) uses.set(nodes as NodeId, { ...usual, ...use, busyShare: 0 });
   return splitCandidates(map, loadsOf(...loads), uses).map(
     ({ partition, percent, byLoad, isUseful, isUrgent, blocker }) =>
       [
@@ -122,14 +124,14 @@ function wishes(
 }
 
 test('a busy partition splits until each node can lead an equal part, and no further [6.20]', (t) => {
-  const busy = { busyShare: 0.8 };
-  t.deepEqual(wishes(3, busy, { workPerS: 3_000 }), ['1 33% busy useful']);
-  t.deepEqual(wishes(3, busy, { workPerS: 2_000 }, { workPerS: 1_000 }), [
-    '1 50% busy useful',
+  const busy = { busyShare: 0.65 };
+  t.deepEqual(wishes(5, busy, { workPerS: 3_000 }), ['1 40% busy useful']);
+  t.deepEqual(wishes(4, busy, { workPerS: 2_100 }, { workPerS: 900 }), [
+    '1 33% busy useful',
     '2 20% busy',
   ]);
-  t.deepEqual(wishes(3, { busyShare: 0.5 }, { workPerS: 3_000 }), []);
-  t.deepEqual(wishes(3, busy, { workPerS: 100 }), []);
+  t.deepEqual(wishes(4, { busyShare: 0.5 }, { workPerS: 3_000 }), []);
+  t.deepEqual(wishes(4, busy, { workPerS: 40 }), []);
   t.deepEqual(wishes(9, busy, ...times(9, { workPerS: 1_000 })), []);
   t.is(wishes(9, busy, ...times(6, { workPerS: 1_000 }))[0], '1 33% busy useful');
 });
@@ -143,6 +145,18 @@ test('splits for load end at eight for each node, so that a new node always allo
     return splitCandidates(map, loadsOf({ workPerS: 3_000 }), uses)[0]?.blocker !== undefined;
   };
   t.deepEqual([isBlocked(3), isBlocked(4)], [true, false]);
+});
+
+test('a busy partition does not split if each node has all data, or none has room [6.20]', (t) => {
+  t.deepEqual(wishes(3, { busyShare: 0.65 }, { workPerS: 3_000 }), ['1 33% busy']);
+  const { map, alive } = new PlannedCluster(times(4, ''), 1, 3);
+  const use = { busyShare: 1, memoryUsedBytes: 0, memoryLimitBytes: 0 };
+  const uses = new Map([...alive].map((node) => [node, use]));
+  t.like(splitCandidates(map, loadsOf({ workPerS: 3_000 }), uses), [{ isUseful: false }]);
+});
+
+test('starved nodes find out whether a partition can split, although it does little [6.20]', (t) => {
+  t.deepEqual(wishes(4, { busyShare: 0.75 }, { workPerS: 100 }), ['1 50% busy urgent']);
 });
 
 test('a single overloaded node does not split, but finds out whether more nodes would help [6.20]', (t) => {

@@ -48,14 +48,15 @@ class Changing extends PlannedCluster {
   }
 
   /** The children that should merge after so many ms, if partition 2 has this load. */
-  due(afterMs: number, load: Partial<PartitionLoad> = {}): number[] {
+  due(afterMs: number, load: Partial<PartitionLoad> = {}, busyShare = 0): number[] {
     const { splits, partitions } = this.map.lineage;
     const idle = { bytes: 0, workPerS: 0, isSmall: true };
     const loads = new Map(
       partitions.map((each) => [each, each === 2 ? { ...idle, ...load } : idle]),
     );
     const nowMs = (splits[0]?.publishedAtMs ?? 0) + afterMs;
-    return mergeCandidates(this.map, loads, new Map(), nowMs).map(({ split }) => split.child);
+    const nodes = new Map([[1, { busyShare, memoryUsedBytes: 0, memoryLimitBytes: 0 }]]);
+    return mergeCandidates(this.map, loads, nodes, nowMs).map(({ split }) => split.child);
   }
 }
 
@@ -104,6 +105,14 @@ test('a child merges only if it is small, cold and not new [6.26]', (t) => {
   t.deepEqual(cluster.due(10_000), []);
   t.deepEqual(cluster.due(60_000, { isSmall: false }), []);
   t.deepEqual(cluster.due(60_000, { workPerS: 100 }), []);
+});
+
+test('a child that gets little done because its nodes are starved is not cold [6.26]', (t) => {
+  const cluster = new Changing();
+  cluster.split(1, 3_000);
+  t.deepEqual(cluster.due(60_000, { workPerS: 30 }, 0.2), [2]);
+  t.deepEqual(cluster.due(60_000, { workPerS: 30 }, 1), []);
+  t.deepEqual(cluster.due(60_000, { workPerS: 0 }, 1), [2]);
 });
 
 test('a split by hand stays for an hour [6.26]', (t) => {

@@ -80,8 +80,8 @@ export class PlannedCluster {
   }
 
   /** Encodes, decodes and applies a command, like a replica. */
-  apply(command: MapCommand): MapOutcome {
-    const timestampMs = (this.map.timestampMs + 1) as TimestampMs;
+  apply(command: MapCommand, nowMs = 0): MapOutcome {
+    const timestampMs = Math.max(this.map.timestampMs + 1, nowMs) as TimestampMs;
     const entry = decodeMessage(
       readMapEntry,
       encodeMessage(writeMapEntry, { level: levels.levelMax, timestampMs, command }),

@@ -83,7 +83,7 @@ export class LeaderContext {
     this.ports = ports;
     this.limits = state.limits;
     this.locks = new Locks(this);
-    this.load = new LoadSample(state);
+    this.load = new LoadSample(state, () => this.ports.timestampMs());
     this.indexes = new Indexes(this);
     this.matcher = new TupleMatcher(state, this.indexes, 'ready');
     this.allMatcher = new TupleMatcher(state, this.indexes, 'all');

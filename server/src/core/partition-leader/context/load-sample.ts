@@ -51,15 +51,18 @@ export class LoadSample {
   /** The newest samples, in no particular order. */
   readonly samples: Sample[] = [];
   readonly #state: Parts;
+  readonly #clockMs: () => number;
   #sampled = 0;
 
-  constructor(state: Parts) {
+  constructor(state: Parts, clockMs: () => number) {
     this.#state = state;
+    this.#clockMs = clockMs;
   }
 
   /** Call it for each tuple that is changed or read. */
   count(row: Row): void {
     this.work += 1;
+    this.#state.tuples.tags.countWork(row, this.#clockMs());
     if (this.work % sampleEvery !== 0) return;
     // One entry can change thousands of tuples whose keys are in files.
     if (matching.bytes >= work.comparedEnd && this.#state.tuples.canSpill(row)) return;

@@ -22,6 +22,9 @@ import type { PartitionState } from '../../partition/partition-state.ts';
 import { isDropped, lackOfRoom, spaceDropped } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 
+/** Tells the router that a tag is still split, or has split again. */
+export const notMerged = 'because their partitions could not merge';
+
 /** How many calls can wait for the present one. Each can have 100 kB. */
 const callsMax = 256;
 
@@ -165,7 +168,7 @@ function leavesTags(
   return { reason: 'DEFINITION_INVALID', message };
 }
 
-/** Semantics 6.19: rejects a definition that a tag cannot get after it has split. */
+/** Semantics 6.19: rejects a definition that needs the whole tag. The router has tried to merge its partitions. */
 function needsOnePartition(
   state: PartitionState,
   space: SpaceId,
@@ -180,8 +183,7 @@ function needsOnePartition(
     definition.forbidsSplit === true && 'get split: false',
   ].find((text) => text !== false);
   if (broken === undefined) return undefined;
-  const key = cut.key.map(({ text }) => text).join(', ');
-  const message = `the tuples of ${tagsText({ ...definition, tags: cut.tags })} have split over several partitions by the key ${key}, so they cannot ${broken}; use a new tag, or copy the space with \`tuplet export\` and \`tuplet import\``;
+  const message = `the tuples of ${tagsText({ ...definition, tags: cut.tags })} cannot ${broken} now, ${notMerged}; stop the workers, remove large tuples, and repeat the call, or use a new tag`;
   return { reason: 'DEFINITION_INVALID', message };
 }
 

@@ -125,6 +125,12 @@ export class Admission {
         this.#ask(session, asking);
   }
 
+  /** See `Leader.resendTo`. */
+  resendTo(home: PartitionId): void {
+    for (const [session, asking] of this.#asking)
+      if (asking.stage === 'asking' && partitionOf(session) === home) this.#ask(session, asking);
+  }
+
   /** S1, S3: handles the answer of a home. Ignores it unless the request is from this epoch. */
   answered({ session, epoch, isOpen }: SessionState): void {
     const asking = this.#asking.get(session);
@@ -347,14 +353,26 @@ export class SessionHome {
   }
 
   /**
-   * S2: call it when a leader starts to serve. Gives every session its full lease again, and
-   * continues to report ended sessions.
+   * S2: call it when a leader starts to serve. Gives every session its full lease again, unless the rest
+   * is known, and continues to report ended sessions.
    */
-  load(): void {
+  load(leftMs: ReadonlyMap<SessionId, number> | undefined): void {
     for (const { id: session, state, leaseMs } of this.#context.state.sessions.allHome()) {
-      if (state === 'open') this.#leases.set(session, this.#overMs(leaseMs));
+      if (state === 'open')
+        this.#leases.set(session, this.#overMs(leftMs?.get(session) ?? leaseMs));
       else this.#deliver(session);
     }
+  }
+
+  /** Ends the watch over the leases, and returns what is left of each, in ms. */
+  takeLeases(): ReadonlyMap<SessionId, number> {
+    const ranMs = Math.min(this.#context.nowMs, this.#tickedMs + stallMs) - this.#stalledMs;
+    const left = new Map<SessionId, number>();
+    while (this.#leases.size > 0) {
+      const endMs = this.#leases.nextMs;
+      left.set(this.#leases.takeDue(endMs) as SessionId, Math.max(0, endMs - ranMs));
+    }
+    return left;
   }
 
   open(from: RouterId, { call, leaseMs, name, owner }: OpenSession): void {
@@ -423,6 +441,12 @@ export class SessionHome {
     for (const [session, ending] of this.#ending) {
       if (ending.tellAtMs <= this.#context.nowMs) this.#tell(session, ending);
     }
+  }
+
+  /** See `Leader.resendTo`. */
+  resendTo(partition: PartitionId): void {
+    for (const [session, ending] of this.#ending)
+      if (ending.left.has(partition)) this.#tell(session, ending);
   }
 
   /** Returns undefined if the session does not exist or belongs to another user. */

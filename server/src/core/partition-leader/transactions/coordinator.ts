@@ -89,7 +89,7 @@ export class Coordinator {
     return this.#open.size + this.participant.count;
   }
 
-  /** Y2: ends the attempts that have not committed, and starts no others. Their clients try again after the split. */
+  /** Y2: ends the attempts that have not committed, and starts no others. The next leader gets their commits. */
   windDown(): void {
     this.participant.windDown();
     for (const attempt of [...this.#open.values()])
@@ -310,7 +310,10 @@ export class Coordinator {
     this.#abort(attempt);
     // The next attempt asks that partition first, and waits there.
     const pauseMs = from === sent.busyIn ? busyPauseMs : 0;
-    if (verdict.kind === 'rejected') this.#changes.reject(sent, verdict);
+    if (verdict.kind === 'rejected' && verdict.message === splitting.message) {
+      // If this partition is changing, its next leader gets the commit.
+      if (from !== this.#context.partition) this.#changes.retryAfterChange(sent, from, verdict);
+    } else if (verdict.kind === 'rejected') this.#changes.reject(sent, verdict);
     else if (verdict.kind === 'moved') this.#changes.answer(sent, verdict);
     else
       this.#changes.awaitHolder(
@@ -385,6 +388,15 @@ export class Coordinator {
     this.#context.propose({ kind: 'abort', attempt: id, space, partitions: [from], layout }, () =>
       this.#aborting.delete(name),
     );
+  }
+
+  /** See `Leader.resendTo`. */
+  resendTo(partition: PartitionId): void {
+    this.#changes.resendTo(partition);
+    for (const { open } of [...this.#open.values()]) {
+      const request = open.get(partition);
+      if (request !== undefined) this.#send(request);
+    }
   }
 
   tick(): void {

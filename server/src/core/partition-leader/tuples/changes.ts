@@ -15,10 +15,13 @@ import type { Outcome } from '../../partition/outcome.ts';
 import { lockedTooLong, tooManyDeliveries } from '../context/admission.ts';
 import { busyMsMax } from '../context/busy-tuples.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
+import { askAgainMs } from '../context/ports.ts';
 import type { OutboxMessages } from './outbox-delivery.ts';
 
 /** A retry waits at most this long for the outbox, in ms. A receiver may have no leader. */
 const deliveryMsMax = 1_000;
+/** A commit waits at most this long for the splits and merges of other partitions, in ms. Less than the timeout of a call. */
+const changeMsMax = 9_000;
 
 /** A change that a client has requested, and the router that gets the answer. */
 export interface SentChange {
@@ -30,6 +33,8 @@ export interface SentChange {
   readonly busyEndMs?: number;
   /** For a commit: the partition of the last such tuple. */
   readonly busyIn?: PartitionId;
+  /** Set once it has met a partition that splits or merges: until when it waits for such partitions. */
+  readonly changeEndMs?: number;
 }
 
 /** The age of a call that arrives now. */
@@ -41,6 +46,10 @@ export class Changes {
   readonly #context: LeaderContext;
   readonly #outboxMessages: OutboxMessages;
   readonly #decide: (sent: SentChange) => void;
+  /** The changes without an operation id that have had no effect so far. Their routers cannot simply resend them. */
+  readonly #unanswered = new Map<SentChange['message'], SentChange>();
+  /** Functions that retry the changes which wait for the next leader of a partition. */
+  readonly #awaitingLeader = new Map<PartitionId, Set<() => void>>();
 
   /** `decide` is called for a change that has waited, or whose entry had no effect. */
   constructor(
@@ -51,6 +60,17 @@ export class Changes {
     this.#context = context;
     this.#outboxMessages = outboxMessages;
     this.#decide = decide;
+  }
+
+  /** Call it before a change is decided. */
+  track(sent: SentChange): void {
+    if (sent.message.operation === undefined) this.#unanswered.set(sent.message, sent);
+  }
+
+  /** Y2: tells their routers that the next leader can get the tracked changes. No entry may be in flight. */
+  returnUnanswered(): void {
+    for (const sent of this.#unanswered.values())
+      this.answer(sent, { kind: 'not-leader', definite: true });
   }
 
   /** Logs the entry of a change, and answers with its result. */
@@ -79,6 +99,7 @@ export class Changes {
   }
 
   answer({ from, message }: SentChange, answer: Answer): void {
+    this.#unanswered.delete(message);
     this.#context.answer(from, message.call, answer);
   }
 
@@ -89,20 +110,49 @@ export class Changes {
 
   /** Like `retry`, but first waits until these partitions have applied what the outbox has for them now. */
   retryWhenDelivered(sent: SentChange, partitions: readonly PartitionId[]): void {
-    if (this.#context.keep(sent.message) !== undefined) {
-      this.retry(sent);
+    const resume = this.#retryLater(sent, deliveryMsMax);
+    if (resume !== undefined) this.#outboxMessages.whenAllDelivered(resume, partitions);
+  }
+
+  /** Like `retry`, but first waits until another partition has split or merged. It then has a new leader. Gives up with `late`. */
+  retryAfterChange(sent: SentChange, partition: PartitionId, late: RequestRejection): void {
+    const { nowMs } = this.#context;
+    const { changeEndMs = nowMs + changeMsMax } = sent;
+    if (nowMs >= changeEndMs) {
+      this.reject(sent, late);
       return;
     }
-    // The outbox can keep `resume` for long, so that must let go of the request.
+    const waiting = this.#awaitingLeader.get(partition) ?? new Set();
+    const resume = this.#retryLater(
+      { ...sent, changeEndMs },
+      askAgainMs,
+      () => resume && waiting.delete(resume),
+    );
+    if (resume !== undefined) this.#awaitingLeader.set(partition, waiting.add(resume));
+  }
+
+  /** See `Leader.resendTo`. */
+  resendTo(partition: PartitionId): void {
+    for (const resume of this.#awaitingLeader.get(partition) ?? []) resume();
+  }
+
+  /** Retries a change after some time. Returns a function that does it earlier, or undefined if there is no room to wait. */
+  #retryLater(sent: SentChange, msMax: number, onRetry?: () => void): (() => void) | undefined {
+    if (this.#context.keep(sent.message) !== undefined) {
+      this.retry(sent);
+      return undefined;
+    }
+    // Others can keep `resume` for long, so that must let go of the request.
     const waiting = [sent];
     const resume = (): void => {
+      onRetry?.();
       for (const each of waiting.splice(0)) {
         this.#context.release(each.message);
         this.retry(each);
       }
     };
-    this.#context.later(deliveryMsMax, resume);
-    this.#outboxMessages.whenAllDelivered(resume, partitions);
+    this.#context.later(msMax, resume);
+    return resume;
   }
 
   /**
@@ -135,7 +185,9 @@ export class Changes {
   }
 
   /** Answers when all partitions have made their changes, so that listings and statistics have them too. */
-  #answerWhenDelivered({ from, message: { call } }: SentChange, result: CommittedResult): void {
+  #answerWhenDelivered({ from, message }: SentChange, result: CommittedResult): void {
+    const { call } = message;
+    this.#unanswered.delete(message);
     // Keep only the data that the answer needs. If another partition has no leader, clients repeat
     // their calls, and each copy can have 3.5 MiB.
     const answer = (): void =>

@@ -9,6 +9,9 @@ import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
 import type { Takes } from './takes.ts';
 
+/** The pause before a repetition doubles up to this often. Otherwise the copies would keep a slow receiver slow. */
+const doublingsMax = 2;
+
 /** The progress of the outbox messages to one partition. */
 interface Delivery {
   /** Number of the last outbox message that the receiver has written. 0 if unknown. */
@@ -17,6 +20,8 @@ interface Delivery {
   flushed: number;
   /** When the outbox messages that were sent last are sent again. 0 if none are on their way. */
   againAtMs: number;
+  /** How often they were sent. */
+  sendings: number;
   /** Functions to call when an outbox message is written. */
   waiting: { readonly number: number; readonly done: () => void }[];
 }
@@ -100,6 +105,14 @@ export class OutboxMessages {
     }
   }
 
+  /** See `Leader.resendTo`. */
+  resendTo(partition: PartitionId): void {
+    if (this.#context.state.outbox.to(partition).length === 0) return;
+    Object.assign(this.#delivery(partition), { againAtMs: 0, sendings: 0 });
+    this.#returnIfMerged(partition);
+    this.#send(partition);
+  }
+
   /** M5: takes back the messages for a partition that has merged since they were addressed. */
   #returnIfMerged(to: PartitionId): void {
     const { state, ports } = this.#context;
@@ -154,6 +167,7 @@ export class OutboxMessages {
     if (number <= delivery.written) return;
     delivery.written = number;
     delivery.againAtMs = 0;
+    delivery.sendings = 0;
     const { waiting } = delivery;
     delivery.waiting = waiting.filter((each) => each.number > number);
     // No call waits for this entry. It saves a write to disk if it shares one with the next entry.
@@ -195,7 +209,8 @@ export class OutboxMessages {
       outboxMessages.push(outboxMessage);
     }
     if (outboxMessages.length === 0) return;
-    delivery.againAtMs = nowMs + askAgainMs;
+    delivery.againAtMs = nowMs + askAgainMs * 2 ** Math.min(delivery.sendings, doublingsMax);
+    delivery.sendings += 1;
     ports.sendLeader(partition, { kind: 'deliver', from, outboxMessages });
   }
 
@@ -219,7 +234,7 @@ export class OutboxMessages {
   #delivery(partition: PartitionId): Delivery {
     let delivery = this.#deliveries.get(partition);
     if (delivery === undefined) {
-      delivery = { written: 0, flushed: 0, againAtMs: 0, waiting: [] };
+      delivery = { written: 0, flushed: 0, againAtMs: 0, sendings: 0, waiting: [] };
       this.#deliveries.set(partition, delivery);
     }
     return delivery;

@@ -47,8 +47,7 @@ import { isByAge, rankOf } from './rank.ts';
 import { nextStates, noTuples, Waiter, type WaiterState, Waiters } from './waiter.ts';
 
 /**
- * An offer expires after this time if no router accepts it, in ms (protocol W3). Much longer than a
- * round trip.
+ * An offer lasts at least this long, in ms (protocol W3). Much longer than a usual round trip.
  */
 const offerLapseMs = 200;
 
@@ -64,13 +63,16 @@ const laterStagesMs = 10;
  */
 const receiptMs = 1_000;
 
+/** An acceptance counts as at most this slow, in ms, because its router may have been suspended. */
+const acceptMsMax = 1_000;
+
 /** To look up the take for a job costs as much as letting about this many takes search. */
 const takesPerHead = 4;
 
 interface Offer {
   readonly waiter: Waiter;
   readonly offer: number;
-  readonly endMs: number;
+  readonly beganMs: number;
 }
 
 function isOpen({ waiter, offer }: Offer): boolean {
@@ -100,6 +102,11 @@ export class Takes {
   // Invariant: sorted by time. Contains the offers of this epoch, including some that have ended.
   #offers: Offer[] = [];
   #offerCount = 0;
+  /**
+   * W3: a moving average of the time from an offer to its acceptance. If offers lapsed earlier, each tuple would be offered
+   * to one take after the other, and overloaded nodes would do nothing else.
+   */
+  #acceptMs = 0;
   /**
    * For each slot, how many tuples entries in flight write or change, without those that a take gets
    * with the same entry. Spaces share the numbers.
@@ -194,6 +201,10 @@ export class Takes {
       if (waiter !== undefined) this.#drop(waiter);
       this.#context.answer(from, call, earlier);
       return;
+    }
+    if (isCurrent) {
+      const tookMs = Math.min(this.#context.nowMs - waiter.offeredMs, acceptMsMax);
+      this.#acceptMs += (tookMs - this.#acceptMs) / 4;
     }
     const tuples = isCurrent ? this.#accepted(waiter) : noTuples;
     if (isCurrent && tuples.length > 0) this.#hand(waiter, tuples);
@@ -346,10 +357,11 @@ export class Takes {
     this.stages.tick();
     for (const waiter of this.#held)
       if (waiter.heldUntilMs <= this.#context.nowMs) this.#match(waiter);
+    const lapseMs = Math.max(offerLapseMs, 2 * this.#acceptMs);
     let over = 0;
     for (const offer of this.#offers) {
-      const { waiter, endMs } = offer;
-      if (endMs > this.#context.nowMs) break;
+      const { waiter, beganMs } = offer;
+      if (beganMs + lapseMs > this.#context.nowMs) break;
       over += 1;
       if (!isOpen(offer)) continue;
       // Keep the tuples: a late acceptance can still get them if they are free.
@@ -589,11 +601,8 @@ export class Takes {
     this.#enter(waiter, 'offered', tuples);
     this.#offerCount += 1;
     waiter.offer = this.#offerCount;
-    this.#offers.push({
-      waiter,
-      offer: waiter.offer,
-      endMs: this.#context.nowMs + offerLapseMs,
-    });
+    waiter.offeredMs = Math.floor(this.#context.nowMs);
+    this.#offers.push({ waiter, offer: waiter.offer, beganMs: this.#context.nowMs });
     const { session, sequence, lowWatermark } = waiter.operation;
     const operation = { kind: 'session', session, sequence, lowWatermark } as const;
     this.#answer(waiter, {

@@ -83,6 +83,8 @@ export class Waiter extends WaitingCall {
   heldUntilMs = 0;
   /** Number of its latest offer, even if that has expired. 0 if there was none. */
   offer = 0;
+  /** When it has got that offer. */
+  offeredMs = 0;
   /** The tuples of its offer or of its entry in flight. */
   tuples: readonly TupleId[] = noTuples;
 

@@ -5,7 +5,7 @@
 import { equalBytes, FieldOffsets, hash32, NumberMap, type Run, StoredTag } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import type { SpaceId, TimestampMs, TupleId } from '../../../base/ids.ts';
-import type { TagLoad } from '../../../schema/gen/coordination.ts';
+import type { PartitionTag, TagLoad } from '../../../schema/gen/coordination.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import { noRow, type Row } from './rows.ts';
 import { isComplete } from './stub.ts';
@@ -21,6 +21,9 @@ const scannedRowsMax = 50_000;
 /** Added to the number of a row's tag while its tuple waits for another attempt. */
 const retryingFlag = 128;
 
+/** The load of a tag is its average over this many ms. */
+const windowMs = 10_000;
+
 const offsets = new FieldOffsets();
 
 class Tag {
@@ -28,6 +31,9 @@ class Tag {
   readonly bytes: Uint8Array;
   readonly counts = { ready: 0, handed: 0, claimed: 0, delayed: 0, dead: 0, prepared: 0 };
   tuples = 0;
+  tupleBytes = 0;
+  /** The tuples that a leader has changed or read in a window of the partition's clock, and in the one before. */
+  readonly work = { window: 0, count: 0, before: 0 };
   retrying = 0;
   done = 0;
   kept = 0;
@@ -39,6 +45,18 @@ class Tag {
   constructor(bytes: Uint8Array, isComplete: boolean) {
     this.bytes = bytes;
     this.isComplete = isComplete;
+  }
+
+  workAt(clockMs: number): Tag['work'] {
+    const { work } = this;
+    const window = Math.floor(clockMs / windowMs);
+    // A late entry can have an earlier time than the last report. A clock that was set back is much earlier.
+    if (window === work.window || window === work.window - 1) return work;
+    return Object.assign(work, {
+      window,
+      count: 0,
+      before: window === work.window + 1 ? work.count : 0,
+    });
   }
 }
 
@@ -79,6 +97,8 @@ export class TagCounts {
     else tag.counts[from] -= 1;
     if (to === undefined) tag.tuples -= 1;
     else tag.counts[to] += 1;
+    if (from === undefined) tag.tupleBytes += rows.size(row);
+    if (to === undefined) tag.tupleBytes -= rows.size(row);
     if (to === 'ready' && (tag.counts.ready === 1 || rows.id(row) < tag.oldest))
       tag.oldest = rows.id(row);
     if (from === 'claimed' && to === 'ready' && rows.failures(row) === 0) tag.kept += 1;
@@ -92,12 +112,31 @@ export class TagCounts {
   /** Call it before the contents of a tuple change, and `add` afterwards. */
   replace(row: Row): void {
     const { rows } = this.#store;
-    const tag = this.#spaces.get(rows.space(row))?.all[(rows.tag(row) % retryingFlag) - 1];
+    const tag = this.#tagOf(row);
     if (tag === undefined) return;
     const { done } = tag;
     this.change(row, rows.state(row), undefined);
     tag.done = done;
     if (rows.isReady(row)) tag.kept += 1;
+  }
+
+  /** A leader calls it for each tuple that it changes or reads. */
+  countWork(row: Row, clockMs: number): void {
+    const tag = this.#tagOf(row);
+    if (tag !== undefined) tag.workAt(clockMs).count += 1;
+  }
+
+  /** The size and the load of each tag of a space, with its stored value. */
+  sizes(
+    space: SpaceId,
+    clockMs: number,
+  ): (Pick<PartitionTag, 'tuples' | 'bytes' | 'workPerS'> & { readonly tag: Uint8Array })[] {
+    const pastShare = 1 - (clockMs % windowMs) / windowMs;
+    return (this.#spaces.get(space)?.all ?? []).map((tag) => {
+      const { count, before } = tag.workAt(clockMs);
+      const workPerS = Math.round((1_000 * (count + pastShare * before)) / windowMs);
+      return { tag: tag.bytes, tuples: tag.tuples, bytes: tag.tupleBytes, workPerS };
+    });
   }
 
   /** Forgets a space that was dropped. */
@@ -144,13 +183,19 @@ export class TagCounts {
   verify(space: SpaceId): void {
     const { rows } = this.#store;
     const tags = this.#spaces.get(space)?.all ?? [];
-    const left = tags.map(({ counts, retrying, tuples }) => ({ ...counts, retrying, tuples }));
+    const left = tags.map(({ counts, retrying, tuples, tupleBytes }) => ({
+      ...counts,
+      retrying,
+      tuples,
+      tupleBytes,
+    }));
     for (let row = this.#store.oldest(space); row !== noRow; row = rows.next(row)) {
       const at = (rows.tag(row) % retryingFlag) - 1;
       const [counts, state] = [left[at], rows.state(row)];
       if (counts === undefined) continue;
       counts[state] -= 1;
       counts.tuples -= 1;
+      counts.tupleBytes -= rows.size(row);
       if (state === 'delayed' && rows.failures(row) > 0) counts.retrying -= 1;
       if (state === 'ready') assert(rows.id(row) >= (tags[at]?.oldest ?? 0), 'wrong oldest tuple');
     }
@@ -158,6 +203,11 @@ export class TagCounts {
       left.flatMap(Object.values).every((count) => count === 0),
       'wrong counts of a tag',
     );
+  }
+
+  #tagOf(row: Row): Tag | undefined {
+    const { rows } = this.#store;
+    return this.#spaces.get(rows.space(row))?.all[(rows.tag(row) % retryingFlag) - 1];
   }
 
   /** Returns `noRow` if it has scanned too many rows. */

@@ -9,7 +9,7 @@ import { ReplicaRole as WireRole, NodeState as WireState } from '@tuplet/proto/c
 import { addressOf, isNodeAddress } from '../../../base/address.ts';
 import type { Clock } from '../../../base/environment.ts';
 import { dataFormat } from '../../../base/format-error.ts';
-import type { GroupId, NodeId, PartitionId, SessionId } from '../../../base/ids.ts';
+import type { GroupId, NodeId, SessionId } from '../../../base/ids.ts';
 import { replicasDefault, replicasMax } from '../../../base/limits.ts';
 import type { ClusterMap } from '../../../core/cluster/cluster-map.ts';
 import { countMachines } from '../../../core/cluster/machines.ts';
@@ -19,7 +19,6 @@ import {
   numberProblem,
   reachableProblem,
 } from '../../../core/cluster/nodes.ts';
-import { mapGroup } from '../../../core/cluster/placements.ts';
 import type { PeerTransport } from '../../../node/peers/peer-transport.ts';
 import { noDetails, type StatusDetails } from '../../../node/peers/requests/handlers.ts';
 import { type Failure, invalid, isFailure } from '../../../node/router/failure.ts';
@@ -186,6 +185,12 @@ function visibleTo(
       ...node,
       alarms: node.alarms?.map((each) => alarmFor(caller, each)),
     })),
+    groups: cluster.groups?.map((group) => ({
+      ...group,
+      tags: group.tags?.filter(
+        ({ space = '' }) => caller.has('observe', space) && caller.has('read', space),
+      ),
+    })),
     spaces: spaces
       .filter(({ name = '' }) => caller.has('observe', name))
       // A tag is a field of tuples.
@@ -330,8 +335,7 @@ function describedOf(
 ): contract.DescribeClusterResponseInit {
   const { map, peerTransport } = ports;
   const groups = map.placements().map((placement) => groupOf(ports, placement, said));
-  const isClosed = (group = 0): boolean =>
-    group !== mapGroup && !map.lineage.partitions.includes(group as PartitionId);
+  const isClosed = (group = 0): boolean => map.lineage.isClosed(group);
   const spaces = new Map<string, SpaceLoad>();
   for (const load of said.flatMap((each) => each.spaces))
     spaces.set(load.name, sumOf(load, spaces.get(load.name)));
@@ -444,6 +448,10 @@ function groupOf(
     term: led?.term ?? 0,
     committed: led?.committed ?? 0,
     bytes: led?.bytes,
+    tags: said
+      .find(({ node }) => node === led?.leader)
+      ?.tags.filter(({ partition }) => partition === group)
+      .map(({ workPerS, ...tag }) => ({ ...tag, load: workPerS })),
     replicas: [...replicas, ...unlisted].map(({ replica, node, role }) => ({
       replica,
       node,

@@ -973,6 +973,14 @@ export const rpcResponses: Makers<RpcResponse> = {
         })),
       })),
       version: shortWord(prng),
+      tags: some(prng, (its) => ({
+        partition: its.between(1, 256) as PartitionId,
+        space: shortWord(its),
+        tag: shortWord(its),
+        tuples: orZero(its),
+        bytes: orZero(its),
+        workPerS: orZero(its),
+      })),
       dataLevel: prng.below(99),
       wallMs: orZero(prng),
       health: {

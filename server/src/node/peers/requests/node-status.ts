@@ -6,14 +6,14 @@ import { version } from '../../../version.ts';
 import type { PartitionHost } from '../../host/partition-host.ts';
 
 /** What a node tells only if it is asked: for example the load of the spaces, and waiting calls. */
-export type NodeLoad = Pick<NodeStatus, 'spaces' | 'waiting' | 'sessions'>;
+export type NodeLoad = Pick<NodeStatus, 'spaces' | 'tags' | 'waiting' | 'sessions'>;
 
 type StatusHost = Pick<
   PartitionHost,
   'map' | 'replicaOf' | 'dataLevel' | 'loadOf' | 'replicaSizes' | 'copyProgress'
 >;
 
-export const noLoad: NodeLoad = { spaces: [], waiting: [], sessions: [] };
+export const noLoad: NodeLoad = { spaces: [], tags: [], waiting: [], sessions: [] };
 
 /** The status of this node, for operators. */
 export function nodeStatus(

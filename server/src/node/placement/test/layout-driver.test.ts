@@ -26,6 +26,7 @@ test('a split is published only when its child has a leader [6.17]', (t) => {
       isObsolete: () => false,
       replicaOf: () => undefined,
       replicas: { remove: () => Promise.resolve() },
+      dispatcher: { resendTo: () => undefined },
       changeLayout: () => t.fail('the parent has split already'),
     },
     directory: { onChange },

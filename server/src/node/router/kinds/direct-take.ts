@@ -162,7 +162,7 @@ export function queryAfter(query: Query, ms: number): Query {
 }
 
 /** Converts the stored result of a take into an answer. */
-export function takenAnswer(result: Result, backlogs?: readonly PartitionId[]): Answer {
+export function takenAnswer(result: Result, backlogs?: readonly PartitionId[] | 'ranked'): Answer {
   if (result.kind !== 'handed') return identityReused;
   const found = { kind: 'found', tuples: result.tuples, delivery: undefined } as const;
   return backlogs === undefined ? found : { ...found, backlogs };

@@ -18,7 +18,7 @@ const declined = 2;
 /** C6: it has neither made an offer nor passed. */
 const unanswered = 4;
 
-/** How long the router waits for better offers, in ms. Half the time after which an offer lapses (W3). */
+/** How long the router waits for better offers, in ms. Half the shortest time after which an offer lapses (W3). */
 const compareMsMax = 100;
 
 interface Offer {
@@ -248,8 +248,8 @@ export class OfferedTake implements Call {
   }
 
   /** X4: the partitions that have more tuples, after the one at `winner` has handed over these. */
-  #backlogs(winner: number, result: Result): readonly PartitionId[] {
-    if (!this.#isByAge) return [];
+  #backlogs(winner: number, result: Result): readonly PartitionId[] | 'ranked' {
+    if (!this.#isByAge) return 'ranked';
     const isFilled = result.kind === 'handed' && result.tuples.length === this.query.max;
     return this.#partitions.filter((_, at) => (at === winner ? isFilled : this.#is(at, declined)));
   }

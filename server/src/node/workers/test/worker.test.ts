@@ -20,6 +20,7 @@ function start(concurrency: number) {
     clock,
     spaces: {
       lineage: new Lineage(1),
+      onChange: () => () => {},
       resolve: () => ({ reason: 'NO_LEADER', message: '' }),
     } as never,
     call: (request, answer) => {

@@ -51,7 +51,7 @@ test('nodes are described with their version and clock difference', async (t) =>
     // Answers take half a second.
     statusOf: (node: NodeId, answer: (status: object) => void) => {
       nowMs = 100_500;
-      const none = { groups: [], spaces: [], sessions: [], waiting: [] };
+      const none = { groups: [], spaces: [], tags: [], sessions: [], waiting: [] };
       answer({ ...none, version: `1.0.${node}`, wallMs: wallMs.get(node) });
     },
   });
@@ -88,7 +88,14 @@ test('while a leadership moves, its partition is not described as without a lead
       asked += 1;
       nowMs += answerMs;
       const led = { group: 1, term: 2, committed: 5, replicas: [] };
-      answer({ groups: asked < 3 ? [] : [led], spaces: [], sessions: [], waiting: [], wallMs: 0 });
+      answer({
+        groups: asked < 3 ? [] : [led],
+        spaces: [],
+        tags: [],
+        sessions: [],
+        waiting: [],
+        wallMs: 0,
+      });
     },
   });
   const request = { withSpaces: false, withWaiting: false, sessions: [] };

@@ -10,12 +10,15 @@ import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Predicate;
 
 /**
  * The certificates and the token of a client. Each connection reads their files again, so they can
  * be renewed.
+ *
+ * @param mayConnect whether the token is safe on its way to an address
  */
-record Access(Access.Tls tls, String token, Path tokenFile) {
+record Access(Access.Tls tls, String token, Path tokenFile, Predicate<String> mayConnect) {
   private static final Metadata.Key<String> AUTHORIZATION =
       Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
   private static final Metadata.Key<byte[]> NAME =

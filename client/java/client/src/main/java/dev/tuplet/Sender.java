@@ -207,6 +207,14 @@ final class Sender {
     return CompletableFuture.supplyAsync(this::link, thread).thenCompose(link -> link.opened);
   }
 
+  /** Opens a link that its caller must close. It fails if it would expose the token. */
+  Link openOwn(String address) {
+    var link = new Link(thread, access, address, new SlowStart<>());
+    if (access.mayConnect().test(address)) link.open();
+    else link.close(link.lost("the connection would not be encrypted"));
+    return link;
+  }
+
   /** Lets the next calls go to another node, if that can help. */
   void report(Link link, TupletException error) {
     if (UNFIT.contains(error.reason())) thread.execute(() -> leave(link));

@@ -25,9 +25,9 @@ public final class TestServer implements AutoCloseable {
       folder = Files.createTempDirectory("tuplet-java-");
       var log = folder.resolve("log");
       var command = System.getProperty("tuplet.command", "tuplet");
-      // Several partitions, as in production.
+      // Tags and keys are in several partitions, as in production.
       var serve = new ProcessBuilder(command, "serve", "--listen=127.0.0.1:0", "--partitions=4");
-      serve.command().add("--data=" + folder.resolve("data"));
+      serve.command().addAll(List.of("--spread-keys", "--data=" + folder.resolve("data")));
       serve.command().addAll(List.of(options));
       process = serve.redirectErrorStream(true).redirectOutput(log.toFile()).start();
       Runtime.getRuntime().addShutdownHook(new Thread(this::close));

@@ -225,9 +225,9 @@ public final class TupletClient implements AutoCloseable {
       boolean hasTls = !parts.group(1).isEmpty();
       if (expectsTls && !hasTls)
         throw new IllegalArgumentException("use tuplets://... with certificates, got " + text);
-      boolean isPrivate =
-          hasTls || exposeToken || addresses.stream().allMatch(LOOPBACK.asMatchPredicate());
-      if ((token != null || tokenFile != null) && !isPrivate)
+      boolean isPrivate = hasTls || exposeToken || token == null && tokenFile == null;
+      var mayConnect = LOOPBACK.asMatchPredicate().or(address -> isPrivate);
+      if (!addresses.stream().allMatch(mayConnect))
         throw new IllegalArgumentException(
             "use tuplets://... with a token, or others can read it; got " + text);
       if (hasTls && (cert == null) != (key == null))
@@ -237,7 +237,8 @@ public final class TupletClient implements AutoCloseable {
         if (file != null && !Files.isReadable(file))
           throw new IllegalArgumentException("cannot read the file " + file);
       var tls = hasTls ? new Access.Tls(ca, cert, key, serverName) : null;
-      return new Sender(addresses, new Access(tls, token, tokenFile), timeout, sessionLease);
+      var access = new Access(tls, token, tokenFile, mayConnect);
+      return new Sender(addresses, access, timeout, sessionLease);
     }
 
     private static String variable(String name) {

@@ -2,6 +2,7 @@ package dev.tuplet;
 
 import com.google.protobuf.Message;
 import dev.tuplet.v1.Assignment;
+import dev.tuplet.v1.Move;
 import dev.tuplet.v1.Report;
 import dev.tuplet.v1.ReportReply;
 import dev.tuplet.v1.TupleVersion;
@@ -30,6 +31,17 @@ import java.util.concurrent.Future;
 final class WorkStream {
   /** After this many pings, a stream counts as healthy. */
   private static final int HEALTHY_PINGS = 4;
+
+  /** If an offered node fails, the worker ignores offers for this long. */
+  private static final long STAY_NANOS = 60_000_000_000L;
+
+  private enum Moving {
+    NO,
+    /** Reports wait until the earlier ones have their replies. */
+    WAITING,
+    /** The stream is cancelled, and the next one uses the offered link. */
+    LEAVING
+  }
 
   /** A report without a final reply. */
   private static final class Pending extends CompletableFuture<Void> {
@@ -69,6 +81,20 @@ final class WorkStream {
   private ClientCall<Message, ?> call;
 
   private Link link;
+
+  /** The last offer and a link to its node, or null. */
+  private Move move;
+
+  private Link offered;
+  private Moving moving = Moving.NO;
+
+  /** Whether {@link #link} came from an offer, and so belongs to this stream. */
+  private boolean hasMoved;
+
+  /** Whether {@link #quit} waits for the next stream. */
+  private boolean mustQuit;
+
+  private long staysUntilNanos = System.nanoTime();
   private SlowStart<Pending> slowStart = new SlowStart<>();
   private Future<?> silence = CompletableFuture.completedFuture(null);
   private long silenceMs;
@@ -126,12 +152,16 @@ final class WorkStream {
     // Another thread of a handler can add it just after its return.
     busy.removeIf(each -> !each.isBusy());
     request.setDrain(!worker.isRunning()).setBusy(busy.size());
-    if (call != null && !isClosed) call.sendMessage(request.build());
+    if (call != null && !isClosed && moving != Moving.LEAVING) call.sendMessage(request.build());
   }
 
   /** The node then returns the jobs that have not ended, and ends the stream. */
   void quit() {
+    // The cancelled stream can no longer carry the last reports.
+    mustQuit = moving == Moving.LEAVING;
+    if (mustQuit) return;
     slowStart.isPaced = false;
+    if (moving == Moving.WAITING) moving = Moving.NO;
     flush();
     send(WorkRequest.newBuilder().setQuit(true).addAllBegun(running.keySet()));
     isClosed = true;
@@ -141,6 +171,7 @@ final class WorkStream {
   void close() {
     isClosed = true;
     if (call != null) call.cancel("the worker has ended", null);
+    dropOffer();
     var error = new TupletException("CLAIM_LOST", "the worker has ended", null, false);
     pending.values().forEach(each -> each.completeExceptionally(error));
     pending.clear();
@@ -173,7 +204,11 @@ final class WorkStream {
 
   /** The error is null if the stream has ended with OK. */
   private void ended(TupletException error) {
-    if (call != null) {
+    boolean isMove = moving == Moving.LEAVING && !isClosed;
+    boolean hadMoved = hasMoved;
+    moving = Moving.NO;
+    hasMoved = false;
+    if (call != null && !isMove) {
       if (error != null && !isClosed) sender.leave(link);
       pending.values().forEach(each -> each.mayHaveArrived = true);
       // If the whole link has broken, the cause can be the request of another stream.
@@ -184,12 +219,19 @@ final class WorkStream {
     silence.cancel(false);
     unsent.clear();
     batch.clear();
+    if (hadMoved) link.close(link.lost("the worker has left"));
+    if (isMove) {
+      continueAtOffer();
+      return;
+    }
+    if (hadMoved) staysUntilNanos = System.nanoTime() + STAY_NANOS;
+    start.clearTicket();
     // If the token has expired, the next stream reads its file again.
     boolean isRenewal = attempts == 0 && TupletException.has(error, "UNAUTHENTICATED");
     // After a stream that had answered, the next one returns the jobs that were lost on their way.
     boolean isIdle = attempts > 0 && running.isEmpty();
     if (error == null || isClosed || error.reason().equals("CLIENT_CLOSED")) worker.end(null);
-    else if (!error.retryable() && !isRenewal) worker.end(error);
+    else if (!error.retryable() && !isRenewal && !hadMoved) worker.end(error);
     else if (!worker.isRunning() && isIdle) worker.end(null);
     else sender.later(Math.min(1_000, error.pauseMs(failures++)), this::open);
   }
@@ -221,6 +263,48 @@ final class WorkStream {
     if (slowStart.isPaced) flush();
     // Behind a proxy, silences can recur for as long as the worker runs.
     if (response.getPing() >= HEALTHY_PINGS) silenceMs = firstSilenceMs();
+    if (moving == Moving.LEAVING) return;
+    if (response.getPing() != 0) consider(response);
+    if (moving == Moving.WAITING && pending.size() == unsent.size()) {
+      moving = Moving.LEAVING;
+      call.cancel("the worker moves to another node", null);
+    }
+  }
+
+  /** Connects to an offered node, and begins to move at a later ping. Gives up at the next one. */
+  private void consider(WorkResponse response) {
+    boolean wasWaiting = moving == Moving.WAITING;
+    moving = Moving.NO;
+    if (offered != null && offered.isBroken()) staysUntilNanos = System.nanoTime() + STAY_NANOS;
+    boolean isWanted =
+        response.hasMove() && worker.isRunning() && Sender.until(staysUntilNanos).isZero();
+    if (!isWanted || !response.getMove().equals(move)) dropOffer();
+    if (isWanted && offered == null) {
+      move = response.getMove();
+      offered = sender.openOwn(move.getAddress());
+    } else if (isWanted && offered.opened.isDone() && !wasWaiting) moving = Moving.WAITING;
+    flush();
+  }
+
+  private void continueAtOffer() {
+    var next = offered;
+    start.setTicket(move.getTicket());
+    offered = null;
+    move = null;
+    hasMoved = true;
+    slowStart = slowStart.next();
+    try {
+      start(next);
+    } catch (TupletException unreadableToken) {
+      ended(unreadableToken);
+    }
+    if (mustQuit) quit();
+  }
+
+  private void dropOffer() {
+    if (offered != null) offered.close(offered.lost("the worker stays"));
+    offered = null;
+    move = null;
   }
 
   private void assigned(Assignment job) {
@@ -271,7 +355,7 @@ final class WorkStream {
 
   private void flush() {
     // Until the node has answered, a broken stream says nothing about its reports.
-    if (slowStart.isPaced && attempts > 0) return;
+    if (slowStart.isPaced && attempts > 0 || moving != Moving.NO) return;
     while (!unsent.isEmpty()) {
       var reports = Link.nextBatch(unsent, this::admit);
       if (reports.isEmpty()) return;

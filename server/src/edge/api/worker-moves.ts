@@ -1,0 +1,40 @@
+/** Tells a busy worker which node leads its jobs (protocol X6). The jobs then need not pass through another node. */
+import { randomInt } from 'node:crypto';
+import type { PartitionId } from '../../base/ids.ts';
+import type { ClusterView } from '../../core/cluster/cluster-view.ts';
+import { bestBy } from '../../core/cluster/rendezvous.ts';
+import type { Move } from '../../node/workers/messages.ts';
+import { reject } from './rejected.ts';
+
+/** A move costs a connection and a session, so a stream gets its first offer after this many jobs. */
+const jobsMin = 200;
+
+export type Leaders = Pick<ClusterView, 'clusterId' | 'self' | 'nodes' | 'leaderOf'>;
+
+export class WorkerMoves {
+  /** Number of jobs that the stream has got. */
+  jobs = 0;
+  readonly #view: Leaders;
+  /** Selects one of the worker's partitions. The ticket carries it to the next node, so that both agree. */
+  readonly #seed: number;
+
+  /** Throws RejectedError for the ticket of another cluster. From where the worker is, an address can lead there. */
+  constructor(view: Leaders, ticket: string) {
+    const [clusterId, seed] = ticket.split(' ');
+    if (ticket !== '' && clusterId !== view.clusterId)
+      reject('CONNECTION_LOST', 'ticket', 'this server belongs to a different cluster');
+    this.#view = view;
+    this.#seed = Number(seed) >>> 0 || randomInt(1, 2 ** 32);
+  }
+
+  /** Undefined if the worker should stay. `partitions` can have its jobs. */
+  offer(partitions: readonly PartitionId[]): Move | undefined {
+    const view = this.#view;
+    if (this.jobs < jobsMin) return undefined;
+    const candidates = partitions.map((id) => ({ id }));
+    const chosen = bestBy(this.#seed, candidates, () => []);
+    const leader = chosen && view.leaderOf(chosen.id)?.node;
+    const node = view.nodes().find(({ id }) => id === leader && id !== view.self);
+    return node && { address: node.clientAddress, ticket: `${view.clusterId} ${this.#seed}` };
+  }
+}

@@ -1,0 +1,118 @@
+/** Merges the partitions of a tag for a new definition, and spreads tags on a test server. Works on any node. */
+import { KeyedTags, keyOf, type Value, valueText } from '@tuplet/proto';
+import type { Cancel } from '../../base/environment.ts';
+import type { PartitionId } from '../../base/ids.ts';
+import { spreadPrefix } from '../../core/cluster/plan-merges.ts';
+import type { MapCommand, Split } from '../../schema/gen/map.ts';
+import type { PeerTransport } from '../peers/peer-transport.ts';
+import type { Arranger } from '../router/kinds/arrange-call.ts';
+import type { Partitions } from '../router/router.ts';
+import { RoutedSpace } from '../router/routing.ts';
+
+/** A test server spreads a tag over this many partitions. */
+const spreadPartitions = 3;
+/** It stops at this many splits, because each partition slows down the calls without a tag. */
+const spreadSplitsMax = 48;
+/** Each attempt that fails delays the calls of a partition. */
+const failuresMax = 4;
+
+interface TagArrangerOptions {
+  readonly partitions: Pick<Partitions, 'map' | 'onMapChange' | 'checkMap'>;
+  readonly peerTransport: Pick<PeerTransport, 'planSplit' | 'change' | 'directory'>;
+  /** Whether a split or a merge is running. */
+  readonly isChanging: () => boolean;
+  readonly spreadsKeys: boolean;
+  /** Receives a log line for each merge that it asks for. */
+  readonly onMerge: (message: string) => void;
+}
+
+export class TagArranger implements Arranger {
+  readonly spreadsKeys: boolean;
+  readonly #options: TagArrangerOptions;
+
+  constructor(options: TagArrangerOptions) {
+    this.#options = options;
+    this.spreadsKeys = options.spreadsKeys;
+  }
+
+  async arrange(
+    ...[{ record }, tag, wanted, signal]: Parameters<Arranger['arrange']>
+  ): Promise<boolean> {
+    const { partitions, peerTransport, onMerge } = this.#options;
+    for (let failures = 0; failures < failuresMax; ) {
+      await this.#settled(signal);
+      const space = new RoutedSpace(record, partitions.map);
+      const holders = space.partitionsOfTag(tag);
+      if (wanted === 'whole' ? holders.length === 1 : holders.length >= spreadPartitions)
+        return true;
+      const command =
+        wanted === 'whole' ? mergeOf(space, tag) : await this.#splitOf(space, tag, signal);
+      if (command === undefined || signal.aborted) return false;
+      if (command.kind === 'begin-merge')
+        onMerge(
+          `merging partition ${command.child}: tag ${valueText(tag)} of space ${record.name} gets a new definition`,
+        );
+      await new Promise((resolve) => peerTransport.change(command, resolve));
+      await this.#settled(signal);
+      if (partitions.map.lineage.layout === space.lineage.layout) failures += 1;
+    }
+    return false;
+  }
+
+  async #splitOf(
+    space: RoutedSpace,
+    tag: Value,
+    signal: AbortSignal,
+  ): Promise<MapCommand | undefined> {
+    const { peerTransport } = this.#options;
+    if (space.lineage.splits.length >= spreadSplitsMax) return undefined;
+    const parent = space.partitionsOfTag(tag)[0] as PartitionId;
+    const request = {
+      partition: parent,
+      only: { space: space.id, tag },
+      byLoad: false,
+      percent: 50,
+    };
+    const { directory } = peerTransport;
+    // After a split, it elects its leader again.
+    while (directory.leaderOf(parent) === undefined && !signal.aborted)
+      await next((run) => directory.onChange(run), signal);
+    const { cut } = (await peerTransport.planSplit(request)) ?? {};
+    return (
+      cut && {
+        kind: 'begin-split',
+        parent,
+        cut,
+        requestId: `${spreadPrefix}${space.lineage.layout}`,
+      }
+    );
+  }
+
+  /** Resolves when this node has the newest map, and no split or merge is running. */
+  async #settled(signal: AbortSignal): Promise<void> {
+    const { partitions, isChanging } = this.#options;
+    await new Promise((resolve) => partitions.checkMap(resolve));
+    while (isChanging() && !signal.aborted) await next(partitions.onMapChange, signal);
+  }
+}
+
+/** Resolves at the next event, or at the signal. */
+function next(subscribe: (run: () => void) => Cancel, signal: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    const end = (): void => {
+      cancel();
+      signal.removeEventListener('abort', end);
+      resolve();
+    };
+    const cancel = subscribe(end);
+    signal.addEventListener('abort', end);
+  });
+}
+
+/** Undoes the newest split of a tag. Undefined if a later split is in its way (M1), because that has other tags. */
+function mergeOf({ id, lineage }: RoutedSpace, tag: Value): MapCommand | undefined {
+  const isOwn = ({ cut: { keys } }: Split): boolean =>
+    keys?.space === id && new KeyedTags(keys).hasTag(keyOf(tag));
+  const split = lineage.splits.findLast(isOwn);
+  return split && lineage.canUndo(split) ? { kind: 'begin-merge', child: split.child } : undefined;
+}
