@@ -5,7 +5,9 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import { startNode } from '../src/lifecycle/node.ts';
 import { MemoryDisk } from '../src/node/system/memory-disk.ts';
+import { churned } from './layout/churn.ts';
 import { repositoryRoot } from './repository.ts';
+import { setup } from './setup.ts';
 
 /** A node on real time, because the examples have pauses. */
 export interface RealTimeNode {
@@ -22,7 +24,8 @@ export async function startRealTimeNode(
   const disk = new MemoryDisk();
   const listen = '127.0.0.1:0';
   const node = await startNode({ disk, listen, segmentBytes: 8_388_608, eventAgeMs, partitions });
-  return { url: `tuplet://${node.address}`, close: () => node.close() };
+  const { close } = setup === 'churning' ? churned(node) : node;
+  return { url: `tuplet://${node.address}`, close };
 }
 
 /** Milliseconds between two starts. If all examples started at once, each would take too long. */

@@ -45,13 +45,14 @@ export const suites = {
     steps: [ava('server/dist/src/{node,edge,lifecycle,cli}', 'server/dist/test/transport')],
   },
   contract: {
-    about: 'the SDK for TypeScript, the semantics on one node and on three, and pairs of features',
+    about: 'the SDK for TypeScript, the semantics on each layout, and pairs of features',
     needs: [],
     steps: [
-      ava('client/dist/src', 'server/dist/test/{sdk,contract,pairs}'),
-      'CONTRACT_SETUP=three-nodes ava server/dist/test/contract',
-      // The other files have tests that expect a certain layout, or a clock that stands still.
-      'CONTRACT_SETUP=churning ava server/dist/test/contract/{batches,cancel,notify,pages,steps}.test.js',
+      ava('client/dist/src', 'server/dist/test/{sdk,layout,pairs}'),
+      `TEST_SETUP=one-partition ${ava('server/dist/test/contract')}`,
+      `TEST_SETUP=three-nodes ${ava('server/dist/test/{contract,layout}')}`,
+      // The suite `long` has all files. Some of their tests still depend on when a change comes.
+      'TEST_SETUP=churning ava server/dist/test/contract/{batches,errors,extremes,notify,pages,sdk,steps,templates,traces,values}.test.js',
     ],
   },
   queries: {
@@ -70,7 +71,10 @@ export const suites = {
   guides: {
     about: 'the programs in the documentation, and the examples',
     needs: ['OpenSSL'],
-    steps: [ava('server/dist/test/{guides,recipes,documents}')],
+    steps: [
+      ava('server/dist/test/{guides,recipes,documents}'),
+      'TEST_SETUP=churning ava server/dist/test/guides/{code-blocks,examples,fragments}.test.js server/dist/test/recipes',
+    ],
   },
   simulator: {
     about: 'simulated faults, the checkers themselves, and the cases of etcd-io/raft',
@@ -153,6 +157,9 @@ export const suites = {
       `${torture} --outages --seconds 120`,
       `${torture} --upgrade --nodes 3 --clients 3`,
       `${torture} --splits 20`,
+      `${torture} --spikes 20`,
+      `TEST_SETUP=churning ${ava('server/dist/test/contract')}`,
+      'TEST_SETUP=one-partition ava server/dist/test/conformance/conformance.test.js',
       `${torture} --damage 200`,
       `${fuzz} --minutes 30`,
       `${fuzz} --hostile`,

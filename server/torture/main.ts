@@ -11,6 +11,7 @@ import { runDamages } from './damage.ts';
 import { buildNextVersion } from './next-version.ts';
 import { failuresOf, failureText, RoundTotals, roundLine } from './report.ts';
 import { runRound } from './round.ts';
+import { runSpikes } from './spikes.ts';
 import { runSplits } from './splits.ts';
 
 const examples = `
@@ -30,7 +31,8 @@ Examples:
   $ npm run torture -- --rounds 5 --nodes 3     # nodes are also paused, isolated, lost and drained
   $ npm run torture -- --outages --seconds 120  # no living client may get a tuple twice
   $ npm run torture -- --damage 200             # three nodes repair their files by themselves
-  $ npm run torture -- --splits 20              # partitions split while nodes are killed
+  $ npm run torture -- --splits 20              # partitions split and merge while nodes are killed
+  $ npm run torture -- --spikes 20              # each spike splits its queue, and no partition stays
   $ npm run torture -- --upgrade --nodes 3 --clients 3`;
 
 interface Options {
@@ -45,6 +47,7 @@ interface Options {
   readonly upgrade?: boolean;
   readonly damage?: number;
   readonly splits?: number;
+  readonly spikes?: number;
 }
 
 function atLeast(least: number): (text: string) => number {
@@ -67,6 +70,10 @@ async function torture(options: Options): Promise<void> {
   if (options.damage !== undefined) {
     const problems = await runDamages(options.damage, options.seed, base);
     return tell(problems, 'nothing is lost, and all folders are whole', options, base);
+  }
+  if (options.spikes !== undefined) {
+    const problems = await runSpikes(options.spikes, base);
+    return tell(problems, 'the cluster has grown and shrunk with its load', options, base);
   }
   if (options.splits !== undefined) {
     const problems = await runSplits(options.splits, options.seed, base);
@@ -131,9 +138,10 @@ await new Command('torture')
   )
   .option(
     '--splits <count>',
-    'instead of rounds: split partitions, kill nodes and make backups',
+    'instead of rounds: kill a node and make a backup during each of so many splits and merges',
     atLeast(1),
   )
+  .option('--spikes <count>', 'instead of rounds: overload one queue after the other', atLeast(1))
   .option('--keep', 'also keep data and histories of successful rounds')
   .addHelpText('after', examples)
   .action(torture)

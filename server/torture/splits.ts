@@ -1,24 +1,25 @@
 /**
- * `npm run torture -- --splits N`: splits the partitions of three real nodes under load. Each time, it kills a
- * node and makes a backup. Then checks the jobs, the records and their events, and restores the backups.
+ * `npm run torture -- --splits N`: the partitions of three real nodes split and merge under load. During N of these changes,
+ * it kills a node and makes a backup. Then checks the jobs, the records and their events, and restores the backups.
  */
+import { EventEmitter, once } from 'node:events';
 import { appendFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Client, connect, type Space, TupletError, t } from '@tuplet/client';
+import { connect, type Space, t } from '@tuplet/client';
 import { readCluster } from '../src/cli/backup/read-cluster.ts';
 import { writeBackup } from '../src/cli/backup/write-backup.ts';
 import { ServerCluster } from '../test/cluster/server-cluster.ts';
+import { churningServer } from '../test/layout/churn.ts';
 import { Prng } from '../test/prng.ts';
 import { ServerProcess } from '../test/process/server-process.ts';
 
 const keys = Array.from({ length: 24 }, (_, key) => key);
-const tags = ['job', 'done', 'record'] as const;
 const patiently = { timeoutMs: 120_000 };
 /** After this time, what is still missing counts as lost, in ms. */
 const settleMsMax = 60_000;
 
-/** For each key, one job after the other. Each becomes a tuple `done`. Beside them, a record counts the turns. */
+/** For each key, one job after the other. Each waits for a signal, and becomes a tuple `done`. Beside them, a record counts the turns. */
 class Load {
   /** For each key, how many turns are confirmed. */
   readonly turns = keys.map(() => 0);
@@ -31,7 +32,7 @@ class Load {
 
   async start(space: Space): Promise<void> {
     await space.define('job', { key: 1, ordered: true });
-    await space.define('done', { key: 1 });
+    for (const tag of ['signal', 'done']) await space.define(tag, { key: 1 });
     await space.define('record', { key: 1, unique: true });
     const events = space.notify(['record', t.int, t.int, t.string]);
     await events.ready;
@@ -42,9 +43,10 @@ class Load {
     hear().catch((error) => this.#isStopping || this.problems.push(String(error)));
     space.worker(
       ['job', t.int, t.int],
-      ([, key, turn]) => {
-        // A job can begin again if its node dies.
+      async ([, key, turn], claim) => {
+        // A job begins again after its wait, or if its node dies.
         this.#see(this.#begun, key, turn, [0, 1], 'job');
+        await claim.waitFor('signal', ['signal', key, turn]);
         return [['done', key, turn]];
       },
       { concurrency: 8, onFailure() {} },
@@ -74,7 +76,8 @@ class Load {
       // Large enough for a file.
       await space.put(['record', key, turn, 'x'.repeat(2_000)], patiently);
       this.turns[key] = turn + 1;
-      await sleep(150);
+      await sleep(300);
+      await space.write(['signal', key, turn], patiently);
     }
   }
 
@@ -113,15 +116,10 @@ async function checkTurns(space: Space, turnsMin: readonly number[]): Promise<re
   });
 }
 
-/** Resolves with whether the split is known to have happened. A node can die before it answers. */
-async function split({ admin }: Client, tag: string): Promise<boolean> {
-  try {
-    await admin.splitPartition({ space: 'default', tag }, patiently);
-    return true;
-  } catch (error) {
-    if (error instanceof TupletError && error.reason !== 'CANNOT_SPLIT') return false;
-    throw error;
-  }
+/** Each wait must have ended, and have taken its signal. */
+async function checkWaits(space: Space): Promise<readonly string[]> {
+  const left = await space.count([t.oneOf('job', 'signal'), t.int, t.int], patiently);
+  return left === 0 ? [] : [`${left} jobs and signals are left`];
 }
 
 async function checkBackup(
@@ -138,45 +136,51 @@ async function checkBackup(
   }
 }
 
-/** Causes at least `count` splits, and prints each. Resolves with what went wrong. */
+/** Disturbs `count` splits and merges in turn, and prints each. Resolves with what went wrong. */
 export async function runSplits(
   count: number,
   seed: number,
   base: string,
 ): Promise<readonly string[]> {
   const random = new Prng(seed, 'splits');
+  const changes = new EventEmitter();
   const cluster = await ServerCluster.start(3, {
     folder: base,
-    arguments: ['--large-memory-bytes', '0'],
-    log: (node, text) => appendFileSync(join(base, `node-${node}.log`), text),
+    script: churningServer,
+    // Closed partitions go soon, so their numbers are used again.
+    arguments: ['--large-memory-bytes', '0', '--event-age', '60s'],
+    log: (node, text) => {
+      appendFileSync(join(base, `node-${node}.log`), text);
+      for (const [line] of text.matchAll(/^begin-\w+$/gm)) changes.emit(line);
+    },
   });
   const client = await connect(cluster.url(), { sessionLeaseMs: 120_000 });
   try {
     const load = new Load();
     await load.start(client.space('default'));
     const backups = new Map<string, readonly number[]>();
-    for (let splits = 0; splits < count && load.problems.length === 0; ) {
+    for (let round = 1; round <= count && load.problems.length === 0; round += 1) {
+      const change = round % 2 === 1 ? 'split' : 'merge';
+      await once(changes, `begin-${change}`, { signal: AbortSignal.timeout(settleMsMax) });
       const folder = join(base, `backup-${backups.size + 1}`);
       backups.set(folder, [...load.turns]);
       const { signal } = new AbortController();
       const node = random.pick(cluster.nodes);
-      const tag = random.pick(tags);
-      const [isKnown] = await Promise.all([
-        split(client, tag),
-        sleep(random.below(200)).then(() =>
+      await Promise.all([
+        sleep(random.below(100)).then(() =>
           writeBackup((reader) => readCluster(client, reader), { folder, signal, onGroup() {} }),
         ),
-        sleep(random.below(200))
+        sleep(random.below(100))
           .then(() => node.kill())
           .then(() => node.restart()),
       ]);
-      splits = (await client.admin.describeCluster(patiently)).groups.length - 4;
-      process.stdout.write(`${splits}/${count} ${tag}: ${isKnown ? 'split' : 'no answer'}\n`);
+      process.stdout.write(`${round}/${count}: killed a node during a ${change}\n`);
     }
     await load.stop();
     const problems = [
       ...load.problems,
       ...(await settled(() => checkTurns(client.space('default'), load.turns))),
+      ...(await settled(() => checkWaits(client.space('default')))),
     ];
     await client.close();
     for (const [folder, turns] of backups) problems.push(...(await checkBackup(folder, turns)));

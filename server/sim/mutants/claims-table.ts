@@ -207,7 +207,7 @@ const elsewhere: readonly Mutant[] = [
     ...one(
       'lost outbox messages are not resent',
       outboxMessages,
-      'delivery.againAtMs = nowMs + askAgainMs;',
+      'delivery.againAtMs = nowMs + askAgainMs * 2 ** Math.min(delivery.sendings, doublingsMax);',
       'delivery.againAtMs = Number.POSITIVE_INFINITY;',
     ),
     // One node loses no messages between its partitions.

@@ -90,7 +90,7 @@ export const mergeMutants: readonly Mutant[] = [
       '0',
     ),
   ]),
-  ...killedBy('server/dist/test/contract/merges.test.js', [
+  ...killedBy('server/dist/test/layout/merges.test.js', [
     one(
       'M8: a closed partition is removed with its history',
       'server/dist/src/core/partition-leader/splits/closing.js',

@@ -114,7 +114,7 @@ export const shopMutants: readonly Mutant[] = [
   one(
     'the takes of a lost stream stay open',
     `${workers}/fetcher.js`,
-    'of this.#takes)\n            take.cancel();',
-    'of this.#takes);',
+    '...this.#standing])\n            take.cancel();',
+    '...this.#standing]);',
   ),
 ];

@@ -285,7 +285,7 @@ export const splitMutants: readonly Mutant[] = [
       'const granted = free && raft.self() !== undefined &&',
     ),
   ]),
-  ...killedBy('server/dist/test/contract/splits.test.js', [
+  ...killedBy('server/dist/test/layout/splits.test.js', [
     one(
       'a child has the history of its parent',
       division,

@@ -160,7 +160,7 @@ const sessionEnds: readonly Mutant[] = [
   one(
     'a new leader does not give sessions their full lease',
     home,
-    "if (state === 'open')\n                this.#leases.set(session, this.#overMs(leaseMs));",
+    "if (state === 'open')\n                this.#leases.set(session, this.#overMs(leftMs?.get(session) ?? leaseMs));",
     "if (state === 'open')\n                this.#leases.set(session, this.#context.nowMs + 1);",
   ),
   one(

@@ -6,9 +6,11 @@ import { setTimeout as pause } from 'node:timers/promises';
 import test from 'ava';
 import { ServerCluster } from '../cluster/server-cluster.ts';
 import { codeBlocks } from '../code-blocks.ts';
+import { churningServer } from '../layout/churn.ts';
 import { connect } from '../patient-client.ts';
-import { ServerProcess } from '../process/server-process.ts';
+import { ServerProcess, type ServerProcessOptions } from '../process/server-process.ts';
 import { repositoryRoot } from '../repository.ts';
+import { setup } from '../setup.ts';
 import { Authority } from '../transport/authority.ts';
 import { takeThousands } from './cases/calls.ts';
 import { largePages } from './cases/proxies.ts';
@@ -26,8 +28,13 @@ const sdks = await Promise.all(
     return { name, command, driver: new DriverProcess(command) };
   }),
 );
+const servers: Readonly<Record<string, ServerProcessOptions>> = {
+  'one-partition': {},
+  churning: { script: churningServer, environment: { CHURN_PAUSE_MS: '500' } },
+};
+const spread = { arguments: ['--partitions=4', '--spread-keys'] };
 // A single node does not tell clients its address, so they cannot bypass their proxies.
-const node = await ServerProcess.start({ arguments: ['--partitions=4'] });
+const node = await ServerProcess.start(servers[setup] ?? spread);
 const observer = await connect(`tuplet://${node.address}`);
 
 test.after.always(async () => {
@@ -130,6 +137,40 @@ test('each handler runs once while three nodes restart in turn, and then all are
     await client.call('close');
   }
 });
+
+for (const { name, driver } of sdks)
+  test.serial(
+    `${name}: a busy worker moves to the leader of its jobs, and runs each once [14.7]`,
+    async (t) => {
+      const cluster = await ServerCluster.start(3, { arguments: ['--partitions=1'] });
+      t.teardown(() => cluster.dispose());
+      await using own = await connect(cluster.url());
+      const { groups } = await own.admin.describeCluster();
+      const follower =
+        cluster.nodes[cluster.numbers.findIndex((node) => node !== groups[1]?.leader)];
+      const url = `tuplet://${follower?.address}`;
+      const client = await new Remote(driver, []).create('connect', { url, space: 'default' });
+      const worker = await client.create('worker', { template: ['job', '?'], concurrency: 50 });
+      await using asking = await connect(url);
+      const forwarded = async (): Promise<number> =>
+        (await asking.admin.describeNode()).sentElsewhere;
+      const space = own.space('default');
+      let jobs = 0;
+      // The node also forwards a few calls of its own.
+      for (let added = Number.POSITIVE_INFINITY; added > 10 && jobs < 20_000; jobs += 500) {
+        const before = await forwarded();
+        await space.writeMany(Array.from({ length: 500 }, (_, at) => ['job', jobs + at]));
+        for (let at = 0; at < 500; at += 1) (await worker.run()).return([['done']]);
+        added = (await forwarded()) - before;
+        await pause(250);
+      }
+      t.true(jobs > 0 && jobs < 20_000, `it has moved after ${jobs} jobs`);
+      await worker.call('close');
+      t.is(worker.received('handler').length, jobs);
+      t.is(await space.count(['done']), jobs);
+      await client.call('close');
+    },
+  );
 
 test('a worker that reaches only a node without quorum counts as offline [14.3]', async (t) => {
   const cluster = await ServerCluster.start(3, { arguments: ['--partitions=1'] });

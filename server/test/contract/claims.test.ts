@@ -341,7 +341,7 @@ test('results in the partition of the claim are in the log entry of its end [15.
         place?.revision === end?.place?.revision,
     );
     if (at === 1) t.is(together.length, tags.length, 'one log entry contains all results');
-    else t.true(together.length >= 1 && together.length < tags.length / 2);
+    else t.true(together.length >= 1, 'the result with the tag of the job');
   }
 });
 

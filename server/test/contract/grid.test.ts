@@ -153,7 +153,7 @@ test('a put gives a dead job a fresh start [7.4]', async (t) => {
 test('duplicates prevent a unique key, which then changes nothing [7.14]', async (t) => {
   const { space } = await startHouse(t);
   await fill(space, 10_000, (at) => ['user', at, at % 9_999]);
-  await space.define('user', unique);
+  await space.define('user', { ...unique, split: false });
   const byMail = { key: 2, unique: true, version: 2 };
   t.like(
     await t.throwsAsync(space.define('user', byMail), {
@@ -258,23 +258,29 @@ test('sum, min and max leave out what has no value, and whole sums are exact [3.
 });
 
 test('indexes build themselves for records, sets of values, ranges and prefixes [3.42]', async (t) => {
-  const { client, space } = await start(t);
+  const { client, space, freeze } = await start(t);
   await fill(space, 5_000, (at) => [
     'user',
     at,
     (at * 7_919) % 5_003,
     { email: `u${at}@example.org` },
   ]);
+  await freeze();
   for (const [template, index, matches] of [
     [['user', m.oneOf(1, 2, 3), m.rest], '0, 1', 3],
     [['user', m.any, m.any, m.record({ email: 'u7@example.org' })], '0, 3.email', 1],
     [['user', m.any, m.between(100, 109), m.any], '0, sorted by 2', 10],
     [['user', m.any, m.any, m.record({ email: m.prefix('u499') })], '0, sorted by 3.email', 11],
   ] as const) {
-    let [search] = await client.admin.explainTake('jobs', template);
-    while (search?.index !== index) [search] = await client.admin.explainTake('jobs', template);
-    t.like(search, { matches });
-    t.true(search.examined < 50, `${index} examines ${search.examined}`);
+    const explain = () => client.admin.explainTake('jobs', template);
+    let searches = await explain();
+    // A partition with few tuples needs no index.
+    while (searches.some((each) => each.examined >= 50)) searches = await explain();
+    t.is(
+      searches.reduce((sum, each) => sum + each.matches, 0),
+      matches,
+    );
+    t.true(searches.some((each) => each.index === index));
   }
 });
 

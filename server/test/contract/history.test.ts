@@ -189,7 +189,7 @@ test('pages have each match of all partitions once, the newest first, from memor
     await finish(shop, from, from + 150, 600);
     await node.advance(20);
   }
-  await filesWhen(node, (count) => count === 4);
+  await filesWhen(node, (count) => count >= 4);
   const jobs: FinishedJob[] = [];
   let from: string | undefined;
   do {

@@ -11,6 +11,7 @@ import { startNode } from '../../src/lifecycle/node.ts';
 import { startTestNode, type TestNode, type TestNodeOptions } from '../../src/testing.ts';
 import { BareClient } from '../gateway/client.ts';
 import { waitForTurn } from '../gateway/turn.ts';
+import { initialPartitions } from '../setup.ts';
 import { type ContractServer, startServer } from './setups.ts';
 
 const { methods } = contract.TupleSpaceService;
@@ -37,6 +38,11 @@ export interface House {
   partitions(): Promise<Partitions>;
   /** Undoes all splits at once. The clock moves a little. */
   mergeAll(): Promise<void>;
+  /**
+   * In the setup `churning`, keeps the layout that the node has reached. Call it before a test looks at single partitions, or
+   * at something that semantics 6.17 lets a split or a merge reset.
+   */
+  freeze(): Promise<void>;
 }
 
 type Partitions = contract.DescribeNodeResponse['partitions'];
@@ -51,10 +57,13 @@ export async function startHouse(t: ExecutionContext, options: HouseOptions = {}
   await waitForTurn(t);
   const { needsOneNode, ...rest } = options;
   let server: ContractServer | undefined;
-  const node = await startTestNode(rest, async (all) => {
-    server = await (needsOneNode === undefined ? startServer(t, all, all.clock) : startNode(all));
-    return server;
-  });
+  const node = await startTestNode(
+    { partitions: initialPartitions, spreadsKeys: false, ...rest },
+    async (all) => {
+      server = await (needsOneNode === undefined ? startServer(t, all, all.clock) : startNode(all));
+      return server;
+    },
+  );
   const ends: (() => unknown)[] = [];
   t.teardown(async () => {
     for (const end of ends) await end();
@@ -79,7 +88,8 @@ export async function startHouse(t: ExecutionContext, options: HouseOptions = {}
   const leaders = server?.leaderAddresses?.map(bareClient) ?? [bare];
   const partitions = (): Promise<Partitions> => ledPartitions(leaders);
   const mergeAll = (): Promise<void> => undoSplits(node, present(server, 'the node has started'));
-  return { node, client, space, bare, bareClient, sdkClient, partitions, mergeAll };
+  const freeze = async (): Promise<void> => await server?.freeze?.();
+  return { node, client, space, bare, bareClient, sdkClient, partitions, mergeAll, freeze };
 }
 
 async function undoSplits(node: TestNode, { map, peerTransport }: ContractServer): Promise<void> {

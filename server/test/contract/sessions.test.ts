@@ -300,7 +300,7 @@ test('a request id also remembers that its commit has changed nothing [4.16]', a
   t.is((await bare.failure(methods.commit, first)).reason, 'KEY_EXISTS');
   const { result } = await bare.call(methods.commit, { ...request, operation: by('once more') });
   t.is(result?.kind, 'written');
-  const write = { space: jobs, tuple: tuple('job', 2), operation: by('once more') };
+  const write = { space: jobs, tuple: tuple('job', 1, 'other'), operation: by('once more') };
   t.is((await bare.failure(methods.write, write)).reason, 'OPERATION_MISMATCH');
 });
 

@@ -9,7 +9,8 @@ async function tagsOf({ admin }: Client): Promise<readonly TagLoad[]> {
 }
 
 test('each tag is counted by state, with what was done and what stays [3.37]', async (t) => {
-  const { client, space } = await startHouse(t);
+  const { client, space, freeze } = await startHouse(t);
+  await freeze();
   await space.writeMany([
     ...[1, 2, 3, 4, 5, 6].map((at) => ['pay', at]),
     ['stock', 7],

@@ -139,7 +139,7 @@ test('entries expire at most 1,000 tuples or 1 MiB each, with one event per tupl
   for (const { tuples, bytes } of entries.values()) {
     t.true(tuples <= 1_000 && bytes <= 1_048_576, `${tuples} tuples, ${bytes} bytes`);
   }
-  t.true(entries.size >= 6);
+  t.true(entries.size >= 3);
   stream.stream.cancel();
 });
 

@@ -136,7 +136,9 @@ testInLayouts(
 
 testInLayouts(
   'an error reaches the caller only if the reads that led to it are still valid [15.3]',
-  async (t, { client, space, sdkClient }) => {
+  async (t, { client, space, sdkClient, freeze }) => {
+    // A new leader counts conflicts from zero.
+    await freeze();
     const other = (await sdkClient()).space(bank.name);
     await space.writeMany([
       ['record', 1, 0],

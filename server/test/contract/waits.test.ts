@@ -152,10 +152,11 @@ test('a wait leaves a late job to its own worker [5.24, 5.32]', async (t) => {
 });
 
 test('a put cannot make a job too large for its matches [5.33, 15.6]', async (t) => {
-  const { space } = await startHouse(t);
+  const { space, freeze } = await startHouse(t);
   const job = ['order', m.rest] as const;
   await space.define('order', { key: 1, unique: true });
   await space.write(['order', 1]);
+  await freeze();
   const worker = space.worker(job, async (_, claim) => {
     await claim.waitFor('parts', ['part', m.bytes], { count: 3 });
   });
@@ -246,7 +247,7 @@ test('matches that an order or a rate holds back win at the timeout, also after 
 });
 
 test('a redrive of delayed jobs gives waits their new template, and keeps their timeouts [5.34]', async (t) => {
-  const { node, space } = await startHouse(t);
+  const { node, space, freeze } = await startHouse(t);
   const deploy = (...rest: [] | [typeof m.rest]) =>
     space.worker(order, async ([, id], claim) => {
       if (id === 3) await claim.sleep('pause', 900_000);
@@ -255,6 +256,7 @@ test('a redrive of delayed jobs gives waits their new template, and keeps their 
     });
   const old = deploy();
   await space.writeMany([1, 2, 3].map((id) => ['order', id]));
+  await freeze();
   for (const id of [1, 2, 3]) await waiting(space, id);
   const { due } = metaOf(await waiting(space, 2))?.job ?? {};
   await old.close();

@@ -14,7 +14,8 @@ const wideKeyBytes = 8 * wideRecord.size;
 test('small puts cannot replace any number of large records in one step [10.15]', async (t) => {
   const { space } = await startHouse(t, { partitions: 1 });
   const keys = Array.from({ length: 20 }, (_, key) => key);
-  await space.define('doc', { key: 1, unique: true });
+  // The limit applies to each partition.
+  await space.define('doc', { key: 1, unique: true, split: false });
   for (const key of keys) await space.put(['doc', key, new Uint8Array(1_000_000)]);
   await space.write(['job']);
   const claim = await space.claim(['job']);

@@ -166,7 +166,9 @@ test('an invalid start ends the stream, and names its field [14.1]', async (t) =
 });
 
 test('a queue that has split runs its oldest jobs first [14.7]', async (t) => {
-  const { node, client } = await startHouse(t, { partitions: 16 });
+  const { node, client, freeze } = await startHouse(t, { partitions: 16 });
+  // The bound depends on the number of partitions.
+  await freeze();
   await client.admin.createSpace('spread');
   await splitTag(client, 'spread', 'job');
   const space = client.space('spread');

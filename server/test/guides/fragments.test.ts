@@ -16,7 +16,7 @@ function fragmentsOf(name: string): string[] {
 
 function check(title: string, page: string, body: string, output: string): void {
   test(`${title}, as in ${page}.md`, async (t) => {
-    const node = await startRealTimeNode(undefined, 4);
+    const node = await startRealTimeNode();
     t.teardown(() => node.close());
     const code = `import { connect, Failure, TupletError, t } from '@tuplet/client';
       await using client = await connect('tuplet://localhost:7447');

@@ -28,7 +28,7 @@ const random = new Prng(Date.now() % 2 ** 32, 'linearizable');
 test.before(buildChecker);
 
 test.serial(
-  'all tags have one history while nodes fail and partitions split [7.4, 15.1]',
+  'all tags have one history while nodes fail and partitions split and merge [7.4, 15.1]',
   async (t) => {
     const counts = new Map<string, number>();
     const add = (name: string, count = 1) => counts.set(name, (counts.get(name) ?? 0) + count);
@@ -38,7 +38,7 @@ test.serial(
     };
     while ((counts.get('transactions') ?? 0) < transactionsMin) {
       const round = await runRound({ ...plan, random, onPhase });
-      const { workloads, problems, splits } = round;
+      const { workloads, problems, merges } = round;
       const verdicts = new Set<string>();
       for (const workload of workloads) {
         verdicts.add(await check(workload.history));
@@ -51,7 +51,7 @@ test.serial(
       const details = verdict === 'Ok' && problems.length === 0 ? '' : saved(round);
       t.deepEqual({ verdict, problems }, { verdict: 'Ok', problems: [] }, details);
       for (const fault of plan.faults) add(`fault: ${fault}`);
-      add('partitions added', splits);
+      add('merges', merges);
       tell(`${verdict}. So far: ${JSON.stringify(Object.fromEntries(counts))}`);
     }
     t.log(
@@ -61,7 +61,7 @@ test.serial(
         .join('\n'),
     );
     const vetoes = ['transact CONDITION_FAILED', 'transact KEY_EXISTS'];
-    for (const name of [...kinds.map((kind) => `${kind} ok`), ...vetoes, 'partitions added'])
+    for (const name of [...kinds.map((kind) => `${kind} ok`), ...vetoes, 'merges'])
       t.true((counts.get(name) ?? 0) > 0, `the run has no "${name}"`);
   },
 );

@@ -1,8 +1,10 @@
-/** Three real nodes and their faults. Each space has clients, workers, a view, and one history. */
+/** Three real nodes whose partitions split and merge all the time, and their faults. Each space has clients, workers, a view, and one history. */
+import { EventEmitter, once } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { type Client, type Space, TupletError, t } from '@tuplet/client';
 import { ServerCluster } from '../cluster/server-cluster.ts';
+import { churningServer } from '../layout/churn.ts';
 import { connect } from '../patient-client.ts';
 import type { Prng } from '../prng.ts';
 import type { ServerProcess } from '../process/server-process.ts';
@@ -14,7 +16,15 @@ import { StoreWorkload } from './workload.ts';
 const phaseMsMax = 180_000;
 const patiently = { timeoutMs: 120_000 };
 
-export const faults = ['split', 'kill', 'pause', 'cut', 'split and kill', 'kill of all'] as const;
+export const faults = [
+  'split',
+  'kill',
+  'pause',
+  'cut',
+  'split and kill',
+  'kill in a merge',
+  'kill of all',
+] as const;
 export type Fault = (typeof faults)[number];
 
 export interface RoundOptions {
@@ -33,8 +43,8 @@ export interface RoundOptions {
 
 export interface RoundResult {
   readonly workloads: readonly StoreWorkload[];
-  /** Number of partitions that splits have added. */
-  readonly splits: number;
+  /** Number of merges that have begun. Each follows a split. */
+  readonly merges: number;
   /** Crashes, hangs, unexpected errors, and mistakes of the view. */
   readonly problems: readonly string[];
   /** The error output of the nodes. */
@@ -43,36 +53,42 @@ export interface RoundResult {
 
 export async function runRound(options: RoundOptions): Promise<RoundResult> {
   let log = '';
+  let merges = 0;
+  const changes = new EventEmitter();
   const servers = await ServerCluster.start(3, {
     isProxied: true,
-    arguments: ['--partitions', '3'],
+    arguments: ['--partitions', '3', '--event-age', '60s'],
     log: (node, text) => {
       log += text.replace(/^(?=.)/gm, `node ${node}: `);
+      if (!text.includes('begin-merge')) return;
+      merges += 1;
+      changes.emit('merge');
     },
-    ...(options.script && { script: options.script }),
+    script: options.script ?? churningServer,
   });
-  const round = new Round(servers, options);
+  const round = new Round(servers, options, changes);
   try {
     await round.run();
   } catch (error) {
     round.report(error);
   }
-  const { workloads, splits } = round;
+  const { workloads } = round;
   const problems = [...round.problems];
   await round.close();
-  return { workloads, splits, problems, log };
+  return { workloads, merges, problems, log };
 }
 
 class Round {
   readonly workloads: StoreWorkload[] = [];
   readonly problems: string[] = [];
-  splits = 0;
   readonly #servers: ServerCluster;
   readonly #options: RoundOptions;
+  readonly #changes: EventEmitter;
   readonly #clients: Client[] = [];
   readonly #failure = new AbortController();
 
-  constructor(servers: ServerCluster, options: RoundOptions) {
+  constructor(servers: ServerCluster, options: RoundOptions, changes: EventEmitter) {
+    this.#changes = changes;
     this.#servers = servers;
     this.#options = options;
   }
@@ -87,9 +103,6 @@ class Round {
     for (const node of nodes) this.#watch(node);
     const clients = await Promise.all(nodes.map((node) => this.#connect(node)));
     const observer = await this.#connect(this.#options.random.pick(nodes));
-    const groupsCount = async (): Promise<number> =>
-      (await observer.admin.describeCluster(patiently)).groups.length;
-    const groupsBefore = await groupsCount();
     for (const at of this.#options.lanes.keys()) await observer.admin.createSpace(nameOf(at));
     const finishers = await Promise.all(
       this.#options.lanes.map((lanes, at) =>
@@ -105,7 +118,6 @@ class Round {
       await this.#within(`the work after the ${fault}`, this.#progress());
     }
     await Promise.all(finishers.map((finish) => finish()));
-    this.splits = (await groupsCount()) - groupsBefore;
   }
 
   /** Starts the work in one space. Returns a function that finishes it, and compares the view with the store. */
@@ -192,6 +204,11 @@ class Round {
         await Promise.all([this.#split(client), killed.then(() => this.#restart(node))]);
         return;
       }
+      case 'kill in a merge':
+        await once(this.#changes, 'merge');
+        await pause(random.below(100));
+        await node.kill();
+        return await this.#restart(node);
       case 'kill of all':
         await Promise.all(nodes.map((each) => each.kill()));
         await Promise.all(nodes.map((each) => this.#restart(each)));

@@ -135,7 +135,9 @@ test('each test file belongs to one suite, and CI runs the suites', async (t) =>
   const table = pathToFileURL(join(repositoryRoot, 'server/test/suites.mjs')).href;
   const suites: Record<string, { steps: string[] }> = (await import(table)).suites;
   const folders = Object.values(suites)
-    .flatMap(({ steps }) => steps.join().match(/[^']+(?=\*\*\/\*\.test\.js)/g) ?? [])
+    // These steps repeat tests on other servers.
+    .map(({ steps }) => steps.filter((step) => !/^TEST_SETUP=(three-nodes|churning)/.test(step)))
+    .flatMap((steps) => steps.join().match(/[^']+(?=\*\*\/\*\.test\.js)/g) ?? [])
     .map((glob) => glob.replace('dist/', '').replaceAll(',', '|'))
     .map((source) => new RegExp(`^${source.replace('{', '(').replace('}', ')')}`));
   // The site has its own configuration, and the lint runs this folder.

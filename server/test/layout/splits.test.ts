@@ -1,12 +1,12 @@
 /** What programs see while partitions split, over a real node (semantics 6.17 to 6.21). */
 
 import { t as m, type Space } from '@tuplet/client';
-import { encodeValue, idBase, partitionOfId } from '@tuplet/proto';
-import { AdminService } from '@tuplet/proto/contract';
+import { encodeTuple, encodeValue, idBase, partitionOfId } from '@tuplet/proto';
+import { AdminService, SessionService, TupleSpaceService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import type { TestNodeOptions } from '../../src/testing.ts';
-import { type House, startHouse } from './house.ts';
+import { advanceUntil, BareSession, commitOf, type House, startHouse } from '../contract/house.ts';
 
 const users = ['user', m.int, m.rest] as const;
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, at) => at);
@@ -400,18 +400,10 @@ test('after a split between tags, the list has only the newest definition of eac
   );
 });
 
-test('a tag that has split keeps its key, and can change all else in each partition [6.19]', async (t) => {
+test('a new definition applies to each partition of a tag [6.19]', async (t) => {
   const { space, split } = await start(t);
   await space.define('job', { key: 1 });
   await split('job', 2);
-  for (const [changed, message] of [
-    [{ key: 2 }, /cannot change their key/],
-    [{ key: 1, unique: true }, /cannot become unique/],
-    [{ key: 1, split: false }, /split: false/],
-  ] as const) {
-    const error = await t.throwsAsync(space.define('job', { ...changed, version: 2 }), { message });
-    t.like(error, { reason: 'DEFINITION_INVALID' });
-  }
   await space.define('job', { key: 1, ordered: true, version: 2 });
   t.deepEqual(await space.definitions(), [{ tags: ['job'], key: 1, ordered: true, version: 2 }]);
   await space.writeMany(numbers(40).map((at) => ['job', at % 20, at]));
@@ -419,4 +411,49 @@ test('a tag that has split keeps its key, and can change all else in each partit
   for (const _ of numbers(3))
     claimed.push(...(await space.claimMany(['job', m.rest], 40, { waitMs: 0 })));
   t.is(claimed.length, 20);
+});
+
+test('splits do not renew the lease of a session [4.8]', async (t) => {
+  const { bare, node, space, split } = await start(t);
+  await space.define('user', { key: 1 });
+  const { id: sessionId } = await BareSession.open(bare, 10);
+  for (const _ of numbers(3)) {
+    await node.advance(4_000);
+    await split('user');
+  }
+  const failure = await bare.failure(SessionService.methods.keepSession, { sessionId });
+  t.is(failure.reason, 'SESSION_EXPIRED');
+});
+
+test('a commit without an id does not fail because its partitions split [6.17]', async (t) => {
+  const { bare, node, space, split } = await start(t);
+  await space.define('user', { key: 1 });
+  await split('user');
+  let [commits, isOver] = [0, false];
+  const commit = async (): Promise<void> => {
+    while (!isOver) {
+      commits += 1;
+      const writes = numbers(8).map((key) => ({ tuple: encodeTuple(['user', key]) }));
+      const changes = writes.map((value) => ({ kind: 'write', value }) as const);
+      await bare.call(TupleSpaceService.methods.commit, commitOf(...changes));
+    }
+  };
+  const splits = split('user', 10).finally(() => {
+    isOver = true;
+  });
+  await advanceUntil(node, Promise.all([splits, ...numbers(4).map(commit)]));
+  t.is(await space.count(users), 8 * commits);
+});
+
+test('a busy worker gets the jobs of a new partition while the clock stands still [14.7]', async (t) => {
+  const { space, split } = await start(t);
+  await space.define('user', { key: 1 });
+  await using _ = space.worker(users, ([, id]) => [['done', id]], { concurrency: 256 });
+  for (const round of numbers(4)) {
+    await split('user');
+    for (const key of numbers(40)) {
+      await space.write(['user', 40 * round + key]);
+      t.deepEqual(await space.take(['done', m.int]), ['done', 40 * round + key]);
+    }
+  }
 });

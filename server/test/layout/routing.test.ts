@@ -6,8 +6,8 @@ import * as contract from '@tuplet/proto/contract';
 import { TupleState } from '@tuplet/proto/contract';
 import test from 'ava';
 import { startTestNode } from '../../src/testing.ts';
+import { countOf, type House, jobs, splitTag, startHouse } from '../contract/house.ts';
 import { any, template, tuple } from '../router/bench.ts';
-import { countOf, type House, jobs, splitTag, startHouse } from './house.ts';
 
 const { methods } = contract.TupleSpaceService;
 const admin = contract.AdminService.methods;

@@ -1,7 +1,11 @@
 /** What programs see while partitions merge, over a real node (semantics 6.17 and 6.26). */
+import { setTimeout as pause } from 'node:timers/promises';
 import { t as m, type Space } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
-import { type House, type HouseOptions, startHouse } from './house.ts';
+import { startNode } from '../../src/lifecycle/node.ts';
+import { startTestNode } from '../../src/testing.ts';
+import { advanceUntil, type House, type HouseOptions, startHouse } from '../contract/house.ts';
+import { churned } from './churn.ts';
 
 const users = ['user', m.int, m.rest] as const;
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, at) => at);
@@ -142,4 +146,84 @@ test('300 spaces that split and are dropped leave no partition behind [6.26]', a
     if (round % 10 === 9) await node.advance(400_000);
   }
   t.is(await partitionCount(), 1);
+});
+
+for (const change of [{ key: 2 }, { key: 1, unique: true }, { key: 1, split: false }, {}] as const)
+  test(`a tag gets ${JSON.stringify(change)} with up to 1,000 tuples, split or not [6.19]`, async (t) => {
+    const { space, split, partitionCount } = await start(t);
+    for (const tag of ['whole', 'spread']) {
+      await space.define(tag, { key: 1 });
+      if (tag === 'spread') await split(tag);
+      await space.writeMany(numbers(1_000).map((id) => [tag, id, -id]));
+      await space.write([tag, 1_000, 1]);
+      const define = () => space.define(tag, { ...change, version: 2 });
+      const error = await t.throwsAsync(define, { message: /has 1001 tuples.* at most 1000/ });
+      t.like(error, { reason: 'DEFINITION_INVALID' });
+      await space.take([tag, 0, m.any]);
+      await define();
+      t.is(await partitionCount(), 1);
+      t.is(await space.count([tag, m.rest]), 1_000);
+    }
+  });
+
+test('a test node spreads each tag that can split, and keeps it spread', async (t) => {
+  await using node = await startTestNode();
+  const client = await node.connect();
+  const space = client.space('default');
+  const partitionsOf = async (tag: string): Promise<number> =>
+    (await client.admin.explainTake('default', [tag, m.rest])).length;
+  await space.define('job', { key: 1 });
+  await space.define('pool', { key: 1, split: false });
+  await space.define('mail', { priority: 1 });
+  await node.advance(2 * 3_600_000);
+  t.deepEqual(await Promise.all(['job', 'pool', 'mail'].map(partitionsOf)), [3, 1, 1]);
+  await space.define('job', { key: 2, version: 2 });
+  t.is(await partitionsOf('job'), 3);
+});
+
+test('the status shows which tags lie where, with their bytes and load', async (t) => {
+  const { client, space, node, split } = await start(t);
+  await split('user');
+  await space.writeMany(numbers(400).map((id) => ['user', id, 'x'.repeat(100)]));
+  await node.advance(30_000);
+  await space.writeMany(numbers(50).map((id) => ['log', id]));
+  const { groups } = await client.admin.describeCluster({ withSpaces: true });
+  const all = groups.flatMap(({ group, tags }) => tags.map((tag) => ({ group, ...tag })));
+  t.like(all[0], { group: 1, space: 'jobs', tag: 'log', tuples: 50, load: 5 });
+  const parts = all.filter(({ tag }) => tag === 'user');
+  t.deepEqual(
+    parts.map(({ group, load }) => [group, load]),
+    [
+      [1, 0],
+      [2, 0],
+      [3, 0],
+      [4, 0],
+    ],
+  );
+  const sum = (field: 'tuples' | 'bytes') => parts.reduce((total, each) => total + each[field], 0);
+  t.is(sum('tuples'), 400);
+  t.true(sum('bytes') > 40_000 && sum('bytes') < 50_000);
+});
+
+// About one round in twenty has a merge between the hold and the hand-over.
+test('a take of several tuples gets each one once while their partitions merge [3.34, 6.17]', async (t) => {
+  for (const _ of numbers(80)) {
+    await using node = await startTestNode(
+      { partitions: 1, spreadsKeys: false },
+      async (options) => {
+        const started = await startNode(options);
+        return { ...started, ...churned(started, () => 10) };
+      },
+    );
+    const space = (await node.connect()).space('default');
+    await space.define('job', { key: 1 });
+    const work = async (): Promise<number[]> => {
+      const taken = space.takeMany(['job', m.int], { min: 12, limit: 12 });
+      for (const key of numbers(24)) await space.write([key % 2 === 0 ? 'job' : 'other', key / 2]);
+      return sorted((await taken).map(([, key]) => key));
+    };
+    const keys = work();
+    await Promise.race([keys, pause(1_000)]);
+    t.deepEqual(await advanceUntil(node, keys), numbers(12));
+  }
 });
