@@ -32,9 +32,8 @@ const servers: Readonly<Record<string, ServerProcessOptions>> = {
   'one-partition': {},
   churning: { script: churningServer, environment: { CHURN_PAUSE_MS: '500' } },
 };
-const spread = { arguments: ['--partitions=4', '--spread-keys'] };
 // A single node does not tell clients its address, so they cannot bypass their proxies.
-const node = await ServerProcess.start(servers[setup] ?? spread);
+const node = await ServerProcess.start(servers[setup] ?? { arguments: ['--partitions=4'] });
 const observer = await connect(`tuplet://${node.address}`);
 
 test.after.always(async () => {

@@ -475,7 +475,12 @@ test.serial('a slow node is named, and marked among the others that can be stopp
       .getByRole('row', { name })
       .filter({ hasText: /member.*yes/ })
       .waitFor();
-  t.is(await page.locator('tbody tr').count(), 6);
+  t.is(await page.locator('.table:not(.tags) tbody tr').count(), 6);
+  await page
+    .locator('.tags tbody tr')
+    .filter({ hasText: / in \w+.*[1-9]\d*\/s/ })
+    .first()
+    .waitFor();
   // The leader can change between the request and reading the page.
   const isShown = async (): Promise<boolean> => {
     const { groups, nodes } = await scene.client.admin.describeCluster();

@@ -153,6 +153,7 @@ test('a put gives a dead job a fresh start [7.4]', async (t) => {
 test('duplicates prevent a unique key, which then changes nothing [7.14]', async (t) => {
   const { space } = await startHouse(t);
   await fill(space, 10_000, (at) => ['user', at, at % 9_999]);
+  // A large tag that has split cannot get another key.
   await space.define('user', { ...unique, split: false });
   const byMail = { key: 2, unique: true, version: 2 };
   t.like(

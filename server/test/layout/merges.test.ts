@@ -148,23 +148,36 @@ test('300 spaces that split and are dropped leave no partition behind [6.26]', a
   t.is(await partitionCount(), 1);
 });
 
-for (const change of [{ key: 2 }, { key: 1, unique: true }, { key: 1, split: false }, {}] as const)
-  test(`a tag gets ${JSON.stringify(change)} with up to 1,000 tuples, split or not [6.19]`, async (t) => {
+for (const change of [{ key: 2 }, { key: 1, unique: true }, { key: 1, split: false }] as const)
+  test(`a tag that has split merges to get ${JSON.stringify(change)}, if it is small [6.19]`, async (t) => {
     const { space, split, partitionCount } = await start(t);
-    for (const tag of ['whole', 'spread']) {
-      await space.define(tag, { key: 1 });
-      if (tag === 'spread') await split(tag);
-      await space.writeMany(numbers(1_000).map((id) => [tag, id, -id]));
-      await space.write([tag, 1_000, 1]);
-      const define = () => space.define(tag, { ...change, version: 2 });
-      const error = await t.throwsAsync(define, { message: /has 1001 tuples.* at most 1000/ });
-      t.like(error, { reason: 'DEFINITION_INVALID' });
-      await space.take([tag, 0, m.any]);
-      await define();
-      t.is(await partitionCount(), 1);
-      t.is(await space.count([tag, m.rest]), 1_000);
-    }
+    await space.define('job', { key: 1 });
+    await split('job');
+    const payload = 'x'.repeat(30_000);
+    for (const batch of numbers(4))
+      await space.writeMany(numbers(100).map((at) => ['job', 100 * batch + at, at, payload]));
+    const define = () => space.define('job', { ...change, version: 2 });
+    const error = await t.throwsAsync(define, { message: /could not merge.* 4,096 tuples/ });
+    t.like(error, { reason: 'DEFINITION_INVALID' });
+    t.deepEqual((await space.definitions())[0], { tags: ['job'], key: 1, version: 1 });
+    await space.cancel(['job', m.atLeast(50), m.rest]);
+    await define();
+    t.is(await partitionCount(), 1);
+    t.is(await space.count(['job', m.rest]), 50);
   });
+
+test('a tag that has split can become plain, and loses no job [6.19]', async (t) => {
+  const { space, split, partitionCount, mergeAll } = await start(t);
+  await space.define('job', { key: 1, ordered: true });
+  await split('job');
+  await space.writeMany(numbers(40).map((at) => ['job', at % 20]));
+  await space.define('job', { version: 2 });
+  await space.writeMany([['job'], ['job', 3]]);
+  t.is(await partitionCount(), 4);
+  t.is((await space.takeMany(['job', m.rest], { limit: 30, waitMs: 0 })).length, 30);
+  await mergeAll();
+  t.is(await space.count(['job', m.rest]), 12);
+});
 
 test('a test node spreads each tag that can split, and keeps it spread', async (t) => {
   await using node = await startTestNode();

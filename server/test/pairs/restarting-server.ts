@@ -20,7 +20,10 @@ interface Memory {
 
 function startWith(memory: Memory, more: TestNodeOptions = {}): Promise<TestNode> {
   const othersMemoryBytes = (): number => memory.othersBytes;
-  return startTestNode(more, (all) => startNode({ ...all, ...options, othersMemoryBytes }));
+  // The model must know when a tag splits.
+  return startTestNode({ ...more, spreadsKeys: false }, (all) =>
+    startNode({ ...all, ...options, othersMemoryBytes }),
+  );
 }
 
 /** Backs up the client's cluster, restores that into a new node, and returns the tuples of a space there. */

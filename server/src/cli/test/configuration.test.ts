@@ -171,6 +171,7 @@ const served: Readonly<Record<string, string>> = {
   advertise: 'a:1',
   'listen-http': 'a:3',
   partitions: '4',
+  'spread-keys': 'true',
   processes: 'auto',
   'process-ports': '8500',
   restore: '/backups/#1',

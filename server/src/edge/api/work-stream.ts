@@ -205,7 +205,7 @@ export class WorkStream {
       : (caller?.rejectionOf('work', options.space) ??
         caller?.owner?.account.rejection('waits', priority));
     if (rejection !== undefined) throw new RejectedError(rejection);
-    const moves = new WorkerMoves(this.#ports.view, start.ticket);
+    const moves = new WorkerMoves(this.#ports.view, start.ticket, clock.monotonicMs());
     this.#client = clientText(caller, this.#peer, clientName);
     this.#worker = new Worker(options, {
       clock: {

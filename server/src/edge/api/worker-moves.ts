@@ -1,5 +1,5 @@
 /** Tells a busy worker which node leads its jobs (protocol X6). The jobs then need not pass through another node. */
-import { randomInt } from 'node:crypto';
+import { hash32 } from '@tuplet/proto';
 import type { PartitionId } from '../../base/ids.ts';
 import type { ClusterView } from '../../core/cluster/cluster-view.ts';
 import { bestBy } from '../../core/cluster/rendezvous.ts';
@@ -19,12 +19,13 @@ export class WorkerMoves {
   readonly #seed: number;
 
   /** Throws RejectedError for the ticket of another cluster. From where the worker is, an address can lead there. */
-  constructor(view: Leaders, ticket: string) {
+  constructor(view: Leaders, ticket: string, nowMs: number) {
     const [clusterId, seed] = ticket.split(' ');
     if (ticket !== '' && clusterId !== view.clusterId)
       reject('CONNECTION_LOST', 'ticket', 'this server belongs to a different cluster');
     this.#view = view;
-    this.#seed = Number(seed) >>> 0 || randomInt(1, 2 ** 32);
+    // The clock has fractions of a ms, so each stream begins at another time.
+    this.#seed = Number(seed) >>> 0 || hash32(Buffer.from(String(nowMs))) >>> 0;
   }
 
   /** Undefined if the worker should stay. `partitions` can have its jobs. */

@@ -1,6 +1,5 @@
 /** Validates a request and builds the state machine that serves it. */
 
-import type { Value } from '@tuplet/proto';
 import { type CallId, type PartitionId, partitionOf, type SessionId } from '../../base/ids.ts';
 import { descendants, rootOf } from '../../core/cluster/lineage.ts';
 import { failuresMaxOf } from '../../core/cluster/space-checks.ts';
@@ -77,13 +76,13 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
     case 'commit':
       return commitCall({ ports, spaces, number, space, operation }, request);
     case 'define':
-      return request.isChecked
+      return request.isStep
         ? defineCall(ports, number, space, request)
-        : run(making, define(space, request, maker.arranger?.spreadsKeys === true));
+        : run(making, define(request, maker.arranger?.spreadsKeys === true));
     case 'arrange':
       return arrangeCall(maker, number, space, request);
     case 'list-definitions':
-      return listDefinitions(making, request.tag);
+      return listDefinitions(making);
     case 'change-jobs':
       return changeJobs(making, request);
     case 'watch-claim': {
@@ -329,11 +328,9 @@ function count(making: Making, request: CountRequest): Call | Failure {
   return new CountCall(maker.ports, number, partitions, what, transaction);
 }
 
-function listDefinitions({ maker, number, space }: Making, tag: Value | undefined): Call {
-  const partitions =
-    tag === undefined ? space.everywhere() : space.partitionsOfTag(tag).slice(0, 1);
+function listDefinitions({ maker, number, space }: Making): Call {
   const asked = { space: space.id, definition: undefined, canChange: false };
-  return new DefinitionsCall(maker.ports, number, partitions, asked);
+  return new DefinitionsCall(maker.ports, number, space.everywhere(), asked);
 }
 
 function changeJobs({ maker, number, space }: Making, request: ChangeJobsRequest): Call | Failure {

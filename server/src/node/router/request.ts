@@ -154,8 +154,8 @@ export interface DefineRequest {
   readonly definition: Definition;
   /** See DefinitionCall. */
   readonly canChange: boolean;
-  /** Set once the procedure `define` has prepared the layout. */
-  readonly isChecked?: boolean;
+  /** Set for the calls of the procedure `define`. */
+  readonly isStep?: boolean;
 }
 
 /** The answer is `nothing` when the tag has this layout. */
@@ -290,8 +290,6 @@ export interface CreateReaderRequest extends Omit<ReaderOptions, 'id' | 'owner'>
 interface ListRequest {
   readonly kind: 'list-readers' | 'list-definitions';
   readonly space: SpaceRef;
-  /** Set to list only the definitions in the partition that decides about this tag. */
-  readonly tag?: Value;
 }
 interface RemoveNamedRequest {
   readonly kind: 'delete-schedule' | 'remove-reader';

@@ -168,7 +168,7 @@ function leavesTags(
   return { reason: 'DEFINITION_INVALID', message };
 }
 
-/** Semantics 6.19: rejects a definition that needs the whole tag. The router has tried to merge its partitions. */
+/** Semantics 6.19: rejects a definition that needs the whole tag. The router then tries to merge its partitions. */
 function needsOnePartition(
   state: PartitionState,
   space: SpaceId,
@@ -178,12 +178,13 @@ function needsOnePartition(
   if (cut === undefined) return undefined;
   const isNewlyUnique = definition.isUnique && existingKeys(state, space, definition) === undefined;
   const broken = [
-    !hasKeyOf(definition, cut) && 'change their key',
+    // Without a key, the tuples stay where the old one has put them.
+    definition.key.length > 0 && !hasKeyOf(definition, cut) && 'change their key',
     isNewlyUnique && 'become unique',
     definition.forbidsSplit === true && 'get split: false',
   ].find((text) => text !== false);
   if (broken === undefined) return undefined;
-  const message = `the tuples of ${tagsText({ ...definition, tags: cut.tags })} cannot ${broken} now, ${notMerged}; stop the workers, remove large tuples, and repeat the call, or use a new tag`;
+  const message = `the tuples of ${tagsText({ ...definition, tags: cut.tags })} cannot ${broken} now, ${notMerged}; repeat the call when the tag has at most 4,096 tuples and 2 MiB and its workers are stopped, or use a new tag`;
   return { reason: 'DEFINITION_INVALID', message };
 }
 

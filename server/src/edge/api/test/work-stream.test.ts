@@ -39,8 +39,13 @@ function resume(sessions: readonly number[], slices?: object) {
   const ports = {
     router: {
       call,
-      spaces: { lineage: new Lineage(1), resolve: () => ({ reason: 'SPACE_NOT_FOUND' }) },
+      spaces: {
+        lineage: new Lineage(1),
+        resolve: () => ({ reason: 'SPACE_NOT_FOUND' }),
+        onChange: () => ignore,
+      },
     },
+    view: {},
     clock: {
       monotonicMs: () => 0,
       after: () => ignore,

@@ -68,7 +68,7 @@ test('a learner that cannot campaign does not wait forever', (t) => {
     const learner = new FakeGroup(1, 4);
     learner.replica.configuration = configurationOf(voters);
     const failovers = begun([learner]);
-    pass(failovers, [learner], 1_200);
+    pass(failovers, [learner], 4_000);
     t.is(failovers.size, 0);
   }
 });

@@ -126,6 +126,8 @@ export class FakeHost {
   /** Requests for a committed index, which the test answers. */
   readonly rpc: { readonly group: GroupId; readonly answer: IndexAnswer }[] = [];
 
+  resendTo(): void {}
+
   readIndex(group: GroupId, answer: IndexAnswer): void {
     this.rpc.push({ group, answer });
   }
