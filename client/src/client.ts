@@ -274,6 +274,10 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
     return this.#direct().openWork(events, address);
   }
 
+  get serverCount(): number {
+    return this.#connection.addresses.length;
+  }
+
   reaches(address: string): boolean {
     return this.#engine.reaches(address);
   }

@@ -190,7 +190,8 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> extends GridOper
    * return it as it was before or after that. It returns each of the others exactly once.
    *
    * The loop reads as fast as your program handles the tuples, and continues after a lost connection.
-   * It rejects if no server answers for `timeoutMs`.
+   * It rejects if no server answers for `timeoutMs`. It can also reject with CURSOR_COMPACTED if it
+   * stalls for ten minutes; use `readPage` for such work.
    *
    * ```ts
    * for await (const [, id] of space.readEach(['job', t.int, t.any])) console.log(id);

@@ -64,6 +64,8 @@ export class SlowStart<Request extends PacedRequest> {
 
   /** Call it after each stream. */
   restart(): void {
+    // A server that could not be reached says nothing about the requests.
+    if (this.#sentBytes === 0) return;
     this.isPaced = this.#sentBytes - this.#answeredBytes > firstBytes;
     this.#sentBytes = 0;
     this.#answeredBytes = 0;

@@ -107,6 +107,8 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
   readonly #silentMsMax: number;
   /** Whether it began with `all`, perhaps in another process. */
   readonly #isWhole: boolean;
+  /** A list cannot begin again, because its reader would get tuples twice. */
+  readonly #canRestart: boolean;
   readonly #stop = new AbortController();
   readonly #events: AsyncGenerator<TupleEvent<Tuple, Kind>, undefined>;
   /**
@@ -149,6 +151,7 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
     const { from, seen, isWhole } = parseFrom(options.from);
     this.#from = from;
     this.#isWhole = isWhole;
+    this.#canRestart = isWhole && !listing.isOnly;
     for (const place of seen) this.#seen.set(place.partition, place);
     this.#events = this.#run(options.signal) as AsyncGenerator<TupleEvent<Tuple, Kind>, undefined>;
     this.ready = new Promise((resolve, reject) => {
@@ -228,7 +231,7 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
         } catch (error) {
           failure = TupletError.from(error);
           if (stop.aborted || (failure.reason === 'CLIENT_CLOSED' && wasOpen)) break;
-          if (failure.reason === 'CURSOR_COMPACTED' && this.#isWhole) {
+          if (failure.reason === 'CURSOR_COMPACTED' && this.#canRestart) {
             this.#from = { kind: 'all', value: {} };
             this.#seen.clear();
             yield syncEvent('restarted');

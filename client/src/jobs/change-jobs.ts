@@ -55,8 +55,8 @@ export class SpaceJobs<Tuple extends readonly unknown[] = AnyTuple> {
   }
 
   /**
-   * Ends all matching jobs early, and resolves with their number. Unlike `Space.cancel`, it lets their
-   * workers undo what they have done. A stop is final: even after `redrive`, no handler gets the job.
+   * Ends all matching jobs early, and resolves with the number of those that were not stopped before. Unlike
+   * `Space.cancel`, it lets their workers undo what they have done. A stop is final: even after `redrive`, no handler gets the job.
    *
    * ```ts
    * await space.jobs.stop(['order', 4711, t.rest], 'the customer has left');

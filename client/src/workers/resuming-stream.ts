@@ -44,6 +44,8 @@ const endUnknown = 'the claim has ended, probably by this call, whose first answ
 export interface StreamHost {
   readonly leaseMs: number;
   readonly random: EngineRandom;
+  /** How many servers `openWork` tries in turn. */
+  readonly serverCount: number;
   openWork(events: CallEvents, address?: string): WorkChannel;
   /** Whether a node of the cluster has answered at this address. If not, begins to connect. */
   reaches(address: string): boolean;
@@ -275,6 +277,11 @@ export class ResumingStream {
       this.#nextMove = undefined;
       this.#flush();
     } else if (move !== null && canMove && this.#host.reaches(move.address)) this.#nextMove = move;
+    // The worker must first see the last replies. Otherwise the next node keeps slots for jobs that have ended.
+    if (this.#nextMove !== undefined) setImmediate(() => this.#leaveIfAnswered());
+  }
+
+  #leaveIfAnswered(): void {
     const next = this.#nextMove;
     if (next === undefined || this.#reports.values().some(({ sendings }) => sendings > 0)) return;
     this.#channel?.close(false);
@@ -366,7 +373,8 @@ export class ResumingStream {
   #reopen(isDrained = false): void {
     // After a stream that had answered, the next one returns the jobs that were lost on their way.
     const isIdle = this.#ping === 0 && this.#owner.running().length === 0;
-    const isDone = this.#state === 'draining' && (isDrained || isIdle);
+    const hasTriedAll = this.session === 0 || this.#failures >= this.#host.serverCount;
+    const isDone = this.#state === 'draining' && (isDrained || (isIdle && hasTriedAll));
     this.#disconnect();
     if (isDone || this.#state === 'quitting') {
       this.#end();

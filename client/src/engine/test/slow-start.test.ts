@@ -31,3 +31,10 @@ test('a request without an answer delays the others for at most 2 s', (t) => {
   t.false(slowStart.admit(request(10), 1_999));
   t.true(slowStart.admit(request(10), 2_000));
 });
+
+test('an unreachable server between two streams does not end the pacing [10.17]', (t) => {
+  const slowStart = new SlowStart();
+  slowStart.admit(request(100_000), 0);
+  for (const _ of ['broken', 'unreachable']) slowStart.restart();
+  t.true(slowStart.isPaced);
+});

@@ -56,7 +56,8 @@ class FakeNode {
         this.events = events;
         return { send, close: () => {} };
       },
-      reaches: () => false,
+      serverCount: 1,
+      reaches: () => true,
     };
     const template = new PreparedTemplate([m.rest]);
     const traces = { isOn: false };
@@ -128,6 +129,17 @@ test('a new stream names the jobs whose end has no reply, and repeats these ends
   t.like(start, { lastSessionId: 5, running: [{ sequence: 2, tuple: null }, { sequence: 3 }] });
   t.like(await node.next('CLAIM_LOST'), { claim: { tupleId: 2 }, outcome: { kind: 'complete' } });
   t.deepEqual(node.failures, [], 'the first sending may have completed the job');
+});
+
+test('a worker that moves with the reply to its last report names no running job', async (t) => {
+  const node = new FakeNode(t, () => []);
+  await node.assign(1);
+  await until(() => node.reports.length > 0);
+  const replies = node.reports.map(({ id }) => ({ id }));
+  await node.send({ replies, move: { address: 'other:7447', ticket: 'ticket' } });
+  await turn();
+  const { start } = node.requests.findLast(({ start }) => start) ?? {};
+  t.deepEqual([start?.ticket, start?.running], ['ticket', []]);
 });
 
 test('a completion that finds no claim at its first sending is a failure', async (t) => {
