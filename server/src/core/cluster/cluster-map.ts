@@ -454,7 +454,7 @@ export class ClusterMap {
     return undefined;
   }
 
-  /** M1. */
+  /** M1: begins to undo the split of a child. */
   #beginMerge({ child }: BeginMergeCommand): MapProblem | undefined {
     if (this.#pendingChange !== undefined) return stillChanging(this.#pendingChange);
     const split = this.#lineage.splits.find((each) => each.child === child);
@@ -473,7 +473,7 @@ export class ClusterMap {
     this.#placementVersion += 1;
     this.#now.epoch += 1;
     if (split !== undefined) {
-      const published = { ...split, requestId, publishedAtMs: this.#now.timestampMs };
+      const published = { ...split, requestId };
       this.#placements.addChild(split.parent, child, this.#lineage.mergeOf(child)?.removal);
       this.#lineage = this.#lineage.with({ layout: split.layout, splits: [...splits, published] });
     } else if (merge !== undefined) {
@@ -492,7 +492,7 @@ export class ClusterMap {
     }
   }
 
-  /** M8. */
+  /** M8: frees the number of a closed partition. */
   #removePartition({ partition, layout, term }: RemovePartitionCommand): void {
     const merge = this.#lineage.mergeOf(partition);
     if (merge?.layout !== layout || merge.removal !== undefined) return;

@@ -50,7 +50,7 @@ export class Lineage {
     return this.merges.find(({ split }) => split.child === partition);
   }
 
-  /** Whether a group is a partition that has merged, and only keeps its events and its history. */
+  /** Whether the last partition with this number has merged. Also true after its removal. */
   isClosed(group: number): boolean {
     return this.mergeOf(group) !== undefined && !this.partitions.includes(group as PartitionId);
   }
@@ -60,7 +60,7 @@ export class Lineage {
     return this.partitions.includes(partition as PartitionId) || Boolean(this.mergeOf(partition));
   }
 
-  /** The partition itself, or the one that has got its tuples and stored results. */
+  /** The partition itself, or the one that has got its tuples and stored results. Unreliable once a number is reused (M6). */
   heirOf(partition: PartitionId): PartitionId {
     if (this.merges.length === 0 || this.partitions.includes(partition)) return partition;
     const merge = this.mergeOf(partition);
@@ -99,11 +99,17 @@ export class Lineage {
    * later split of the parent that would have moved these tuples.
    */
   canUndo(split: Split): boolean {
-    return !this.splits.some(
+    return this.firstToUndo(split) === split;
+  }
+
+  /** The split itself, or else a later one that is in its way and can be undone. */
+  firstToUndo(split: Split): Split {
+    const later = this.splits.findLast(
       ({ parent, layout, cut }) =>
         parent === split.child ||
         (parent === split.parent && layout > split.layout && covers(cut, split.cut)),
     );
+    return later === undefined ? split : this.firstToUndo(later);
   }
 }
 

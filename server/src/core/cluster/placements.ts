@@ -114,7 +114,13 @@ export class Placements {
       }),
     );
     const nextReplica = group === mapGroup ? 1 + Math.max(...initialMembers) : firstLaterReplica;
-    this.#byGroup.set(group, { group, replicas, nextReplica, placedAt: 0 as LogIndex });
+    this.#byGroup.set(group, {
+      group,
+      replicas,
+      firstReplica: 1,
+      nextReplica,
+      placedAt: 0 as LogIndex,
+    });
   }
 
   /** Adds the child of a split, whose replicas are on the nodes of its parent. */
@@ -124,7 +130,14 @@ export class Placements {
       return { replica, node, role: 'voter' };
     });
     const nextReplica = 1 + Math.max(...nodes.keys());
-    this.#byGroup.set(group, { group, replicas, nextReplica, placedAt: 0 as LogIndex });
+    const firstReplica = childReplica(0, earlier);
+    this.#byGroup.set(group, {
+      group,
+      replicas,
+      firstReplica,
+      nextReplica,
+      placedAt: 0 as LogIndex,
+    });
   }
 
   /** Returns the placement that the group had. */

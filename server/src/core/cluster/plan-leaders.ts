@@ -7,7 +7,7 @@ import type { GroupId, NodeId } from '../../base/ids.ts';
 import type { GroupPlacement } from '../../schema/gen/map.ts';
 import { Balance, type Loads } from './balance.ts';
 import { isMoving, mapGroup } from './placements.ts';
-import { isBalanced, type PlannedMap } from './plan-replica-moves.ts';
+import { countsForBalance, type PlannedMap } from './plan-replica-moves.ts';
 
 /** A busy node may share no partition with an idle one. The work then passes through up to two other nodes. */
 const chainMax = 3;
@@ -57,7 +57,7 @@ export function nextLeaderMove(
       continue;
     const avoided = slowToAvoid(placement, reachable, slow);
     const mustHandOver = map.node(from)?.state === 'draining' || avoided.has(from);
-    if (!mustHandOver && !isBalanced(map, group)) continue;
+    if (!mustHandOver && !countsForBalance(map, group)) continue;
     for (const { node, replica, role } of replicas) {
       const isFit =
         role === 'voter' && isMember(node) && !rejecting.has(node) && !avoided.has(node);
@@ -65,12 +65,14 @@ export function nextLeaderMove(
         (mustHandOver ? forced : optional).push({ group, from, to: replica, node });
     }
   }
-  const led = [...leaders].filter(([group]) => isBalanced(map, group));
+  const led = [...leaders].filter(([group]) => countsForBalance(map, group));
   const count = [...reachable].filter(isMember).length;
   const balance = new Balance(led, count, loads === 'unknown' ? new Map() : loads, ['workPerS']);
   const [urgent] = forced.sort(
     (one, other) => balance.loadOf(one.node) - balance.loadOf(other.node),
   );
+  // Among equals, a child moves first: it is the home of no session, whose lease a new leader would restart.
+  optional.reverse();
   const chosen = urgent ?? (loads === 'unknown' ? undefined : forBalance(optional, balance));
   return chosen && { group: chosen.group, from: chosen.from, to: chosen.to };
 }

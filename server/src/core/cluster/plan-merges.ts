@@ -9,9 +9,9 @@ import { busyShares, largeBytesOf, type NodeUse, workPerSMin } from './plan-spli
 const coldShare = 1 / 4;
 /** Starved nodes get little done. So while one is busy, a cold child must also have less than this share of a node's work. */
 const minorShare = 1 / 16;
-/** The same as `coldShare` for the size of the merged partition. */
+/** The merged partition must stay below this share of the size at which it would split. */
 const smallShare = 1 / 2;
-/** A split is kept for at least this long, in ms, because its child has no measurements of its own before. */
+/** A split is kept for at least this long, in ms, so that the load of its child can be measured. */
 const keptMs = 30_000;
 /** The same for a split by an operator, who may expect a spike. */
 const requestedKeptMs = 3_600_000;
@@ -25,12 +25,12 @@ export interface MergeCandidate {
   readonly cause: string;
 }
 
-/** The splits whose children are small and cold, the newest first. `nowMs` is on the clock of the map. */
+/** The splits whose children are small and cold, the newest first. */
 export function mergeCandidates(
   map: Pick<ClusterMap, 'lineage' | 'placement' | 'wasDropped'>,
   loads: ReadonlyMap<PartitionId, PartitionLoad>,
   nodes: ReadonlyMap<number, NodeUse>,
-  nowMs: number,
+  ageMsOf: (split: Split) => number,
 ): readonly MergeCandidate[] {
   const { lineage } = map;
   const totalPerS = [...loads.values()].reduce((sum, { workPerS }) => sum + workPerS, 0);
@@ -42,14 +42,14 @@ export function mergeCandidates(
   return lineage.splits.toReversed().flatMap((split) => {
     const [parent, child] = [loads.get(split.parent), loads.get(split.child)];
     if (parent === undefined || child?.isSmall !== true || !lineage.canUndo(split)) return [];
-    const { cut, requestId, publishedAtMs = 0 } = split;
+    const { cut, requestId } = split;
     if (cut.keys !== undefined && map.wasDropped(cut.keys.space))
       return { split, cause: 'its space was dropped' };
     if (requestId?.startsWith(spreadPrefix)) return [];
     const replicas = map.placement(split.parent)?.replicas ?? [];
     const uses = replicas.flatMap(({ node }) => nodes.get(node) ?? []);
     const fits = child.bytes === 0 || parent.bytes + child.bytes < smallShare * largeBytesOf(uses);
-    const isOld = nowMs - publishedAtMs >= (requestId ? requestedKeptMs : keptMs);
+    const isOld = ageMsOf(split) >= (requestId ? requestedKeptMs : keptMs);
     const isCold = child.workPerS < coldPerS;
     return fits && isOld && isCold ? { split, cause: 'it is small and cold' } : [];
   });

@@ -100,7 +100,7 @@ class Plan {
     for (const placement of map.placements()) this.#countJoining(placement);
     const held = map
       .placements()
-      .filter(({ group }) => isBalanced(map, group))
+      .filter(({ group }) => countsForBalance(map, group))
       .flatMap((placement) =>
         stayingOf(placement).map(({ node }) => [placement.group, node] as const),
       );
@@ -212,7 +212,7 @@ class Plan {
     );
     let best: { readonly move: BeginMoveCommand; readonly gain: number } | undefined;
     for (const placement of this.#map.placements()) {
-      if (!isBalanced(this.#map, placement.group)) continue;
+      if (!countsForBalance(this.#map, placement.group)) continue;
       if (isMoving(placement) || !this.#canChange(placement)) continue;
       for (const place of placement.replicas)
         for (const to of targets) {
@@ -376,7 +376,7 @@ function wantedVoters(map: PlannedMap, placement: GroupPlacement): number {
 }
 
 /** The map is on all nodes, and a closed partition will soon be gone. */
-export function isBalanced({ lineage }: PlannedMap, group: GroupId): boolean {
+export function countsForBalance({ lineage }: PlannedMap, group: GroupId): boolean {
   return group !== mapGroup && !lineage.isClosed(group);
 }
 

@@ -65,7 +65,7 @@ export class PartitionHost {
   readonly map: MapPort;
   /** How routers and the leaders on other nodes reach the leaders on this one. */
   readonly dispatcher: Pick<Dispatcher, 'attach' | 'send' | 'ready' | 'receiveLeader' | 'resendTo'>;
-  readonly replicas: Pick<Replicas, 'create' | 'remove'>;
+  readonly replicas: Pick<Replicas, 'create' | 'isOver' | 'remove'>;
   readonly starter: Pick<GroupStarter, 'isNew' | 'wasRestored' | 'hasPartitions'>;
   readonly #unlock: Cancel;
   readonly #parts: HostParts;

@@ -60,6 +60,13 @@ export class Replicas {
     });
   }
 
+  /** Whether this node has removed the replica, or has had a later one. After a restart, its map may not show that yet. */
+  isOver(partition: PartitionId, replica: number): boolean {
+    const known = this.#parts.storage.log.replicaOf(partition);
+    if (known === undefined) return false;
+    return known.replica > replica || (known.replica === replica && known.state !== 'living');
+  }
+
   /** Stops a replica and removes all its data. Its id is never used again. */
   async remove(partition: PartitionId): Promise<void> {
     const group = this.#parts.groups.present(partition);

@@ -4,6 +4,7 @@ import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import { cutText } from '../../core/cluster/cut-text.ts';
 import { mergeCandidates } from '../../core/cluster/plan-merges.ts';
 import { type SplitCandidate, splitCandidates } from '../../core/cluster/plan-splits.ts';
+import type { Split } from '../../schema/gen/map.ts';
 import type { MapPort } from '../groups/map-port.ts';
 import type { PeerTransport } from '../peers/peer-transport.ts';
 import type { LoadWatch } from './load-watch.ts';
@@ -29,6 +30,8 @@ interface LayoutPlannerOptions {
 export class LayoutPlanner {
   readonly #options: LayoutPlannerOptions;
   readonly #againAtMs = new Map<string, number>();
+  /** When this planner first saw each split. Wall clocks can jump, so ages count from then. */
+  readonly #seenMs = new WeakMap<Split, number>();
   #state: 'idle' | 'planning' | 'closed' = 'idle';
 
   constructor(options: LayoutPlannerOptions) {
@@ -74,7 +77,10 @@ export class LayoutPlanner {
     if (this.#state !== 'idle' || loads === 'unknown' || cluster.pendingChange !== undefined)
       return;
     const nowMs = clock.monotonicMs();
-    for (const { split, cause } of mergeCandidates(cluster, loads, nodes, clock.wallMs())) {
+    for (const split of cluster.lineage.splits)
+      if (!this.#seenMs.has(split)) this.#seenMs.set(split, nowMs);
+    const ageMsOf = (split: Split): number => nowMs - (this.#seenMs.get(split) ?? nowMs);
+    for (const { split, cause } of mergeCandidates(cluster, loads, nodes, ageMsOf)) {
       const { parent, child } = split;
       if (nowMs < (this.#againAtMs.get(`${child} merge`) ?? 0)) continue;
       this.#againAtMs.set(`${child} merge`, nowMs + againMergeMs);
@@ -93,7 +99,7 @@ export class LayoutPlanner {
     const { planSplit, change, onPlanned, onBlocked } = this.#options;
     const planned =
       blocker === undefined ? await planSplit(request) : { cut: undefined, text: blocker };
-    if (planned === undefined || this.#state === 'closed') return false;
+    if (planned?.text === undefined || this.#state === 'closed') return false;
     const { cut, text } = planned;
     const cause = `partition ${request.partition} is too ${request.byLoad ? 'busy' : 'large'}`;
     if (cut === undefined && isUrgent) onBlocked(`${cause}, and ${text}`);

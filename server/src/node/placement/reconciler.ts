@@ -154,6 +154,7 @@ export class Reconciler {
       split !== undefined && place?.role === 'voter' && !host.awaitsSplit(split);
     if (place === undefined || group === mapGroup) return;
     if (place.role !== 'joining' && (!hasMissedSplit || !host.starter.hasPartitions)) return;
+    if (host.replicas.isOver(group as PartitionId, place.replica)) return;
     this.#busy.add(group);
     host.replicas.create(group as PartitionId, place.replica, () => {
       this.#busy.delete(group);
@@ -161,8 +162,11 @@ export class Reconciler {
     });
   }
 
-  #isBurial({ group, replicas, nextReplica, placedAt }: GroupPlacement, replica: Replica): boolean {
+  #isBurial(placement: GroupPlacement, replica: Replica): boolean {
+    const { group, replicas, firstReplica, nextReplica, placedAt } = placement;
     if (group === mapGroup || replica.id >= nextReplica) return false;
+    // M8: this node has missed that its partition was removed, and that a new one has the number.
+    if (replica.id < firstReplica) return true;
     if (replicas.some((place) => place.replica === replica.id)) return false;
     return placedAt >= replica.lastChangeIndex;
   }

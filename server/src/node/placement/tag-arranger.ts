@@ -46,7 +46,7 @@ export class TagArranger implements Arranger {
       if (wanted === 'whole' ? holders.length === 1 : holders.length >= spreadPartitions)
         return true;
       const command =
-        wanted === 'whole' ? mergeOf(space, tag) : await this.#splitOf(space, tag, signal);
+        wanted === 'whole' ? nextMerge(space, tag) : await this.#nextSplit(space, tag, signal);
       if (command === undefined || signal.aborted) return false;
       if (command.kind === 'begin-merge')
         onMerge(
@@ -59,7 +59,7 @@ export class TagArranger implements Arranger {
     return false;
   }
 
-  async #splitOf(
+  async #nextSplit(
     space: RoutedSpace,
     tag: Value,
     signal: AbortSignal,
@@ -109,10 +109,10 @@ function next(subscribe: (run: () => void) => Cancel, signal: AbortSignal): Prom
   });
 }
 
-/** Undoes the newest split of a tag. Undefined if a later split is in its way (M1), because that has other tags. */
-function mergeOf({ id, lineage }: RoutedSpace, tag: Value): MapCommand | undefined {
+/** Undoes the newest split of a tag, or first a later one between slots that is in its way (M1). */
+function nextMerge({ id, lineage }: RoutedSpace, tag: Value): MapCommand | undefined {
   const isOwn = ({ cut: { keys } }: Split): boolean =>
     keys?.space === id && new KeyedTags(keys).hasTag(keyOf(tag));
   const split = lineage.splits.findLast(isOwn);
-  return split && lineage.canUndo(split) ? { kind: 'begin-merge', child: split.child } : undefined;
+  return split && { kind: 'begin-merge', child: lineage.firstToUndo(split).child };
 }

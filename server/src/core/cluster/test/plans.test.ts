@@ -672,7 +672,13 @@ test('a leader adds learners, waits, transfers leadership if it leaves, then cha
     placeOf(256, 'joining'),
   ];
   const group = 1 as GroupId;
-  const placement: GroupPlacement = { group, replicas, nextReplica: 257, placedAt: 3 as LogIndex };
+  const placement: GroupPlacement = {
+    group,
+    replicas,
+    firstReplica: 1,
+    nextReplica: 257,
+    placedAt: 3 as LogIndex,
+  };
   const active = new Set([1, 2, 3, 256]);
   const caughtUp = new Set([1, 2, 3]);
   const matches = new Map<number, number>();

@@ -12,15 +12,9 @@ import {
 import type { ClusterNode } from '../../../../sim/partition/cluster-node.ts';
 import { nextLevel, supportLevelsUpTo } from '../../../../test/supported-levels.ts';
 import { present } from '../../../base/assert.ts';
-import {
-  type CallId,
-  idIn,
-  type PartitionId,
-  type SessionId,
-  type TimestampMs,
-  type TupleId,
-} from '../../../base/ids.ts';
+import type { CallId, PartitionId, SessionId, TimestampMs } from '../../../base/ids.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
+import type { Row } from '../../../core/partition/store/rows.ts';
 import { completing, numbered, writing } from '../../../core/partition/test/testing-changes.ts';
 import type { MapOutcome } from '../../../schema/gen/coordination.ts';
 import { writeEntry } from '../../../schema/gen/log.ts';
@@ -116,9 +110,8 @@ test('a single node applies its own entries at a lower level, although their buf
   }
   while (host.stateOfPartition(p1).tuples.counts().ready < 200) await world.time.run(1);
   const { tuples } = host.stateOfPartition(p1);
-  const sizes = Array.from({ length: 200 }, (_, at) =>
-    tuples.rows.size(tuples.rowOf(idIn(1 as PartitionId, at + 1) as TupleId)),
-  );
+  // No tuple was removed, so the rows are in the order of the writes.
+  const sizes = Array.from({ length: 200 }, (_, at) => tuples.rows.size(at as Row));
   const [empty = 0, one] = sizes;
   t.is(one, empty + 1);
   t.deepEqual(

@@ -1,6 +1,7 @@
 import test from 'ava';
 import { HandClock } from '../../../../test/router/bench.ts';
 import type { NodeId, PartitionId } from '../../../base/ids.ts';
+import { ChangingCluster } from '../../../core/cluster/test/testing-changes.ts';
 import { PlannedCluster } from '../../../core/cluster/test/testing-placement.ts';
 import { LayoutPlanner } from '../layout-planner.ts';
 import type { LoadWatch } from '../load-watch.ts';
@@ -45,4 +46,26 @@ test('it is reported every few seconds when memory gets short [6.20]', async (t)
   const { asked, reported } = await watchLarge(8 * gib);
   t.deepEqual(reported.slice(0, 3), [0, 8, 16]);
   t.deepEqual(asked, reported);
+});
+
+test('a wall clock that jumps ahead does not undo a split early [6.26]', (t) => {
+  const cluster = new ChangingCluster();
+  const child = cluster.split(1, 2_000, 'by hand');
+  const clock = new HandClock();
+  const planner = new LayoutPlanner({
+    clock: Object.assign(clock, { wallMs: () => Number.MAX_SAFE_INTEGER }),
+    cluster: cluster.map,
+    planSplit: async () => undefined,
+    change: (command, answer) => answer(cluster.apply(command)),
+    onPlanned: () => undefined,
+    onBlocked: () => undefined,
+  });
+  const idle = { bytes: 0, workPerS: 0, isSmall: true };
+  const loads = new Map(cluster.map.lineage.partitions.map((each) => [each, idle]));
+  const watch = { loads, nodes: new Map() } as Partial<LoadWatch> as LoadWatch;
+  planner.merge(watch);
+  t.is(cluster.map.pendingChange?.child, undefined);
+  clock.advance(3_600_000);
+  planner.merge(watch);
+  t.is(cluster.map.pendingChange?.child, child);
 });

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { HandClock } from '../../../../test/router/bench.ts';
 import type { GroupId, LogIndex, NodeId, PartitionId } from '../../../base/ids.ts';
-import { PlannedCluster } from '../../../core/cluster/test/testing-placement.ts';
+import { ChangingCluster } from '../../../core/cluster/test/testing-changes.ts';
 import { type Change, StepKind, Transition } from '../../../core/raft/change.ts';
 import { configurationOf } from '../../../core/raft/configuration.ts';
 import { ProgressState } from '../../../core/raft/progress.ts';
@@ -24,7 +24,8 @@ interface FakeReplica {
 /** A host with one partition's replica. It records its calls. */
 class FakeHost {
   /** Nodes 1 to 3 have a replica of the partition, and node 4 has joined. */
-  readonly planned = new PlannedCluster(['', '', ''], 1, 3);
+  readonly planned = new ChangingCluster();
+  partition = p1;
   readonly clock = new HandClock();
   replica: FakeReplica | undefined;
   lagging = new Set<number>();
@@ -50,7 +51,7 @@ class FakeHost {
           return () => undefined;
         },
       } as unknown as ReconciledHost['map'],
-      replicaOf: (group) => (group === p1 ? this.#view() : undefined),
+      replicaOf: (group) => (group === this.partition ? this.#view() : undefined),
       proposeChange: (_group, change) => {
         this.changes.push(change);
         return { kind: 'appended' };
@@ -60,6 +61,7 @@ class FakeHost {
       renewSnapshot: () => this.renewal,
       isConfigurationSettled: () => this.isSettled,
       replicas: {
+        isOver: (_partition, replica) => this.buried.includes(replica),
         create: (_partition, replica, made) => {
           this.made.push(replica);
           this.replica = follower(replica);
@@ -174,6 +176,29 @@ test('a replica with a number that the map has not assigned yet is left alone', 
   host.replica = { ...follower(256), lastChangeIndex: 0 };
   host.clock.advance(10_000);
   t.deepEqual(host.buried, []);
+});
+
+test('a node that has missed the reuse of a number replaces its replica of the old partition', async (t) => {
+  const host = new FakeHost();
+  const child = host.planned.split(1, 2_000);
+  host.planned.merge(child);
+  host.planned.remove(child);
+  t.is(host.planned.split(1, 3_000), child);
+  host.partition = child;
+  host.replica = follower(256);
+  host.begin(1);
+  await Promise.resolve();
+  host.clock.advance(5_000);
+  t.deepEqual([host.buried, host.made], [[256], [259]]);
+});
+
+test('a node with an outdated map does not create a replica that it has removed', (t) => {
+  const host = new FakeHost();
+  host.partition = host.planned.split(1, 2_000);
+  host.buried.push(256);
+  host.begin(1);
+  host.clock.advance(5_000);
+  t.deepEqual(host.made, []);
 });
 
 test('a new replica waits for one fresh snapshot, and gets its vote when it has applied the log', async (t) => {
