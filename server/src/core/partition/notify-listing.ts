@@ -46,6 +46,9 @@ export function readNext(
     !beginsAtMerge(after) && (listing === undefined || (listing.follows && listing.after > 0));
   const records = needsEvents ? state.eventLog.records(after, countMax, bytesMax) : [];
   if (records === 'compacted') return { kind: records };
+  // The stream may have listed some of the tuples that this merge has brought.
+  const hasMissedMerge = after.layout < state.family.forgottenLayout && !beginsAtMerge(after);
+  if (hasMissedMerge && !needsEvents) return { kind: 'compacted' };
   const change = nextChange(state, after.layout);
   const hasMerge = state.family.merges.some(({ layout }) => layout === after.layout + 1);
   if (beginsAtMerge(after) && state.family.layout > after.layout && !hasMerge)

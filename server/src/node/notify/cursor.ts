@@ -24,14 +24,21 @@ export interface Place {
   readonly sides?: readonly Side[] | undefined;
 }
 
-/** How far a stream had listed the tuples of a partition before it merged. The first side that has a tuple counts. */
+/** Some tuples that a stream had listed further than the others when their partitions merged. */
 export interface Side {
-  /** The merge whose child had these tuples. 0: all others. */
-  readonly layout: number;
+  /** Where these tuples were before each merge since then, the oldest first. */
+  readonly path: readonly Branch[];
   readonly listed: number;
 }
 
-/** A stream that meets more merges while it lists must begin again. */
+/** The child or the parent of a merge. */
+export interface Branch {
+  /** The layout of the merge. */
+  readonly layout: number;
+  readonly isChild: boolean;
+}
+
+/** A stream must begin again if a place needs more sides, or a side more branches. */
 export const sidesMax = 64;
 
 interface Cursor {
@@ -54,7 +61,7 @@ export function encodeCursor({ fingerprint, places }: Cursor): Uint8Array {
     writer.uint64(allListed - listed);
     writer.uint64(layout);
     writer.uint32(sides.length);
-    for (const side of sides) for (const each of [side.layout, side.listed]) writer.uint64(each);
+    for (const side of sides) writeSide(writer, side);
   }
   return writer.finish();
 }
@@ -80,11 +87,26 @@ function read(reader: Reader): Cursor | undefined {
     const layout = reader.uint64();
     const length = reader.uint32();
     if (partition > groupMax || length > sidesMax) return undefined;
-    const sides = Array.from({ length }, () => ({
-      layout: reader.uint64(),
-      listed: reader.uint64(),
-    }));
+    const sides = Array.from({ length }, () => readSide(reader));
+    if (!sides.every((side) => side !== undefined)) return undefined;
     places.set(partition, { revision, position, listed, layout, ...(length > 0 && { sides }) });
   }
   return reader.position === reader.end ? { fingerprint, places } : undefined;
+}
+
+function writeSide(writer: Writer, { path, listed }: Side): void {
+  writer.uint64(listed);
+  writer.uint32(path.length);
+  for (const { layout, isChild } of path) writer.uint64(2 * layout + Number(isChild));
+}
+
+function readSide(reader: Reader): Side | undefined {
+  const listed = reader.uint64();
+  const length = reader.uint32();
+  if (length === 0 || length > sidesMax) return undefined;
+  const path = Array.from({ length }, () => {
+    const both = reader.uint64();
+    return { layout: Math.floor(both / 2), isChild: both % 2 === 1 };
+  });
+  return { path, listed };
 }

@@ -1,11 +1,12 @@
 /** What a stream needs to follow its partitions through splits and merges (protocol Y10). */
 import type { Template } from '@tuplet/proto';
+import { present } from '../../base/assert.ts';
 import { idIn, type LogIndex, type PartitionId } from '../../base/ids.ts';
 import { beforeMerge } from '../../core/partition/splits/family.ts';
 import type { Cut, Merge, Split } from '../../schema/gen/map.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import type { RoutedSpace } from '../router/routing.ts';
-import { type Place, sidesMax } from './cursor.ts';
+import { type Branch, type Place, type Side, sidesMax } from './cursor.ts';
 import type { EventReader } from './event-sources.ts';
 
 export class Relatives {
@@ -34,17 +35,18 @@ export class Relatives {
 
   /** False if the map no longer has a merge that a cursor names. */
   knowsSides({ sides = [] }: Place): boolean {
-    return sides.every(({ layout }) => layout === 0 || this.#cuts.has(layout));
+    return sides.every(({ path }) => path.every(({ layout }) => this.#cuts.has(layout)));
   }
 
   /** Whether the client has got a tuple as a present one, or would have if it had existed. */
   isListed({ listed, sides }: Place, { id, bytes }: StoredTuple): boolean {
     if (id <= listed) return true;
-    const side = sides?.find(({ layout }) => {
-      const cut = this.#cuts.get(layout);
-      return cut === undefined || this.#space.moves(cut, bytes);
-    });
-    return side !== undefined && id <= side.listed;
+    if (sides === undefined) return false;
+    const wasIn = ({ layout, isChild }: Branch): boolean => {
+      const cut = present(this.#cuts.get(layout), 'a stream must know the merges of its sides');
+      return this.#space.moves(cut, bytes) === isChild;
+    };
+    return sides.some((side) => id <= side.listed && side.path.every(wasIn));
   }
 }
 
@@ -61,20 +63,23 @@ export function afterMerge(merge: Merge, parent: Place, child: Place = parent): 
   const place = isAhead ? parent : { revision: beforeMerge(merge), position: 0 };
   if (child === parent || (child.listed === parent.listed && !child.sides && !parent.sides))
     return { ...parent, ...place, layout };
-  // The sides of the child come first, because its cut also covers them.
-  const sides = [...sidesOf(child, layout), ...sidesOf(parent, 0)];
+  const least = Math.min(child.listed, parent.listed);
+  const all = [...sidesAfter(merge, parent, false), ...sidesAfter(merge, child, true)];
+  // Both places can have the same sides from before their split.
+  const distinct = new Map(all.map((side) => [JSON.stringify(side), side]));
+  const sides = [...distinct.values()].filter((side) => side.listed > least);
+  if (sides.length > sidesMax || sides.some(({ path }) => path.length > sidesMax)) return undefined;
+  if (sides.length === 0) return { ...place, listed: least, layout };
   // Above 0, because a stream that has listed nothing skips events.
-  const listed = Math.max(1, Math.min(child.listed, parent.listed));
-  return sides.length > sidesMax ? undefined : { ...place, listed, layout, sides };
+  return { ...place, listed: Math.max(1, least), layout, sides };
 }
 
-/** All sides of a place. The one for its other tuples gets this layout. */
-function sidesOf(
-  { listed, sides = [{ layout: 0, listed }] }: Place,
-  layout: number,
-): NonNullable<Place['sides']> {
-  return sides.map((side) => ({
-    layout: side.layout || layout,
-    listed: Math.max(listed, side.listed),
-  }));
+/** What a place knows about its own tuples, in a form that also holds among those of the other partition. */
+function sidesAfter({ layout, split }: Merge, place: Place, isChild: boolean): readonly Side[] {
+  const { listed, sides = [] } = place;
+  return [...sides, { path: [], listed }].map((side) => {
+    const isFromBeforeSplit = (side.path[0]?.layout ?? layout) < split.layout;
+    const path = isFromBeforeSplit ? side.path : [...side.path, { layout, isChild }];
+    return { path, listed: side.listed };
+  });
 }

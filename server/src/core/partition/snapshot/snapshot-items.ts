@@ -193,6 +193,7 @@ export function writeHeader(
     splits: state.family.splits,
     merges: state.family.merges,
     layout: state.family.layout || undefined,
+    forgottenLayout: state.family.forgottenLayout || undefined,
     revisionOffset: state.revisionOffset,
     changeAttempt: state.changeAttempt || undefined,
   });

@@ -206,8 +206,16 @@ export function readHeader(
   read?: ReadRecord,
 ): { readonly state: PartitionState; readonly tuples: number } {
   const header = readSnapshotHeader(reader);
-  const { partition, splits, merges, layout } = header;
-  const state = new PartitionState({ partition, splits, merges, layout, limits, read });
+  const { partition, splits, merges, layout, forgottenLayout } = header;
+  const state = new PartitionState({
+    partition,
+    splits,
+    merges,
+    layout,
+    forgottenLayout,
+    limits,
+    read,
+  });
   state.revisionOffset = header.revisionOffset;
   state.changeAttempt = header.changeAttempt ?? 0;
   state.level = header.entryLevel ?? header.level;

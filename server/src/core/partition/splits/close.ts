@@ -30,7 +30,7 @@ export function isSmall(state: SplitParts): boolean {
   return items <= itemsMax && bytes <= contentsBytesMax;
 }
 
-/** Whether a take has tuples that its client has not confirmed. Two partitions could not join such results. */
+/** Whether a take has tuples that its client has not confirmed. The parent can have a result for the same take, and the two cannot be combined. */
 export function awaitsReceipts({ sessions, returns }: SplitParts): boolean {
   const hasHanded = [...sessions.allKnown()].some(({ id }) => !sessions.handedTo(id).next().done);
   return hasHanded || returns.count > 0;
@@ -102,7 +102,7 @@ export function applyClose(state: SplitParts, command: CloseCommand): boolean {
 }
 
 /** Removes what a merge moves, without events or messages. */
-export function clear(state: SplitParts): void {
+function clear(state: SplitParts): void {
   const { tuples, jobs, definitions, waits, sessions, readers } = state;
   for (const row of rowsOf(state)) {
     jobs.delete(row);

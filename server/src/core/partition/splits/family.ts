@@ -11,6 +11,7 @@ export interface SavedFamily {
   readonly splits?: readonly Split[] | undefined;
   readonly merges?: readonly Merge[] | undefined;
   readonly layout?: number | undefined;
+  readonly forgottenLayout?: number | undefined;
 }
 
 /** Where a stream is in a parent when it has reached a merge. No entry has this revision. */
@@ -27,17 +28,21 @@ export class Family {
   merges: readonly Merge[];
   /** The layout that its last split or merge has created, or else its birth. */
   layout: number;
+  /** The layout of the last merge that is no longer in `merges`. 0: none. */
+  forgottenLayout: number;
   /** The split that has created it. Undefined for an initial partition. */
   readonly birth: Split | undefined;
   readonly #partition: PartitionId;
 
-  constructor(partition: PartitionId, { splits = [], merges = [], layout }: SavedFamily = {}) {
+  constructor(partition: PartitionId, saved: SavedFamily = {}) {
+    const { splits = [], merges = [], layout, forgottenLayout = 0 } = saved;
     this.#partition = partition;
-    // The number of an ancestor's child can have been free since.
+    // Use the last match: an earlier child of an ancestor may have had the same number.
     this.birth = splits.findLast(({ child }) => child === partition);
     this.splits = splits;
     this.merges = merges;
     this.layout = layout ?? splits.at(-1)?.layout ?? 0;
+    this.forgottenLayout = forgottenLayout;
     this.#setSplits(splits);
   }
 
@@ -76,6 +81,7 @@ export class Family {
     if (this.oldestMergeMs > untilMs) return undefined;
     const [oldest] = this.merges;
     this.merges = this.merges.slice(1);
+    this.forgottenLayout = oldest?.layout ?? 0;
     return oldest;
   }
 

@@ -14,6 +14,7 @@ import {
 import { existingKeys } from '../grid/define.ts';
 import type { Defined } from '../grid/definitions.ts';
 import { movedBy, moveTimers } from '../grid/move-timers.ts';
+import { allKeys } from '../grid/recent-takes.ts';
 import { UniqueKeys } from '../grid/unique-keys.ts';
 import { loadedJob } from '../jobs/job.ts';
 import { awaitsTuples, endSession, redriveWait } from '../jobs/job-life.ts';
@@ -98,7 +99,10 @@ function define(state: SplitParts, { space, definition }: SpaceDefinition, cut: 
   const own = cut.keys && definitions.ofTag(space, definition.tags[0] ?? null);
   if (own === undefined) {
     const keys = definition.isUnique ? new UniqueKeys(state, definition) : undefined;
-    return definitions.set(space, definition, keys);
+    const defined = definitions.set(space, definition, keys);
+    // After a split between slots, the parent's copy has takes that the child has too.
+    defined.takes.set(allKeys, []);
+    return defined;
   }
   // The tuples of one side may already share keys.
   const isNewer =
