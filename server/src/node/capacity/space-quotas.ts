@@ -10,7 +10,7 @@ import {
 } from '../../core/partition-leader/context/growth.ts';
 import type { SpaceUse } from '../../schema/gen/coordination.ts';
 import type { Command, NewTuple } from '../../schema/gen/log.ts';
-import type { SpaceQuotas, SpaceRecord } from '../../schema/gen/map.ts';
+import type { SpaceQuotas, SpaceRecord, Split } from '../../schema/gen/map.ts';
 import type { RequestRejection } from '../../schema/rejections.ts';
 import type { Peers } from '../groups/peers.ts';
 
@@ -41,8 +41,15 @@ interface QuotaGroup {
   readonly proposed: Proposed | undefined;
 }
 
+/** What a leader on another node has reported. */
+interface Report {
+  readonly spaces: readonly SpaceUse[];
+  /** The layout when it arrived. */
+  readonly layout: number;
+}
+
 export interface QuotasOptions {
-  readonly cluster: Pick<ClusterMap, 'spaceById' | 'quotas'>;
+  readonly cluster: Pick<ClusterMap, 'spaceById' | 'quotas' | 'lineage' | 'pendingChange'>;
   readonly groups: () => readonly QuotaGroup[];
   /** The time in ms, as of this turn. */
   readonly nowMs: () => number;
@@ -58,7 +65,7 @@ export interface QuotasOptions {
 export class Quotas {
   readonly #options: QuotasOptions;
   /** The last reports of leaders on other nodes. */
-  readonly #elsewhere = new Map<PartitionId, readonly SpaceUse[]>();
+  readonly #elsewhere = new Map<PartitionId, Report>();
   /** Number of writes that each space still accepts. Negative after a burst. */
   readonly #writesLeft = new Map<SpaceId, { count: number; atMs: number }>();
   #toldMs = 0;
@@ -120,7 +127,7 @@ export class Quotas {
 
   /** Handles the report of a partition's leader on another node. */
   heard(partition: PartitionId, spaces: readonly SpaceUse[]): void {
-    this.#elsewhere.set(partition, spaces);
+    this.#elsewhere.set(partition, { spaces, layout: this.#options.cluster.lineage.layout });
     for (const { space, writes } of spaces) {
       const quotas = this.#options.cluster.quotas.get(space);
       if (quotas !== undefined) this.#wrote(space, quotas, writes);
@@ -190,14 +197,34 @@ export class Quotas {
 
   /** The tuples on all nodes that count towards the size quotas of a space. */
   #useOf(space: SpaceId): TupleUse {
-    const led = this.#options.groups().filter(({ epoch }) => epoch !== undefined);
-    const here = new Set(led.map(({ partition }) => partition));
-    const uses = led.map((group) => useIn(group, space));
-    for (const [partition, spaces] of this.#elsewhere) {
+    // A replica also counts if no leader has reported yet, for example during an election.
+    const local = this.#options
+      .groups()
+      .filter(({ partition, epoch }) => epoch !== undefined || !this.#elsewhere.has(partition));
+    const here = new Set(local.map(({ partition }) => partition));
+    const uses = new Map(local.map((group) => [group.partition, useIn(group, space)]));
+    for (const [partition, { spaces }] of this.#elsewhere) {
       const use = here.has(partition) ? undefined : spaces.find((each) => each.space === space);
-      if (use !== undefined) uses.push(use);
+      if (use !== undefined) uses.set(partition, use);
     }
-    return sumOf(uses);
+    for (const partition of this.#countedTwice(here)) uses.delete(partition);
+    return sumOf([...uses.values()]);
+  }
+
+  /**
+   * The children whose tuples can also be in the numbers of their parents. Otherwise a split or a merge could make a space
+   * look full. `here`: the partitions whose replicas on this node count.
+   */
+  #countedTwice(here: ReadonlySet<PartitionId>): readonly PartitionId[] {
+    if (this.#elsewhere.size === 0) return [];
+    const { lineage, pendingChange } = this.#options.cluster;
+    const hasOldParent = ({ parent, layout }: Split): boolean =>
+      !here.has(parent) && (this.#elsewhere.get(parent)?.layout ?? layout) < layout;
+    const children = lineage.splits.filter(hasOldParent).map(({ child }) => child);
+    const closed = [...this.#elsewhere.keys()].filter((each) => !lineage.partitions.includes(each));
+    const { parent, child } = pendingChange ?? {};
+    const isInDoubt = parent && child && !(here.has(parent) && here.has(child));
+    return [...children, ...closed, ...(isInDoubt ? [child] : [])];
   }
 
   /** The number of writes that a space still accepts, at most those of one second. */
@@ -265,9 +292,7 @@ function sumOf(uses: readonly TupleUse[]): TupleUse {
   };
 }
 
-/**
- * The tuples of a space in a partition that this node leads, including those of entries in flight.
- */
+/** The tuples of a space in a local replica, including those of entries in flight. */
 function useIn({ state, proposed }: QuotaGroup, id: SpaceId): TupleUse {
   const kept = quotaUse(state, id);
   const { tuples, bytes } = proposed?.of(id) ?? nothing;

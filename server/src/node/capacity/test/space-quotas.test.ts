@@ -5,9 +5,10 @@ import { HostCluster } from '../../../../sim/host-cluster.ts';
 import { defaultSpace } from '../../../../sim/host-world.ts';
 import { present } from '../../../base/assert.ts';
 import type { PartitionId } from '../../../base/ids.ts';
+import { Lineage } from '../../../core/cluster/lineage.ts';
 import type { Growth } from '../../../core/partition-leader/context/growth.ts';
 import type { MapOutcome } from '../../../schema/gen/coordination.ts';
-import type { SpaceQuotas } from '../../../schema/gen/map.ts';
+import type { SpaceQuotas, Split } from '../../../schema/gen/map.ts';
 import { Quotas, type QuotasOptions } from '../space-quotas.ts';
 
 const p1 = 1 as PartitionId;
@@ -90,6 +91,7 @@ function rejectionWith(
   const cluster = {
     quotas: new Map([[defaultSpace, { ...none, tuplesMax: 2, writeRateMax: 1 }]]),
     spaceById: () => ({ id: defaultSpace, name: 'default' }),
+    lineage: new Lineage(1),
   };
   const options = { cluster, groups: () => [], nowMs: () => 0, peers: undefined };
   const quotas = new Quotas(options as unknown as QuotasOptions);
@@ -108,4 +110,30 @@ test('the results of work can use twice the quota, and are never too fast [10.10
 test('a transaction that adds no tuple fits into a space that is full [10.10]', (t) => {
   t.is(rejectionWith(4, { tuples: 0, isWork: true }), undefined);
   t.is(rejectionWith(4, { tuples: 0, isWork: false }), 'WRITE_RATE');
+});
+
+test('a space does not look full while one node still reports the tuples from before a split [10.11]', (t) => {
+  const [parent, child] = [p1, 2 as PartitionId];
+  const cluster = {
+    quotas: new Map([[defaultSpace, { ...none, tuplesMax: 10 }]]),
+    lineage: new Lineage(1),
+    pendingChange: undefined as object | undefined,
+  };
+  const quotas = new Quotas({ cluster, groups: () => [] } as unknown as QuotasOptions);
+  const report = (partition: PartitionId, tuples: number): void =>
+    quotas.heard(partition, [{ space: defaultSpace, tuples, bytes: 0, writes: 0 }]);
+  report(parent, 8);
+  cluster.pendingChange = { parent, child };
+  report(child, 4);
+  t.false(quotas.isExceeded(defaultSpace));
+  cluster.pendingChange = undefined;
+  cluster.lineage = new Lineage(1, { layout: 1, splits: [{ parent, child, layout: 1 } as Split] });
+  t.false(quotas.isExceeded(defaultSpace));
+  report(parent, 7);
+  t.true(quotas.isExceeded(defaultSpace));
+  cluster.lineage = new Lineage(1, { layout: 2 });
+  t.false(
+    quotas.isExceeded(defaultSpace),
+    'after the merge, the last report of the child is ignored',
+  );
 });
