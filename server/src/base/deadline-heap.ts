@@ -27,6 +27,14 @@ export class DeadlineHeap<Key extends number = number> {
     return this.#dueMs[0] ?? Number.POSITIVE_INFINITY;
   }
 
+  /** All keys with their deadlines, in no particular order. */
+  entries(): (readonly [Key, number])[] {
+    return this.#keys.map((key, at) => [
+      key,
+      present(this.#dueMs[at], 'a key must have a deadline'),
+    ]);
+  }
+
   /** Sets the deadline of a key, instead of any earlier one. */
   set(key: Key, dueMs: number): void {
     assert(!Number.isNaN(dueMs), 'a deadline must not be NaN');

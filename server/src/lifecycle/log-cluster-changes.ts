@@ -5,8 +5,9 @@ import { every } from '../base/every.ts';
 import type { GroupId, NodeId, SpaceId } from '../base/ids.ts';
 import { raftTickMs } from '../base/limits.ts';
 import type { ClusterMap } from '../core/cluster/cluster-map.ts';
+import { cutText } from '../core/cluster/cut-text.ts';
 import type { Replica } from '../node/groups/replica.ts';
-import type { NodeState } from '../schema/gen/map.ts';
+import type { NodeState, Split } from '../schema/gen/map.ts';
 import { type NodeLog, secondsText, spacesText } from './log-node-events.ts';
 
 /** How long the alarm for a changed system clock lasts, in ms. */
@@ -41,7 +42,7 @@ interface WatchOptions {
   readonly log: NodeLog;
   readonly cluster: Pick<
     ClusterMap,
-    'nodes' | 'spaces' | 'placements' | 'placementVersion' | 'epoch'
+    'nodes' | 'spaces' | 'spaceById' | 'lineage' | 'placements' | 'placementVersion' | 'epoch'
   >;
   readonly replicaOf: (
     group: GroupId,
@@ -59,7 +60,7 @@ interface Leaderless {
 }
 
 /**
- * Logs changes of leaders, quorum, nodes, spaces and the system clock. Once a second, it compares the
+ * Logs changes of leaders, quorum, nodes, spaces, the layout and the system clock. Once a second, it compares the
  * node's state with the state that was last logged. All partitions with the same change share a
  * line.
  */
@@ -70,6 +71,7 @@ export class ClusterChangeLog {
   readonly #leaderless = new Map<GroupId, Leaderless>();
   readonly #nodes = new Map<NodeId, NodeState>();
   readonly #spaces = new Map<SpaceId, string>();
+  #splits: readonly Split[] = [];
   /** Groups that have a leader again, which is not logged yet. */
   #ledAgain: { readonly group: GroupId; readonly sinceMs: number }[] = [];
   #ledAgainMs: number | undefined;
@@ -158,6 +160,7 @@ export class ClusterChangeLog {
     if (this.#epoch !== cluster.epoch) {
       this.#epoch = cluster.epoch;
       this.#takeSpaces(say);
+      this.#takeSplits(say);
     }
   }
 
@@ -175,6 +178,23 @@ export class ClusterChangeLog {
           log.tell('info', `${node} ${stateTexts[state]}`, { peer, state });
       });
     }
+  }
+
+  #takeSplits(say: (tell: () => void) => void): void {
+    const { cluster, log } = this.#options;
+    const [before, now] = [this.#splits, cluster.lineage.splits];
+    this.#splits = now;
+    const isIn = (splits: readonly Split[], { layout }: Split): boolean =>
+      splits.some((each) => each.layout === layout);
+    const tell = ({ parent, child, cut }: Split, what: string): void =>
+      log.tell(
+        'info',
+        `partition ${child} (${cutText(cluster, cut)}) has ${what} partition ${parent}`,
+      );
+    say(() => {
+      for (const split of before) if (!isIn(now, split)) tell(split, 'merged into');
+      for (const split of now) if (!isIn(before, split)) tell(split, 'split off');
+    });
   }
 
   #takeSpaces(say: (tell: () => void) => void): void {

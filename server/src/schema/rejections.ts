@@ -57,7 +57,7 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
   'open-key': [
     'REQUEST_INVALID',
     () =>
-      'the template of an increment needs plain values for the tag, and for its key if it has one; to change any of several records, use transact with tx.read and tx.put',
+      'the template of an increment needs plain values for the tag and its key (or its former key, while the tag is still split); to change any of several records, use transact with tx.read and tx.put',
   ],
   'no-match': ['CONDITION_FAILED', () => 'no tuple matches the template of the increment'],
   conflict: [

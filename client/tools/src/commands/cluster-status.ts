@@ -160,11 +160,12 @@ function listed(all: readonly Advice[], before: string, what: string): string {
 
 /** The cluster in one line. */
 export function headOf(cluster: ClusterDescription): string {
-  const { clusterId, groups, replicaCount, level } = cluster;
+  const { clusterId, groups, closedGroups, replicaCount, level } = cluster;
   const copies = isAlone(cluster)
     ? `on a single ${presentNodes(cluster).length > 1 ? 'machine' : 'node'}`
     : `${replicaCount} ${replicaCount === 1 ? 'replica' : 'replicas'} of each`;
-  return `cluster ${clusterId}: ${groups.length - 1} partitions, ${copies}, level ${level}`;
+  const closed = closedGroups.length === 0 ? '' : ` and ${closedGroups.length} closed by merges`;
+  return `cluster ${clusterId}: ${groups.length - 1} partitions${closed}, ${copies}, level ${level}`;
 }
 
 /**

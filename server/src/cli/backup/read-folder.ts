@@ -154,7 +154,7 @@ function childrenOf(
   });
 }
 
-/** Makes the splits that the map has, but a replica lacks. It cannot pass a merge that it lacks, too. */
+/** Applies the splits that the map has and the replica lacks, up to the first merge that the replica lacks. */
 function catchUp(recovered: RecoveredState, state: PartitionState, lineage: Lineage): void {
   const { partition, family } = state;
   const isLacking = (change: { readonly layout: number }, { parent }: Split): boolean =>

@@ -141,7 +141,7 @@ export class Leader implements RowObserver {
    */
   prepareSuccessor(): ReadonlyMap<SessionId, number> {
     this.#mutations.returnUnanswered();
-    return this.#home.takeLeases();
+    return this.#home.leasesLeftMs();
   }
 
   /** Call it last, and then discard this leader. */
@@ -620,6 +620,7 @@ export class Leader implements RowObserver {
     for (const space of queues.rebuilt) {
       queues.rebuilt.delete(space);
       this.#takes.rebuilt(space);
+      this.#transactionReads.rebuilt(space);
       this.#waitingJobs.reopen(space);
     }
     for (const queue of queues.opened) {

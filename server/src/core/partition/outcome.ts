@@ -34,6 +34,8 @@ export type Outcome =
       readonly kind: 'changed';
       readonly tuples: readonly TupleId[];
       readonly unreached: readonly TupleId[];
+      /** How many of `tuples` were not stopped already. */
+      readonly count: number;
     }
   | { readonly kind: 'session-opened'; readonly session: SessionId; readonly leaseMs: number }
   /**

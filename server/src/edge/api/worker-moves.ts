@@ -18,7 +18,7 @@ export class WorkerMoves {
   /** Selects one of the worker's partitions. The ticket carries it to the next node, so that both agree. */
   readonly #seed: number;
 
-  /** Throws RejectedError for the ticket of another cluster. From where the worker is, an address can lead there. */
+  /** Throws RejectedError for the ticket of another cluster. In the worker's network, the offered address can belong to one. */
   constructor(view: Leaders, ticket: string, nowMs: number) {
     const [clusterId, seed] = ticket.split(' ');
     if (ticket !== '' && clusterId !== view.clusterId)

@@ -11,6 +11,7 @@ class Bench {
   readonly reachable = new Set([1, 2, 3]);
   readonly nodes = [1, 2, 3].map((id) => ({ id, state: 'member', peerAddress: `host-${id}:1` }));
   spaces = [{ id: 1, name: 'default' }];
+  readonly lineage = { splits: [] as object[] };
   version = 1;
   monotonicMs = 0;
   heartbeatMs = 100;
@@ -30,6 +31,7 @@ class Bench {
     const cluster = {
       nodes: () => this.nodes,
       spaces: () => this.spaces,
+      lineage: this.lineage,
       placements: () => [...this.replicas.keys()].map((group) => ({ group })),
       get placementVersion(): number {
         return bench.version;
@@ -185,4 +187,14 @@ test('changes of nodes and spaces are logged, but not the initial state', (t) =>
     'dropped space default',
     'created spaces jobs, mail',
   ]);
+});
+
+test('the end of a split and of a merge is logged', (t) => {
+  const bench = new Bench(1);
+  bench.lineage.splits = [{ parent: 1, child: 2, layout: 1, cut: { slot: 7 } }];
+  bench.version += 1;
+  t.deepEqual(bench.pass(1), ['partition 2 (the tags from slot 7 on) has split off partition 1']);
+  bench.lineage.splits = [];
+  bench.version += 1;
+  t.deepEqual(bench.pass(1), ['partition 2 (the tags from slot 7 on) has merged into partition 1']);
 });

@@ -111,7 +111,7 @@ export async function historyPage(
     for (const found of answers) {
       if (isFailure(found)) return found;
       // Y4: the first page must know all partitions, because a child can have jobs that have already ended.
-      if (cursor === '' && (found.layout ?? 0) > lineage.layout) return hasSplit;
+      if (cursor === '' && (found.layout ?? 0) > lineage.layout) return layoutChanged;
       sinceMs = Math.max(sinceMs, found.sinceMs);
       isCut ||= found.isCut;
       removed += found.removed ?? 0;
@@ -186,7 +186,7 @@ function damaged(damage: string): Failure {
   return { reason: 'HISTORY_DAMAGED', message };
 }
 
-const hasSplit: Failure = {
+const layoutChanged: Failure = {
   reason: 'NO_LEADER',
   message: 'a partition is splitting or merging',
   retryMs: 100,

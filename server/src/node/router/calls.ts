@@ -18,7 +18,7 @@ import { ReaderCall } from './kinds/reader-call.ts';
 import { CountCall, ReadCall } from './kinds/reading.ts';
 import { AcknowledgeCall, type Acknowledged, HomeCall } from './kinds/session-calls.ts';
 import { SessionlessTake } from './kinds/sessionless-take.ts';
-import { SweepCall } from './kinds/sweep.ts';
+import { SweepCall, type SweepPlan } from './kinds/sweep.ts';
 import { WatchClaimCall } from './kinds/watch-claim.ts';
 import { atomically, getInOnePartition, readAcross } from './procedures/atomic-reads.ts';
 import { define } from './procedures/define.ts';
@@ -78,7 +78,7 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
     case 'define':
       return request.isStep
         ? defineCall(ports, number, space, request)
-        : run(making, define(request, maker.arranger?.spreadsKeys === true));
+        : run(making, define(space, request, maker.arranger?.spreadsKeys === true));
     case 'arrange':
       return arrangeCall(maker, number, space, request);
     case 'list-definitions':
@@ -223,6 +223,7 @@ function read(making: Making, request: ReadRequest): Call | Failure {
     TransactionRead.of(maker.ports, space, request.transaction, {
       slots: space.slotsOf(target.template),
       takes,
+      isOnlyPartition: (takes && partitions.length === 1) || undefined,
       enough: order === undefined ? max : undefined,
     });
   if (transaction && isFailure(transaction)) return transaction;
@@ -338,10 +339,15 @@ function changeJobs({ maker, number, space }: Making, request: ChangeJobsRequest
   if (isFailure(target)) return target;
   const states = request.states.reduce((bits, state) => bits | (1 << stateNumbers[state]), 0);
   const selection = { space: space.id, template: target.template, states };
-  return new SweepCall(maker.ports, number, target.partitions, {
-    selection,
-    change: request.change,
-  });
+  const { ports, spaces } = maker;
+  const planAgain = (): SweepPlan | Failure => {
+    const present = spaces.resolve(spaces.refTo(space.id));
+    if (isFailure(present)) return present;
+    const next = present.target(request.template, 'template', true);
+    return isFailure(next) ? next : { partitions: next.partitions, layout: present.layout };
+  };
+  const plan = { partitions: target.partitions, layout: space.layout };
+  return new SweepCall(ports, number, { selection, change: request.change }, plan, planAgain);
 }
 
 /** Copies the template, because a call that waits must not keep the memory of its whole message. */

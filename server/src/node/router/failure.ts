@@ -154,3 +154,10 @@ export const identityReused: Failure = {
 export const aborted: Failure = { reason: 'CANCELLED', message: 'the client has ended the call' };
 
 export const claimLost: Failure = describeRejection(rejected('claim-ended'));
+
+/** T12: the client returns such a take (K3). */
+export const handedInPart: Failure = {
+  reason: 'OUTCOME_UNKNOWN',
+  message: 'the take may have got some of its tuples; return it, and take again',
+  partition: 0 as PartitionId,
+};

@@ -611,8 +611,8 @@ export class Router {
 
   #send(to: PartitionId, message: ToLeader): void {
     const { layout } = this.#partitions.map.lineage;
-    // A change knows the layout of each of its parts.
-    if (layout > 0 && message.kind !== 'mutate')
+    // Changes and sweeps make new plans by themselves, and know their layouts.
+    if (layout > 0 && message.kind !== 'mutate' && message.kind !== 'sweep')
       Object.assign(message, { layout: this.#calls.get(message.call)?.layout ?? layout });
     this.#partitions.send(to, this.id, message);
     this.#sentBytes += messageBytes(message);

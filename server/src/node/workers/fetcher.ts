@@ -1,7 +1,9 @@
 /** Claims jobs for the free slots of a worker, and collects them into batches. */
+
 import { errorRow, manyMax } from '@tuplet/proto';
 import type { Cancel } from '../../base/environment.ts';
 import { originOf, type PartitionId } from '../../base/ids.ts';
+import { firstWrittenAtMs } from '../../core/partition/tuples/write.ts';
 import type { BlockedResults } from '../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../schema/gen/log.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
@@ -239,7 +241,7 @@ export class Fetcher {
     const partition = originOf({ tuple: id, revision });
     const isEmptied = tuples.length < take.max;
     this.#hasOneBacklog = !isEmptied && take.isOnlyPartition;
-    this.#backlogs.served(partition, writtenAtMs, isEmptied);
+    this.#backlogs.served(partition, firstWrittenAtMs(id, writtenAtMs), isEmptied);
     if (backlogs !== undefined) {
       this.#isByAge = backlogs !== 'ranked';
       this.#backlogs.refreshed(backlogs === 'ranked' ? [] : backlogs, this.#context.nowMs);

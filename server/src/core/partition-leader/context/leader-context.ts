@@ -36,6 +36,8 @@ export class LeaderContext {
   readonly epoch: Term;
   /** The applied index at which this leader began. See AttemptId. */
   readonly leadership: LogIndex;
+  /** The monotonic time at which it began, in ms. */
+  readonly beganMs: number;
   readonly state: PartitionState;
   readonly ports: LeaderPorts;
   readonly limits: StateLimits;
@@ -79,6 +81,7 @@ export class LeaderContext {
     this.partition = partition;
     this.epoch = epoch;
     this.leadership = state.revision;
+    this.beganMs = ports.nowMs();
     this.state = state;
     this.ports = ports;
     this.limits = state.limits;

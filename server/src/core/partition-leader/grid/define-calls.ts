@@ -22,7 +22,7 @@ import type { PartitionState } from '../../partition/partition-state.ts';
 import { isDropped, lackOfRoom, spaceDropped } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 
-/** Tells the router that a tag is still split, or has split again. */
+/** Routers of all versions search the message for this text, and then merge the tag. Do not reword it. */
 export const notMerged = 'because their partitions could not merge';
 
 /** How many calls can wait for the present one. Each can have 100 kB. */
@@ -184,7 +184,7 @@ function needsOnePartition(
     definition.forbidsSplit === true && 'get split: false',
   ].find((text) => text !== false);
   if (broken === undefined) return undefined;
-  const message = `the tuples of ${tagsText({ ...definition, tags: cut.tags })} cannot ${broken} now, ${notMerged}; repeat the call when the tag has at most 4,096 tuples and 2 MiB and its workers are stopped, or use a new tag`;
+  const message = `the tuples of ${tagsText({ ...definition, tags: cut.tags })} have split, and cannot ${broken} ${notMerged}; stop their workers and retry when each partition has at most 4,096 tuples and 2 MiB, or use a new tag; the server's log names the cause`;
   return { reason: 'DEFINITION_INVALID', message };
 }
 

@@ -32,9 +32,8 @@ interface Sweep {
   backlog: TupleId[];
   /** Tuples that have changed since the sweep began, and were not compared yet. */
   readonly arrived: Set<TupleId>;
-  /** The tuples that it has changed, and how many of them it has reported. */
+  /** The tuples that it has changed. */
   readonly done: Set<TupleId>;
-  reported: number;
   /** How often it waits for intents, which lock its matches or may add some. */
   blocked: number;
   /** Numbers of its entries: the last one, the last one that is applied, and the last one of the backlog. */
@@ -105,7 +104,6 @@ export class Sweeps implements RowObserver {
       backlog: [],
       arrived: new Set(),
       done: new Set(),
-      reported: 0,
       blocked: 0,
       proposed: 0,
       applied: 0,
@@ -189,8 +187,15 @@ export class Sweeps implements RowObserver {
     sweep.proposed += 1;
     this.#context.propose({ kind: 'change-jobs', selection, tuples, change }, (outcome) => {
       sweep.applied += 1;
-      for (const id of outcome.kind === 'changed' ? outcome.tuples : []) sweep.done.add(id);
-      const unreached = outcome.kind === 'changed' ? outcome.unreached : [];
+      const {
+        tuples: changed = [],
+        unreached = [],
+        count = 0,
+      } = outcome.kind === 'changed' ? outcome : {};
+      for (const id of changed) sweep.done.add(id);
+      // Report it at once, because a split can end this leadership before the sweep ends.
+      if (count > 0)
+        this.#context.answer(sweep.from, sweep.message.call, { kind: 'counted', count });
       for (const id of unreached) {
         const intent = state.intents.protectorOf(state.tuples.rowOf(id));
         this.#awaitIntents(sweep, intent ? [intent] : [], id);
@@ -225,11 +230,7 @@ export class Sweeps implements RowObserver {
     sweep.answerAt = Number.POSITIVE_INFINITY;
     // An outdated leader may have found too few jobs (L2).
     const answer = (): void =>
-      ports.confirm(() => {
-        const count = sweep.done.size - sweep.reported;
-        sweep.reported = sweep.done.size;
-        this.#context.answer(from, message.call, { kind: 'counted', count });
-      });
+      ports.confirm(() => this.#context.answer(from, message.call, { kind: 'done' }));
     if (message.round !== 'first') {
       this.#drop(sweep);
       answer();

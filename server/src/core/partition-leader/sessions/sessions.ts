@@ -364,15 +364,12 @@ export class SessionHome {
     }
   }
 
-  /** Ends the watch over the leases, and returns what is left of each, in ms. */
-  takeLeases(): ReadonlyMap<SessionId, number> {
+  /** What is left of each lease, in ms. The leases stay, because this leader can still answer earlier questions. */
+  leasesLeftMs(): ReadonlyMap<SessionId, number> {
     const ranMs = Math.min(this.#context.nowMs, this.#tickedMs + stallMs) - this.#stalledMs;
-    const left = new Map<SessionId, number>();
-    while (this.#leases.size > 0) {
-      const endMs = this.#leases.nextMs;
-      left.set(this.#leases.takeDue(endMs) as SessionId, Math.max(0, endMs - ranMs));
-    }
-    return left;
+    return new Map(
+      this.#leases.entries().map(([session, endMs]) => [session, Math.max(0, endMs - ranMs)]),
+    );
   }
 
   open(from: RouterId, { call, leaseMs, name, owner }: OpenSession): void {
@@ -513,7 +510,7 @@ export class SessionHome {
       ports.sendLeader(partition, { kind: 'deliver-end', session, home });
   }
 
-  /** S2: a partition has applied the end of a session. Y9: that says nothing about relatives that are not known here. */
+  /** S2: a partition has applied the end of a session. Y9: ignored if its layout is newer, because a new child can have the session. */
   endApplied({ session, from, layout = 0 }: EndApplied): void {
     const ending = this.#ending.get(session);
     if (ending === undefined || layout > (ending.layout ?? 0) || !ending.left.delete(from)) return;

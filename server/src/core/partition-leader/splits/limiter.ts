@@ -216,13 +216,13 @@ function hasTarget({ share, target }: Member): boolean {
   return units.every((unit) => share[unit] >= target[unit]);
 }
 
-/** Whether the concurrency or the rate has too little room for a member that lacks a share. */
+/** Whether the concurrency or the rate has too little room for the demand of a member. */
 function mustWait(member: Member, members: readonly Member[]): boolean {
   const { total = noShare } = newestOf(members) ?? {};
-  const demand = Math.max(1, member.usage?.demand ?? 0);
+  const demand = member.usage?.demand ?? 0;
   const unused = (unit: keyof Share): number =>
     total[unit] - sumOf(members, ({ usage }) => usage?.used[unit] ?? 0);
-  return lacksShare(member) && units.some((unit) => total[unit] > 0 && unused(unit) < demand);
+  return demand > 0 && units.some((unit) => total[unit] > 0 && unused(unit) < demand);
 }
 
 /** The answer with the highest version of the definition. */

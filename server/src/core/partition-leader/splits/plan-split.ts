@@ -36,6 +36,7 @@ interface Boundary {
 export function planSplit(context: LeaderContext, { only, byLoad, percent }: PlanSplit): Plan {
   if (only !== undefined) return halveKeys(context, only);
   const samples = byLoad ? context.load.samples : sampleBytes(context.state);
+  if (byLoad && samples.length < samplesMin) return { cut: undefined, text: undefined };
   const wanted = percent / 100;
   const total = weightOf(samples);
   const [heaviest = []] = [...groupBy(samples, tagIdentity).values()].sort(
@@ -70,7 +71,7 @@ function halveKeys(context: LeaderContext, { space, tag }: SpaceTag): Plan {
   const [from, to] = state.family.hashesOf(space, tag);
   const blocker =
     definition === undefined
-      ? 'it has no definition; check its name, or define it with a key'
+      ? 'it has no definition; check its name and its space, or define it with a key'
       : tagBlocker(context, space, definition);
   const name = tagText(context, space, valueText(tag));
   if (blocker !== undefined || record === undefined || definition === undefined || to - from < 2)

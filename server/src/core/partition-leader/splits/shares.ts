@@ -5,6 +5,9 @@ import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
 import { noShare, type Queue } from '../search/queues/queue.ts';
 
+/** Takes rely on a final share for this long, in ms. The next round comes earlier, unless the limiter has a new leader. */
+const finalMs = 100;
+
 /** The contact between a queue and its limiter. */
 interface Contact {
   /** The last grant. Undefined if there was none. */
@@ -51,14 +54,15 @@ export class Shares {
 
   /** Sets the share of a queue. Returns false if the grant is outdated. */
   #accepts(queue: Queue, grant: Grant): boolean {
-    const { queues, leadership, nowMs } = this.#context;
+    const { queues, leadership, nowMs, ports } = this.#context;
     const last = this.#contacts.get(queue)?.grant;
     if (last && (grant.leadership - last.leadership || grant.round - last.round) < 0) return false;
     const isOwn =
       grant.forLeadership === leadership && grant.forVersion === queue.definition.version;
     queue.share = isOwn ? (grant.share ?? queue.definition.total) : noShare;
-    queue.isShareFinal = isOwn && grant.isFinal;
-    if (queue.demand > 0 && (queue.isShareFinal || queue.meetsDemand)) {
+    const isFinal = isOwn && grant.isFinal;
+    queue.shareFinalUntilMs = isFinal ? ports.timestampMs() + finalMs : 0;
+    if (queue.demand > 0 && (isFinal || queue.meetsDemand)) {
       queue.demand = 0;
       queues.rebuilt.add(grant.space);
     }

@@ -20,13 +20,15 @@ import type {
 import type { AbortCommand, AttemptId, Command, StoredRejection } from '../../../schema/gen/log.ts';
 import { rejected } from '../../../schema/rejections.ts';
 import { earlierOf } from '../../partition/apply.ts';
+import { partWork } from '../../partition/entry-work.ts';
 import type { Outcome } from '../../partition/outcome.ts';
 import { nameOf } from '../../partition/store/intents.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
 import type { Changes, SentChange } from '../tuples/changes.ts';
 import type { LaterStages } from '../tuples/pipeline-stages.ts';
-import { Participant, splitting, withoutMovedClaims } from './participant.ts';
+import { withoutMovedClaims, withoutOtherHolders } from './moved-claims.ts';
+import { Participant, splitting } from './participant.ts';
 import type { PartRequest, Parts, ReadyPart, Refusal } from './parts.ts';
 
 /**
@@ -48,6 +50,8 @@ interface Attempt {
   readonly missing: number[];
   /** See CommitCommand. Filled in as the votes arrive. */
   readonly batch: number[] | undefined;
+  /** The work of the parts that have voted. */
+  work: number;
   /** Set once other partitions are asked. */
   prepared: AbortCommand | undefined;
   /** The parts that are asked when the others have voted. */
@@ -96,7 +100,8 @@ export class Coordinator {
       if (!attempt.isLogged) this.#refuse(attempt, splitting, this.#context.partition);
   }
 
-  begin(sent: SentChange, change: CommitChange): void {
+  begin(sent: SentChange, asked: CommitChange): void {
+    const change = withoutOtherHolders(this.#context, asked);
     const { space, age, parts } = change;
     const { operation } = sent.message;
     // T6: its reads are gone by now, and must not count as a conflict.
@@ -135,6 +140,7 @@ export class Coordinator {
       stage,
       missing: [...missing],
       batch: change.isBatch ? parts.flatMap((part) => part.changes.map(() => 0)) : undefined,
+      work: 0,
       prepared: undefined,
       unasked: [],
       open: new Map(),
@@ -249,6 +255,7 @@ export class Coordinator {
         tuples: tuples + verdict.freedTuples,
         bytes: bytes + verdict.freedBytes,
       };
+      attempt.work += verdict.work;
       attempt.missing.push(...verdict.missing);
       if (attempt.batch !== undefined)
         for (const [at, { position }] of asked.part.changes.entries())
@@ -265,9 +272,9 @@ export class Coordinator {
   }
 
   #commit(attempt: Attempt, ready: ReadyPart): void {
-    const lost = this.#lostClaim(attempt);
-    if (lost !== undefined) {
-      this.#veto(attempt, lost);
+    const veto = this.#lostClaim(attempt) ?? this.#excessWork(attempt, ready);
+    if (veto !== undefined) {
+      this.#veto(attempt, veto);
       return;
     }
     const { sent, prepared } = attempt;
@@ -297,6 +304,16 @@ export class Coordinator {
     return undefined;
   }
 
+  /** Each part would fit into its entry. But the call must not begin to fail when their partitions merge. */
+  #excessWork(attempt: Attempt, own: ReadyPart): StoredRejection | undefined {
+    if (attempt.work === 0) return undefined;
+    const { state, limits } = this.#context;
+    const work = attempt.work + partWork(state, own.part);
+    return work > limits.entryWorkMax
+      ? rejected('too-much-work', work, limits.entryWorkMax)
+      : undefined;
+  }
+
   #refuse(
     attempt: Attempt,
     verdict: Refusal | Extract<Verdict, { kind: 'moved' }>,
@@ -312,7 +329,8 @@ export class Coordinator {
     const pauseMs = from === sent.busyIn ? busyPauseMs : 0;
     if (verdict.kind === 'rejected' && verdict.message === splitting.message) {
       // If this partition is changing, its next leader gets the commit.
-      if (from !== this.#context.partition) this.#changes.retryAfterChange(sent, from, verdict);
+      if (from !== this.#context.partition)
+        this.#changes.retryAfterLayoutChange(sent, from, verdict);
     } else if (verdict.kind === 'rejected') this.#changes.reject(sent, verdict);
     else if (verdict.kind === 'moved') this.#changes.answer(sent, verdict);
     else

@@ -1,14 +1,15 @@
 /** Prepares parts of transactions for their homes, and asks about intents that last (protocol T3, T5, T10). */
 import type { TupleId } from '../../../base/ids.ts';
 import type { Prepare, Verdict } from '../../../schema/gen/coordination.ts';
-import type { Intent, PartChange } from '../../../schema/gen/log.ts';
+import type { Intent } from '../../../schema/gen/log.ts';
+import { partWork } from '../../partition/entry-work.ts';
 import { nameOf } from '../../partition/store/intents.ts';
 import { LockMatcher } from '../../partition/store/lock-matcher.ts';
-import { noRow } from '../../partition/store/rows.ts';
 import { rejectionOfSpace } from '../context/admission.ts';
 import { growthOfIntent } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
+import { withoutMovedClaims } from './moved-claims.ts';
 import type { PartRequest, Parts, ReadyPart, Refusal } from './parts.ts';
 
 /** A part stops waiting if its home has not repeated the request for this long, in ms. */
@@ -17,6 +18,7 @@ const silenceMsMax = 5 * askAgainMs;
 /** How long a part waits for a tuple that a client has, in ms. Its home waits longer for the vote. */
 const busyPartMsMax = 1_000;
 
+/** Homes of all versions recognize it by its message. Do not reword that. */
 export const splitting: Extract<Refusal, { kind: 'rejected' }> = {
   kind: 'rejected',
   reason: 'NO_LEADER',
@@ -27,6 +29,8 @@ interface Preparing extends PartRequest {
   readonly message: Prepare;
   readonly missing: readonly number[];
   heardAtMs: number;
+  /** The work of its entry. 0 if an earlier leader has logged that. */
+  work: number;
 }
 
 export class Participant {
@@ -80,6 +84,7 @@ export class Participant {
         isPart: true,
         missing,
         heardAtMs: nowMs,
+        work: 0,
         isCancelled: false,
       };
       this.#preparing.set(nameOf(attempt), request);
@@ -129,6 +134,7 @@ export class Participant {
 
   #log(request: Preparing, ready: ReadyPart): void {
     const { attempt, age } = request.message;
+    request.work = partWork(this.#context.state, ready.part);
     this.#parts.log(ready, { kind: 'prepare', attempt, age, part: ready.part }, (outcome) => {
       const result = outcome.kind === 'result' ? outcome.result : undefined;
       if (outcome.kind === 'done') this.#confirm(request);
@@ -151,10 +157,10 @@ export class Participant {
       this.#vote(request, this.#parts.conflict(request));
     else if (handed !== undefined) this.#vote(request, { kind: 'busy', tuple: handed });
     else {
-      const { message, missing } = request;
+      const { message, missing, work } = request;
       const ids = message.isBatch && intent?.effects.flatMap(({ tuple }) => tuple ?? []);
       const batch = ids ? { ids } : undefined;
-      this.#vote(request, { kind: 'prepared', missing, batch, ...this.#freedBy(intent) });
+      this.#vote(request, { kind: 'prepared', missing, batch, work, ...this.#freedBy(intent) });
     }
   }
 
@@ -217,20 +223,4 @@ export class Participant {
       layout: state.family.layout || undefined,
     });
   }
-}
-
-/** Y5: leaves out the claims that were sent to several partitions, and are not in this one. */
-export function withoutMovedClaims(
-  { state }: LeaderContext,
-  all: readonly PartChange[],
-): { readonly changes: readonly PartChange[]; readonly missing: readonly number[] } {
-  const isMissing = ({ action }: PartChange): boolean =>
-    action.kind === 'claim' &&
-    action.holders > 1 &&
-    state.tuples.rowOf(action.claim.tuple) === noRow;
-  if (!all.some(isMissing)) return { changes: all, missing: [] };
-  return {
-    changes: all.filter((change) => !isMissing(change)),
-    missing: all.filter(isMissing).map(({ position }) => position),
-  };
 }

@@ -38,6 +38,7 @@ import { canBeTaken } from '../../partition/jobs/waits.ts';
 import { comparePositions, noKey, sortKey } from '../../partition/store/order.ts';
 import { noRow, type Row, untakenStates } from '../../partition/store/rows.ts';
 import { type Draft, exists, type Plan } from '../../partition/transactions/plan.ts';
+import { firstWrittenAtMs } from '../../partition/tuples/write.ts';
 import { answerTooLarge, lockedTooLong, tooManyWaiters } from '../context/admission.ts';
 import { olderThan } from '../context/holds.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
@@ -69,6 +70,7 @@ interface PendingRead {
   readonly from: RouterId;
   readonly message: Read | Count | Get;
   readonly space: SpaceId;
+  readonly arrivalMs: number;
   transaction: Reading;
   /** Keeps newer transactions away until the read has its answer. */
   reservation: OpenRead | undefined;
@@ -86,6 +88,8 @@ export class TransactionReads {
   /** By router and call. */
   readonly #pending = new Map<string, PendingRead>();
   readonly #kept: KeptSearches;
+  /** Continues the takes that wait for a queue to be built, or for its share. */
+  readonly #awaitingQueues = new Map<() => void, SpaceId>();
 
   constructor(context: LeaderContext) {
     this.#context = context;
@@ -102,9 +106,20 @@ export class TransactionReads {
 
   receive(from: RouterId, message: Read | Count | Get, transaction: Reading): void {
     const space = message.kind === 'read' ? message.query.space : message.space;
-    const call = { from, message, space, transaction, reservation: undefined, isOver: false };
+    const arrivalMs = this.#context.nowMs;
+    const call = {
+      from,
+      message,
+      space,
+      arrivalMs,
+      transaction,
+      reservation: undefined,
+      isOver: false,
+    };
     this.cancel(from, message.call);
     this.#pending.set(callKey(from, message.call), call);
+    if (transaction.takes)
+      this.#context.holds.keepOnly(space, transaction.age, takesOf(transaction));
     if (transaction.takes && transaction.conflicts === 0) this.#plan(call);
     else this.#awaitTurn(call);
   }
@@ -113,6 +128,11 @@ export class TransactionReads {
   cancel(from: RouterId, call: CallId): void {
     const pending = this.#pending.get(callKey(from, call));
     if (pending !== undefined) this.#end(pending);
+  }
+
+  /** G4: a take must use a new share at once, because the limiter soon gives it to other partitions. */
+  rebuilt(space: SpaceId): void {
+    for (const [resume, its] of [...this.#awaitingQueues]) if (its === space) resume();
   }
 
   dropRouter(from: RouterId): void {
@@ -327,15 +347,18 @@ export class TransactionReads {
     const { state, matcher, queues } = this.#context;
     const { space, template, order } = query;
     const isAhead = olderThan(call.transaction.age);
-    const finder = new Finder(this.#context, isAhead);
-    const finderAfter = (found: readonly TupleId[]): Finder =>
-      new Finder(this.#context, isAhead, found.length === 0);
+    // G4: the transaction may need all its tuples. But several partitions would compete for the same share.
+    const finder = new Finder(
+      this.#context,
+      isAhead,
+      call.transaction.isOnlyPartition ? query.max : 1,
+    );
     const isUnchanged = (row: Row): boolean =>
       plan.draftOf(row) === undefined && canBeTaken(state, row);
     const free = order === undefined ? finder.free(query, isUnchanged) : undefined;
     if (free !== undefined) {
       this.#choose(call, query, plan, free.tuples, () =>
-        finderAfter(free.tuples).free({ ...query, min: free.tuples.length + 1 }, isUnchanged),
+        finder.free({ ...query, min: free.tuples.length + 1 }, isUnchanged),
       );
       return;
     }
@@ -351,7 +374,7 @@ export class TransactionReads {
         matcher.withKnown(template, rows, () => {
           const { tuples = [] } = finder.first(query, isUnchanged) ?? {};
           this.#choose(call, query, plan, tuples, () =>
-            finderAfter(tuples).first({ ...query, min: tuples.length + 1 }, isUnchanged),
+            finder.first({ ...query, min: tuples.length + 1 }, isUnchanged),
           );
         });
     });
@@ -371,6 +394,9 @@ export class TransactionReads {
     const found = this.#withOwn(query, plan, free, more?.isEnough === true);
     const isShort = found.length < max && !more?.isEnough;
     if (isShort && this.#awaitsMore(call, more, state.intents.changersOf(space, template))) return;
+    const again = (): void => this.#plan(call);
+    if (isShort && new Finder(this.#context).awaitReceipt(query, call.arrivalMs, undefined, again))
+      return;
     const tuples = this.#described(found);
     const additions = additionsOf(call.transaction.changes);
     const taken = found
@@ -391,17 +417,26 @@ export class TransactionReads {
     const isCut = tuples.length < (isShort ? found.length : max) || undefined;
     const ranks = query.order
       ? undefined
-      : { all: this.#ranksOf(query, found.slice(0, tuples.length)) };
+      : { all: this.#ranksOf(query, plan, found.slice(0, tuples.length)) };
     this.#answer(call, set, { kind: 'found', tuples, isCut, ranks });
   }
 
-  /** The transaction's own tuples come last. */
-  #ranksOf(query: Query, all: readonly Seen[]): Rank[] {
-    const { tuples, timestampMs: writtenAtMs } = this.#context.state;
-    const last = { isLaterStage: false, alternative: 0, key: keyOf(0), writtenAtMs };
-    return all.map((seen) =>
-      typeof seen === 'number' ? rankOf(this.#context, query, tuples.idOf(seen), false) : last,
-    );
+  /** In a queue, the transaction's own tuples come last, as in `#withOwn`. */
+  #ranksOf(query: Query, plan: Plan, all: readonly Seen[]): Rank[] {
+    const { tuples } = this.#context.state;
+    const timestampMs = this.#context.ports.timestampMs();
+    const isQueue = this.#context.queues.plan(query.space, query.template) !== undefined;
+    return all.map((seen) => {
+      if (typeof seen === 'number') return rankOf(this.#context, query, tuples.idOf(seen), false);
+      const { row } = seen;
+      return {
+        isLaterStage: false,
+        alternative: alternativeOf(seen, query, plan),
+        key: keyOf(0),
+        writtenAtMs:
+          isQueue || row === noRow ? timestampMs : firstWrittenAtMs(tuples.idOf(row), timestampMs),
+      };
+    });
   }
 
   /** The first of these tuples and of the transaction's own matches. `isCut`: more stored ones follow these. */
@@ -409,13 +444,18 @@ export class TransactionReads {
     const { state, queues } = this.#context;
     const { space, template, order, max } = query;
     const own = changedMatches(plan, template).filter((draft) => this.#isReady(draft));
-    let all: Seen[] = [...free.map((tuple) => state.tuples.rowOf(tuple)), ...own];
-    const ranked = own.length > 0 && order === undefined ? template.ranked : undefined;
-    const best = ranked?.find((each) => all.some((seen) => plan.matches(seen, each)));
-    if (best !== undefined) all = all.filter((seen) => plan.matches(seen, best));
-    if (order === undefined && queues.plan(space, template) !== undefined) return all.slice(0, max);
+    const all: Seen[] = [...free.map((tuple) => state.tuples.rowOf(tuple)), ...own];
+    if (order === undefined) {
+      const isQueue = queues.plan(space, template) !== undefined;
+      const sorted = isQueue ? all : this.#first({ ...query, max: all.length }, all);
+      return sorted
+        .toSorted(
+          (one, other) => alternativeOf(one, query, plan) - alternativeOf(other, query, plan),
+        )
+        .slice(0, max);
+    }
     const found = this.#first(query, all);
-    const last = order && isCut ? found.findLastIndex((seen) => typeof seen === 'number') : -1;
+    const last = isCut ? found.findLastIndex((seen) => typeof seen === 'number') : -1;
     return last < 0 ? found : found.slice(0, last + 1);
   }
 
@@ -429,11 +469,18 @@ export class TransactionReads {
     const mustWait = intents.length > 0 && (!call.hasAwaitedIntents || more?.hidden !== 0);
     call.hasAwaitedIntents ||= mustWait;
     if (mustWait) this.#afterIntents(call, intents);
-    else if (more === undefined || more.isPending)
-      this.#context.later(buildPauseMs, () => this.#plan(call));
+    else if (more === undefined || more.isPending) this.#awaitQueue(call);
     else if (more.hidden === 0) return false;
     else this.#awaitTuple(call, more.hidden);
     return true;
+  }
+
+  #awaitQueue(call: PendingRead): void {
+    const resume = (): void => {
+      if (this.#awaitingQueues.delete(resume)) this.#plan(call);
+    };
+    this.#awaitingQueues.set(resume, call.space);
+    this.#context.later(buildPauseMs, resume);
   }
 
   #awaitTuple(call: PendingRead, tuple: TupleId): void {
@@ -507,7 +554,8 @@ export class TransactionReads {
     }
     const bytes = bytesOf(seen);
     if (seen.row !== noRow) return { ...described(state, seen.row), bytes };
-    const { revision, timestampMs: writtenAtMs } = state;
+    const { revision } = state;
+    const writtenAtMs = this.#context.ports.timestampMs();
     return {
       id: this.#idOf(seen),
       revision,
@@ -558,6 +606,17 @@ export class TransactionReads {
       this.#context.answer(from, message.call, { kind: 'rejected', ...rejection }),
     );
   }
+}
+
+/** The position of the first preferred alternative that matches. 0 without preferences. */
+function alternativeOf(seen: Seen, { template }: Query, plan: Plan): number {
+  return template.ranked?.findIndex((each) => plan.matches(seen, each)) ?? 0;
+}
+
+/** How many tuples a transaction has taken so far, by the counters of their reads. */
+function takesOf({ changes }: Reading): ReadonlyMap<number, number> {
+  const reads = changes.flatMap(({ action }) => (action.kind === 'take' && action.read) || []);
+  return new Map(reads.map(({ counter, taken }) => [counter, taken]));
 }
 
 function templateOf(message: Read | Count): Template {

@@ -21,7 +21,9 @@ import type { OutboxMessages } from './outbox-delivery.ts';
 /** A retry waits at most this long for the outbox, in ms. A receiver may have no leader. */
 const deliveryMsMax = 1_000;
 /** A commit waits at most this long for the splits and merges of other partitions, in ms. Less than the timeout of a call. */
-const changeMsMax = 9_000;
+const layoutWaitMsMax = 9_000;
+/** A new leader lets a change wait at least this long for a busy tuple, in ms. It may have waited only for the election. */
+const busyMsMin = 1_000;
 
 /** A change that a client has requested, and the router that gets the answer. */
 export interface SentChange {
@@ -34,7 +36,7 @@ export interface SentChange {
   /** For a commit: the partition of the last such tuple. */
   readonly busyIn?: PartitionId;
   /** Set once it has met a partition that splits or merges: until when it waits for such partitions. */
-  readonly changeEndMs?: number;
+  readonly layoutWaitEndMs?: number;
 }
 
 /** The age of a call that arrives now. */
@@ -46,7 +48,7 @@ export class Changes {
   readonly #context: LeaderContext;
   readonly #outboxMessages: OutboxMessages;
   readonly #decide: (sent: SentChange) => void;
-  /** The changes without an operation id that have had no effect so far. Their routers cannot simply resend them. */
+  /** The changes without an operation id, which routers cannot simply resend, and those that have met a busy tuple. */
   readonly #unanswered = new Map<SentChange['message'], SentChange>();
   /** Functions that retry the changes which wait for the next leader of a partition. */
   readonly #awaitingLeader = new Map<PartitionId, Set<() => void>>();
@@ -115,16 +117,16 @@ export class Changes {
   }
 
   /** Like `retry`, but first waits until another partition has split or merged. It then has a new leader. Gives up with `late`. */
-  retryAfterChange(sent: SentChange, partition: PartitionId, late: RequestRejection): void {
+  retryAfterLayoutChange(sent: SentChange, partition: PartitionId, late: RequestRejection): void {
     const { nowMs } = this.#context;
-    const { changeEndMs = nowMs + changeMsMax } = sent;
-    if (nowMs >= changeEndMs) {
+    const { layoutWaitEndMs = nowMs + layoutWaitMsMax } = sent;
+    if (nowMs >= layoutWaitEndMs) {
       this.reject(sent, late);
       return;
     }
     const waiting = this.#awaitingLeader.get(partition) ?? new Set();
     const resume = this.#retryLater(
-      { ...sent, changeEndMs },
+      { ...sent, layoutWaitEndMs },
       askAgainMs,
       () => resume && waiting.delete(resume),
     );
@@ -142,7 +144,7 @@ export class Changes {
       this.retry(sent);
       return undefined;
     }
-    // Others can keep `resume` for long, so that must let go of the request.
+    // Callers can keep `resume` for a long time, so it must release the request.
     const waiting = [sent];
     const resume = (): void => {
       onRetry?.();
@@ -161,12 +163,15 @@ export class Changes {
    */
   awaitHolder(sent: SentChange, tuple: TupleId, pauseMs?: number): void {
     const { nowMs, busy } = this.#context;
-    const { busyEndMs: endMs = nowMs + busyMsMax } = sent;
+    const { waitedMs = 0 } = sent.message;
+    const { busyEndMs: endMs = nowMs + Math.max(busyMsMin, busyMsMax - waitedMs) } = sent;
     const rejection = nowMs < endMs ? this.#context.keep(sent.message) : stillBusy(tuple);
     if (rejection !== undefined) {
       this.reject(sent, rejection);
       return;
     }
+    // Otherwise its router would take the rejection of the next leader for an unknown outcome.
+    this.#unanswered.set(sent.message, sent);
     const resume = (): void => {
       this.#context.release(sent.message);
       this.#decide({ ...sent, busyEndMs: endMs });
@@ -201,6 +206,6 @@ export class Changes {
 }
 
 function stillBusy(tuple: TupleId): RequestRejection {
-  const message = `tuple ${tuple} has been claimed or handed over for ${busyMsMax} ms; to change its own job, a worker uses claim.complete or claim.transact`;
+  const message = `tuple ${tuple} is still claimed or handed over after ${busyMsMax} ms; to change its own job, a worker uses claim.complete or claim.transact`;
   return { reason: 'TUPLE_BUSY', message };
 }

@@ -1,7 +1,7 @@
 /** Finds the unlocked tuples that a take can get, and says whether locked ones would match, too. */
 
 import { limits as shared } from '@tuplet/proto';
-import { counterOf, type TupleId } from '../../../base/ids.ts';
+import { counterOf, type SessionId, type TupleId } from '../../../base/ids.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import { answerBytes } from '../../partition/jobs/described.ts';
 import { isReserved } from '../../partition/jobs/job-life.ts';
@@ -13,6 +13,11 @@ import { type RowFilter, Walk } from '../search/walk.ts';
 
 /** `newest` looks at so many tuples, because no index helps it. About as many as a worker can claim. */
 const newestRowsMax = 4_096;
+/**
+ * A take without a wait waits up to this many ms for the receipt of a job that holds others back. Its client
+ * may have got that job just now, and the job is gone as soon as the receipt arrives.
+ */
+const receiptMs = 1_000;
 
 /** The result of a search for a take. */
 export interface Found {
@@ -27,6 +32,8 @@ export interface Found {
   readonly hidden: TupleId | 0;
   /** Whether a queue is still being built or waits for its share, and may have more matches. */
   readonly isPending: boolean;
+  /** Set if it has `max` tuples, or no more fit into an answer. */
+  readonly isFull?: boolean;
 }
 
 const nothing: Found = { tuples: [], isEnough: false, hidden: 0, isPending: false };
@@ -34,12 +41,12 @@ const nothing: Found = { tuples: [], isEnough: false, hidden: 0, isPending: fals
 export class Finder {
   readonly #context: LeaderContext;
   readonly #isAhead: IsAhead;
-  /** False if the take has enough tuples, and only looks for more. */
-  readonly #needsShare: boolean;
+  /** G4: for how many tuples it demands a share. Undefined: the `min` of the take. */
+  readonly #wanted: number | undefined;
 
   /** It passes over the tuples of the holds for which `isAhead` is true. */
-  constructor(context: LeaderContext, isAhead: IsAhead = () => false, needsShare = true) {
-    this.#needsShare = needsShare;
+  constructor(context: LeaderContext, isAhead: IsAhead = () => false, wanted?: number) {
+    this.#wanted = wanted;
     this.#context = context;
     this.#isAhead = isAhead;
   }
@@ -56,6 +63,31 @@ export class Finder {
     return !locks.isLocked(state.tuples.idOf(row)) && !blocked.keepsFromTake(row, this.#isAhead);
   }
 
+  /**
+   * Semantics 7.10: a take without a wait looks again after the receipt of a job that holds its matches back. Returns
+   * false if there is none to wait for. `session` is that of the take.
+   */
+  awaitReceipt(
+    { space, template }: Query,
+    arrivalMs: number,
+    session: SessionId | undefined,
+    resume: () => void,
+  ): boolean {
+    const { queues, busy, nowMs, state } = this.#context;
+    let own: ReadonlySet<Row> | undefined;
+    for (const queue of queues.plan(space, template)?.queues ?? [])
+      for (const [tuple, takenMs] of queue.blocked > 0 ? queue.handed : []) {
+        if (Math.floor(takenMs) > arrivalMs) continue;
+        own ??= new Set(session === undefined ? [] : state.sessions.handedTo(session));
+        // Another client may have died. The take's own one is alive, even if it was busy for long.
+        const endMs = (own.has(state.tuples.rowOf(tuple)) ? arrivalMs : takenMs) + receiptMs;
+        if (endMs <= nowMs) continue;
+        busy.wait(tuple, { endMs, resume });
+        return true;
+      }
+    return false;
+  }
+
   /** Whether a take must leave a tuple to workers that can end its job. */
   isReserved(row: Row, { claim }: Query): boolean {
     const job = this.#context.state.jobs.get(row);
@@ -63,57 +95,77 @@ export class Finder {
   }
 
   /**
-   * Finds the next matches. If the template prefers its first alternatives, returns the matches of the first one
-   * that has enough. Undefined if the search needs more than one turn. `filter` leaves out tuples altogether.
+   * Finds the next matches. If the template prefers its first alternatives, their matches come first, unless
+   * the take has an order. Undefined if the search needs more than one turn. `filter` leaves out tuples altogether.
    */
   free(query: Query, filter?: RowFilter): Found | undefined {
     // Most takes that wait for work find no ready tuple in the space.
     if (this.#context.state.tuples.counts(query.space).ready === 0) return nothing;
-    for (const rank of query.template.ranked?.keys() ?? []) {
-      const found = this.#next(query, rank, filter);
-      if (found === undefined || found.isEnough || found.isPending) return found;
+    const ranked = query.order === undefined ? query.template.ranked : undefined;
+    let better: readonly TupleId[] = [];
+    for (const rank of ranked?.keys() ?? []) {
+      const found = this.#next(query, rank, filter, better);
+      if (found === undefined || found.isPending || found.isFull) return found;
+      better = found.tuples;
     }
-    return this.#next(query, -1, filter);
+    return this.#next(query, -1, filter, better);
   }
 
-  /** `rank` is the position of the only alternative to use, or -1. */
-  #next(query: Query, rank: number, filter: RowFilter | undefined): Found | undefined {
+  /** `rank` is the position of the only alternative to use, or -1. The result begins with `better`. */
+  #next(
+    query: Query,
+    rank: number,
+    filter: RowFilter | undefined,
+    better: readonly TupleId[],
+  ): Found | undefined {
     const { queues } = this.#context;
     const template = query.template.ranked?.[rank] ?? query.template;
     const plan = query.order === undefined ? queues.plan(query.space, template) : undefined;
     const walk = plan && new QueueWalk(this.#context, query, rank, plan);
     return (
-      (walk && this.#collect(query, walk, filter)) ?? this.first({ ...query, template }, filter)
+      (walk && this.#collect(query, walk, filter, better)) ??
+      this.first({ ...query, template }, filter, better)
     );
   }
 
   /** Finds the matches by age or in the query's order, without priorities, fairness and preferred alternatives. */
-  first(query: Query, filter?: RowFilter): Found | undefined {
+  first(query: Query, filter?: RowFilter, better: readonly TupleId[] = []): Found | undefined {
     const { queues, matcher } = this.#context;
     const plan = queues.plan(query.space, query.template);
     const isPending = plan?.queues.some(({ isBuilt }) => !isBuilt) ?? false;
     // A partial queue admits only its oldest jobs, and the first one in the order can be any.
     if (isPending && query.order !== undefined) return { ...nothing, isPending };
-    const found = this.#collect(query, matcher.walk(query), filter);
+    const found = this.#collect(query, matcher.walk(query), filter, better);
     return isPending && found?.isEnough === false ? { ...found, isPending } : found;
   }
 
-  #collect(query: Query, walk: Walk | QueueWalk, filter: RowFilter | undefined): Found | undefined {
+  #collect(
+    query: Query,
+    walk: Walk | QueueWalk,
+    filter: RowFilter | undefined,
+    better: readonly TupleId[],
+  ): Found | undefined {
     const { min, max } = query;
     const { state, ports, queues } = this.#context;
     const timestampMs = ports.timestampMs();
-    const tuples: TupleId[] = [];
+    const tuples = [...better];
+    const betterRows =
+      better.length > 0 ? new Set(better.map((id) => state.tuples.rowOf(id))) : undefined;
     const locked: Row[] = [];
     // Skip locked tuples without comparing them. Takes in flight lock the oldest matches, and every
     // search would compare them again.
     const passes = (row: Row): boolean => {
-      if (filter?.(row) === false) return false;
+      if (filter?.(row) === false || betterRows?.has(row)) return false;
       if (this.isUnlocked(row, timestampMs))
         return !this.isReserved(row, query) && queues.admits(row);
       locked.push(row);
       return false;
     };
     let bytes = 0;
+    for (const row of betterRows ?? []) {
+      bytes += answerBytes(state, row);
+      queues.suppose(row, 'reserved');
+    }
     let isFull = false;
     for (let row = walk.next(passes); row !== noRow; row = walk.next(passes)) {
       bytes += answerBytes(state, row);
@@ -123,7 +175,8 @@ export class Finder {
     }
     queues.endSuppositions();
     const isEnough = isFull || tuples.length === max || (walk.isOver && tuples.length >= min);
-    if (isEnough) return { tuples, isEnough, hidden: 0, isPending: false };
+    isFull ||= tuples.length === max;
+    if (isEnough) return { tuples, isEnough, hidden: 0, isPending: false, isFull };
     if (!walk.isOver) return undefined;
     const usesQueues = walk instanceof QueueWalk;
     const hidden = this.#hidden(
@@ -139,9 +192,9 @@ export class Finder {
   /** G4: whether a larger share of a total limit would give the take more jobs. If so, asks for it. */
   #demandsShare({ space, template, min }: Query, found: number): boolean {
     const { queues } = this.#context;
-    if (queues.shared.size === 0 || !this.#needsShare) return false;
+    if (queues.shared.size === 0) return false;
     const own = queues.plan(space, template)?.queues ?? [];
-    return own.filter((queue) => queue.demandShare(found, min)).length > 0;
+    return own.filter((queue) => queue.demandShare(found, this.#wanted ?? min)).length > 0;
   }
 
   /**

@@ -2,6 +2,7 @@
 import { keyOf } from '@tuplet/proto';
 import type { TupleId } from '../../../base/ids.ts';
 import type { Query, Rank } from '../../../schema/gen/coordination.ts';
+import { firstWrittenAtMs } from '../../partition/tuples/write.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 
 /**
@@ -17,7 +18,8 @@ export function rankOf(
   const { tuples } = state;
   const row = tuples.rowOf(tuple);
   const slot = tuples.rows.slot(row);
-  const alternative = template.ranked?.findIndex((each) => tuples.matches(row, each)) ?? 0;
+  const ranked = order === undefined ? template.ranked : undefined;
+  const alternative = ranked?.findIndex((each) => tuples.matches(row, each)) ?? 0;
   const fairKey = order === undefined ? queues.fairKey(row) : undefined;
   return {
     isLaterStage: needsRoom?.slots.includes(slot) ?? isNewest,
@@ -28,7 +30,7 @@ export function rankOf(
       load: fairKey.load,
       restedAtMs: Math.max(0, Math.round(fairKey.restedAtMs)),
     },
-    writtenAtMs: tuples.rows.writtenAtMs(row),
+    writtenAtMs: firstWrittenAtMs(tuple, tuples.rows.writtenAtMs(row)),
   };
 }
 

@@ -57,17 +57,17 @@ const offerLapseMs = 200;
  */
 const laterStagesMs = 10;
 
-/**
- * A take without a wait waits up to this many ms for the receipt of a job that holds others back. Its client
- * may have got that job just now, and the job is gone as soon as the receipt arrives.
- */
-const receiptMs = 1_000;
-
 /** An acceptance counts as at most this slow, in ms, because its router may have been suspended. */
 const acceptMsMax = 1_000;
 
 /** To look up the take for a job costs as much as letting about this many takes search. */
 const takesPerHead = 4;
+
+const holdLost = {
+  kind: 'rejected',
+  reason: 'CONFLICT',
+  message: 'the partition that held the tuples has a new leader',
+} as const;
 
 interface Offer {
   readonly waiter: Waiter;
@@ -145,6 +145,11 @@ export class Takes {
     const earlier = earlierOf(this.#context.state, operation);
     if (earlier !== undefined) {
       this.#context.answer(from, call, earlier);
+      return;
+    }
+    // After a split, some of the held tuples can be elsewhere, and the take would get later ones in their place.
+    if (hold !== undefined && hold.leadership !== this.#context.leadership) {
+      this.#context.answer(from, call, holdLost);
       return;
     }
     const before = this.#all.get(operation);
@@ -554,7 +559,7 @@ export class Takes {
     const { query } = waiter;
     const { state, matcher, queues } = this.#context;
     this.#enter(waiter, 'paused');
-    const template = query.template.ranked?.[rank] ?? query.template;
+    const template = (query.order ? undefined : query.template.ranked?.[rank]) ?? query.template;
     const { states } = matcher;
     const search = new Search(state, matcher, {
       space: query.space,
@@ -678,20 +683,8 @@ export class Takes {
   /** Lets a take without a wait look again after a receipt. Returns false if there is none to wait for. */
   #awaitsReceipt(waiter: Waiter): boolean {
     if (!waiter.hasQueue || !waiter.hadNoWait) return false;
-    const { queues, busy, nowMs, state } = this.#context;
     const { query, operation, arrivalMs } = waiter;
-    let own: ReadonlySet<Row> | undefined;
-    for (const queue of queues.plan(query.space, query.template)?.queues ?? [])
-      for (const [tuple, takenMs] of queue.blocked > 0 ? queue.handed : []) {
-        if (Math.floor(takenMs) > arrivalMs) continue;
-        own ??= new Set(state.sessions.handedTo(operation.session));
-        // Another client may have died. The take's own one is alive, even if it was busy for long.
-        const endMs = (own.has(state.tuples.rowOf(tuple)) ? arrivalMs : takenMs) + receiptMs;
-        if (endMs <= nowMs) continue;
-        busy.wait(tuple, { endMs, resume: () => this.#wake(waiter) });
-        return true;
-      }
-    return false;
+    return this.#finder.awaitReceipt(query, arrivalMs, operation.session, () => this.#wake(waiter));
   }
 
   #wake(waiter: Waiter): void {

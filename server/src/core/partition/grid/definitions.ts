@@ -16,6 +16,7 @@ import type { StateLimits } from '../../../base/limits.ts';
 import { definitionsBytesMax } from '../../../base/limits.ts';
 import { required } from '../../../base/wire-fields.ts';
 import type { Definition, Limit } from '../../../schema/gen/log.ts';
+import type { KeyCut } from '../../../schema/gen/map.ts';
 import type { DefinitionItem, TakesUntil } from '../../../schema/gen/snapshot.ts';
 import type { JobParts, RateCounter } from '../jobs/job-parts.ts';
 import type { Row } from '../store/rows.ts';
@@ -31,6 +32,7 @@ type DefinitionParts = KeyParts & { readonly limits: StateLimits };
 /** The parts of a partition's state that a change by key needs. It can replace a job. */
 export interface GridParts extends JobParts, KeyParts {
   readonly definitions: Definitions;
+  readonly family: { keyCutsOf(space: SpaceId, tag: Value): readonly KeyCut[] };
   readonly limits: StateLimits;
   revisionAt(index: LogIndex): LogIndex;
 }

@@ -135,14 +135,15 @@ export function keyExists(
   return rejected(cause, ...tagAndKeyTexts(defined, tuple), state);
 }
 
-/** Whether new contents with the same tag have another key. */
+/** Whether new contents with the same tag have another key. A tag that is still split by a former key keeps that, too. */
 export function changesKey(
-  { definitions }: GridParts,
+  { definitions, family }: GridParts,
   space: SpaceId,
   old: Uint8Array,
   next: Uint8Array,
 ): boolean {
-  const key = definitions.ofTuple(space, old)?.definition.key ?? [];
+  const [cut] = family.keyCutsOf(space, tagOf(old));
+  const key = cut?.key ?? definitions.ofTuple(space, old)?.definition.key ?? [];
   if (key.length === 0) return false;
   const before = encodeKeyFields(key, old, offsets.scan(old));
   const after = encodeKeyFields(key, next, offsets.scan(next));

@@ -62,10 +62,12 @@ export function firstJobs(
 export function changeJobs(
   state: JobParts,
   command: ChangeJobsCommand,
-): { tuples: TupleId[]; unreached: TupleId[] } {
+): { tuples: TupleId[]; unreached: TupleId[]; count: number } {
   const { selection, change } = command;
   const batch = firstJobs(state, command.tuples, selection);
   const unreached = command.tuples.slice(batch.length);
+  // A sweep can begin again, and must not count its own stops twice.
+  let repeated = 0;
   const tuples = batch.filter((id) => {
     const row = state.tuples.rowOf(id);
     if (state.intents.protectorOf(row)) {
@@ -74,6 +76,7 @@ export function changeJobs(
     }
     if (!isSelectable(state, row, selection)) return false;
     if (!state.tuples.matches(row, selection.template)) return false;
+    if (change.kind === 'stop' && state.jobs.of(row).ending?.cause === 'stopped') repeated += 1;
     if (change.kind === 'stop') stopJob(state, row, change.reason);
     else if (change.kind === 'retry' && canRevive(state, row))
       reviveJob(state, row, change.retryMs);
@@ -83,5 +86,5 @@ export function changeJobs(
     else return false;
     return true;
   });
-  return { tuples, unreached };
+  return { tuples, unreached, count: tuples.length - repeated };
 }

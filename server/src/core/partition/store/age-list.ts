@@ -3,7 +3,7 @@
  * ready is *hidden* but keeps its place, so returning it needs no search (semantics 3.25).
  *
  * Hidden tuples next to each other form a *run*. The first and last tuple of a run point to each
- * other, so a search for ready tuples skips a run in one step. A run has about 1,024 tuples at most. So
+ * other, so a search for ready tuples skips a run in one step. About one tuple in 1,024 must begin a new run. So
  * its ends are found quickly from the middle, and a million delayed tuples are skipped in a
  * thousand steps.
  */

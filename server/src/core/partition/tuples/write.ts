@@ -8,7 +8,7 @@ import type {
   TimestampMs,
   TupleId,
 } from '../../../base/ids.ts';
-import { idIn } from '../../../base/ids.ts';
+import { counterOf, idIn } from '../../../base/ids.ts';
 import type { NewTuple } from '../../../schema/gen/log.ts';
 import type { TupleState, WrittenTuple } from '../../../schema/gen/results.ts';
 import { dueAt } from '../events/event-codec.ts';
@@ -23,7 +23,6 @@ export interface TupleParts extends EventParts {
   readonly eventLog: EventLog;
   /** The counter in the id of the newest tuple. */
   tupleCounter: number;
-  readonly family: { readonly splits: readonly unknown[] };
 }
 
 /** From this time on (2020), the clock raises counters. Replicas must agree on these three numbers. */
@@ -82,12 +81,19 @@ export function revealTuple(state: TupleParts, row: Row, { leaseMs, delayMs }: N
 }
 
 /**
- * M7: relatives keep their counters in step with the clock, so ids still show the order of writes after a merge
+ * M7: counters keep in step with the clock, so ids show the order of writes across partitions, and after a merge
  * (a hybrid logical clock: Kulkarni 2014).
  */
-function counterAt({ family, timestampMs }: TupleParts): number {
-  if (family.splits.length === 0) return 0;
+function counterAt({ timestampMs }: TupleParts): number {
   return Math.min((timestampMs - clockStartMs) * countersPerMs, clockCounterMax);
+}
+
+/**
+ * The place of a tuple in the order by age, as a time in ms. A replaced tuple keeps its place, which only its id
+ * remembers. But an id can be ahead of the clock.
+ */
+export function firstWrittenAtMs(id: TupleId, writtenAtMs: number): number {
+  return Math.min(writtenAtMs, clockStartMs + Math.floor(counterOf(id) / countersPerMs));
 }
 
 /** The caller has set the times and the state in `newColumns`. */

@@ -67,6 +67,7 @@ async function plan(
   spaces: AdminPorts['spaces'],
   statuses: Statuses,
 ): Promise<{ readonly parent: PartitionId; readonly cut: Cut; readonly text: string }> {
+  const { layout } = map.lineage;
   const { partition: parent, only } = chosen(request, spaces, map.lineage.partitions);
   const { bytes = 0 } =
     statuses.flatMap(({ groups }) => groups).find(({ group }) => group === parent) ?? {};
@@ -85,7 +86,13 @@ async function plan(
     byLoad: false,
     percent: 50,
   });
-  if (planned === undefined) throw new RejectedError(noLeader(parent));
+  if (planned?.text === undefined) throw new RejectedError(noLeader(parent));
+  if (planned.cut === undefined) {
+    await catchUp(spaces);
+    // Another split or a merge may have moved the tag.
+    if (map.lineage.layout !== layout || map.pendingChange !== undefined)
+      reject('MOVE_IN_PROGRESS', '', 'another partition is splitting or merging; try again');
+  }
   const { cut = reject('CANNOT_SPLIT', '', planned.text) } = planned;
   return { parent, cut, text: planned.text };
 }

@@ -633,6 +633,7 @@ export const betweenLeaders: Makers<BetweenLeaders> = {
         missing: several(prng, 0, () => prng.below(9)),
         freedTuples: prng.below(9),
         freedBytes: prng.below(999),
+        work: prng.below(999),
       },
       { kind: 'veto', rejection: veto(prng) },
       { kind: 'busy', tuple: wide<TupleId>(prng) },

@@ -62,6 +62,7 @@ function write(call: number): ToLeader {
     epoch: 3 as Term,
     change,
     layout: undefined,
+    waitedMs: undefined,
   };
 }
 

@@ -75,7 +75,7 @@ class ChangeCall implements Call {
     this.#number = number;
     this.#operation = operation;
     this.#planner = planner;
-    this.#open = parts.map((part) => this.#mutationFor(part, false));
+    this.#open = parts.map((part) => this.#mutationFor(part, []));
   }
 
   start(): void {
@@ -117,7 +117,7 @@ class ChangeCall implements Call {
     return this.#open.find(({ part }) => part.partition === partition);
   }
 
-  /** A new plan waits for all parts. Otherwise their answers could pass for those of its own. */
+  /** A new plan waits for all parts. Otherwise a late answer could be mistaken for an answer to the new plan. */
   #continue(): void {
     const open = this.#open;
     if (open.length === 0) this.#ports.answer(this.#number, this.#planner.answer(this.#outcomes));
@@ -126,20 +126,21 @@ class ChangeCall implements Call {
   }
 
   #planAgain(): void {
-    const isInDoubt = this.#open.some((each) => each.isInDoubt);
+    const earlier = this.#open;
+    const isInDoubt = earlier.some((each) => each.isInDoubt);
     const plan = this.#planner.plan();
     if (isFailure(plan))
-      for (const { part } of this.#open)
+      for (const { part } of earlier)
         this.#settled(part, isInDoubt ? outcomeUnknown(part.partition) : plan);
     else {
-      this.#open = plan.map((part) => this.#mutationFor(part, isInDoubt));
+      this.#open = plan.map((part) => this.#mutationFor(part, earlier));
       this.start();
     }
   }
 
-  #mutationFor(part: Part, isInDoubt: boolean): MutationCall {
+  #mutationFor(part: Part, earlier: readonly MutationCall[]): MutationCall {
     const settled = (outcome: Result | Failure): void => this.#settled(part, outcome);
-    const options = { part, operation: this.#operation, isInDoubt, settled };
+    const options = { part, operation: this.#operation, earlier, settled };
     return new MutationCall(this.#ports, this.#number, options);
   }
 

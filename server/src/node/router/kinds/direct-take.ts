@@ -37,7 +37,7 @@ export class DirectTake implements Call {
   readonly query: Query;
   readonly #partition: PartitionId;
   readonly #hold: ReadId | undefined;
-  readonly #beganMs: number;
+  readonly #beganMs: number | undefined;
   /** The epoch of the leader that has the take. Undefined if none has it. */
   #epoch: Term | undefined;
   /** How often the take was sent. */
@@ -52,8 +52,7 @@ export class DirectTake implements Call {
     this.query = taking.query;
     this.#partition = present(taking.partitions[0], 'a take must have a partition');
     this.#hold = taking.hold;
-    // V8 stores whole numbers in less memory.
-    this.#beganMs = Math.floor(ports.nowMs());
+    this.#beganMs = waitBegin(ports, taking);
     this.#isWaitEnded = !taking.waits;
   }
 
@@ -138,7 +137,7 @@ export class DirectTake implements Call {
       call: this.#number,
       operation: this.#operation,
       epoch,
-      query: queryAfter(this.query, this.#ports.nowMs() - this.#beganMs),
+      query: queryAfter(this.#ports, this.query, this.#beganMs),
       direct: true,
       waitEnded: this.#isWaitEnded,
       hold: this.#hold,
@@ -155,9 +154,14 @@ export class DirectTake implements Call {
   }
 }
 
+/** When the wait of a new take begins, in whole ms, which V8 stores in less memory. Undefined if it does not wait. */
+export function waitBegin(ports: CallPorts, { waits }: Taking): number | undefined {
+  return waits ? Math.floor(ports.nowMs()) : undefined;
+}
+
 /** Notes in the query how long the take has already waited. This decides its place in the queue. */
-export function queryAfter(query: Query, ms: number): Query {
-  const waitedMs = Math.floor(ms);
+export function queryAfter(ports: CallPorts, query: Query, beganMs: number | undefined): Query {
+  const waitedMs = beganMs === undefined ? 0 : Math.floor(ports.nowMs() - beganMs);
   return waitedMs > 0 ? { ...query, waitedMs } : query;
 }
 

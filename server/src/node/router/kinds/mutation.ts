@@ -32,6 +32,8 @@ export class MutationCall implements Call {
   readonly part: Part;
   /** Whether an earlier leader may have applied the change. */
   isInDoubt: boolean;
+  /** When the change was first sent, in monotonic ms. */
+  firstSentMs: number | undefined;
   /** Set when no leader will apply this part any more. */
   hasMoved = false;
   readonly #ports: CallPorts;
@@ -49,7 +51,8 @@ export class MutationCall implements Call {
     options: {
       readonly part: Part;
       readonly operation: Operation | undefined;
-      readonly isInDoubt?: boolean;
+      /** The calls of the last plan, if a split or a merge has ended that. */
+      readonly earlier?: readonly MutationCall[];
       /** Receives the outcome, once. */
       readonly settled: (outcome: Result | Failure) => void;
     },
@@ -57,7 +60,8 @@ export class MutationCall implements Call {
     this.#ports = ports;
     this.#call = call;
     this.part = options.part;
-    this.isInDoubt = options.isInDoubt ?? false;
+    this.isInDoubt = options.earlier?.some(({ isInDoubt }) => isInDoubt) ?? false;
+    this.firstSentMs = options.earlier?.[0]?.firstSentMs;
     this.#operation = options.operation;
     this.#settled = options.settled;
   }
@@ -136,6 +140,8 @@ export class MutationCall implements Call {
   #send(epoch: Term): void {
     this.#sentTo = epoch;
     this.#firstEpoch ||= epoch;
+    const nowMs = this.#ports.nowMs();
+    this.firstSentMs ??= nowMs;
     this.#ports.send(this.part.partition, {
       kind: 'mutate',
       call: this.#call,
@@ -143,6 +149,7 @@ export class MutationCall implements Call {
       epoch,
       change: this.part.change,
       layout: this.part.layout,
+      waitedMs: Math.max(0, Math.floor(nowMs - this.firstSentMs)) || undefined,
     });
   }
 

@@ -47,6 +47,8 @@ export interface OwnOperation {
   lost(tuples: readonly TupleId[]): void;
   /** The partition may have handed over tuples, or still do so. They return to the space. 0: any partition. */
   inDoubt(partition: PartitionId | 0): void;
+  /** Like `inDoubt`, for any partition. Calls `returned` when the tuples are in the space again. */
+  giveBack(returned: () => void): void;
   /** The session has expired, or may have. */
   expired(): void;
 }
@@ -70,6 +72,7 @@ interface Open {
   partition: PartitionId | 0 | undefined;
   /** When the partitions were last told that it has ended. Infinity if they need not be told again. */
   toldMs: number;
+  onClosed: (() => void) | undefined;
 }
 
 /**
@@ -256,6 +259,7 @@ class OwnSession {
       tuples: [],
       partition: undefined,
       toldMs: Number.POSITIVE_INFINITY,
+      onClosed: undefined,
     };
     this.#open.set(sequence, open);
     borrower.begin({
@@ -275,6 +279,11 @@ class OwnSession {
       },
       // Not at once: an overloaded partition rejects many takes, and `tick` sends them together.
       inDoubt: (partition) => this.#lost(open, partition),
+      giveBack: (returned) => {
+        open.onClosed = returned;
+        this.#lost(open, 0);
+        this.#ports.soon();
+      },
       expired: () => this.#lapse(),
     });
   }
@@ -366,9 +375,10 @@ class OwnSession {
       if (state === 'taking') borrower.restart();
   }
 
-  #close({ sequence }: Open): void {
-    this.#open.delete(sequence);
+  #close({ sequence, onClosed }: Open): void {
+    if (!this.#open.delete(sequence)) return;
     while (this.#lowWatermark < this.#nextSequence && !this.#open.has(this.#lowWatermark))
       this.#lowWatermark = (this.#lowWatermark + 1) as Sequence;
+    onClosed?.();
   }
 }

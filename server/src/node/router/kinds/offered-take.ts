@@ -8,7 +8,7 @@ import type { Call, CallPorts } from '../call.ts';
 import { type Failure, noLeader, outcomeUnknown, rejectedBy, stopped } from '../failure.ts';
 import type { Answer } from '../request.ts';
 import { compareRanks } from './compare-ranks.ts';
-import { queryAfter, type Taking, takenAnswer } from './direct-take.ts';
+import { queryAfter, type Taking, takenAnswer, waitBegin } from './direct-take.ts';
 
 // A waiting call stores one number per partition. To save memory, the number contains these bits.
 /** C4: the partition had no match at some moment during this call. */
@@ -43,7 +43,7 @@ export class OfferedTake implements Call {
   readonly #epochs: (Term | undefined)[];
   /** The state bits of each partition. */
   readonly #bits: number[];
-  readonly #beganMs: number;
+  readonly #beganMs: number | undefined;
   /** C6: the best offer so far, while other partitions may have better ones. */
   #best: Offer | undefined;
   #cancelTimer: Cancel | undefined;
@@ -67,8 +67,7 @@ export class OfferedTake implements Call {
     this.#partitions = partitions;
     this.#epochs = partitions.map((each) => ports.epochOf(each));
     this.#bits = partitions.map(() => 0);
-    // V8 stores whole numbers in less memory.
-    this.#beganMs = Math.floor(ports.nowMs());
+    this.#beganMs = waitBegin(ports, taking);
     this.#isWaitEnded = !taking.waits;
   }
 
@@ -310,7 +309,7 @@ export class OfferedTake implements Call {
       return;
     }
     this.#unmark(at, declined);
-    const query = queryAfter(this.query, this.#ports.nowMs() - this.#beganMs);
+    const query = queryAfter(this.#ports, this.query, this.#beganMs);
     this.#ports.send(to, {
       kind: 'take',
       call,

@@ -1,10 +1,12 @@
 /** Reads and counts in one or more partitions, and decides when their answers are complete. */
+
 import { encodeValue, FieldOffsets, locate, located, manyMax, StoredTag } from '@tuplet/proto';
 import type { CallId, PartitionId, TupleId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
 import { ExactSum } from '../../../base/sum.ts';
 import { contentBytes } from '../../../core/partition/jobs/described.ts';
 import { comparePositions, noKey, sortKey } from '../../../core/partition/store/order.ts';
+import { firstWrittenAtMs } from '../../../core/partition/tuples/write.ts';
 import type {
   Count,
   Found,
@@ -177,7 +179,7 @@ export class ReadCall extends SearchCall {
     return [...all, ...other.slice(at)];
   }
 
-  /** Negative if `one` comes first. Ids decide only where a cursor needs them, because they say little about age. */
+  /** Negative if `one` comes first. Ids alone decide only where a cursor needs them, because they can be ahead of the clock. */
   #compare(one: StoredTuple, other: StoredTuple): number {
     const [rank, otherRank] = [this.#ranks.get(one), this.#ranks.get(other)];
     if (rank && otherRank) return compareRanks(rank, otherRank, this.query);
@@ -185,7 +187,10 @@ export class ReadCall extends SearchCall {
     const [position, otherPosition] = [this.#positionOf(one), this.#positionOf(other)];
     if (this.#fingerprint !== undefined) return comparePositions(position, otherPosition, order);
     const byKey = comparePositions(position, { ...otherPosition, id: position.id }, order);
-    return byKey || one.writtenAtMs - other.writtenAtMs;
+    return (
+      byKey ||
+      firstWrittenAtMs(one.id, one.writtenAtMs) - firstWrittenAtMs(other.id, other.writtenAtMs)
+    );
   }
 
   /** The first tuples, as far as they fit into an answer and no match is missing between them. */

@@ -1,7 +1,7 @@
 import type { CallId, SpaceId, TupleId } from '../../../base/ids.ts';
 import type { Call, CallPorts } from '../call.ts';
 import type { Failure } from '../failure.ts';
-import { isFailure } from '../failure.ts';
+import { handedInPart, isFailure } from '../failure.ts';
 import type { Answer, Delivery, Request, TakeRequest } from '../request.ts';
 import type { NodeSessions, OwnOperation } from './node-sessions.ts';
 
@@ -146,12 +146,17 @@ export class SessionlessTake implements Call {
       else this.#overtaken(operation, answer);
       return;
     }
+    const listened = !this.#cancelled && !this.#abandoned;
+    // K3: a client without a session cannot do this itself.
+    if (answer === handedInPart && listened) {
+      operation.giveBack(() => this.#startAgain());
+      return;
+    }
     const { reason, partition } = isFailure(answer) ? answer : nothingFailed;
     if (reason !== 'OUTCOME_UNKNOWN' || partition === undefined) operation.empty();
     else operation.inDoubt(partition);
     // Otherwise the take would start again in the same expired session, until a keep-alive fails.
     if (reason === 'SESSION_EXPIRED') operation.expired();
-    const listened = !this.#cancelled && !this.#abandoned;
     // An ended session has returned its tuples. So the take can start again in another session, even
     // if it already had a result in this one.
     const over =

@@ -3,14 +3,17 @@ import { notMerged } from '../../../core/partition-leader/grid/define-calls.ts';
 import { isFailure } from '../failure.ts';
 import { type Calls, perform } from '../kinds/procedure.ts';
 import type { Answer, DefineRequest } from '../request.ts';
+import type { RoutedSpace } from '../routing.ts';
 
 /** The tag can split again before it has its definition. */
 const mergesMax = 8;
 
 /** `spreads`: whether to split the tag afterwards, as a test server does. */
-export function* define(request: DefineRequest, spreads: boolean): Calls {
-  const { space, definition } = request;
-  const step = { ...request, isStep: true };
+export function* define({ record }: RoutedSpace, request: DefineRequest, spreads: boolean): Calls {
+  const { definition } = request;
+  // By name, because the map can change between two steps.
+  const space = { name: record.name };
+  const step = { ...request, space, isStep: true };
   let answer = yield* perform(step);
   for (let merges = 0; needsMerge(answer) && merges < mergesMax; merges += 1) {
     for (const tag of definition.tags)

@@ -1,11 +1,10 @@
 /** Takes several tuples from several partitions, so that the caller gets all or none (protocol T12). */
 
 import { errorRow } from '@tuplet/proto';
-import type { PartitionId } from '../../../base/ids.ts';
 import { untakenStates } from '../../../core/partition/store/rows.ts';
 import type { ReadId } from '../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
-import { type Failure, isFailure } from '../failure.ts';
+import { handedInPart, isFailure } from '../failure.ts';
 import { type Calls, isConflict, perform } from '../kinds/procedure.ts';
 import type { Answer, TakeRequest } from '../request.ts';
 import { untilEnough } from './atomic-reads.ts';
@@ -75,10 +74,3 @@ function* handOver(
   tuples.sort((one, other) => placeOf(one) - placeOf(other));
   return { kind: 'found', tuples, delivery: undefined };
 }
-
-/** The client returns such a take (K3). */
-const handedInPart: Failure = {
-  reason: 'OUTCOME_UNKNOWN',
-  message: 'the take may have got some of its tuples; return it, and take again',
-  partition: 0 as PartitionId,
-};

@@ -15,6 +15,8 @@ interface Scope {
   /** Undefined: all. */
   readonly slots: readonly Slot[] | undefined;
   readonly takes?: boolean | undefined;
+  /** See Reading. */
+  readonly isOnlyPartition?: boolean | undefined;
   /** Set if any matches will do: with this many, the other partitions do not matter. */
   readonly enough?: number | undefined;
 }
@@ -52,7 +54,13 @@ export class TransactionRead {
     return new TransactionRead(
       space,
       parts,
-      { age, conflicts, takes: scope.takes ?? false, procedure },
+      {
+        age,
+        conflicts,
+        takes: scope.takes ?? false,
+        procedure,
+        isOnlyPartition: scope.isOnlyPartition,
+      },
       scope,
     );
   }

@@ -56,7 +56,7 @@ function cancelJobs(group: TestingPartition, states: readonly TupleState[]): voi
 /** Applies one entry in each turn until the sweep is answered. Returns how many tuples are left then. */
 function tuplesAtAnswer(group: TestingPartition): number | undefined {
   group.leader?.flush();
-  while (group.take('counted').length === 0) if (group.commit(1) === 0) return undefined;
+  while (group.take('done').length === 0) if (group.commit(1) === 0) return undefined;
   return totalOf(group.state.tuples.counts(testSpace));
 }
 

@@ -111,8 +111,8 @@ export class Queue {
   emptiedAtMs = 0;
   /** G4: this partition's part of the total limit. Undefined if it has all of it. */
   share: Share | undefined;
-  /** Whether the limiter has said that the share cannot grow now. */
-  isShareFinal = false;
+  /** The limiter has said that the share cannot grow now. That holds until this timestamp. */
+  shareFinalUntilMs = 0;
   /** The lowest `min` of the takes that wait for a larger share. 0: none waits. */
   demand = 0;
   readonly #host: QueueHost;
@@ -160,9 +160,12 @@ export class Queue {
   }
 
   /** For a take that has found too few jobs. Returns true if it must wait for the limiter before it answers "nothing". */
-  demandShare(found: number, min: number): boolean {
-    if (this.isShareFinal || !this.#isLimitedTo(found)) return false;
-    this.demand = Math.min(this.demand || min, min);
+  demandShare(found: number, wanted: number): boolean {
+    const { atOnce, max } = this.definition.total;
+    const needed = Math.min(wanted, this.#unblocked, atOnce || wanted, max || wanted);
+    const isFinal = this.#host.timestampMs() < this.shareFinalUntilMs;
+    if (isFinal || needed <= found || !this.#isLimitedTo(found)) return false;
+    this.demand = Math.min(this.demand || needed, needed);
     return true;
   }
 

@@ -53,6 +53,7 @@ export interface QueueContext extends DefinitionSource {
   readonly matcher: TupleMatcher;
   readonly locks: { isTaken(tuple: TupleId): boolean; taken(): Iterable<TupleId> };
   readonly nowMs: number;
+  readonly beganMs: number;
   nextSerial(): number;
 }
 
@@ -246,9 +247,11 @@ export class Queues implements RowObserver {
     this.#removed = undefined;
     const queue = this.queueOf(row);
     if (queue === undefined) return;
-    const { tuples } = this.#context.state;
+    const { state, nowMs, beganMs } = this.#context;
+    const { tuples } = state;
+    // A new queue finds the takes of an earlier leader. They came before all calls that wait now.
     if (tuples.rows.state(row) === 'handed')
-      queue.handed.set(tuples.idOf(row), this.#context.nowMs);
+      queue.handed.set(tuples.idOf(row), queue.isBuilt ? nowMs : beganMs);
     else if (queue.handed.size > 0) queue.handed.delete(tuples.idOf(row));
     this.#move(queue, row, this.#statusOf(queue, row));
   }

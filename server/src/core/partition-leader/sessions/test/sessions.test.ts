@@ -283,6 +283,14 @@ test('S1: the low watermark of an ended session is confirmed', (t) => {
   t.deepEqual(other.kinds(), ['done']);
 });
 
+test('Y2: a home that is about to split still says that its sessions are open [4.6]', (t) => {
+  const { home, other, session } = pair();
+  other.receive(1, write(other, operation(session, 1), newTuple('job', 1)));
+  t.true(home.leader?.prepareSuccessor().has(session));
+  deliverBetween(home, other);
+  t.deepEqual(other.kinds(), ['result']);
+});
+
 test('S1: an unanswered request to the home is repeated', (t) => {
   const { other, session } = pair();
   other.receive(1, register(other, operation(session, 1), job));

@@ -443,9 +443,10 @@ for (const tag of ['job', 'other'])
     there.receive(1, { kind: 'sweep', call: 5, round: 'only', selection, change });
     for (const _ of Array(100)) there.settle();
     pass(1_000, here, there);
-    t.deepEqual(
-      there.take('counted').map(({ count }) => count),
-      [500],
+    t.is(there.take('done').length, 1);
+    t.is(
+      there.take('counted').reduce((sum, { count }) => sum + count, 0),
+      500,
     );
   });
 

@@ -1,0 +1,43 @@
+/** A claim from before a split can be in several partitions, so its commit names it in each of them (protocol Y7). */
+import type { CommitChange } from '../../../schema/gen/coordination.ts';
+import type { PartChange } from '../../../schema/gen/log.ts';
+import { noRow } from '../../partition/store/rows.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+
+/** Leaves out the claims that are not in this partition. `missing` has their positions. */
+export function withoutMovedClaims(
+  context: LeaderContext,
+  all: readonly PartChange[],
+): { readonly changes: readonly PartChange[]; readonly missing: readonly number[] } {
+  const missing = positionsOfClaims(context, all, 'missing');
+  if (missing.size === 0) return { changes: all, missing: [] };
+  return { changes: all.filter(({ position }) => !missing.has(position)), missing: [...missing] };
+}
+
+/**
+ * The home does not ask other partitions for the claims that it has itself. Otherwise each running job would need a
+ * prepare after a split, just when the nodes are overloaded.
+ */
+export function withoutOtherHolders(context: LeaderContext, change: CommitChange): CommitChange {
+  const [own, ...others] = change.parts;
+  if (own === undefined || others.length === 0) return change;
+  const found = positionsOfClaims(context, own.changes, 'found');
+  if (found.size === 0) return change;
+  const needed = others
+    .map((part) => ({ ...part, changes: part.changes.filter((each) => !found.has(each.position)) }))
+    .filter(({ changes, reads }) => changes.length + reads.length > 0);
+  return { ...change, parts: [own, ...needed] };
+}
+
+/** Only of the claims that several partitions can have. */
+function positionsOfClaims(
+  { state }: LeaderContext,
+  changes: readonly PartChange[],
+  wanted: 'found' | 'missing',
+): ReadonlySet<number> {
+  const isWanted = ({ action }: PartChange): boolean =>
+    action.kind === 'claim' &&
+    action.holders > 1 &&
+    (state.tuples.rowOf(action.claim.tuple) === noRow) === (wanted === 'missing');
+  return new Set(changes.filter(isWanted).map(({ position }) => position));
+}
