@@ -33,7 +33,10 @@ function shown({ id, tupleRevision, deliveries, tuple, state = 'ready' }: EventJ
   return JSON.stringify([id, tupleRevision, deliveries, tuple, state]);
 }
 
-function isDuring({ partition, revision }: Stop['places'][number], stay: Stay): boolean {
+function isDuring(
+  { partition, revision }: Pick<EventJson, 'partition' | 'revision'>,
+  stay: Stay,
+): boolean {
   return partition === stay.partition && revision >= stay.from && revision <= stay.until;
 }
 
@@ -45,6 +48,8 @@ class ViewCheck {
   readonly #view = new Map<number, Tuples>();
   /** What the space has, by partition, and the next committed event. */
   readonly #space = new Map<number, { readonly tuples: Tuples; next: number }>();
+  /** The stay of each partition's last event. A cursor no longer names a child that it has read to its end. */
+  readonly #stays = new Map<number, number>();
   readonly violations: Violation[] = [];
 
   constructor(history: History, stream: Stream) {
@@ -61,6 +66,7 @@ class ViewCheck {
       for (const partition of new Set([...this.#committed.keys(), ...this.#view.keys()])) {
         // The keys are in the last partition to which the stream has followed them.
         const place = staysOf(this.#history, partition)
+          .slice(this.#stays.get(partition))
           .flatMap((stay) => stop.places.filter((each) => isDuring(each, stay)))
           .at(-1);
         if (place !== undefined) this.#compare({ ...place, partition });
@@ -74,6 +80,8 @@ class ViewCheck {
     const home = homeOf(this.#history, event);
     const tuples = this.#view.get(home) ?? new Map();
     this.#view.set(home, tuples);
+    const stay = staysOf(this.#history, home).findIndex((each) => isDuring(event, each));
+    if (stay >= 0) this.#stays.set(home, stay);
     if (event.kind === 'WRITTEN' && tuples.has(event.id)) this.#say(`${event.id} came twice`);
     apply(tuples, this.#stream, event);
   }

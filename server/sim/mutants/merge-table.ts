@@ -80,14 +80,28 @@ export const mergeMutants: readonly Mutant[] = [
     one(
       'M7: ids do not follow the clock',
       `${partition}/tuples/write.js`,
-      'family.splits.length === 0',
-      'true',
+      'counterAt(state));',
+      '0);',
     ),
     one(
       'M8: a new partition repeats the counters of an old one',
       `${partition}/splits/split.js`,
       'earlier?.counter ?? 0',
       '0',
+    ),
+  ]),
+  ...killedBy(`${node}/placement/test/reconciler.test.js`, [
+    one(
+      'M8: a node keeps its replica of an earlier partition',
+      `${node}/placement/reconciler.js`,
+      'replica.id < firstReplica',
+      'false',
+    ),
+    one(
+      'M8: a restarted node creates a removed replica again',
+      `${node}/placement/reconciler.js`,
+      'host.replicas.isOver(group, place.replica)',
+      'false',
     ),
   ]),
   ...killedBy('server/dist/test/layout/merges.test.js', [

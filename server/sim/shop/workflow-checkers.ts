@@ -43,6 +43,7 @@ interface AtRest {
   readonly states: readonly PartitionState[];
   readonly space: SpaceId;
   readonly setsClocks: boolean;
+  readonly hasMerged: boolean;
 }
 
 /** The same, with the tuples that are left. */
@@ -130,7 +131,7 @@ function checkWaiting({ books, record, states, space, left }: Run): void {
 
 /** Semantics 5.32: a job continues only when its wait is over, and always with the same result. */
 function checkWake(
-  { books, record, setsClocks }: Run,
+  { books, record, setsClocks, hasMerged }: Run,
   claim: WorkflowClaim,
   wait: AskedWait,
 ): void {
@@ -153,6 +154,8 @@ function checkWake(
   if (later[0] === undefined || later[0].tuple.job?.stopReason !== undefined) return;
   const [taken] = results;
   const { signals, count, timeoutMs = Number.POSITIVE_INFINITY } = wait;
+  // Semantics 6.17: a merge can run the handler again.
+  if (taken === undefined && hasMerged && signals !== undefined) return;
   if (taken === undefined) say('the job has continued without this step');
   else if (taken.length === 0) {
     record.count(signals === undefined ? 'a job slept' : 'a wait timed out');

@@ -86,7 +86,8 @@ export class Workflows {
     const id = seen.map.space(space.name)?.id;
     if (id === undefined || tap.isBlind) return;
     const states = seen.partitions.map((partition) => seen.stateOfPartition(partition));
-    checkWorkflows({ books: this.#books, record, states, space: id, setsClocks });
+    const hasMerged = seen.map.lineage.merges.length > 0;
+    checkWorkflows({ books: this.#books, record, states, space: id, setsClocks, hasMerged });
   }
 
   #fields(tag: Fields['tag'], owner: number, key = this.#random.below(keysCount)): Fields {
