@@ -5,6 +5,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import { startNode } from '../src/lifecycle/node.ts';
 import { MemoryDisk } from '../src/node/system/memory-disk.ts';
+import { startThreeNodes } from './contract/three-nodes.ts';
 import { churned } from './layout/churn.ts';
 import { repositoryRoot } from './repository.ts';
 import { setup } from './setup.ts';
@@ -23,9 +24,16 @@ export async function startRealTimeNode(
 ): Promise<RealTimeNode> {
   const disk = new MemoryDisk();
   const listen = '127.0.0.1:0';
-  const node = await startNode({ disk, listen, segmentBytes: 8_388_608, eventAgeMs, partitions });
-  const { close } = setup === 'churning' ? churned(node) : node;
-  return { url: `tuplet://${node.address}`, close };
+  const options = { disk, listen, segmentBytes: 8_388_608, eventAgeMs, partitions };
+  const isChurning = setup === 'churning';
+  const server = await (isChurning ? startThreeNodes(throwLater, options) : startNode(options));
+  const { close } = isChurning ? churned(server) : server;
+  return { url: `tuplet://${server.address}`, close };
+}
+
+/** Fails the whole file, because tests can share a server. */
+function throwLater(message: string): void {
+  void Promise.reject(new Error(message));
 }
 
 /** Milliseconds between two starts. If all examples started at once, each would take too long. */

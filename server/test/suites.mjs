@@ -160,6 +160,7 @@ export const suites = {
       `${torture} --spikes 20`,
       `TEST_SETUP=churning ${ava('server/dist/test/contract')}`,
       'TEST_SETUP=one-partition ava server/dist/test/conformance/conformance.test.js',
+      'TEST_SETUP=churning ava server/dist/test/conformance/conformance.test.js',
       `${torture} --damage 200`,
       `${fuzz} --minutes 30`,
       `${fuzz} --hostile`,

@@ -1,20 +1,26 @@
 /** Shows that the run of the contract on three nodes is not vacuous. */
 import { mock } from 'node:test';
-import test, { type ExecutionContext } from 'ava';
+import test from 'ava';
 import { PeerLinks } from '../../src/node/links/peer-links.ts';
 import { startTestNode, type TestNode, type TestNodeOptions } from '../../src/testing.ts';
 import { splitTag } from '../contract/house.ts';
+import { failing } from '../contract/setups.ts';
 import { startThreeNodes } from '../contract/three-nodes.ts';
 
-function start(t: ExecutionContext, options: TestNodeOptions = {}): Promise<TestNode> {
-  return startTestNode({ partitions: 2, ...options }, (all) => startThreeNodes(t, all, all.clock));
+function start(
+  onFailure: (message: string) => void,
+  options: TestNodeOptions = {},
+): Promise<TestNode> {
+  return startTestNode({ partitions: 2, ...options }, (all) =>
+    startThreeNodes(onFailure, all, all.clock),
+  );
 }
 
 test.serial('each call of the SDK crosses a link, also after splits and a restart', async (t) => {
-  const first = await start(t);
+  const first = await start(failing(t));
   await splitTag(await first.connect(), 'default', 'job');
   await first.close();
-  const node = await start(t, { disk: first.disk });
+  const node = await start(failing(t), { disk: first.disk });
   t.teardown(node.close);
   const client = await node.connect();
   // Enough time to move replicas and leaderships for balance.
@@ -28,8 +34,7 @@ test.serial('each call of the SDK crosses a link, also after splits and a restar
 
 test.serial('a closed link fails the test, although the call succeeds', async (t) => {
   const failures: string[] = [];
-  const fail = (message: string): number => failures.push(message);
-  const node = await start({ fail } as unknown as ExecutionContext);
+  const node = await start((message) => failures.push(message));
   t.teardown(node.close);
   const client = await node.connect();
   const breakLink: PeerLinks['send'] = function (this: PeerLinks, peer) {
@@ -42,7 +47,7 @@ test.serial('a closed link fails the test, although the call succeeds', async (t
 });
 
 test.serial('a stream of events survives a jump of the clock', async (t) => {
-  const node = await start(t);
+  const node = await start(failing(t));
   t.teardown(node.close);
   const space = (await node.connect()).space('default');
   const events = space.notify(['job']);

@@ -8,7 +8,7 @@ import { ServerCluster } from '../cluster/server-cluster.ts';
 import { codeBlocks } from '../code-blocks.ts';
 import { churningServer } from '../layout/churn.ts';
 import { connect } from '../patient-client.ts';
-import { ServerProcess, type ServerProcessOptions } from '../process/server-process.ts';
+import { ServerProcess } from '../process/server-process.ts';
 import { repositoryRoot } from '../repository.ts';
 import { setup } from '../setup.ts';
 import { Authority } from '../transport/authority.ts';
@@ -28,18 +28,23 @@ const sdks = await Promise.all(
     return { name, command, driver: new DriverProcess(command) };
   }),
 );
-const servers: Readonly<Record<string, ServerProcessOptions>> = {
-  'one-partition': {},
-  churning: { script: churningServer, environment: { CHURN_PAUSE_MS: '500' } },
-};
-// A single node does not tell clients its address, so they cannot bypass their proxies.
-const node = await ServerProcess.start(servers[setup] ?? { arguments: ['--partitions=4'] });
-const observer = await connect(`tuplet://${node.address}`);
+const server = await startServer();
+const address = server.nodes[0]?.address ?? '';
+const observer = await connect(`tuplet://${address}`);
+
+/** No node tells clients an address that they can reach, so they cannot bypass their proxies. */
+function startServer(): Promise<ServerCluster> {
+  if (setup !== 'churning')
+    return ServerCluster.start(1, {
+      arguments: [`--partitions=${setup === 'one-partition' ? 1 : 4}`],
+    });
+  return ServerCluster.start(3, { script: churningServer, arguments: ['--advertise=127.0.0.1:1'] });
+}
 
 test.after.always(async () => {
   await observer.close();
   for (const { driver } of sdks) driver.signal('SIGKILL');
-  await node.dispose();
+  await server.dispose();
   rmSync(folder, { recursive: true });
 });
 
@@ -60,14 +65,14 @@ for (const [feature, cases] of Object.entries(features)) {
   for (const [title, body] of Object.entries(cases)) {
     for (const sdk of sdks) {
       test(`${sdk.name}, ${feature}: ${title}`, (t) =>
-        inSlot(() => new Fixture(t, { ...sdk, address: node.address, observer }).run(body)));
+        inSlot(() => new Fixture(t, { ...sdk, address, observer }).run(body)));
     }
   }
 }
 
 for (const sdk of isFull ? sdks : []) {
   test.serial(`${sdk.name}: a long wait or claim does not block thousands of takes`, (t) =>
-    new Fixture(t, { ...sdk, address: node.address, observer }).run(takeThousands, 200_000),
+    new Fixture(t, { ...sdk, address, observer }).run(takeThousands, 200_000),
   );
 }
 
@@ -76,12 +81,12 @@ test('with the settings of the guide, nginx carries large results and many waits
   authority.sign('proxy');
   const { certificate, key } = authority.sign('node', { names: 'DNS:tuplet.internal' });
   const tls = ['--client-tls-cert', certificate, '--client-tls-key', key];
-  const server = await ServerProcess.start({ arguments: tls });
-  t.teardown(() => server.dispose());
+  const node = await ServerProcess.start({ arguments: tls });
+  t.teardown(() => node.dispose());
   const page = 'docs/guides/cluster.md';
   const blocks = codeBlocks(page, readFileSync(join(repositoryRoot, page), 'utf8'));
   const settings = (blocks.find(({ language }) => language === 'nginx')?.code ?? '')
-    .replace('10.0.0.1:7447', server.address)
+    .replace('10.0.0.1:7447', node.address)
     .replaceAll('/etc/tuplet', authority.folder);
   const nginx = await startNginx(t, settings);
   for (const { name, command } of sdks) {

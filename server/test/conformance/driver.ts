@@ -23,7 +23,7 @@ interface Message {
   readonly message?: string;
 }
 
-type RunKind = 'handler' | 'dead' | 'step' | 'transaction';
+export type RunKind = 'handler' | 'dead' | 'step' | 'transaction';
 type MessageKind = RunKind | 'answer' | 'interrupted' | 'failure' | 'notified';
 
 /** The process of a driver. */
@@ -144,6 +144,25 @@ export class Remote {
   /** Waits for the next run of this worker, step or transaction. */
   async run(kind: RunKind = 'handler'): Promise<RemoteRun> {
     return new RemoteRun(this.driver, this.#transcript, await this.next(kind));
+  }
+
+  /**
+   * Uses `body` as the function for all further runs of a kind. A case needs this if a split or a merge can repeat a run. The
+   * run returns or throws what `body` does, unless the SDK has discarded it.
+   */
+  serve(kind: RunKind, body: (run: RemoteRun) => Promise<unknown>): this {
+    const serveAll = async (): Promise<never> => {
+      for (;;) {
+        const run = await this.run(kind);
+        body(run).then(
+          (value) => run.return(value),
+          (error) => run.throw(String(error)),
+        );
+      }
+    };
+    // It ends with the driver.
+    serveAll().catch(() => {});
+    return this;
   }
 
   /** All messages of a kind so far. */

@@ -4,7 +4,8 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { type Admin, type Client, t as m, type Space, type TupleState } from '@tuplet/client';
 import type { ExecutionContext } from 'ava';
-import { DriverProcess, Remote, type RemoteRun } from './driver.ts';
+import { setup } from '../setup.ts';
+import { DriverProcess, Remote, type RemoteRun, type RunKind } from './driver.ts';
 import { FaultyProxy } from './proxy.ts';
 
 /** The cases of some features, by the name of the feature and their title. */
@@ -106,6 +107,19 @@ export class Fixture {
     await this.space.write(job);
     const worker = await client.create('worker', { template, ...options });
     return { client, worker, run: await worker.run() };
+  }
+
+  /** Like `startJob`, for a job that waits for tuples: see `Remote.serve`. Returns the worker. */
+  async serveJob(handler: (run: RemoteRun) => Promise<unknown>): Promise<Remote> {
+    const client = await this.connect();
+    await this.space.write(job);
+    return (await client.create('worker', { template })).serve('handler', handler);
+  }
+
+  /** Checks how often a function has run. Each split or merge can add a run (semantics 6.17). */
+  expectRuns(of: Remote, kind: RunKind, count: number): void {
+    const runs = of.received(kind).length;
+    this.#t.true(setup === 'churning' ? runs >= count : runs === count, `${runs} runs`);
   }
 
   /** Ends a run with `done`. Checks that its worker has run no other handler, and seen no failure. */

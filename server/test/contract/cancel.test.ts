@@ -5,7 +5,6 @@ import { type Claim, t as m, metaOf, TupletError } from '@tuplet/client';
 import { SessionService, TupleSpaceService, type TupleVersionInit } from '@tuplet/proto/contract';
 import test from 'ava';
 import { template } from '../router/bench.ts';
-import { setup } from '../setup.ts';
 import { advanceUntil, BareSession, ifExists, jobs, startHouse } from './house.ts';
 
 const { methods } = TupleSpaceService;
@@ -207,8 +206,7 @@ test('a cancel leaves nothing of a pipeline that runs in several partitions [5.2
   for (let tenant = 0; tenant < 10; tenant += 1) {
     await space.writeMany(Array.from({ length: 40 }, () => ['a', tenant]));
     await space.read(['c', tenant], { waitMs: Number.POSITIVE_INFINITY });
-    const cancelled = await space.cancel([m.string, tenant]);
-    t.true(cancelled === 40 || (setup === 'churning' && cancelled < 40), `${cancelled}`);
+    t.is(await space.cancel([m.string, tenant]), 40);
     t.is(await space.count([m.string, tenant]), 0);
   }
 });

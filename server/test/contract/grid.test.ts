@@ -43,9 +43,10 @@ test('put replaces the tuple with its key, which keeps its id [7.4]', async (t) 
   ]);
   t.deepEqual([await space.delete('user', 1), await space.delete('user', 1)], [true, false]);
   t.is(await space.get('user', 1), undefined);
-  const kinds: string[] = [];
-  for await (const { kind } of events) if (kinds.push(kind) === 4) break;
-  t.deepEqual(kinds, ['written', 'replaced', 'written', 'cancelled']);
+  const seen: [unknown, string][] = [];
+  for await (const { tuple, kind } of events) if (seen.push([tuple?.[1], kind]) === 4) break;
+  const kindsOf = (key: number): string[] => seen.flatMap(([id, kind]) => (id === key ? kind : []));
+  t.deepEqual([kindsOf(1), kindsOf(2)], [['written', 'replaced', 'cancelled'], ['written']]);
 });
 
 test('a key can have several fields, or be inside a record [7.3]', async (t) => {
@@ -152,9 +153,9 @@ test('a put gives a dead job a fresh start [7.4]', async (t) => {
 
 test('duplicates prevent a unique key, which then changes nothing [7.14]', async (t) => {
   const { space } = await startHouse(t);
-  await fill(space, 10_000, (at) => ['user', at, at % 9_999]);
-  // A large tag that has split cannot get another key.
-  await space.define('user', { ...unique, split: false });
+  // Small enough to merge (6.19), and too large for one preparation.
+  await fill(space, 4_000, (at) => ['user', at, at % 3_999, 'x'.repeat(100)]);
+  await space.define('user', unique);
   const byMail = { key: 2, unique: true, version: 2 };
   t.like(
     await t.throwsAsync(space.define('user', byMail), {
@@ -164,12 +165,12 @@ test('duplicates prevent a unique key, which then changes nothing [7.14]', async
       reason: 'DEFINITION_INVALID',
     },
   );
-  await t.throwsAsync(space.define('user', { ...byMail, key: 3 }), {
-    message: /tuple \["user", 0, 0\] lacks a field/,
+  await t.throwsAsync(space.define('user', { ...byMail, key: 4 }), {
+    message: /tuple \["user", 0, 0, "x.* lacks a field/,
   });
   t.true(await space.delete('user', 0));
   await space.define('user', byMail);
-  t.deepEqual(await space.get('user', 0), ['user', 9_999, 0]);
+  t.deepEqual(await space.get('user', 0), ['user', 3_999, 0, 'x'.repeat(100)]);
 });
 
 test('unique keys survive a restart, also long ones of 3 MiB tuples [7.3]', async (t) => {
@@ -259,14 +260,13 @@ test('sum, min and max leave out what has no value, and whole sums are exact [3.
 });
 
 test('indexes build themselves for records, sets of values, ranges and prefixes [3.42]', async (t) => {
-  const { client, space, freeze } = await start(t);
+  const { client, space } = await start(t);
   await fill(space, 5_000, (at) => [
     'user',
     at,
     (at * 7_919) % 5_003,
     { email: `u${at}@example.org` },
   ]);
-  await freeze();
   for (const [template, index, matches] of [
     [['user', m.oneOf(1, 2, 3), m.rest], '0, 1', 3],
     [['user', m.any, m.any, m.record({ email: 'u7@example.org' })], '0, 3.email', 1],

@@ -184,12 +184,14 @@ test('each way in which a job can end is recorded once [13.2]', async (t) => {
 });
 
 test('pages have each match of all partitions once, the newest first, from memory and files [13.5, 13.8]', async (t) => {
-  const { node, shop, bare } = await startSpreadShop(t);
+  const { node, shop, bare, changes } = await startSpreadShop(t);
+  const before = changes();
   for (let from = 0; from < 1_500; from += 150) {
     await finish(shop, from, from + 150, 600);
     await node.advance(20);
   }
-  await filesWhen(node, (count) => count >= 4);
+  // With more partitions, none may have enough jobs for a file.
+  await filesWhen(node, (count) => count >= 4 || changes() > before);
   const jobs: FinishedJob[] = [];
   let from: string | undefined;
   do {
@@ -216,7 +218,9 @@ test('pages have each match of all partitions once, the newest first, from memor
   t.deepEqual(await numbersIn(shop, { id: oldest.id }), [oldest.tuple[1]]);
   const inside = shop.jobs.history(['order', f.int, f.record({ customer: 'c18' }), f.any]);
   t.like((await inside[Symbol.asyncIterator]().next()).value, { tuple: ['order', 18] });
-  const [since, until] = [20, 60].map((ms) => new Date(oldest.endedAt.toMilliseconds() + ms));
+  const firstEndOf = (from: number): Date =>
+    new Date(Math.min(...times.filter((_, at) => Number(jobs[at]?.tuple[1]) >= from)));
+  const [since, until] = [150, 450].map(firstEndOf);
   const between = (await numbersIn(shop, { since, until } as HistoryOptions)) as number[];
   t.deepEqual([between.length, Math.min(...between), Math.max(...between)], [300, 150, 449]);
   const page = await bare.call(searchHistory, { space: { name: 'shop' }, max: 1_000 });

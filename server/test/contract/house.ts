@@ -7,11 +7,10 @@ import { type Client, type ConnectOptions, connect, t as formal, type Space } fr
 import * as contract from '@tuplet/proto/contract';
 import type { ExecutionContext } from 'ava';
 import { present } from '../../src/base/assert.ts';
-import { startNode } from '../../src/lifecycle/node.ts';
 import { startTestNode, type TestNode, type TestNodeOptions } from '../../src/testing.ts';
 import { BareClient } from '../gateway/client.ts';
 import { waitForTurn } from '../gateway/turn.ts';
-import { initialPartitions } from '../setup.ts';
+import { initialPartitions, setup } from '../setup.ts';
 import { type ContractServer, startServer } from './setups.ts';
 
 const { methods } = contract.TupleSpaceService;
@@ -39,18 +38,24 @@ export interface House {
   /** Undoes all splits at once. The clock moves a little. */
   mergeAll(): Promise<void>;
   /**
-   * In the setup `churning`, keeps the layout that the node has reached. Call it before a test looks at single partitions, or
-   * at something that semantics 6.17 lets a split or a merge reset.
+   * How many splits and merges have begun. A test needs it for what semantics 6.17 lets each of them repeat or reset, so that
+   * it stays exact without them.
    */
-  freeze(): Promise<void>;
+  changes(): number;
 }
 
 type Partitions = contract.DescribeNodeResponse['partitions'];
 
 export interface HouseOptions extends TestNodeOptions {
-  /** Why the test cannot run on a cluster. It then gets a single node in every setup. */
+  /** Why the test cannot run on a cluster. It then gets a single node, which can still split and merge. */
   readonly needsOneNode?: string;
 }
+
+/** For tests that count on each tuple of a quota. */
+export const exactQuotas: HouseOptions =
+  setup === 'churning'
+    ? { needsOneNode: 'splits move leaders to other nodes, which report their use late (10.11)' }
+    : {};
 
 /** Starts a node with the space `jobs`, or on a disk of an earlier node, which has it. */
 export async function startHouse(t: ExecutionContext, options: HouseOptions = {}): Promise<House> {
@@ -60,7 +65,7 @@ export async function startHouse(t: ExecutionContext, options: HouseOptions = {}
   const node = await startTestNode(
     { partitions: initialPartitions, spreadsKeys: false, ...rest },
     async (all) => {
-      server = await (needsOneNode === undefined ? startServer(t, all, all.clock) : startNode(all));
+      server = await startServer(t, all, all.clock, needsOneNode !== undefined);
       return server;
     },
   );
@@ -88,8 +93,9 @@ export async function startHouse(t: ExecutionContext, options: HouseOptions = {}
   const leaders = server?.leaderAddresses?.map(bareClient) ?? [bare];
   const partitions = (): Promise<Partitions> => ledPartitions(leaders);
   const mergeAll = (): Promise<void> => undoSplits(node, present(server, 'the node has started'));
-  const freeze = async (): Promise<void> => await server?.freeze?.();
-  return { node, client, space, bare, bareClient, sdkClient, partitions, mergeAll, freeze };
+  const { map } = present(server, 'the node has started');
+  const changes = (): number => map.lineage.layout + (map.pendingChange === undefined ? 0 : 1);
+  return { node, client, space, bare, bareClient, sdkClient, partitions, mergeAll, changes };
 }
 
 async function undoSplits(node: TestNode, { map, peerTransport }: ContractServer): Promise<void> {
@@ -142,6 +148,21 @@ export async function advanceUntil<Result>(
     await pause(5);
   }
   return result;
+}
+
+/** Reads statistics until they are as expected. A new leader needs a moment to collect them. */
+export async function eventuallyLike(
+  t: ExecutionContext,
+  read: () => Promise<unknown>,
+  expected: object,
+): Promise<void> {
+  for (let triesLeft = 100; ; triesLeft -= 1) {
+    const found = await read();
+    const attempt = await t.try((its) => void its.like(found, expected));
+    if (attempt.passed || triesLeft === 0) return attempt.commit();
+    attempt.discard();
+    await pause(20);
+  }
 }
 
 /** A session of bare calls, and the ids of its operations. */

@@ -250,7 +250,7 @@ test('a job that misses its deadline while it is ready is late, whatever finds i
 });
 
 test('fair sharing keeps the place of a job that waits for a worker with onDead [5.27, 7.11]', async (t) => {
-  const { space } = await startHouse(t);
+  const { space, changes } = await startHouse(t);
   await space.define('job', { key: 1, fair: true });
   await space.writeMany([1, 2, 3, 4, 5].map((number) => ['job', 'ann', number]));
   const [isHeld, hold] = event();
@@ -262,7 +262,9 @@ test('fair sharing keeps the place of a job that waits for a worker with onDead 
   const first = space.worker(job, giveUp, { onDead });
   await isHeld;
   t.deepEqual(await space.take(job), ['job', 'ann', 2]);
-  space.worker(job, () => never, { onDead });
+  // A split can undo the take of the first job, and the next take then passes over it (3.24).
+  space.worker(job, () => never, { onDead, concurrency: changes() === 0 ? 1 : 5 });
   await space.read(['job', 'ann', 3], { states: ['claimed'], waitMs: Number.POSITIVE_INFINITY });
+  if (changes() > 0) await space.read(ended, { waitMs: Number.POSITIVE_INFINITY });
   t.deepEqual(await space.readMany(ended), [['ended', 'no']]);
 });

@@ -53,7 +53,7 @@ test('a stream begins with the tuples in all states except handed, and then repo
 });
 
 test('the reader of a changing space has the same tuples at the end, wherever its stream breaks [8.11, 8.12, 8.13]', async (t) => {
-  const { space, client } = await startHouse(t);
+  const { node, space, client } = await startHouse(t);
   const random = new Prng(7);
   const pick = <Item>(items: readonly Item[]): Item => random.pick([...items]);
   for (let round = 0; round < 12; round += 1)
@@ -103,6 +103,8 @@ test('the reader of a changing space has the same tuples at the end, wherever it
   t.true(streams > 10);
   isOver = true;
   await Promise.all(changes);
+  // The delays after the failures end.
+  await node.advance(1_000);
   // The last events of all partitions that have changed.
   let ends = 30;
   for (let tag = 0; tag < ends; tag += 1) await space.write([`tag-${tag}`, 'end']);
@@ -241,7 +243,7 @@ test('a view follows its space, and a tuple that no longer matches leaves it [8.
 
 /** Resolves when a view of jobs has seen all earlier changes. */
 async function caughtUp(space: Space, view: View<unknown, unknown>): Promise<void> {
-  // It has the same partition as the other jobs.
+  // The tag has no key, so its events arrive in order.
   await space.write(['job', 'marker', 0]);
   while (view.get(0) === undefined) await new Promise(setImmediate);
 }
@@ -258,9 +260,9 @@ test('a view has the progress that a worker has saved [8.2]', async (t) => {
   const claim = await space.claim(['job', m.string, 1]);
   for (const page of ['page 2', 'page 3'])
     await claim.transact(page, (tx) => tx.put(['job', page, 1]));
-  await caughtUp(space, view);
+  while (changes.length < 2) await new Promise(setImmediate);
   t.deepEqual(view.get(1), ['job', 'page 3', 1]);
-  t.deepEqual(changes, ['page 2', 'page 3', 'marker']);
+  t.deepEqual(changes, ['page 2', 'page 3']);
 });
 
 test('a view finds a key that consists of several fields [8.2]', async (t) => {

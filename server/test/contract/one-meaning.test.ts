@@ -9,8 +9,8 @@ const keysOf = (tuples: readonly (readonly unknown[])[]): number[] =>
   tuples.map(([, key]) => Number(key)).sort((one, other) => one - other);
 
 interface Bed extends House {
-  /** Divides the tag `item` into four partitions, if the test is the split one. */
-  spread(): Promise<void>;
+  /** Divides a tag into four partitions, if the test is the split one. Default: `item`. */
+  spread(tag?: string): Promise<void>;
 }
 
 /** The tag `item` has its second field as a unique key, and its third as the priority. */
@@ -19,13 +19,10 @@ function both(title: string, run: (t: ExecutionContext, bed: Bed) => Promise<voi
     test(`${isSplit ? 'split' : 'whole'}: ${title} [6.17]`, async (t) => {
       const house = await startHouse(t, { partitions: 1 });
       await house.space.define('item', { key: 1, unique: true, priority: 2 });
-      const spread = async (): Promise<void> => {
+      const spread = async (tag = 'item'): Promise<void> => {
         // A split can wait for a message that is resent after a pause.
         for (const _ of numbers(isSplit ? 3 : 0))
-          await advanceUntil(
-            house.node,
-            house.client.admin.splitPartition({ space: 'jobs', tag: 'item' }),
-          );
+          await advanceUntil(house.node, house.client.admin.splitPartition({ space: 'jobs', tag }));
       };
       await run(t, { ...house, spread });
     });
@@ -224,9 +221,99 @@ both(
 both('an increment needs the key [3.11]', async (t, { space, spread }) => {
   await spread();
   await fill(space, 4);
-  const error = await t.throwsAsync(space.increment(items, 2), { message: /for its key/ });
+  const error = await t.throwsAsync(space.increment(items, 2), { message: /its key/ });
   t.like(error, { reason: 'REQUEST_INVALID' });
   t.is(await space.increment(['item', 3, m.int], 2), 1);
+});
+
+both('a replaced record keeps its place by age [15.5]', async (t, { space, node, spread }) => {
+  const putEach = async (keys: readonly number[]): Promise<void> => {
+    for (const key of keys) {
+      await node.advance(2);
+      await space.put(['item', key, 0]);
+    }
+  };
+  await putEach([0, 1, 2, 3, 4, 5]);
+  await spread();
+  await putEach([6, 7, 8, 9, 10, 11, ...numbers(12).reverse()]);
+  const listed = (await space.readMany(items)).map(([, key]) => key);
+  const taken = [];
+  for (const _ of listed) taken.push((await space.take(items))[1]);
+  t.deepEqual([listed, taken], [numbers(12), numbers(12)]);
+});
+
+both('an increment hides no tuple of a tag that has lost its key [6.19]', async (t, bed) => {
+  const { space } = bed;
+  await bed.spread();
+  await fill(space, 12);
+  await space.define('item', { version: 2 });
+  for (const key of numbers(12)) {
+    const moved = await space.increment(['item', key, 0], 1, 100).catch(() => key);
+    t.truthy(await space.read(['item', Number(moved), 0]));
+  }
+});
+
+const preferred = m.prefer(['item', m.atLeast(12), m.int], ['item', m.int, m.int]);
+
+both('a take of several tuples continues with the next alternative [7.7]', async (t, bed) => {
+  const { space, node } = bed;
+  await bed.spread();
+  for (const key of numbers(24)) {
+    await node.advance(2);
+    await space.write(['item', key, 0]);
+  }
+  const taken = async (options: object): Promise<number[]> =>
+    (await space.takeMany(preferred, { waitMs: 0, ...options })).map(([, key]) => Number(key));
+  t.deepEqual(await taken({ min: 25 }), []);
+  t.deepEqual(await taken({ limit: 3, orderBy: 1 }), [0, 1, 2]);
+  t.deepEqual(await taken({ limit: 14 }), [...numbers(24).slice(12), 3, 4]);
+});
+
+both('a job can wait for several tuples of preferred alternatives [5.32]', async (t, bed) => {
+  const { space } = bed;
+  await bed.spread();
+  await fill(space, 24);
+  space.worker(['job'], async (_, claim) => {
+    const items = await claim.waitFor('items', preferred, { count: 14 });
+    return [['done', items.length]];
+  });
+  await space.write(['job']);
+  t.deepEqual(await advanceUntil(bed.node, space.take(['done', m.int])), ['done', 14]);
+});
+
+both('a transaction ranks its own tuples like the others [15.10]', async (t, bed) => {
+  const { space, node } = bed;
+  await space.define('item', { key: 1, unique: true, version: 2 });
+  await bed.spread();
+  for (const key of [0, 1, 2, 3, 12]) {
+    await node.advance(2);
+    await space.write(['item', key, 0]);
+  }
+  const keys = await space.transact(async (tx) => {
+    for (const key of [0, 4, 5, 6, 7]) tx.put(['item', key, 0]);
+    return (await tx.takeMany(preferred, { limit: 4 })).map(([, key]) => key);
+  });
+  t.deepEqual(keys, [12, 0, 1, 2]);
+});
+
+both('each take of a transaction gets the next tuples [15.10]', async (t, bed) => {
+  const { space } = bed;
+  await bed.spread();
+  await fill(space, 24, (key) => -key);
+  const keys = await space.transact(async (tx) => {
+    const taken = [];
+    for (const _ of numbers(3)) taken.push(...(await tx.takeMany(items, { limit: 4 })));
+    return taken.map(([, key]) => key);
+  });
+  t.deepEqual(keys, numbers(12));
+});
+
+both('a loop of takeMany gets all jobs of ordered keys [7.10]', async (t, { space, spread }) => {
+  await space.define('job', { key: 1, ordered: true });
+  await spread('job');
+  await space.writeMany(numbers(60).map((at) => ['job', at % 6, at]));
+  while ((await space.takeMany(['job', m.rest], { waitMs: 0 })).length > 0);
+  t.is(await space.count(['job', m.rest]), 0);
 });
 
 const definition = { key: 1, unique: true, priority: 2, version: 2 };
@@ -255,9 +342,15 @@ both('takes of several jobs can use all of a later total limit [7.8]', async (t,
   await fill(space, 200);
   await space.define('item', { ...definition, concurrency: { total: 8 } });
   for (const options of [{ limit: 100 }, { min: 6, waitMs: 60_000 }]) {
+    const before = bed.changes();
     // Meanwhile the limit is divided, and the last take is confirmed.
     await node.advance(2_000);
-    t.is((await advanceUntil(node, space.takeMany(items, options))).length, 8);
+    const { length } = await advanceUntil(node, space.takeMany(items, options));
+    // Each further split or merge divides the limit again (6.19).
+    t.true(
+      length <= 8 && length >= (bed.changes() === before ? 8 : (options.min ?? 1)),
+      `${length}`,
+    );
   }
   await node.advance(2_000);
   t.deepEqual(await advanceUntil(node, space.takeMany(items, { min: 9, waitMs: 500 })), []);
@@ -275,13 +368,27 @@ both('one key can use all of a later total limit [7.8]', async (t, { space, node
   }
 });
 
+both(
+  'a transaction can take as many jobs of one key as a later total limit allows [15.10]',
+  async (t, bed) => {
+    const { space, node } = bed;
+    await space.define('job', { key: 1 });
+    await bed.spread('job');
+    await space.define('job', { key: 1, concurrency: { total: 3 }, version: 2 });
+    await space.writeMany(numbers(36).map((at) => ['job', at % 12]));
+    for (const key of numbers(4)) {
+      const taken = space.transact((tx) => tx.takeMany(['job', key], { min: 3 }));
+      t.is((await advanceUntil(node, taken)).length, 3);
+    }
+  },
+);
+
 both('a take that does not wait finds room in an unused total limit [7.8]', async (t, bed) => {
   const { space, node } = bed;
   await bed.spread();
   await fill(space, 12);
   await space.define('item', { ...definition, concurrency: { total: 1 } });
   for (const key of numbers(12)) {
-    await node.advance(500);
     const claim = await advanceUntil(node, space.claim(['item', key, m.int], { waitMs: 0 }));
     t.truthy(claim, `key ${key}`);
     await claim?.complete();

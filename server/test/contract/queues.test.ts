@@ -2,7 +2,7 @@
 import { t as m, type Space, TupletError, templateBytes } from '@tuplet/client';
 import { Outcome, TupleSpaceService } from '@tuplet/proto/contract';
 import test from 'ava';
-import { BareSession, countOf, ifExists, jobs, startHouse } from './house.ts';
+import { BareSession, countOf, eventuallyLike, ifExists, jobs, startHouse } from './house.ts';
 
 /** Claims as many matching jobs as there are, and returns their contents. */
 async function claimAll(space: Space, ...job: readonly string[]) {
@@ -181,14 +181,23 @@ test('a worker that already waits gets the most urgent job of a batch [7.11]', a
 });
 
 test('keys take turns by their weights, and a new key does not wait for a backlog [7.11]', async (t) => {
-  const { space, freeze } = await startHouse(t);
-  // Turns are exact only with this definition. one-meaning.test.ts has the shares of a tag that can split.
+  const { space, changes } = await startHouse(t);
+  await space.define('job', { key: 1, fair: true, weights: { ann: 3 } });
+  await space.writeMany([...jobsOf('bob', 200), ...jobsOf('ann', 200)]);
+  const turns = (await run(space, 40)).filter((key) => key === 'ann').length;
+  // Each new leader begins the turns again.
+  t.true(Math.abs(turns - 30) <= changes(), `${turns} after ${changes()} changes`);
+  await space.write(['job', 'cid', 0]);
+  let passedOver = 0;
+  while ((await run(space, 1))[0] !== 'cid') passedOver += 1;
+  // A new leader has forgotten how much its keys have had, so they catch up first. The backlog is 360.
+  t.true(passedOver < (changes() === 0 ? 5 : 50), `${passedOver}`);
+});
+
+test('a tag that cannot split also shares one batch of claims by the weights [7.11]', async (t) => {
+  const { space } = await startHouse(t);
   await space.define('job', { key: 1, fair: true, weights: { ann: 3 }, split: false });
   await space.writeMany([...jobsOf('bob', 200), ...jobsOf('ann', 200)]);
-  await freeze();
-  t.is((await run(space, 40)).filter((key) => key === 'ann').length, 30);
-  await space.write(['job', 'cid', 0]);
-  t.true((await run(space, 5)).includes('cid'));
   const running = (await space.claimMany(['job', m.rest], 16)).map(({ tuple }) => tuple[1]);
   t.is(running.filter((key) => key === 'ann').length, 12);
 });
@@ -244,7 +253,7 @@ test('a take without a wait also waits for a late receipt of its own client [7.1
   const { node, space, bare } = await startHouse(t);
   await space.define('job', { key: 1, ordered: true });
   await space.writeMany(jobsOf('ann', 2));
-  const session = await BareSession.open(bare);
+  const session = await BareSession.open(bare, 3_600);
   const { take, acknowledge } = TupleSpaceService.methods;
   const ask = { space: jobs, template: templateBytes(['job', m.rest]), wait: ifExists };
   const { found } = await bare.call(take, { ...ask, operation: session.operation(1) });
@@ -294,17 +303,16 @@ test('a job that waits for a tuple gets it when its turn has come [5.32, 7.10]',
 });
 
 test('statistics count the jobs that are held back as queued [3.37]', async (t) => {
-  const { client, space, freeze } = await startHouse(t);
+  const { client, space } = await startHouse(t);
   await space.define('job', { key: 1, concurrency: { perKey: 2 } });
   await space.writeMany([...jobsOf('ann', 5), ...jobsOf('bob', 1)]);
   await space.claim(['job', 'ann', m.int]);
-  await freeze();
-  const { spaces } = await client.admin.describeCluster({ withSpaces: true });
+  const read = async () =>
+    (await client.admin.describeCluster({ withSpaces: true })).spaces.find(
+      ({ name }) => name === 'jobs',
+    );
   const counts = { ready: 2, queued: 3, claimed: 1 };
-  t.like(
-    spaces.find(({ name }) => name === 'jobs'),
-    { ...counts, tags: [counts] },
-  );
+  await eventuallyLike(t, read, { ...counts, tags: [counts] });
 });
 
 test('tags that are together can share a definition [7.13]', async (t) => {

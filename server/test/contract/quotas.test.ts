@@ -4,7 +4,7 @@ import { t as m, metaOf, TupletError } from '@tuplet/client';
 import { TupleSpaceService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { template, tuple } from '../router/bench.ts';
-import { advanceUntil, BareSession, type House, jobs, startHouse } from './house.ts';
+import { advanceUntil, BareSession, exactQuotas, type House, jobs, startHouse } from './house.ts';
 
 const { methods } = TupleSpaceService;
 
@@ -12,7 +12,7 @@ async function limited(
   t: ExecutionContext,
   quotas: Parameters<House['client']['admin']['setSpaceQuotas']>[1],
 ): Promise<House> {
-  const house = await startHouse(t);
+  const house = await startHouse(t, exactQuotas);
   await house.client.admin.setSpaceQuotas('jobs', quotas);
   return house;
 }

@@ -1,20 +1,20 @@
 /** The servers that the tests of the contract can run on. */
 import type { ExecutionContext } from 'ava';
-import type { NodeId } from '../../src/base/ids.ts';
 import { tickMs } from '../../src/base/limits.ts';
 import { type NodeOptions, type RunningNode, startNode } from '../../src/lifecycle/node.ts';
 import type { HandClock, TestedServer } from '../../src/testing.ts';
-import { type Churned, churned } from '../layout/churn.ts';
+import { churned } from '../layout/churn.ts';
 import { setup } from '../setup.ts';
-import { Referee, startThreeNodes } from './three-nodes.ts';
+import { startThreeNodes } from './three-nodes.ts';
 
 /** In real ms. */
 const stuckMs = 2_000;
+/** Elections move the clock too, by up to this many ms. */
+const electionMsMax = 200;
 
 export interface ContractServer extends TestedServer, Pick<RunningNode, 'map' | 'peerTransport'> {
   /** The client addresses of the nodes that lead partitions. Default: `address`. */
   readonly leaderAddresses?: readonly string[];
-  readonly freeze?: Churned['freeze'];
 }
 
 /** Use it in place of `startNode`. `hand` is the clock of the options, if the test moves it by hand. */
@@ -22,13 +22,27 @@ export async function startServer(
   t: ExecutionContext,
   options: NodeOptions,
   hand?: HandClock,
+  needsOneNode = false,
 ): Promise<ContractServer> {
-  if (setup === 'three-nodes') return await startThreeNodes(t, options, hand);
-  if (setup !== 'churning') return await startNode(options);
-  const logger = new Referee(t).logger(1 as NodeId, options.logger);
-  const node = await startNode({ ...options, logger });
+  const isCluster = !needsOneNode && (setup === 'three-nodes' || setup === 'churning');
+  const server = await (isCluster
+    ? startThreeNodes(failing(t), options, hand)
+    : startNode(options));
+  if (setup !== 'churning') return server;
   if (hand !== undefined) t.teardown(moveIfStuck(hand));
-  return { ...node, ...churned(node) };
+  return { ...server, ...churned(server) };
+}
+
+/** Returns a function with which a node can fail a test. */
+export function failing(t: ExecutionContext): (message: string) => void {
+  return (message) => {
+    try {
+      t.fail(message);
+    } catch {
+      // AVA throws to end the test, but the caller is a node. The test may wait for a lost answer.
+      t.timeout(1);
+    }
+  };
 }
 
 /**
@@ -38,7 +52,7 @@ export async function startServer(
 function moveIfStuck(hand: HandClock): () => void {
   let [seenMs, stillMs] = [hand.monotonicMs(), 0];
   const timer = setInterval(() => {
-    stillMs = hand.monotonicMs() === seenMs ? stillMs + tickMs : 0;
+    stillMs = hand.monotonicMs() < seenMs + electionMsMax ? stillMs + tickMs : 0;
     if (stillMs > stuckMs) hand.moveTo(seenMs + tickMs);
     seenMs = hand.monotonicMs();
   }, tickMs);

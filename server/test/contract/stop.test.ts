@@ -28,7 +28,7 @@ test('a stopped job that waits goes to onDead at once, and never to its handler 
   const { space } = await startHouse(t);
   await writeIdleJobs(space);
   t.is(await space.jobs.stop(job, 'too late'), 3);
-  t.is(await space.jobs.stop(job, 'the first reason counts'), 3);
+  t.is(await space.jobs.stop(job, 'the first reason counts'), 0);
   t.is(metaOf(await space.read(job))?.job?.ending?.reason, 'too late');
   space.worker(job, () => t.fail(), { onDead });
   t.deepEqual(await space.takeMany(ended, { min: 3 }), [

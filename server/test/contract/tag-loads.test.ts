@@ -1,7 +1,7 @@
 /** The counts of each tag that DescribeCluster returns, and reads by id. */
 import { type Client, t as m, type TagLoad } from '@tuplet/client';
 import test from 'ava';
-import { startHouse } from './house.ts';
+import { eventuallyLike, startHouse } from './house.ts';
 
 async function tagsOf({ admin }: Client): Promise<readonly TagLoad[]> {
   const { spaces } = await admin.describeCluster({ withSpaces: true });
@@ -9,8 +9,7 @@ async function tagsOf({ admin }: Client): Promise<readonly TagLoad[]> {
 }
 
 test('each tag is counted by state, with what was done and what stays [3.37]', async (t) => {
-  const { client, space, freeze } = await startHouse(t);
-  await freeze();
+  const { client, space } = await startHouse(t);
   await space.writeMany([
     ...[1, 2, 3, 4, 5, 6].map((at) => ['pay', at]),
     ['stock', 7],
@@ -23,14 +22,14 @@ test('each tag is counted by state, with what was done and what stays [3.37]', a
   await (await space.claim(['pay', 3])).fail('declined', { retry: false });
   await space.claim(['pay', 4]);
   await space.increment(['stock', m.int], 1, 1);
-  const tags = await tagsOf(client);
-  t.like(tags, [
+  const tags = (): Promise<readonly TagLoad[]> => tagsOf(client);
+  await eventuallyLike(t, tags, [
     { tag: 'pay', ready: 2, claimed: 1, delayed: 2, retrying: 1, dead: 1, done: 1, kept: 0 },
     { tag: 'stock', ready: 1, done: 0, kept: 1 },
   ]);
-  t.is(tags.length, 2);
+  t.is((await tags()).length, 2);
   await space.jobs.redrive(['pay', m.int]);
-  t.like(await tagsOf(client), [{ ready: 4, delayed: 1, retrying: 0, dead: 0 }]);
+  await eventuallyLike(t, tags, [{ ready: 4, delayed: 1, retrying: 0, dead: 0 }]);
 });
 
 test('ids in the first field do not push out the kinds of jobs [3.37]', async (t) => {

@@ -7,7 +7,6 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
 import { AdminService, NodeState } from '@tuplet/proto/contract';
-import type { ExecutionContext } from 'ava';
 import { type Level, type Logger, pino } from 'pino';
 import { present } from '../../src/base/assert.ts';
 import type { Cancel, Clock, Disk } from '../../src/base/environment.ts';
@@ -40,9 +39,9 @@ type Machines = readonly { readonly disk: Disk; readonly address: string }[];
 /** By the disk of the first node, which is the one that tests see. */
 const clusters = new WeakMap<Disk, Machines>();
 
-/** Starts a cluster, or restarts that of `options.disk`. See `startServer`. */
+/** Starts a cluster, or restarts that of `options.disk`. See `startServer`, and `Referee` for `onFailure`. */
 export async function startThreeNodes(
-  t: ExecutionContext,
+  onFailure: (message: string) => void,
   options: NodeOptions,
   hand?: HandClock,
 ): Promise<ContractServer> {
@@ -50,7 +49,7 @@ export async function startThreeNodes(
   const isNew = !clusters.has(disk);
   const machines = clusters.get(disk) ?? (await newMachines(disk));
   clusters.set(disk, machines);
-  const referee = new Referee(t);
+  const referee = new Referee(onFailure);
   const start = (id: NodeId): Promise<RunningNode> =>
     startNode({
       ...options,
@@ -198,15 +197,15 @@ async function whileTimePasses<Result>(
   return work;
 }
 
-/** Fails a test if a node logs a closed link, a rejected message or entry, or any error. */
-export class Referee {
+/** Calls `onFailure` once, if a node logs a closed link, a rejected message or entry, or any error. */
+class Referee {
   /** False while the cluster starts or stops. */
   expectsLinks = false;
   hasFailed = false;
-  readonly #t: ExecutionContext;
+  readonly #onFailure: (message: string) => void;
 
-  constructor(t: ExecutionContext) {
-    this.#t = t;
+  constructor(onFailure: (message: string) => void) {
+    this.#onFailure = onFailure;
   }
 
   /** Returns the logger of a node. `copy` also gets its lines. */
@@ -224,11 +223,6 @@ export class Referee {
   fail(message: string): void {
     if (this.hasFailed) return;
     this.hasFailed = true;
-    try {
-      this.#t.fail(message);
-    } catch {
-      // AVA throws to end the test, but the caller is a node. The test may wait for a lost answer.
-      this.#t.timeout(1);
-    }
+    this.#onFailure(message);
   }
 }

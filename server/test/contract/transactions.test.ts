@@ -136,9 +136,8 @@ testInLayouts(
 
 testInLayouts(
   'an error reaches the caller only if the reads that led to it are still valid [15.3]',
-  async (t, { client, space, sdkClient, freeze }) => {
-    // A new leader counts conflicts from zero.
-    await freeze();
+  async (t, { client, space, sdkClient, changes }) => {
+    const before = changes();
     const other = (await sdkClient()).space(bank.name);
     await space.writeMany([
       ['record', 1, 0],
@@ -154,13 +153,12 @@ testInLayouts(
         if (fail === 'throw') throw new Error('outdated');
         tx.increment(['stock', m.atLeast(1)], 1, -1);
       });
-      t.is(runs, 2);
+      t.true(runs >= 2 && runs <= 2 + changes() - before, `${runs} runs`);
     }
     const { spaces } = await client.admin.describeCluster({ withSpaces: true });
-    t.regex(
-      spaces.find(({ name }) => name === bank.name)?.contended[0]?.record ?? '',
-      /record.* 1/,
-    );
+    const [contended] = spaces.find(({ name }) => name === bank.name)?.contended ?? [];
+    // A new leader counts conflicts from zero.
+    if (changes() === before) t.regex(contended?.record ?? '', /record.* 1/);
   },
 );
 

@@ -14,8 +14,7 @@ const wideKeyBytes = 8 * wideRecord.size;
 test('small puts cannot replace any number of large records in one step [10.15]', async (t) => {
   const { space } = await startHouse(t, { partitions: 1 });
   const keys = Array.from({ length: 20 }, (_, key) => key);
-  // The limit applies to each partition.
-  await space.define('doc', { key: 1, unique: true, split: false });
+  await space.define('doc', { key: 1, unique: true });
   for (const key of keys) await space.put(['doc', key, new Uint8Array(1_000_000)]);
   await space.write(['job']);
   const claim = await space.claim(['job']);

@@ -9,6 +9,7 @@ import type { TestedServer } from '../../src/testing.ts';
 import { startServer } from './setups.ts';
 
 const followAfterMs = 5 * 60_000;
+const followsWithinMs = 5_000;
 /** The tests of this file run at the same time, so their polls must leave CPU for the servers. */
 const pollMs = 100;
 const hourMs = 3_600_000;
@@ -87,13 +88,21 @@ class Server {
   /** Waits until the partition follows the system clock. */
   async follow(): Promise<void> {
     await this.alarm();
-    this.skip(followAfterMs);
-    await this.shows(this.wrongMs);
+    // A node that has become the leader since then begins its own wait.
+    while (!(await this.#shows(this.wrongMs))) {
+      this.skip(followAfterMs);
+      const endMs = this.nowMs + followsWithinMs;
+      while (this.nowMs < endMs && !(await this.#shows(this.wrongMs))) await pause(pollMs);
+    }
   }
 
   /** Waits until the partition's clock is so far ahead of the true time. */
   async shows(aheadMs: number): Promise<void> {
-    while (Math.abs((await this.aheadMs()) - aheadMs) > 60_000) await pause(pollMs);
+    while (!(await this.#shows(aheadMs))) await pause(pollMs);
+  }
+
+  async #shows(aheadMs: number): Promise<boolean> {
+    return Math.abs((await this.aheadMs()) - aheadMs) <= 60_000;
   }
 
   /** How far the date of a new tuple is ahead of the true time. */

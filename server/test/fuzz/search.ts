@@ -9,7 +9,7 @@ import { type Field, fieldsBelow, messages, type Rpc, rpcs } from './schema.ts';
 
 /** Number of small calls at a time. Large ones run alone, so that their cost is known. */
 const callers = 16;
-/** Partitions never merge, and each one makes all later rounds slower. */
+/** A split by hand stays for an hour, and each partition makes all later rounds slower. */
 const partitionsMax = 8;
 /** Maximum number of calls in a sequence. */
 const sequenceMax = 24;

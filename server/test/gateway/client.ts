@@ -50,6 +50,7 @@ export function adding(template: Uint8Array, field = 1): contract.ChangeInit['ki
 export class BareClient {
   readonly #client: Client;
   readonly #metadata: Metadata = new Metadata();
+  readonly #streams: { cancel(): void }[] = [];
 
   /** `token`: sent with each call. */
   constructor(
@@ -65,6 +66,7 @@ export class BareClient {
   }
 
   close(): void {
+    for (const stream of this.#streams) stream.cancel();
     this.#client.close();
   }
 
@@ -146,6 +148,7 @@ export class BareClient {
       request,
       this.#metadata,
     );
+    this.#streams.push(stream);
     return new NotifyClient(stream);
   }
 

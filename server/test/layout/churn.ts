@@ -13,9 +13,12 @@ export const churningServer: string = fileURLToPath(new URL('churning-server.js'
 /** With this many splits, the next change is a merge. */
 const splitsMax = 4;
 
+/** A node, or a cluster that looks like one. */
+type Churning = Pick<RunningNode, 'map' | 'peerTransport' | 'states'>;
+
 interface ChurnOptions {
-  /** The longest pause between two changes, in ms. */
-  readonly pauseMsMax: () => number;
+  /** The longest pause between two changes, in ms, after so many attempts. */
+  readonly pauseMsMax: (rounds: number) => number;
   readonly onBegin?: (kind: string) => void;
   readonly signal?: AbortSignal;
 }
@@ -25,10 +28,10 @@ interface ChurnOptions {
  * does not use up all numbers.
  */
 export async function churn(
-  node: RunningNode,
+  node: Churning,
   { pauseMsMax, onBegin, signal }: ChurnOptions,
 ): Promise<void> {
-  while (signal?.aborted !== true) {
+  for (let rounds = 0; signal?.aborted !== true; rounds += 1) {
     const { lineage, pendingChange } = node.map;
     const isMerge = randomInt(splitsMax) < lineage.splits.length;
     const command = pendingChange
@@ -39,35 +42,23 @@ export async function churn(
         command,
         ({ kind }) => kind === 'rejected' || onBegin?.(command.kind),
       );
-    await pause(randomInt(pauseMsMax()), undefined, { ref: false });
+    await pause(randomInt(pauseMsMax(rounds)), undefined, { ref: false });
   }
 }
 
-export interface Churned extends Pick<RunningNode, 'close'> {
-  /** Resolves when the node keeps the layout that it has reached. */
-  freeze(): Promise<void>;
-}
-
-/** Churns a node in this process, until it is closed. */
+/** Churns a server in this process. Returns a function that ends this, and closes the server. */
 export function churned(
-  node: RunningNode,
+  server: Churning & Pick<RunningNode, 'close'>,
   // A short test gets several changes, and a long one still gets its work done.
-  pauseMsMax = (): number => Math.ceil(Math.min(2_000, 4 * 1.3 ** node.map.lineage.layout)),
-): Churned {
+  pauseMsMax = (rounds: number): number =>
+    Math.ceil(Math.min(2_000, rounds / 4 + 4 * 1.3 ** server.map.lineage.layout)),
+): Pick<RunningNode, 'close'> {
   const stopping = new AbortController();
-  const { signal } = stopping;
-  const running = churn(node, { pauseMsMax, signal });
+  void churn(server, { pauseMsMax, signal: stopping.signal });
   return {
-    freeze: async () => {
-      stopping.abort();
-      await running;
-      const isLed = (partition: number): boolean => node.leaders().has(partition);
-      do await pause(5);
-      while (node.map.pendingChange !== undefined || !node.map.lineage.groups.every(isLed));
-    },
     close: () => {
       stopping.abort();
-      return node.close();
+      return server.close();
     },
   };
 }
@@ -77,7 +68,7 @@ function merge(lineage: Lineage): MapCommand | undefined {
   return undone && { kind: 'begin-merge', child: undone.child };
 }
 
-async function split(node: RunningNode, lineage: Lineage): Promise<MapCommand | undefined> {
+async function split(node: Churning, lineage: Lineage): Promise<MapCommand | undefined> {
   const { peerTransport } = node;
   const used = node.states().filter(({ tuples }) => tuples.count > 1);
   const bySlots = used.map(({ partition }) => ({ partition, only: undefined }));
@@ -88,7 +79,7 @@ async function split(node: RunningNode, lineage: Lineage): Promise<MapCommand | 
 }
 
 /** Each defined tag, with each partition that has some of its keys. */
-function keyedTags(node: RunningNode): Pick<PlanSplit, 'partition' | 'only'>[] {
+function keyedTags(node: Churning): Pick<PlanSplit, 'partition' | 'only'>[] {
   return node.states().flatMap(({ partition, definitions }) =>
     definitions.all().flatMap(({ space, definition: { tags } }) => {
       const record = node.map.spaceById(space);

@@ -1,10 +1,19 @@
 /** What programs see while partitions merge, over a real node (semantics 6.17 and 6.26). */
 import { setTimeout as pause } from 'node:timers/promises';
-import { t as m, type Space } from '@tuplet/client';
+import { t as m, type Space, templateBytes } from '@tuplet/client';
+import { decodeTuple } from '@tuplet/proto';
+import { TupleSpaceService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { startNode } from '../../src/lifecycle/node.ts';
-import { startTestNode } from '../../src/testing.ts';
-import { advanceUntil, type House, type HouseOptions, startHouse } from '../contract/house.ts';
+import { startTestNode, type TestNode } from '../../src/testing.ts';
+import {
+  advanceUntil,
+  type House,
+  type HouseOptions,
+  ifExists,
+  startHouse,
+} from '../contract/house.ts';
+import { BareClient } from '../gateway/client.ts';
 import { churned } from './churn.ts';
 
 const users = ['user', m.int, m.rest] as const;
@@ -218,8 +227,9 @@ test('the status shows which tags lie where, with their bytes and load', async (
   t.true(sum('bytes') > 40_000 && sum('bytes') < 50_000);
 });
 
-// About one round in twenty has a merge between the hold and the hand-over.
-test('a take of several tuples gets each one once while their partitions merge [3.34, 6.17]', async (t) => {
+/** Runs a program on many new nodes that split and merge as fast as they can. The tag `job` has a key. */
+async function whileChurning(run: (space: Space, node: TestNode) => Promise<void>): Promise<void> {
+  // In about one round of twenty, a change comes between two steps of a call.
   for (const _ of numbers(80)) {
     await using node = await startTestNode(
       { partitions: 1, spreadsKeys: false },
@@ -230,13 +240,80 @@ test('a take of several tuples gets each one once while their partitions merge [
     );
     const space = (await node.connect()).space('default');
     await space.define('job', { key: 1 });
-    const work = async (): Promise<number[]> => {
-      const taken = space.takeMany(['job', m.int], { min: 12, limit: 12 });
-      for (const key of numbers(24)) await space.write([key % 2 === 0 ? 'job' : 'other', key / 2]);
-      return sorted((await taken).map(([, key]) => key));
-    };
-    const keys = work();
-    await Promise.race([keys, pause(1_000)]);
-    t.deepEqual(await advanceUntil(node, keys), numbers(12));
+    const running = run(space, node);
+    await Promise.race([running, pause(1_000)]);
+    await advanceUntil(node, running);
   }
+}
+
+test('a take of several tuples gets each one once while their partitions merge [3.34, 6.17]', (t) =>
+  whileChurning(async (space) => {
+    const taken = space.takeMany(['job', m.int], { min: 12, limit: 12 });
+    for (const key of numbers(24)) await space.write([key % 2 === 0 ? 'job' : 'other', key / 2]);
+    t.deepEqual(sorted((await taken).map(([, key]) => key)), numbers(12));
+  }));
+
+test('a take of several tuples skips none while their partitions split, with or without a session [3.34]', (t) =>
+  whileChurning(async (space, node) => {
+    const bare = new BareClient(node.address);
+    t.teardown(() => bare.close());
+    await space.define('job', { key: 1, priority: 1, version: 2 });
+    await space.writeMany(numbers(80).map((key) => ['job', key]));
+    const ask = {
+      space: { name: 'default' },
+      template: templateBytes(['job', m.int]),
+      wait: ifExists,
+      max: 10,
+    };
+    for (const last of [80, 60, 40, 20]) {
+      const withSession = await space.takeMany(['job', m.int], { limit: 10 });
+      const { found } = await bare.call(TupleSpaceService.methods.takeMany, ask);
+      const all = [...withSession, ...found.map(({ tuple }) => decodeTuple(tuple as Uint8Array))];
+      t.deepEqual(sorted(all.map(([, key]) => key)), numbers(last).slice(-20));
+    }
+  }));
+
+test('a stop and a cancel count each job once while its partition changes [5.29]', (t) =>
+  whileChurning(async (space) => {
+    for (const _ of numbers(3)) {
+      await space.writeMany(numbers(100).map((key) => ['job', key]));
+      t.is(await space.jobs.stop(['job', m.int], 'enough'), 100);
+      t.is(await space.cancel(['job', m.int]), 100);
+    }
+  }));
+
+test('a merge between slots does not count the takes of a rate twice [7.9]', async (t) => {
+  const { client, space, mergeAll } = await start(t);
+  const tags = numbers(8).map((at) => `tag-${at}`);
+  for (const tag of tags) {
+    await space.define(tag, { rate: { total: '5/h' } });
+    await space.writeMany(numbers(10).map((at) => [tag, at]));
+    await (await space.claim([tag, m.int])).complete();
+  }
+  await client.admin.splitPartition({ partition: 1 });
+  await mergeAll();
+  for (const tag of tags) t.is((await space.takeMany([tag, m.int])).length, 4, tag);
 });
+
+for (const splitsAgain of [false, true])
+  test(`a list that stalls for long after a merge${splitsAgain ? ' and a split' : ''} is exact, or fails [8.15]`, async (t) => {
+    const { node, client, space, mergeAll } = await start(t);
+    const split = () => client.admin.splitPartition({ space: 'jobs', tag: 'user' });
+    // The large tuples fill the buffers, so that the server waits for the reader.
+    for (const _ of numbers(10))
+      await space.writeMany(numbers(10).map(() => ['large', 0, 'x'.repeat(100_000)]));
+    await space.writeMany(numbers(50).map((id) => ['user', id, '']));
+    const list = space.readEach([m.string, m.int, m.string]);
+    await list.next();
+    await split();
+    await mergeAll();
+    if (splitsAgain) await split();
+    await node.advance(11 * 60_000);
+    const readRest = async (): Promise<number> => {
+      let count = 1;
+      for await (const _ of list) count += 1;
+      return count;
+    };
+    const outcome = await advanceUntil(node, readRest()).catch(({ reason }) => reason);
+    t.true(outcome === 150 || outcome === 'CURSOR_COMPACTED', `${outcome}`);
+  });

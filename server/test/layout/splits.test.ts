@@ -1,12 +1,21 @@
 /** What programs see while partitions split, over a real node (semantics 6.17 to 6.21). */
 
-import { t as m, type Space } from '@tuplet/client';
+import { t as m, type Space, templateBytes } from '@tuplet/client';
 import { encodeTuple, encodeValue, idBase, partitionOfId } from '@tuplet/proto';
-import { AdminService, SessionService, TupleSpaceService } from '@tuplet/proto/contract';
+import { AdminService, Outcome, SessionService, TupleSpaceService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import type { TestNodeOptions } from '../../src/testing.ts';
-import { advanceUntil, BareSession, commitOf, type House, startHouse } from '../contract/house.ts';
+import {
+  advanceUntil,
+  BareSession,
+  commitOf,
+  countOf,
+  type House,
+  ifExists,
+  jobs,
+  startHouse,
+} from '../contract/house.ts';
 
 const users = ['user', m.int, m.rest] as const;
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, at) => at);
@@ -456,4 +465,56 @@ test('a busy worker gets the jobs of a new partition while the clock stands stil
       t.deepEqual(await space.take(['done', m.int]), ['done', 40 * round + key]);
     }
   }
+});
+
+test('a take without a wait also waits for a receipt from before a split [7.10]', async (t) => {
+  const { space, bare, split } = await start(t);
+  await space.define('job', { key: 1, ordered: true });
+  await space.writeMany(numbers(2).map((at) => ['job', 'ann', at]));
+  const session = await BareSession.open(bare);
+  const { take, acknowledge } = TupleSpaceService.methods;
+  const ask = { space: jobs, template: templateBytes(['job', 'ann', m.int]), wait: ifExists };
+  const { found } = await bare.call(take, { ...ask, operation: session.operation(1) });
+  await split('job');
+  const second = bare.call(take, { ...ask, operation: session.operation(2) });
+  await countOf(bare);
+  const receipts = [{ sequence: 1, tupleId: found?.tupleId ?? 0 }];
+  await bare.call(acknowledge, { sessionId: session.id, lowWatermark: 1, receipts });
+  t.is((await second).outcome, Outcome.FOUND);
+});
+
+test('splits do not prolong the wait for a claimed tuple [15.6]', async (t) => {
+  const { node, space, split } = await start(t);
+  await fillUsers(space, 1);
+  await space.claim(users);
+  const failed = t.throwsAsync(space.put(['user', 0, 'new'], { timeoutMs: 120_000 }));
+  await node.advance(3_000);
+  await split('user');
+  await node.advance(2_500);
+  t.like(await failed, { reason: 'TUPLE_BUSY' });
+});
+
+test('a transaction has the same limit of work after a split [10.15]', async (t) => {
+  const { space, split } = await start(t);
+  await space.define('user', { key: 1, unique: true });
+  for (const id of numbers(20)) await space.put(['user', id, new Uint8Array(1_000_000)]);
+  await split('user', 3);
+  const shrink = space.transact((tx) => {
+    for (const id of numbers(20)) tx.put(['user', id, 'small']);
+  });
+  await t.throwsAsync(shrink, { message: /would touch at least \d+ bytes .* limit 16777216/ });
+  t.is(await space.count(['user', m.int, m.bytes]), 20);
+});
+
+test('a claim from before a split still commits with its own record in one entry [6.17]', async (t) => {
+  const { space, split, partitions } = await start(t);
+  await fillUsers(space, 20);
+  const claims = await space.claimMany(users, 20);
+  await split('user');
+  const entries = async (): Promise<number> =>
+    (await partitions()).reduce((sum, { applied }) => sum + applied, 0);
+  const before = await entries();
+  for (const claim of claims) await claim.complete([['user', claim.tuple[1], 'done']]);
+  const added = (await entries()) - before;
+  t.true(added < 30, `${added} entries`);
 });

@@ -451,7 +451,8 @@ class Driver {
     const target = (byId ? this.#meta(job)?.id : versionsOf(job)) as number;
     const answer =
       how === 'stop' ? this.#space.jobs.stop(target, 'enough') : this.#space.cancel(target);
-    equal(await answer, byId || jobs.length);
+    const changed = jobs.filter(({ ending }) => how === 'cancel' || ending !== 'stopped');
+    equal(await answer, byId || changed.length);
     this.model[how](jobs);
     return jobs;
   }

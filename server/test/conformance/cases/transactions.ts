@@ -18,7 +18,26 @@ async function connectWithStock(f: Fixture, count: number): Promise<Remote> {
   return f.connect();
 }
 
-/** Sends a command that has a transaction, and waits for the first run of its function. */
+/** Sends a command that has a transaction, with `body` as its function. */
+function transact(
+  on: Remote,
+  body: (tx: RemoteRun) => Promise<unknown>,
+  op = 'transact',
+  args = {},
+): Remote {
+  return on.send(op, args).serve('transaction', body);
+}
+
+async function takeSeat(tx: RemoteRun): Promise<string> {
+  return ((await tx.call('tx.take', anySeat)) as unknown[]).join(' ');
+}
+
+/** Reads the number of pens. */
+async function pensIn(tx: RemoteRun): Promise<unknown> {
+  return ((await tx.call('tx.get', pens)) as unknown[])[2];
+}
+
+/** Sends a command whose transaction reads nothing, and waits for the only run of its function. */
 async function begin(on: Remote, op = 'transact', args = {}): Promise<[Remote, RemoteRun]> {
   const command = on.send(op, args);
   return [command, await command.run('transaction')];
@@ -32,70 +51,72 @@ export const transactionFeatures: Features = {
     ) {
       const client = await connectWithStock(f, 5);
       await f.space.writeMany([seat, ['stock', 'cap', 1]]);
-      const [transaction, tx] = await begin(client);
       const ink = ['stock', 'ink', 9];
-      await tx.call('tx.put', { tuple: stock(4) });
-      await tx.call('tx.increment', { template: ['stock', 'pen', '?'], field: 2, delta: -1 });
-      await tx.call('tx.delete', { tag: 'stock', key: 'cap' });
-      await tx.call('tx.writeMany', { tuples: [ink, done] });
-      t.deepEqual(await tx.call('tx.take', anySeat), seat);
-      t.is(await tx.call('tx.takeIfExists', anySeat), null);
-      t.deepEqual(await tx.call('tx.get', pens), stock(3));
-      t.deepEqual(await tx.call('tx.getMany', { tag: 'stock', keys: ['cap', 'ink'] }), [null, ink]);
-      const highest = { ...stocks, orderBy: 2, descending: true };
-      t.deepEqual(await tx.call('tx.read', highest), ink);
-      t.deepEqual(await tx.call('tx.readMany', highest), [ink, stock(3)]);
-      t.is(await tx.call('tx.count', stocks), 2);
-      for (const [op, value] of Object.entries({ sum: 12, min: 3, max: 9 }))
-        t.is(await tx.call(`tx.${op}`, { ...stocks, field: 2 }), value);
-      await f.expect([stock(5), seat, ['stock', 'cap', 1]], 'ready');
-      tx.return('sold');
+      const transaction = transact(client, async (tx) => {
+        await tx.call('tx.put', { tuple: stock(4) });
+        await tx.call('tx.increment', { template: ['stock', 'pen', '?'], field: 2, delta: -1 });
+        await tx.call('tx.delete', { tag: 'stock', key: 'cap' });
+        await tx.call('tx.writeMany', { tuples: [ink, done] });
+        t.deepEqual(await tx.call('tx.take', anySeat), seat);
+        t.is(await tx.call('tx.takeIfExists', anySeat), null);
+        t.deepEqual(await tx.call('tx.get', pens), stock(3));
+        t.deepEqual(await tx.call('tx.getMany', { tag: 'stock', keys: ['cap', 'ink'] }), [
+          null,
+          ink,
+        ]);
+        const highest = { ...stocks, orderBy: 2, descending: true };
+        t.deepEqual(await tx.call('tx.read', highest), ink);
+        t.deepEqual(await tx.call('tx.readMany', highest), [ink, stock(3)]);
+        t.is(await tx.call('tx.count', stocks), 2);
+        for (const [op, value] of Object.entries({ sum: 12, min: 3, max: 9 }))
+          t.is(await tx.call(`tx.${op}`, { ...stocks, field: 2 }), value);
+        await f.expect([stock(5), seat, ['stock', 'cap', 1]], 'ready');
+        return 'sold';
+      });
       t.is(await transaction.value(), 'sold');
+      f.expectRuns(transaction, 'transaction', 1);
       await f.expect([stock(3), ink, done]);
     },
 
     async 'a function that throws changes nothing'(t, f) {
-      const [transaction, tx] = await begin(await connectWithStock(f, 5));
-      await tx.call('tx.get', pens);
-      await tx.call('tx.put', { tuple: stock(4) });
-      tx.throw('no paper');
+      const transaction = transact(await connectWithStock(f, 5), async (tx) => {
+        await tx.call('tx.get', pens);
+        await tx.call('tx.put', { tuple: stock(4) });
+        throw new Error('no paper');
+      });
       await t.throwsAsync(transaction.value(), { message: /no paper/ });
       await f.expect([stock(5)]);
     },
 
     async 'the function runs again if a tuple that it has read changes'(t, f) {
-      const [transaction, first] = await begin(await connectWithStock(f, 5));
-      await first.call('tx.get', pens);
-      await f.space.put(stock(9));
-      await first.call('tx.write', { tuple: ['lost'] });
-      first.return('first');
-      const second = await transaction.run('transaction');
-      t.deepEqual(await second.call('tx.get', pens), stock(9));
-      await second.call('tx.put', { tuple: stock(8) });
-      second.return('second');
-      t.is(await transaction.value(), 'second');
+      const transaction = transact(await connectWithStock(f, 5), async (tx) => {
+        const count = await pensIn(tx);
+        if (count === 5) await f.space.put(stock(9));
+        await tx.call('tx.put', { tuple: count === 5 ? ['stock', 'lost', 0] : stock(8) });
+        return `saw ${count}`;
+      });
+      t.is(await transaction.value(), 'saw 9');
+      f.expectRuns(transaction, 'transaction', 2);
       await f.expect([stock(8)]);
     },
 
-    async 'the function runs again if a tuple appears that it has not found'(t, f) {
-      const [transaction, first] = await begin(await f.connect());
-      t.is(await first.call('tx.read', anySeat), null);
-      await f.space.write(seat);
-      await first.call('tx.write', { tuple: seat });
-      first.return();
-      const second = await transaction.run('transaction');
-      t.deepEqual(await second.call('tx.read', anySeat), seat);
-      second.return();
+    async 'the function runs again if a tuple appears that it has not found'(_, f) {
+      const transaction = transact(await f.connect(), async (tx) => {
+        if ((await tx.call('tx.read', anySeat)) !== null) return;
+        await f.space.write(seat);
+        await tx.call('tx.write', { tuple: seat });
+      });
       await transaction.value();
+      f.expectRuns(transaction, 'transaction', 2);
       await f.expect([seat]);
     },
 
     async 'an exception after an outdated read does not reach the caller'(t, f) {
-      const [transaction, first] = await begin(await connectWithStock(f, 0));
-      await first.call('tx.get', pens);
-      await f.space.put(stock(1));
-      first.throw('sold out');
-      (await transaction.run('transaction')).return('sold');
+      const transaction = transact(await connectWithStock(f, 0), async (tx) => {
+        if ((await pensIn(tx)) === 1) return 'sold';
+        await f.space.put(stock(1));
+        throw new Error('sold out');
+      });
       t.is(await transaction.value(), 'sold');
     },
 
@@ -116,36 +137,37 @@ export const transactionFeatures: Features = {
 
     async '`tx.take` waits for a match, and locks nothing meanwhile'(t, f) {
       await f.space.write(job);
-      const [transaction, first] = await begin(await f.connect());
-      await first.call('tx.take', { template });
-      first.send('tx.take', anySeat);
+      const transaction = transact(await f.connect(), async (tx) => {
+        t.deepEqual(await tx.call('tx.takeMany', { template, min: 1 }), [job]);
+        t.deepEqual(await tx.call('tx.take', anySeat), seat);
+      });
+      await f.until(async () => transaction.received('transaction').length > 0, true);
       await allowMistake();
       await f.expect([job], 'ready');
-      t.is(transaction.received('transaction').length, 1);
+      f.expectRuns(transaction, 'transaction', 1);
       await f.space.write(seat);
-      const second = await transaction.run('transaction');
-      t.deepEqual(await second.call('tx.takeMany', { template, min: 1 }), [job]);
-      t.deepEqual(await second.call('tx.take', anySeat), seat);
-      second.return();
       await transaction.value();
       await f.expect([]);
     },
 
     async '`tx.retry` waits until something changes that the function has read'(t, f) {
-      const [transaction, first] = await begin(await connectWithStock(f, 0));
-      await first.call('tx.get', pens);
-      first.send('tx.retry', { catch: true });
+      let isWaiting = false;
+      const transaction = transact(await connectWithStock(f, 0), async (tx) => {
+        if ((await pensIn(tx)) === 1) return 'sold';
+        isWaiting = true;
+        return tx.call('tx.retry', { catch: true });
+      });
+      await f.until(async () => isWaiting, true);
       await allowMistake();
-      t.is(transaction.received('transaction').length, 1);
+      f.expectRuns(transaction, 'transaction', 1);
       await f.space.put(stock(1));
-      (await transaction.run('transaction')).return('sold');
       t.is(await transaction.value(), 'sold');
     },
 
     async 'after `waitMs`, a transaction fails with TUPLE_MISSING'(t, f) {
       await f.space.write(seat);
-      const [transaction, tx] = await begin(await f.connect(), 'transact', { waitMs: 300 });
-      tx.send('tx.takeMany', { template: seat, min: 2 });
+      const takeTwo = (tx: Remote) => tx.call('tx.takeMany', { template: seat, min: 2 });
+      const transaction = transact(await f.connect(), takeTwo, 'transact', { waitMs: 300 });
       const { error } = await transaction.next('answer');
       t.like(error, { reason: 'TUPLE_MISSING', condition: seat });
       await f.expect([seat], 'ready');
@@ -160,12 +182,14 @@ export const transactionFeatures: Features = {
     },
 
     async 'a commit whose answer is lost happens once'(_, f) {
-      const [transaction, tx] = await begin(await connectWithStock(f, 5));
-      await tx.call('tx.get', pens);
-      await tx.call('tx.increment', { template: ['stock', 'pen', '?'], field: 2, delta: -1 });
-      f.proxy.dropAnswers();
-      tx.return();
-      await f.expect([stock(4)]);
+      const transaction = transact(await connectWithStock(f, 5), async (tx) => {
+        await tx.call('tx.get', pens);
+        await tx.call('tx.increment', { template: ['stock', 'pen', '?'], field: 2, delta: -1 });
+        // A repeated run needs its answers.
+        if (transaction.received('transaction').length === 1) f.proxy.dropAnswers();
+      });
+      // After a split or a merge, the lost answer can also be a conflict.
+      await Promise.race([f.expect([stock(4)]), pause(5_000)]);
       f.proxy.cut();
       await transaction.value();
       await f.expect([stock(4)]);
@@ -175,15 +199,13 @@ export const transactionFeatures: Features = {
   'transactions of jobs': {
     async 'a conflict repeats the function of `claim.complete`, but not the handler'(t, f) {
       const { worker, run } = await f.startJob({}, await connectWithStock(f, 5));
-      const [completion, first] = await begin(run, 'claim.complete');
-      await first.call('tx.get', pens);
-      await f.space.put(stock(9));
-      await first.call('tx.put', { tuple: stock(4) });
-      first.return('first');
-      const second = await completion.run('transaction');
-      await second.call('tx.put', { tuple: stock(8) });
-      second.return('second');
-      t.is(await completion.value(), 'second');
+      const sell = async (tx: RemoteRun): Promise<string> => {
+        const count = await pensIn(tx);
+        if (count === 5) await f.space.put(stock(9));
+        await tx.call('tx.put', { tuple: stock(Number(count) - 1) });
+        return `saw ${count}`;
+      };
+      t.is(await transact(run, sell, 'claim.complete').value(), 'saw 9');
       await f.expect([stock(8)]);
       run.return();
       await worker.call('close');
@@ -224,34 +246,28 @@ export const transactionFeatures: Features = {
     },
 
     async 'a job that waits in a transaction frees its worker, and counts no failure'(t, f) {
-      const { worker, run } = await f.startJob();
-      (await begin(run, 'claim.complete', { catch: true }))[1].send('tx.take', anySeat);
+      const worker = await f.serveJob(async (run) => {
+        t.deepEqual(run.failures, { errors: 0, crashes: 0 });
+        if (run.tuples[0]?.[1] === 1)
+          await transact(run, takeSeat, 'claim.complete', { catch: true }).value();
+      });
       await f.expect([job], 'delayed');
       await f.space.write(['job', 2]);
-      (await worker.run()).return();
+      await f.expect([job]);
       await f.space.write(seat);
-      const second = await worker.run();
-      t.deepEqual(second.event.jobs, [{ tuple: job, errors: 0, crashes: 0 }]);
-      const [completion, tx] = await begin(second, 'claim.complete');
-      t.deepEqual(await tx.call('tx.take', anySeat), seat);
-      tx.return();
-      await completion.value();
-      second.return();
       await f.expect([]);
+      f.expectRuns(worker, 'handler', 3);
       t.deepEqual(worker.received('failure'), []);
     },
 
     async 'a claim without a worker stays open while its transaction waits'(_, f) {
       await f.space.write(job);
       const claim = await (await f.connect()).create('claim', { template });
-      const [completion, first] = await begin(claim, 'claim.complete');
-      first.send('tx.take', anySeat);
+      const completion = transact(claim, takeSeat, 'claim.complete');
+      await f.until(async () => completion.received('transaction').length > 0, true);
       await allowMistake();
       await f.expect([job], 'claimed');
       await f.space.write(seat);
-      const second = await completion.run('transaction');
-      await second.call('tx.take', anySeat);
-      second.return();
       await completion.value();
       await f.expect([]);
     },
@@ -272,22 +288,17 @@ export const transactionFeatures: Features = {
     },
 
     async '`claim.transact` can wait, commits with its result, and is skipped by a retry'(t, f) {
-      const { worker, run } = await f.startJob();
-      const hold = { name: 'hold', catch: true };
-      (await begin(run, 'claim.transact', hold))[1].send('tx.take', anySeat);
+      const worker = await f.serveJob(async (run) => {
+        const step = transact(run, takeSeat, 'claim.transact', { name: 'hold', catch: true });
+        t.is(await step.value(), 'seat 7');
+        if (run.event.jobs?.[0]?.errors === 0) run.throw('busy', { retryInMs: 1 });
+        else t.deepEqual(step.received('transaction'), []);
+        return [done];
+      });
       await f.expect([job], 'delayed');
       await f.space.writeMany([seat, seat]);
-      const second = await worker.run();
-      const [step, tx] = await begin(second, 'claim.transact', hold);
-      await tx.call('tx.take', anySeat);
-      tx.return('seat 7');
-      t.is(await step.value(), 'seat 7');
-      await f.expect([job, seat]);
-      second.throw('busy', { retryInMs: 1 });
-      const third = await worker.run();
-      t.is(await third.call('claim.transact', hold), 'seat 7');
-      third.return([done]);
       await f.expect([seat, done]);
+      f.expectRuns(worker, 'handler', 3);
     },
 
     async 'after a failed condition in `claim.transact`, other steps can follow'(t, f) {

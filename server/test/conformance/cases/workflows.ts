@@ -49,27 +49,28 @@ export const workflowFeatures: Features = {
     },
 
     async '`claim.waitFor` frees the worker, and takes the tuple when it arrives'(t, f) {
-      const { worker, run } = await f.startJob();
       const approval = { name: 'approval', template: ['approval', 1, '?'] };
-      run.send('claim.waitFor', approval);
+      const worker = await f.serveJob(async (run) => {
+        if (run.tuples[0]?.[1] === 2) return [];
+        t.deepEqual(await run.call('claim.waitFor', approval), ['approval', 1, 'yes']);
+        return [done];
+      });
+      await f.expect([job], 'delayed');
       await f.space.write(['job', 2]);
-      const other = await worker.run();
-      t.deepEqual(other.tuples, [['job', 2]]);
-      other.return();
+      await f.expect([job]);
       await f.space.write(['approval', 1, 'yes']);
-      const second = await worker.run();
-      t.deepEqual(await second.call('claim.waitFor', approval), ['approval', 1, 'yes']);
-      second.return([done]);
       await f.expect([done]);
+      f.expectRuns(worker, 'handler', 3);
     },
 
     async '`claim.waitFor` returns no tuple after `timeoutMs`'(t, f) {
-      const { worker, run } = await f.startJob();
       const approval = { name: 'approval', template: ['approval', 1], timeoutMs: 300 };
-      run.send('claim.waitFor', approval);
-      const second = await worker.run();
-      t.is(await second.call('claim.waitFor', approval), null);
-      second.return();
+      const worker = await f.serveJob(async (run) => {
+        t.is(await run.call('claim.waitFor', approval), null);
+        return [done];
+      });
+      await f.expect([done]);
+      f.expectRuns(worker, 'handler', 2);
     },
 
     async 'a wait lasts `until` a date, and stays finished if its time changes'(t, f) {
@@ -81,19 +82,22 @@ export const workflowFeatures: Features = {
       t.true(Date.now() > until - 200);
       await second.call('claim.sleep', { name: 'nap', until: until + 3_600_000 });
       second.send('claim.waitFor', { ...approval, until });
-      const third = await worker.run();
-      t.is(await third.call('claim.waitFor', { ...approval, timeoutMs: -5 }), null);
-      third.return();
+      worker.serve('handler', async (next) => {
+        t.is(await next.call('claim.waitFor', { ...approval, timeoutMs: -5 }), null);
+        return [done];
+      });
+      await f.expect([done]);
+      f.expectRuns(worker, 'handler', 3);
     },
 
     async 'a wait whose time is over takes a match that is there'(t, f) {
-      const { worker, run } = await f.startJob();
       const veto = { name: 'veto', template: ['veto', 1], timeoutMs: -5 };
       await f.space.write(['veto', 1]);
-      run.send('claim.waitFor', veto);
-      const second = await worker.run();
-      t.deepEqual(await second.call('claim.waitFor', veto), ['veto', 1]);
-      second.return();
+      await f.serveJob(async (run) => {
+        t.deepEqual(await run.call('claim.waitFor', veto), ['veto', 1]);
+        return [done];
+      });
+      await f.expect([done]);
     },
 
     async 'a stored match answers a wider template, but no other question'(t, f) {
