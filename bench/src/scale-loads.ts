@@ -4,6 +4,8 @@ import { type Client, connect, type Space, t } from '@tuplet/client';
 
 /** A worker talks to one node, so there are more workers than nodes. */
 const workers = { count: 27, concurrency: 192 };
+/** A transaction is slower. With more slots, three starved nodes would need longer for each than its timeout of 30 s. */
+const recordsConcurrency = 16;
 /** Producers pause at this backlog, in addition to their open calls. */
 const backlogMax = 16_384;
 /**
@@ -15,7 +17,8 @@ const adjustMs = 1_000;
 /** Each lane of the grid has so many records of its own. */
 const laneRecords = 4;
 /** Jobs change this many records in turn. */
-const recordCount = 8_192;
+const recordCount = 8_000;
+const recordBatch = 1_000;
 const payload = 'x'.repeat(60);
 const patiently = { timeoutMs: 120_000 };
 
@@ -62,9 +65,9 @@ export class Load {
     await client.admin.createSpace(name, tags.length > 1 ? { together: [tags] } : {});
     const space = client.space(name);
     await space.define(tags, { key: 1, unique: kind === 'grid' });
-    if (kind === 'records')
+    for (let first = 0; kind === 'records' && first < recordCount; first += recordBatch)
       await space.writeMany(
-        Array.from({ length: recordCount }, (_, key) => ['record', key, 0]),
+        Array.from({ length: recordBatch }, (_, at) => ['record', first + at, 0]),
         patiently,
       );
     const load = new Load(kind, answerMs, client, space);
@@ -73,7 +76,7 @@ export class Load {
   }
 
   #work(): void {
-    const { concurrency } = workers;
+    const concurrency = this.#kind === 'records' ? recordsConcurrency : workers.concurrency;
     this.#space.worker(
       ['jobs', t.int, t.int, t.string],
       async ([, key, id], claim) => {
@@ -103,7 +106,7 @@ export class Load {
     let lost = 0;
     if (this.#kind !== 'grid') {
       const states = ['ready', 'claimed', 'delayed'] as const;
-      while ((await space.count(['jobs', t.rest], { states, ...patiently })) > 0) await delay(200);
+      while (await space.read(['jobs', t.rest], { states, ...patiently })) await delay(200);
       lost = this.#counts.filter((count) => count === 0).length;
       if (this.#kind === 'records')
         lost = Math.abs(
