@@ -394,9 +394,7 @@ export class TransactionReads {
     const found = this.#withOwn(query, plan, free, more?.isEnough === true);
     const isShort = found.length < max && !more?.isEnough;
     if (isShort && this.#awaitsMore(call, more, state.intents.changersOf(space, template))) return;
-    const again = (): void => this.#plan(call);
-    if (isShort && new Finder(this.#context).awaitReceipt(query, call.arrivalMs, undefined, again))
-      return;
+    if (isShort && this.#awaitsReceipt(call, query)) return;
     const tuples = this.#described(found);
     const additions = additionsOf(call.transaction.changes);
     const taken = found
@@ -448,6 +446,7 @@ export class TransactionReads {
     if (order === undefined) {
       const isQueue = queues.plan(space, template) !== undefined;
       const sorted = isQueue ? all : this.#first({ ...query, max: all.length }, all);
+      if (template.ranked === undefined) return sorted.slice(0, max);
       return sorted
         .toSorted(
           (one, other) => alternativeOf(one, query, plan) - alternativeOf(other, query, plan),
@@ -473,6 +472,11 @@ export class TransactionReads {
     else if (more.hidden === 0) return false;
     else this.#awaitTuple(call, more.hidden);
     return true;
+  }
+
+  #awaitsReceipt(call: PendingRead, query: Query): boolean {
+    const finder = new Finder(this.#context);
+    return finder.awaitReceipt(query, call.arrivalMs, undefined, () => this.#plan(call));
   }
 
   #awaitQueue(call: PendingRead): void {
