@@ -28,7 +28,7 @@ export class Family {
   merges: readonly Merge[];
   /** The layout that its last split or merge has created, or else its birth. */
   layout: number;
-  /** The layout of the last merge that is no longer in `merges`. 0: none. */
+  /** The layout of the newest merge that was dropped from `merges`. 0: none. */
   forgottenLayout: number;
   /** The split that has created it. Undefined for an initial partition. */
   readonly birth: Split | undefined;
