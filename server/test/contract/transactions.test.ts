@@ -653,6 +653,42 @@ testInLayouts(
   },
 );
 
+test('takes keep their preferences if the search needs several turns [2.14, 7.7, 15.10]', async (t) => {
+  const { space } = await startHouse(t);
+  const almost = [...range(20_000), 'not an int'];
+  for (const name of ['a', 'b'])
+    for (const _ of range(60)) await space.write(['job', almost, name]);
+  const jobs = ['c', 'b', 'a'].map((name) => ['job', [0], name]);
+  const costly = (name: string) => ['job', m.listOf(m.int), name] as const;
+  const template = m.prefer(costly('a'), costly('b'), costly('c'));
+  const options = { min: 1, limit: 3 };
+  for (const take of [
+    () => space.takeMany(template, options),
+    () => space.transact((tx) => tx.takeMany(template, options)),
+  ]) {
+    for (const job of jobs) await space.write(job);
+    t.deepEqual(await take(), jobs.toReversed());
+  }
+});
+
+test("a transaction's own tuple waits for the older ones of its ordered key [7.10, 15.10]", async (t) => {
+  const { space } = await startHouse(t);
+  await space.define('event', { key: 1, ordered: true });
+  await space.write(['event', 'a', 'old']);
+  const taken = await space.transact(async (tx) => {
+    tx.writeMany([
+      ['event', 'a', 'new'],
+      ['event', 'b', 'first'],
+      ['event', 'b', 'new'],
+    ]);
+    return tx.takeMany(m.prefer(['event', m.any, 'new'], ['event', m.any, m.any]), { limit: 4 });
+  });
+  t.deepEqual(taken, [
+    ['event', 'a', 'old'],
+    ['event', 'b', 'first'],
+  ]);
+});
+
 test("a take puts its transaction's own tuples in their places, by order and by preference [15.2, 15.10]", async (t) => {
   const { space } = await startHouse(t);
   for (const price of range(6)) await space.write(['ask', price, new Uint8Array(850_000)]);

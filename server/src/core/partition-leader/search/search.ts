@@ -16,10 +16,11 @@ import type { TupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { comparePositions } from '../../partition/store/order.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
-import type { RowObserver, TupleStore } from '../../partition/store/tuple-store.ts';
+import type { TupleStore } from '../../partition/store/tuple-store.ts';
 import { rowBytes, work } from './comparison-budget.ts';
 import { FirstMatches } from './first-matches.ts';
 import type { IndexChoice } from './index-choice.ts';
+import type { SlicedSearch } from './searches.ts';
 import type { TupleMatcher, Wanted } from './tuple-matcher.ts';
 import type { Candidates, RowFilter } from './walk.ts';
 
@@ -51,7 +52,7 @@ export interface SearchQuery extends Wanted {
  * and reads it again in its next turn. A sorted search without an index reads all candidates by age instead, and
  * keeps the first matches.
  */
-export class Search implements RowObserver {
+export class Search implements SlicedSearch {
   readonly #state: PartitionState;
   readonly #matcher: TupleMatcher;
   readonly #matcherNow: TupleMatcher;

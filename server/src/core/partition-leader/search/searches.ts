@@ -2,13 +2,20 @@ import { matching } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import { type CallId, callKey, type RouterId, type SpaceId } from '../../../base/ids.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
-import type { Search } from './search.ts';
 
 /**
  * How many searches of a partition run in turn. Every change of a tuple is reported to each of
  * them. Additional searches wait, except for the first one of each space.
  */
 const searchesAtOnceMax = 8;
+
+/** What `Searches` needs of a search. See `Search`. */
+export interface SlicedSearch extends RowObserver {
+  readonly space: SpaceId;
+  readonly isCostly: boolean;
+  resume(bytesMax: number): boolean;
+  restart(): void;
+}
 
 /** The call that waits for a search. */
 export interface SearchCaller {
@@ -37,8 +44,8 @@ interface OpenSearch {
 export class Searches {
   readonly #cheap = new SearchQueue();
   readonly #costly = new SearchQueue();
-  readonly #open = new Map<Search, OpenSearch>();
-  readonly #byCall = new Map<string, Search>();
+  readonly #open = new Map<SlicedSearch, OpenSearch>();
+  readonly #byCall = new Map<string, SlicedSearch>();
   /** Contains the searches that are running. */
   readonly #observers: Set<RowObserver>;
   /** Set during a slice. So after an exception, this is the call whose search has thrown it. */
@@ -53,14 +60,14 @@ export class Searches {
   }
 
   /** Adds a search. The searches of waiting jobs have no caller. */
-  add(caller: SearchCaller | undefined, search: Search, done: () => void): void {
+  add(caller: SearchCaller | undefined, search: SlicedSearch, done: () => void): void {
     const key = caller && callKey(caller.router, caller.call);
     this.#open.set(search, { caller, key, done });
     if (key !== undefined) this.#byCall.set(key, search);
     this.#queueOf(search).add(search);
   }
 
-  drop(search: Search): void {
+  drop(search: SlicedSearch): void {
     const { key } = this.#open.get(search) ?? {};
     if (key !== undefined) this.#byCall.delete(key);
     this.#open.delete(search);
@@ -100,7 +107,7 @@ export class Searches {
   }
 
   /** Moves a running search to the other queue. If that is busy, the search must start again. */
-  #move(search: Search, from: SearchQueue): void {
+  #move(search: SlicedSearch, from: SearchQueue): void {
     const queue = this.#queueOf(search);
     from.delete(search);
     if (queue.isBusy(search.space)) {
@@ -110,7 +117,7 @@ export class Searches {
     queue.add(search);
   }
 
-  #queueOf(search: Search): SearchQueue {
+  #queueOf(search: SlicedSearch): SearchQueue {
     return search.isCostly ? this.#costly : this.#cheap;
   }
 }
@@ -118,8 +125,8 @@ export class Searches {
 /** Running and waiting searches. Spaces take turns, both to get a slice and to start a search. */
 class SearchQueue {
   /** In both maps, the space whose turn is next comes first, and so does its next search. No set is empty. */
-  readonly #running = new Map<SpaceId, Set<Search>>();
-  readonly #waiting = new Map<SpaceId, Set<Search>>();
+  readonly #running = new Map<SpaceId, Set<SlicedSearch>>();
+  readonly #waiting = new Map<SpaceId, Set<SlicedSearch>>();
 
   /** Whether a new search of this space must wait. */
   isBusy(space: SpaceId): boolean {
@@ -129,13 +136,13 @@ class SearchQueue {
     return count >= searchesAtOnceMax;
   }
 
-  add(search: Search): void {
+  add(search: SlicedSearch): void {
     const { space } = search;
     const spaces = this.isBusy(space) ? this.#waiting : this.#running;
     spaces.set(space, (spaces.get(space) ?? new Set()).add(search));
   }
 
-  delete(search: Search): void {
+  delete(search: SlicedSearch): void {
     const { space } = search;
     remove(this.#waiting, search);
     if (!remove(this.#running, search)) return;
@@ -145,7 +152,7 @@ class SearchQueue {
   }
 
   /** Returns the running searches in turn. */
-  next(): Search | undefined {
+  next(): SlicedSearch | undefined {
     const [first] = this.#running;
     if (first === undefined) return undefined;
     const [space, running] = first;
@@ -165,14 +172,14 @@ class SearchQueue {
 }
 
 /** Returns whether the search was there. */
-function remove(spaces: Map<SpaceId, Set<Search>>, search: Search): boolean {
+function remove(spaces: Map<SpaceId, Set<SlicedSearch>>, search: SlicedSearch): boolean {
   const searches = spaces.get(search.space);
   if (!searches?.delete(search)) return false;
   if (searches.size === 0) spaces.delete(search.space);
   return true;
 }
 
-function shift(searches: Set<Search>): Search | undefined {
+function shift(searches: Set<SlicedSearch>): SlicedSearch | undefined {
   const [first] = searches;
   if (first !== undefined) searches.delete(first);
   return first;

@@ -23,7 +23,7 @@ import { IndexChoice } from './index-choice.ts';
 import type { Indexes } from './indexes.ts';
 import { Scope, updateBytes } from './live-index.ts';
 import { type Chain, MergedChains } from './merged-chains.ts';
-import { type Candidates, Walk } from './walk.ts';
+import { type Candidates, listed, Walk } from './walk.ts';
 
 /** Up to this many candidates are sorted at once. More need an index, or a `Search`. */
 const sortedRowsMax = 128;
@@ -57,7 +57,6 @@ export class TupleMatcher {
   readonly #indexes: Indexes;
   readonly #state: PartitionState;
   readonly #scope: Scope;
-  #known: { readonly template: Template; readonly rows: readonly Row[] } | undefined;
 
   constructor(state: PartitionState, indexes: Indexes, finds: 'ready' | 'all') {
     this.#state = state;
@@ -69,22 +68,10 @@ export class TupleMatcher {
   /** Returns the matching tuples one by one, including expired ones. */
   walk(wanted: Wanted): Walk {
     const { tuples } = this.#state;
-    if (this.#known?.template === wanted.template)
-      return new Walk(tuples, undefined, listed(this.#known.rows, ''));
     const choice = new IndexChoice(this.#indexes, wanted.space, this.#scope, false);
     const { order } = wanted;
     const candidates = order ? this.#sorted(wanted, order, choice) : this.byAge(wanted, choice);
     return new Walk(tuples, wanted.template, candidates, choice);
-  }
-
-  /**
-   * Decides a call whose search has just ended. While `decide` runs, walks with this template return
-   * these rows instead of searching again.
-   */
-  withKnown(template: Template, rows: readonly Row[], decide: () => void): void {
-    this.#known = { template, rows };
-    decide();
-    this.#known = undefined;
   }
 
   /** Chooses the indexes for another slice of a search that began with a walk. */
@@ -267,11 +254,6 @@ export class TupleMatcher {
     }
     return undefined;
   }
-}
-
-function listed(rows: readonly Row[], index: string): Candidates {
-  let at = 0;
-  return { index, next: () => rows[at++] ?? noRow };
 }
 
 function hasOneValue({ values }: Equality): boolean {

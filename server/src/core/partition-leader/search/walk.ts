@@ -16,6 +16,12 @@ export interface Candidates {
   next(): Row;
 }
 
+/** These rows as candidates. */
+export function listed(rows: readonly Row[], index = ''): Candidates {
+  let at = 0;
+  return { index, next: () => rows[at++] ?? noRow };
+}
+
 /** Returns the candidates that match. */
 export class Walk {
   readonly #tuples: TupleStore;

@@ -45,9 +45,12 @@ import type { LeaderContext } from '../context/leader-context.ts';
 import type { OpenRead, ReadSet } from '../context/open-reads.ts';
 import { rowBytes } from '../search/comparison-budget.ts';
 import type { Search, SearchQuery } from '../search/search.ts';
-import { Finder } from '../tuples/finder.ts';
+import type { SlicedSearch } from '../search/searches.ts';
+import type { RowFilter } from '../search/walk.ts';
+import { Finder, type Found as Finding, type Matches } from '../tuples/finder.ts';
 import { rankOf } from '../tuples/rank.ts';
 import { type KeyedRow, knownCount, lookUp } from '../tuples/reads.ts';
+import { TakeSearch } from '../tuples/take-search.ts';
 import { KeptSearches } from './kept-searches.ts';
 import { additionsOf, planChanges } from './planner.ts';
 
@@ -82,6 +85,13 @@ interface PendingRead {
 
 /** A tuple as the transaction sees it: unchanged, or with new contents. */
 type Seen = Row | Draft;
+
+/** The stored tuples that a take can get. */
+interface Choice {
+  readonly free: readonly TupleId[];
+  /** If they are fewer than the take wants: whether there is another one, or why not. */
+  readonly more: Finding | undefined;
+}
 
 export class TransactionReads {
   readonly #context: LeaderContext;
@@ -293,7 +303,7 @@ export class TransactionReads {
 
   /** Searches the tuples that the transaction has not changed. */
   #search(call: PendingRead, plan: Plan, query: SearchQuery, done: (search: Search) => void): void {
-    const { searches, limits, state, openReads } = this.#context;
+    const { limits, state } = this.#context;
     const changed = new Set(plan.drafts.map(({ tuple }) => tuple));
     const filter = (row: Row): boolean =>
       !changed.has(state.tuples.idOf(row)) && (query.filter?.(row) ?? true);
@@ -314,6 +324,15 @@ export class TransactionReads {
       kept?.restart();
       this.#holdNothing(call);
     }
+    this.#continue(call, plan, search, () => {
+      done(search);
+      if (key !== undefined) this.#kept.add(key, search);
+    });
+  }
+
+  /** Runs a search over several turns. */
+  #continue(call: PendingRead, plan: Plan, search: SlicedSearch, done: () => void): void {
+    const { searches, openReads } = this.#context;
     const rejection = tooManyWaiters(this.#context, searches.count);
     if (rejection !== undefined) {
       this.#fail(call, rejection);
@@ -328,9 +347,8 @@ export class TransactionReads {
     );
     searches.add({ router: call.from, call: call.message.call }, search, () => {
       if (planned.state === 'closed') this.#fail(call, describeRejection(rejected('conflict')));
-      else done(search);
+      else done();
       openReads.close(planned);
-      if (key !== undefined) this.#kept.add(key, search);
     });
   }
 
@@ -345,54 +363,50 @@ export class TransactionReads {
 
   #take(call: PendingRead, query: Query, plan: Plan): void {
     const { state, matcher, queues } = this.#context;
-    const { space, template, order } = query;
-    const isAhead = olderThan(call.transaction.age);
+    const { space, template, order, max } = query;
     // G4: the transaction may need all its tuples. But several partitions would compete for the same share.
-    const finder = new Finder(
-      this.#context,
-      isAhead,
-      call.transaction.isOnlyPartition ? query.max : 1,
-    );
+    const wanted = call.transaction.isOnlyPartition ? max : 1;
+    const finder = new Finder(this.#context, olderThan(call.transaction.age), wanted);
     const isUnchanged = (row: Row): boolean =>
       plan.draftOf(row) === undefined && canBeTaken(state, row);
-    const free = order === undefined ? finder.free(query, isUnchanged) : undefined;
-    if (free !== undefined) {
-      this.#choose(call, query, plan, free.tuples, () =>
-        finder.free({ ...query, min: free.tuples.length + 1 }, isUnchanged),
-      );
+    const choose = (matches: Matches): void => {
+      const choice = findChoice(finder.knowing(matches), query, isUnchanged);
+      this.#choose(call, query, plan, present(choice, 'the search has compared all tuples'));
+    };
+    if (order === undefined) {
+      const choice = findChoice(finder, query, isUnchanged);
+      if (choice !== undefined) this.#choose(call, query, plan, choice);
+      else {
+        const search = new TakeSearch(this.#context, query, isUnchanged);
+        this.#continue(call, plan, search, () => choose(search.matches()));
+      }
       return;
     }
-    const filter = (row: Row): boolean => canBeTaken(state, row) && !queues.isHeldBack(row);
-    // Locks and limits can rule out the first matches.
-    const max = order && queues.plan(space, template) === undefined ? query.max : manyMax;
-    this.#search(call, plan, { ...query, states: matcher.states, max, filter }, (search) => {
+    const sorted = {
+      ...query,
+      states: matcher.states,
+      // Limits can rule out the first matches.
+      max: queues.plan(space, template) === undefined ? max : manyMax,
+      filter: (row: Row) => canBeTaken(state, row) && !queues.isHeldBack(row),
+    };
+    this.#search(call, plan, sorted, (search) => {
       const rows = search.rows();
       // A take with an order must not skip a locked tuple, because the call that has it may give it back.
-      const locked = order && rows.slice(0, query.max).find((row) => !finder.isUnlocked(row));
+      const locked = rows.slice(0, max).find((row) => !finder.isUnlocked(row));
       if (locked !== undefined) this.#awaitTuple(call, state.tuples.idOf(locked));
-      else
-        matcher.withKnown(template, rows, () => {
-          const { tuples = [] } = finder.first(query, isUnchanged) ?? {};
-          this.#choose(call, query, plan, tuples, () =>
-            finder.first({ ...query, min: tuples.length + 1 }, isUnchanged),
-          );
-        });
+      else choose(new Map([[template, rows]]));
     });
   }
 
-  /** Holds the tuples of a take. It finds too few only if `findMore` knows of none that another call may give back. */
-  #choose(
-    call: PendingRead,
-    query: Query,
-    plan: Plan,
-    free: readonly TupleId[],
-    findMore: () => ReturnType<Finder['free']>,
-  ): void {
+  /** Holds the tuples of a take. It finds too few only if there is none that another call may give back. */
+  #choose(call: PendingRead, query: Query, plan: Plan, { free, more }: Choice): void {
     const { state } = this.#context;
     const { space, template, max } = query;
-    const more = free.length < max ? findMore() : undefined;
-    const found = this.#withOwn(query, plan, free, more?.isEnough === true);
-    const isShort = found.length < max && !more?.isEnough;
+    const waiting = this.#awaitingTurn(space, plan);
+    const own = changedMatches(plan, template).filter((draft) => this.#isReady(draft));
+    const runnable = own.filter((draft) => !waiting.has(draft));
+    const found = this.#withOwn(query, plan, free, runnable, more?.isEnough === true);
+    const isShort = found.length < max && more?.isEnough === false;
     if (isShort && this.#awaitsMore(call, more, state.intents.changersOf(space, template))) return;
     if (isShort && this.#awaitsReceipt(call, query)) return;
     const tuples = this.#described(found);
@@ -408,7 +422,7 @@ export class TransactionReads {
     const lacking = isShort && {
       lacks: template,
       holdsLack: call.transaction.conflicts > 0,
-      isHeldBack: this.#mayHoldBack(query),
+      isHeldBack: runnable.length < own.length || this.#mayHoldBack(query),
     };
     const set = { ...this.#tuplesOf(found), templates, taken, ...lacking };
     // The router must not put later tuples of other partitions in the place of those that do not fit.
@@ -438,10 +452,15 @@ export class TransactionReads {
   }
 
   /** The first of these tuples and of the transaction's own matches. `isCut`: more stored ones follow these. */
-  #withOwn(query: Query, plan: Plan, free: readonly TupleId[], isCut: boolean): readonly Seen[] {
+  #withOwn(
+    query: Query,
+    plan: Plan,
+    free: readonly TupleId[],
+    own: readonly Draft[],
+    isCut: boolean,
+  ): readonly Seen[] {
     const { state, queues } = this.#context;
     const { space, template, order, max } = query;
-    const own = changedMatches(plan, template).filter((draft) => this.#isReady(draft));
     const all: Seen[] = [...free.map((tuple) => state.tuples.rowOf(tuple)), ...own];
     if (order === undefined) {
       const isQueue = queues.plan(space, template) !== undefined;
@@ -459,16 +478,12 @@ export class TransactionReads {
   }
 
   /** Lets a take look again when a match may have become free. Returns false if none will. */
-  #awaitsMore(
-    call: PendingRead,
-    more: ReturnType<Finder['free']>,
-    intents: readonly Intent[],
-  ): boolean {
+  #awaitsMore(call: PendingRead, more: Finding, intents: readonly Intent[]): boolean {
     // T10: several writers could always have a new intent. The commit checks those that come later.
-    const mustWait = intents.length > 0 && (!call.hasAwaitedIntents || more?.hidden !== 0);
+    const mustWait = intents.length > 0 && (!call.hasAwaitedIntents || more.hidden !== 0);
     call.hasAwaitedIntents ||= mustWait;
     if (mustWait) this.#afterIntents(call, intents);
-    else if (more === undefined || more.isPending) this.#awaitQueue(call);
+    else if (more.isPending) this.#awaitQueue(call);
     else if (more.hidden === 0) return false;
     else this.#awaitTuple(call, more.hidden);
     return true;
@@ -499,6 +514,19 @@ export class TransactionReads {
     const { rows } = this.#context.state.tuples;
     return (
       contents?.delayMs === undefined && (row === noRow || kind === 'rewrite' || rows.isReady(row))
+    );
+  }
+
+  /** The tuples that the transaction has added or changed, and that an order or a limit keeps from its takes. */
+  #awaitingTurn(space: SpaceId, plan: Plan): ReadonlySet<Draft> {
+    const { queues } = this.#context;
+    const followsOlder = queues.orderOfNew(space);
+    return new Set(
+      plan.drafts.filter(({ row, kind, contents }) => {
+        if (contents === undefined) return false;
+        if (row === noRow) return followsOlder(contents.bytes);
+        return kind !== 'rewrite' && queues.isHeldBack(row);
+      }),
     );
   }
 
@@ -610,6 +638,15 @@ export class TransactionReads {
       this.#context.answer(from, message.call, { kind: 'rejected', ...rejection }),
     );
   }
+}
+
+/** Undefined if that needs more than one turn. */
+function findChoice(finder: Finder, query: Query, filter: RowFilter): Choice | undefined {
+  const free = finder.free(query, filter)?.tuples;
+  if (free === undefined) return undefined;
+  if (free.length === query.max) return { free, more: undefined };
+  const more = finder.free({ ...query, min: free.length + 1 }, filter);
+  return more && { free, more };
 }
 
 /** The position of the first preferred alternative that matches. 0 without preferences. */

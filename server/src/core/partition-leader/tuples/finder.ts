@@ -1,6 +1,6 @@
 /** Finds the unlocked tuples that a take can get, and says whether locked ones would match, too. */
 
-import { limits as shared } from '@tuplet/proto';
+import { limits as shared, type Template } from '@tuplet/proto';
 import { counterOf, type SessionId, type TupleId } from '../../../base/ids.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import { answerBytes } from '../../partition/jobs/described.ts';
@@ -9,7 +9,7 @@ import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { IsAhead } from '../context/holds.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { QueueWalk } from '../search/queues/queue-walk.ts';
-import { type RowFilter, Walk } from '../search/walk.ts';
+import { listed, type RowFilter, Walk } from '../search/walk.ts';
 
 /** `newest` looks at so many tuples, because no index helps it. About as many as a worker can claim. */
 const newestRowsMax = 4_096;
@@ -36,6 +36,9 @@ export interface Found {
   readonly isFull?: boolean;
 }
 
+/** What a search has found for a template, and for each of its preferred alternatives. Valid until the next `apply`. */
+export type Matches = ReadonlyMap<Template, readonly Row[]>;
+
 const nothing: Found = { tuples: [], isEnough: false, hidden: 0, isPending: false };
 
 export class Finder {
@@ -43,12 +46,20 @@ export class Finder {
   readonly #isAhead: IsAhead;
   /** G4: for how many tuples it demands a share. Undefined: the `min` of the take. */
   readonly #wanted: number | undefined;
+  #known: Matches | undefined;
 
   /** It passes over the tuples of the holds for which `isAhead` is true. */
   constructor(context: LeaderContext, isAhead: IsAhead = () => false, wanted?: number) {
     this.#wanted = wanted;
     this.#context = context;
     this.#isAhead = isAhead;
+  }
+
+  /** Returns a finder that uses these matches instead of comparing tuples, so that it needs only one turn. */
+  knowing(matches: Matches): Finder {
+    const finder = new Finder(this.#context, this.#isAhead, this.#wanted);
+    finder.#known = matches;
+    return finder;
   }
 
   /** Whether a take can get a ready tuple now. */
@@ -124,18 +135,20 @@ export class Finder {
     const walk = plan && new QueueWalk(this.#context, query, rank, plan);
     return (
       (walk && this.#collect(query, walk, filter, better)) ??
-      this.first({ ...query, template }, filter, better)
+      this.#first({ ...query, template }, filter, better)
     );
   }
 
   /** Finds the matches by age or in the query's order, without priorities, fairness and preferred alternatives. */
-  first(query: Query, filter?: RowFilter, better: readonly TupleId[] = []): Found | undefined {
-    const { queues, matcher } = this.#context;
+  #first(query: Query, filter?: RowFilter, better: readonly TupleId[] = []): Found | undefined {
+    const { state, queues, matcher } = this.#context;
     const plan = queues.plan(query.space, query.template);
     const isPending = plan?.queues.some(({ isBuilt }) => !isBuilt) ?? false;
     // A partial queue admits only its oldest jobs, and the first one in the order can be any.
     if (isPending && query.order !== undefined) return { ...nothing, isPending };
-    const found = this.#collect(query, matcher.walk(query), filter, better);
+    const known = this.#known?.get(query.template);
+    const walk = known ? new Walk(state.tuples, undefined, listed(known)) : matcher.walk(query);
+    const found = this.#collect(query, walk, filter, better);
     return isPending && found?.isEnough === false ? { ...found, isPending } : found;
   }
 
@@ -220,7 +233,7 @@ export class Finder {
 
   /** Finds the newest unlocked matches whose ids have a higher counter. Undefined if there are too few. */
   newest(query: Query, counter: number): readonly TupleId[] | undefined {
-    const { state, matcher } = this.#context;
+    const { state } = this.#context;
     const { rows } = state.tuples;
     let next = state.tuples.list(query.space)?.youngest ?? noRow;
     const walk: Walk = new Walk(state.tuples, query.template, {
@@ -240,10 +253,7 @@ export class Finder {
       found.push(row);
     }
     // The usual search knows how many fit into an answer.
-    let fitting: Found | undefined;
-    matcher.withKnown(query.template, found.reverse(), () => {
-      fitting = this.first(query);
-    });
+    const fitting = this.knowing(new Map([[query.template, found.reverse()]])).#first(query);
     return fitting?.isEnough === true ? fitting.tuples : undefined;
   }
 }

@@ -11,7 +11,7 @@
  * an offer, which locks the tuple until the take's router has accepted or declined it.
  */
 
-import { FieldOffsets, limits, manyMax, matching, matchTuple, type Template } from '@tuplet/proto';
+import { FieldOffsets, limits, matching, matchTuple, type Template } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
 import type {
   CallId,
@@ -39,11 +39,11 @@ import type { LeaderContext } from '../context/leader-context.ts';
 import type { Settle } from '../context/ports.ts';
 import { rowBytes, work } from '../search/comparison-budget.ts';
 import type { Queue } from '../search/queues/queue.ts';
-import { Search } from '../search/search.ts';
 import { WaitingIndex } from '../search/waiting-index.ts';
 import { Finder, type Found } from './finder.ts';
 import { LaterStages } from './pipeline-stages.ts';
 import { isByAge, rankOf } from './rank.ts';
+import { TakeSearch } from './take-search.ts';
 import { nextStates, noTuples, Waiter, type WaiterState, Waiters } from './waiter.ts';
 
 /**
@@ -550,43 +550,28 @@ export class Takes {
     return hold !== undefined;
   }
 
-  /**
-   * Searches in slices, because too much data must be compared for one turn. Meanwhile, later takes
-   * can get tuples that this one matches. `rank` is the alternative to search for if the template
-   * prefers earlier ones.
-   */
-  #search(waiter: Waiter, rank = 0): void {
+  /** Searches in slices. Meanwhile, later takes can get tuples that this one matches. */
+  #search(waiter: Waiter): void {
     const { query } = waiter;
-    const { state, matcher, queues } = this.#context;
-    this.#enter(waiter, 'paused');
-    const template = (query.order ? undefined : query.template.ranked?.[rank]) ?? query.template;
-    const { states } = matcher;
-    const search = new Search(state, matcher, {
-      space: query.space,
-      template,
-      order: query.order,
-      states,
-      max: manyMax,
-      filter: (row) => !this.#finder.isReserved(row, query) && !queues.isHeldBack(row),
-    });
+    const { queues, searches } = this.#context;
     const { openings } = queues;
+    this.#enter(waiter, 'paused');
+    const search = new TakeSearch(
+      this.#context,
+      query,
+      (row) => !this.#finder.isReserved(row, query),
+    );
     waiter.search = search;
-    this.#context.searches.add(waiter, search, () => {
+    searches.add(waiter, search, () => {
       waiter.search = undefined;
-      const rows = search.rows();
-      matcher.withKnown(template, rows, () => {
-        const found = this.#finderFor(waiter).first({ ...query, template });
-        assert(found !== undefined, 'the search has compared all tuples');
-        if (found.isEnough || template === query.template) this.#serve(waiter, found);
-        else this.#search(waiter, rank + 1);
-        // The search stopped at `manyMax` matches, all locked. There may be more, so search again
-        // later.
-        if (waiter.state === 'waiting' && rows.length >= manyMax && found.hidden !== 0)
-          this.#block(waiter, found.hidden);
-        // The search has not noticed the jobs whose turn has come meanwhile.
-        if (waiter.state === 'waiting' && waiter.hasQueue && queues.openings > openings)
-          this.#awake.add(waiter);
-      });
+      const found = this.#finderFor(waiter).knowing(search.matches()).free(query);
+      assert(found !== undefined, 'the search has compared all tuples');
+      this.#serve(waiter, found);
+      if (waiter.state !== 'waiting') return;
+      // All matches so far are locked. There may be more, so search again later.
+      if (search.isCut && found.hidden !== 0) this.#block(waiter, found.hidden);
+      // The search has not noticed the jobs whose turn has come meanwhile.
+      if (waiter.hasQueue && queues.openings > openings) this.#awake.add(waiter);
     });
   }
 

@@ -4,7 +4,7 @@ import type { Query, Read, Take } from '../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { Queue } from '../search/queues/queue.ts';
-import type { Search } from '../search/search.ts';
+import type { SlicedSearch } from '../search/searches.ts';
 import type { Place, Waiting } from '../search/waiting-index.ts';
 
 /**
@@ -45,7 +45,7 @@ export class WaitingCall implements Waiting {
    */
   lacking = 0;
   /** The current search, if it needs more than one turn. */
-  search: Search | undefined = undefined;
+  search: SlicedSearch | undefined = undefined;
   place: Place | undefined = undefined;
 
   constructor(from: RouterId, { call, query, waitEnded }: Take | Read, context: LeaderContext) {

@@ -195,6 +195,11 @@ export class Queue {
     return !this.definition.isOrdered || this.all.firstOf(key) === row;
   }
 
+  /** Whether it has a job whose key has this hash. */
+  hasKey(hash: number): boolean {
+    return this.#keys.get(hash) !== undefined;
+  }
+
   /** The only place that changes the status of a job. Returns the status that it had. */
   move(row: Row, to: Status): Status {
     const { columns } = this.#host;

@@ -129,6 +129,20 @@ export class Queues implements RowObserver {
     return !!queue && (holdsBack(queue.definition) || !queue.isBuilt);
   }
 
+  /** Returns a function that says for one new tuple after the other whether it must wait for an older one of its ordered key. */
+  orderOfNew(space: SpaceId): (tuple: Uint8Array) => boolean {
+    const seen = new Set<string>();
+    return (tuple) => {
+      const queue = this.#byTag.ofTuple(space, tuple, offsets.scan(tuple));
+      if (!queue?.definition.isOrdered) return false;
+      const hash = queue.defined.hashKey(tuple, offsets);
+      const key = `${queue.number} ${hash}`;
+      const hasOlder = seen.has(key) || !queue.isBuilt || queue.hasKey(hash);
+      seen.add(key);
+      return hasOlder;
+    };
+  }
+
   /** Whether a ready tuple can be taken now, as far as queues are concerned. */
   admits(row: Row): boolean {
     return this.queueOf(row)?.admits(row) ?? true;
