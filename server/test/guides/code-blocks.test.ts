@@ -13,7 +13,9 @@ async function startServer(t: ExecutionContext): Promise<string> {
 for (const page of pagesWithCode().filter((each) => each !== 'README.md')) {
   const blocks = blocksToRun(page);
   if (blocks.length === 0) continue;
-  test(`the code of ${page} runs as printed`, async (t) => {
+  // The nodes of all pages share this event loop, and `cluster status` reports a node that needs a second to answer.
+  const needsAnswers = blocks.some(({ code }) => code.includes('tuplet cluster status'));
+  (needsAnswers ? test.serial : test)(`the code of ${page} runs as printed`, async (t) => {
     const server = await startServer(t);
     for (const block of blocks) await runBlock(block, server);
     t.pass();
