@@ -35,8 +35,11 @@ const firstCheckMs = 10_000;
 const checkEveryMs = 45_000;
 /** How long a job must stay ready. A waiting worker would take it at once. */
 const confirmMs = 3_000;
-/** Three tuples of the usual maximum size fit into an answer. */
-const sampledTuplesMax = 3;
+/**
+ * Three tuples of the usual maximum size fit into an answer. It asks for a page, because an exact read of several partitions
+ * would hold up their writers and takes.
+ */
+const sample = { kind: 'read', max: 3, min: 1, waitMs: 0, cursor: '' } as const;
 
 /** A check decodes and encodes the values of a template, which takes too long for a larger one. */
 const templateBytesMax = 16 * 1_024;
@@ -81,13 +84,10 @@ export function watchForStrandedJobs(context: WorkerContext, hasWaited: () => bo
 function checkWaits(context: WorkerContext, warned: Set<string>): void {
   const { space, template } = context.options;
   const search = { space, template, states: ['delayed'] as const };
-  context.ports.call(
-    { kind: 'read', ...search, max: sampledTuplesMax, min: 1, waitMs: 0 },
-    (answer) => {
-      for (const { job } of answer.kind === 'found' ? answer.tuples : [])
-        if (job?.wait?.template) check(context, 'wait', templateOf(job.wait), warned);
-    },
-  );
+  context.ports.call({ ...sample, ...search }, (answer) => {
+    for (const { job } of answer.kind === 'found' ? answer.tuples : [])
+      if (job?.wait?.template) check(context, 'wait', templateOf(job.wait), warned);
+  });
 }
 
 function check(
@@ -107,14 +107,11 @@ function check(
     found: (tuples: readonly StoredTuple[]) => void,
   ): void => {
     const search = { space, template: encodeTemplate(patterns), states: [state] };
-    context.ports.call(
-      { kind: 'read', ...search, max: sampledTuplesMax, min: 1, waitMs: 0 },
-      (answer) => {
-        if (answer.kind === 'nothing') found([]);
-        if (answer.kind === 'found')
-          found(answer.tuples.filter((each) => isQuickToCompare(each) && !matches(template, each)));
-      },
-    );
+    context.ports.call({ ...sample, ...search }, (answer) => {
+      if (answer.kind === 'nothing') found([]);
+      if (answer.kind === 'found')
+        found(answer.tuples.filter((each) => isQuickToCompare(each) && !matches(template, each)));
+    });
   };
   const warn = ({ id, bytes }: StoredTuple): void => {
     const tuple = storedFields(bytes);
