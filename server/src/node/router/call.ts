@@ -35,6 +35,8 @@ export interface CallPorts {
 export interface Call {
   /** Where the call searches, and for what. Undefined if it never waits. */
   readonly query?: { readonly space: SpaceId; readonly template?: Template };
+  /** If it does not wait: its timeout in ms, if that is longer than usual. */
+  readonly timeoutMs?: number | undefined;
   /** Sends the first messages. */
   start(): void;
   /** Handles a message from a leader. */

@@ -160,6 +160,13 @@ function run({ maker, number, space }: Making, steps: Calls): Call {
   return new ProcedureCall(maker.ports, number, space.id, steps);
 }
 
+/** T8: an exact read of a busy tag needs four round trips, and each can take seconds on overloaded nodes. */
+const exactReadMsMax = 30_000;
+
+function runRead({ maker, number, space }: Making, steps: Calls): Call {
+  return new ProcedureCall(maker.ports, number, space.id, steps, exactReadMsMax);
+}
+
 function ownTransaction({ maker, number, space }: Making, waitMs = 0): OwnTransaction {
   return new OwnTransaction(maker.ports, number, space, waitMs);
 }
@@ -174,7 +181,7 @@ function get(making: Making, request: GetRequest): Call | Failure {
   if (isFailure(keys)) return keys;
   if (request.transaction === undefined && keys.length > 1) {
     const partitions = new Set(keys.map((key) => space.partitionOfKey(key)));
-    if (partitions.size > 1) return run(making, atomically(ownTransaction(making), request));
+    if (partitions.size > 1) return runRead(making, atomically(ownTransaction(making), request));
     if (!request.failsOnConflict)
       return run(making, getInOnePartition(ownTransaction(making), request));
   }
@@ -198,7 +205,7 @@ function read(making: Making, request: ReadRequest): Call | Failure {
   const needsOneInstant =
     request.transaction === undefined && cursor === undefined && tuple === undefined;
   if (needsOneInstant && partitions.length > 1 && (max > 1 || order !== undefined))
-    return run(making, readAcross(ownTransaction(making, request.waitMs), kept(request)));
+    return runRead(making, readAcross(ownTransaction(making, request.waitMs), kept(request)));
   const fingerprint =
     cursor === undefined
       ? undefined
@@ -312,7 +319,7 @@ function count(making: Making, request: CountRequest): Call | Failure {
   const { partitions, template } = target;
   const { states, order, summed, explains = false, failed = false } = request;
   if (request.transaction === undefined && partitions.length > 1 && !explains)
-    return run(making, atomically(ownTransaction(making), request));
+    return runRead(making, atomically(ownTransaction(making), request));
   const what = {
     space: space.id,
     template,

@@ -112,6 +112,8 @@ export interface RequestedTransaction {
   readonly reads: readonly ReadId[];
   /** Set if the router runs it itself: the call that it serves. */
   readonly procedure?: CallId;
+  /** For the router's own reads after a conflict: how long the last attempt took, in ms. */
+  readonly lastAttemptMs?: number | undefined;
 }
 
 export interface CommitRequest {

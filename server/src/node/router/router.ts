@@ -775,12 +775,11 @@ export class Router {
     for (const number of this.#calls.numbers()) {
       const open = this.#calls.get(number);
       if (open?.waitEndMs !== noWait) continue;
-      const dueMs = open.beganMs + callMsMax;
-      if (dueMs > now) {
-        this.#promptMs = Math.min(this.#promptMs, dueMs);
-        return;
-      }
-      open.call.giveUp();
+      const usualMs = open.beganMs + callMsMax;
+      const dueMs = usualMs > now ? usualMs : open.beganMs + (open.call.timeoutMs ?? callMsMax);
+      if (dueMs <= now) open.call.giveUp();
+      else this.#promptMs = Math.min(this.#promptMs, dueMs);
+      if (usualMs > now) return;
     }
   }
 

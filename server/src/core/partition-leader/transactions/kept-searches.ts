@@ -8,7 +8,7 @@ import type { Search } from '../search/search.ts';
 
 /** Each search learns of every change, and needs some memory for each tuple of the partition. */
 const searchesMax = 8;
-/** A router has given up on its call by then, in ms. */
+/** A router has given up on the attempt by then, in ms. */
 const keptMsMax = 10_000;
 
 export class KeptSearches {

@@ -57,6 +57,8 @@ import { additionsOf, planChanges } from './planner.ts';
 /** A hold lasts this long, in ms. It doubles with each conflict after the first one, up to the maximum. */
 const holdMs = 200;
 const holdMsMax = 2_000;
+/** On overloaded nodes, a router's own read can need longer. It gives up on a message after this time. */
+const slowHoldMsMax = 10_000;
 /** With more increments, a read holds nothing: each commit would be compared with all their templates. */
 const heldGuardsMax = 16;
 /** Pause before a take looks again in a queue that is being built, in ms. */
@@ -174,7 +176,12 @@ export class TransactionReads {
     if (older !== undefined) blocked.wait(older, age, () => this.#awaitTurn(call));
     else if (conflicts === 0) read();
     else {
-      call.reservation = openReads.reserve(space, age, wanted, holdMsMax);
+      call.reservation = openReads.reserve(
+        space,
+        age,
+        wanted,
+        Math.max(holdMsMax, holdMsOf(call.transaction)),
+      );
       this.#context.afterEntriesInFlight(read);
     }
   }
@@ -619,12 +626,9 @@ export class TransactionReads {
       action.kind === 'increment' ? action.template : [],
     );
     const set = { ...found, templates: [...found.templates, ...guards] };
-    const ms =
-      (conflicts > 0 || takes) && guards.length <= heldGuardsMax
-        ? Math.min(holdMsMax, holdMs * 2 ** Math.max(0, conflicts - 1))
-        : 0;
+    const holds = (conflicts > 0 || takes) && guards.length <= heldGuardsMax;
     if (!this.#end(call)) return;
-    const read = openReads.open(space, age, set, ms);
+    const read = openReads.open(space, age, set, holds ? holdMsOf(call.transaction) : 0);
     // The takes that have waited for the reservation must also wait for its hold.
     if (call.reservation !== undefined) read.serial = call.reservation.serial;
     this.#context.answer(from, message.call, { ...answer, read: openReads.idOf(read) });
@@ -638,6 +642,13 @@ export class TransactionReads {
       this.#context.answer(from, message.call, { kind: 'rejected', ...rejection }),
     );
   }
+}
+
+function holdMsOf({ conflicts, lastAttemptMs = 0 }: Reading): number {
+  return Math.max(
+    Math.min(holdMsMax, holdMs * 2 ** Math.max(0, conflicts - 1)),
+    Math.min(slowHoldMsMax, 2 * lastAttemptMs),
+  );
 }
 
 /** Undefined if that needs more than one turn. */

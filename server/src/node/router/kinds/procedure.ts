@@ -102,6 +102,7 @@ export interface ProcedurePorts extends OwnTakePorts {
 /** Runs steps. Those that wait must end by themselves when the wait of this call ends. */
 export class ProcedureCall implements Call {
   readonly query: { readonly space: SpaceId };
+  readonly timeoutMs: number | undefined;
   readonly #ports: ProcedurePorts;
   readonly #number: CallId;
   readonly #steps: Calls;
@@ -113,8 +114,15 @@ export class ProcedureCall implements Call {
   #refusal: Answer | undefined;
   #isOver = false;
 
-  constructor(ports: ProcedurePorts, number: CallId, space: SpaceId, steps: Calls) {
+  constructor(
+    ports: ProcedurePorts,
+    number: CallId,
+    space: SpaceId,
+    steps: Calls,
+    timeoutMs?: number,
+  ) {
     this.query = { space };
+    this.timeoutMs = timeoutMs;
     this.#ports = ports;
     this.#number = number;
     this.#steps = steps;

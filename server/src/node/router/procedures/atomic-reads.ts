@@ -10,8 +10,10 @@ export function* atomically(
   request: GetRequest | ReadRequest | CountRequest,
   isWanted: (answer: Answer) => boolean = () => true,
 ): Calls {
-  for (; ; own.conflict()) {
-    const answer = yield* perform({ ...request, space: own.space, transaction: own.attempt() });
+  for (let beganMs = own.nowMs; ; own.conflict()) {
+    const transaction = { ...own.attempt(), lastAttemptMs: Math.round(own.nowMs - beganMs) };
+    beganMs = own.nowMs;
+    const answer = yield* perform({ ...request, space: own.space, transaction });
     if (isConflict(answer)) continue;
     if (isFailure(answer) || answer.kind === 'cancelled' || !isWanted(answer)) return answer;
     const verdict = yield* perform(own.validate(readsOf(answer)));

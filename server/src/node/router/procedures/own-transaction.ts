@@ -38,6 +38,10 @@ export class OwnTransaction {
     return Math.max(0, this.#waitEndMs - this.#ports.nowMs());
   }
 
+  get nowMs(): number {
+    return this.#ports.nowMs();
+  }
+
   /** T11: from now on, its reads are holds. */
   conflict(): void {
     this.#conflicts += 1;

@@ -48,7 +48,7 @@ export class TransactionRead {
     transaction: RequestedTransaction,
     scope: Scope,
   ): TransactionRead | Failure {
-    const { age = ports.ageOfNow(), conflicts, procedure } = transaction;
+    const { age = ports.ageOfNow(), conflicts, procedure, lastAttemptMs } = transaction;
     const parts = partsOf(space, transaction);
     if (isFailure(parts)) return parts;
     return new TransactionRead(
@@ -59,6 +59,7 @@ export class TransactionRead {
         conflicts,
         takes: scope.takes ?? false,
         procedure,
+        lastAttemptMs,
         isOnlyPartition: scope.isOnlyPartition,
       },
       scope,

@@ -363,6 +363,16 @@ test('T11: the hold of a client that hangs lapses after 200 ms [15.3]', (t) => {
   t.deepEqual(answers(here), ['20 committed', '10 CONFLICT']);
 });
 
+test("T8: after a slow attempt, the hold of a router's own read lasts twice as long [15.3]", (t) => {
+  const [here] = newPair();
+  checkOf(here, { age: 10, conflicts: 1, lastAttemptMs: 3_000 });
+  commit(here, 20, part(here, [setting(20)]));
+  pass(5_900, here);
+  t.deepEqual(answers(here), []);
+  pass(100, here);
+  t.deepEqual(answers(here), ['20 committed']);
+});
+
 test('T9: a waiting transaction is answered when one of its reads changes [15.10]', (t) => {
   const [here] = newPair();
   const reads = [checkOf(here)];
