@@ -11,7 +11,7 @@ import { startTestNode, type TestNode, type TestNodeOptions } from '../../src/te
 import { BareClient } from '../gateway/client.ts';
 import { waitForTurn } from '../gateway/turn.ts';
 import { initialPartitions, setup } from '../setup.ts';
-import { type ContractServer, startServer } from './setups.ts';
+import { type ContractServer, punctual, startServer } from './setups.ts';
 
 const { methods } = contract.TupleSpaceService;
 
@@ -62,13 +62,14 @@ export async function startHouse(t: ExecutionContext, options: HouseOptions = {}
   await waitForTurn(t);
   const { needsOneNode, ...rest } = options;
   let server: ContractServer | undefined;
-  const node = await startTestNode(
+  const started = await startTestNode(
     { partitions: initialPartitions, spreadsKeys: false, ...rest },
     async (all) => {
       server = await startServer(t, all, all.clock, needsOneNode !== undefined);
       return server;
     },
   );
+  const node = punctual(started, present(server, 'the node has started'));
   const ends: (() => unknown)[] = [];
   t.teardown(async () => {
     for (const end of ends) await end();

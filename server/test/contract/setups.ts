@@ -2,8 +2,8 @@
 import type { ExecutionContext } from 'ava';
 import { tickMs } from '../../src/base/limits.ts';
 import { type NodeOptions, type RunningNode, startNode } from '../../src/lifecycle/node.ts';
-import type { HandClock, TestedServer } from '../../src/testing.ts';
-import { churned } from '../layout/churn.ts';
+import type { HandClock, TestedServer, TestNode } from '../../src/testing.ts';
+import { type Churned, churned } from '../layout/churn.ts';
 import { setup } from '../setup.ts';
 import { startThreeNodes } from './three-nodes.ts';
 
@@ -15,6 +15,7 @@ const electionMsMax = 200;
 export interface ContractServer extends TestedServer, Pick<RunningNode, 'map' | 'peerTransport'> {
   /** The client addresses of the nodes that lead partitions. Default: `address`. */
   readonly leaderAddresses?: readonly string[];
+  readonly withoutChurn?: Churned['withoutChurn'];
 }
 
 /** Use it in place of `startNode`. `hand` is the clock of the options, if the test moves it by hand. */
@@ -31,6 +32,22 @@ export async function startServer(
   if (setup !== 'churning') return server;
   if (hand !== undefined) t.teardown(moveIfStuck(hand));
   return { ...server, ...churned(server) };
+}
+
+/**
+ * A partition that splits or merges acts late on its deadlines (semantics 6.17), but tests check the time to the tick. So
+ * this node finishes such a change at the beginning of `advance`, and begins the next one after it.
+ */
+export function punctual(node: TestNode, { map, withoutChurn }: ContractServer): TestNode {
+  if (withoutChurn === undefined) return node;
+  const advance = async (ms: number): Promise<void> => {
+    let leftMs = ms;
+    await node.advance(0);
+    for (; map.pendingChange !== undefined && leftMs >= tickMs; leftMs -= tickMs)
+      await node.advance(tickMs);
+    await node.advance(leftMs);
+  };
+  return { ...node, advance: (ms) => withoutChurn(() => advance(ms)) };
 }
 
 /** Returns a function with which a node can fail a test. */

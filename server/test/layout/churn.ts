@@ -21,6 +21,8 @@ interface ChurnOptions {
   readonly pauseMsMax: (rounds: number) => number;
   readonly onBegin?: (kind: string) => void;
   readonly signal?: AbortSignal;
+  /** While it is true, no change begins. */
+  readonly isPaused?: () => boolean;
 }
 
 /**
@@ -29,7 +31,7 @@ interface ChurnOptions {
  */
 export async function churn(
   node: Churning,
-  { pauseMsMax, onBegin, signal }: ChurnOptions,
+  { pauseMsMax, onBegin, signal, isPaused }: ChurnOptions,
 ): Promise<void> {
   for (let rounds = 0; signal?.aborted !== true; rounds += 1) {
     const { lineage, pendingChange } = node.map;
@@ -37,7 +39,7 @@ export async function churn(
     const command = pendingChange
       ? undefined
       : await (isMerge ? merge(lineage) : split(node, lineage));
-    if (command !== undefined)
+    if (command !== undefined && !isPaused?.())
       node.peerTransport.change(
         command,
         ({ kind }) => kind === 'rejected' || onBegin?.(command.kind),
@@ -46,16 +48,30 @@ export async function churn(
   }
 }
 
-/** Churns a server in this process. Returns a function that ends this, and closes the server. */
+export interface Churned {
+  /** Ends the churn, and closes the server. */
+  close(): Promise<void>;
+  /** Begins no change until `run` has ended. */
+  withoutChurn(run: () => Promise<void>): Promise<void>;
+}
+
+/** Churns a server in this process. */
 export function churned(
   server: Churning & Pick<RunningNode, 'close'>,
   // A short test gets several changes, and a long one still gets its work done.
   pauseMsMax = (rounds: number): number =>
     Math.ceil(Math.min(2_000, rounds / 4 + 4 * 1.3 ** server.map.lineage.layout)),
-): Pick<RunningNode, 'close'> {
+): Churned {
   const stopping = new AbortController();
-  void churn(server, { pauseMsMax, signal: stopping.signal });
+  let pauses = 0;
+  void churn(server, { pauseMsMax, signal: stopping.signal, isPaused: () => pauses > 0 });
   return {
+    withoutChurn: (run) => {
+      pauses += 1;
+      return run().finally(() => {
+        pauses -= 1;
+      });
+    },
     close: () => {
       stopping.abort();
       return server.close();
