@@ -88,6 +88,39 @@ both('a count is exact while jobs become next jobs [3.13]', async (t, { space, s
   t.deepEqual(await seenDuring(next, () => space.count(['item', m.rest])), [20]);
 });
 
+both('a sorted take passes over the backlog of a key at its limit [3.39, 7.8]', async (t, bed) => {
+  const { space, node } = bed;
+  await space.define('job', { key: 1, concurrency: { perKey: 1 } });
+  const keys = [...numbers(1_200).fill(0), ...numbers(1_200).fill(1), ...numbers(10).slice(2)];
+  const backlog = keys.map((key, place) => ['job', key, place]);
+  while (backlog.length > 0) await space.writeMany(backlog.splice(0, 1_000));
+  await bed.spread('job');
+  const jobs = ['job', m.int, m.int] as const;
+  const options = { orderBy: 2, limit: 10, min: 10 };
+  const inTransaction = space.transact(async (tx) => {
+    const taken = await tx.takeMany(jobs, options);
+    tx.writeMany(taken);
+    return taken;
+  });
+  t.deepEqual(keysOf(await advanceUntil(node, inTransaction)), numbers(10));
+  t.deepEqual(keysOf(await advanceUntil(node, space.takeMany(jobs, options))), numbers(10));
+});
+
+both('a take keeps priorities if its matches need several turns [2.14, 7.11]', async (t, bed) => {
+  const { space, node } = bed;
+  await space.define('job', { key: 1, priority: 2 });
+  const vector = numbers(6_000).fill(0);
+  for (const first of [0, 100, 200])
+    await space.writeMany(numbers(100).map((at) => ['job', first + at, first + at, vector]));
+  await bed.spread('job');
+  const jobs = ['job', m.int, m.int, m.listOf(m.int)] as const;
+  const options = { limit: 50, min: 50 };
+  const from = (first: number): number[] => numbers(50).map((at) => first + at);
+  t.deepEqual(keysOf(await advanceUntil(node, space.takeMany(jobs, options))), from(250));
+  const inTransaction = space.transact((tx) => tx.takeMany(jobs, options));
+  t.deepEqual(keysOf(await advanceUntil(node, inTransaction)), from(200));
+});
+
 both('a list comes by age [3.24]', async (t, { space, node, spread }) => {
   await spread();
   for (const key of numbers(20)) {

@@ -5,7 +5,6 @@ import {
   FieldOffsets,
   hash32,
   keyOf,
-  manyMax,
   type Template,
 } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
@@ -47,7 +46,7 @@ import { rowBytes } from '../search/comparison-budget.ts';
 import type { Search, SearchQuery } from '../search/search.ts';
 import type { SlicedSearch } from '../search/searches.ts';
 import type { RowFilter } from '../search/walk.ts';
-import { Finder, type Found as Finding, type Matches } from '../tuples/finder.ts';
+import { Finder, type Found as Finding } from '../tuples/finder.ts';
 import { rankOf } from '../tuples/rank.ts';
 import { type KeyedRow, knownCount, lookUp } from '../tuples/reads.ts';
 import { TakeSearch } from '../tuples/take-search.ts';
@@ -314,11 +313,9 @@ export class TransactionReads {
     const changed = new Set(plan.drafts.map(({ tuple }) => tuple));
     const filter = (row: Row): boolean =>
       !changed.has(state.tuples.idOf(row)) && (query.filter?.(row) ?? true);
-    const { procedure, takes } = call.transaction;
+    const { procedure } = call.transaction;
     const key =
-      procedure === undefined || takes
-        ? undefined
-        : `${call.message.kind} ${callKey(call.from, procedure)}`;
+      procedure === undefined ? undefined : `${call.message.kind} ${callKey(call.from, procedure)}`;
     const kept = key === undefined ? undefined : this.#kept.get(key);
     const search = kept ?? this.#context.searchFor({ ...query, filter });
     const sliceBytes = limits.searchSliceRows * rowBytes;
@@ -369,40 +366,32 @@ export class TransactionReads {
   // Takes
 
   #take(call: PendingRead, query: Query, plan: Plan): void {
-    const { state, matcher, queues } = this.#context;
+    const { state, limits, queues } = this.#context;
     const { space, template, order, max } = query;
     // G4: the transaction may need all its tuples. But several partitions would compete for the same share.
     const wanted = call.transaction.isOnlyPartition ? max : 1;
     const finder = new Finder(this.#context, olderThan(call.transaction.age), wanted);
     const isUnchanged = (row: Row): boolean =>
       plan.draftOf(row) === undefined && canBeTaken(state, row);
-    const choose = (matches: Matches): void => {
-      const choice = findChoice(finder.knowing(matches), query, isUnchanged);
-      this.#choose(call, query, plan, present(choice, 'the search has compared all tuples'));
-    };
-    if (order === undefined) {
-      const choice = findChoice(finder, query, isUnchanged);
-      if (choice !== undefined) this.#choose(call, query, plan, choice);
-      else {
-        const search = new TakeSearch(this.#context, query, isUnchanged);
-        this.#continue(call, plan, search, () => choose(search.matches()));
-      }
+    const atOnce = order === undefined ? findChoice(finder, query, isUnchanged) : undefined;
+    if (atOnce !== undefined) {
+      this.#choose(call, query, plan, atOnce);
       return;
     }
-    const sorted = {
-      ...query,
-      states: matcher.states,
-      // Limits can rule out the first matches.
-      max: queues.plan(space, template) === undefined ? max : manyMax,
-      filter: (row: Row) => canBeTaken(state, row) && !queues.isHeldBack(row),
-    };
-    this.#search(call, plan, sorted, (search) => {
-      const rows = search.rows();
-      // A take with an order must not skip a locked tuple, because the call that has it may give it back.
-      const locked = rows.slice(0, max).find((row) => !finder.isUnlocked(row));
-      if (locked !== undefined) this.#awaitTuple(call, state.tuples.idOf(locked));
-      else choose(new Map([[template, rows]]));
+    const search = new TakeSearch(this.#context, query, {
+      filter: isUnchanged,
+      max: order && queues.plan(space, template) === undefined ? max : undefined,
+      choose: (known) => findChoice(finder.knowing(known), query, isUnchanged),
     });
+    const done = (): void => {
+      const { choice, rows } = search.result;
+      // A take with an order must not skip a locked tuple, because the call that has it may give it back.
+      const locked = order && rows.slice(0, max).find((row) => !finder.isUnlocked(row));
+      if (locked === undefined) this.#choose(call, query, plan, choice);
+      else this.#awaitTuple(call, state.tuples.idOf(locked));
+    };
+    if (order !== undefined && search.begin(limits.searchSliceRows * rowBytes)) done();
+    else this.#continue(call, plan, search, done);
   }
 
   /** Holds the tuples of a take. It finds too few only if there is none that another call may give back. */
@@ -524,7 +513,7 @@ export class TransactionReads {
     );
   }
 
-  /** The tuples that the transaction has added or changed, and that an order or a limit keeps from its takes. */
+  /** The transaction's new tuples that wait for an older one of their key, and its changed ones whose turn has not come. */
   #awaitingTurn(space: SpaceId, plan: Plan): ReadonlySet<Draft> {
     const { queues } = this.#context;
     const followsOlder = queues.orderOfNew(space);

@@ -2,6 +2,7 @@
 
 import { limits as shared, type Template } from '@tuplet/proto';
 import { counterOf, type SessionId, type TupleId } from '../../../base/ids.ts';
+import type { SetMap } from '../../../base/set-map.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import { answerBytes } from '../../partition/jobs/described.ts';
 import { isReserved } from '../../partition/jobs/job-life.ts';
@@ -36,8 +37,13 @@ export interface Found {
   readonly isFull?: boolean;
 }
 
-/** What a search has found for a template, and for each of its preferred alternatives. Valid until the next `apply`. */
-export type Matches = ReadonlyMap<Template, readonly Row[]>;
+/** What earlier turns have found out, for a template and for each of its preferred alternatives. */
+export interface Known {
+  /** Its first matches. Valid until the next `apply`. */
+  readonly matches?: ReadonlyMap<Template, readonly Row[]>;
+  /** Jobs in queues that match it. The finder adds those that it compares. */
+  readonly compared?: SetMap<Template, Row>;
+}
 
 const nothing: Found = { tuples: [], isEnough: false, hidden: 0, isPending: false };
 
@@ -46,7 +52,7 @@ export class Finder {
   readonly #isAhead: IsAhead;
   /** G4: for how many tuples it demands a share. Undefined: the `min` of the take. */
   readonly #wanted: number | undefined;
-  #known: Matches | undefined;
+  #known: Known = {};
 
   /** It passes over the tuples of the holds for which `isAhead` is true. */
   constructor(context: LeaderContext, isAhead: IsAhead = () => false, wanted?: number) {
@@ -55,10 +61,10 @@ export class Finder {
     this.#isAhead = isAhead;
   }
 
-  /** Returns a finder that uses these matches instead of comparing tuples, so that it needs only one turn. */
-  knowing(matches: Matches): Finder {
+  /** Returns a finder that does not compare these tuples again. */
+  knowing(known: Known): Finder {
     const finder = new Finder(this.#context, this.#isAhead, this.#wanted);
-    finder.#known = matches;
+    finder.#known = known;
     return finder;
   }
 
@@ -132,7 +138,7 @@ export class Finder {
     const { queues } = this.#context;
     const template = query.template.ranked?.[rank] ?? query.template;
     const plan = query.order === undefined ? queues.plan(query.space, template) : undefined;
-    const walk = plan && new QueueWalk(this.#context, query, rank, plan);
+    const walk = plan && new QueueWalk(this.#context, query, rank, plan, this.#known.compared);
     return (
       (walk && this.#collect(query, walk, filter, better)) ??
       this.#first({ ...query, template }, filter, better)
@@ -146,7 +152,7 @@ export class Finder {
     const isPending = plan?.queues.some(({ isBuilt }) => !isBuilt) ?? false;
     // A partial queue admits only its oldest jobs, and the first one in the order can be any.
     if (isPending && query.order !== undefined) return { ...nothing, isPending };
-    const known = this.#known?.get(query.template);
+    const known = this.#known.matches?.get(query.template);
     const walk = known ? new Walk(state.tuples, undefined, listed(known)) : matcher.walk(query);
     const found = this.#collect(query, walk, filter, better);
     return isPending && found?.isEnough === false ? { ...found, isPending } : found;
@@ -253,7 +259,8 @@ export class Finder {
       found.push(row);
     }
     // The usual search knows how many fit into an answer.
-    const fitting = this.knowing(new Map([[query.template, found.reverse()]])).#first(query);
+    const matches = new Map([[query.template, found.reverse()]]);
+    const fitting = this.knowing({ matches }).#first(query);
     return fitting?.isEnough === true ? fitting.tuples : undefined;
   }
 }

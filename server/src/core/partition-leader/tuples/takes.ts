@@ -556,16 +556,14 @@ export class Takes {
     const { queues, searches } = this.#context;
     const { openings } = queues;
     this.#enter(waiter, 'paused');
-    const search = new TakeSearch(
-      this.#context,
-      query,
-      (row) => !this.#finder.isReserved(row, query),
-    );
+    const search = new TakeSearch(this.#context, query, {
+      filter: (row) => !this.#finder.isReserved(row, query),
+      choose: (known) => this.#finderFor(waiter).knowing(known).free(query),
+    });
     waiter.search = search;
     searches.add(waiter, search, () => {
       waiter.search = undefined;
-      const found = this.#finderFor(waiter).knowing(search.matches()).free(query);
-      assert(found !== undefined, 'the search has compared all tuples');
+      const { choice: found } = search.result;
       this.#serve(waiter, found);
       if (waiter.state !== 'waiting') return;
       // All matches so far are locked. There may be more, so search again later.

@@ -1,6 +1,7 @@
 /** Returns the next jobs for a take whose template can match in queues. Valid until the next `apply`. */
 
 import { matching, type Template } from '@tuplet/proto';
+import type { SetMap } from '../../../../base/set-map.ts';
 import type { Query } from '../../../../schema/gen/coordination.ts';
 import { noRow, type Row } from '../../../partition/store/rows.ts';
 import { rowBytes, work } from '../comparison-budget.ts';
@@ -22,6 +23,8 @@ export class QueueWalk {
   readonly #query: Query;
   readonly #rank: number;
   readonly #plan: Plan;
+  readonly #template: Template;
+  readonly #compared: SetMap<Template, Row> | undefined;
   /** Only compares. */
   readonly #matcher: Walk;
   /** The matches with other tags, and the next one of them. */
@@ -29,13 +32,21 @@ export class QueueWalk {
   #other: Row | undefined;
   #hasGivenUp = false;
 
-  /** `rank` is the position of the only alternative to use, or -1. */
-  constructor(context: WalkContext, query: Query, rank: number, plan: Plan) {
+  /** `rank` is the position of the only alternative to use, or -1. It does not compare the jobs in `compared`, and adds matches there. */
+  constructor(
+    context: WalkContext,
+    query: Query,
+    rank: number,
+    plan: Plan,
+    compared?: SetMap<Template, Row>,
+  ) {
     const template: Template = query.template.ranked?.[rank] ?? query.template;
     this.#context = context;
     this.#query = query;
     this.#rank = rank;
     this.#plan = plan;
+    this.#template = template;
+    this.#compared = compared;
     this.#matcher = new Walk(context.state.tuples, template, undefined);
     this.#others =
       plan.others && context.matcher.walk({ space: query.space, template: plan.others });
@@ -46,7 +57,10 @@ export class QueueWalk {
   }
 
   matches(row: Row): boolean {
-    return this.#matcher.matches(row);
+    if (this.#compared?.get(this.#template).has(row)) return true;
+    const isMatch = this.#matcher.matches(row);
+    if (isMatch) this.#compared?.add(this.#template, row);
+    return isMatch;
   }
 
   /** The jobs that other takes are about to get. */

@@ -157,6 +157,11 @@ export class Queues implements RowObserver {
     return this.#columns.key(row) === undefined ? 0 : this.#columns.priority(row);
   }
 
+  /** Undefined if the tuple is in no queue. */
+  keyOf(row: Row): Key | undefined {
+    return this.#columns.key(row);
+  }
+
   /** The key of a job whose definition is fair. Otherwise undefined. */
   fairKey(row: Row): Key | undefined {
     const key = this.#columns.key(row);
