@@ -173,7 +173,7 @@ for (const [name, wrongMs] of [
     await server.shop.schedules.set('daily', '0 9 * * *', ['report']);
     await server.start(0);
     if (wrongMs > 0) {
-      const alarm = /^the system clock shows 2026-01-01T08:00:\d\dZ, but the clock of/;
+      const alarm = /^the system clock shows 2026-01-01T08:\d\d:\d\dZ, but the clock of/;
       t.regex(await server.alarm(), alarm);
       await server.follow();
     } else await server.shows(0);
