@@ -18,14 +18,16 @@ import { checked } from './calls/request-fields.ts';
 import { SpaceAddress } from './calls/space-address.ts';
 import type { SpaceHost } from './calls/space-calls.ts';
 import { Engine } from './engine/engine.ts';
+import type { EngineClock } from './engine/environment.ts';
 import type { Operation } from './engine/operation.ts';
 import { TupletError } from './error.ts';
 import type { NotifyHost } from './events/notify.ts';
 import { defaultUrl, serversOf } from './grpc/address.ts';
 import type { CallEvents } from './grpc/call.ts';
-import { nodeClock, random } from './grpc/clock.ts';
+import { nodeClock, random, unrefClock } from './grpc/clock.ts';
 import type { Connection, WorkChannel } from './grpc/connection.ts';
 import { pause } from './grpc/pause.ts';
+import { ProcessRef } from './grpc/process-ref.ts';
 import { warnOfRetries } from './grpc/retry-warning.ts';
 import {
   type Security,
@@ -61,6 +63,11 @@ export interface ConnectOptions extends SecurityOptions {
    * `onStatus` with the reason. Without `onStatus`, it prints a process warning.
    */
   readonly connectTimeoutMs?: number;
+  /**
+   * Whether the program can end without `close`. The client then keeps it running only while it has open calls, claims,
+   * workers or notifications. Default: false.
+   */
+  readonly allowExitOnIdle?: boolean;
   /**
    * Whether calls return values exactly as they are stored, for programs that copy or show tuples.
    * Default: false.
@@ -100,9 +107,9 @@ export interface ClientStatus {
    * the client keeps trying. Open calls wait. `closed`: `close` was called.
    */
   readonly state: 'connected' | 'connecting' | 'closed';
-  /** `host:port` of the server that the client uses or tries to connect to. */
+  /** `host:port` or the Unix socket of the server that the client uses or tries to connect to. */
   readonly address: string;
-  /** Why `connect` still waits, and how to fix it. Undefined after `connect` has resolved. */
+  /** Why `connect` still waits, or why a folder that `open` has opened has no node, and how to fix it. */
   readonly reason?: string;
 }
 
@@ -160,6 +167,7 @@ const connectChecks: Checks<ConnectOptions> = {
       rejectOption(name, text, `a string of up to ${nameBytesMax} bytes`);
   },
   connectTimeoutMs: (name, ms) => checkedMs(name, ms, [1, Number.POSITIVE_INFINITY]),
+  allowExitOnIdle: checkFlag,
   exactValues: checkFlag,
   traces: checkFlag,
   onUnconfirmed: checkedFunction,
@@ -178,7 +186,9 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
   readonly random = random;
   readonly workers = new Set<StreamWorker>();
   readonly #options: ConnectOptions & { readonly name: string };
-  readonly #clock = nodeClock();
+  readonly #clock: EngineClock;
+  /** Undefined if the client's sockets and timers keep the process running. */
+  readonly #processRef: ProcessRef | undefined;
   /** The first connection and its engine. Most clients need no others. */
   readonly #connection: Connection;
   readonly #engine: Engine;
@@ -197,6 +207,8 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
     const { exactValues = false, sessionLeaseMs = limits.sessionLeaseMsDefault } = options;
     this.#options = options;
     this.#lastState = lastState;
+    this.#clock = options.allowExitOnIdle ? unrefClock(nodeClock()) : nodeClock();
+    this.#processRef = options.allowExitOnIdle ? new ProcessRef(() => this.#isBusy()) : undefined;
     this.onUnconfirmed = options.onUnconfirmed;
     this.onWorker = options.onWorker;
     this.exactValues = exactValues;
@@ -212,7 +224,7 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
     connection.onChange = () => this.#reportStatus();
     this.#reportStatus();
     this.admin = new Admin(
-      (path, request, call) => this.#direct().unary(path, request, call),
+      (path, request, call) => this.#awaited(this.#direct().unary(path, request, call)),
       (path, request, address) => this.#direct().openStream(path, request, { address }),
     );
     const client = this;
@@ -223,7 +235,7 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
         return client.isClosed;
       },
       openStream: (path, request) => this.#direct().openStream(path, request, { silentMsMax }),
-      unary: (path, request, call) => this.#direct().unary(path, request, call),
+      unary: (path, request, call) => this.#awaited(this.#direct().unary(path, request, call)),
       pause,
       spaceRef: async (name, isStale, signal) => {
         const address = this.#address(name);
@@ -264,8 +276,20 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
     queueMicrotask(() => this.#options.onStatus?.(status));
   }
 
+  #isBusy(): boolean {
+    const engines = [...this.#engines.keys()];
+    if (this.workers.size > 0 || engines.some(({ underWay }) => underWay > 0)) return true;
+    const leases = engines.flatMap((engine) => engine.leases());
+    return this.#connection.hasCalls || leases.some(({ oldestClaim }) => oldestClaim !== undefined);
+  }
+
+  #awaited<Result>(work: Promise<Result>): Promise<Result> {
+    return this.#processRef?.until(work) ?? work;
+  }
+
   /** The connection for calls outside the engines. They need the engine to learn of other nodes. */
   #direct(): Connection {
+    this.#processRef?.wake();
     this.#engine.learn();
     return this.#connection;
   }
@@ -287,6 +311,7 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
    * not be queued: the waiting calls may need a tuple that is only written after a queued call.
    */
   engineFor(call: Operation): Engine {
+    this.#processRef?.wake();
     for (const engine of this.#engines.keys()) if (engine.hasRoomFor(call)) return engine;
     if (this.#engines.size >= enginesMax) return this.#engine;
     return this.#addEngine(this.#connection.fork());
@@ -308,7 +333,7 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
   }
 
   close(): Promise<void> {
-    this.#closing ??= this.#close();
+    this.#closing ??= this.#awaited(this.#close());
     this.#reportStatus();
     return this.#closing;
   }
@@ -356,6 +381,9 @@ export function renewSessions(client: Client): void {
  * gets the addresses of the other nodes from them, and reconnects automatically. Default: the
  * environment variable `TUPLET_SERVER`, or else `tuplet://127.0.0.1:7447`.
  *
+ * A path that begins with `.` or `/` connects to the node that has this data folder. To start that node too, use `open`
+ * of the package `tuplet`.
+ *
  * Rejects with TupletError: INVALID_ARGUMENT for invalid options, CONNECTION_LOST if no server
  * answers within `connectTimeoutMs`. If another service answers, or if a certificate is wrong, it
  * rejects at once.
@@ -380,7 +408,7 @@ async function open(url: string, options: ConnectOptions): Promise<Client> {
   // Load grpc-js only here, because that takes longer than running most commands that need no
   // server.
   const { Connection, Dialer, firstServer } = await import('./grpc/connection.ts');
-  const dialer = checked(() => new Dialer(security, name));
+  const dialer = checked(() => new Dialer(security, name, options.allowExitOnIdle));
   // Clients that start together begin with different servers.
   const start = random.uint32() % servers.addresses.length;
   const addresses = [...servers.addresses.slice(start), ...servers.addresses.slice(0, start)];

@@ -11,21 +11,40 @@ import type {
   ServerInterceptingCallInterface as ServerCall,
 } from '@grpc/grpc-js';
 
+type Connect = ReturnType<ChannelCredentials['_createSecureConnector']>['connect'];
+
+/** Replaces the step that turns each new socket of a channel into the one that HTTP/2 uses. */
+function wrapConnect(credentials: ChannelCredentials, wrap: (secure: Connect) => Connect): void {
+  const create = credentials._createSecureConnector;
+  credentials._createSecureConnector = (...options) => {
+    const connector = create.apply(credentials, options);
+    connector.connect = wrap(connector.connect.bind(connector));
+    return connector;
+  };
+}
+
 /** Calls `connected` with each socket that a channel with these credentials opens, before TLS. */
 export function watchSockets(
   credentials: ChannelCredentials,
   connected: (socket: Socket) => void,
 ): void {
-  const create = credentials._createSecureConnector;
-  credentials._createSecureConnector = (...options) => {
-    const connector = create.apply(credentials, options);
-    const secure = connector.connect;
-    connector.connect = (socket) => {
-      connected(socket);
-      return secure.call(connector, socket);
-    };
-    return connector;
-  };
+  wrapConnect(credentials, (secure) => (socket) => {
+    connected(socket);
+    return secure(socket);
+  });
+}
+
+/** The sockets of a channel with these credentials will not keep the process running, even during calls. */
+export function unrefSockets(credentials: ChannelCredentials): void {
+  wrapConnect(
+    credentials,
+    (secure) => (plain) =>
+      secure(plain).then((connected) => {
+        const { socket } = connected;
+        socket.unref().ref = () => socket;
+        return connected;
+      }),
+  );
 }
 
 /**

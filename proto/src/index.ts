@@ -34,6 +34,7 @@ export {
   writePathKey,
 } from './field-path.ts';
 export { Fifo } from './fifo.ts';
+export { isFolder, socketIn, socketProblem } from './folder-socket.ts';
 export { groupsText } from './groups-text.ts';
 export { type Hash64, hash32, hash64, hashInto } from './hash.ts';
 export { identityOfValue, keyOf, keyOfStored, writeFieldKey, writeKey } from './key.ts';

@@ -19,6 +19,7 @@ from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, TypeVar
+from urllib.parse import quote
 
 import grpc
 
@@ -53,6 +54,8 @@ _OPTIONS = [
     # Otherwise all channels share one connection.
     ("grpc.use_local_subchannel_pool", 1),
 ]
+# The path of a Unix socket has at most 103 bytes on macOS.
+_FOLDER_BYTES_MAX = 91
 # A fork waits this long until a client makes no calls.
 _FORK_SECONDS = 5
 _WAKE_SECONDS = 0.02
@@ -64,6 +67,26 @@ _clients: weakref.WeakSet[Client] = weakref.WeakSet()
 def _masked(url: str) -> str:
     """The URL without a password, which may be left from another server."""
     return re.sub(r"^(\w+://)?.*@", r"\1**@", url)
+
+
+def _addresses_of(url: str) -> list[str]:
+    """The targets for gRPC in a URL, or the socket in a data folder."""
+    if url.startswith((".", "/")):
+        folder = os.path.abspath(url)
+        if (size := len(os.fsencode(folder))) > _FOLDER_BYTES_MAX:
+            raise ValueError(
+                f"the path {folder} has {size} bytes, but its socket allows only"
+                f" {_FOLDER_BYTES_MAX}; use a shorter path, or a symbolic link to the folder"
+            )
+        return [f"unix:{quote(folder)}/socket/grpc"]
+    if "@" in url:
+        raise ValueError(f"url can have no user or password, got {_masked(url)!r}; use a token")
+    parts = re.fullmatch(r"tuplets?://([^/?#\s]+)/?", url)
+    if parts is None:
+        raise ValueError(
+            f"url must be tuplet://host[:port][,host[:port]…], or a folder such as ./data, got {url!r}"
+        )
+    return [host if re.search(r":\d+$", host) else f"{host}:7447" for host in parts[1].split(",")]
 
 
 def _wait_for_sleeping_threads() -> None:
@@ -126,7 +149,8 @@ class Client:
 
     Args:
         url: one or more nodes, `tuplet://host[:port][,host[:port]…]`, or `tuplets://…` with TLS. The
-            default port is 7447. Default: TUPLET_SERVER, or else `tuplet://127.0.0.1`.
+            default port is 7447. Or the data folder of a running node, such as `./data`. Default:
+            TUPLET_SERVER, or else `tuplet://127.0.0.1`.
         token: an access token, or the Path of a file with it. Default: TUPLET_TOKEN, or the file in
             TUPLET_TOKEN_FILE.
         ca: file with the CAs to trust. Default: TUPLET_CA, or else those of gRPC.
@@ -155,13 +179,8 @@ class Client:
     ) -> None:
         env = os.environ.get
         url = url or env("TUPLET_SERVER") or "tuplet://127.0.0.1"
-        if "@" in url:
-            raise ValueError(f"url can have no user or password, got {_masked(url)!r}; use a token")
-        parts = re.fullmatch(r"tuplet(s?)://([^/?#\s]+)/?", url)
-        if parts is None:
-            raise ValueError(f"url must be tuplet://host[:port][,host[:port]…], got {url!r}")
-        hosts = parts[2].split(",")
-        self._addresses = [host if re.search(r":\d+$", host) else f"{host}:7447" for host in hosts]
+        self._addresses = _addresses_of(url)
+        has_tls = url.startswith("tuplets:")
         self._token = token or env("TUPLET_TOKEN") or Path(env("TUPLET_TOKEN_FILE") or os.devnull)
         self._timeout = seconds_of(timeout)
         if not 0 < self._timeout <= _TIMEOUT_MAX:
@@ -171,7 +190,7 @@ class Client:
             raise ValueError(f"session_lease must be from 1 to 3600 s, got {session_lease}")
         options: list[tuple[str, object]] = [*_OPTIONS]
         connect = grpc.insecure_channel
-        if parts[1]:
+        if has_tls:
             files = ca or env("TUPLET_CA"), key or env("TUPLET_KEY"), cert or env("TUPLET_CERT")
             pems = [Path(file).read_bytes() if file else None for file in files]
             credentials = grpc.ssl_channel_credentials(*pems)
@@ -180,7 +199,7 @@ class Client:
                 options.append(("grpc.ssl_target_name_override", name))
         elif ca or cert or key:
             raise ValueError(f"use tuplets://… with certificates, got {url!r}")
-        self._is_private = bool(parts[1] or expose_token or not self._metadata())
+        self._is_private = bool(has_tls or expose_token or not self._metadata())
         if not all(map(self._may_connect, self._addresses)):
             raise ValueError(f"use tuplets://… with a token, or others can read it; got {url!r}")
         # Clients that start together begin with different servers.
@@ -374,7 +393,8 @@ class Client:
 
     def _may_connect(self, address: str) -> bool:
         """Whether the token is safe on its way to this address."""
-        return self._is_private or bool(re.match(r"(localhost|127(\.\d+){3}|\[::1\]):", address))
+        is_local = re.match(r"unix:/|(localhost|127(\.\d+){3}|\[::1\]):", address)
+        return self._is_private or bool(is_local)
 
     def _metadata(self) -> list[tuple[str, str]]:
         token = self._token.read_text() if isinstance(self._token, Path) else self._token

@@ -1,4 +1,6 @@
 /** Parses the URL of a cluster, such as `tuplet://host:port`, and sets the default port. */
+import { resolve } from 'node:path';
+import { isFolder, socketIn, socketProblem } from '@tuplet/proto';
 import { errorFor } from '../error.ts';
 
 /** The default port of servers. */
@@ -12,17 +14,18 @@ export function defaultUrl(): string {
 
 /** The servers in a URL. */
 export interface Servers {
-  /** Addresses for gRPC. At least one. */
+  /** Each is `host:port`, or the absolute path of a Unix socket. At least one. */
   readonly addresses: readonly string[];
   /** Whether the connections use TLS. */
   readonly isEncrypted: boolean;
 }
 
 /**
- * Parses `tuplet://host[:port][,host[:port]…]`, or `tuplets://…` for TLS. Throws INVALID_ARGUMENT if
- * the URL is invalid.
+ * Parses `tuplet://host[:port][,host[:port]…]`, `tuplets://…` for TLS, or the path of a data folder. Throws
+ * INVALID_ARGUMENT if the URL is invalid.
  */
 export function serversOf(url: string): Servers {
+  if (typeof url === 'string' && isFolder(url)) return serverOfFolder(resolve(url));
   const match = typeof url === 'string' ? /^tuplet(s?):\/\/([^/?#]+)\/?$/.exec(url) : null;
   const hosts = match?.[2]?.split(',') ?? [];
   const addresses = hosts.map(addressOf);
@@ -31,8 +34,19 @@ export function serversOf(url: string): Servers {
     return { addresses: [...new Set(valid)], isEncrypted: match?.[1] === 's' };
   // It can be the URL of another server, such as Redis, with a password.
   const shown = String(url).replace(/^(\w+:\/\/)?.*@/, '$1**@');
-  const message = `url must be tuplet://host[:port][,host[:port]…], or tuplets://… for TLS, got ${shown}`;
+  const message = `url must be tuplet://host[:port][,host[:port]…], tuplets://… for TLS, or a folder such as ./data, got ${shown}`;
   throw errorFor('REQUEST_INVALID', message, { field: 'url' });
+}
+
+function serverOfFolder(folder: string): Servers {
+  const problem = socketProblem(folder);
+  if (problem !== undefined) throw errorFor('REQUEST_INVALID', problem, { field: 'url' });
+  return { addresses: [socketIn(folder)], isEncrypted: false };
+}
+
+/** Whether an address is the path of a Unix socket. */
+export function isSocket(address: string): boolean {
+  return address.startsWith('/');
 }
 
 function addressOf(host: string): string | undefined {

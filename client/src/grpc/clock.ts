@@ -60,6 +60,17 @@ export function nodeClock(
   };
 }
 
+/** The same clock, but its timers do not keep the process running. */
+export function unrefClock(clock: EngineClock): EngineClock {
+  return {
+    ...clock,
+    after: (delayMs, run) => {
+      const timer = setTimeout(run, Math.min(Math.ceil(delayMs), timerMsMax)).unref();
+      return () => clearTimeout(timer);
+    },
+  };
+}
+
 /** A clock that all threads of a process share, in ms. It stops while the machine sleeps. */
 export function sharedMs(): number {
   const [seconds, nanos] = process.hrtime();

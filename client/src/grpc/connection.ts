@@ -98,6 +98,13 @@ export class Connection {
     return this.#isConnected;
   }
 
+  /** Whether a call is open, other than an Exchange stream. */
+  get hasCalls(): boolean {
+    return [...this.#clients.keys()].some(({ calls }) =>
+      [...calls.values()].some((path) => path !== exchangePath),
+    );
+  }
+
   #watch(client: DialedClient): void {
     if (client !== this.#home || client.isClosed) return;
     const { state } = client;

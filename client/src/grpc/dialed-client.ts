@@ -12,6 +12,7 @@ import { timerMsMax } from '@tuplet/proto';
 import { abortableAddress, watchSockets } from '@tuplet/proto/grpc-internals';
 import { onAbort } from '../calls/on-abort.ts';
 import { TupletError } from '../error.ts';
+import { isSocket } from './address.ts';
 import { type CallEvents, GrpcCall } from './call.ts';
 import { streamEnded } from './errors.ts';
 
@@ -60,7 +61,7 @@ type Sockets = Map<string, AbortController>;
  * Each socket has its own signal, because Node.js never removes the listener of a closed one.
  */
 class EndableResolver implements experimental.Resolver {
-  readonly #dns: experimental.Resolver;
+  readonly #inner: experimental.Resolver;
   #isUsed = false;
 
   constructor(target: ResolverParts[0], listener: ResolverParts[1], options: ChannelOptions) {
@@ -80,22 +81,23 @@ class EndableResolver implements experimental.Resolver {
       }));
       return listener({ ok: true, value }, ...rest);
     };
-    this.#dns = experimental.createResolver({ ...target, scheme: 'dns' }, endable, options);
+    const scheme = isSocket(target.path) ? 'unix' : 'dns';
+    this.#inner = experimental.createResolver({ ...target, scheme }, endable, options);
   }
 
   static getDefaultAuthority({ path }: ResolverParts[0]): string {
-    return path;
+    return isSocket(path) ? 'localhost' : path;
   }
 
   updateResolution(): void {
     this.#isUsed = true;
-    this.#dns.updateResolution();
+    this.#inner.updateResolution();
   }
 
   /** grpc-js also calls this when a client becomes idle, and then uses the resolver again. */
   destroy(): void {
     this.#isUsed = false;
-    this.#dns.destroy();
+    this.#inner.destroy();
   }
 }
 
@@ -125,6 +127,7 @@ export class DialedClient extends GrpcClient {
     const sockets: Sockets = new Map();
     super(`${scheme}:${address}`, credentials, {
       ...channelOptions,
+      ...(isSocket(address) && { 'grpc.enable_http_proxy': 0 }),
       ...options,
       [socketsOption]: sockets,
     });

@@ -1,8 +1,9 @@
 import { readFileSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { checkServerIdentity, createSecureContext, type SecureContext } from 'node:tls';
-import { ChannelCredentials, Metadata } from '@grpc/grpc-js';
+import { ChannelCredentials, type ChannelOptions, Metadata } from '@grpc/grpc-js';
 import { looksSecret } from '@tuplet/proto';
+import { unrefSockets } from '@tuplet/proto/grpc-internals';
 import { errorFor, messageOf } from '../error.ts';
 import { DialedClient } from './dialed-client.ts';
 import { type FileSource, hostOf, isToken, mayDial, type Security } from './security.ts';
@@ -11,18 +12,21 @@ import { type FileSource, hostOf, isToken, mayDial, type Security } from './secu
 export class Dialer {
   readonly #security: Security;
   readonly #name: string;
+  readonly #isUnref: boolean;
   #context: SecureContext | undefined;
 
   /** The last token that was read from the file. */
   #token = '';
 
   /**
-   * `name`: that of the client, for operators. Throws if a file cannot be read, or if a certificate or
+   * `name`: that of the client, for operators. `isUnref`: its sockets do not keep the process running.
+   * Throws if a file cannot be read, or if a certificate or
    * key is invalid.
    */
-  constructor(security: Security, name = '') {
+  constructor(security: Security, name = '', isUnref = false) {
     this.#security = security;
     this.#name = name;
+    this.#isUnref = isUnref;
     this.#secureContext();
     this.metadata();
   }
@@ -32,11 +36,11 @@ export class Dialer {
     return mayDial(this.#security, address);
   }
 
-  /** Returns a connection to `host:port`. It connects when it is first used. */
+  /** Returns a connection to an address. It connects when it is first used. */
   dial(address: string): DialedClient {
     const secureContext = this.#secureContext();
     if (secureContext === undefined)
-      return new DialedClient(address, ChannelCredentials.createInsecure(), this.metadata);
+      return this.#client(address, ChannelCredentials.createInsecure());
     const name = this.#security.tls?.serverName ?? hostOf(address);
     const credentials = ChannelCredentials.createFromSecureContext(secureContext, {
       checkServerIdentity: (_host, certificate) => checkServerIdentity(name, certificate),
@@ -44,6 +48,15 @@ export class Dialer {
     // TLS does not allow an IP address here, and Node.js would print a warning.
     const requested = isIP(name) === 0 ? name : 'ip-address.invalid';
     const options = { 'grpc.ssl_target_name_override': requested };
+    return this.#client(address, credentials, options);
+  }
+
+  #client(
+    address: string,
+    credentials: ChannelCredentials,
+    options?: ChannelOptions,
+  ): DialedClient {
+    if (this.#isUnref) unrefSockets(credentials);
     return new DialedClient(address, credentials, this.metadata, options);
   }
 

@@ -3,6 +3,7 @@ import { clearTimeout, setTimeout } from 'node:timers';
 import { timerMsMax } from '@tuplet/proto';
 import { backOffMs } from '../engine/back-off.ts';
 import { errorFor, TupletError } from '../error.ts';
+import { isSocket } from './address.ts';
 import { random } from './clock.ts';
 import { type DialedClient, handshakeMs } from './dialed-client.ts';
 import type { Dialer } from './dialer.ts';
@@ -16,6 +17,7 @@ const acceptedMs = 3_000;
 const quietMs = 1_000;
 
 const startHint = 'correct the URL, or start the server';
+const openHint = 'correct the folder, or start a program that opens it, or `tuplet serve`';
 /** What fixes the errors that do not end by themselves. */
 const fixes: readonly (readonly [RegExp, string])[] = [
   [/^another service answered/, 'correct the URL'],
@@ -24,6 +26,7 @@ const fixes: readonly (readonly [RegExp, string])[] = [
     "set TUPLET_CA or the option `tls.ca` to the CA that signed the server's certificate",
   ],
   [/wrong version number/, 'the server does not use TLS: begin the URL with tuplet://'],
+  [/connect EACCES \//, 'only the owner of a folder can connect to it'],
   [/certificate has expired/, "renew the server's certificate"],
   [
     /altnames/,
@@ -72,7 +75,7 @@ export function firstServer(
         }
         client.hangUp();
         const fix = fixes.find(([pattern]) => pattern.test(why))?.[1];
-        last = { address, reason: `${why}; ${fix ?? startHint}` };
+        last = { address, reason: `${why}; ${fix ?? (isSocket(address) ? openHint : startHint)}` };
         if (fix === undefined) hopeless.delete(address);
         else if (hopeless.add(address).size === addresses.length) giveUp('no connection');
         addNext();
@@ -86,8 +89,10 @@ export function firstServer(
     }
 
     void addAll();
-    if (timeoutMs <= timerMsMax)
-      void pause(timeoutMs, signal).then(() => giveUp(`no connection within ${timeoutMs} ms`));
+    // Without a limit, the timer still keeps the process running.
+    void pause(timeoutMs, signal).then(() => {
+      if (timeoutMs <= timerMsMax) giveUp(`no connection within ${timeoutMs} ms`);
+    });
   }).finally(() => {
     clearTimeout(quiet);
     over.abort();

@@ -4,7 +4,7 @@
  */
 import { isIP } from 'node:net';
 import { type Checks, checkFlag, checkOptions, rejectOption, unchecked } from '../calls/options.ts';
-import type { Servers } from './address.ts';
+import { isSocket, type Servers } from './address.ts';
 
 /**
  * A file with a certificate, key or token. The client reads it again for each new connection or gRPC
@@ -100,6 +100,7 @@ export function securityOf(
 /** Whether the client can connect to an address without exposing its token. */
 export function mayDial({ tls, token, isTokenExposed }: Security, address: string): boolean {
   if (tls !== undefined || token === undefined || isTokenExposed === true) return true;
+  if (isSocket(address)) return true;
   const host = hostOf(address);
   return host === 'localhost' || host === '::1' || (isIP(host) === 4 && host.startsWith('127.'));
 }

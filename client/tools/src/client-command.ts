@@ -81,7 +81,7 @@ export function clientCommand(
   const command = parent.command(usage).description(description);
   const server = new Option(
     '-s, --server <url>',
-    'one or more nodes, such as tuplet://a,b,c; tuplets:// for TLS',
+    'one or more nodes, such as tuplet://a,b,c; tuplets:// for TLS; or a data folder, such as ./data',
   );
   server.env('TUPLET_SERVER').default(defaultServer);
   command.addOption(server);

@@ -1,5 +1,6 @@
 package dev.tuplet;
 
+import io.grpc.ChannelCredentials;
 import io.grpc.Grpc;
 import io.grpc.InsecureChannelCredentials;
 import io.grpc.ManagedChannelBuilder;
@@ -36,8 +37,7 @@ record Access(Access.Tls tls, String token, Path tokenFile, Predicate<String> ma
       credentials = secure.build();
     }
     var channel =
-        Grpc.newChannelBuilder(
-                "dns:///" + address.replace("[", "%5B").replace("]", "%5D"), credentials)
+        builderFor(address, credentials)
             // Notices a node that was cut off, also while all calls wait. gRPC allows no shorter
             // time.
             .keepAliveTime(10, TimeUnit.SECONDS)
@@ -46,6 +46,16 @@ record Access(Access.Tls tls, String token, Path tokenFile, Predicate<String> ma
     return tls == null || tls.serverName == null
         ? channel
         : channel.overrideAuthority(tls.serverName);
+  }
+
+  /** The address is {@code host:port}, or the absolute path of a Unix socket. */
+  private static ManagedChannelBuilder<?> builderFor(
+      String address, ChannelCredentials credentials) {
+    if (address.startsWith("/"))
+      return Grpc.newChannelBuilder("unix://" + Path.of(address).toUri().getRawPath(), credentials)
+          .overrideAuthority("localhost");
+    return Grpc.newChannelBuilder(
+        "dns:///" + address.replace("[", "%5B").replace("]", "%5D"), credentials);
   }
 
   Metadata metadata() throws IOException {

@@ -2,6 +2,7 @@ package dev.tuplet;
 
 import com.google.protobuf.Empty;
 import com.google.protobuf.Int32Value;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -86,6 +87,8 @@ public final class TupletClient implements AutoCloseable {
     private static final Pattern URL = Pattern.compile("tuplet(s?)://([^/?#\\s]+)/?");
     private static final Pattern ADDRESS =
         Pattern.compile("(\\[[\\p{XDigit}:.]+]|[\\w.-]+):\\d{1,5}");
+    // The path of a Unix socket has at most 103 bytes on macOS.
+    private static final int FOLDER_BYTES_MAX = 91;
     private static final Pattern LOOPBACK =
         Pattern.compile("(localhost|127(\\.\\d+){3}|\\[::1]):\\d+");
 
@@ -105,7 +108,8 @@ public final class TupletClient implements AutoCloseable {
 
     /**
      * Sets one or more nodes: {@code tuplet://host[:port][,host[:port]…]}, or {@code tuplets://…}
-     * with TLS. The default port is 7447. Default: {@code TUPLET_SERVER}, or else {@code
+     * with TLS. The default port is 7447. On Linux, it can also be the data folder of a running
+     * node, such as {@code ./data}. Default: {@code TUPLET_SERVER}, or else {@code
      * tuplet://127.0.0.1}.
      */
     public Builder url(String url) {
@@ -210,6 +214,7 @@ public final class TupletClient implements AutoCloseable {
 
     private Sender sender() {
       var text = url != null ? url : "tuplet://127.0.0.1";
+      if (text.startsWith(".") || text.startsWith("/")) return folderSender(text);
       if (text.contains("@"))
         throw new IllegalArgumentException("a URL can have no user or password; use a token");
       var parts = URL.matcher(text);
@@ -239,6 +244,22 @@ public final class TupletClient implements AutoCloseable {
       var tls = hasTls ? new Access.Tls(ca, cert, key, serverName) : null;
       var access = new Access(tls, token, tokenFile, mayConnect);
       return new Sender(addresses, access, timeout, sessionLease);
+    }
+
+    private Sender folderSender(String text) {
+      var folder = Path.of(text).toAbsolutePath().normalize().toString();
+      int bytes = folder.getBytes(StandardCharsets.UTF_8).length;
+      if (bytes > FOLDER_BYTES_MAX)
+        throw new IllegalArgumentException(
+            ("the path %s has %d bytes, but its socket allows only %d;"
+                    + " use a shorter path, or a symbolic link to the folder")
+                .formatted(folder, bytes, FOLDER_BYTES_MAX));
+      if (expectsTls)
+        throw new IllegalArgumentException("use tuplets://... with certificates, got " + text);
+      var isLocal = LOOPBACK.asMatchPredicate().or(address -> address.startsWith("/"));
+      boolean isPrivate = exposeToken || token == null && tokenFile == null;
+      var access = new Access(null, token, tokenFile, isLocal.or(address -> isPrivate));
+      return new Sender(List.of(folder + "/socket/grpc"), access, timeout, sessionLease);
     }
 
     private static String variable(String name) {
