@@ -39,7 +39,8 @@ const packages = [
   { folder: 'client/postgres', entries: { '.': 'index' } },
   {
     folder: 'server',
-    entries: { './testing': 'testing' },
+    entries: { '.': 'index', './testing': 'testing' },
+    threads: { './node-thread': 'embedded/node-thread' },
     programs: ['cli/main'],
     files: ['bin'],
     hasConsole: true,

@@ -3,7 +3,7 @@
  * them into new projects of the usual kinds, which compile and run a small program, and lints them.
  */
 import { execFile, execFileSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -70,6 +70,11 @@ for (const file of ['units.mjs', 'units.cjs']) {
 await node.close();`;
 const unit = "(space) => space.worker(['square', t.int], ([, n]) => [['squared', n * n]])";
 
+/** The first program of the guide about `open`, and one that also runs in CommonJS. */
+const guide = readFileSync(join(here, '../../docs/guides/embedded.md'), 'utf8');
+const [, opens] = /```ts run\n(.*?)```/s.exec(guide);
+const requiresOpen = `require('tuplet').open('./data').then((space) => space.write(['job', 1]));`;
+
 const python = `
 import asyncio
 import tuplet
@@ -98,6 +103,14 @@ const wheel = readdirSync(built).find((name) => name.endsWith('.whl')) ?? 'tuple
 const environment = join(base, 'python-environment');
 
 const projects = {
+  'A folder': {
+    'main.mjs': opens,
+    'main.cjs': requiresOpen,
+    run: [
+      ['node', 'main.mjs'],
+      ['node', 'main.cjs'],
+    ],
+  },
   'ES modules': {
     'package.json': '{ "type": "module" }',
     'main.js': `${imports}\n${body}\nif (id !== 7) throw new Error('got ' + id);`,
@@ -205,8 +218,13 @@ try {
   for (const archive of archives) {
     const path = join(built, archive);
     check(`publint ${archive}`, 'publint', [path, '--strict'], base);
-    // Bundlers copy the file of this thread. Programs do not import it.
-    check(`attw ${archive}`, 'attw', [path, '--exclude-entrypoints', 'heartbeat-thread'], base);
+    // Bundlers copy the files of these threads. Programs do not import them.
+    check(
+      `attw ${archive}`,
+      'attw',
+      [path, '--exclude-entrypoints', 'heartbeat-thread', 'node-thread'],
+      base,
+    );
   }
 } finally {
   rmSync(base, { recursive: true, force: true });

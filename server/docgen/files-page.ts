@@ -103,6 +103,7 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/edge/monitoring': 'Alarms, metrics, and the HTTP port for operators.',
   'server/src/schema': 'The messages between nodes and on disk.',
   'server/src/base': 'Limits, ids, assertions, and the interfaces to clock, randomness and disk.',
+  'server/src/embedded': '`open`: runs a node in a thread of the program.',
   'server/src/cli': 'The `tuplet` command. Most of its commands are in `client/tools`.',
   'server/src/cli/commands': 'The commands that need the code of the server.',
   'server/src/cli/processes': '`tuplet serve --processes`: one server with a node for each core.',

@@ -7,10 +7,11 @@
  *     ```text output       the whole output of the previous block
  *
  * Blocks use `tuplet://localhost:7447`, like a reader. The test replaces it with the address of its
- * node, which is also in the environment variable TUPLET_SERVER.
+ * node, which is also in the environment variable TUPLET_SERVER. A temporary folder replaces `'./data'`.
  */
 import { spawn } from 'node:child_process';
-import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { repositoryRoot } from './repository.ts';
 
@@ -98,15 +99,17 @@ async function runTypeScript({ code }: CodeBlock, server: string): Promise<Run> 
   folders += 1;
   const folder = join(repositoryRoot, 'server', 'dist', 'code-blocks', `${process.pid}-${folders}`);
   mkdirSync(folder, { recursive: true });
+  const data = mkdtempSync(join(tmpdir(), 'tuplet-'));
+  const text = code.replaceAll(readersServer, server).replaceAll("'./data'", `'${data}'`);
   try {
-    writeFileSync(join(folder, 'block.mts'), code.replaceAll(readersServer, server));
+    writeFileSync(join(folder, 'block.mts'), text);
     writeFileSync(join(folder, 'tsconfig.json'), JSON.stringify(settings));
     const tsc = join(repositoryRoot, 'node_modules', '.bin', 'tsc');
     const built = await execute(tsc, ['-p', folder], server);
     if (built.code !== 0) return built;
     return await execute(process.execPath, [join(folder, 'block.mjs')], server);
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    for (const each of [folder, data]) rmSync(each, { recursive: true, force: true });
   }
 }
 

@@ -64,9 +64,12 @@ export const suites = {
     ],
   },
   commands: {
-    about: 'the command `tuplet`, its tools, and the benchmarks',
+    about: 'the command `tuplet`, its tools, `open`, and the benchmarks',
     needs: ['OpenSSL'],
-    steps: [ava('client/tools/dist/src', 'bench/dist/src', 'server/dist/test/{tools,process}')],
+    steps: [
+      ava('client/tools/dist/src', 'bench/dist/src', 'server/dist/test/{tools,process}'),
+      ava('server/dist/test/embedded'),
+    ],
   },
   guides: {
     about: 'the programs in the documentation, and the examples',

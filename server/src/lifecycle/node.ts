@@ -3,6 +3,7 @@
  * all parts of the server.
  */
 
+import { resolve } from 'node:path';
 import { type Logger, pino } from 'pino';
 import { addressOf, advertisedAddress, defaultListen, isLoopback } from '../base/address.ts';
 import { type Cancel, type Clock, type Disk, DiskError, type Random } from '../base/environment.ts';
@@ -153,6 +154,8 @@ export interface NodeOptions {
    * `127.0.0.1:7447`.
    */
   readonly listen?: string;
+  /** Whether the node opens no port, and accepts clients only at the socket in `dataDir`. Default: it has both. */
+  readonly isLocal?: boolean;
   /**
    * `host:port` to which clients connect. Other nodes tell it to their clients. Default: `listen`,
    * unless that is a wildcard such as `0.0.0.0`.
@@ -233,7 +236,7 @@ export interface NodeOptions {
 }
 
 export interface RunningNode {
-  /** `host:port` on which the node accepts clients. */
+  /** `host:port` on which the node accepts clients. Empty if it is local. */
   readonly address: string;
   readonly clusterId: string;
   /** Whether this start found an empty disk and created a new cluster. */
@@ -384,7 +387,7 @@ async function startMonitored(
     clock,
     view: membership.peerTransport.directory,
     hasLostQuorum: () => membership.peerTransport.hasLostQuorum(),
-    listen: options.listen ?? defaultListen,
+    listen: clientAddress(options),
     tls,
     access,
     ...log.gateway,
@@ -395,6 +398,7 @@ async function startMonitored(
     gateway.leave();
     return gateway.close(0);
   });
+  await listenInFolder(options, parts, gateway);
   // Clients of a single node already know its address.
   if (options.cluster !== undefined) shareGateway(options, parts, gateway);
   tellStart(options, parts, gateway);
@@ -415,6 +419,19 @@ async function startMonitored(
   );
   monitor.serves({ host, router, gateway, watch, clocks, ...monitored });
   return runningNode(options, parts, { router, droppedSpaces, schedules, gateway, watch, clocks });
+}
+
+/** A server with a port also runs in a folder that cannot have a socket. */
+async function listenInFolder(
+  options: NodeOptions,
+  { logger, log }: BaseParts,
+  gateway: Gateway,
+): Promise<void> {
+  if (options.disk !== undefined) return;
+  await gateway.listenInFolder(resolve(dataDirOf(options)), log.gateway.failed).catch((error) => {
+    if (options.isLocal) throw error;
+    logger.info(`clients cannot connect by naming the data folder: ${error.message}`);
+  });
 }
 
 function arrangerOf({ spreadsKeys = false }: NodeOptions, parts: NodeParts): TagArranger {
@@ -816,14 +833,17 @@ function dataBytesOf(host: PartitionHost): number {
 }
 
 /** The addresses to listen on: for clients, for operators and, in a cluster, for other nodes. */
-function listensAt({
-  listen = defaultListen,
-  listenHttp,
-  cluster,
-}: NodeOptions): ReturnType<typeof addressOf>[] {
+function listensAt(options: NodeOptions): ReturnType<typeof addressOf>[] {
+  const { listenHttp, cluster } = options;
   const peer =
     cluster && socketFolderOf(cluster.credentials) === undefined ? cluster.listen : undefined;
-  return [listen, listenHttp, peer].filter((each) => each !== undefined).map(addressOf);
+  return [clientAddress(options), listenHttp, peer]
+    .filter((each) => each !== undefined)
+    .map(addressOf);
+}
+
+function clientAddress({ listen = defaultListen, isLocal }: NodeOptions): string | undefined {
+  return isLocal ? undefined : listen;
 }
 
 function dataDirOf({ dataDir }: NodeOptions): string {

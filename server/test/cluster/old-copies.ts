@@ -27,7 +27,8 @@ export async function threeNodes(
 /** Copies the folder of a stopped node. The returned function restores it. */
 export function save(t: ExecutionContext, { folder }: ServerProcess): () => void {
   const copy = `${folder}-copy`;
-  cpSync(folder, copy, { recursive: true });
+  // A killed node leaves its socket, which cannot be copied.
+  cpSync(folder, copy, { recursive: true, filter: (path) => !path.endsWith('/socket') });
   t.teardown(() => rmSync(copy, { recursive: true }));
   return () => {
     rmSync(folder, { recursive: true });

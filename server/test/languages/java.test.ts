@@ -12,7 +12,7 @@ import { codeBlocks } from '../code-blocks.ts';
 import { Example } from '../example.ts';
 import { repositoryRoot } from '../repository.ts';
 import { checkShop } from './shop.ts';
-import { checkCopy, checkRestarts, startServer } from './squares.ts';
+import { checkCopy, checkFolder, checkRestarts, startServer } from './squares.ts';
 
 const project = join(repositoryRoot, 'client', 'java');
 const pom = readFileSync(join(repositoryRoot, 'client/java/pom.xml'), 'utf8');
@@ -162,4 +162,9 @@ test('Java programs with TLS and a token continue when their server has restarte
 test.serial('in Java, the steps of a copy have the keys of its original [3.38]', async (t) => {
   await built;
   await checkCopy(t, (url) => java('SquareWorker', url, '0'));
+});
+
+test.serial('a Java worker connects to a folder', async (t) => {
+  await built;
+  await checkFolder(t, (url) => java('SquareWorker', url, '0'));
 });

@@ -4,7 +4,9 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { connect, t as m, type Space, Timestamp } from '@tuplet/client';
 import type { ExecutionContext } from 'ava';
+import { open } from '../../src/index.ts';
 import { ServerCluster } from '../cluster/server-cluster.ts';
+import { patiently, temporaryFolder } from '../embedded/program.ts';
 import { Example, startRealTimeNode } from '../example.ts';
 import { Authority } from '../transport/authority.ts';
 
@@ -52,6 +54,18 @@ export async function checkWorker(
   await checkSquares(t, space, 10);
   // The first job was done again.
   t.is(worker.lines.filter((line) => line === 'squaring 1').length, 1);
+}
+
+/** Lets a worker name a folder that this process has opened. The path has characters that a URL must escape. */
+export async function checkFolder(
+  t: ExecutionContext,
+  commandFor: (folder: string) => readonly string[],
+): Promise<void> {
+  const folder = join(temporaryFolder(t), 'a b#?%20');
+  await using space = await open(folder, patiently);
+  for (let n = 1; n <= 10; n += 1) await space.write(['square', n]);
+  await Example.run(t, commandFor(folder));
+  await checkSquares(t, space, 10);
 }
 
 /** Lets a worker square numbers in a space that has no room for the results at first. */

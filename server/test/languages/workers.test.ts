@@ -14,7 +14,14 @@ import { codeBlocks } from '../code-blocks.ts';
 import { Example } from '../example.ts';
 import { repositoryRoot } from '../repository.ts';
 import { type Exported, recordSpans, treeOf } from '../spans.ts';
-import { checkCopy, checkFullSpace, checkRestarts, checkWorker, startServer } from './squares.ts';
+import {
+  checkCopy,
+  checkFolder,
+  checkFullSpace,
+  checkRestarts,
+  checkWorker,
+  startServer,
+} from './squares.ts';
 
 const execute = promisify(execFile);
 const scripts = join(repositoryRoot, 'server', 'test', 'languages');
@@ -68,6 +75,11 @@ for (const signal of ['SIGKILL', 'SIGSTOP'] as const) {
 test('a Python worker keeps results that have no room, and runs no job twice [10.4]', async (t) => {
   await packageReady;
   await checkFullSpace(t, (url) => [python, join(scripts, 'worker.py'), url]);
+});
+
+test('a Python worker connects to a folder', async (t) => {
+  await packageReady;
+  await checkFolder(t, (url) => [python, join(scripts, 'worker.py'), url]);
 });
 
 test('in Python, the steps of a copy have the keys of its original [3.38]', async (t) => {

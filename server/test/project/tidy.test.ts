@@ -55,7 +55,7 @@ test('the core has no promises, no randomness and no clock of its own', (t) => {
 });
 
 /** The layers of the server, the lowest first. A file imports only from its own layer and lower ones. */
-const layers = ['base', 'schema', 'core', 'node', 'edge', 'lifecycle', 'cli'];
+const layers = ['base', 'schema', 'core', 'node', 'edge', 'lifecycle', 'cli', 'embedded'];
 
 test('no import of the server runs upwards', (t) => {
   const layerOf = (path: string): number => layers.indexOf(path.split('/')[2] ?? '');

@@ -9,6 +9,7 @@ import { every } from '../../base/every.ts';
 import { accessPollMs } from '../../base/limits.ts';
 import type { MutualTls } from '../../node/links/peer-credentials.ts';
 import type { Failure } from '../../node/router/failure.ts';
+import { localHost, nameCaller } from '../../node/system/socket-listeners.ts';
 import {
   type CertificateProblem,
   certificateProblem,
@@ -61,6 +62,8 @@ interface CertifiedClient extends ClientIdentity {
 
 export class ClientPort {
   readonly server: Server;
+  /** For the socket in the data folder. It needs no TLS, because only the folder's owner can connect. */
+  readonly local: Server;
   readonly #tls: ClientTls | undefined;
   readonly #clock: Clock;
   /** Clients on TLS connections that request a certificate, by the address that gRPC reports. */
@@ -97,16 +100,27 @@ export class ClientPort {
       socket.setKeepAlive(true, silentMs);
       onConnection(socket);
     });
+    this.local = createServer((socket) => {
+      nameCaller(socket);
+      onConnection(socket);
+      admit(socket);
+    });
+  }
+
+  get isListening(): boolean {
+    return this.server.listening || this.local.listening;
   }
 
   /** Returns undefined if the server does not request certificates. */
   identityOf(peer: string): ClientIdentity | undefined {
+    if (peer.startsWith(`${localHost}:`)) return undefined;
     return this.#clients.get(peer) ?? (this.#tls?.clientAuth === 'required' ? unknown : undefined);
   }
 
   close(): void {
     this.#cancelPoll?.();
     this.server.close();
+    this.local.close();
   }
 
   #identify(socket: TLSSocket, { clientAuth }: ClientTls): void {

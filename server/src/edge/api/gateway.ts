@@ -17,6 +17,7 @@ import type { EventSources } from '../../node/notify/event-sources.ts';
 import { type Failure, isFailure } from '../../node/router/failure.ts';
 import type { Router } from '../../node/router/router.ts';
 import { hostClock } from '../../node/system/clock.ts';
+import { listenInFolder } from '../../node/system/folder-socket.ts';
 import type { AccessControl } from '../access/access-control.ts';
 import type { Caller } from '../access/caller.ts';
 import type { AdminPorts } from './admin/admin.ts';
@@ -95,8 +96,8 @@ export interface GatewayOptions {
   readonly clock: Clock;
   /** Whether this node has lost quorum. Default: never. */
   readonly hasLostQuorum?: (() => boolean) | undefined;
-  /** `host:port`. Port 0 picks any free port. */
-  readonly listen: string;
+  /** `host:port`. Port 0 picks any free port. Undefined: only `listenInFolder` opens it. */
+  readonly listen: string | undefined;
   /** TLS for client connections. Undefined for unencrypted connections. */
   readonly tls?: ClientTls | undefined;
   /** Authenticates clients. If undefined, every client can do everything. */
@@ -185,7 +186,7 @@ export class Gateway {
         ...interceptors({
           ...exchange,
           workers: this.#workers,
-          isLeaving: () => !port.server.listening,
+          isLeaving: () => !port.isListening,
           hasLostQuorum: options.hasLostQuorum,
         }),
       ],
@@ -266,13 +267,19 @@ export class Gateway {
     return gateway;
   }
 
+  /** Also accepts clients at the socket in a data folder, whose lock the node must have. `folder` must be absolute. */
+  async listenInFolder(folder: string, failed: GatewayOptions['failed']): Promise<void> {
+    await listenInFolder(this.#port.local, folder, connectionsMax);
+    this.#port.local.on('error', failed);
+  }
+
   /** Begins to send clients away while the node has lost quorum. A single node need not check that. */
   watchQuorum(clock: Clock, hasLostQuorum: () => boolean): void {
     const streams = (): SendAway[] => [...this.#streams, ...this.#workers, ...this.#notifications];
     this.#unwatch = watchQuorum(clock, hasLostQuorum, streams, (isSo) => this.#isHealthy(!isSo));
   }
 
-  /** `host:port` that it listens on. */
+  /** `host:port` that it listens on. Empty if it has no port. */
   get address(): string {
     return this.#address;
   }
@@ -371,6 +378,7 @@ export class Gateway {
   }
 
   async #listen({ listen, failed }: GatewayOptions): Promise<void> {
+    if (listen === undefined) return;
     const { host, port } = addressOf(listen);
     await new Promise<void>((resolve, reject) => {
       this.#port.server.once('error', reject);

@@ -29,12 +29,14 @@ export interface SocketListener {
   close(): Promise<void>;
 }
 
+/** The host in the address of each caller of a Unix socket. */
+export const localHost = 'local';
 let callers = 0;
 
 /** Gives the caller of a Unix socket an address. gRPC and the limits tell connections apart by it. */
-function nameCaller(socket: Socket): void {
+export function nameCaller(socket: Socket): void {
   callers += 1;
-  setRemoteAddress(socket, 'local', callers);
+  setRemoteAddress(socket, localHost, callers);
 }
 
 /**

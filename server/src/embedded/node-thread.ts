@@ -1,0 +1,90 @@
+/** The thread of an embedded node. `process.exit` ends only this thread, and frees the folder's lock. */
+import { once } from 'node:events';
+import { setTimeout as pause } from 'node:timers/promises';
+import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
+import { DiskError } from '../base/environment.ts';
+import { hasNode } from '../cli/processes/folders.ts';
+import { explainStart } from '../cli/start-failure.ts';
+import { checkFolderFormat } from '../lifecycle/folder-format.ts';
+import type { RunningNode } from '../lifecycle/node.ts';
+import { checkFolder } from '../node/system/check-folder.ts';
+import { HostDisk } from '../node/system/disk.ts';
+import { isServed } from '../node/system/folder-socket.ts';
+import { memoryBytesDefault } from '../node/system/memory-limit.ts';
+
+export interface ThreadInput {
+  /** An absolute path. */
+  readonly folder: string;
+  readonly memoryBytes: number;
+  /** How long to wait while another process has the folder, but does not serve it. */
+  readonly waitMs: number;
+}
+
+/** The first message says how the start has ended. After `serving`, `failed` can follow. */
+export type ThreadReport =
+  | { readonly kind: 'serving' | 'served-elsewhere' }
+  | { readonly kind: 'failed'; readonly reason: string };
+
+/** The least that holds two of the largest entries, in bytes. The log prepares its files in advance. */
+const segmentBytes = 8_388_608;
+const lockPollMs = 50;
+
+const port = parentPort as MessagePort;
+const { folder, memoryBytes, waitMs } = workerData as ThreadInput;
+
+async function run(): Promise<void> {
+  const node = await startUnlessServed();
+  if (node === undefined) end({ kind: 'served-elsewhere' });
+  port.postMessage({ kind: 'serving' } satisfies ThreadReport);
+  await once(port, 'message');
+  await node.close();
+  process.exit();
+}
+
+/** Undefined if another process serves the folder. */
+async function startUnlessServed(): Promise<RunningNode | undefined> {
+  const disk = await HostDisk.open(folder);
+  // The lock is a file, which must not appear in a folder that is rejected.
+  await checkFolder(folder);
+  await checkFolderFormat(disk);
+  const endMs = performance.now() + waitMs;
+  while (!(await isServed(folder))) {
+    try {
+      return await start(disk);
+    } catch (error) {
+      const isLocked = error instanceof DiskError && error.kind === 'locked';
+      if (!isLocked || performance.now() >= endMs) throw error;
+    }
+    await pause(lockPollMs);
+  }
+  return undefined;
+}
+
+async function start(disk: HostDisk): Promise<RunningNode> {
+  if (hasNode(folder))
+    throw new Error(
+      'it belongs to a cluster, or to a server with --processes; start `tuplet serve` for it',
+    );
+  // Only the process that gets the lock spends a second on loading the server.
+  const unlock = await disk.lock();
+  const { startNode } = await import('../lifecycle/node.ts').finally(unlock);
+  return await startNode({
+    dataDir: folder,
+    isLocal: true,
+    segmentBytes,
+    memoryBytesMax: Math.min(memoryBytes, memoryBytesDefault()),
+    onFatal: fail,
+  });
+}
+
+function fail(error: unknown): never {
+  const { text } = explainStart(error, { dataDir: folder, listens: {} });
+  end({ kind: 'failed', reason: text.replaceAll(' with --data', '') });
+}
+
+function end(report: ThreadReport): never {
+  port.postMessage(report);
+  process.exit();
+}
+
+run().catch(fail);

@@ -1,0 +1,91 @@
+/** `open`: one way to reach a space, whether it is in a folder or in a cluster. */
+import { resolve } from 'node:path';
+import { inspect } from 'node:util';
+import {
+  type AnyTuple,
+  type Client,
+  type ConnectOptions,
+  connect,
+  type Space,
+  TupletError,
+} from '@tuplet/client';
+import { isFolder, socketProblem } from '@tuplet/proto';
+import { EmbeddedNode } from './embedded-node.ts';
+
+/** Options of `open`. */
+export interface OpenOptions extends Omit<ConnectOptions, 'allowExitOnIdle'> {
+  /**
+   * While this process serves a folder, it rejects writes with MEMORY_FULL above this use of memory, in bytes. At least
+   * 200,000,000. The program's own memory does not count. Default: 512,000,000. A URL ignores it.
+   */
+  readonly memoryBytes?: number;
+}
+
+/** The space `default`, with its client. */
+export type OpenSpace<Tuple extends readonly unknown[] = AnyTuple> = Space<Tuple> &
+  AsyncDisposable & {
+    /** For other spaces, and for administration. */
+    readonly client: Client;
+    /** Closes the client like `Client.close`, and frees the folder. A program can also end without it. */
+    close(): Promise<void>;
+  };
+
+const memoryBytesDefault = 512_000_000;
+/** An empty node needs half of this. */
+const memoryBytesMin = 200_000_000;
+
+/**
+ * Opens the space `default` in a folder or in a cluster.
+ *
+ * ```ts
+ * const space = await open('./data'); // or 'tuplet://10.0.0.1,10.0.0.2'
+ * await space.write(['job', 1]);
+ * ```
+ *
+ * The path of a folder begins with `.` or `/`. The folder is created if it is missing. The first process that opens it runs
+ * a node in a thread, and the others connect to that node. When that process ends, one of the others takes over.
+ *
+ * The space keeps the program running only while it has open calls, claims, workers or notifications.
+ *
+ * Rejects with TupletError: INVALID_ARGUMENT for an invalid location or option, and CONNECTION_LOST if the folder cannot be
+ * used, or if no server answers within `connectTimeoutMs`.
+ */
+export async function open<Tuple extends readonly unknown[] = AnyTuple>(
+  location: string,
+  { memoryBytes = memoryBytesDefault, ...options }: OpenOptions = {},
+): Promise<OpenSpace<Tuple>> {
+  if (typeof location !== 'string')
+    throw invalid(`pass a folder such as './data', or a URL, got ${inspect(location)}`);
+  if (!Number.isSafeInteger(memoryBytes) || memoryBytes < memoryBytesMin)
+    throw invalid(`memoryBytes must be at least ${memoryBytesMin}, got ${inspect(memoryBytes)}`);
+  // The program can change its working folder later.
+  const folder = isFolder(location) ? resolve(location) : undefined;
+  const problem = folder && socketProblem(folder);
+  if (problem !== undefined) throw invalid(problem);
+
+  const { connectTimeoutMs: waitMs = 10_000, onStatus } = options;
+  const node = folder === undefined ? undefined : new EmbeddedNode({ folder, memoryBytes, waitMs });
+  try {
+    // `connect` needs grpc-js, which can load while the node starts.
+    await Promise.all([node?.ensure(), import('@grpc/grpc-js')]);
+    const client = await connect(folder ?? location, { ...options, allowExitOnIdle: true });
+    node?.standBy(client, onStatus);
+    const close = async (): Promise<void> => {
+      await client.close();
+      await node?.close();
+    };
+    return Object.assign(client.space<Tuple>('default'), {
+      client,
+      close,
+      [Symbol.asyncDispose]: close,
+    });
+  } catch (error) {
+    await node?.close();
+    throw TupletError.from(error).during('open');
+  }
+}
+
+function invalid(message: string): TupletError {
+  const kind = { reason: 'REQUEST_INVALID', code: 'INVALID_ARGUMENT' } as const;
+  return new TupletError({ ...kind, definite: true, retryable: false, message }).during('open');
+}
