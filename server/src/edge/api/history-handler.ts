@@ -2,6 +2,7 @@
  * Handles SearchHistory and RemoveHistory: checks the request and the rights, and limits the searches of
  * each client.
  */
+import { setTimeout as pause } from 'node:timers/promises';
 import type { ServerWritableStream } from '@grpc/grpc-js';
 import {
   canonicalValue,
@@ -35,6 +36,10 @@ const valuesMax = 8;
 const valueBytesMax = 1_024;
 /** Longer reasons are not stored. */
 const reasonLengthMax = 500;
+
+/** How long a search waits for a leader, in ms. An election takes up to 3 s. */
+const leaderWaitMs = 3_000;
+const leaderPollMs = 50;
 
 export interface HistoryPorts {
   readonly spaces: SpaceDirectory;
@@ -83,7 +88,9 @@ export function historyHandler(
     const own = clients.filter((each) => each === client).length;
     if (own >= clientSearchesMax || clients.length >= searchesMax) throw new RejectedError(busy);
     clients.push(client);
-    const page = await ports.page(wanted).finally(() => clients.splice(clients.indexOf(client), 1));
+    const page = await pageOnceLed(ports, wanted).finally(() =>
+      clients.splice(clients.indexOf(client), 1),
+    );
     if (isFailure(page)) throw new RejectedError(page);
     if (removes) return removeHistory.response.encode({ count: page.removed, cursor: page.cursor });
     const showsWorkers = caller?.has('observe', space.record.name) ?? true;
@@ -107,6 +114,20 @@ export function historyHandler(
       },
     );
   };
+}
+
+/** A split, a merge or an election leaves a partition without a leader for a moment. Other calls wait for it, too. */
+async function pageOnceLed(
+  ports: HistoryPorts,
+  wanted: PageRequest,
+): ReturnType<HistoryPorts['page']> {
+  const endMs = performance.now() + leaderWaitMs;
+  for (;;) {
+    const page = await ports.page(wanted);
+    const isUnled = isFailure(page) && page.reason === 'NO_LEADER';
+    if (!isUnled || wanted.isCancelled() || performance.now() >= endMs) return page;
+    await pause(leaderPollMs);
+  }
 }
 
 const busy: Failure = {
