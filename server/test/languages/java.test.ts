@@ -166,5 +166,5 @@ test.serial('in Java, the steps of a copy have the keys of its original [3.38]',
 
 test.serial('a Java worker connects to a folder', async (t) => {
   await built;
-  await checkFolder(t, (url) => java('SquareWorker', url, '0'));
+  await checkFolder(t, (url, jobs) => java('SquareWorker', url, jobs));
 });

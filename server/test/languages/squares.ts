@@ -59,12 +59,11 @@ export async function checkWorker(
 /** Lets a worker name a folder that this process has opened. The path has characters that a URL must escape. */
 export async function checkFolder(
   t: ExecutionContext,
-  commandFor: (folder: string) => readonly string[],
+  commandFor: (folder: string, jobs: string) => readonly string[],
 ): Promise<void> {
   const folder = join(temporaryFolder(t), 'a b#?%20');
   await using space = await open(folder, patiently);
-  for (let n = 1; n <= 10; n += 1) await space.write(['square', n]);
-  await Example.run(t, commandFor(folder));
+  await Example.run(t, commandFor(folder, '10'));
   await checkSquares(t, space, 10);
 }
 

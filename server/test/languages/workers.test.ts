@@ -79,7 +79,7 @@ test('a Python worker keeps results that have no room, and runs no job twice [10
 
 test('a Python worker connects to a folder', async (t) => {
   await packageReady;
-  await checkFolder(t, (url) => [python, join(scripts, 'worker.py'), url]);
+  await checkFolder(t, (url, jobs) => [python, join(scripts, 'worker.py'), url, jobs]);
 });
 
 test('in Python, the steps of a copy have the keys of its original [3.38]', async (t) => {
