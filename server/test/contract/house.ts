@@ -42,6 +42,8 @@ export interface House {
    * it stays exact without them.
    */
   changes(): number;
+  /** Whether a split or a merge has begun, and has not ended. */
+  isChanging(): boolean;
 }
 
 type Partitions = contract.DescribeNodeResponse['partitions'];
@@ -96,7 +98,9 @@ export async function startHouse(t: ExecutionContext, options: HouseOptions = {}
   const mergeAll = (): Promise<void> => undoSplits(node, present(server, 'the node has started'));
   const { map } = present(server, 'the node has started');
   const changes = (): number => map.lineage.layout + (map.pendingChange === undefined ? 0 : 1);
-  return { node, client, space, bare, bareClient, sdkClient, partitions, mergeAll, changes };
+  const isChanging = (): boolean => map.pendingChange !== undefined;
+  const layout = { mergeAll, changes, isChanging };
+  return { node, client, space, bare, bareClient, sdkClient, partitions, ...layout };
 }
 
 async function undoSplits(node: TestNode, { map, peerTransport }: ContractServer): Promise<void> {

@@ -121,6 +121,35 @@ both('a take keeps priorities if its matches need several turns [2.14, 7.11]', a
   t.deepEqual(keysOf(await advanceUntil(node, inTransaction)), from(200));
 });
 
+both(
+  'a takeMany without a wait gets all matches of a new template [3.34, 7.12]',
+  async (t, bed) => {
+    const { space, node } = bed;
+    await space.define('job', { key: 1, ordered: true });
+    for (const batch of numbers(5))
+      await space.writeMany(
+        numbers(1_000).map((at) => ['job', 1_000 * batch + at, Number(at === 5)]),
+      );
+    await bed.spread('job');
+    const taken = space.takeMany(['job', m.int, m.not(0)], { limit: 10, waitMs: 0 });
+    t.deepEqual(keysOf(await advanceUntil(node, taken)), [5, 1_005, 2_005, 3_005, 4_005]);
+  },
+);
+
+both('a large take leaves other templates their priorities [7.11, 7.12]', async (t, bed) => {
+  const { space, node } = bed;
+  await space.define('job', { key: 1, priority: 2 });
+  const vector = numbers(6_000).fill(0);
+  await space.writeMany(numbers(100).map((key) => ['job', key, 1_000, vector]));
+  await space.writeMany(numbers(300).map((key) => ['job', key, key, null]));
+  await bed.spread('job');
+  const nextSmall = async () =>
+    (await advanceUntil(node, space.take(['job', m.int, m.int, null])))[2];
+  t.is(await nextSmall(), 299);
+  await advanceUntil(node, space.takeMany(['job', m.int, m.int, m.listOf(m.int)], { min: 100 }));
+  t.is(await nextSmall(), 298);
+});
+
 both('a list comes by age [3.24]', async (t, { space, node, spread }) => {
   await spread();
   for (const key of numbers(20)) {
@@ -259,7 +288,8 @@ both('an increment needs the key [3.11]', async (t, { space, spread }) => {
   t.is(await space.increment(['item', 3, m.int], 2), 1);
 });
 
-both('a replaced record keeps its place by age [15.5]', async (t, { space, node, spread }) => {
+both('a replaced record keeps its place by age [15.5]', async (t, bed) => {
+  const { space, node, spread } = bed;
   const putEach = async (keys: readonly number[]): Promise<void> => {
     for (const key of keys) {
       await node.advance(2);
@@ -270,9 +300,14 @@ both('a replaced record keeps its place by age [15.5]', async (t, { space, node,
   await spread();
   await putEach([6, 7, 8, 9, 10, 11, ...numbers(12).reverse()]);
   const listed = (await space.readMany(items)).map(([, key]) => key);
-  const taken = [];
-  for (const _ of listed) taken.push((await space.take(items))[1]);
-  t.deepEqual([listed, taken], [numbers(12), numbers(12)]);
+  t.deepEqual(listed, numbers(12));
+  while (listed.length > 0) {
+    const [before, wasChanging] = [bed.changes(), bed.isChanging()];
+    const [, key] = await space.take(items);
+    // A take passes over a partition while that splits or merges (3.24).
+    if (!wasChanging && bed.changes() === before) t.is(listed[0], key);
+    listed.splice(listed.indexOf(key), 1);
+  }
 });
 
 both('an increment hides no tuple of a tag that has lost its key [6.19]', async (t, bed) => {

@@ -1,5 +1,6 @@
 /** Compares tuples with a template one by one, as long as the present piece of work allows. */
 import { MATCHES, matching, type Template } from '@tuplet/proto';
+import type { SetMap } from '../../../base/set-map.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { TupleStore } from '../../partition/store/tuple-store.ts';
 import { rowBytes, work } from './comparison-budget.ts';
@@ -14,6 +15,14 @@ export interface Candidates {
   readonly index: string;
   /** Returns `noRow` at the end. */
   next(): Row;
+}
+
+/** What earlier turns have found out, for a template and for each of its preferred alternatives. */
+export interface Known {
+  /** Its first matches. Valid until the next `apply`. */
+  readonly matches?: ReadonlyMap<Template, readonly Row[]>;
+  /** Jobs in queues that match it. A walk adds those that it compares. */
+  readonly compared?: SetMap<Template, Row>;
 }
 
 /** These rows as candidates. */

@@ -1,8 +1,7 @@
 /** Finds the unlocked tuples that a take can get, and says whether locked ones would match, too. */
 
-import { limits as shared, type Template } from '@tuplet/proto';
+import { limits as shared } from '@tuplet/proto';
 import { counterOf, type SessionId, type TupleId } from '../../../base/ids.ts';
-import type { SetMap } from '../../../base/set-map.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import { answerBytes } from '../../partition/jobs/described.ts';
 import { isReserved } from '../../partition/jobs/job-life.ts';
@@ -10,7 +9,7 @@ import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { IsAhead } from '../context/holds.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { QueueWalk } from '../search/queues/queue-walk.ts';
-import { listed, type RowFilter, Walk } from '../search/walk.ts';
+import { type Known, listed, type RowFilter, Walk } from '../search/walk.ts';
 
 /** `newest` looks at so many tuples, because no index helps it. About as many as a worker can claim. */
 const newestRowsMax = 4_096;
@@ -35,14 +34,6 @@ export interface Found {
   readonly isPending: boolean;
   /** Set if it has `max` tuples, or no more fit into an answer. */
   readonly isFull?: boolean;
-}
-
-/** What earlier turns have found out, for a template and for each of its preferred alternatives. */
-export interface Known {
-  /** Its first matches. Valid until the next `apply`. */
-  readonly matches?: ReadonlyMap<Template, readonly Row[]>;
-  /** Jobs in queues that match it. The finder adds those that it compares. */
-  readonly compared?: SetMap<Template, Row>;
 }
 
 const nothing: Found = { tuples: [], isEnough: false, hidden: 0, isPending: false };
@@ -138,7 +129,7 @@ export class Finder {
     const { queues } = this.#context;
     const template = query.template.ranked?.[rank] ?? query.template;
     const plan = query.order === undefined ? queues.plan(query.space, template) : undefined;
-    const walk = plan && new QueueWalk(this.#context, query, rank, plan, this.#known.compared);
+    const walk = plan && new QueueWalk(this.#context, query, rank, plan, this.#known);
     return (
       (walk && this.#collect(query, walk, filter, better)) ??
       this.#first({ ...query, template }, filter, better)
@@ -155,7 +146,7 @@ export class Finder {
     const known = this.#known.matches?.get(query.template);
     const walk = known ? new Walk(state.tuples, undefined, listed(known)) : matcher.walk(query);
     const found = this.#collect(query, walk, filter, better);
-    return isPending && found?.isEnough === false ? { ...found, isPending } : found;
+    return isPending && found !== undefined && !found.isFull ? { ...found, isPending } : found;
   }
 
   #collect(
@@ -195,16 +186,17 @@ export class Finder {
     queues.endSuppositions();
     const isEnough = isFull || tuples.length === max || (walk.isOver && tuples.length >= min);
     isFull ||= tuples.length === max;
-    if (isEnough) return { tuples, isEnough, hidden: 0, isPending: false, isFull };
-    if (!walk.isOver) return undefined;
     const usesQueues = walk instanceof QueueWalk;
+    const mayHaveMore = usesQueues && walk.isPending && !isFull;
+    if (isEnough) return { tuples, isEnough, hidden: 0, isPending: mayHaveMore, isFull };
+    if (!walk.isOver) return undefined;
     const hidden = this.#hidden(
       walk,
       usesQueues ? [...locked, ...walk.reserved()].filter((row) => filter?.(row) ?? true) : locked,
       min - tuples.length,
     );
     if (hidden === undefined) return undefined;
-    const isPending = (usesQueues && walk.isPending) || this.#demandsShare(query, tuples.length);
+    const isPending = mayHaveMore || this.#demandsShare(query, tuples.length);
     return { tuples, isEnough, hidden, isPending };
   }
 

@@ -1,17 +1,16 @@
 /** Chooses the tuples of a take over several turns, because too much data must be compared for one. */
-import { manyMax, matching, type Template } from '@tuplet/proto';
+import { manyMax, type Template } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
-import type { SpaceId, TupleId } from '../../../base/ids.ts';
+import type { SpaceId } from '../../../base/ids.ts';
 import { SetMap } from '../../../base/set-map.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
+import { comparePositions } from '../../partition/store/order.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { work } from '../search/comparison-budget.ts';
-import type { Key } from '../search/queues/queue.ts';
+import type { Key, Queue } from '../search/queues/queue.ts';
 import { Search } from '../search/search.ts';
 import type { SlicedSearch } from '../search/searches.ts';
-import type { RowFilter } from '../search/walk.ts';
-import type { Known } from './finder.ts';
+import type { Known, RowFilter } from '../search/walk.ts';
 
 interface Taking<Choice> {
   /** Leaves out tuples. Those that wait for their turn in a queue are left out anyway. */
@@ -22,12 +21,33 @@ interface Taking<Choice> {
   choose(known: Known): Choice | undefined;
 }
 
+/** A key of a queue, or all its keys. */
+type Limited = Key | Queue;
+
+/** One search for the matches of a template. */
+interface Round {
+  readonly template: Template;
+  readonly search: Search;
+  /** It leaves out their jobs, because earlier rounds have all of them that can run. */
+  readonly skipped: ReadonlySet<Limited>;
+  /** It has seen them at their limit. They count as closed until it ends, because it has missed some of their jobs. */
+  readonly closed: Set<Limited>;
+}
+
+/** If limits keep opening and closing, a take that finds too few searches again only this often. */
+const restartsMax = 2;
+/** Each round needs a byte for each tuple of the partition, and adds work to each change (semantics 7.12). */
+const roundsMax = 24;
+/** More than 1, because other calls can have used up a turn. */
+const stallsMax = 3;
+
 /**
  * A queue knows its next jobs, so a take first only needs more turns to compare those. If that does not help, or if there is
  * no queue, it searches by age or in its order.
  *
- * Each preferred alternative has its own search, because its matches can be newer than all others. These searches end in the
- * same turn, so their matches are exact together.
+ * Each preferred alternative has its own search, because its matches can be newer than all others. If the backlog of
+ * one key fills a search, another one looks beyond that key. All searches end in the same turn, so their matches are exact
+ * together.
  */
 export class TakeSearch<Choice> implements SlicedSearch {
   readonly space: SpaceId;
@@ -37,9 +57,10 @@ export class TakeSearch<Choice> implements SlicedSearch {
   /** For each alternative, the next jobs of the queues that are known to match. */
   readonly #compared = new SetMap<Template, Row>();
   /** Empty while it follows the queues. */
-  #searches: readonly (readonly [Template, Search])[] = [];
-  /** The keys that have more matches than can run, with those that can. */
-  readonly #fullKeys = new Map<Key, ReadonlySet<TupleId>>();
+  #rounds: Round[] = [];
+  #restarts = 0;
+  /** For how many turns it has followed the queues without comparing another match. */
+  #stalls = 0;
   #result: { readonly choice: Choice; readonly rows: readonly Row[] } | undefined;
 
   constructor(context: LeaderContext, query: Query, taking: Taking<Choice>) {
@@ -57,33 +78,37 @@ export class TakeSearch<Choice> implements SlicedSearch {
   }
 
   get isCostly(): boolean {
-    return this.#searches.some(([, { isCostly }]) => isCostly);
+    return this.#rounds.some(({ search }) => search.isCostly);
   }
 
   /** Whether there can be more matches than it has found. */
   get isCut(): boolean {
-    return this.#searches.some(([, { count }]) => count >= manyMax);
+    return this.#rounds.some(({ search }) => search.count >= manyMax);
   }
 
   /** See `Search.begin`. Only for a take with an order. */
   begin(bytesMax: number): boolean {
-    return this.#searches.every(([, search]) => search.begin(bytesMax)) && this.#finish();
+    if (!this.#rounds.every(({ search }) => search.begin(bytesMax))) return false;
+    if (this.#finish()) return true;
+    // The matches of `begin` are only valid in this turn.
+    this.#startSearches();
+    return false;
   }
 
   resume(bytesMax: number): boolean {
-    if (this.#searches.length === 0) return this.#followQueues();
-    const share = bytesMax / this.#searches.length;
-    return this.#searches.every(([, search]) => search.resume(share)) && this.#finish();
+    if (this.#rounds.length === 0) return this.#followQueues();
+    const share = bytesMax / this.#rounds.length;
+    return this.#rounds.every(({ search }) => search.resume(share)) && this.#finish();
   }
 
   restart(): void {
     for (const template of this.#alternatives) this.#compared.take(template);
-    for (const [, search] of this.#searches) search.restart();
+    for (const { search } of this.#rounds) search.restart();
   }
 
   changed(row: Row): void {
     for (const template of this.#alternatives) this.#compared.delete(template, row);
-    for (const [, search] of this.#searches) search.changed(row);
+    for (const { search } of this.#rounds) search.changed(row);
   }
 
   removed(row: Row): void {
@@ -99,63 +124,102 @@ export class TakeSearch<Choice> implements SlicedSearch {
     const countCompared = (): number =>
       this.#alternatives.reduce((sum, each) => sum + this.#compared.get(each).size, 0);
     const before = countCompared();
-    const hasTime = work.comparedEnd - matching.bytes > this.#context.limits.comparedBytesMax / 2;
     const choice = this.#taking.choose({ compared: this.#compared });
     if (choice !== undefined) this.#result = { choice, rows: [] };
-    else if (hasTime && countCompared() === before) this.#startSearches();
+    this.#stalls = countCompared() === before ? this.#stalls + 1 : 0;
+    if (choice === undefined && this.#stalls === stallsMax) this.#startSearches();
     return choice !== undefined;
   }
 
   #startSearches(): void {
+    const { template, order } = this.#query;
+    const templates = (order === undefined && template.ranked) || [template];
+    this.#rounds = templates.map((each) => this.#newRound(each, new Set()));
+  }
+
+  #newRound(template: Template, skipped: ReadonlySet<Limited>): Round {
     const { state, matcher, queues } = this.#context;
-    const { space, template, order } = this.#query;
+    const { space, order } = this.#query;
     const { filter: isWanted, max = manyMax } = this.#taking;
+    const closed = new Set<Limited>();
     const filter = (row: Row): boolean => {
-      if (!isWanted(row) || queues.isHeldBack(row)) return false;
-      // A job that another take has locked can come back.
-      const key = queues.admits(row) ? queues.keyOf(row) : undefined;
-      return (key && this.#fullKeys.get(key)?.has(state.tuples.idOf(row))) ?? true;
+      if (!isWanted(row)) return false;
+      const key = queues.keyOf(row);
+      if (!key?.queue.isBuilt || queues.isReserved(row)) return true;
+      if (!key.queue.hasNext) closed.add(key.queue);
+      else if (key.room <= 0) closed.add(key);
+      if (covers(skipped, key) || covers(closed, key)) return false;
+      return !key.queue.definition.isOrdered || queues.admits(row);
     };
-    const query = { space, order, states: matcher.states, max, filter };
-    this.#searches = ((order === undefined && template.ranked) || [template]).map((each) => [
-      each,
-      new Search(state, matcher, { ...query, template: each }),
-    ]);
+    const query = { space, template, order, states: matcher.states, max, filter };
+    return { template, search: new Search(state, matcher, query), skipped, closed };
   }
 
   /** Returns false if it must search again. */
   #finish(): boolean {
-    const { tuples } = this.#context.state;
-    const { template } = this.#query;
-    const matches = new Map(this.#searches.map(([each, search]) => [each, search.rows()]));
-    if ([...matches.values()].some((rows) => rows.length >= manyMax && this.#findsFullKeys(rows))) {
+    const { queues } = this.#context;
+    const { template, min } = this.#query;
+    const matches = new Map<Template, readonly Row[]>();
+    const lastRounds = new Map<Template, Round>();
+    for (const round of this.#rounds) {
+      const isOpenAgain = (row: Row): boolean =>
+        covers(round.closed, queues.keyOf(row)) && queues.admits(row);
+      const rows = round.search.rows().filter((row) => !isOpenAgain(row));
+      matches.set(round.template, this.#merged(matches.get(round.template) ?? [], rows));
+      lastRounds.set(round.template, round);
+    }
+    const next = [...lastRounds.values()].flatMap(
+      (round) => this.#roundAfter(round, matches.get(round.template) ?? []) ?? [],
+    );
+    this.#rounds.push(...next);
+    if (next.length > 0) return false;
+
+    const rows = [...matches.values()].reduce((all, more) => this.#merged(all, more));
+    const hasOpened = this.#rounds.some(({ closed }) => [...closed].some(isOpen));
+    if (hasOpened && this.#restarts < restartsMax && queues.admitted(rows).length < min) {
+      this.#restarts += 1;
       this.#startSearches();
       return false;
     }
-    const rows =
-      matches.get(template) ??
-      [...new Set([...matches.values()].flat())].sort(
-        (one, other) => tuples.idOf(one) - tuples.idOf(other),
-      );
     const choice = this.#taking.choose({ matches: matches.set(template, rows) });
     this.#result = { choice: present(choice, 'the search has compared all tuples'), rows };
     return true;
   }
 
-  /** Whether too few of these rows can run only because of the limits of their keys. Then it notes these keys. */
-  #findsFullKeys(rows: readonly Row[]): boolean {
-    const { queues, state } = this.#context;
+  /** Another round, if this one has stopped early, and limits leave too few of the matches so far. */
+  #roundAfter(round: Round, rows: readonly Row[]): Round | undefined {
+    const { queues } = this.#context;
+    if (round.search.count < manyMax || this.#rounds.length >= roundsMax) return undefined;
     const admitted = new Set(queues.admitted(rows));
-    if (admitted.size >= this.#query.max) return false;
-    const byKey = new SetMap<Key | undefined, Row>();
-    for (const row of rows) if (queues.admits(row)) byKey.add(queues.keyOf(row), row);
-    const { size } = this.#fullKeys;
-    for (const key of new Set([...admitted].map((row) => queues.keyOf(row)))) {
-      const all = [...byKey.get(key)];
-      const chosen = all.filter((row) => admitted.has(row));
-      if (chosen.length === key?.room && chosen.length < all.length)
-        this.#fullKeys.set(key, new Set(chosen.map((row) => state.tuples.idOf(row))));
+    if (admitted.size >= this.#query.max) return undefined;
+    const admittedByKey = new SetMap<Key | undefined, Row>();
+    for (const row of admitted) admittedByKey.add(queues.keyOf(row), row);
+    const skipped = new Set([...round.skipped, ...round.closed]);
+    for (const row of rows) {
+      const key = queues.keyOf(row);
+      if (!key?.queue.isBuilt || admitted.has(row) || queues.isReserved(row)) continue;
+      const isAtTotalLimit = queues.admits(row) && admittedByKey.get(key).size < key.room;
+      skipped.add(isAtTotalLimit ? key.queue : key);
     }
-    return this.#fullKeys.size > size;
+    return skipped.size > round.skipped.size ? this.#newRound(round.template, skipped) : undefined;
   }
+
+  /** The rows of two sorted lists, each once. */
+  #merged(some: readonly Row[], others: readonly Row[]): readonly Row[] {
+    if (some.length === 0) return others;
+    const { tuples } = this.#context.state;
+    const { order } = this.#query;
+    return [...new Set([...some, ...others])]
+      .map((row) => ({ row, position: tuples.positionOf(row, order) }))
+      .sort((one, other) => comparePositions(one.position, other.position, order))
+      .map(({ row }) => row);
+  }
+}
+
+function covers(all: ReadonlySet<Limited>, key: Key | undefined): boolean {
+  return key !== undefined && (all.has(key) || all.has(key.queue));
+}
+
+function isOpen(limited: Limited): boolean {
+  return 'room' in limited ? limited.room > 0 : limited.hasNext;
 }

@@ -520,8 +520,10 @@ export class Takes {
   }
 
   #serve(waiter: Waiter, found: Found): void {
-    if (found.isEnough) {
-      const { query } = waiter;
+    const { query } = waiter;
+    // Semantics 3.34: a take that neither waits nor claims must not miss the jobs of an index that is being built.
+    const mayMiss = found.isPending && waiter.hadNoWait && query.claim === undefined;
+    if (found.isEnough && !mayMiss) {
       const later = this.stages.choose(query, !waiter.isDirect && waiter.heldUntilMs === 0);
       if (later?.length === 0) {
         this.#enter(waiter, 'paused');

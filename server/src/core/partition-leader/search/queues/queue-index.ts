@@ -69,8 +69,11 @@ export class QueueIndex {
   }
 
   /** Like `add`. */
-  delete(key: Key, row: Row): void {
+  /** Returns whether it had the job. */
+  delete(key: Key, row: Row): boolean {
+    const { size } = this.#jobs;
     this.#jobs.delete(this.#groupIn(key, row), this.#rank(row), row, row);
+    return this.#jobs.size < size;
   }
 
   /** Removes the heads of a key. Call it before the key or its jobs change. */

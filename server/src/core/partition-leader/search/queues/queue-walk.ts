@@ -1,11 +1,10 @@
 /** Returns the next jobs for a take whose template can match in queues. Valid until the next `apply`. */
 
 import { matching, type Template } from '@tuplet/proto';
-import type { SetMap } from '../../../../base/set-map.ts';
 import type { Query } from '../../../../schema/gen/coordination.ts';
 import { noRow, type Row } from '../../../partition/store/rows.ts';
 import { rowBytes, work } from '../comparison-budget.ts';
-import { type RowFilter, Walk } from '../walk.ts';
+import { type Known, listed, type RowFilter, Walk } from '../walk.ts';
 import type { Queue } from './queue.ts';
 import type { Plan, QueueContext, Queues } from './queues.ts';
 
@@ -24,7 +23,7 @@ export class QueueWalk {
   readonly #rank: number;
   readonly #plan: Plan;
   readonly #template: Template;
-  readonly #compared: SetMap<Template, Row> | undefined;
+  readonly #compared: Known['compared'];
   /** Only compares. */
   readonly #matcher: Walk;
   /** The matches with other tags, and the next one of them. */
@@ -32,24 +31,22 @@ export class QueueWalk {
   #other: Row | undefined;
   #hasGivenUp = false;
 
-  /** `rank` is the position of the only alternative to use, or -1. It does not compare the jobs in `compared`, and adds matches there. */
-  constructor(
-    context: WalkContext,
-    query: Query,
-    rank: number,
-    plan: Plan,
-    compared?: SetMap<Template, Row>,
-  ) {
+  /** `rank` is the position of the only alternative to use, or -1. */
+  constructor(context: WalkContext, query: Query, rank: number, plan: Plan, known: Known) {
     const template: Template = query.template.ranked?.[rank] ?? query.template;
     this.#context = context;
     this.#query = query;
     this.#rank = rank;
     this.#plan = plan;
     this.#template = template;
-    this.#compared = compared;
+    this.#compared = known.compared;
     this.#matcher = new Walk(context.state.tuples, template, undefined);
+    const matches = known.matches?.get(template);
     this.#others =
-      plan.others && context.matcher.walk({ space: query.space, template: plan.others });
+      plan.others &&
+      (matches === undefined
+        ? context.matcher.walk({ space: query.space, template: plan.others })
+        : new Walk(context.state.tuples, undefined, listed(matches)));
   }
 
   get isCut(): boolean {

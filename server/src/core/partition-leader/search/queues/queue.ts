@@ -208,7 +208,9 @@ export class Queue {
     const key = columns.key(row) ?? this.#add(row);
     this.#withdraw(key);
     if (this.#isListed(from)) this.all.delete(key, row);
-    if (from === 'waiting') for (const { index } of this.templates) index.delete(key, row);
+    for (const each of this.templates)
+      if (from === 'waiting') each.leave(key, row, to === 'reserved' || to === 'delayed');
+      else if (to !== 'waiting') each.forget(row);
     this.#count(key, row, from, -1);
     const hasRate = this.definition.total.max + this.definition.perKey.max > 0;
     if (hasRate && this.#host.isResuming(row)) columns.resuming.add(row);

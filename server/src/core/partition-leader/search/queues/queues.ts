@@ -150,7 +150,12 @@ export class Queues implements RowObserver {
 
   /** Whether a ready tuple waits for its turn. One that another take is about to get does not. */
   isHeldBack(row: Row): boolean {
-    return !this.admits(row) && this.#columns.status(row) !== 'reserved';
+    return !this.admits(row) && !this.isReserved(row);
+  }
+
+  /** Whether another take is about to get a job. */
+  isReserved(row: Row): boolean {
+    return this.#columns.status(row) === 'reserved';
   }
 
   priority(row: Row): number {

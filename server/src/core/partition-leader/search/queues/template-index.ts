@@ -6,6 +6,7 @@ import { compileTemplate, equalBytes, MATCHES, matching, type Template } from '@
 import { noRow, type Row } from '../../../partition/store/rows.ts';
 import type { TupleStore } from '../../../partition/store/tuple-store.ts';
 import { work } from '../comparison-budget.ts';
+import type { Key } from './queue.ts';
 import type { QueueIndex } from './queue-index.ts';
 
 export class TemplateIndex {
@@ -20,6 +21,8 @@ export class TemplateIndex {
   #whole: Template;
   /** The position of the only alternative that counts, or -1. */
   readonly #rank: number;
+  /** Whether each job matches that a take has reserved or passed over. A large take could not compare them all again. */
+  readonly #away = new Map<Row, boolean>();
 
   constructor(index: QueueIndex, tuples: TupleStore, whole: Template, rank: number) {
     this.index = index;
@@ -39,11 +42,28 @@ export class TemplateIndex {
     return rank === this.#rank && equalBytes(bytes, start, end, own.bytes, own.start, own.end);
   }
 
+  /** Removes a job that no longer waits. `canReturn`: with the same contents, so `wants` need not compare it. */
+  leave(key: Key, row: Row, canReturn: boolean): void {
+    const wasListed = this.index.delete(key, row);
+    if (canReturn && !this.#isUnread(row)) this.#away.set(row, wasListed);
+  }
+
+  /** Call it when a job that has left will not return as it was. */
+  forget(row: Row): void {
+    this.#away.delete(row);
+  }
+
+  #isUnread(row: Row): boolean {
+    const { rows } = this.#tuples;
+    return this.unread !== noRow && rows.id(row) >= rows.id(this.unread);
+  }
+
   /** Whether a job matches, unless the index will read it later. */
   wants(row: Row): boolean {
-    const { rows } = this.#tuples;
-    if (this.isBroken || (this.unread !== noRow && rows.id(row) >= rows.id(this.unread)))
-      return false;
+    if (this.isBroken || this.#isUnread(row)) return false;
+    const known = this.#away.get(row);
+    this.#away.delete(row);
+    if (known !== undefined) return known;
     const template = this.#whole.ranked?.[this.#rank] ?? this.#whole;
     const hasTime = matching.bytes < work.comparedEnd;
     const missed = hasTime ? this.#tuples.missedBy(template, row, 0, work.comparedEnd) : 0;

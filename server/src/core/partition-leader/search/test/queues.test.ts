@@ -3,6 +3,7 @@
 import { decodeTuple, FieldOffsets, type FieldPath, fieldPaths, matchTuple } from '@tuplet/proto';
 import test from 'ava';
 import { Prng } from '../../../../../test/prng.ts';
+import { present } from '../../../../base/assert.ts';
 import type { LogIndex, SpaceId, TupleId } from '../../../../base/ids.ts';
 import type { Change, Query } from '../../../../schema/gen/coordination.ts';
 import type { Command, Definition, Limit, Settlement } from '../../../../schema/gen/log.ts';
@@ -329,6 +330,67 @@ test('a take with an order waits until a new leader has built its queue [3.39, 7
     while (group.leader?.hasSlices || group.pending.length > 0) group.commit();
     t.is(handed(group.take('result')[0])[0]?.id, ids.at(-1), `after ${turns} turns`);
   }
+});
+
+/** A queue with one job at a time for each key, and a backlog `['job', 0, place]` whose first job is claimed. */
+function withBacklog(limit: 'perKey' | 'total') {
+  const group = newGroup(1, { searchSliceRows: 30, tupleIndexRowsMin: 10_000 });
+  const session = withSession(group);
+  define(group, 'job', { [limit]: { ...noLimit, atOnce: 1 } });
+  const ids = [0, 600].flatMap((first) =>
+    put(group, ...Array.from({ length: 600 }, (_, at) => newTuple('job', 0, first + at))),
+  );
+  const finish = (): void => {
+    while (group.leader?.hasSlices || group.pending.length > 0) group.commit();
+  };
+  finish();
+  const jobs = template('job', any, any);
+  const ask = (sequence: number, more: Partial<Query>, waitEnded = false): void =>
+    group.receive(
+      1,
+      take(group, operation(session, sequence), jobs, { query: query(jobs, more), waitEnded }),
+    );
+  return { group, ids, finish, ask };
+}
+const byPlace = { order: { field: fieldPaths[2] as FieldPath, isDescending: false }, max: 10 };
+
+for (const limit of ['perKey', 'total'] as const)
+  test(`a sorted take gets the first job if a ${limit} limit opens during its search [3.39, 7.8]`, (t) => {
+    for (const turns of [1, 10, 30]) {
+      const { group, ids, finish, ask } = withBacklog(limit);
+      ask(1, { claim });
+      finish();
+      const { id: tuple, revision } = present(handed(group.take('result')[0])[0], 'it has a claim');
+      ask(2, byPlace);
+      for (let turn = 0; turn < turns; turn += 1) group.commit();
+      const completion = transaction(completing({ tuple, revision }));
+      group.receive(2, mutate(group, undefined, completion));
+      finish();
+      const taken = handed(group.take('result').find(({ call }) => call === 2));
+      t.deepEqual(
+        taken.map(({ id }) => id),
+        [ids[1]],
+        `after ${turns} turns`,
+      );
+    }
+  });
+
+test('a sorted take gets the next job of a key if the first one goes during its search [3.39, 7.8]', (t) => {
+  const { group, ids, finish, ask } = withBacklog('perKey');
+  ask(1, byPlace, true);
+  let gone = 0;
+  for (; !group.said.some(({ message }) => message.call === 1) && gone < 150; gone += 1) {
+    applyDirectly(group, {
+      kind: 'cancel',
+      operation: undefined,
+      tuple: ids[gone] as TupleId,
+      space: testSpace,
+    });
+    group.commit();
+  }
+  finish();
+  t.true(gone > 5 && gone < 150, `${gone} turns`);
+  t.true(ids.slice(gone - 1, gone + 1).includes(handed(group.take('result')[0])[0]?.id as TupleId));
 });
 
 /** Two spaces with a queue of the jobs `['job', key, kind]`. The one with few jobs is returned. */
