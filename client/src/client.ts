@@ -109,7 +109,7 @@ export interface ClientStatus {
   readonly state: 'connected' | 'connecting' | 'closed';
   /** `host:port` or the Unix socket of the server that the client uses or tries to connect to. */
   readonly address: string;
-  /** Why `connect` still waits, or why a folder that `open` has opened has no node, and how to fix it. */
+  /** Why `connect` still waits or the embedded node has stopped, and how to fix it. */
   readonly reason?: string;
 }
 

@@ -17,7 +17,7 @@ const acceptedMs = 3_000;
 const quietMs = 1_000;
 
 const startHint = 'correct the URL, or start the server';
-const openHint = 'correct the folder, or start a program that opens it, or `tuplet serve`';
+const openHint = 'check the path, or start `tuplet serve` or a program that opens the folder';
 /** What fixes the errors that do not end by themselves. */
 const fixes: readonly (readonly [RegExp, string])[] = [
   [/^another service answered/, 'correct the URL'],

@@ -66,9 +66,9 @@ const permanentCodes: ReadonlySet<unknown> = new Set([
 function listenFailure(error: unknown, place: StartPlace): string | undefined {
   const call = propertyOf(error, 'syscall');
   if (call !== 'listen' && call !== 'bind' && call !== 'getaddrinfo') return undefined;
-  // A Unix socket between the processes of a server has no port.
+  // A Unix socket has no port.
   if (propertyOf(error, 'port') === -1)
-    return `cannot create a Unix socket for --processes: ${messageOf(error)}; ${otherFolder}`;
+    return `cannot create a Unix socket: ${messageOf(error)}; ${otherFolder}`;
   const [option, listen] = failedListen(error, place.listens);
   switch (propertyOf(error, 'code')) {
     case 'EADDRINUSE':

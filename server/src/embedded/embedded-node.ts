@@ -1,82 +1,75 @@
 /** Runs the node of a folder in a thread of this process, unless another process does (decision 0026). */
-import { once } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
-import { type Client, type ConnectOptions, TupletError } from '@tuplet/client';
-import { isServed } from '../node/system/folder-socket.ts';
+import { TupletError } from '@tuplet/client';
+import { isServed, socketOwner } from '../node/system/folder-socket.ts';
 import type { ThreadInput, ThreadReport } from './node-thread.ts';
 
 /** How often a process checks that its folder is served, in ms. */
 const pollMs = 100;
-/** Pause after a failed start, in ms. Each attempt needs a second of CPU, and locks the folder. */
+/** Pause after a failure, in ms. Each start needs a second of CPU, and locks the folder. */
 const retryMs = 5_000;
 
 interface RunningThread {
   readonly worker: Worker;
+  /** Its first message, or why it has ended without one. */
+  readonly started: Promise<ThreadReport>;
   readonly exit: Promise<unknown>;
 }
 
 export class EmbeddedNode {
   readonly #input: ThreadInput;
-  readonly #closing = new AbortController();
+  readonly #onFailure: (reason: string) => void;
+  #isClosed = false;
   #thread: RunningThread | undefined;
-  /** Gets the reason if the node stops by itself, or cannot start again. */
-  #onFailure: (reason: string) => void = () => undefined;
+  #failure: { readonly reason: string; readonly atMs: number } | undefined;
 
-  constructor(input: ThreadInput) {
+  /** `onFailure` gets the reason if the node stops by itself, or cannot start again. */
+  constructor(input: ThreadInput, onFailure: (reason: string) => void) {
     this.#input = input;
+    this.#onFailure = onFailure;
   }
 
   /** Resolves when this process or another one serves the folder. Rejects with CONNECTION_LOST. */
   async ensure(): Promise<void> {
-    if (this.#thread !== undefined || (await isServed(this.#input.folder))) return;
-    if (this.#closing.signal.aborted) return;
-    const { worker, exit } = this.#startThread();
-    const report = await once(worker, 'message').then(
-      ([first]) => first as ThreadReport,
-      (error: Error): ThreadReport => ({ kind: 'failed', reason: this.#reasonOf(error) }),
-    );
+    const { folder } = this.#input;
+    if (this.#thread !== undefined) return;
+    const [owner, user] = [await socketOwner(folder), process.geteuid?.()];
+    const isOwn = owner === undefined || owner === user;
+    // Root can connect, but its node would leave files that the owner cannot read.
+    if ((isOwn || user === 0) && (await isServed(folder))) return;
+    if (!isOwn)
+      throw unavailable(
+        `data folder ${folder} belongs to user ${owner}; run the program as that user`,
+      );
+    if (this.#isClosed) return;
+    const { worker, started, exit } = this.#startThread();
+    const report = await started;
     if (report.kind !== 'serving') await exit;
     if (report.kind === 'failed') throw unavailable(report.reason);
-    worker.on('message', (later: ThreadReport) => {
-      if (later.kind === 'failed') this.#onFailure(later.reason);
-    });
-    worker.on('error', (error) => this.#onFailure(this.#reasonOf(error)));
     // Not earlier: Node.js 24 can abort if a process ends while a thread loads modules (nodejs/node#63323).
-    if (!this.#closing.signal.aborted) worker.unref();
+    if (!this.#isClosed) worker.unref();
   }
 
-  /** Takes over whenever the client has lost its node, until one of them is closed. */
-  standBy(client: Client, onStatus: ConnectOptions['onStatus']): void {
-    let lastReason: string | undefined;
-    this.#onFailure = (reason) => {
-      if (reason === lastReason) return;
-      lastReason = reason;
-      if (onStatus === undefined) process.emitWarning(reason, 'TupletWarning');
-      else onStatus({ state: 'connecting', address: client.status().address, reason });
-    };
-    void this.#watch(client);
-  }
-
-  async #watch(client: Client): Promise<void> {
-    const { signal } = this.#closing;
-    for (let pauseMs = pollMs; !signal.aborted; ) {
-      await pause(pauseMs, undefined, { ref: false });
-      pauseMs = pollMs;
-      const { state } = client.status();
-      // A client that is closing can still need the node.
-      if (state === 'closed') return;
-      if (state === 'connected') continue;
-      await this.ensure().catch((error: Error) => {
-        pauseMs = retryMs;
-        this.#onFailure(error.message);
-      });
+  /** Takes over whenever the program has no connection, until `close`. */
+  async standBy(isConnected: () => boolean): Promise<void> {
+    while (!this.#isClosed) {
+      await pause(pollMs, undefined, { ref: false });
+      const isPausing = this.#failure && performance.now() < this.#failure.atMs + retryMs;
+      if (isPausing) continue;
+      if (isConnected()) this.#failure = undefined;
+      else await this.ensure().catch((error: Error) => this.#failed(error.message));
     }
+  }
+
+  #failed(reason: string): void {
+    if (reason !== this.#failure?.reason && !this.#isClosed) this.#onFailure(reason);
+    this.#failure = { reason, atMs: performance.now() };
   }
 
   /** Stops the node if it runs here, and resolves when the folder is free. */
   async close(): Promise<void> {
-    this.#closing.abort();
+    this.#isClosed = true;
     const { worker, exit } = this.#thread ?? {};
     worker?.ref();
     worker?.postMessage('close');
@@ -100,12 +93,22 @@ export class EmbeddedNode {
     const exit = new Promise((resolve) => worker.once('exit', resolve)).then(() => {
       this.#thread = undefined;
     });
-    this.#thread = { worker, exit };
+    const started = new Promise<ThreadReport>((resolve) => {
+      let hasStarted = false;
+      const onReport = (report: ThreadReport): void => {
+        if (hasStarted && report.kind === 'failed') this.#failed(report.reason);
+        hasStarted = true;
+        resolve(report);
+      };
+      const stopped = `the node of ${this.#input.folder} has stopped`;
+      worker.on('message', onReport);
+      worker.on('error', ({ message }) =>
+        onReport({ kind: 'failed', reason: `${stopped}: ${message}` }),
+      );
+      void exit.then(() => resolve({ kind: 'failed', reason: stopped }));
+    });
+    this.#thread = { worker, started, exit };
     return this.#thread;
-  }
-
-  #reasonOf({ message }: Error): string {
-    return `the node of ${this.#input.folder} has stopped: ${message}`;
   }
 }
 

@@ -22,38 +22,44 @@ export interface ThreadInput {
 
 /** The first message says how the start has ended. After `serving`, `failed` can follow. */
 export type ThreadReport =
-  | { readonly kind: 'serving' | 'served-elsewhere' }
+  | { readonly kind: 'serving' | 'not-needed' }
   | { readonly kind: 'failed'; readonly reason: string };
 
-/** The least that holds two of the largest entries, in bytes. The log prepares its files in advance. */
+/** Size of a log segment in bytes: room for two of the largest entries. Small, because the log preallocates its files. */
 const segmentBytes = 8_388_608;
 const lockPollMs = 50;
 
 const port = parentPort as MessagePort;
 const { folder, memoryBytes, waitMs } = workerData as ThreadInput;
 
+let isClosing = false;
+const closing = once(port, 'message').then(() => {
+  isClosing = true;
+});
+
 async function run(): Promise<void> {
   const node = await startUnlessServed();
-  if (node === undefined) end({ kind: 'served-elsewhere' });
+  if (node === undefined) end({ kind: 'not-needed' });
   port.postMessage({ kind: 'serving' } satisfies ThreadReport);
-  await once(port, 'message');
+  await closing;
   await node.close();
   process.exit();
 }
 
-/** Undefined if another process serves the folder. */
+/** Undefined if another process serves the folder, or the program has closed it meanwhile. */
 async function startUnlessServed(): Promise<RunningNode | undefined> {
   const disk = await HostDisk.open(folder);
   // The lock is a file, which must not appear in a folder that is rejected.
   await checkFolder(folder);
   await checkFolderFormat(disk);
   const endMs = performance.now() + waitMs;
-  while (!(await isServed(folder))) {
+  while (!isClosing && !(await isServed(folder))) {
     try {
       return await start(disk);
     } catch (error) {
-      const isLocked = error instanceof DiskError && error.kind === 'locked';
-      if (!isLocked || performance.now() >= endMs) throw error;
+      if (!(error instanceof DiskError && error.kind === 'locked')) throw error;
+      const reason = `${error.message}, but has not served it within ${waitMs} ms; if it is starting, raise connectTimeoutMs`;
+      if (performance.now() >= endMs) end({ kind: 'failed', reason });
     }
     await pause(lockPollMs);
   }

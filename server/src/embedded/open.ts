@@ -9,7 +9,7 @@ import {
   type Space,
   TupletError,
 } from '@tuplet/client';
-import { isFolder, socketProblem } from '@tuplet/proto';
+import { isFolder, socketIn, socketProblem } from '@tuplet/proto';
 import { EmbeddedNode } from './embedded-node.ts';
 
 /** Options of `open`. */
@@ -30,7 +30,7 @@ export type OpenSpace<Tuple extends readonly unknown[] = AnyTuple> = Space<Tuple
     close(): Promise<void>;
   };
 
-const memoryBytesDefault = 512_000_000;
+const embeddedBytesDefault = 512_000_000;
 /** An empty node needs half of this. */
 const memoryBytesMin = 200_000_000;
 
@@ -52,7 +52,7 @@ const memoryBytesMin = 200_000_000;
  */
 export async function open<Tuple extends readonly unknown[] = AnyTuple>(
   location: string,
-  { memoryBytes = memoryBytesDefault, ...options }: OpenOptions = {},
+  { memoryBytes = embeddedBytesDefault, ...options }: OpenOptions = {},
 ): Promise<OpenSpace<Tuple>> {
   if (typeof location !== 'string')
     throw invalid(`pass a folder such as './data', or a URL, got ${inspect(location)}`);
@@ -63,17 +63,23 @@ export async function open<Tuple extends readonly unknown[] = AnyTuple>(
   const problem = folder && socketProblem(folder);
   if (problem !== undefined) throw invalid(problem);
 
-  const { connectTimeoutMs: waitMs = 10_000, onStatus } = options;
-  const node = folder === undefined ? undefined : new EmbeddedNode({ folder, memoryBytes, waitMs });
+  const node = folder === undefined ? undefined : embed(folder, memoryBytes, options);
   try {
     // `connect` needs grpc-js, which can load while the node starts.
     await Promise.all([node?.ensure(), import('@grpc/grpc-js')]);
-    const client = await connect(folder ?? location, { ...options, allowExitOnIdle: true });
-    node?.standBy(client, onStatus);
+    let connected: Client | undefined;
     const close = async (): Promise<void> => {
-      await client.close();
+      await connected?.close();
       await node?.close();
     };
+    // The process that serves the folder can also end while this client connects, or closes.
+    void node?.standBy(() => {
+      const state = connected?.status().state;
+      if (state === 'closed') void close();
+      return state === 'connected';
+    });
+    const client = await connect(folder ?? location, { ...options, allowExitOnIdle: true });
+    connected = client;
     return Object.assign(client.space<Tuple>('default'), {
       client,
       close,
@@ -83,6 +89,14 @@ export async function open<Tuple extends readonly unknown[] = AnyTuple>(
     await node?.close();
     throw TupletError.from(error).during('open');
   }
+}
+
+function embed(folder: string, memoryBytes: number, options: ConnectOptions): EmbeddedNode {
+  const { connectTimeoutMs: waitMs = 10_000, onStatus } = options;
+  return new EmbeddedNode({ folder, memoryBytes, waitMs }, (reason) => {
+    if (onStatus === undefined) process.emitWarning(reason, 'TupletWarning');
+    else onStatus({ state: 'connecting', address: socketIn(folder), reason });
+  });
 }
 
 function invalid(message: string): TupletError {

@@ -398,7 +398,7 @@ async function startMonitored(
     gateway.leave();
     return gateway.close(0);
   });
-  await listenInFolder(options, parts, gateway);
+  await tryFolderSocket(options, parts, gateway);
   // Clients of a single node already know its address.
   if (options.cluster !== undefined) shareGateway(options, parts, gateway);
   tellStart(options, parts, gateway);
@@ -422,7 +422,7 @@ async function startMonitored(
 }
 
 /** A server with a port also runs in a folder that cannot have a socket. */
-async function listenInFolder(
+async function tryFolderSocket(
   options: NodeOptions,
   { logger, log }: BaseParts,
   gateway: Gateway,

@@ -39,6 +39,8 @@ async function open(options: OpenerOptions, wanted: string | undefined): Promise
       'this server has several processes: restart it with --node 1 --initial-members 1=HOST:7448',
     );
   const clients = options.clientAddress();
+  if (clients === '')
+    return cannot('this node runs inside a program; serve its folder with `tuplet serve`');
   const advertise = wanted ?? advertisedAddress(withPort(clients, addressOf(clients).port + 1));
   if (advertise === undefined)
     return cannot(`this node listens at ${clients}: name its address with --advertise-peer`);

@@ -1,6 +1,7 @@
 /** `open` with a folder: who serves it, what a program notices of the node, and folders that cannot be used. */
 import { once } from 'node:events';
 import * as fs from 'node:fs';
+import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
@@ -130,7 +131,10 @@ test.serial(
     const { code, said } = await runCommand(['count', '-s', folder], nobody);
     t.not(code, 0);
     t.regex(said.join(), /only the owner of a folder can connect to it/);
-    t.regex((await new Program(t, folder, '', nobody).ended).errors, /open: data folder .* EACCES/);
+    t.regex(
+      (await new Program(t, folder, '', nobody).ended).errors,
+      /open: data folder .* belongs to user 0/,
+    );
   },
 );
 
@@ -161,6 +165,24 @@ test.serial('a symbolic link shortens a path that is too long for a socket', asy
   fs.mkdirSync(long);
   fs.symlinkSync(long, join(folder, 'short'));
   t.is(await (await opened(t, join(folder, 'short'))).count(), 0);
+});
+
+test.serial('a program takes over if the node goes while its client connects', async (t) => {
+  const folder = temporaryFolder(t);
+  fs.mkdirSync(join(folder, 'socket'));
+  const dying = createServer((socket) => {
+    socket.destroy();
+    dying.close();
+  });
+  await once(dying.listen(join(folder, 'socket', 'grpc')), 'listening');
+  t.is(await (await opened(t, folder)).count(), 0);
+});
+
+test.serial('an embedded node says how to grow to a cluster', async (t) => {
+  const folder = temporaryFolder(t);
+  await opened(t, folder);
+  const { said } = await runCommand(['cluster', 'add', '-s', folder]);
+  t.regex(said.join(), /runs inside a program; serve its folder with `tuplet serve`/);
 });
 
 test.serial('a program leaves the folder of a cluster to its server', async (t) => {

@@ -1,6 +1,6 @@
 /** The Unix socket in a data folder, at which the folder's owner can reach its node. */
 import { once } from 'node:events';
-import { chmod, mkdir, rm } from 'node:fs/promises';
+import { chmod, lstat, mkdir, rm } from 'node:fs/promises';
 import { connect, type Server } from 'node:net';
 import { dirname } from 'node:path';
 import { socketIn, socketProblem } from '@tuplet/proto';
@@ -34,4 +34,9 @@ export async function isServed(folder: string): Promise<boolean> {
   } finally {
     socket.destroy();
   }
+}
+
+/** The id of the user that has served a folder. Undefined if it was never served, or cannot be read. */
+export async function socketOwner(folder: string): Promise<number | undefined> {
+  return (await lstat(dirname(socketIn(folder))).catch(() => undefined))?.uid;
 }
