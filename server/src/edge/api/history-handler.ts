@@ -88,7 +88,7 @@ export function historyHandler(
     const own = clients.filter((each) => each === client).length;
     if (own >= clientSearchesMax || clients.length >= searchesMax) throw new RejectedError(busy);
     clients.push(client);
-    const page = await pageOnceLed(ports, wanted).finally(() =>
+    const page = await pageAfterElection(ports, wanted).finally(() =>
       clients.splice(clients.indexOf(client), 1),
     );
     if (isFailure(page)) throw new RejectedError(page);
@@ -117,15 +117,15 @@ export function historyHandler(
 }
 
 /** A split, a merge or an election leaves a partition without a leader for a moment. Other calls wait for it, too. */
-async function pageOnceLed(
+async function pageAfterElection(
   ports: HistoryPorts,
   wanted: PageRequest,
 ): ReturnType<HistoryPorts['page']> {
   const endMs = performance.now() + leaderWaitMs;
   for (;;) {
     const page = await ports.page(wanted);
-    const isUnled = isFailure(page) && page.reason === 'NO_LEADER';
-    if (!isUnled || wanted.isCancelled() || performance.now() >= endMs) return page;
+    const hasNoLeader = isFailure(page) && page.reason === 'NO_LEADER';
+    if (!hasNoLeader || wanted.isCancelled() || performance.now() >= endMs) return page;
     await pause(leaderPollMs);
   }
 }

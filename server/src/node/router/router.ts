@@ -235,7 +235,7 @@ export class Router {
 
   /**
    * Starts a call. The listener gets one answer, possibly before this returns. After `abandon` it
-   * gets none. Every call that does not wait is answered within `callMsMax`. If the caller has an
+   * gets none. Every call that does not wait is answered within `callMsMax`, or its own `timeoutMs`. If the caller has an
    * `owner`, the sessions of other users do not exist for it.
    */
   call(request: Request, listener: AnswerListener, tag = 0, owner?: SessionOwner): CallId {
@@ -768,7 +768,7 @@ export class Router {
 
   /**
    * Ends the calls that do not wait and have used up their time. Looks at all calls, but only about
-   * once in `callMsMax`.
+   * once in `callMsMax`, and when a longer timeout ends.
    */
   #endPrompt(now: number): void {
     this.#promptMs = Number.POSITIVE_INFINITY;

@@ -17,7 +17,7 @@ export interface Candidates {
   next(): Row;
 }
 
-/** What earlier turns have found out, for a template and for each of its preferred alternatives. */
+/** Results of earlier turns, for a template and for each of its preferred alternatives. */
 export interface Known {
   /** Its first matches. Valid until the next `apply`. */
   readonly matches?: ReadonlyMap<Template, readonly Row[]>;

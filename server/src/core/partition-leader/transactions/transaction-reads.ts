@@ -56,8 +56,8 @@ import { additionsOf, planChanges } from './planner.ts';
 /** A hold lasts this long, in ms. It doubles with each conflict after the first one, up to the maximum. */
 const holdMs = 200;
 const holdMsMax = 2_000;
-/** On overloaded nodes, a router's own read can need longer. It gives up on a message after this time. */
-const slowHoldMsMax = 10_000;
+/** On overloaded nodes, a router's own read can need longer. The writers that wait for it have 10 s. */
+const slowHoldMsMax = 8_000;
 /** With more increments, a read holds nothing: each commit would be compared with all their templates. */
 const heldGuardsMax = 16;
 /** Pause before a take looks again in a queue that is being built, in ms. */

@@ -12,7 +12,7 @@ import { Search } from '../search/search.ts';
 import type { SlicedSearch } from '../search/searches.ts';
 import type { Known, RowFilter } from '../search/walk.ts';
 
-interface Taking<Choice> {
+interface TakeSearchOptions<Choice> {
   /** Leaves out tuples. Those that wait for their turn in a queue are left out anyway. */
   readonly filter: RowFilter;
   /** How many matches to find. Default: as many as any take can get, because locks and limits can rule out the first ones. */
@@ -22,16 +22,18 @@ interface Taking<Choice> {
 }
 
 /** A key of a queue, or all its keys. */
-type Limited = Key | Queue;
+type LimitScope = Key | Queue;
 
 /** One search for the matches of a template. */
 interface Round {
   readonly template: Template;
   readonly search: Search;
-  /** It leaves out their jobs, because earlier rounds have all of them that can run. */
-  readonly skipped: ReadonlySet<Limited>;
-  /** It has seen them at their limit. They count as closed until it ends, because it has missed some of their jobs. */
-  readonly closed: Set<Limited>;
+  /** Its search stops at so many matches. */
+  readonly max: number;
+  /** Keys and queues to skip: earlier rounds found all their runnable jobs. */
+  readonly skipped: ReadonlySet<LimitScope>;
+  /** Keys and queues that were at their limit. They stay excluded, because this round has missed some of their jobs. */
+  readonly closed: Set<LimitScope>;
 }
 
 /** If limits keep opening and closing, a take that finds too few searches again only this often. */
@@ -53,7 +55,7 @@ export class TakeSearch<Choice> implements SlicedSearch {
   readonly space: SpaceId;
   readonly #context: LeaderContext;
   readonly #query: Query;
-  readonly #taking: Taking<Choice>;
+  readonly #options: TakeSearchOptions<Choice>;
   /** For each alternative, the next jobs of the queues that are known to match. */
   readonly #compared = new SetMap<Template, Row>();
   /** Empty while it follows the queues. */
@@ -63,11 +65,11 @@ export class TakeSearch<Choice> implements SlicedSearch {
   #stalls = 0;
   #result: { readonly choice: Choice; readonly rows: readonly Row[] } | undefined;
 
-  constructor(context: LeaderContext, query: Query, taking: Taking<Choice>) {
+  constructor(context: LeaderContext, query: Query, options: TakeSearchOptions<Choice>) {
     this.space = query.space;
     this.#context = context;
     this.#query = query;
-    this.#taking = taking;
+    this.#options = options;
     if (query.order !== undefined || context.queues.plan(query.space, query.template) === undefined)
       this.#startSearches();
   }
@@ -83,7 +85,7 @@ export class TakeSearch<Choice> implements SlicedSearch {
 
   /** Whether there can be more matches than it has found. */
   get isCut(): boolean {
-    return this.#rounds.some(({ search }) => search.count >= manyMax);
+    return this.#rounds.some(({ search, max }) => search.count >= max);
   }
 
   /** See `Search.begin`. Only for a take with an order. */
@@ -124,7 +126,7 @@ export class TakeSearch<Choice> implements SlicedSearch {
     const countCompared = (): number =>
       this.#alternatives.reduce((sum, each) => sum + this.#compared.get(each).size, 0);
     const before = countCompared();
-    const choice = this.#taking.choose({ compared: this.#compared });
+    const choice = this.#options.choose({ compared: this.#compared });
     if (choice !== undefined) this.#result = { choice, rows: [] };
     this.#stalls = countCompared() === before ? this.#stalls + 1 : 0;
     if (choice === undefined && this.#stalls === stallsMax) this.#startSearches();
@@ -133,26 +135,27 @@ export class TakeSearch<Choice> implements SlicedSearch {
 
   #startSearches(): void {
     const { template, order } = this.#query;
+    const { max = manyMax } = this.#options;
     const templates = (order === undefined && template.ranked) || [template];
-    this.#rounds = templates.map((each) => this.#newRound(each, new Set()));
+    this.#rounds = templates.map((each) => this.#newRound(each, max, new Set()));
   }
 
-  #newRound(template: Template, skipped: ReadonlySet<Limited>): Round {
+  #newRound(template: Template, max: number, skipped: ReadonlySet<LimitScope>): Round {
     const { state, matcher, queues } = this.#context;
     const { space, order } = this.#query;
-    const { filter: isWanted, max = manyMax } = this.#taking;
-    const closed = new Set<Limited>();
+    const { filter: isWanted } = this.#options;
+    const closed = new Set<LimitScope>();
     const filter = (row: Row): boolean => {
       if (!isWanted(row)) return false;
       const key = queues.keyOf(row);
-      if (!key?.queue.isBuilt || queues.isReserved(row)) return true;
+      if (!key?.queue.isBuilt || queues.isBeingTaken(row)) return true;
       if (!key.queue.hasNext) closed.add(key.queue);
       else if (key.room <= 0) closed.add(key);
       if (covers(skipped, key) || covers(closed, key)) return false;
       return !key.queue.definition.isOrdered || queues.admits(row);
     };
     const query = { space, template, order, states: matcher.states, max, filter };
-    return { template, search: new Search(state, matcher, query), skipped, closed };
+    return { template, search: new Search(state, matcher, query), max, skipped, closed };
   }
 
   /** Returns false if it must search again. */
@@ -181,7 +184,7 @@ export class TakeSearch<Choice> implements SlicedSearch {
       this.#startSearches();
       return false;
     }
-    const choice = this.#taking.choose({ matches: matches.set(template, rows) });
+    const choice = this.#options.choose({ matches: matches.set(template, rows) });
     this.#result = { choice: present(choice, 'the search has compared all tuples'), rows };
     return true;
   }
@@ -189,7 +192,7 @@ export class TakeSearch<Choice> implements SlicedSearch {
   /** Another round, if this one has stopped early, and limits leave too few of the matches so far. */
   #roundAfter(round: Round, rows: readonly Row[]): Round | undefined {
     const { queues } = this.#context;
-    if (round.search.count < manyMax || this.#rounds.length >= roundsMax) return undefined;
+    if (round.search.count < round.max || this.#rounds.length >= roundsMax) return undefined;
     const admitted = new Set(queues.admitted(rows));
     if (admitted.size >= this.#query.max) return undefined;
     const admittedByKey = new SetMap<Key | undefined, Row>();
@@ -197,11 +200,13 @@ export class TakeSearch<Choice> implements SlicedSearch {
     const skipped = new Set([...round.skipped, ...round.closed]);
     for (const row of rows) {
       const key = queues.keyOf(row);
-      if (!key?.queue.isBuilt || admitted.has(row) || queues.isReserved(row)) continue;
+      if (!key?.queue.isBuilt || admitted.has(row) || queues.isBeingTaken(row)) continue;
       const isAtTotalLimit = queues.admits(row) && admittedByKey.get(key).size < key.room;
       skipped.add(isAtTotalLimit ? key.queue : key);
     }
-    return skipped.size > round.skipped.size ? this.#newRound(round.template, skipped) : undefined;
+    if (skipped.size === round.skipped.size) return undefined;
+    // It finds the admitted jobs of other keys again.
+    return this.#newRound(round.template, manyMax + admitted.size, skipped);
   }
 
   /** The rows of two sorted lists, each once. */
@@ -216,10 +221,10 @@ export class TakeSearch<Choice> implements SlicedSearch {
   }
 }
 
-function covers(all: ReadonlySet<Limited>, key: Key | undefined): boolean {
+function covers(all: ReadonlySet<LimitScope>, key: Key | undefined): boolean {
   return key !== undefined && (all.has(key) || all.has(key.queue));
 }
 
-function isOpen(limited: Limited): boolean {
-  return 'room' in limited ? limited.room > 0 : limited.hasNext;
+function isOpen(scope: LimitScope): boolean {
+  return 'room' in scope ? scope.room > 0 : scope.hasNext;
 }

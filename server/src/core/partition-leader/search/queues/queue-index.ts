@@ -68,8 +68,7 @@ export class QueueIndex {
     this.#jobs.add(this.#groupIn(key, row), this.#rank(row), row, row);
   }
 
-  /** Like `add`. */
-  /** Returns whether it had the job. */
+  /** Like `add`. Returns whether it had the job. */
   delete(key: Key, row: Row): boolean {
     const { size } = this.#jobs;
     this.#jobs.delete(this.#groupIn(key, row), this.#rank(row), row, row);

@@ -129,7 +129,7 @@ export class Queues implements RowObserver {
     return !!queue && (holdsBack(queue.definition) || !queue.isBuilt);
   }
 
-  /** Returns a function that says for one new tuple after the other whether it must wait for an older one of its ordered key. */
+  /** Returns a predicate: whether a new tuple must wait for an older one of its ordered key. Call it in write order. */
   orderOfNew(space: SpaceId): (tuple: Uint8Array) => boolean {
     const seen = new Set<string>();
     return (tuple) => {
@@ -150,11 +150,11 @@ export class Queues implements RowObserver {
 
   /** Whether a ready tuple waits for its turn. One that another take is about to get does not. */
   isHeldBack(row: Row): boolean {
-    return !this.admits(row) && !this.isReserved(row);
+    return !this.admits(row) && !this.isBeingTaken(row);
   }
 
   /** Whether another take is about to get a job. */
-  isReserved(row: Row): boolean {
+  isBeingTaken(row: Row): boolean {
     return this.#columns.status(row) === 'reserved';
   }
 

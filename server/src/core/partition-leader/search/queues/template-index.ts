@@ -21,8 +21,8 @@ export class TemplateIndex {
   #whole: Template;
   /** The position of the only alternative that counts, or -1. */
   readonly #rank: number;
-  /** Whether each job matches that a take has reserved or passed over. A large take could not compare them all again. */
-  readonly #away = new Map<Row, boolean>();
+  /** Cached match results of the jobs that takes have reserved or skipped. A large take could not compare them all again. */
+  readonly #knownMatches = new Map<Row, boolean>();
 
   constructor(index: QueueIndex, tuples: TupleStore, whole: Template, rank: number) {
     this.index = index;
@@ -45,12 +45,12 @@ export class TemplateIndex {
   /** Removes a job that no longer waits. `canReturn`: with the same contents, so `wants` need not compare it. */
   leave(key: Key, row: Row, canReturn: boolean): void {
     const wasListed = this.index.delete(key, row);
-    if (canReturn && !this.#isUnread(row)) this.#away.set(row, wasListed);
+    if (canReturn && !this.#isUnread(row)) this.#knownMatches.set(row, wasListed);
   }
 
   /** Call it when a job that has left will not return as it was. */
   forget(row: Row): void {
-    this.#away.delete(row);
+    this.#knownMatches.delete(row);
   }
 
   #isUnread(row: Row): boolean {
@@ -61,8 +61,8 @@ export class TemplateIndex {
   /** Whether a job matches, unless the index will read it later. */
   wants(row: Row): boolean {
     if (this.isBroken || this.#isUnread(row)) return false;
-    const known = this.#away.get(row);
-    this.#away.delete(row);
+    const known = this.#knownMatches.get(row);
+    this.#knownMatches.delete(row);
     if (known !== undefined) return known;
     const template = this.#whole.ranked?.[this.#rank] ?? this.#whole;
     const hasTime = matching.bytes < work.comparedEnd;
