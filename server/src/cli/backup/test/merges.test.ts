@@ -147,7 +147,7 @@ test.serial('a folder has a merge that its map does not have yet [6.26]', async 
   const merged = shop.mergeAll();
   while (shop.node.states()[0]?.family.merges.length === 0) await turn();
   const copy = newFolder(t);
-  cpSync(shop.folder, copy, { recursive: true, filter: (path) => !/lock$|\.sock$/i.test(path) });
+  cpSync(shop.folder, copy, { recursive: true, filter: (path) => !/\/(lock|socket)$/.test(path) });
   await merged;
   const restored = await shop.restored(fromFolder(t, copy));
   t.is(await restored.finish(ids.slice(20)), keys.length);
