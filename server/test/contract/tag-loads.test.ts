@@ -27,7 +27,7 @@ test('each tag is counted by state, with what was done and what stays [3.37]', a
     { tag: 'pay', ready: 2, claimed: 1, delayed: 2, retrying: 1, dead: 1, done: 1, kept: 0 },
     { tag: 'stock', ready: 1, done: 0, kept: 1 },
   ]);
-  t.is((await tags()).length, 2);
+  await eventuallyLike(t, async () => ({ count: (await tags()).length }), { count: 2 });
   await space.jobs.redrive(['pay', m.int]);
   await eventuallyLike(t, tags, [{ ready: 4, delayed: 1, retrying: 0, dead: 0 }]);
 });
