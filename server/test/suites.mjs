@@ -76,7 +76,8 @@ export const suites = {
     needs: ['OpenSSL'],
     steps: [
       ava('server/dist/test/{guides,recipes,documents}'),
-      'TEST_SETUP=churning ava server/dist/test/guides/{code-blocks,examples,fragments}.test.js server/dist/test/recipes',
+      // Clusters that change all the time need much CPU, and a starved one loses its links.
+      'TEST_SETUP=churning ava --concurrency 1 server/dist/test/guides/{code-blocks,examples,fragments}.test.js server/dist/test/recipes',
     ],
   },
   simulator: {

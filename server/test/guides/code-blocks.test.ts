@@ -2,8 +2,11 @@ import { connect } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { blocksToRun, codeBlocks, pagesWithCode, runBlock } from '../code-blocks.ts';
 import { startRealTimeNode } from '../example.ts';
+import { waitForTurn } from '../gateway/turn.ts';
+import { setup } from '../setup.ts';
 
 async function startServer(t: ExecutionContext): Promise<string> {
+  if (setup === 'churning') await waitForTurn(t);
   const node = await startRealTimeNode();
   t.teardown(() => node.close());
   return node.url;

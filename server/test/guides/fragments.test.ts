@@ -4,7 +4,9 @@ import { join } from 'node:path';
 import test from 'ava';
 import { codeBlocks, runBlock } from '../code-blocks.ts';
 import { startRealTimeNode } from '../example.ts';
+import { waitForTurn } from '../gateway/turn.ts';
 import { repositoryRoot } from '../repository.ts';
+import { setup } from '../setup.ts';
 
 /** The `ts` blocks of a page that are not run by themselves. */
 function fragmentsOf(name: string): string[] {
@@ -16,6 +18,7 @@ function fragmentsOf(name: string): string[] {
 
 function check(title: string, page: string, body: string, output: string): void {
   test(`${title}, as in ${page}.md`, async (t) => {
+    if (setup === 'churning') await waitForTurn(t);
     const node = await startRealTimeNode();
     t.teardown(() => node.close());
     const code = `import { connect, Failure, TupletError, t } from '@tuplet/client';
