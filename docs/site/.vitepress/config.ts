@@ -14,6 +14,7 @@ const groups: Record<string, (string | [title: string, path: string])[]> = {
   'Use it': [
     ['Overview', 'README.md'],
     'docs/start.md',
+    'docs/guides/embedded.md',
     'docs/guides/grid.md',
     'docs/guides/order-and-limits.md',
     'docs/guides/schedules.md',
