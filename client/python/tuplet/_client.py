@@ -84,7 +84,8 @@ def _addresses_of(url: str) -> list[str]:
     parts = re.fullmatch(r"tuplets?://([^/?#\s]+)/?", url)
     if parts is None:
         raise ValueError(
-            f"url must be tuplet://host[:port][,host[:port]…], or a folder such as ./data, got {url!r}"
+            "url must be tuplet://host[:port][,host[:port]…], or a folder such as ./data,"
+            f" got {url!r}"
         )
     return [host if re.search(r":\d+$", host) else f"{host}:7447" for host in parts[1].split(",")]
 
