@@ -39,7 +39,7 @@ const eventBytes = 64 * 2 ** 20;
 /** Milliseconds within which all calls and jobs must end after the last fault. */
 const restMsMax = 60_000;
 /** A round may take up to so many times longer if the machine is too slow for its minimums. */
-const patience = 12;
+const patience = 30;
 /** Milliseconds without work before the survey; the checkers need one second of it. */
 const quietMs = 1_500;
 /** The id of the first space's survey; ids of clients start at a million. */

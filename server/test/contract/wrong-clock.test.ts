@@ -6,11 +6,11 @@ import { startNode } from '../../src/lifecycle/node.ts';
 import { hostClock } from '../../src/node/system/clock.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import type { TestedServer } from '../../src/testing.ts';
+import { waitForTurn } from '../gateway/turn.ts';
 import { startServer } from './setups.ts';
 
 const followAfterMs = 5 * 60_000;
 const followsWithinMs = 5_000;
-/** The tests of this file run at the same time, so their polls must leave CPU for the servers. */
 const pollMs = 100;
 const hourMs = 3_600_000;
 const dayMs = 24 * hourMs;
@@ -46,6 +46,7 @@ class Server {
   }
 
   async start(wrongMs: number): Promise<void> {
+    await waitForTurn(this.#t);
     const isFirst = this.#life === undefined;
     await this.#stop();
     this.wrongMs = wrongMs;

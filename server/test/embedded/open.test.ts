@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { t as m, type OpenOptions, type OpenSpace, open, TupletError } from '../../src/index.ts';
+import { freeClusterPort } from '../cluster/free-ports.ts';
 import { runCommand } from '../process/command.ts';
 import { ServerProcess } from '../process/server-process.ts';
 import { Program, patiently, temporaryFolder } from './program.ts';
@@ -58,9 +59,11 @@ for (const place of ['folder', 'server'])
       await new Promise((done) => {
         const worker = space.worker(['job'], () => void done(worker.close()));
       });
-      await space.write(['expires'], { leaseMs: 500 });
-      for await (const { kind } of space.notify(['expires'], { from: 'all' }))
-        if (kind !== 'present') break;
+      await space.write(['first']);
+      for await (const { kind } of space.notify([t.oneOf('first', 'expires')], { from: 'all' })) {
+        if (kind === 'present') await space.write(['expires'], { leaseMs: 500 });
+        if (kind === 'expired') break;
+      }
       await space.write(['claim']);
       const { signal } = await space.claim(['claim'], { claimTimeoutMs: 500 });
       if (!signal.aborted) await new Promise((done) => signal.addEventListener('abort', done));
@@ -187,7 +190,8 @@ test.serial('an embedded node says how to grow to a cluster', async (t) => {
 
 test.serial('a program leaves the folder of a cluster to its server', async (t) => {
   const folder = temporaryFolder(t);
-  const server = await ServerProcess.start({ folder, arguments: ['--processes', '2'] });
+  const processes = ['--processes', '2', '--process-ports', String(await freeClusterPort())];
+  const server = await ServerProcess.start({ folder, arguments: processes });
   t.teardown(() => server.dispose());
   t.is(await (await opened(t, folder)).count(), 0);
   await server.stop();

@@ -16,6 +16,7 @@ import {
 import { BareClient } from '../gateway/client.ts';
 import { churned } from './churn.ts';
 
+const isFull = process.env['FULL_LENGTH'] === 'on';
 const users = ['user', m.int, m.rest] as const;
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, at) => at);
 const sorted = (values: readonly unknown[]): number[] =>
@@ -143,9 +144,10 @@ test('idle partitions merge by themselves, and their numbers are used again [6.2
   t.is(await space.sum(['user', m.int, m.int, m.any], 2), 10);
 });
 
-test('300 spaces that split and are dropped leave no partition behind [6.26]', async (t) => {
+test('spaces that split and are dropped leave no partition behind [6.26]', async (t) => {
   const { client, node, partitionCount } = await start(t, { needsOneNode: 'it takes long' });
-  for (const round of numbers(300)) {
+  // 300 are more than a cluster has numbers for partitions.
+  for (const round of numbers(isFull ? 300 : 30)) {
     const name = `spike-${round}`;
     await client.admin.createSpace(name);
     await client.space(name).define('job', { key: 1 });
@@ -230,7 +232,7 @@ test('the status shows which tags lie where, with their bytes and load', async (
 /** Runs a program on many new nodes that split and merge as fast as they can. The tag `job` has a key. */
 async function whileChurning(run: (space: Space, node: TestNode) => Promise<void>): Promise<void> {
   // In about one round of twenty, a change comes between two steps of a call.
-  for (const _ of numbers(80)) {
+  for (const _ of numbers(isFull ? 200 : 20)) {
     await using node = await startTestNode(
       { partitions: 1, spreadsKeys: false },
       async (options) => {

@@ -66,23 +66,25 @@ test.serial(
   },
 );
 
-test.serial('the checker rejects a server in which reads ignore intents', async (t) => {
-  const script = fileURLToPath(new URL('blind-server.js', import.meta.url));
-  const options = {
-    random,
-    script,
-    lanes: [3],
-    faults: ['split', 'split'] as const,
-    transactionsPerPhase: 250,
-  };
-  let verdict = 'Ok';
-  // The bug needs a race, so a round can miss it.
-  for (let rounds = 0; rounds < 5 && verdict === 'Ok'; rounds += 1) {
-    const { workloads } = await runRound({ ...options, onPhase: () => t.timeout(timeoutMs) });
-    verdict = await check(workloads[0]?.history ?? []);
-  }
-  t.is(verdict, 'Illegal');
-});
+// It needs minutes, and tests only the test.
+if (isFull)
+  test.serial('the checker rejects a server in which reads ignore intents', async (t) => {
+    const script = fileURLToPath(new URL('blind-server.js', import.meta.url));
+    const options = {
+      random,
+      script,
+      lanes: [3],
+      faults: ['split', 'split'] as const,
+      transactionsPerPhase: 250,
+    };
+    let verdict = 'Ok';
+    // The bug needs a race, so a round can miss it.
+    for (let rounds = 0; rounds < 5 && verdict === 'Ok'; rounds += 1) {
+      const { workloads } = await runRound({ ...options, onPhase: () => t.timeout(timeoutMs) });
+      verdict = await check(workloads[0]?.history ?? []);
+    }
+    t.is(verdict, 'Illegal');
+  });
 
 /** Shows the progress of a long run. */
 function tell(text: string): void {
