@@ -31,8 +31,6 @@ interface ClockWatchOptions {
     node: NodeId,
     answer: (status: Pick<NodeStatus, 'wallMs'> | undefined) => void,
   ) => void;
-  /** Called after clocks were set. */
-  readonly onSet: () => void;
 }
 
 /** A partition whose clock is `behindMs` behind the system clock. Negative if it is ahead. */
@@ -114,7 +112,7 @@ export class ClockWatch {
   }
 
   #follow(): void {
-    const { clock, host, log, onSet } = this.#options;
+    const { clock, host, log } = this.#options;
     const differences = this.#differences();
     if (differences.length === 0) return;
     log.tell(
@@ -122,7 +120,6 @@ export class ClockWatch {
       `${this.#text(differences)}: setting it to the system time, ${dateText(clock.wallMs())}`,
     );
     for (const { partition, behindMs } of differences) host.setClock(partition, behindMs);
-    onSet();
   }
 }
 

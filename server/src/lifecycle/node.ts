@@ -411,7 +411,6 @@ async function startMonitored(
     host,
     cluster: host.map.cluster,
     statusOf: monitored.statusOf,
-    onSet: schedules.clockSet,
   });
   closers.push(
     () => watch.close(),

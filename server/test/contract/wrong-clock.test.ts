@@ -78,22 +78,28 @@ class Server {
   /** Waits for the alarm about the clocks. */
   async alarm(): Promise<string> {
     for (;;) {
-      const { nodes } = await this.#client.admin.describeCluster();
-      const alarms = nodes.flatMap((node) => node.alarms);
-      const found = alarms.find(({ message }) => /clock.*partition/.test(message));
-      if (found !== undefined) return found.message;
+      const found = await this.#findAlarm();
+      if (found !== undefined) return found;
       await pause(pollMs);
     }
   }
 
-  /** Waits until the partition follows the system clock. */
+  async #findAlarm(): Promise<string | undefined> {
+    const { nodes } = await this.#client.admin.describeCluster();
+    const messages = nodes.flatMap(({ alarms }) => alarms.map(({ message }) => message));
+    return messages.find((message) => /clock.*partition/.test(message));
+  }
+
+  /** Waits until all partitions follow the system clock. */
   async follow(): Promise<void> {
     await this.alarm();
     // A node that has become the leader since then begins its own wait.
-    while (!(await this.#shows(this.wrongMs))) {
+    const isDone = async (): Promise<boolean> =>
+      (await this.#shows(this.wrongMs)) && (await this.#findAlarm()) === undefined;
+    while (!(await isDone())) {
       this.skip(followAfterMs);
       const endMs = this.nowMs + followsWithinMs;
-      while (this.nowMs < endMs && !(await this.#shows(this.wrongMs))) await pause(pollMs);
+      while (this.nowMs < endMs && !(await isDone())) await pause(pollMs);
     }
   }
 

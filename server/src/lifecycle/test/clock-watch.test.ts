@@ -27,7 +27,6 @@ function leader(hours: readonly (number | undefined)[]) {
       const its = hours[node - 1];
       answer(its === undefined ? undefined : { wallMs: clock.monotonicMs() + its * hourMs });
     },
-    onSet: () => undefined,
   });
   /** Returns by how many hours the partition's clock was set until then. */
   const after = (ms: number): number => {

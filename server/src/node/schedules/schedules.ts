@@ -80,57 +80,6 @@ export class Schedules {
     this.#unwatch();
   }
 
-  /**
-   * Call it when clocks of partitions were set. Delays keep their remaining time, which is wrong for cron
-   * schedules. So they continue at once as new versions, which find their next run by the new time.
-   */
-  readonly clockSet = (): void => {
-    if (this.#isClosed) return;
-    for (const { name } of this.#map.cluster.spaces()) void this.#replan({ name });
-  };
-
-  async #replan(space: SpaceRef): Promise<void> {
-    // Read all pages first, or the new versions would appear on later ones.
-    const planned: StoredTuple[] = [];
-    const query = {
-      space,
-      template: schedules,
-      states: ['delayed'],
-      max: manyMax,
-      min: 1,
-    } as const;
-    for (let cursor: string | undefined = ''; cursor !== undefined; ) {
-      const page = await this.#call({ kind: 'read', ...query, waitMs: 0, cursor });
-      if (page.kind !== 'found') break;
-      planned.push(...page.tuples);
-      cursor = page.cursor;
-    }
-    for (const { id, bytes } of planned) {
-      const [, name = null, version, when, ...rest] = decodeTuple(bytes);
-      const isPlanned = rest.at(-1) instanceof Timestamp;
-      if (typeof version !== 'number' || typeof when !== 'string' || !isPlanned) continue;
-      const template = encodeTemplate([
-        { matchers: [actual(tag), actual(name), above(version)], rest: true },
-      ]);
-      const newer = await this.#call({
-        kind: 'count',
-        space,
-        template,
-        states: live,
-        transaction: transactionOf([]),
-      });
-      if (newer.kind !== 'counted' || newer.count > 0) continue;
-      const next = encodeTuple([tag, name, version + 1, when, ...rest], limits);
-      const tuple = { bytes: next, leaseMs: undefined, isSchedule: true };
-      const { kind } = await this.#call(
-        commitOf(space, transactionOf([{ kind: 'write', tuple }], newer.reads)),
-      );
-      // Otherwise the old version would end at its next run.
-      if (kind === 'committed')
-        await this.#call({ kind: 'cancel', space, operation: undefined, tuple: id });
-    }
-  }
-
   get #leads(): boolean {
     return !this.#isClosed && this.#map.epoch() !== undefined;
   }

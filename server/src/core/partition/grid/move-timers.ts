@@ -1,4 +1,12 @@
 /** Converts the timers of tuples to another clock, so that they keep their remaining time (semantics 4.33). */
+import {
+  compileTemplate,
+  encodeTemplate,
+  Kind,
+  type MatcherSpec,
+  scheduleTag,
+  type Template,
+} from '@tuplet/proto';
 import type { TimestampMs } from '../../../base/ids.ts';
 import { outageMsMax } from '../../../base/limits.ts';
 import { deadlineOf } from '../jobs/job-life.ts';
@@ -6,13 +14,26 @@ import { endOf } from '../store/deadlines.ts';
 import type { Row } from '../store/rows.ts';
 import type { GridParts } from './definitions.ts';
 
+const any: MatcherSpec = { kind: 'any' };
+const cron: MatcherSpec = { kind: 'formal', formal: Kind.STRING };
+const nextRun: MatcherSpec = { kind: 'formal', formal: Kind.TIMESTAMP };
+/** The schedules that wait for the next time of a cron expression. node/schedules/schedules.ts has their form. */
+const cronSchedules = compileTemplate(
+  encodeTemplate([
+    { matchers: [{ kind: 'actual', value: scheduleTag }, any, any, cron, any, any, nextRun] },
+  ]),
+) as Template;
+
 /** Converts a time to a clock that is so many ms ahead. In a row, the time 0 means "never". */
 export function movedBy(byMs: number): (timeMs: number) => number {
   return (timeMs) =>
     timeMs === Number.POSITIVE_INFINITY ? timeMs : Math.max(1, endOf(timeMs as TimestampMs, byMs));
 }
 
-/** Converts the leases and delays of some rows from one clock to another. */
+/**
+ * Converts the leases and delays of some rows from one clock to another. Cron schedules become due, so that they find their
+ * next run by the new clock (semantics 11.1).
+ */
 export function moveTimers(
   state: GridParts,
   [oldMs, nowMs]: readonly [number, number],
@@ -33,11 +54,11 @@ export function moveTimers(
   rows.changeTimes('leases', (row, ms) =>
     !isChosen(row) || (ms > oldMs && isOlder(row)) ? ms : moved(ms),
   );
-  rows.changeTimes('dues', (row, ms) =>
-    !isChosen(row) || isDate(row, ms) || (isOlder(row) && hasFirstDelay(state, row))
-      ? ms
-      : moved(ms),
-  );
+  rows.changeTimes('dues', (row, ms) => {
+    if (!isChosen(row) || isDate(row, ms)) return ms;
+    if (rows.state(row) === 'delayed' && tuples.matches(row, cronSchedules)) return nowMs;
+    return isOlder(row) && hasFirstDelay(state, row) ? ms : moved(ms);
+  });
   tuples.deadlines.reorder();
 }
 

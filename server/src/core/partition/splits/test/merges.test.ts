@@ -1,4 +1,5 @@
 /** What a child gives to its parent, and the races of a merge that the simulator seldom reaches. */
+import { encodeTuple, limits, scheduleTag, Timestamp } from '@tuplet/proto';
 import test from 'ava';
 import {
   idIn,
@@ -10,6 +11,7 @@ import {
 import { decodeMessage, encodeMessage } from '../../../../base/wire-fields.ts';
 import { toByteString } from '../../../../schema/fields.ts';
 import { readEntry, writeEntry } from '../../../../schema/gen/log.ts';
+import type { Row } from '../../store/rows.ts';
 import {
   away,
   Driver,
@@ -128,6 +130,31 @@ for (const days of [-400, 400])
     const { tuples } = parent.state;
     t.is(tuples.rows.leaseEndMs(tuples.rowOf(id)), parent.timestampMs + 5_000);
   });
+
+test('a cron schedule becomes due if it merges into a parent whose clock was set [4.33, 11.1]', (t) => {
+  const { parent, young } = family();
+  const next = Timestamp.fromMilliseconds(young.timestampMs + 5_000);
+  // A cron expression, an interval, and a paused schedule.
+  const forms = [
+    ['0 9 * * *', next],
+    [5_000, next],
+    ['0 9 * * *', false],
+  ] as const;
+  const tuples = forms.map(([when, planned], at) => ({
+    ...tuple('', undefined, slot),
+    bytes: encodeTuple([scheduleTag, `name-${at}`, 1, when, 'UTC', ['report'], planned], limits),
+    delayMs: 5_000,
+  }));
+  young.do({ kind: 'write', operation: undefined, space: home, tuples, handOvers: [] });
+  parent.timestampMs -= 400 * 86_400_000;
+  parent.state.timestampMs = parent.timestampMs as TimestampMs;
+  parent.do(close(young));
+  const { rows } = parent.state.tuples;
+  t.deepEqual(
+    forms.map((_, row) => rows.dueMs(row as Row) - parent.timestampMs),
+    [0, 5_000, 5_000],
+  );
+});
 
 test('the parent repeats the results of its child [6.17]', (t) => {
   const { parent, young } = family();
