@@ -13,16 +13,20 @@ export type RowFilter = (row: Row) => boolean;
 export interface Candidates {
   /** The name of the index that finds them. Empty if they are all tuples of the space. */
   readonly index: string;
+  /** Set if these are only the first ones. */
+  readonly hasMore?: boolean;
   /** Returns `noRow` at the end. */
   next(): Row;
 }
 
-/** Results of earlier turns, for a template and for each of its preferred alternatives. */
+/** What a take has learned in earlier turns. */
 export interface Known {
-  /** Its first matches. Valid until the next `apply`. */
-  readonly matches?: ReadonlyMap<Template, readonly Row[]>;
-  /** Jobs in queues that match it. A walk adds those that it compares. */
-  readonly compared?: SetMap<Template, Row>;
+  /** Jobs in queues that match a template. A walk adds those that it compares. */
+  readonly compared: SetMap<Template, Row>;
+  /** Whether more turns do not help it to follow the queues. */
+  readonly isStalled: boolean;
+  /** Walks over the matches that are known. A template must always have the same filter. */
+  walk(template: Template, filter?: RowFilter): Walk;
 }
 
 /** These rows as candidates. */
@@ -74,7 +78,7 @@ export class Walk {
     ) {
       const row = this.candidates.next();
       if (row === noRow) {
-        this.isOver = true;
+        this.isOver = this.candidates.hasMore !== true;
         break;
       }
       this.looked += 1;

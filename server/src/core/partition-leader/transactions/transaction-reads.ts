@@ -367,7 +367,7 @@ export class TransactionReads {
 
   #take(call: PendingRead, query: Query, plan: Plan): void {
     const { state, limits, queues } = this.#context;
-    const { space, template, order, max } = query;
+    const { order, max } = query;
     // G4: the transaction may need all its tuples. But several partitions would compete for the same share.
     const wanted = call.transaction.isOnlyPartition ? max : 1;
     const finder = new Finder(this.#context, olderThan(call.transaction.age), wanted);
@@ -380,13 +380,14 @@ export class TransactionReads {
     }
     const search = new TakeSearch(this.#context, query, {
       filter: isUnchanged,
-      max: order && queues.plan(space, template) === undefined ? max : undefined,
       choose: (known) => findChoice(finder.knowing(known), query, isUnchanged),
     });
     const done = (): void => {
-      const { choice, rows } = search.result;
+      const { choice } = search;
+      const rows = order ? search.rows.filter((row) => !queues.isHeldBack(row)) : [];
+      const last = rows.findIndex((row) => state.tuples.idOf(row) === choice.free.at(-1));
       // A take with an order must not skip a locked tuple, because the call that has it may give it back.
-      const locked = order && rows.slice(0, max).find((row) => !finder.isUnlocked(row));
+      const locked = rows.slice(0, Math.max(max, last)).find((row) => !finder.isUnlocked(row));
       if (locked === undefined) this.#choose(call, query, plan, choice);
       else this.#awaitTuple(call, state.tuples.idOf(locked));
     };

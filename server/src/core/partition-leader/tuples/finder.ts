@@ -43,7 +43,7 @@ export class Finder {
   readonly #isAhead: IsAhead;
   /** G4: for how many tuples it demands a share. Undefined: the `min` of the take. */
   readonly #wanted: number | undefined;
-  #known: Known = {};
+  #known: Known | undefined;
 
   /** It passes over the tuples of the holds for which `isAhead` is true. */
   constructor(context: LeaderContext, isAhead: IsAhead = () => false, wanted?: number) {
@@ -129,22 +129,27 @@ export class Finder {
     const { queues } = this.#context;
     const template = query.template.ranked?.[rank] ?? query.template;
     const plan = query.order === undefined ? queues.plan(query.space, template) : undefined;
-    const walk = plan && new QueueWalk(this.#context, query, rank, plan, this.#known);
-    return (
-      (walk && this.#collect(query, walk, filter, better)) ??
-      this.#first({ ...query, template }, filter, better)
-    );
+    if (plan !== undefined) {
+      const walk = new QueueWalk(this.#context, query, rank, plan, this.#known);
+      const found = this.#collect(query, walk, filter, better);
+      if (found !== undefined || !(walk.lacksIndex || this.#known?.isStalled)) return found;
+    }
+    return this.#first({ ...query, template }, filter, better);
   }
 
   /** Finds the matches by age or in the query's order, without priorities, fairness and preferred alternatives. */
-  #first(query: Query, filter?: RowFilter, better: readonly TupleId[] = []): Found | undefined {
-    const { state, queues, matcher } = this.#context;
+  #first(
+    query: Query,
+    filter?: RowFilter,
+    better: readonly TupleId[] = [],
+    matches?: Walk,
+  ): Found | undefined {
+    const { queues, matcher } = this.#context;
     const plan = queues.plan(query.space, query.template);
     const isPending = plan?.queues.some(({ isBuilt }) => !isBuilt) ?? false;
     // A partial queue admits only its oldest jobs, and the first one in the order can be any.
     if (isPending && query.order !== undefined) return { ...nothing, isPending };
-    const known = this.#known.matches?.get(query.template);
-    const walk = known ? new Walk(state.tuples, undefined, listed(known)) : matcher.walk(query);
+    const walk = matches ?? this.#known?.walk(query.template) ?? matcher.walk(query);
     const found = this.#collect(query, walk, filter, better);
     return isPending && found !== undefined && !found.isFull ? { ...found, isPending } : found;
   }
@@ -251,8 +256,8 @@ export class Finder {
       found.push(row);
     }
     // The usual search knows how many fit into an answer.
-    const matches = new Map([[query.template, found.reverse()]]);
-    const fitting = this.knowing({ matches }).#first(query);
+    const matches = new Walk(state.tuples, undefined, listed(found.reverse()));
+    const fitting = this.#first(query, undefined, [], matches);
     return fitting?.isEnough === true ? fitting.tuples : undefined;
   }
 }

@@ -565,13 +565,13 @@ export class Takes {
     waiter.search = search;
     searches.add(waiter, search, () => {
       waiter.search = undefined;
-      const { choice: found } = search.result;
+      const found = search.choice;
       this.#serve(waiter, found);
-      if (waiter.state !== 'waiting') return;
+      if (waiter.state !== 'waiting' || search.isExact) return;
       // All matches so far are locked. There may be more, so search again later.
-      if (search.isCut && found.hidden !== 0) this.#block(waiter, found.hidden);
+      if (found.hidden !== 0) this.#block(waiter, found.hidden);
       // The search has not noticed the jobs whose turn has come meanwhile.
-      if (waiter.hasQueue && queues.openings > openings) this.#awake.add(waiter);
+      if (queues.openings > openings) this.#awake.add(waiter);
     });
   }
 

@@ -4,7 +4,7 @@ import { matching, type Template } from '@tuplet/proto';
 import type { Query } from '../../../../schema/gen/coordination.ts';
 import { noRow, type Row } from '../../../partition/store/rows.ts';
 import { rowBytes, work } from '../comparison-budget.ts';
-import { type Known, listed, type RowFilter, Walk } from '../walk.ts';
+import { type Known, type RowFilter, Walk } from '../walk.ts';
 import type { Queue } from './queue.ts';
 import type { Plan, QueueContext, Queues } from './queues.ts';
 
@@ -18,35 +18,38 @@ export class QueueWalk {
   isOver = false;
   /** Whether a queue or an index is still being built, so that the walk may have missed jobs. */
   isPending = false;
+  /** Whether it has given up because the template has no index in a queue. More turns do not help then. */
+  lacksIndex = false;
   readonly #context: WalkContext;
   readonly #query: Query;
   readonly #rank: number;
   readonly #plan: Plan;
   readonly #template: Template;
-  readonly #compared: Known['compared'];
+  readonly #compared: Known['compared'] | undefined;
   /** Only compares. */
   readonly #matcher: Walk;
   /** The matches with other tags, and the next one of them. */
   readonly #others: Walk | undefined;
   #other: Row | undefined;
   #hasGivenUp = false;
+  /** Whether the next job can be one that a partial queue has not read yet. */
+  #awaitsUnread = false;
+  readonly #isOther: RowFilter = (row) => this.#context.queues.queueOf(row) === undefined;
 
   /** `rank` is the position of the only alternative to use, or -1. */
-  constructor(context: WalkContext, query: Query, rank: number, plan: Plan, known: Known) {
+  constructor(context: WalkContext, query: Query, rank: number, plan: Plan, known?: Known) {
     const template: Template = query.template.ranked?.[rank] ?? query.template;
     this.#context = context;
     this.#query = query;
     this.#rank = rank;
     this.#plan = plan;
     this.#template = template;
-    this.#compared = known.compared;
+    this.#compared = known?.compared;
     this.#matcher = new Walk(context.state.tuples, template, undefined);
-    const matches = known.matches?.get(template);
     this.#others =
       plan.others &&
-      (matches === undefined
-        ? context.matcher.walk({ space: query.space, template: plan.others })
-        : new Walk(context.state.tuples, undefined, listed(matches)));
+      (known?.walk(plan.others, this.#isOther) ??
+        context.matcher.walk({ space: query.space, template: plan.others }));
   }
 
   get isCut(): boolean {
@@ -69,8 +72,7 @@ export class QueueWalk {
   next(filter: RowFilter): Row {
     const { queues, state } = this.#context;
     const { rows } = state.tuples;
-    this.#other ??=
-      this.#others?.next((row) => queues.queueOf(row) === undefined && filter(row)) ?? noRow;
+    this.#other ??= this.#others?.next((row) => this.#isOther(row) && filter(row)) ?? noRow;
     this.#hasGivenUp ||= this.#other === noRow && this.#others?.isOver === false;
     let best = this.#other;
     for (const queue of this.#plan.queues) {
@@ -80,6 +82,7 @@ export class QueueWalk {
       if (lead > 0 || (lead === 0 && rows.id(row) < rows.id(best))) best = row;
     }
     if (this.#hasGivenUp) return noRow;
+    if (this.#awaitsUnread) best = noRow;
     if (best === this.#other) this.#other = best === noRow ? noRow : undefined;
     this.isOver = best === noRow;
     return best;
@@ -93,13 +96,17 @@ export class QueueWalk {
       const isPartial = !queue.isBuilt || (own !== undefined && own.unread !== noRow);
       this.isPending ||= isPartial;
       // The older jobs come first in a partial queue, which is only wrong if they have priorities.
-      if (isPartial && queue.definition.priority !== undefined) return noRow;
-      const row = queue.next(own?.index ?? queue.all);
-      this.#hasGivenUp = matching.bytes >= work.comparedEnd || own?.isBroken === true;
+      const isUsable = !isPartial || queue.definition.priority === undefined;
+      const row = isUsable ? queue.next(own?.index ?? queue.all) : noRow;
+      this.#awaitsUnread ||= isPartial && row === noRow;
+      if (!isUsable) return noRow;
+      this.lacksIndex = own?.isBroken === true;
+      this.#hasGivenUp = matching.bytes >= work.comparedEnd || this.lacksIndex;
       if (row === noRow || this.#hasGivenUp) return noRow;
       if (own === undefined && !this.matches(row)) {
         own = this.isCut ? undefined : queues.addIndex(queue, template, this.#rank);
         this.#hasGivenUp = own === undefined;
+        this.lacksIndex = this.#hasGivenUp && !this.isCut;
       } else if (filter(row)) return row;
       else {
         matching.bytes += skipBytes;

@@ -45,6 +45,7 @@ export interface Plan {
 }
 
 const offsets = new FieldOffsets();
+const noQueues: readonly Queue[] = [];
 
 /** What the queues need of their leader. */
 export interface QueueContext extends DefinitionSource {
@@ -106,9 +107,9 @@ export class Queues implements RowObserver {
     };
   }
 
-  /** The queues of a space. */
+  /** The queues of a space. It is another array after each change of their definitions. */
   of(space: SpaceId): readonly Queue[] {
-    return this.#spaces.get(space) ?? [];
+    return this.#spaces.get(space) ?? noQueues;
   }
 
   /** Undefined if the tuple's tag has no queue. */
@@ -150,21 +151,11 @@ export class Queues implements RowObserver {
 
   /** Whether a ready tuple waits for its turn. One that another take is about to get does not. */
   isHeldBack(row: Row): boolean {
-    return !this.admits(row) && !this.isBeingTaken(row);
-  }
-
-  /** Whether another take is about to get a job. */
-  isBeingTaken(row: Row): boolean {
-    return this.#columns.status(row) === 'reserved';
+    return !this.admits(row) && this.#columns.status(row) !== 'reserved';
   }
 
   priority(row: Row): number {
     return this.#columns.key(row) === undefined ? 0 : this.#columns.priority(row);
-  }
-
-  /** Undefined if the tuple is in no queue. */
-  keyOf(row: Row): Key | undefined {
-    return this.#columns.key(row);
   }
 
   /** The key of a job whose definition is fair. Otherwise undefined. */

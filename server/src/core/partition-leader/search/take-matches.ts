@@ -1,0 +1,118 @@
+/** The first matches of a template, for a take that cannot know in advance how many of them it must pass over. */
+import type { Query } from '../../../schema/gen/coordination.ts';
+import { noRow, type Row } from '../../partition/store/rows.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import { Search } from './search.ts';
+import { type RowFilter, Walk } from './walk.ts';
+
+/** A take passes over at most so many matches in one turn (semantics 7.12). */
+const matchesMax = 4_096;
+/** By this factor a search grows if the take could not get enough of its matches. */
+const growth = 32;
+
+/**
+ * Locks and limits change without a change of the tuple, so a `Search` cannot follow them. This one therefore ignores them, and
+ * finds more and more of the first matches, until the take has enough. Only behind a backlog of `matchesMax` does it
+ * leave out the jobs that wait for their turn.
+ */
+export class TakeMatches {
+  readonly #context: LeaderContext;
+  readonly #query: Query;
+  readonly #filter: RowFilter;
+  #search: Search;
+  /** The search ends at so many matches. */
+  #max: number;
+  /** Set behind a backlog: the first jobs that can begin together. The search skips all jobs that they would hold back. */
+  #runnable: Set<Row> | undefined;
+  /** Their number when the search began. It must grow with each search. */
+  #runnableCount = -1;
+  /** Whether the take must make do with the present matches. */
+  #isFinal = false;
+  /** Whether a walk has needed more than those. */
+  #isTooShort = false;
+  /** Whether the search has ended in this turn. */
+  #isCurrent = false;
+
+  /** `filter` must depend only on the tuple. */
+  constructor(context: LeaderContext, query: Query, filter: RowFilter) {
+    this.#context = context;
+    this.#query = query;
+    this.#filter = filter;
+    this.#max = query.max;
+    this.#search = this.#newSearch();
+  }
+
+  get isCostly(): boolean {
+    return this.#search.isCostly;
+  }
+
+  /** False if it may lack a match that the take can get. */
+  get isExact(): boolean {
+    return this.#runnable === undefined;
+  }
+
+  /** Valid in the turn in which `begin` or `resume` has returned true. */
+  get rows(): readonly Row[] {
+    return this.#isCurrent ? this.#search.rows() : [];
+  }
+
+  /** Walks over `rows`. It does not end if more matches can follow. */
+  walk(): Walk {
+    const { rows } = this;
+    const hasMore = !this.#isCurrent || (this.#search.count >= this.#max && !this.#isFinal);
+    let at = 0;
+    const next = (): Row => {
+      if (at === rows.length) this.#isTooShort = hasMore;
+      return rows[at++] ?? noRow;
+    };
+    return new Walk(this.#context.state.tuples, undefined, { index: '', hasMore, next });
+  }
+
+  /** See `Search.begin`. */
+  begin(bytesMax: number): boolean {
+    this.#isCurrent = this.isExact && this.#search.begin(bytesMax);
+    return this.#isCurrent;
+  }
+
+  /** See `Search.resume`. */
+  resume(bytesMax: number): boolean {
+    const { queues } = this.#context;
+    for (const row of this.#runnable ?? []) if (queues.admits(row)) queues.suppose(row, 'reserved');
+    this.#isCurrent = this.#search.resume(bytesMax);
+    queues.endSuppositions();
+    return this.#isCurrent;
+  }
+
+  changed(row: Row): void {
+    this.#runnable?.delete(row);
+    this.#search.changed(row);
+  }
+
+  /** Prepares a search for more matches, if a walk has needed them. Returns whether it has. */
+  extend(): boolean {
+    if (!this.#isTooShort) return false;
+    this.#isTooShort = false;
+    if (!this.#isCurrent) return true;
+    if (this.#max < matchesMax) this.#max = Math.min(matchesMax, growth * this.#max);
+    else {
+      const runnable = this.#context.queues.admitted(this.rows).slice(0, this.#query.max);
+      // If another search has found no more of them, locks are in the way. The take waits for those.
+      this.#isFinal = runnable.length <= this.#runnableCount;
+      if (this.#isFinal) return true;
+      this.#runnable = new Set(runnable);
+      this.#runnableCount = runnable.length;
+    }
+    this.#search = this.#newSearch();
+    this.#isCurrent = false;
+    return true;
+  }
+
+  #newSearch(): Search {
+    const { state, matcher, queues } = this.#context;
+    const { space, template, order } = this.#query;
+    const filter = (row: Row): boolean =>
+      this.#filter(row) && (this.isExact || !queues.isHeldBack(row));
+    const query = { space, template, order, states: matcher.states, max: this.#max, filter };
+    return new Search(state, matcher, query);
+  }
+}
