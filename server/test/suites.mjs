@@ -29,6 +29,12 @@ const torture = `env -u TMPDIR ${node} server/dist/torture/main.js`;
 /** New seeds find more than repeated ones. */
 const newSeed = `--seed ${Math.floor(Date.now() / 1_000)}`;
 
+/** The quick files of the contract. They run on three nodes that split and merge; in the suite `long`, all files do. */
+const churned =
+  'server/dist/test/contract/{batches,errors,extremes,notify,pages,sdk,steps,templates,traces,values}.test.js';
+/** Clusters that change all the time need much CPU, and a starved one loses its links. */
+const churnedPages = 'TEST_SETUP=churning ava --concurrency 1';
+
 /** The steps of a suite are shell commands. They run in order, also after one has failed. */
 export const suites = {
   core: {
@@ -48,11 +54,10 @@ export const suites = {
     about: 'the SDK for TypeScript, the semantics on each layout, and pairs of features',
     needs: [],
     steps: [
-      ava('client/dist/src', 'server/dist/test/{sdk,layout,pairs}'),
+      ava('client/dist/src', 'server/dist/test/{sdk,pairs}'),
       `TEST_SETUP=one-partition ${ava('server/dist/test/contract')}`,
-      `TEST_SETUP=three-nodes ${ava('server/dist/test/{contract,layout}')}`,
-      // The suite `long` has all files. Some of their tests still depend on when a change comes.
-      'TEST_SETUP=churning ava server/dist/test/contract/{batches,errors,extremes,notify,pages,sdk,steps,templates,traces,values}.test.js',
+      `TEST_SETUP=three-nodes ${ava('server/dist/test/{contract,layout}')} '!${churned}'`,
+      `TEST_SETUP=churning ava '${churned}'`,
     ],
   },
   queries: {
@@ -76,8 +81,7 @@ export const suites = {
     needs: ['OpenSSL'],
     steps: [
       ava('server/dist/test/{guides,recipes,documents}'),
-      // Clusters that change all the time need much CPU, and a starved one loses its links.
-      'TEST_SETUP=churning ava --concurrency 1 server/dist/test/guides/{code-blocks,examples,fragments}.test.js server/dist/test/recipes',
+      `${churnedPages} server/dist/test/guides/{examples,fragments}.test.js`,
     ],
   },
   simulator: {
@@ -163,6 +167,8 @@ export const suites = {
       `${torture} --splits 20`,
       `${torture} --spikes 20`,
       `TEST_SETUP=churning ${ava('server/dist/test/contract')}`,
+      `${churnedPages} server/dist/test/guides/code-blocks.test.js server/dist/test/recipes`,
+      ava('server/dist/test/layout'),
       'TEST_SETUP=one-partition ava server/dist/test/conformance/conformance.test.js',
       'TEST_SETUP=churning ava server/dist/test/conformance/conformance.test.js',
       `${torture} --damage 200`,

@@ -22,6 +22,7 @@ class Server {
   wrongMs = 0;
   readonly #t: ExecutionContext;
   readonly #start: typeof startServer;
+  readonly #turn: Promise<void>;
   readonly #disk = new MemoryDisk();
   #skippedMs = -hostClock.monotonicMs();
   #life: { readonly node: TestedServer; readonly client: Client } | undefined;
@@ -29,6 +30,7 @@ class Server {
   constructor(t: ExecutionContext, start = startServer) {
     this.#start = start;
     this.#t = t;
+    this.#turn = waitForTurn(t);
     t.teardown(() => this.#stop());
   }
 
@@ -46,7 +48,7 @@ class Server {
   }
 
   async start(wrongMs: number): Promise<void> {
-    await waitForTurn(this.#t);
+    await this.#turn;
     const isFirst = this.#life === undefined;
     await this.#stop();
     this.wrongMs = wrongMs;

@@ -146,7 +146,7 @@ test('idle partitions merge by themselves, and their numbers are used again [6.2
 
 test('spaces that split and are dropped leave no partition behind [6.26]', async (t) => {
   const { client, node, partitionCount } = await start(t, { needsOneNode: 'it takes long' });
-  // 300 are more than a cluster has numbers for partitions.
+  // After 300 rounds, the cluster must have used partition numbers again.
   for (const round of numbers(isFull ? 300 : 30)) {
     const name = `spike-${round}`;
     await client.admin.createSpace(name);

@@ -1,4 +1,4 @@
-/** With FULL_LENGTH=on, the test of the cluster runs until 100,000 transactions have committed. */
+/** With FULL_LENGTH=on, the test of the cluster runs until 100,000 transactions have committed, and a broken server is checked. */
 import { mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -66,7 +66,7 @@ test.serial(
   },
 );
 
-// It needs minutes, and tests only the test.
+// It takes minutes, and only tests the checker.
 if (isFull)
   test.serial('the checker rejects a server in which reads ignore intents', async (t) => {
     const script = fileURLToPath(new URL('blind-server.js', import.meta.url));

@@ -5,15 +5,14 @@ import type { LeaderContext } from '../context/leader-context.ts';
 import { Search } from './search.ts';
 import { type RowFilter, Walk } from './walk.ts';
 
-/** A take passes over at most so many matches in one turn (semantics 7.12). */
+/** The most matches that one search collects (semantics 7.12). A take checks them all in one turn. */
 const matchesMax = 4_096;
-/** By this factor a search grows if the take could not get enough of its matches. */
+/** Each new search collects this many times more matches. Large, because it begins from the start. */
 const growth = 32;
 
 /**
- * Locks and limits change without a change of the tuple, so a `Search` cannot follow them. This one therefore ignores them, and
- * finds more and more of the first matches, until the take has enough. Only behind a backlog of `matchesMax` does it
- * leave out the jobs that wait for their turn.
+ * A `Search` only notices changes of tuples, not of locks or limits. So this class ignores both, and repeats the search with a
+ * higher `max` until the take has enough. After `matchesMax` matches, it also skips the jobs that wait for their turn.
  */
 export class TakeMatches {
   readonly #context: LeaderContext;
@@ -24,11 +23,11 @@ export class TakeMatches {
   #max: number;
   /** Set behind a backlog: the first jobs that can begin together. The search skips all jobs that they would hold back. */
   #runnable: Set<Row> | undefined;
-  /** Their number when the search began. It must grow with each search. */
+  /** The size of `#runnable` when the search began. If the next one is not larger, searching stops. */
   #runnableCount = -1;
-  /** Whether the take must make do with the present matches. */
+  /** Set when another search would not help. */
   #isFinal = false;
-  /** Whether a walk has needed more than those. */
+  /** Whether a walk has run out of matches while more can exist. */
   #isTooShort = false;
   /** Whether the search has ended in this turn. */
   #isCurrent = false;
@@ -56,7 +55,7 @@ export class TakeMatches {
     return this.#isCurrent ? this.#search.rows() : [];
   }
 
-  /** Walks over `rows`. It does not end if more matches can follow. */
+  /** Walks over `rows`. Its `isOver` stays false if more matches can follow. */
   walk(): Walk {
     const { rows } = this;
     const hasMore = !this.#isCurrent || (this.#search.count >= this.#max && !this.#isFinal);
@@ -68,7 +67,7 @@ export class TakeMatches {
     return new Walk(this.#context.state.tuples, undefined, { index: '', hasMore, next });
   }
 
-  /** See `Search.begin`. */
+  /** See `Search.begin`. Only `resume` can skip jobs. */
   begin(bytesMax: number): boolean {
     this.#isCurrent = this.isExact && this.#search.begin(bytesMax);
     return this.#isCurrent;
@@ -88,7 +87,7 @@ export class TakeMatches {
     this.#search.changed(row);
   }
 
-  /** Prepares a search for more matches, if a walk has needed them. Returns whether it has. */
+  /** Prepares a search for more matches, if a walk has needed them. Returns true if the next attempt can get further. */
   extend(): boolean {
     if (!this.#isTooShort) return false;
     this.#isTooShort = false;

@@ -19,14 +19,16 @@ export interface Candidates {
   next(): Row;
 }
 
-/** What a take has learned in earlier turns. */
+/** The searches of a take that needs several turns. Asking for a walk starts its search. */
 export interface Known {
   /** Jobs in queues that match a template. A walk adds those that it compares. */
   readonly compared: SetMap<Template, Row>;
-  /** Whether more turns do not help it to follow the queues. */
+  /** Whether the take makes no more progress in the queues, and must search by age. */
   readonly isStalled: boolean;
-  /** Walks over the matches that are known. A template must always have the same filter. */
-  walk(template: Template, filter?: RowFilter): Walk;
+  /** Walks over the matches that were found so far. */
+  walk(template: Template): Walk;
+  /** The same for the matches that are in no queue. `others` is that of the template's `Plan`. */
+  walkOthers(template: Template, others: Template): Walk;
 }
 
 /** These rows as candidates. */

@@ -52,7 +52,7 @@ export class Finder {
     this.#isAhead = isAhead;
   }
 
-  /** Returns a finder that does not compare these tuples again. */
+  /** Returns a finder that uses the results of earlier turns. */
   knowing(known: Known): Finder {
     const finder = new Finder(this.#context, this.#isAhead, this.#wanted);
     finder.#known = known;

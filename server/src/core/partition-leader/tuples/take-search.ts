@@ -23,18 +23,22 @@ const stallsMax = 3;
 
 /**
  * Only the comparisons are spread over several turns. Everything else, such as locks, limits and priorities, is decided in one
- * turn, and by the same code as for any other take. So it tries to choose, searches for the matches that this attempt has
- * lacked, and tries again.
+ * turn, and by the same code as for any other take. Each attempt calls `choose`. If that lacks matches, this searches for
+ * them, and tries again.
  */
 export class TakeSearch<Choice> implements SlicedSearch, Known {
   readonly space: SpaceId;
   readonly compared: SetMap<Template, Row> = new SetMap();
+  /** Stays true, because a search that loses its place among the costly ones must restart. */
+  isCostly = false;
   readonly #context: LeaderContext;
   readonly #query: Query;
   readonly #options: TakeSearchOptions<Choice>;
   /** For each template that an attempt has asked for. */
   readonly #matches = new Map<Template, TakeMatches>();
-  /** The queues of the space for which it has searched. */
+  /** The same for the matches that are in no queue. */
+  readonly #others = new Map<Template, TakeMatches>();
+  /** The queues of the space when the search began. It restarts if they change. */
   #queues: readonly Queue[];
   /** How many attempts in a row have learned nothing. */
   #stalls = 0;
@@ -63,21 +67,21 @@ export class TakeSearch<Choice> implements SlicedSearch, Known {
     return this.#all.every(({ isExact }) => isExact);
   }
 
-  get isCostly(): boolean {
-    return this.#all.some(({ isCostly }) => isCostly);
-  }
-
   get isStalled(): boolean {
     return this.#stalls >= stallsMax;
   }
 
-  walk(template: Template, filter: RowFilter = () => true): Walk {
-    let matches = this.#matches.get(template);
-    if (matches === undefined) {
-      const isWanted = (row: Row): boolean => this.#options.filter(row) && filter(row);
-      matches = new TakeMatches(this.#context, { ...this.#query, template }, isWanted);
-      this.#matches.set(template, matches);
-    }
+  walk(template: Template): Walk {
+    const matches = this.#matches.get(template) ?? this.#newMatches(template, this.#options.filter);
+    this.#matches.set(template, matches);
+    return matches.walk();
+  }
+
+  walkOthers(template: Template, others: Template): Walk {
+    const filter = (row: Row): boolean =>
+      this.#context.queues.queueOf(row) === undefined && this.#options.filter(row);
+    const matches = this.#others.get(template) ?? this.#newMatches(others, filter);
+    this.#others.set(template, matches);
     return matches.walk();
   }
 
@@ -89,21 +93,24 @@ export class TakeSearch<Choice> implements SlicedSearch, Known {
 
   resume(bytesMax: number): boolean {
     if (this.#context.queues.of(this.space) !== this.#queues) this.restart();
-    const share = bytesMax / this.#matches.size;
+    const all = this.#all;
     // All searches must end in the same turn, so that their matches are exact together.
-    return this.#all.every((each) => each.resume(share)) && this.#choose();
+    const haveEnded = all.every((each) => each.resume(bytesMax / all.length));
+    this.isCostly ||= all.some(({ isCostly }) => isCostly);
+    return haveEnded && this.#choose();
   }
 
   restart(): void {
     for (const template of this.#alternatives) this.compared.take(template);
     this.#matches.clear();
+    this.#others.clear();
     this.#queues = this.#context.queues.of(this.space);
     this.#stalls = 0;
   }
 
   changed(row: Row): void {
     for (const template of this.#alternatives) this.compared.delete(template, row);
-    for (const each of this.#matches.values()) each.changed(row);
+    for (const each of this.#all) each.changed(row);
   }
 
   removed(row: Row): void {
@@ -111,7 +118,7 @@ export class TakeSearch<Choice> implements SlicedSearch, Known {
   }
 
   get #all(): readonly TakeMatches[] {
-    return [...this.#matches.values()];
+    return [...this.#matches.values(), ...this.#others.values()];
   }
 
   get #alternatives(): readonly Template[] {
@@ -121,6 +128,10 @@ export class TakeSearch<Choice> implements SlicedSearch, Known {
 
   get #comparedCount(): number {
     return this.#alternatives.reduce((sum, each) => sum + this.compared.get(each).size, 0);
+  }
+
+  #newMatches(template: Template, filter: RowFilter): TakeMatches {
+    return new TakeMatches(this.#context, { ...this.#query, template }, filter);
   }
 
   /** Returns false if it must search again. */

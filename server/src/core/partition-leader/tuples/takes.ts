@@ -568,7 +568,7 @@ export class Takes {
       const found = search.choice;
       this.#serve(waiter, found);
       if (waiter.state !== 'waiting' || search.isExact) return;
-      // All matches so far are locked. There may be more, so search again later.
+      // The search may have stopped at locked matches, so repeat it when one is released.
       if (found.hidden !== 0) this.#block(waiter, found.hidden);
       // The search has not noticed the jobs whose turn has come meanwhile.
       if (queues.openings > openings) this.#awake.add(waiter);

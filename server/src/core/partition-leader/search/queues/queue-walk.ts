@@ -34,7 +34,6 @@ export class QueueWalk {
   #hasGivenUp = false;
   /** Whether the next job can be one that a partial queue has not read yet. */
   #awaitsUnread = false;
-  readonly #isOther: RowFilter = (row) => this.#context.queues.queueOf(row) === undefined;
 
   /** `rank` is the position of the only alternative to use, or -1. */
   constructor(context: WalkContext, query: Query, rank: number, plan: Plan, known?: Known) {
@@ -48,7 +47,7 @@ export class QueueWalk {
     this.#matcher = new Walk(context.state.tuples, template, undefined);
     this.#others =
       plan.others &&
-      (known?.walk(plan.others, this.#isOther) ??
+      (known?.walkOthers(template, plan.others) ??
         context.matcher.walk({ space: query.space, template: plan.others }));
   }
 
@@ -72,7 +71,8 @@ export class QueueWalk {
   next(filter: RowFilter): Row {
     const { queues, state } = this.#context;
     const { rows } = state.tuples;
-    this.#other ??= this.#others?.next((row) => this.#isOther(row) && filter(row)) ?? noRow;
+    this.#other ??=
+      this.#others?.next((row) => queues.queueOf(row) === undefined && filter(row)) ?? noRow;
     this.#hasGivenUp ||= this.#other === noRow && this.#others?.isOver === false;
     let best = this.#other;
     for (const queue of this.#plan.queues) {

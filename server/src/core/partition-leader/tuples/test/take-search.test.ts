@@ -2,7 +2,7 @@
 import { decodeTuple, FieldOffsets, type FieldPath, fieldPaths, matchTuple } from '@tuplet/proto';
 import test from 'ava';
 import { Prng } from '../../../../../test/prng.ts';
-import type { LogIndex, TupleId } from '../../../../base/ids.ts';
+import type { LogIndex, SpaceId, TupleId } from '../../../../base/ids.ts';
 import type { Query } from '../../../../schema/gen/coordination.ts';
 import type { Command, Definition } from '../../../../schema/gen/log.ts';
 import { noLimit, plainDefinition } from '../../../partition/grid/definition.ts';
@@ -16,6 +16,7 @@ import {
   operation,
   put,
   query,
+  range,
   type TestingPartition,
   take,
   template,
@@ -221,6 +222,27 @@ test('a take that needs several turns gets the next tuples of the moment at whic
     if (trial.turns > 3) long += 1;
   }
   t.true(long > 100, `${long} takes have needed several turns`);
+});
+
+test('a long take ends although another space uses its template between its turns [3.24]', (t) => {
+  const group = newGroup(1, { searchSliceRows: 2, comparedBytesMax: 500 });
+  const session = withSession(group);
+  const space = (testSpace + 1) as SpaceId;
+  const definition = { ...plainDefinition(['job'], 1), priority: fieldPaths[2] };
+  for (const each of [testSpace, space])
+    applyDirectly(group, { kind: 'define', space: each, definition, isPreparation: false });
+  const tuples = [newTuple('other')];
+  applyDirectly(group, { kind: 'write', operation: undefined, space, tuples, handOvers: [] });
+  put(group, ...Array.from({ length: 50 }, () => newTuple('note', 0, 0, 0)));
+  const [note] = put(group, newTuple('note', 0, 0, 1));
+  const both = union([jobs, ['note', any, any, range(1, 2)]]);
+  group.receive(1, take(group, operation(session, 1), both));
+  for (let call = 2; call < 200 && group.pending.length === 0; call += 1) {
+    const more = { query: query(both, { space }), waitEnded: true };
+    group.receive(1, take(group, operation(session, call), both, more));
+    group.commit();
+  }
+  t.like(group.proposed[0], { kind: 'hand', tuples: [note] });
 });
 
 /** Three keys with 5,000 jobs each, in the order of their places. Returns the first job of each key. */
