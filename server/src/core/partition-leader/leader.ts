@@ -625,7 +625,7 @@ export class Leader implements RowObserver {
     }
     for (const queue of queues.opened) {
       queues.opened.delete(queue);
-      queues.openings += 1;
+      queue.openings += 1;
       this.#takes.open(queue);
       if (queue.hasNext) this.#waitingJobs.reopen(queue.defined.space);
     }

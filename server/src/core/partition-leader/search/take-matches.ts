@@ -1,4 +1,5 @@
 /** The first matches of a template, for a take that cannot know in advance how many of them it must pass over. */
+import type { TupleId } from '../../../base/ids.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
@@ -9,6 +10,8 @@ import { type RowFilter, Walk } from './walk.ts';
 const matchesMax = 4_096;
 /** Each new search collects this many times more matches. Large, because it begins from the start. */
 const growth = 32;
+/** If other calls keep taking the runnable jobs, a take that has too few searches again only this often. */
+const setbacksMax = 8;
 
 /**
  * A `Search` only notices changes of tuples, not of locks or limits. So this class ignores both, and repeats the search with a
@@ -22,9 +25,9 @@ export class TakeMatches {
   /** The search ends at so many matches. */
   #max: number;
   /** Set behind a backlog: the first jobs that can begin together. The search skips all jobs that they would hold back. */
-  #runnable: Set<Row> | undefined;
-  /** The size of `#runnable` when the search began. If the next one is not larger, searching stops. */
-  #runnableCount = -1;
+  #runnable: readonly TupleId[] | undefined;
+  /** How many searches have found no more runnable jobs than the one before. */
+  #setbacks = 0;
   /** Set when another search would not help. */
   #isFinal = false;
   /** Whether a walk has run out of matches while more can exist. */
@@ -75,15 +78,17 @@ export class TakeMatches {
 
   /** See `Search.resume`. */
   resume(bytesMax: number): boolean {
-    const { queues } = this.#context;
-    for (const row of this.#runnable ?? []) if (queues.admits(row)) queues.suppose(row, 'reserved');
+    const { state, queues } = this.#context;
+    for (const id of this.#runnable ?? []) {
+      const row = state.tuples.rowOf(id);
+      if (row !== noRow && queues.admits(row)) queues.suppose(row, 'reserved');
+    }
     this.#isCurrent = this.#search.resume(bytesMax);
     queues.endSuppositions();
     return this.#isCurrent;
   }
 
   changed(row: Row): void {
-    this.#runnable?.delete(row);
     this.#search.changed(row);
   }
 
@@ -93,17 +98,21 @@ export class TakeMatches {
     this.#isTooShort = false;
     if (!this.#isCurrent) return true;
     if (this.#max < matchesMax) this.#max = Math.min(matchesMax, growth * this.#max);
-    else {
-      const runnable = this.#context.queues.admitted(this.rows).slice(0, this.#query.max);
-      // If another search has found no more of them, locks are in the way. The take waits for those.
-      this.#isFinal = runnable.length <= this.#runnableCount;
-      if (this.#isFinal) return true;
-      this.#runnable = new Set(runnable);
-      this.#runnableCount = runnable.length;
-    }
+    else this.#skipBacklog();
+    if (this.#isFinal) return true;
     this.#search = this.#newSearch();
     this.#isCurrent = false;
     return true;
+  }
+
+  #skipBacklog(): void {
+    const { state, queues } = this.#context;
+    const { max } = this.#query;
+    const rows = queues.admitted(this.rows).slice(0, max);
+    if (rows.length <= (this.#runnable?.length ?? -1)) this.#setbacks += 1;
+    this.#runnable = rows.map((row) => state.tuples.idOf(row));
+    // If enough jobs are runnable, locks are in the way. The take waits for those.
+    this.#isFinal = rows.length === max || this.#setbacks > setbacksMax;
   }
 
   #newSearch(): Search {

@@ -556,7 +556,7 @@ export class Takes {
   #search(waiter: Waiter): void {
     const { query } = waiter;
     const { queues, searches } = this.#context;
-    const { openings } = queues;
+    const openings = queues.openingsFor(query.space, query.template);
     this.#enter(waiter, 'paused');
     const search = new TakeSearch(this.#context, query, {
       filter: (row) => !this.#finder.isReserved(row, query),
@@ -571,7 +571,7 @@ export class Takes {
       // The search may have stopped at locked matches, so repeat it when one is released.
       if (found.hidden !== 0) this.#block(waiter, found.hidden);
       // The search has not noticed the jobs whose turn has come meanwhile.
-      if (queues.openings > openings) this.#awake.add(waiter);
+      if (queues.openingsFor(query.space, query.template) !== openings) this.#awake.add(waiter);
     });
   }
 

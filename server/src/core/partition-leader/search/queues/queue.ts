@@ -104,6 +104,8 @@ export class Queue {
   isBuilt = false;
   /** Whether another definition has replaced this one. */
   isClosed = false;
+  /** How often its waiting takes had to look again, because a job may have become able to run. */
+  openings = 0;
   readonly reserved: Set<Row> = new Set();
   /** The jobs whose receipts are missing, with the monotonic times of their takes. */
   readonly handed: Map<TupleId, number> = new Map();

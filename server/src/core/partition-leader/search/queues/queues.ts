@@ -61,8 +61,6 @@ export interface QueueContext extends DefinitionSource {
 export class Queues implements RowObserver {
   /** The queues in which a job may have become able to run. Their waiting takes must look again. */
   readonly opened: Set<Queue> = new Set();
-  /** Grows whenever the leader has handled such a queue. */
-  openings = 0;
   /** The spaces in which a queue was built, replaced or closed. All their takes must look again. */
   readonly rebuilt: Set<SpaceId> = new Set();
   /** G4: the queues whose total limit is divided among partitions. */
@@ -181,6 +179,11 @@ export class Queues implements RowObserver {
       this.#plans.set(template, plan);
     }
     return plan.queues.length === 0 ? undefined : plan;
+  }
+
+  /** Changes whenever the leader has handled an opening of a queue in which a template can match. */
+  openingsFor(space: SpaceId, template: Template): number {
+    return this.plan(space, template)?.queues.reduce((sum, each) => sum + each.openings, 0) ?? 0;
   }
 
   /** Moves the tags of an alternative that have a queue from the alternative to `queues`. */

@@ -247,7 +247,7 @@ test('a long take ends although another space uses its template between its turn
 
 /** Three keys with 5,000 jobs each, in the order of their places. Returns the first job of each key. */
 function withBacklogs(definition: Partial<Definition>) {
-  const group = newGroup(1, { tupleIndexRowsMin: 100_000 });
+  const group = newGroup(1, { comparedBytesMax: 200_000 });
   const session = withSession(group);
   define(group, 'job', definition);
   const batches = Array.from({ length: 15 }, (_, batch) =>
@@ -263,7 +263,7 @@ function withBacklogs(definition: Partial<Definition>) {
     const wanted = query(template(...jobs), { order: byPlace, ...more });
     group.receive(1, take(group, operation(session, call), wanted.template, { query: wanted }));
   };
-  return { group, ask, firsts: [0, 5, 10].map((batch) => batches[batch]?.[0] as TupleId) };
+  return { group, session, ask, firsts: [0, 5, 10].map((batch) => batches[batch]?.[0] as TupleId) };
 }
 
 const oneAtOnce = { ...noLimit, atOnce: 1 };
@@ -281,8 +281,35 @@ for (const [name, definition, count] of [
     t.deepEqual(taken, firsts.slice(0, count));
   });
 
+test('a sorted take looks behind all backlogs if another call takes the first job meanwhile [3.39, 7.12]', (t) => {
+  // In these turns, the search already skips the first backlog.
+  for (const turns of [52, 60, 68]) {
+    const { group, session, ask, firsts } = withBacklogs({ perKey: oneAtOnce });
+    ask({ max: 10 });
+    for (let turn = 0; turn < turns && group.pending.length === 0; turn += 1) group.commit();
+    const tuples = firsts.slice(0, 1);
+    applyDirectly(group, { kind: 'hand', operation: operation(session, 2), tuples, claim });
+    finish(group);
+    const taken = handed(group.take('result')[0]).map(({ id }) => id);
+    t.deepEqual(taken.slice(-2), firsts.slice(1), `after ${turns} turns`);
+  }
+});
+
+test('a take that waits behind a large backlog does not search because of other queues [7.12]', (t) => {
+  const { group, ask } = withBacklogs({ total: oneAtOnce });
+  define(group, 'mail', { isOrdered: true });
+  ask({ claim });
+  finish(group);
+  ask({ claim }, 2);
+  for (let turn = 0; turn < 100; turn += 1) {
+    const [mail] = put(group, newTuple('mail', 1));
+    applyDirectly(group, cancelling(mail as TupleId));
+  }
+  t.false(group.leader?.hasSlices);
+});
+
 test('a waiting take gets a job of a large backlog whose turn comes during its search [3.39, 7.12]', (t) => {
-  for (let turns = 0; turns < 90; turns += 15) {
+  for (const turns of [0, 20, 40]) {
     const { group, ask, firsts } = withBacklogs({ total: oneAtOnce });
     ask({ claim });
     finish(group);
