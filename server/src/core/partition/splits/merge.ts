@@ -50,15 +50,18 @@ export function applyMerge(state: SplitParts, { number, closed }: MergeCommand):
 /** Adds what a child had to a state. `closing` is the merge as the child has logged it. */
 export function addContents(state: SplitParts, contents: ChildContents, closing: Merge): void {
   const { sessions, dropped, timestampMs } = state;
-  const aheadMs = clockAheadMs(timestampMs - closing.timestampMs);
+  const betweenMs = timestampMs - closing.timestampMs;
+  const aheadMs = clockAheadMs(betweenMs);
   addDefinitions(state, contents, closing.split.cut, movedBy(aheadMs));
   const rows = contents.tuples
     .filter(({ space }) => !dropped.has(space))
     .map((tuple) => addTuple(state, tuple));
-  if (aheadMs !== 0) {
-    const added = new Set(rows);
-    moveTimers(state, [closing.timestampMs, timestampMs], (row) => added.has(row));
-  }
+  // A child with dates in the future was set back. If its parent is set back later, that moves these timers again.
+  const wasSetBack = (row: Row): boolean =>
+    betweenMs > skewMsMax && state.tuples.rows.writtenAtMs(row) > closing.timestampMs;
+  const moved = new Set(aheadMs === 0 ? rows.filter(wasSetBack) : rows);
+  if (moved.size > 0)
+    moveTimers(state, [closing.timestampMs, timestampMs], (row) => moved.has(row));
   for (const session of contents.sessions) addSession(state, session);
   for (const record of contents.requests) state.requests.inherit(record);
   for (const { space, id } of contents.overflowed) state.readers.overflow(space, id);

@@ -131,6 +131,18 @@ for (const days of [-400, 400])
     t.is(tuples.rows.leaseEndMs(tuples.rowOf(id)), parent.timestampMs + 5_000);
   });
 
+test('a lease keeps its time if a child is set back by hours before its merge, and its parent afterwards [4.33]', (t) => {
+  const { parent, young } = family();
+  const id = young.write('leased', { slot, leaseMs: 5_000 });
+  const toMs = (young.timestampMs - 7_200_000) as TimestampMs;
+  young.do({ kind: 'set-clock', toMs }, 0);
+  young.timestampMs = toMs;
+  parent.do(close(young));
+  parent.do({ kind: 'set-clock', toMs }, 0);
+  const { tuples } = parent.state;
+  t.true(Math.abs(tuples.rows.leaseEndMs(tuples.rowOf(id)) - toMs - 5_000) < 100);
+});
+
 test('a cron schedule becomes due if it merges into a parent whose clock was set [4.33, 11.1]', (t) => {
   const { parent, young } = family();
   const next = Timestamp.fromMilliseconds(young.timestampMs + 5_000);
