@@ -25,6 +25,8 @@ export interface Known {
   readonly compared: SetMap<Template, Row>;
   /** Whether the take makes no more progress in the queues, and must search by age. */
   readonly isStalled: boolean;
+  /** False if its walks leave out jobs that wait for their turn, or end early. */
+  readonly isExact: boolean;
   /** Walks over the matches that were found so far. */
   walk(template: Template): Walk;
   /** The same for the matches that are in no queue. `others` is that of the template's `Plan`. */

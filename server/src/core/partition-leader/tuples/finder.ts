@@ -167,13 +167,16 @@ export class Finder {
     const betterRows =
       better.length > 0 ? new Set(better.map((id) => state.tuples.rowOf(id))) : undefined;
     const locked: Row[] = [];
+    // Whether a limit may keep a match from the take. Some walks leave such jobs out.
+    let hasHeldBack = walk instanceof QueueWalk || this.#known?.isExact === false;
     // Skip locked tuples without comparing them. Takes in flight lock the oldest matches, and every
     // search would compare them again.
     const passes = (row: Row): boolean => {
       if (filter?.(row) === false || betterRows?.has(row)) return false;
-      if (this.isUnlocked(row, timestampMs))
-        return !this.isReserved(row, query) && queues.admits(row);
-      locked.push(row);
+      if (!this.isUnlocked(row, timestampMs)) locked.push(row);
+      else if (this.isReserved(row, query)) return false;
+      else if (queues.admits(row)) return true;
+      else hasHeldBack = true;
       return false;
     };
     let bytes = 0;
@@ -201,7 +204,7 @@ export class Finder {
       min - tuples.length,
     );
     if (hidden === undefined) return undefined;
-    const isPending = mayHaveMore || this.#demandsShare(query, tuples.length);
+    const isPending = mayHaveMore || (hasHeldBack && this.#demandsShare(query, tuples.length));
     return { tuples, isEnough, hidden, isPending };
   }
 

@@ -62,7 +62,6 @@ export class TakeSearch<Choice> implements SlicedSearch, Known {
     return this.#matches.get(this.#query.template)?.rows ?? [];
   }
 
-  /** False if it has passed over so many matches that it may have missed one. */
   get isExact(): boolean {
     return this.#all.every(({ isExact }) => isExact);
   }
