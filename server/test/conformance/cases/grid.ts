@@ -192,11 +192,11 @@ export const gridFeatures: Features = {
       const names = Array.from({ length: 1_001 }, (_, at) => `name-${at}`);
       await Promise.all(names.map((name) => f.space.write(['user', name])));
       t.is(await client.reject('readMany', { template: ['user', '...'] }), 'REQUEST_TOO_LARGE');
-      await Promise.all(
-        names.map((name) =>
-          f.space.schedules.set(name, { every: 3_600_000 }, ['tick'], { paused: true }),
-        ),
-      );
+      const set = (name: string) =>
+        f.space.schedules.set(name, { every: 3_600_000 }, ['tick'], { paused: true });
+      // All at once would starve the other cases, which share the server.
+      for (let at = 0; at < names.length; at += 25)
+        await Promise.all(names.slice(at, at + 25).map(set));
       t.is(((await client.call('schedules.list')) as string[]).length, names.length);
     },
 

@@ -8,8 +8,8 @@ import type { Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { Queue } from '../search/queues/queue.ts';
 import type { SlicedSearch } from '../search/searches.ts';
-import { TakeMatches } from '../search/take-matches.ts';
 import type { Known, RowFilter, Walk } from '../search/walk.ts';
+import { TakeMatches } from './take-matches.ts';
 
 interface TakeSearchOptions<Choice> {
   /** Leaves out tuples. It must depend only on the tuple. */

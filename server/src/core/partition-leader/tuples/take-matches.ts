@@ -3,8 +3,8 @@ import type { TupleId } from '../../../base/ids.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { Search } from './search.ts';
-import { type RowFilter, Walk } from './walk.ts';
+import { Search } from '../search/search.ts';
+import { type RowFilter, Walk } from '../search/walk.ts';
 
 /** The most matches that one search collects (semantics 7.12). A take checks them all in one turn. */
 const matchesMax = 4_096;
