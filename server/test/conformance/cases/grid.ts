@@ -195,8 +195,8 @@ export const gridFeatures: Features = {
       const set = (name: string) =>
         f.space.schedules.set(name, { every: 3_600_000 }, ['tick'], { paused: true });
       // All at once would starve the other cases, which share the server.
-      for (let at = 0; at < names.length; at += 25)
-        await Promise.all(names.slice(at, at + 25).map(set));
+      for (let at = 0; at < names.length; at += 100)
+        await Promise.all(names.slice(at, at + 100).map(set));
       t.is(((await client.call('schedules.list')) as string[]).length, names.length);
     },
 
