@@ -61,7 +61,12 @@ export const mergeMutants: readonly Mutant[] = [
       '    addDefinitions(state, contents, closing.split.cut, movedBy(aheadMs));',
       '',
     ),
-    one('M3: timers ignore that only one clock was set', merge, 'if (aheadMs !== 0)', 'if (false)'),
+    one(
+      'M3: timers ignore that only one clock was set',
+      merge,
+      'if (moved.size > 0)',
+      'if (false)',
+    ),
     one(
       'M3: a returning tuple finds its old mark',
       `${partition}/store/age-list.js`,
