@@ -168,6 +168,7 @@ export const suites = {
       `${torture} --spikes 20`,
       `TEST_SETUP=churning ${ava('server/dist/test/contract')}`,
       `${churnedPages} server/dist/test/guides/code-blocks.test.js server/dist/test/recipes`,
+      `TEST_SETUP=three-nodes ava '${churned}'`,
       ava('server/dist/test/layout'),
       'TEST_SETUP=one-partition ava server/dist/test/conformance/conformance.test.js',
       'TEST_SETUP=churning ava server/dist/test/conformance/conformance.test.js',
