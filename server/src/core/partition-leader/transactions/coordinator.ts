@@ -25,7 +25,7 @@ import type { Outcome } from '../../partition/outcome.ts';
 import { nameOf } from '../../partition/store/intents.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
-import type { Changes, SentChange } from '../tuples/changes.ts';
+import { ageOfNow, type Changes, type SentChange } from '../tuples/changes.ts';
 import type { LaterStages } from '../tuples/pipeline-stages.ts';
 import { withoutMovedClaims, withoutOtherHolders } from './moved-claims.ts';
 import { Participant, splitting } from './participant.ts';
@@ -102,7 +102,8 @@ export class Coordinator {
 
   begin(sent: SentChange, asked: CommitChange): void {
     const change = withoutOtherHolders(this.#context, asked);
-    const { space, age, parts } = change;
+    const { space, parts } = change;
+    const age = Math.min(change.age, sent.age ?? change.age);
     const { operation } = sent.message;
     // T6: its reads are gone by now, and must not count as a conflict.
     const earlier = operation && earlierOf(this.#context.state, operation);
@@ -368,7 +369,9 @@ export class Coordinator {
 
   /** T10: the old intents must end first. Otherwise an older call would wake up to new ones, and wound them forever. */
   #retry(attempt: Attempt): void {
-    const { sent, prepared } = attempt;
+    const { prepared } = attempt;
+    // If the clock of its client is ahead, every later call would look older, and could wound it again.
+    const sent = { age: ageOfNow(this.#context), ...attempt.sent };
     this.#abort(attempt, () => this.#changes.retryWhenDelivered(sent, prepared?.partitions ?? []));
     if (prepared === undefined) this.#changes.retry(sent);
   }

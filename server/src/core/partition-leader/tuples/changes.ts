@@ -29,7 +29,7 @@ const busyMsMin = 1_000;
 export interface SentChange {
   readonly from: RouterId;
   readonly message: Mutate & Pick<ToLeader, 'layout'>;
-  /** For a change that is no transaction: its place among those that wait. See `id` in tuplet.v1.Transaction. */
+  /** Its place among the calls that wait, once it has waited or retried. A commit can be older: see `id` in tuplet.v1.Transaction. */
   readonly age?: number;
   /** Set once it has met a tuple that a client has: until when it waits for such tuples, in monotonic ms. */
   readonly busyEndMs?: number;

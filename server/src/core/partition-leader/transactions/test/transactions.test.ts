@@ -10,6 +10,7 @@ import {
 import test from 'ava';
 import { present } from '../../../../base/assert.ts';
 import type { TupleId } from '../../../../base/ids.ts';
+import { agesPerMs } from '../../../../base/limits.ts';
 import type { Query, Reading, RequestedPart } from '../../../../schema/gen/coordination.ts';
 import type { ReadId } from '../../../../schema/gen/log.ts';
 import { describeRejection } from '../../../../schema/rejections.ts';
@@ -70,7 +71,7 @@ function part(
 function commit(home: TestingPartition, age: number, ...parts: RequestedPart[]): void {
   const request = {
     kind: 'request',
-    requestId: `${age}`.padStart(4, '0'),
+    requestId: `${age}`.padStart(16, '0'),
     space: testSpace,
   } as const;
   const change = { kind: 'commit', space: testSpace, age, parts } as const;
@@ -323,6 +324,26 @@ test('T10: a wounded transaction cannot keep an older take waiting by preparing 
   t.is(there.take('found').length, 1);
   pass(2_000, here, there);
   t.deepEqual(answers(here), ['20 committed']);
+});
+
+test('T10: later reads cannot keep wounding a commit from a client whose clock is ahead [15.3]', (t) => {
+  const [here, there] = newPair();
+  const ageOfNow = (): number => there.state.timestampMs * agesPerMs;
+  const future = ageOfNow() + 3_600_000 * agesPerMs;
+  commit(here, future, part(here, [setting(1)]), part(there, [setting(1)]));
+  const woundsIt = (age: number): boolean => {
+    send(here, there);
+    there.between.splice(0);
+    ask(there, { age });
+    return there.between.some(({ message }) => message.kind === 'outcome-query');
+  };
+  t.true(woundsIt(ageOfNow()));
+  // The abort, and its confirmation.
+  send(there, here);
+  send(here, there);
+  send(there, here);
+  t.false(woundsIt(ageOfNow() + 1_000 * agesPerMs));
+  t.is(there.state.intents.count, 1);
 });
 
 test('T10: a newer transaction waits for an intent, and does not wound it [15.3]', (t) => {
