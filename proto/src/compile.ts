@@ -2,6 +2,7 @@ import { compareBytes, equalBytes, type Run } from './bytes.ts';
 import { isCanonicalValue, problemOf } from './check.ts';
 import { keyOfStored } from './key.ts';
 import { limits } from './limits.ts';
+import { matchesNull } from './match.ts';
 import { type DecodeError, type Problem, reject, within } from './problem.ts';
 import { type CompiledBound, compileRange } from './range.ts';
 import { rewriteValue } from './rewrite.ts';
@@ -28,6 +29,7 @@ const anyOfValuesMax = 256;
 const templateMatchersMax = 16_384;
 
 const ANY: CompiledMatcher = { kind: 'any' };
+const NONE: readonly CompiledMatcher[] = [];
 const FORMALS: readonly CompiledMatcher[] = Object.values(Kind)
   .sort((a, b) => a - b)
   .map((formal) => ({ kind: 'formal', formal }));
@@ -128,6 +130,7 @@ class Compiler extends Reader {
   #pattern(lengthMax: number, depth: number): CompiledPattern {
     const matchers: CompiledMatcher[] = [];
     let rest: boolean | undefined;
+    let pad: boolean | undefined;
     while (this.position < this.end) {
       const tag = this.tag();
       if (tag === 0x0a) {
@@ -139,9 +142,13 @@ class Compiler extends Reader {
         matchers.push(this.#matcher(depth));
         this.#leave(outer);
       } else if (tag === 0x10 && rest === undefined) rest = this.bool();
-      else throw unexpected(tag, tag === 0x10, 'pattern');
+      else if (tag === 0x18 && pad === undefined && depth === 0) pad = this.bool();
+      else throw unexpected(tag, tag === 0x10 || pad !== undefined, 'pattern');
     }
-    return { matchers: matchers.slice(), rest: rest === true };
+    if (pad !== true) return { matchers: matchers.slice(), rest: rest === true, padded: NONE };
+    // Every tuple has a tag.
+    const needed = 1 + matchers.findLastIndex((each, at) => at === 0 || !matchesNull(each));
+    return { matchers: matchers.slice(0, needed), rest: true, padded: matchers.slice(needed) };
   }
 
   #matcher(depth: number): CompiledMatcher {

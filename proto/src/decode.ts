@@ -60,6 +60,17 @@ export function decodeValue(bytes: Uint8Array): Value {
   return readOnlyKind(reader, 0, readKind);
 }
 
+/** Decodes the values of an `AnyOf` message that `compileTemplate` has accepted. */
+export function decodeValues(bytes: Uint8Array): readonly Value[] {
+  const reader = new Reader(bytes);
+  const values: Value[] = [];
+  while (reader.position < reader.end) {
+    reader.tag();
+    values.push(readValue(reader, 0));
+  }
+  return values;
+}
+
 /** Reads a length and a value of that length. `limits.valueDepthMax` bounds the recursion. */
 function readValue(reader: Reader, depth: number): Value {
   const quick = readQuick(reader);

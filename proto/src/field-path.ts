@@ -32,6 +32,17 @@ export function parseFieldPath(text: string): FieldPath | undefined {
   return { text, field: Number(field), keys: keys.map((key) => encoder.encode(key)) };
 }
 
+/**
+ * Replaces the name at the start of a path by its position: `address.city` becomes `4.city`. `names` are those of the
+ * fields after the tag. Undefined if the name is unknown.
+ */
+export function positionalPath(names: readonly string[], text: string): string | undefined {
+  const [first = ''] = text.split('.', 1);
+  if (/^\d/.test(first)) return text;
+  const position = names.indexOf(first) + 1;
+  return position === 0 ? undefined : position + text.slice(first.length);
+}
+
 /** Whether two paths name the same value, or both are undefined. */
 export function isSamePath(one: FieldPath | undefined, other: FieldPath | undefined): boolean {
   if (one === other || one === undefined || other === undefined) return one === other;

@@ -4,7 +4,7 @@ export { compareBytes, copyBytes, equalBytes, type Run } from './bytes.ts';
 export { canonicalTuple, canonicalValue, isCanonicalTuple } from './check.ts';
 export type { Codec, Method } from './codec.ts';
 export { compileTemplate } from './compile.ts';
-export { decodeTuple, decodeValue } from './decode.ts';
+export { decodeTuple, decodeValue, decodeValues } from './decode.ts';
 export { encodeTuple, encodeValue, writeTuple } from './encode.ts';
 export {
   crashReason,
@@ -31,6 +31,7 @@ export {
   locate,
   located,
   parseFieldPath,
+  positionalPath,
   writePathKey,
 } from './field-path.ts';
 export { Fifo } from './fifo.ts';
@@ -60,7 +61,9 @@ export {
   damagedText,
   equalStored,
   eventTag,
+  isOfKind,
   MATCHES,
+  matchesNull,
   matching,
   matchTuple,
   matchValue,
@@ -107,6 +110,8 @@ export {
   floatOf,
   intOf,
   Kind,
+  type KindName,
+  kindNames,
   numberOf,
   Timestamp,
   type TupleBytes,

@@ -67,12 +67,16 @@ export const damagedText = 'tuplet/damaged';
 export const MATCHES = -1;
 
 function matchPattern(pattern: CompiledPattern, tuple: Uint8Array, offsets: FieldOffsets): boolean {
-  const { matchers } = pattern;
+  const { matchers, padded } = pattern;
   const { arity } = offsets;
   if (arity !== matchers.length && (!pattern.rest || arity < matchers.length)) return false;
   for (let i = 0; i < matchers.length; i += 1) {
     const matcher = matchers[i] as CompiledMatcher;
     if (!matchValue(matcher, tuple, offsets.start(i), offsets.end(i))) return false;
+  }
+  for (let i = 0, at = matchers.length; i < padded.length && at < arity; i += 1, at += 1) {
+    const matcher = padded[i] as CompiledMatcher;
+    if (!matchValue(matcher, tuple, offsets.start(at), offsets.end(at))) return false;
   }
   const kind = matchers[0]?.kind;
   if (kind === 'actual' || kind === 'any-of') return true;
@@ -142,12 +146,19 @@ export function matchValue(
   }
 }
 
+const storedNull = encodeValue(null);
+
+export function matchesNull(matcher: CompiledMatcher): boolean {
+  return matchValue(matcher, storedNull, 0, storedNull.length);
+}
+
 /** Adds to `matching` that this many bytes of a value were read or encoded. */
 export function countBytes(count: number): void {
   if (count >= readBytesMin) matching.bytes += count;
 }
 
-function isOfKind(kind: Kind, tag: number): boolean {
+/** Whether a stored value with this `StoredTag` has a kind. */
+export function isOfKind(kind: Kind, tag: number): boolean {
   if (kind === Kind.NUMBER) return tag === StoredTag.INT || tag === StoredTag.FLOAT;
   return tagOfKind[kind] === tag;
 }

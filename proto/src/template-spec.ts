@@ -44,6 +44,8 @@ export type MatcherSpec =
 export interface PatternSpec {
   readonly matchers: readonly MatcherSpec[];
   readonly rest?: boolean;
+  /** Fields that a shorter tuple lacks count as null. */
+  readonly pad?: boolean;
 }
 
 /** Matches if at least one alternative matches. */
@@ -103,6 +105,10 @@ function writePattern(writer: Writer, pattern: PatternSpec): void {
   }
   if (pattern.rest === true) {
     writer.tag(2, WireType.VARINT);
+    writer.byte(1);
+  }
+  if (pattern.pad === true) {
+    writer.tag(3, WireType.VARINT);
     writer.byte(1);
   }
 }

@@ -56,6 +56,11 @@ export interface CompiledPattern {
   readonly matchers: readonly CompiledMatcher[];
   /** True if more fields may follow. */
   readonly rest: boolean;
+  /**
+   * The matchers for the fields after `matchers`, which a tuple can lack. Each of them matches null, and `rest` is
+   * true. Indexes ignore them.
+   */
+  readonly padded: readonly CompiledMatcher[];
 }
 
 /**

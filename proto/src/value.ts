@@ -148,6 +148,22 @@ export const Kind = {
 /** One of `Kind`. */
 export type Kind = (typeof Kind)[keyof typeof Kind];
 
+/** The name of each `Kind`, by its number. A field that is defined without one can have any value. */
+export const kindNames = [
+  'any',
+  'null',
+  'bool',
+  'int',
+  'float',
+  'number',
+  'string',
+  'bytes',
+  'timestamp',
+  'list',
+  'record',
+] as const;
+export type KindName = (typeof kindNames)[number];
+
 /** Returns the value that stores this double as a float. */
 export function floatOf(value: number): Value {
   return Number.isSafeInteger(value) ? new Float(value) : value;

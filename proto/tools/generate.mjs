@@ -105,11 +105,7 @@ class Contract {
       (item) => item instanceof protobuf.Type && this.isWanted(item),
     );
     this.enums = this.items.filter(
-      (item) =>
-        item instanceof protobuf.Enum &&
-        isOurs(item) &&
-        item.filename !== undefined &&
-        !item.filename.endsWith('tuple.proto'),
+      (item) => item instanceof protobuf.Enum && isOurs(item) && item.filename !== undefined,
     );
     this.services = this.items.filter((item) => item instanceof protobuf.Service);
     this.names = new Map();

@@ -99,7 +99,7 @@ function titlesBelow(root: string, folder: string): Title[] {
 
 function titlesOf(root: string, path: string): Title[] {
   const calls = readFileSync(path, 'utf8').matchAll(
-    /\b(?:test(?:\.serial)?\(|testWith\(\s*\w+,)\s*(['"`])((?:\\.|(?!\1).)*)\1/g,
+    /\b(?:test(?:\.serial|InLayouts|WithSeats)?\(|testWith\(\s*\w+,)\s*(['"`])((?:\\.|(?!\1).)*)\1/g,
   );
   return [...calls].map(([, , title = '']) => ({
     file: relative(root, path),

@@ -3,6 +3,7 @@ import { GrpcCode } from '@tuplet/proto';
 import type { Cancel } from '../src/base/environment.ts';
 import type { NodeId } from '../src/base/ids.ts';
 import type { ClusterView } from '../src/core/cluster/cluster-view.ts';
+import { templateChecker } from '../src/edge/api/check-template.ts';
 import { Exchange, type ExchangeStream } from '../src/edge/api/exchange.ts';
 import { UnsentBytes } from '../src/edge/api/limits/unsent-bytes.ts';
 import { type SendAway, watchQuorum } from '../src/edge/api/lost-quorum.ts';
@@ -115,6 +116,7 @@ export class SimGateway {
     const notify = notifyHandler({
       unsent,
       spaces: router.spaces,
+      checkTemplate: templateChecker(router),
       eventSources,
       clock,
       streams: this.#notifications,

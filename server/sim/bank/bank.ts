@@ -36,8 +36,15 @@ const programs = [
 function definitions(): readonly Definition[] {
   const keyed = (tag: string) => ({ ...plainDefinition([tag], 1), key: fieldPaths.slice(1, 2) });
   const records = [...accountTags, ...rivalTags, ...stockTags];
+  // The programs are older than the last fields, so each put looks for old values to keep.
+  const fields = ['key', 'amount', 'note', 'added'].map((name, at) => ({
+    name,
+    kind: 0,
+    isNullable: at > 0,
+    values: [],
+  }));
   return [
-    ...records.map((tag) => ({ ...keyed(tag), isUnique: true })),
+    ...records.map((tag) => ({ ...keyed(tag), fields, isUnique: true })),
     ...leaveTags.map(keyed),
     ...['coin', 'order'].map((tag) => ({ ...keyed(tag), isOrdered: true })),
     { ...keyed('seat'), perKey: { ...noLimit, max: 2, perMs: 400 } },

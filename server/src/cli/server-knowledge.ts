@@ -1,6 +1,6 @@
 /** What only a server knows, for commands of the package `tools`. */
-import { encodeValue } from '@tuplet/proto';
-import { Definition } from '@tuplet/proto/contract';
+import { encodeValue, kindNames } from '@tuplet/proto';
+import { Definition, type Kind } from '@tuplet/proto/contract';
 import type { ServerChecks } from '@tuplet/tools/apply/changes';
 import { spaceNameProblem, spaceSettingsProblem } from '../core/cluster/space-checks.ts';
 import { accessProblem } from '../edge/access/users-and-roles.ts';
@@ -11,10 +11,11 @@ import { RejectedError } from '../edge/api/rejected.ts';
 export const serverChecks: ServerChecks = {
   space: (name, settings) =>
     (spaceNameProblem(name, 'name') ?? spaceSettingsProblem(settings))?.message,
-  definition: ({ key = [], weights = {}, priority = '', ...others }) => {
+  definition: ({ fields = [], key = [], weights = {}, priority = '', ...others }) => {
     const message = Definition.encode({
       ...others,
       tags: [encodeValue('tag')],
+      fields: fields.map((each) => ({ ...each, kind: kindNames.indexOf(each.kind) as Kind })),
       key: [key].flat().map(String),
       weights: Object.entries(weights).map(([name, weight]) => ({ key: name, weight })),
       priority: String(priority),

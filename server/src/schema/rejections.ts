@@ -23,14 +23,28 @@ export function describeRejection({ cause, values }: StoredRejection): RequestRe
 }
 
 const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]) => string]> = {
-  'not-a-number': ['FIELD_NOT_NUMERIC', (field) => `field ${field} must be an int or a float`],
+  'wrong-field': [
+    'FIELD_MISMATCH',
+    (tag, name, type, found) => `field ${name} of tag ${tag} must be ${type}, got ${found}`,
+  ],
+  'field-missing': [
+    'FIELD_MISMATCH',
+    (tag, name, position) =>
+      `field ${name} of tag ${tag} is missing at position ${position}; a tuple needs it, and a template must match it or end with rest`,
+  ],
+  'field-unknown': [
+    'FIELD_MISMATCH',
+    (tag, position, names) =>
+      `tag ${tag} has no field at position ${position}; from position 1, its fields are ${names}`,
+  ],
+  'not-a-number': ['FIELD_MISMATCH', (field) => `field ${field} must be an int or a float`],
   'no-such-field': [
-    'FIELD_NOT_NUMERIC',
+    'FIELD_MISMATCH',
     (field, arity) => `the tuple has ${arity} fields, but none at position ${field}`,
   ],
-  'delta-not-a-number': ['FIELD_NOT_NUMERIC', () => 'delta must be an int or a float'],
+  'delta-not-a-number': ['FIELD_MISMATCH', () => 'delta must be an int or a float'],
   'float-delta': [
-    'FIELD_NOT_NUMERIC',
+    'FIELD_MISMATCH',
     (field) => `field ${field} is an int, but the delta is a float`,
   ],
   'sum-overflows': [

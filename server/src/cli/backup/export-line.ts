@@ -2,7 +2,6 @@
 
 import {
   type Copy,
-  type Definition,
   type Original,
   type SpaceSettings,
   type Step,
@@ -10,6 +9,7 @@ import {
   type Writable,
 } from '@tuplet/client';
 import { decodeTuple, decodeValue, type Value } from '@tuplet/proto';
+import type { Definition } from '@tuplet/tools/definitions';
 import { togetherToJson, valueFromJson, valueToJson } from '@tuplet/tools/value-json';
 import { optionsOf } from '../../core/partition/grid/definition.ts';
 import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';

@@ -35,7 +35,7 @@ import { isQuiet } from '../partition/splits/blockers.ts';
 import { batches } from '../partition/store/batches.ts';
 import { noRow, type Row } from '../partition/store/rows.ts';
 import { type RowObserver, totalOf } from '../partition/store/tuple-store.ts';
-import { isDropped, spaceDropped } from './context/admission.ts';
+import { isDropped, rejectionOfFields, spaceDropped } from './context/admission.ts';
 import type { SpaceConflicts } from './context/conflicts.ts';
 import { LeaderContext } from './context/leader-context.ts';
 import type { LeaderOptions, Settle } from './context/ports.ts';
@@ -552,8 +552,11 @@ export class Leader implements RowObserver {
   }
 
   #read(from: RouterId, message: Read | Count | Get): void {
-    const { space } = message.kind === 'read' ? message.query : message;
-    if (isDropped(this.#context, space)) this.#context.answer(from, message.call, spaceDropped);
+    const search = message.kind === 'read' ? message.query : message;
+    const rejection = isDropped(this.#context, search.space)
+      ? spaceDropped
+      : rejectionOfFields(this.#context, search);
+    if (rejection !== undefined) this.#context.answer(from, message.call, rejection);
     else if (message.transaction !== undefined)
       this.#transactionReads.receive(from, message, message.transaction);
     else if (message.kind === 'read') this.#reads.read(from, message);

@@ -7,11 +7,13 @@ import {
   type FieldPath,
   fieldPathLengthMax,
   identityOfValue,
+  Kind,
   keyOf,
   limits,
   manyMax,
   parseFieldPath,
   parseRate,
+  positionalPath,
   rateText,
   scheduleTag,
   type Value,
@@ -20,8 +22,10 @@ import {
 import type * as contract from '@tuplet/proto/contract';
 import { tagBytesMax, tagsMax } from '../../base/limits.ts';
 import { isLimit } from '../../core/partition/grid/definition.ts';
+import { NamedFields } from '../../core/partition/grid/fields.ts';
 import type { Order } from '../../schema/gen/coordination.ts';
-import type { Definition, Limit, Weight } from '../../schema/gen/log.ts';
+import type { Definition, FieldDefinition, Limit, Weight } from '../../schema/gen/log.ts';
+import { describeRejection } from '../../schema/rejections.ts';
 import { checkLength, reject } from './rejected.ts';
 
 /** Maximum number of fields in a key. */
@@ -29,9 +33,12 @@ const keyFieldsMax = 8;
 /** Maximum weight of a key, and length of its name in characters. */
 const weightMax = { weight: 1_000, characters: 64 };
 
+/** Limits for the values of a field that can have only some. */
+const valuesMax = { count: 256, bytes: 64 };
+
 /** Throws RejectedError. */
 export function fieldPathOf(text: string, field: string): FieldPath {
-  const message = `must be the position of a field from 0 to ${limits.arityMax - 1}, or a path into a record such as "4.email", with up to ${fieldPathLengthMax} characters, got ${valueText(text)}`;
+  const message = `must be the position of a field from 0 to ${limits.arityMax - 1}, or a path into a record such as "4.email", with up to ${fieldPathLengthMax} characters, got ${valueText(text)}; a name needs a definition with fields`;
   return parseFieldPath(text) ?? reject('REQUEST_INVALID', field, message);
 }
 
@@ -69,22 +76,27 @@ export function tagsOf(encoded: readonly Uint8Array[], field: string): readonly 
 export function definitionOf(message: contract.Definition | null): Definition {
   if (message === null) reject('REQUEST_INVALID', 'definition', 'missing');
   const { unique, ordered, fair, concurrency, rate } = message;
+  checkLength('definition.fields', message.fields.length, [0, limits.arityMax - 1], 'fields');
+  const fields = message.fields.map(fieldDefinitionOf);
   const definition: Definition = {
     tags: tagsOf(message.tags, 'definition.tags'),
-    key: message.key.map((text) => fieldPathOf(text, 'definition.key')),
+    fields,
+    key: message.key.map((text) => namedPathOf(fields, text, 'definition.key')),
     isUnique: unique,
     isOrdered: ordered,
     isFair: fair,
     weights: message.weights.map(weightOf).sort((one, other) => (one.key < other.key ? -1 : 1)),
     priority:
-      message.priority === '' ? undefined : fieldPathOf(message.priority, 'definition.priority'),
+      message.priority === ''
+        ? undefined
+        : namedPathOf(fields, message.priority, 'definition.priority'),
     total: limitOf(concurrency?.total, rate?.total, 'definition.rate.total'),
     perKey: limitOf(concurrency?.perKey, rate?.perKey, 'definition.rate.per_key'),
     forbidsSplit: message.forbidsSplit || undefined,
     version: message.version || 1,
     salt: crypto.getRandomValues(new Uint32Array(1))[0],
   };
-  const problem = contradiction(definition);
+  const problem = contradiction(definition) ?? fieldContradiction(definition);
   return problem === undefined ? definition : reject('DEFINITION_INVALID', 'definition', problem);
 }
 
@@ -115,6 +127,50 @@ function contradiction(definition: Definition): string | undefined {
   return twice && `the key ${valueText(twice.key)} has two weights`;
 }
 
+function fieldContradiction(definition: Definition): string | undefined {
+  const { tags, fields, key, priority } = definition;
+  if (fields.length === 0) return undefined;
+  if (tags.length > 1)
+    return 'tags that share a definition cannot have named fields; use one tag with a field for the kind of job';
+  const twice = fields.find(({ name }, at) => fields.findIndex((each) => each.name === name) < at);
+  if (twice !== undefined) return `two fields are called ${twice.name}`;
+  const named = new NamedFields(definition);
+  const [mismatch] = [
+    ...key.flatMap((path) => named.checkPath(path) ?? []),
+    ...(priority ? [named.checkNumber(priority)] : []),
+  ];
+  return mismatch && describeRejection(mismatch).message;
+}
+
+function fieldDefinitionOf(message: contract.FieldDefinition): FieldDefinition {
+  const { name, kind, nullable, values } = message;
+  const fail = (text: string): never => reject('REQUEST_INVALID', 'definition.fields', text);
+  if (!/^[a-z]\w{0,62}$/i.test(name))
+    fail(
+      `a name must have 1 to 63 letters, digits and underscores, and begin with a letter, got ${valueText(name)}`,
+    );
+  if (kind === Kind.NULL)
+    fail(`field ${name} could only be null; give it a kind, and make it nullable`);
+  if (values.length > 0 && kind !== Kind.STRING)
+    fail(`field ${name} has values, so it must be a string`);
+  if (
+    values.length > valuesMax.count ||
+    values.some((each) => Buffer.byteLength(each) > valuesMax.bytes)
+  )
+    fail(
+      `field ${name} can have up to ${valuesMax.count} values of up to ${valuesMax.bytes} bytes; make it a plain string`,
+    );
+  return { name, kind, isNullable: nullable, values: [...new Set(values)].sort() };
+}
+
+/** Like `fieldPathOf`, but the path can begin with the name of a field. */
+function namedPathOf(fields: readonly FieldDefinition[], text: string, field: string): FieldPath {
+  const names = fields.map(({ name }) => name);
+  const path = names.length === 0 ? text : positionalPath(names, text);
+  const message = `must be one of the fields ${names.join(', ')}, got ${valueText(text)}`;
+  return fieldPathOf(path ?? reject('REQUEST_INVALID', field, message), field);
+}
+
 function weightOf({ key, weight }: contract.Weight): Weight {
   if (
     weight >= 1 &&
@@ -140,6 +196,12 @@ export function definitionMessage(definition: Definition): contract.DefinitionIn
     definition;
   return {
     tags: tags.map((tag) => encodeValue(tag)),
+    fields: definition.fields.map(({ name, kind, isNullable, values }) => ({
+      name,
+      kind: kind as contract.Kind,
+      nullable: isNullable,
+      values,
+    })),
     key: key.map(({ text }) => text),
     unique: isUnique,
     ordered: isOrdered,

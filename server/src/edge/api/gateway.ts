@@ -24,6 +24,7 @@ import type { AdminPorts } from './admin/admin.ts';
 import type { Diagnostics, StreamPorts } from './admin/admin-streams.ts';
 import { gateInterceptor } from './authenticate.ts';
 import type { CallMeters } from './call-meters.ts';
+import { templateChecker } from './check-template.ts';
 import { ClientPort, type ClientTls } from './client-port.ts';
 import type { Exchange, ExchangeLimits } from './exchange.ts';
 import type { HistoryPorts } from './history-handler.ts';
@@ -353,17 +354,25 @@ export class Gateway {
 
   #addAll(options: GatewayOptions, limits: Pick<UnaryPorts, 'clients' | 'unsent'>): void {
     const { router, clock, failed, stateOf, snapshotCluster, view } = options;
+    const checkTemplate = templateChecker(router);
     addServices(this.#server, {
       unary: { router, failed, ...limits },
       notify: {
         spaces: router.spaces,
+        checkTemplate,
         eventSources: options.eventSources,
         unsent: limits.unsent,
         clock,
         failed,
         streams: this.#notifications,
       },
-      history: { spaces: router.spaces, page: options.historyPage, unsent: limits.unsent, failed },
+      history: {
+        spaces: router.spaces,
+        checkTemplate,
+        page: options.historyPage,
+        unsent: limits.unsent,
+        failed,
+      },
       admin: {
         ...options.admin,
         spaces: router.spaces,

@@ -20,6 +20,7 @@ import type { RoutedSpace, SpaceDirectory } from '../../node/router/routing.ts';
 import type { HistoryQuery } from '../../schema/gen/coordination.ts';
 import type { FinishedJob, JobOutcome } from '../../schema/gen/results.ts';
 import { callerOf } from './authenticate.ts';
+import type { CheckTemplate } from './check-template.ts';
 import { receivedBytes } from './decode.ts';
 import { spaceOf } from './decode-fields.ts';
 import { instant, stored } from './encode.ts';
@@ -43,6 +44,7 @@ const leaderPollMs = 50;
 
 export interface HistoryPorts {
   readonly spaces: SpaceDirectory;
+  readonly checkTemplate: CheckTemplate;
   readonly page: (request: PageRequest) => Promise<HistoryPage | Failure>;
   readonly unsent: UnsentBytes;
   /** Logs an internal error. */
@@ -92,6 +94,12 @@ export function historyHandler(
       clients.splice(clients.indexOf(client), 1),
     );
     if (isFailure(page)) throw new RejectedError(page);
+    // Only an empty page can be the result of a template that never matches.
+    const checked = page.jobs.length + (page.removed ?? 0) === 0 ? request.template : null;
+    const mismatch = await new Promise<Failure | undefined>((done) =>
+      ports.checkTemplate(ref, checked ?? undefined, done),
+    );
+    if (mismatch !== undefined) throw new RejectedError(mismatch);
     if (removes) return removeHistory.response.encode({ count: page.removed, cursor: page.cursor });
     const showsWorkers = caller?.has('observe', space.record.name) ?? true;
     const reply = searchHistory.response.encode({

@@ -18,6 +18,7 @@ import { type Failure, isFailure } from '../../node/router/failure.ts';
 import type { SpaceDirectory } from '../../node/router/routing.ts';
 import type { TupleState } from '../../schema/gen/results.ts';
 import { callerOf } from './authenticate.ts';
+import type { CheckTemplate } from './check-template.ts';
 import { receivedBytes, statesOf } from './decode.ts';
 import { spaceOf } from './decode-fields.ts';
 import { instant, stored } from './encode.ts';
@@ -35,6 +36,7 @@ const subscriptionBytes = 32 * 1_024;
 /** What notify streams use of their gateway. */
 export interface NotifyPorts {
   readonly spaces: SpaceDirectory;
+  readonly checkTemplate: CheckTemplate;
   readonly eventSources: EventSources;
   readonly unsent: UnsentBytes;
   readonly clock: Clock;
@@ -134,6 +136,10 @@ class Subscription implements SendAway {
       // The client may have disconnected while the node asked other nodes.
       else if (this.#gone) source.close();
       else this.#follow(source);
+    });
+    // The stream does not wait for this, or it would miss the first events.
+    this.#ports.checkTemplate(request.space, request.template, (mismatch) => {
+      if (mismatch !== undefined) this.#guard(() => this.#fail(grpcErrorOf(mismatch)));
     });
   }
 

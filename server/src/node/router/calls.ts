@@ -318,7 +318,8 @@ function count(making: Making, request: CountRequest): Call | Failure {
   if (isFailure(target)) return target;
   const { partitions, template } = target;
   const { states, order, summed, explains = false, failed = false } = request;
-  if (request.transaction === undefined && partitions.length > 1 && !explains)
+  const needsOneInstant = partitions.length > 1 && states.length > 0 && !explains;
+  if (request.transaction === undefined && needsOneInstant)
     return runRead(making, atomically(ownTransaction(making), request));
   const what = {
     space: space.id,

@@ -31,8 +31,8 @@ export function queryFingerprint(
   return digest(Buffer.from(JSON.stringify(query)));
 }
 
-function describePattern({ matchers, rest }: CompiledPattern): unknown {
-  return [matchers.map(describeMatcher), rest];
+function describePattern({ matchers, rest, padded }: CompiledPattern): unknown {
+  return [matchers.map(describeMatcher), rest, ...padded.map(describeMatcher)];
 }
 
 /** The bytes of a template would not do: protobuf libraries write the keys of a record in varying order. */

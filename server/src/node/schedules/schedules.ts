@@ -27,6 +27,7 @@ import type { SpaceId } from '../../base/ids.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import type { MapPort } from '../groups/map-port.ts';
+import { isMismatch } from '../router/check-fields.ts';
 import { isFailure } from '../router/failure.ts';
 import {
   type Answer,
@@ -198,6 +199,8 @@ export class Schedules {
   /** Counts the tuples that are not dead. Undefined if that fails. */
   async #count(space: SpaceRef, template: Uint8Array): Promise<number | undefined> {
     const answer = await this.#call({ kind: 'count', space, template, states: live });
+    // The commit then reports why the tuple does not fit.
+    if (isMismatch(answer)) return 0;
     return answer.kind === 'counted' ? answer.count : undefined;
   }
 

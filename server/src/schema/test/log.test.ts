@@ -163,6 +163,14 @@ const path = fc
   .map((text) => parseFieldPath(text) as FieldPath);
 const limit = fc.record({ atOnce: fc.nat(), max: fc.nat(), perMs: fc.nat() });
 const definition = fc.record({
+  fields: fc.array(
+    fc.record({
+      name: fc.string(),
+      kind: fc.nat(10),
+      isNullable: fc.boolean(),
+      values: fc.array(fc.string()),
+    }),
+  ),
   tags: fc.subarray(['mail', 7], { minLength: 1 }),
   ...{ key: fc.array(path, { maxLength: 8 }), priority: fc.option(path, { nil: undefined }) },
   ...{ isUnique: fc.boolean(), isOrdered: fc.boolean(), isFair: fc.boolean() },

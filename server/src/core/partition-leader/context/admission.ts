@@ -3,8 +3,9 @@
 import type { SpaceId } from '../../../base/ids.ts';
 import type { Mutate, Take } from '../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
-import type { RequestRejection } from '../../../schema/rejections.ts';
+import { describeRejection, type RequestRejection } from '../../../schema/rejections.ts';
 import { claimExists } from '../../partition/jobs/job-life.ts';
+import { type FieldUse, fieldMismatch } from './field-checks.ts';
 import {
   type Growth,
   growthOfParts,
@@ -150,6 +151,15 @@ export function rejectionOfGrowth(
   return lackOfRoomFor(context, growth) ?? context.ports.overQuota(net ?? growth);
 }
 
+/** Returns why a search contradicts the named fields of its tag, or undefined. */
+export function rejectionOfFields(
+  context: LeaderContext,
+  search: FieldUse,
+): BusyRejection | undefined {
+  const mismatch = fieldMismatch(context, search);
+  return mismatch && { kind: 'rejected', ...describeRejection(mismatch) };
+}
+
 /** Returns why a take cannot get tuples here, or undefined. */
 export function rejectionOfTake(
   context: LeaderContext,
@@ -160,6 +170,8 @@ export function rejectionOfTake(
   if (isDropped(context, query.space)) return spaceDropped;
   const behind = readersBehind(context, query.space);
   if (behind !== undefined) return behind;
+  const mismatch = rejectionOfFields(context, query);
+  if (mismatch !== undefined) return mismatch;
   // Semantics 4.17.
   const claims = query.claim === undefined ? 0 : state.jobs.claimsOf(operation.session);
   if (claims < limits.sessionClaimsMax) return sessionBusy(context, operation);

@@ -3,13 +3,18 @@
  * definitions that all earlier ones have left.
  */
 
-import { decodeTuple, Fifo, identityOfValue, valueText } from '@tuplet/proto';
+import { decodeTuple, FieldOffsets, Fifo, identityOfValue, valueText } from '@tuplet/proto';
 import type { RouterId, SpaceId } from '../../../base/ids.ts';
 import { definitionsBytesMax } from '../../../base/limits.ts';
 import type { Answer, DefinitionCall } from '../../../schema/gen/coordination.ts';
-import type { Definition } from '../../../schema/gen/log.ts';
-import type { RequestRejection } from '../../../schema/rejections.ts';
-import { type Conflict, existingKeys } from '../../partition/grid/define.ts';
+import type { Definition, FieldDefinition } from '../../../schema/gen/log.ts';
+import { describeRejection, type RequestRejection } from '../../../schema/rejections.ts';
+import {
+  type Conflict,
+  needsCheck,
+  needsIndex,
+  presentFields,
+} from '../../partition/grid/define.ts';
 import {
   areEqual,
   definitionBytes,
@@ -17,6 +22,7 @@ import {
   isPlain,
   optionsOf,
 } from '../../partition/grid/definition.ts';
+import { movedField, NamedFields, typeText } from '../../partition/grid/fields.ts';
 import { keyText } from '../../partition/grid/key-checks.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { isDropped, lackOfRoom, spaceDropped } from '../context/admission.ts';
@@ -60,11 +66,8 @@ export class DefineCalls {
       const { space, definition } = asked.message;
       const answer = this.#answerNow(asked.message);
       if (answer !== undefined) this.#context.ports.confirm(() => this.#answer(asked, answer));
-      else if (definition !== undefined) {
-        const isIndexed =
-          !definition.isUnique || existingKeys(this.#context.state, space, definition);
-        this.#log(asked, definition, !isIndexed);
-      }
+      else if (definition !== undefined)
+        this.#log(asked, definition, needsCheck(this.#context.state, space, definition));
     }
   }
 
@@ -83,7 +86,10 @@ export class DefineCalls {
     if (isSame && (newest.version >= definition.version || !canChange))
       return { kind: 'definitions', definitions: [] };
     if (newest !== undefined && newest.version > definition.version)
-      return { kind: 'definitions', definitions: [newest] };
+      return movedField(newest.fields, definition.fields) === undefined
+        ? { kind: 'definitions', definitions: [newest] }
+        : // The program would read and write the wrong fields.
+          { kind: 'rejected', ...differs(newest, definition) };
     const rejection =
       (canChange ? undefined : needsRights) ??
       (newest?.version === definition.version ? differs(newest, definition) : undefined) ??
@@ -99,9 +105,8 @@ export class DefineCalls {
     definition: Definition,
   ): RequestRejection | undefined {
     const { state, ports } = this.#context;
-    const needsIndex = definition.isUnique && existingKeys(state, space, definition) === undefined;
-    if (needsIndex && ports.full() === 'memory' && state.tuples.bytesIn(space) > 0)
-      return lackOfRoom(this.#context);
+    const isFull = ports.full() === 'memory' && state.tuples.bytesIn(space) > 0;
+    if (isFull && needsIndex(state, space, definition)) return lackOfRoom(this.#context);
     const staying = state.definitions
       .ofSpace(space)
       .map((each) => each.definition)
@@ -115,6 +120,7 @@ export class DefineCalls {
 
   #log(asked: Asked, definition: Definition, isPreparation: boolean): void {
     const { space } = asked.message;
+    const present = presentFields(this.#context.state, space, definition);
     this.#context.isDefining = true;
     this.#context.propose({ kind: 'define', space, definition, isPreparation }, (outcome) => {
       if (outcome.kind === 'prepared') {
@@ -122,7 +128,7 @@ export class DefineCalls {
         return;
       }
       if (outcome.kind === 'conflict')
-        this.#answer(asked, contradicted(definition, outcome.conflict));
+        this.#answer(asked, contradicted(present, definition, outcome.conflict));
       else
         this.#answer(
           asked,
@@ -149,7 +155,12 @@ const needsRights: RequestRejection = {
 };
 
 function differs(present: Definition, wanted: Definition): RequestRejection {
-  const [its, other] = [present, wanted].map((each) => JSON.stringify(optionsOf(each)));
+  const [its, other] = [present, wanted].map((each) => {
+    const fields = each.fields
+      .map((field) => `${field.name}: ${typeText(field).replaceAll('"', "'")}`)
+      .join(', ');
+    return JSON.stringify({ ...optionsOf(each), fields: fields || undefined });
+  });
   const message = `${tagsText(present)} has the definition ${its}, but this call has ${other}; to change it, pass version ${present.version + 1}`;
   return { reason: 'DEFINITION_DIFFERS', message };
 }
@@ -176,11 +187,11 @@ function needsOnePartition(
 ): RequestRejection | undefined {
   const [cut] = definition.tags.flatMap((tag) => state.family.keyCutsOf(space, tag));
   if (cut === undefined) return undefined;
-  const isNewlyUnique = definition.isUnique && existingKeys(state, space, definition) === undefined;
   const broken = [
     // Without a key, the tuples stay where the old one has put them.
     definition.key.length > 0 && !hasKeyOf(definition, cut) && 'change their key',
-    isNewlyUnique && 'become unique',
+    needsIndex(state, space, definition) && 'become unique',
+    needsCheck(state, space, definition) && 'get stricter fields',
     definition.forbidsSplit === true && 'get split: false',
   ].find((text) => text !== false);
   if (broken === undefined) return undefined;
@@ -188,14 +199,31 @@ function needsOnePartition(
   return { reason: 'DEFINITION_INVALID', message };
 }
 
-function contradicted(definition: Definition, { kind, tuple }: Conflict): Answer {
-  const fields = definition.key.map(({ text }) => text).join(', ');
-  const example =
-    kind === 'duplicate'
-      ? `several tuples have the key ${keyText(definition.key, tuple)}`
-      : `the tuple ${valueText(decodeTuple(tuple))} lacks a field of the key (${fields})`;
-  const message = `the key of ${tagsText(definition)} cannot be unique, because ${example}; remove such tuples first`;
+function contradicted(
+  present: readonly FieldDefinition[],
+  definition: Definition,
+  conflict: Conflict,
+): Answer {
+  const message = conflictText(present, definition, conflict);
   return { kind: 'rejected', reason: 'DEFINITION_INVALID', message };
+}
+
+function conflictText(
+  present: readonly FieldDefinition[],
+  definition: Definition,
+  { kind, tuple }: Conflict,
+): string {
+  const tags = tagsText(definition);
+  if (kind === 'moved')
+    return `field ${movedField(present, definition.fields)} of ${tags} cannot get another position while the tag has tuples; keep the order of the fields, and add new ones at the end`;
+  if (kind === 'duplicate')
+    return `the key of ${tags} cannot be unique, because several tuples have the key ${keyText(definition.key, tuple)}; remove such tuples first`;
+  const shown = valueText(decodeTuple(tuple));
+  if (kind === 'missing')
+    return `the key of ${tags} cannot be unique, because the tuple ${shown} lacks a field of the key (${definition.key.map(({ text }) => text).join(', ')}); remove such tuples first`;
+  const mismatch = new NamedFields(definition).checkTuple(tuple, new FieldOffsets().scan(tuple));
+  const [why] = mismatch === undefined ? [] : describeRejection(mismatch).message.split(';');
+  return `the tuple ${shown} does not fit the definition: ${why}; make new fields nullable, or first change or remove such tuples`;
 }
 
 function tagsText({ tags }: Definition): string {

@@ -14,7 +14,7 @@ import { namesTupleState } from '../../../schema/gen/results.ts';
 import { firstJobs, isSelectable, selectsWait } from '../../partition/jobs/cancel.ts';
 import { noRow, type Row, stateNumbers } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
-import { isDropped, spaceDropped } from '../context/admission.ts';
+import { isDropped, rejectionOfFields, spaceDropped } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { rowBytes, work } from '../search/comparison-budget.ts';
 import { Search } from '../search/search.ts';
@@ -73,8 +73,10 @@ export class Sweeps implements RowObserver {
     }
     if (known !== undefined) this.#drop(known);
     if (round === 'cancelled') return;
+    const mismatch = rejectionOfFields(this.#context, selection);
     if (round === 'last') answer({ kind: 'nothing' });
     else if (isDropped(this.#context, selection.space)) answer(spaceDropped);
+    else if (mismatch !== undefined) answer(mismatch);
     else if (this.#countIn(selection.space) < sweepsMax) this.#begin(from, message);
     else {
       const text = `${sweepsMax} calls change jobs of the space by template in this partition, which is the limit; retry when one has finished`;

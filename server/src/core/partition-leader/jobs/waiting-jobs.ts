@@ -5,12 +5,13 @@
  */
 import { FieldOffsets, Fifo, type Layout, matching, type Template } from '@tuplet/proto';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
-import type { WaitRequest } from '../../../schema/gen/log.ts';
+import type { MatchCommand, WaitRequest } from '../../../schema/gen/log.ts';
 import { layoutOf } from '../../cluster/space-checks.ts';
 import { templateOf } from '../../partition/jobs/wait-table.ts';
 import { canBeTaken } from '../../partition/jobs/waits.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
+import { rejectionOfFields } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { rowBytes } from '../search/comparison-budget.ts';
 import { Search, type SearchQuery } from '../search/search.ts';
@@ -109,9 +110,7 @@ export class WaitingJobs implements RowObserver {
       if (wait === undefined) break;
       if (!this.#isOpen(wait) || this.#due.isSearching(wait)) continue;
       if (wait.template === '') this.#watch(wait);
-      else if (this.#isSpread(wait)) this.#log(wait, [], true);
-      else if (wait.timedOutAtMs === undefined) this.#search(wait);
-      else this.#searchLast(wait, wait.timedOutAtMs);
+      else this.#decide(wait);
     }
     for (const end = matching.bytes + bytesMax; matching.bytes < end && ports.hasRoom(); ) {
       const tuple = this.#offering === undefined ? this.#tuples.shift() : undefined;
@@ -119,6 +118,17 @@ export class WaitingJobs implements RowObserver {
       if (this.#offering === undefined) break;
       if (this.#offering.next().done === true) this.#offering = undefined;
     }
+  }
+
+  #decide(wait: WaitRequest): void {
+    const { space, timedOutAtMs } = wait;
+    const mismatch = this.#context.state.definitions.hasSpace(space)
+      ? rejectionOfFields(this.#context, { space, template: this.#compiled(wait) })?.message
+      : undefined;
+    if (mismatch !== undefined) this.#log(wait, [], { mismatch });
+    else if (this.#isSpread(wait)) this.#log(wait, [], { isSpread: true });
+    else if (timedOutAtMs === undefined) this.#search(wait);
+    else this.#searchLast(wait, timedOutAtMs);
   }
 
   /** Gives a tuple to a wait that matches. Can pause before each comparison, because all waits may need one. */
@@ -256,11 +266,15 @@ export class WaitingJobs implements RowObserver {
     }
   }
 
-  #log(wait: WaitRequest, tuples: readonly TupleId[], isSpread?: true): void {
+  #log(
+    wait: WaitRequest,
+    tuples: readonly TupleId[],
+    why?: Pick<MatchCommand, 'isSpread' | 'mismatch'>,
+  ): void {
     const { queues, locks } = this.#context;
     for (const each of [wait, ...tuples]) this.#logged.add(each);
     for (const tuple of tuples) queues.setMatched(tuple, true);
-    this.#context.propose({ kind: 'match', job: wait.job, tuples, isSpread }, ({ kind }) => {
+    this.#context.propose({ kind: 'match', job: wait.job, tuples, ...why }, ({ kind }) => {
       for (const each of [wait, ...tuples]) this.#logged.delete(each);
       for (const tuple of tuples) queues.setMatched(tuple, false);
       if (kind === 'miss') this.#due.add(wait);

@@ -522,10 +522,10 @@ test('§3: increment adds ints and floats by their rules, and rejects other kind
   t.is(sum(2.5, 1), 3.5);
   t.deepEqual(sum(1.5, 0.5), new Float(2));
   t.deepEqual(sum(new Float(1), 1), new Float(2));
-  t.is(sum(1, 0.5), 'FIELD_NOT_NUMERIC');
-  t.is(sum(1, new Float(1)), 'FIELD_NOT_NUMERIC');
-  t.is(sum('a', 1), 'FIELD_NOT_NUMERIC');
-  t.is(sum(null, 1), 'FIELD_NOT_NUMERIC');
+  t.is(sum(1, 0.5), 'FIELD_MISMATCH');
+  t.is(sum(1, new Float(1)), 'FIELD_MISMATCH');
+  t.is(sum('a', 1), 'FIELD_MISMATCH');
+  t.is(sum(null, 1), 'FIELD_MISMATCH');
   t.true('cause' in incremented(encodeTuple(['c']), 1, encodeValue(1)));
 });
 

@@ -1,11 +1,12 @@
 /** Chooses the tuples for the changes of a transaction, and plans them on the applied state. */
-import { manyMax, matching, type Template } from '@tuplet/proto';
+import { fieldPaths, manyMax, matching, type Template } from '@tuplet/proto';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
-import type { PartChange } from '../../../schema/gen/log.ts';
+import type { IncrementAction, PartChange, StoredRejection } from '../../../schema/gen/log.ts';
 import { rejected } from '../../../schema/rejections.ts';
 import { partWork } from '../../partition/entry-work.ts';
 import { noRow, type Row, untakenStates } from '../../partition/store/rows.ts';
 import { type Obstacle, Plan } from '../../partition/transactions/plan.ts';
+import { fieldMismatch } from '../context/field-checks.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { lookupBytes, rowBytes } from '../search/comparison-budget.ts';
 import { tagKeys } from '../search/conditions.ts';
@@ -92,8 +93,8 @@ class Planner {
     matching.bytes += requested.length * lookupBytes;
     this.#comparedEnd = matching.bytes + limits.entryWorkMax;
     for (const each of requested) {
-      if (each.action.kind === 'increment' && !this.#fixesKey(each.action.template))
-        return { kind: 'veto', rejection: { ...rejected('open-key'), position: each.position } };
+      const invalid = each.action.kind === 'increment' && this.#checkIncrement(each.action);
+      if (invalid) return { kind: 'veto', rejection: { ...invalid, position: each.position } };
       const change =
         each.action.kind === 'increment'
           ? this.#withTarget(plan, each, each.action.template)
@@ -116,6 +117,12 @@ class Planner {
       if (change !== undefined) changes.push(change);
     }
     return { kind: 'planned', plan, changes };
+  }
+
+  #checkIncrement({ template, field }: IncrementAction): StoredRejection | undefined {
+    const use = { space: this.#planning.space, template, summed: fieldPaths[field] };
+    const mismatch = fieldMismatch(this.#context, use);
+    return mismatch ?? (this.#fixesKey(template) ? undefined : rejected('open-key'));
   }
 
   /** Semantics 3.11: whether no split can ever divide the matches of a template, which has only one slot. */

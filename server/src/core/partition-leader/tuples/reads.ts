@@ -399,6 +399,7 @@ export function knownCount(
   { tuples, timestampMs }: PartitionState,
   { space, template, states, failed, summed, explains }: Count,
 ): number | undefined {
+  if (states.length === 0) return 0;
   if (template === undefined) {
     const counts = tuples.counts(space);
     const all = states.reduce((sum, state) => sum + counts[state], 0);
@@ -410,7 +411,8 @@ export function knownCount(
 
 /** The tag of a template that matches all tuples with this tag. */
 function onlyTagOf({ alternatives: [only, ...more] }: Template): Run | undefined {
-  const [tag, ...others] = only?.rest && more.length === 0 ? only.matchers : [];
+  const [tag, ...others] =
+    only?.rest && more.length === 0 ? [...only.matchers, ...only.padded] : [];
   return tag?.kind === 'actual' && others.length === 0 ? tag : undefined;
 }
 

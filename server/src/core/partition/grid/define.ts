@@ -1,34 +1,37 @@
 /**
- * Applies a new definition (protocol G1). A new unique key needs an index of all tuples with the tag, which is
- * too much work for one entry. So the leader first logs *preparations*, with which each replica indexes a slice.
+ * Applies a new definition (protocol G1). A new unique key or stricter fields need a check of all tuples with the
+ * tag, which is too much work for one entry. So the leader first logs *preparations*, with which each replica checks a slice.
  * They change no replicated state: a replica that has missed them does the rest before the last entry.
  */
 
 import { FieldOffsets } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
-import type { DefineCommand, Definition } from '../../../schema/gen/log.ts';
+import type { DefineCommand, Definition, FieldDefinition } from '../../../schema/gen/log.ts';
 import { noRow, type Row } from '../store/rows.ts';
 import type { ContentObserver } from '../store/tuple-store.ts';
 import { ByTag } from './by-tag.ts';
 import { areEqual, hasKeyOf } from './definition.ts';
 import type { GridParts } from './definitions.ts';
+import { isWidening, movedField, NamedFields } from './fields.ts';
 import { UniqueKeys } from './unique-keys.ts';
+
+type Parts = Pick<GridParts, 'definitions'>;
 
 /** A tuple counts as this many bytes more than it has, so that a slice has at most 4,096 of them. */
 const rowOverheadBytes = 256;
 
 const offsets = new FieldOffsets();
 
-/** A tuple that contradicts a unique key. */
+/** A tuple that contradicts a definition: it lacks or repeats a unique key, does not fit the fields, or has one that moves. */
 export interface Conflict {
-  readonly kind: 'missing' | 'duplicate';
+  readonly kind: 'missing' | 'duplicate' | 'mismatch' | 'moved';
   readonly tuple: Uint8Array;
 }
 
 export type DefineOutcome =
-  /** G1: how far this replica has got with the index of a new unique key. */
+  /** G1: how far this replica has got with its check. */
   | { readonly kind: 'prepared'; readonly isComplete: boolean }
-  /** G1: a tuple contradicts the key. Replicas can find different ones. */
+  /** G1: a tuple contradicts the definition. Replicas can find different ones. */
   | { readonly kind: 'conflict'; readonly conflict: Conflict }
   | { readonly kind: 'done' };
 
@@ -37,14 +40,18 @@ export interface DefineParts extends GridParts {
   preparation: Preparation | undefined;
 }
 
-/** The index of a key that is not unique yet. */
+/** Checks the tuples against a definition that is not in force yet, and indexes its new unique key. */
 export class Preparation implements ContentObserver {
   readonly space: SpaceId;
   readonly definition: Definition;
-  readonly keys: UniqueKeys;
+  /** Undefined unless the key becomes unique. */
+  readonly keys: UniqueKeys | undefined;
+  readonly #fields: NamedFields | undefined;
+  /** Whether a name gets another position, which no tuple survives. */
+  readonly #movesField: boolean;
   readonly #state: GridParts;
   readonly #tags = new ByTag<true>();
-  /** The index has the tuples up to this id. */
+  /** The tuples up to this id are checked. */
   #last = 0;
   /** Each conflict has one of its rows here. */
   readonly #suspects = new Set<Row>();
@@ -53,11 +60,16 @@ export class Preparation implements ContentObserver {
     this.#state = state;
     this.space = space;
     this.definition = definition;
-    this.keys = new UniqueKeys(state, definition);
+    this.keys = needsIndex(state, space, definition)
+      ? new UniqueKeys(state, definition)
+      : undefined;
+    this.#fields = definition.fields.length > 0 ? new NamedFields(definition) : undefined;
+    this.#movesField =
+      movedField(presentFields(state, space, definition), definition.fields) !== undefined;
     this.#tags.setSpace(space, [true], () => definition.tags);
   }
 
-  /** Indexes more tuples. Returns whether it has all. */
+  /** Checks more tuples. Returns whether it has all. */
   resume(): boolean {
     const { tuples, limits } = this.#state;
     let row = tuples.after(this.space, this.#last);
@@ -73,10 +85,10 @@ export class Preparation implements ContentObserver {
     return row === noRow;
   }
 
-  /** Undefined if the indexed tuples have none. */
+  /** Undefined if the checked tuples have none. */
   conflict(): Conflict | undefined {
     for (const row of this.#suspects) {
-      const kind = this.keys.conflict(row);
+      const kind = this.#fieldConflict(row) ?? this.keys?.conflict(row);
       if (kind !== undefined) return { kind, tuple: this.#state.tuples.kept(row).bytes };
       this.#suspects.delete(row);
     }
@@ -84,12 +96,13 @@ export class Preparation implements ContentObserver {
   }
 
   added(row: Row): void {
-    if (this.#covers(row) && this.keys.mayConflict(row, this.keys.index.add(row)))
-      this.#suspects.add(row);
+    if (!this.#covers(row)) return;
+    const mayRepeatKey = this.keys?.mayConflict(row, this.keys.index.add(row));
+    if (mayRepeatKey || this.#fieldConflict(row) !== undefined) this.#suspects.add(row);
   }
 
   removed(row: Row): void {
-    if (this.#covers(row)) this.keys.index.remove(row);
+    if (this.#covers(row)) this.keys?.index.remove(row);
     this.#suspects.delete(row);
   }
 
@@ -101,6 +114,13 @@ export class Preparation implements ContentObserver {
       const row = tuple && contents ? tuples.rowOf(tuple) : noRow;
       return row !== noRow && this.#hasTag(row);
     });
+  }
+
+  #fieldConflict(row: Row): 'mismatch' | 'moved' | undefined {
+    if (this.#fields === undefined) return undefined;
+    if (this.#movesField) return 'moved';
+    const bytes = this.#state.tuples.scanWith(row, this.#fields.compared, offsets);
+    return this.#fields.fits(bytes, offsets) ? undefined : 'mismatch';
   }
 
   #hasTag(row: Row): boolean {
@@ -116,7 +136,7 @@ export class Preparation implements ContentObserver {
 
 /** The index that a new definition can take over, because its tags already have this unique key. */
 export function existingKeys(
-  { definitions }: Pick<GridParts, 'definitions'>,
+  { definitions }: Parts,
   space: SpaceId,
   definition: Definition,
 ): UniqueKeys | undefined {
@@ -124,20 +144,37 @@ export function existingKeys(
   return before && hasKeyOf(before.definition, definition) ? before.keys : undefined;
 }
 
-/** Indexes one more slice for the last entry of a definition. Returns whether none is left. */
+export function needsIndex(state: Parts, space: SpaceId, definition: Definition): boolean {
+  return definition.isUnique && existingKeys(state, space, definition) === undefined;
+}
+
+/** The fields that the tag of a definition has now. */
+export function presentFields(
+  { definitions }: Parts,
+  space: SpaceId,
+  { tags }: Definition,
+): readonly FieldDefinition[] {
+  return definitions.ofTag(space, tags[0] ?? null)?.definition.fields ?? [];
+}
+
+/** Whether present tuples can contradict a definition. */
+export function needsCheck(state: Parts, space: SpaceId, definition: Definition): boolean {
+  const isStricter = !isWidening(presentFields(state, space, definition), definition.fields);
+  return isStricter || needsIndex(state, space, definition);
+}
+
+/** Checks one more slice for the last entry of a definition. Returns whether none is left. */
 export function prepareDefine(state: DefineParts, command: DefineCommand): boolean {
   const { space, definition, isPreparation } = command;
-  if (isPreparation || !definition.isUnique || state.dropped.has(space)) return true;
-  return (
-    existingKeys(state, space, definition) !== undefined || preparationFor(state, command).resume()
-  );
+  if (isPreparation || state.dropped.has(space)) return true;
+  return !needsCheck(state, space, definition) || preparationFor(state, command).resume();
 }
 
 /** G1 `DEFINE`. The leader has compared the versions, and logs one definition at a time. */
 export function applyDefine(state: DefineParts, command: DefineCommand): DefineOutcome {
   const { space, definition, isPreparation } = command;
   let keys = definition.isUnique ? existingKeys(state, space, definition) : undefined;
-  if (definition.isUnique && keys === undefined) {
+  if (needsCheck(state, space, definition)) {
     const preparation = preparationFor(state, command);
     let isComplete: boolean;
     let conflict: Conflict | undefined;
@@ -145,14 +182,15 @@ export function applyDefine(state: DefineParts, command: DefineCommand): DefineO
       isComplete = preparation.resume();
       conflict = preparation.conflict();
     } while (!isPreparation && !isComplete && conflict === undefined);
-    // A prepared change can still give its tuple another key. The leader tries again.
+    // A prepared change can still give its tuple other contents. The leader tries again.
     const isEarly = !isPreparation && preparation.awaitsIntent();
     if (isEarly) return { kind: 'prepared', isComplete: true };
     if (isPreparation && conflict === undefined) return { kind: 'prepared', isComplete };
     state.preparation = undefined;
     if (conflict !== undefined) return { kind: 'conflict', conflict };
-    keys = preparation.keys;
-    for (const [row, hash] of keys.index.largeRows()) state.tuples.rows.setKeyHash(row, hash);
+    keys ??= preparation.keys;
+    for (const [row, hash] of preparation.keys?.index.largeRows() ?? [])
+      state.tuples.rows.setKeyHash(row, hash);
   }
   if (isPreparation) return { kind: 'prepared', isComplete: true };
   // An index that is taken over keeps its salt.

@@ -6,6 +6,7 @@ import {
   type Hash64,
   hashInto,
   keyOf,
+  kindNames,
   rateText,
   type Value,
   Writer,
@@ -15,7 +16,7 @@ import type { SpaceId } from '../../../base/ids.ts';
 import { type Definition, type Limit, writeDefinition } from '../../../schema/gen/log.ts';
 import { levels } from '../../../schema/levels.ts';
 
-/** What a definition counts besides its tags and weights, in bytes. */
+/** What a definition counts besides its tags, fields and weights, in bytes. */
 const definitionOverheadBytes = 1_024;
 
 export const noLimit: Limit = { atOnce: 0, max: 0, perMs: 0 };
@@ -24,7 +25,16 @@ export const noLimit: Limit = { atOnce: 0, max: 0, perMs: 0 };
 export function plainDefinition(tags: readonly Value[], version = 0): Definition {
   const flags = { isUnique: false, isOrdered: false, isFair: false };
   const limits = { total: noLimit, perKey: noLimit };
-  return { tags, key: [], ...flags, weights: [], priority: undefined, ...limits, version };
+  return {
+    tags,
+    fields: [],
+    key: [],
+    ...flags,
+    weights: [],
+    priority: undefined,
+    ...limits,
+    version,
+  };
 }
 
 export function isLimit({ atOnce, max }: Limit): boolean {
@@ -43,7 +53,7 @@ export function needsQueue(definition: Definition): boolean {
 
 /** Whether a definition only remembers its version. */
 export function isPlain(definition: Definition): boolean {
-  return definition.key.length === 0 && !needsQueue(definition);
+  return definition.fields.length + definition.key.length === 0 && !needsQueue(definition);
 }
 
 /** Whether two definitions are equal, apart from their versions and what the server has added. */
@@ -75,8 +85,17 @@ function encoded(definition: Definition): string {
 /** The argument of `define`, with only the options that are set. */
 export function optionsOf(definition: Definition): object {
   const { key, weights, priority, total, perKey, version } = definition;
+  const named = definition.fields.map(({ name, kind, isNullable, values }) =>
+    withoutUnset({
+      name,
+      kind: kindNames[kind],
+      nullable: isNullable,
+      values: values.length > 0 && values,
+    }),
+  );
   const fields = key.map(fieldOf);
   const options = withoutUnset({
+    fields: named.length > 0 && named,
     key: fields.length > 1 ? fields : fields[0],
     unique: definition.isUnique,
     ordered: definition.isOrdered,
@@ -101,8 +120,9 @@ function withoutUnset(options: object): object | undefined {
 }
 
 /** What a definition counts towards the limit of its space, in bytes. */
-export function definitionBytes({ tags, weights }: Definition): number {
-  const values = [...tags, ...weights.map(({ key }) => key)];
+export function definitionBytes({ tags, fields, weights }: Definition): number {
+  const names = fields.flatMap(({ name, values }) => [name, ...values]);
+  const values = [...tags, ...names, ...weights.map(({ key }) => key)];
   return values.reduce<number>(
     (sum, each) => sum + 32 + encodeValue(each).length,
     definitionOverheadBytes,

@@ -23,6 +23,7 @@ import type { Row } from '../store/rows.ts';
 import type { ContentObserver } from '../store/tuple-store.ts';
 import { ByTag } from './by-tag.ts';
 import { definitionBytes, isPlain, keyHasher } from './definition.ts';
+import { NamedFields } from './fields.ts';
 import { allKeys, RecentTakes, withoutTake, withTake } from './recent-takes.ts';
 import type { KeyParts } from './unique-keys.ts';
 import { UniqueKeys } from './unique-keys.ts';
@@ -41,6 +42,8 @@ export interface GridParts extends JobParts, KeyParts {
 export interface Defined {
   readonly space: SpaceId;
   readonly definition: Definition;
+  /** Undefined unless the fields have names. */
+  readonly fields: NamedFields | undefined;
   readonly hashKey: ReturnType<typeof keyHasher>;
   /** Hashes the keys for splits. */
   readonly keyed: KeyedTags;
@@ -245,5 +248,6 @@ export function newDefined(
   takes: RecentTakes,
 ): Defined {
   const hashKey = keyHasher(space, definition);
-  return { space, definition, hashKey, keyed: new KeyedTags(definition), keys, takes };
+  const fields = definition.fields.length > 0 ? new NamedFields(definition) : undefined;
+  return { space, definition, fields, hashKey, keyed: new KeyedTags(definition), keys, takes };
 }

@@ -16,6 +16,7 @@ import {
 } from '@tuplet/proto';
 import type { StoredRejection } from '../../../schema/gen/log.ts';
 import { rejected } from '../../../schema/rejections.ts';
+import type { NamedFields } from './fields.ts';
 
 /** The new tuple, or why the increment is rejected. */
 type Increment = { readonly bytes: Uint8Array } | StoredRejection;
@@ -28,23 +29,34 @@ const offsets = new FieldOffsets();
 
 /**
  * Adds `delta`, an encoded value, to a field (semantics 3.11). To an int, only an int can be added.
- * The sum is exact and must fit into 64 bits. To a float, an int or a float can be added.
+ * The sum is exact and must fit into 64 bits. To a float, or to a field that is defined as a number, an int or a
+ * float can be added.
  */
-export function incremented(tuple: Uint8Array, field: number, delta: Uint8Array): Increment {
+export function incremented(
+  tuple: Uint8Array,
+  field: number,
+  delta: Uint8Array,
+  fields?: NamedFields,
+): Increment {
   const { arity } = offsets.scan(tuple);
-  if (field >= arity) return rejected('no-such-field', field, arity);
+  const name = fields?.nameAt(field) ?? field;
+  if (field >= arity)
+    return name === field
+      ? rejected('no-such-field', field, arity)
+      : rejected('not-a-number', name);
   // Only this field is decoded. A megabyte of small values in others would take more than 100 ms.
   const encoded = tuple.subarray(offsets.start(field), offsets.end(field));
   const old = encoded.length > numberBytesMax ? null : decodeValue(encoded);
   const by = decodeValue(delta);
   const from = numberOf(old);
   const step = numberOf(by);
-  if (from === undefined) return rejected('not-a-number', field);
+  if (from === undefined) return rejected('not-a-number', name);
   if (step === undefined) return rejected('delta-not-a-number');
-  if (isFloat(old)) return withField(tuple, field, floatOf(Number(from) + Number(step)));
-  if (isFloat(by)) return rejected('float-delta', field);
+  if (isFloat(old) || (isFloat(by) && fields?.isNumber(field)))
+    return withField(tuple, field, floatOf(Number(from) + Number(step)));
+  if (isFloat(by)) return rejected('float-delta', name);
   const sum = BigInt(from) + BigInt(step);
-  if (sum < intMin || sum > intMax) return rejected('sum-overflows', field);
+  if (sum < intMin || sum > intMax) return rejected('sum-overflows', name);
   return withField(tuple, field, intOf(sum));
 }
 

@@ -50,26 +50,32 @@ export function encodeKey(
 ): UniqueKey | StoredRejection {
   const defined = state.definitions.ofTuple(space, tagAndKey);
   if (defined?.keys === undefined) return noUniqueKey(tagOf(tagAndKey), defined);
-  const { length } = defined.definition.key;
+  const paths = defined.definition.key;
+  const { length } = paths;
   keyWriter.reset();
   writeFieldKey(keyWriter, tagAndKey, offsets.scan(tagAndKey), 0);
-  const key = tagAndKey.subarray(offsets.start(1));
-  if (length === 1) writeFieldKey(keyWriter, tagAndKey, offsets, 1);
-  else {
+  const start = offsets.start(1);
+  if (length > 1) {
     // The elements of a list are stored like the fields of a tuple.
-    if (key[0] !== StoredTag.LIST || offsets.scan(key, contentStart(key, 0)).arity !== length)
-      return rejected(
-        'key-length',
-        valueText(tagOf(tagAndKey)),
-        length,
-        valueText(shownValue(key)),
-      );
-    for (let at = 0; at < length; at += 1) writeFieldKey(keyWriter, key, offsets, at);
+    const isList = tagAndKey[start] === StoredTag.LIST;
+    if (!isList || offsets.scan(tagAndKey, contentStart(tagAndKey, start)).arity !== length) {
+      const key = valueText(shownValue(tagAndKey.subarray(start)));
+      return rejected('key-length', valueText(tagOf(tagAndKey)), length, key);
+    }
+  }
+  for (let part = 0, at = length === 1 ? 1 : 0; part < length; part += 1, at += 1) {
+    const mismatch = defined.fields?.checkValue(paths[part] as FieldPath, {
+      bytes: tagAndKey,
+      start: offsets.start(at),
+      end: offsets.end(at),
+    });
+    if (mismatch !== undefined) return mismatch;
+    writeFieldKey(keyWriter, tagAndKey, offsets, at);
   }
   return { defined, keys: defined.keys, bytes: keyWriter.finish() };
 }
 
-/** The unique key of a tuple, or why it must have one and has none. `isNeeded`: whatever its tag. */
+/** The unique key of a new tuple, or why its definition rejects it. `isNeeded`: it must have a key, whatever its tag. */
 export function keyOfTuple(
   state: GridParts,
   space: SpaceId,
@@ -89,12 +95,14 @@ export function keyOfTuple(
   isNeeded: boolean,
 ): UniqueKey | StoredRejection | undefined {
   const defined = definitions.ofTuple(space, tuple);
+  const mismatch = defined?.fields?.checkTuple(tuple, offsets.scan(tuple));
+  if (mismatch !== undefined) return mismatch;
   if (defined?.keys === undefined) return isNeeded ? noUniqueKey(tagOf(tuple), defined) : undefined;
   const bytes = defined.keys.keyOf(tuple);
   return bytes === undefined ? lacksKey(defined, tuple) : { defined, keys: defined.keys, bytes };
 }
 
-/** Returns why plain writes of these tuples would break a unique key, or undefined. */
+/** Returns why plain writes of these tuples would break their definitions, or undefined. */
 export function writeBlocker(
   state: GridParts,
   space: SpaceId,
@@ -133,6 +141,17 @@ export function keyExists(
   cause: 'key-exists' | 'batch-key-exists',
 ): StoredRejection {
   return rejected(cause, ...tagAndKeyTexts(defined, tuple), state);
+}
+
+/** Semantics 7.17: appends the last fields of the old tuple if the new one lacks them. */
+export function withOldFields(next: Uint8Array, old: Uint8Array): Uint8Array {
+  const { arity } = offsets.scan(next);
+  if (offsets.scan(old).arity <= arity) return next;
+  const kept = old.subarray(offsets.end(arity - 1));
+  const bytes = new Uint8Array(next.length + kept.length);
+  bytes.set(next);
+  bytes.set(kept, next.length);
+  return bytes;
 }
 
 /** Whether new contents with the same tag have another key. A tag that is still split by a former key keeps that, too. */

@@ -584,11 +584,14 @@ export function wakeJob(
   const { wait, steps } = state.jobs.of(row);
   // A put can have made the job larger since the wait began.
   const size = tuples.reduce((sum, { length }) => sum + length, state.tuples.rows.size(row));
-  if (tuples.length === 0 || roomBytes(size, steps) < 0) {
-    const { name = '' } = wait ?? {};
-    endWait(state, row);
-    failJob(state, row, { reason: jobReasons.matchesTooLarge(name), isFinal: true });
-  } else finishWait(state, row, from, tuples);
+  if (tuples.length > 0 && roomBytes(size, steps) >= 0) finishWait(state, row, from, tuples);
+  else failWait(state, row, jobReasons.matchesTooLarge(wait?.name ?? ''));
+}
+
+/** Fails a job for good, because its wait can never succeed. */
+export function failWait(state: JobParts, row: Row, reason: string): void {
+  endWait(state, row);
+  failJob(state, row, { reason, isFinal: true });
 }
 
 /** Stores the step of a wait, and makes its job ready. Without `tuples`, it has timed out. */

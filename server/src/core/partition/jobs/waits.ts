@@ -11,6 +11,7 @@ import { noRow, type Row } from '../store/rows.ts';
 import { resolve } from './effects.ts';
 import {
   deadlineOf,
+  failWait,
   handleTimeout,
   redriveWait,
   sendWaitMessage,
@@ -42,6 +43,8 @@ export function receiveWaitMessage(state: JobParts, from: PartitionId, message: 
       // The entry that ends the job can be late. A job whose lease is over would lose the matches.
       const endMs = Math.min(state.tuples.rows.leaseEndMs(row), deadlineOf(state, row));
       if (endMs <= state.timestampMs) handleTimeout(state, row);
+      else if (message.kind === 'unmatched' && message.mismatch)
+        failWait(state, row, message.mismatch);
       else if (message.kind === 'unmatched' && message.isSpread) redriveWait(state, row);
       else if (message.kind === 'unmatched') toggleUndecided(state, row, message.partitions);
       else {

@@ -100,6 +100,12 @@ export class Family {
     );
   }
 
+  /** Whether no split between slots has left this slot to another partition. */
+  hasSlot(slot: number): boolean {
+    const hasLeft = ({ cut }: Split): boolean => cut.keys === undefined && slot >= cut.slot;
+    return slot >= (this.birth?.cut.slot ?? 0) && !this.children.some(hasLeft);
+  }
+
   /** G4: the child of the first split between the keys of a tag. Undefined if there is none. */
   limiterOf(space: SpaceId, tag: Value): PartitionId | undefined {
     const [first] = this.keyCutsOf(space, tag);

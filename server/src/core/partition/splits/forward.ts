@@ -37,20 +37,21 @@ export function forward(
 }
 
 /**
- * A4, A5, T9: forgets a wait whose last search has found too few matches, whose matches are spread, or whose reads have
- * changed. Tells its job which children have it too.
+ * A4, A5, T9: forgets a wait whose last search has found too few matches, whose matches are spread or impossible, or whose
+ * reads have changed. Tells its job which children have it too.
  */
 export function sendUnmatched(
   state: ForwardParts & Pick<SplitParts, 'waits' | 'dropped'>,
-  { job, isSpread }: MatchCommand,
+  { job, isSpread, mismatch }: MatchCommand,
 ): boolean {
   const wait = state.waits.get(job);
   if (wait === undefined) return false;
-  if (wait.timedOutAtMs === undefined && !wait.reads?.length && !isSpread) return false;
+  if (wait.timedOutAtMs === undefined && !wait.reads?.length && !isSpread && !mismatch)
+    return false;
   state.waits.delete(job);
   const children = state.family.unknownChildren(wait).map(({ child }) => child);
   const partitions = [state.partition, ...children];
-  const message = { kind: 'unmatched', job, partitions, isSpread } as const;
+  const message = { kind: 'unmatched', job, partitions, isSpread, mismatch } as const;
   sendWaitMessage(state, originOf(job), wait.space, message, wait.layout);
   return true;
 }

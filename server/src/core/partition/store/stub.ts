@@ -165,7 +165,7 @@ export function matchStub(
 }
 
 function matchFields(
-  { matchers, rest }: CompiledPattern,
+  { matchers, padded, rest }: CompiledPattern,
   stub: Uint8Array,
   fields: FieldOffsets,
 ): Verdict {
@@ -174,8 +174,9 @@ function matchFields(
   if (kind !== 'actual' && kind !== 'any-of' && reservedTagOf(stub, fields) !== undefined)
     return false;
   let verdict: Verdict = true;
-  for (let at = 0; at < matchers.length && verdict !== false; at += 1) {
-    const matcher = matchers[at] as CompiledMatcher;
+  for (let at = 0; at < fields.arity && verdict !== false; at += 1) {
+    const matcher = matchers[at] ?? padded[at - matchers.length];
+    if (matcher === undefined) break;
     verdict = both(verdict, matchPart(matcher, stub, fields.start(at), fields.end(at)));
   }
   return verdict;

@@ -2,7 +2,7 @@
  * Works out what the changes of a transaction do to the tuples of a partition, without changing anything. The leader
  * plans to decide and to serve reads, and each replica plans again when it applies the entry (protocol L3).
  */
-import { FieldOffsets, hash32, matchTuple, type Template } from '@tuplet/proto';
+import { FieldOffsets, hash32, limits, matching, matchTuple, type Template } from '@tuplet/proto';
 import { unreachable } from '../../../base/assert.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { toByteString } from '../../../schema/fields.ts';
@@ -26,6 +26,7 @@ import {
   keyOfTuple,
   repeatsKey,
   type UniqueKey,
+  withOldFields,
 } from '../grid/key-checks.ts';
 import { claimExists, interruption } from '../jobs/job-life.ts';
 import { roomBytes, stepsProblem, withStep } from '../jobs/steps.ts';
@@ -142,7 +143,8 @@ export class Plan {
     // After a debounced put, the record is no longer the job that was claimed.
     const isOwnJob =
       draft.completes && draft.kind === 'none' && jobs.of(draft.row).restart === undefined;
-    if (!exists(draft) || isOwnJob || this.#isForRead) return this.#set(draft, 'rewrite', tuple);
+    if (!exists(draft) || isOwnJob || this.#isForRead)
+      return this.#replace(key, draft, 'rewrite', tuple);
     const state = draft.row === noRow ? 'ready' : tuples.rows.state(draft.row);
     return veto(keyExists(key, tuple.bytes, state, 'key-exists'));
   }
@@ -158,9 +160,10 @@ export class Plan {
   #put(key: UniqueKey, put: PutAction, position: number): Obstacle | undefined {
     const draft = this.#draftWithKey(key, position);
     if (!('row' in draft)) return draft;
-    if (!put.restarts) return this.#claimedByOther(draft) ?? this.#set(draft, 'put', put.tuple);
+    if (!put.restarts)
+      return this.#claimedByOther(draft) ?? this.#replace(key, draft, 'put', put.tuple);
     draft.delayMsMax = put.delayMsMax;
-    return this.#set(draft, 'debounce', put.tuple);
+    return this.#replace(key, draft, 'debounce', put.tuple);
   }
 
   #delete(tagAndKey: Uint8Array, position: number): Obstacle | undefined {
@@ -180,7 +183,8 @@ export class Plan {
     const { tuples } = this.#state;
     const { row, contents } = draft;
     const old = contents?.bytes ?? tuples.bytesOf(row);
-    const sum = incremented(old, field, delta);
+    const { fields } = this.#state.definitions.ofTuple(this.#space, old) ?? {};
+    const sum = incremented(old, field, delta, fields);
     if ('cause' in sum) return veto(sum);
     if (changesKey(this.#state, this.#space, old, sum.bytes)) return veto(rejected('other-key'));
     const next = { ...(contents ?? { slot: tuples.rows.slot(row), leaseMs: undefined }), ...sum };
@@ -218,6 +222,24 @@ export class Plan {
     if (step.tuples?.length && roomBytes(size, all) < 0) return veto(rejected('job-too-large'));
     const problem = stepsProblem(size, all, ending?.hasBegun === true);
     return problem && veto(problem);
+  }
+
+  /** Like `#set`, but keeps the fields that an older program does not know (semantics 7.17). */
+  #replace(
+    { defined: { fields } }: UniqueKey,
+    draft: Draft,
+    kind: Effect['kind'],
+    tuple: NewTuple,
+  ): Obstacle | undefined {
+    const { row, contents, isTaken } = draft;
+    const isShort = fields !== undefined && offsets.scan(tuple.bytes).arity < fields.arity;
+    // A program changes a record by taking and writing it, but not by deleting it.
+    if (!isShort || !(exists(draft) || isTaken)) return this.#set(draft, kind, tuple);
+    const bytes = withOldFields(tuple.bytes, contents?.bytes ?? this.#state.tuples.bytesOf(row));
+    matching.bytes += bytes.length;
+    if (bytes.length <= limits.tupleBytesMax) return this.#set(draft, kind, { ...tuple, bytes });
+    const field = fields.nameAt(fields.arity - 1) ?? '';
+    return veto(rejected('sum-too-large', field, bytes.length, limits.tupleBytesMax));
   }
 
   /** Gives a draft new contents. What earlier changes have done to its job stays. */

@@ -27,6 +27,7 @@ test('a client has 4 searches at a time and a node 16, and a cancelled one count
   const space = { id: 1, record: { name: 'shop', settings: { quotas: { keepDoneMs: 1_000 } } } };
   const handle = historyHandler({
     spaces: { settle: (_: unknown, done: () => void) => done(), resolve: () => space } as never,
+    checkTemplate: (_space, _template, done) => done(undefined),
     page: (request) => new Promise((end) => running.push({ request, end })),
     unsent: new UnsentBytes({ perConnectionMax: 1, max: 1 }),
     failed: (error) => t.fail(String(error)),

@@ -226,6 +226,7 @@ function follow(t: ExecutionContext, read: EventReader['read']) {
   const handler = notifyHandler({
     unsent: new UnsentBytes({ perConnectionMax: 1, max: 1 }),
     spaces: new RouterBench({ partitions: 1 }).router.spaces,
+    checkTemplate: () => {},
     eventSources: {
       eventBytesMax: 100_000,
       open: (_partition, run) => {

@@ -270,6 +270,12 @@ function definition(prng: Prng): Definition {
   const limit = () => ({ atOnce: prng.below(9), max: prng.below(9), perMs: duration(prng) });
   return {
     ...{ tags: several(prng, 1, shortWord), key: [path(prng)], priority: maybe(prng, path) },
+    fields: several(prng, 0, () => ({
+      name: shortWord(prng),
+      kind: prng.below(11),
+      isNullable: flag(prng),
+      values: several(prng, 0, shortWord),
+    })),
     ...{ isUnique: flag(prng), isOrdered: flag(prng), isFair: flag(prng) },
     weights: several(prng, 0, () => ({ key: shortWord(prng), weight: prng.between(1, 1_000) })),
     ...{ total: limit(), perKey: limit(), version: prng.uint32() },

@@ -9,6 +9,7 @@ import { readersMax } from '../../../base/limits.ts';
 import { untakenStates } from '../../../core/partition/store/rows.ts';
 import type { ReaderOperation, ReaderState } from '../../../schema/gen/coordination.ts';
 import type { ReaderOptions } from '../../../schema/gen/log.ts';
+import { fieldChecks } from '../check-fields.ts';
 import { type Failure, isFailure } from '../failure.ts';
 import { ask, type Procedure } from '../kinds/procedure.ts';
 import type { CreateReaderRequest, ReaderSummary } from '../request.ts';
@@ -24,6 +25,7 @@ export function* createReader(space: RoutedSpace, request: CreateReaderRequest):
   const { name, template, kinds } = request;
   const target = template && space.target(template, 'template');
   if (target !== undefined && isFailure(target)) return target;
+  yield fieldChecks(space, template);
   const slots = space.slotsOf(target?.template);
   const create = (partitions: Partitions, options: ReaderOptions): ReturnType<typeof askEach> =>
     askEach(space, partitions, { kind: 'create', options, slots: slots && { slots } });

@@ -21,6 +21,7 @@ import {
 import { untakenStates } from '../../../core/partition/store/rows.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import { scheduleBytesMax } from '../../schedules/schedule.ts';
+import { fieldChecks } from '../check-fields.ts';
 import { type Failure, invalid } from '../failure.ts';
 import { ask, type Procedure } from '../kinds/procedure.ts';
 import {
@@ -51,11 +52,13 @@ interface Named {
   readonly name: string;
 }
 
-export function* setSchedule({ record }: RoutedSpace, request: SetScheduleRequest): Procedure {
+export function* setSchedule(space: RoutedSpace, request: SetScheduleRequest): Procedure {
   const { name, when, timeZone, isPaused: requestedPause, ifSame } = request;
-  const named = { space: { name: record.name }, name };
+  const named = { space: { name: space.record.name }, name };
   const tuple = fieldsOf(request.tuple);
   if ('reason' in tuple) return tuple;
+  const matchers = tuple.map((value): MatcherSpec => ({ kind: 'actual', value }));
+  yield fieldChecks(space, encodeTemplate([{ matchers }]));
   const form = [when, timeZone, tuple];
   for (;;) {
     const versions = yield* read(named, { kind: 'any' });

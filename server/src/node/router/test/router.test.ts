@@ -372,7 +372,7 @@ test('an increment by something other than a number is rejected before it is sen
   const large = encodeValue(['x'.repeat(1_000_000)]);
   for (const delta of [encodeValue('1'), encodeValue([1]), large]) {
     const call = bench.call(increment(template('job', any), 1, delta));
-    t.is(reasonOf(call.answers[0]), 'FIELD_NOT_NUMERIC');
+    t.is(reasonOf(call.answers[0]), 'FIELD_MISMATCH');
   }
   t.deepEqual(bench.sent(), []);
 });

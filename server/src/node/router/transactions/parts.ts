@@ -134,7 +134,7 @@ function placeIncrement(
   const delta = canonicalValue(change.delta);
   if (isProblem(delta)) return rejectedArgument(delta, `${path}.delta`);
   if (delta.length > numberBytesMax || numberOf(decodeValue(delta)) === undefined)
-    return invalid('FIELD_NOT_NUMERIC', `${path}.delta`, 'delta must be an int or a float');
+    return invalid('FIELD_MISMATCH', `${path}.delta`, 'delta must be an int or a float');
   const partition = present(target.partitions[0], 'a pinned template must have a partition');
   return [
     {

@@ -1,0 +1,21 @@
+/** Checks the templates of Notify and SearchHistory against named fields, which only leaders know. */
+import { fieldChecks, isMismatch } from '../../node/router/check-fields.ts';
+import { type Failure, isFailure } from '../../node/router/failure.ts';
+import type { SpaceRef } from '../../node/router/request.ts';
+import type { Router } from '../../node/router/router.ts';
+
+/** Calls `done` with the mismatch, or with undefined, also if no leader answers. */
+export type CheckTemplate = (
+  space: SpaceRef,
+  template: Uint8Array | undefined,
+  done: (mismatch: Failure | undefined) => void,
+) => void;
+
+export function templateChecker(router: Pick<Router, 'spaces' | 'call'>): CheckTemplate {
+  return (ref, template, done) => {
+    const space = router.spaces.resolve(ref);
+    const [check] = isFailure(space) ? [] : fieldChecks(space, template);
+    if (check === undefined) done(undefined);
+    else router.call(check, (answer) => done(isMismatch(answer) ? answer : undefined));
+  };
+}
