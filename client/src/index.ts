@@ -98,6 +98,7 @@ export type {
   MatchedField,
   MatchedTuple,
   Matcher,
+  Nullable,
   Orderable,
   Ordered,
   Pattern,
@@ -107,6 +108,7 @@ export type {
   Union,
 } from './tuples/matched.ts';
 export { type Matchers, type Template, t, templateBytes } from './tuples/template.ts';
+export type * from './tuples/tuple-type.ts';
 export type * from './tuples/typed.ts';
 export { float, type Value, type Writable } from './tuples/value.ts';
 export type { Written } from './tuples/written.ts';

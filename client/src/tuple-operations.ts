@@ -9,8 +9,8 @@ import {
   cancelChecks,
   cancelManyChecks,
   checkedLease,
-  checkTuples,
   countChecks,
+  type Field,
   type ManyOptions,
   manyChecks,
   type OrderOptions,
@@ -26,7 +26,7 @@ import {
   writeChecks,
   writeManyChecks,
 } from './calls/options.ts';
-import { toDuration, toWriteItems, tupleBytes } from './calls/request-fields.ts';
+import { checkTuples, toDuration, toWriteItems, tupleBytes } from './calls/request-fields.ts';
 import type { SpaceCalls } from './calls/space-calls.ts';
 import { cancel, isTemplate } from './jobs/change-jobs.ts';
 import { toIncrement } from './transactions/changes.ts';
@@ -42,6 +42,7 @@ import type {
   Cancelled,
   Fitting,
   Found,
+  GivenTuple,
   Single,
   TemplateFor,
   TupleFor,
@@ -72,7 +73,7 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
    *
    * If the tag has a unique key that another tuple has, rejects with KEY_EXISTS: see `put`.
    */
-  write<const Fields extends readonly unknown[]>(
+  write<const Fields extends GivenTuple>(
     tuple: TupleFor<Tuple, Fields>,
     options?: WriteOptions,
   ): Promise<Written> {
@@ -91,7 +92,7 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
    * Writes 1 to 1,000 tuples, all or none, and resolves with their ids. If a unique key exists, rejects with
    * BATCH_HAS_DUPLICATE.
    */
-  writeMany<const Tuples extends readonly (readonly unknown[])[]>(
+  writeMany<const Tuples extends readonly GivenTuple[]>(
     tuples: TuplesFor<Tuple, Tuples>,
     options?: WriteManyOptions,
   ): Promise<readonly number[]> {
@@ -188,7 +189,7 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
   }
 
   /**
-   * Adds `delta` to the number at position `field` (from 0) of a matching tuple, and resolves with the sum. Resolves
+   * Adds `delta` to the number in a field of a matching tuple, and resolves with the sum. Resolves
    * with undefined if nothing matches. The template needs plain values for the tag, and for its key if it has one. For
    * an int, `delta` must be a whole number, and a sum beyond ±(2^53−1) is a bigint. If all matches stay claimed for 5 s,
    * rejects with TUPLE_BUSY.
@@ -199,7 +200,7 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
    */
   increment<const From extends TemplateFor<Tuple>>(
     template: Fitting<Tuple, From>,
-    field: number,
+    field: Field,
     delta: number | bigint | Float = 1,
     options?: CallOptions,
   ): Promise<number | bigint | undefined> {

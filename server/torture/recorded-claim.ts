@@ -4,7 +4,7 @@ import {
   type Claim,
   type RetryOptions,
   TupletError,
-  type WritableTuple,
+  type Writable,
   type WriteManyOptions,
 } from '@tuplet/client';
 import type { ArgumentsJson } from '../sim/check/history.ts';
@@ -64,7 +64,10 @@ export class ClaimRecorder {
       }
     };
     // The workers of this test complete with a list, never with a function.
-    claim.complete = ((results: readonly WritableTuple[] = [], options?: WriteManyOptions) => {
+    claim.complete = ((
+      results: readonly (readonly Writable[])[] = [],
+      options?: WriteManyOptions,
+    ) => {
       const id = invoke('complete', { tuples: results.map(tupleJson) });
       return answered(id, complete(results, options));
     }) as typeof complete;

@@ -17,6 +17,7 @@ from ._contract import TupletError
 from ._failure import Failure
 from ._grid import Page
 from ._jobs import Attempt, FinishedJob, Schedule
+from ._named import where
 from ._notify import Event, Reader
 from ._space import Space
 from ._transaction import Transaction
@@ -47,4 +48,5 @@ __all__ = [
     "at_least",
     "at_most",
     "connect",
+    "where",
 ]

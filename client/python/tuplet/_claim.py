@@ -13,12 +13,15 @@ from . import _traces
 from ._awaiting import check_awaited, check_begun, must_await
 from ._contract import CONTINUING, FULL, TupletError, error_in, log, names
 from ._failure import Failure, Postponed, Suspended
+from ._named import as_instance, type_of
 from ._steps import Step, Steps, check_stored, run_step, run_transaction
 from ._threads import block_in, blocking, resolved
 from ._transaction import SyncTransaction, Transaction, transact, with_sync
 from ._values import (
+    Fields,
     Seconds,
     duration_of,
+    first_of,
     plain_tuple,
     template_of,
     tuple_of,
@@ -66,9 +69,14 @@ class Claim:
     """
 
     def __init__(
-        self, space: Space, stored: Any, options: Any, worker: Worker | None = None
+        self,
+        space: Space,
+        stored: Any,
+        options: Any,
+        template: object,
+        worker: Worker | None = None,
     ) -> None:
-        self.tuple: tuple[Any, ...] = plain_tuple(stored.tuple)
+        self.tuple: Fields = plain_tuple(stored.tuple, template)
         self.id: int = stored.tuple_id
         self.token: int = stored.revision
         self.failures: int = stored.failures
@@ -96,7 +104,7 @@ class Claim:
         # The context of the span `claim`. None without traces.
         self._attempt: Any = None
         if space._is_traced():
-            self._attempt = _traces.claimed(space.name, stored, self.tuple[0])
+            self._attempt = _traces.claimed(space.name, stored, first_of(self.tuple))
 
     @property
     def steps(self) -> Mapping[str, Step]:
@@ -160,6 +168,8 @@ class Claim:
             return []
         wait = {"template": template_of(template), "count": count or 1}
         found = await self._wait(name, wait, timeout, until)
+        if found and (cls := type_of(template)):
+            found = [as_instance(cls, each) for each in found]
         return found[0] if found and count is None else found
 
     @overload
@@ -184,7 +194,7 @@ class Claim:
             await self._continue(extend=duration_of(seconds))
 
     @overload
-    async def complete(self, results: Iterable[Sequence[Any]] = ()) -> None: ...
+    async def complete(self, results: Iterable[Fields] = ()) -> None: ...
     @overload
     async def complete(self, results: Callable[[Transaction], Awaitable[T]]) -> T: ...
     @overload
@@ -282,7 +292,7 @@ class Claim:
             reply = self._end(commit=self._after({"complete": self._version}, transaction))
         await self._confirm(reply)
 
-    def _complete(self, results: Iterable[Sequence[Any]]) -> asyncio.Future[Any]:
+    def _complete(self, results: Iterable[Fields]) -> asyncio.Future[Any]:
         check_begun(self._unawaited)
         if self._transactions:
             text = "the job cannot complete while its transaction runs"
@@ -381,7 +391,9 @@ class Claim:
             return nullcontext()
         if step is not None:
             return _traces.stepping(self._space.name, step, self._attempt)
-        return _traces.processing(self._space.name, self._stored, self.tuple[0], self._attempt)
+        return _traces.processing(
+            self._space.name, self._stored, first_of(self.tuple), self._attempt
+        )
 
     def _check(self) -> None:
         if self.lost or self._postponed or self._has_ended:
@@ -433,7 +445,7 @@ class SyncClaim:
         return result
 
     @overload
-    def complete(self, results: Iterable[Sequence[Any]] = ()) -> None: ...
+    def complete(self, results: Iterable[Fields] = ()) -> None: ...
     @overload
     def complete(self, results: Callable[[SyncTransaction], T]) -> T: ...
     def complete(self, results: Any = ()) -> Any:

@@ -7,7 +7,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from ._awaiting import must_await
-from ._contract import TupletError, log, number
+from ._contract import TupletError, log, names, number
+from ._named import definitions_of, is_type, path_of
 from ._values import (
     Field,
     Fields,
@@ -18,6 +19,7 @@ from ._values import (
     plain,
     plain_tuple,
     states_of,
+    tag_value,
     template_of,
     tuple_of,
     value_of,
@@ -48,8 +50,8 @@ class Queries(ABC):
             raise TypeError(f"expected a list of keys, got {keys!r}")
         if not keys:
             return []
-        answer = await self._call("Get", tag=value_of(tag), keys=map(value_of, keys))
-        tuples: list[Fields | None] = [plain_tuple(each.tuple) for each in answer.found]
+        answer = await self._call("Get", tag=tag_value(tag), keys=map(value_of, keys))
+        tuples: list[Fields | None] = [plain_tuple(each.tuple, tag) for each in answer.found]
         for position in answer.missing:
             tuples.insert(position, None)
         return tuples
@@ -68,9 +70,9 @@ class Queries(ABC):
         Fails with REQUEST_TOO_LARGE beyond 1,000 tuples or 3.5 MiB: use `read_page` for those.
         """
         request = {"template": template_of(template), "states": states_of(states)}
-        order = order_of(order_by, descending)
+        order = order_of(template, order_by, descending)
         answer = await self._call("ReadMany", max=max_of(limit), order=order, **request)
-        return [plain_tuple(each.tuple) for each in answer.found]
+        return [plain_tuple(each.tuple, template) for each in answer.found]
 
     async def count(self, template: Sequence[Any] = (...,), *, states: Iterable[str] = ()) -> int:
         """Returns the number of matching tuples, by default in all `states` but "handed"."""
@@ -99,7 +101,7 @@ class Queries(ABC):
         self, kind: str, template: Sequence[Any], field: Field, states: Iterable[str]
     ) -> Any:
         request = {"template": template_of(template), "states": states_of(states)}
-        request.update(kind=number("AggregateKind", kind), field=str(field))
+        request.update(kind=number("AggregateKind", kind), field=path_of(template, field))
         answer = await self._call("Aggregate", **request)
         return plain(answer.value) if answer.HasField("value") else None
 
@@ -128,13 +130,14 @@ class Grid(Queries):
         split: bool = True,
         version: int = 1,
     ) -> None:
-        """Gives a tag a key, an order or limits. Call it at each start. All options combine.
+        """Gives a tag named fields, a key, an order or limits. Call it at each start.
 
         Raises DEFINITION_INVALID if existing tuples contradict the definition.
 
         Args:
-            tag: a tag, or a list of tags that are `together` and share one order and one limit.
-            key: the field that says which tuples belong together: `1`, `[1, 2]` or `"1.tenant"`.
+            tag: a dataclass, whose fields the server then checks. Or a tag, or a list of tags that
+                are `together` and share one order and one limit.
+            key: the field that says which tuples belong together: `"id"`, `[1, 2]` or `"1.tenant"`.
             unique: at most one tuple has each key. `put`, `get` and `delete` need this.
             ordered: the jobs of a key run one at a time, the oldest first.
             fair: the next job belongs to the key with the fewest running jobs.
@@ -152,8 +155,12 @@ class Grid(Queries):
         # To the server, 0 means no limit.
         if concurrency and 0 in concurrency.values():
             raise ValueError(f"concurrency must be at least 1, got {concurrency}")
+        if isinstance(tag, (list, tuple)) and any(map(is_type, tag)):
+            raise TypeError("tags that share a definition cannot have named fields; pass strings")
+        fields = definitions_of(tag) if is_type(tag) else []
         definition = dict(
-            tags=map(value_of, _listed(tag)),
+            tags=map(tag_value, _listed(tag)),
+            fields=[{**each, "kind": f"KIND_{each['kind'].upper()}"} for each in fields],
             key=map(str, _listed(key)),
             unique=unique,
             ordered=ordered,
@@ -177,7 +184,7 @@ class Grid(Queries):
 
     async def put(
         self,
-        fields: Sequence[Any],
+        fields: Fields,
         *,
         lease: Seconds | None = None,
         delay: Seconds | None = None,
@@ -199,7 +206,7 @@ class Grid(Queries):
         """Removes the tuple with a key, and returns whether there was one. Waits like `put`."""
         return bool((await self._change(delete_of(tag, key))).found)
 
-    async def increment(self, template: Sequence[Any], field: int, delta: float = 1) -> Any:
+    async def increment(self, template: Sequence[Any], field: Field, delta: float = 1) -> Any:
         """Adds `delta` to a field of a match. Returns the sum, or None if no tuple matches."""
         try:
             return plain((await self._change(increment_of(template, field, delta))).sum)
@@ -223,18 +230,20 @@ class Grid(Queries):
         Until the cursor is None, pass it with the same query for the next page. It never expires.
         """
         request = {"template": template_of(template), "states": states_of(states)}
-        order = order_of(order_by, descending)
+        order = order_of(template, order_by, descending)
         answer = await self._call(
             "ReadMany", max=max_of(limit), order=order, cursor=cursor or "", **request
         )
-        return Page([plain_tuple(each.tuple) for each in answer.found], answer.cursor or None)
+        return Page(
+            [plain_tuple(each.tuple, template) for each in answer.found], answer.cursor or None
+        )
 
     @abstractmethod
     async def _change(self, change: dict[str, Any]) -> Any: ...
 
 
 def put_of(
-    fields: Sequence[Any], lease: Seconds | None, delay: Seconds | None, max_delay: Seconds | None
+    fields: Fields, lease: Seconds | None, delay: Seconds | None, max_delay: Seconds | None
 ) -> dict[str, Any]:
     """Encodes a put as a Change."""
     delays = {"delay": duration_of(delay), "delay_max": duration_of(max_delay)}
@@ -243,12 +252,15 @@ def put_of(
 
 def delete_of(tag: Any, key: Any) -> dict[str, Any]:
     """Encodes a delete as a Change."""
-    return {"delete": {"tag": value_of(tag), "key": value_of(key)}}
+    return {"delete": {"tag": tag_value(tag), "key": value_of(key)}}
 
 
-def increment_of(template: Sequence[Any], field: int, delta: float) -> dict[str, Any]:
+def increment_of(template: Sequence[Any], field: Field, delta: float) -> dict[str, Any]:
     """Encodes an increment as a Change."""
-    change = {"template": template_of(template), "field": field, "delta": value_of(delta)}
+    position = path_of(template, field)
+    if not position.isdigit():
+        raise ValueError(f"field must be the name or position of a whole field, got {field!r}")
+    change = {"template": template_of(template), "field": int(position), "delta": value_of(delta)}
     return {"increment": change}
 
 
@@ -261,6 +273,7 @@ def _plain_definition(definition: Any) -> dict[str, Any]:
     key = [_plain_field(each) for each in definition.key]
     options = {
         "tags": [plain(tag) for tag in definition.tags],
+        "fields": [_plain_named(each) for each in definition.fields],
         "key": key[0] if len(key) == 1 else key,
         "unique": definition.unique,
         "ordered": definition.ordered,
@@ -274,6 +287,12 @@ def _plain_definition(definition: Any) -> dict[str, Any]:
     if definition.forbids_split:
         chosen["split"] = False
     return {**chosen, "version": definition.version}
+
+
+def _plain_named(field: Any) -> dict[str, Any]:
+    kind = names("Kind")[field.kind] if field.kind else "any"
+    options = {"nullable": field.nullable, "values": list(field.values)}
+    return {"name": field.name, "kind": kind, **{name: its for name, its in options.items() if its}}
 
 
 def _plain_field(text: str) -> Field:

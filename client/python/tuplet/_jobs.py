@@ -127,7 +127,7 @@ class Jobs:
         while True:
             request["max"] = 1000 if limit is None else min(limit - len(jobs), 1000)
             page = await self._space._client._call("SearchHistory", **request)
-            jobs += map(finished_job, page.jobs)
+            jobs += (finished_job(job, template) for job in page.jobs)
             if not page.cursor or len(jobs) == limit:
                 return jobs
             request["cursor"] = page.cursor
@@ -203,7 +203,7 @@ class Schedules:
         self,
         name: str,
         when: str | Seconds,
-        fields: Sequence[Any],
+        fields: Fields,
         *,
         time_zone: str = "",
         paused: bool | None = None,
@@ -239,10 +239,10 @@ class Schedules:
         return bool((await self._space._call("DeleteSchedule", name=name)).found)
 
 
-def finished_job(job: Any) -> FinishedJob:
+def finished_job(job: Any, template: object = None) -> FinishedJob:
     return FinishedJob(
         id=job.tuple.tuple_id,
-        tuple=plain_tuple(job.tuple.tuple),
+        tuple=plain_tuple(job.tuple.tuple, template),
         outcome=names("JobOutcome")[job.outcome],
         written_at=job.tuple.written_at.ToDatetime(UTC),
         ended_at=job.ended_at.ToDatetime(UTC),

@@ -80,7 +80,7 @@ class Readers:
         return bool((await self._space._call("RemoveReader", name=name)).found)
 
 
-async def events_of(client: Client, request: Any) -> AsyncGenerator[Any, None]:
+async def events_of(client: Client, request: Any, template: object) -> AsyncGenerator[Any, None]:
     """Yields None when the stream has begun, and then its events."""
     failures, has_begun, has_all = 0, False, request.HasField("all")
     while True:
@@ -94,7 +94,7 @@ async def events_of(client: Client, request: Any) -> AsyncGenerator[Any, None]:
                     for event in answer.events:
                         revisions[event.place.partition].append(event)
                         if event.last:
-                            for whole in _whole(revisions.pop(event.place.partition)):
+                            for whole in _whole(revisions.pop(event.place.partition), template):
                                 yield whole
                             seen[event.place.partition] = event.place
                     if answer.cursor:
@@ -144,14 +144,14 @@ def _notice(kind: str) -> Event:
     return Event(kind, (), 0, None, "", datetime.now(timezone.utc))
 
 
-def _whole(revision: list[Any]) -> Iterator[Event]:
+def _whole(revision: list[Any], template: object) -> Iterator[Event]:
     old = None
     for event in revision:
         if event.HasField("old"):
-            old = plain_tuple(event.old)
+            old = plain_tuple(event.old, template)
         # If the tuples of a replacement are large, the old one comes first, alone.
         if event.HasField("tuple"):
             kind, new = names("EventKind")[event.kind], event.tuple
             at = event.at.ToDatetime(timezone.utc)
-            yield Event(kind, plain_tuple(new.tuple), new.tuple_id, old, event.reason, at)
+            yield Event(kind, plain_tuple(new.tuple, template), new.tuple_id, old, event.reason, at)
             old = None

@@ -19,6 +19,7 @@ from ._values import (
     Fields,
     Seconds,
     duration_of,
+    first_of,
     limit_of,
     order_of,
     plain_tuple,
@@ -47,6 +48,8 @@ class Space(Grid):
     every value of the type. `float` also matches ints. `typing.Any` matches everything, None only
     None. `...` at the end allows additional fields.
 
+    An instance of a dataclass is also a tuple: see `define` and `tuplet.where`.
+
     All times are in seconds, or timedeltas. If a call fails, it raises TupletError.
     """
 
@@ -59,7 +62,7 @@ class Space(Grid):
 
     async def write(
         self,
-        fields: Sequence[Any],
+        fields: Fields,
         *,
         lease: Seconds | None = None,
         delay: Seconds = 0,
@@ -80,7 +83,7 @@ class Space(Grid):
             await self._call("Write", operation=new_id(), timeout=timeout, trace=trace, **item)
 
     async def write_many(
-        self, tuples: Sequence[Sequence[Any]], *, lease: Seconds | None = None, delay: Seconds = 0
+        self, tuples: Sequence[Fields], *, lease: Seconds | None = None, delay: Seconds = 0
     ) -> None:
         """Writes 1 to 1,000 tuples, all or none."""
         times = {"lease": duration_of(lease), "delay": duration_of(delay or None)}
@@ -109,9 +112,9 @@ class Space(Grid):
         """
         request = {"template": template_of(template), "states": states_of(states)}
         answer = await self._call(
-            "Read", wait=wait, order=order_of(order_by, descending), **request
+            "Read", wait=wait, order=order_of(template, order_by, descending), **request
         )
-        return plain_tuple(answer.found.tuple) if answer.HasField("found") else None
+        return plain_tuple(answer.found.tuple, template) if answer.HasField("found") else None
 
     @overload
     async def take(
@@ -142,8 +145,10 @@ class Space(Grid):
             wait: return None if there is no match within this time. Default: no limit.
             order_by, descending: see `read`. They override the priorities and fairness of a tag.
         """
-        found = await self._take(template_of(template), wait, order=order_of(order_by, descending))
-        return plain_tuple(found.tuple) if found else None
+        found = await self._take(
+            template_of(template), wait, order=order_of(template, order_by, descending)
+        )
+        return plain_tuple(found.tuple, template) if found else None
 
     async def claim(
         self,
@@ -158,9 +163,13 @@ class Space(Grid):
     ) -> Claim | None:
         """Like `take`, but the tuple returns unless you complete its claim. Options: see `worker`."""
         options = _claim_options(claim_timeout, max_errors, max_crashes)
-        order = order_of(order_by, descending)
+        order = order_of(template, order_by, descending)
         found = await self._take(template_of(template), wait, claim=options, order=order)
-        return Claim(self, found, message("tuplet.v1.ClaimOptions")(**options)) if found else None
+        return (
+            Claim(self, found, message("tuplet.v1.ClaimOptions")(**options), template)
+            if found
+            else None
+        )
 
     @overload
     async def transact(
@@ -234,7 +243,7 @@ class Space(Grid):
             kinds=[number("EventKind", kind) for kind in kinds],
             **{start: {}},
         )
-        events = events_of(self._client, request)
+        events = events_of(self._client, request, template)
         await anext(events)  # The stream has begun.
         return events
 
@@ -296,14 +305,15 @@ class Space(Grid):
             batch_wait=duration_of(batch_wait),
             lease=duration_of(self._client._lease),
         )
-        return Worker(self, start, seconds_of(offline_timeout), handler, on_dead, on_failure)
+        return Worker(
+            self, start, template, seconds_of(offline_timeout), handler, on_dead, on_failure
+        )
 
     def _is_traced(self) -> bool:
         return self._client._traces and _traces.is_on()
 
-    def _writing(self, fields: Sequence[Any]) -> AbstractContextManager[Any]:
-        tag = next(iter(fields), None)
-        return _traces.writing(self.name, tag) if self._is_traced() else nullcontext()
+    def _writing(self, fields: Fields) -> AbstractContextManager[Any]:
+        return _traces.writing(self.name, first_of(fields)) if self._is_traced() else nullcontext()
 
     async def _take(self, template: Any, wait: Seconds | None, **options: Any) -> Any:
         """Takes or claims a StoredTuple. Returns None if there is no match in time."""

@@ -73,13 +73,13 @@ class Transaction(Queries):
         self, template: Sequence[Any], *, order_by: Field | None = None, descending: bool = False
     ) -> Fields:
         """Returns a match, and removes it at the commit. If there is none, waits like `retry`."""
-        return (await self._take(template, 1, 1, order_of(order_by, descending)))[0]
+        return (await self._take(template, 1, 1, order_of(template, order_by, descending)))[0]
 
     async def take_if_exists(
         self, template: Sequence[Any], *, order_by: Field | None = None, descending: bool = False
     ) -> Fields | None:
         """Like `take`, but returns None instead of waiting."""
-        found = await self._take(template, 0, 1, order_of(order_by, descending))
+        found = await self._take(template, 0, 1, order_of(template, order_by, descending))
         return found[0] if found else None
 
     async def take_many(
@@ -94,7 +94,7 @@ class Transaction(Queries):
         """Takes up to `limit` matches. Waits like `retry` until there are `min` of them."""
         if not 0 <= min <= limit:
             raise ValueError(f"min must be 0 to {limit}, got {min}")
-        return await self._take(template, min, limit, order_of(order_by, descending))
+        return await self._take(template, min, limit, order_of(template, order_by, descending))
 
     async def retry(self) -> NoReturn:
         """Ends this run, and runs the function again when something that it has read changes.
@@ -107,15 +107,13 @@ class Transaction(Queries):
             raise TupletError("REQUEST_INVALID", text, "Read first.")
         self._discard(TupletError("TUPLE_MISSING", "nothing has changed that the transaction read"))
 
-    def write(
-        self, fields: Sequence[Any], *, lease: Seconds | None = None, delay: Seconds = 0
-    ) -> None:
+    def write(self, fields: Fields, *, lease: Seconds | None = None, delay: Seconds = 0) -> None:
         """Adds a tuple. If another one has its unique key, the transaction raises KEY_EXISTS."""
         times = {"lease": duration_of(lease), "delay": duration_of(delay or None)}
         self._add({"write": {"tuple": tuple_of(fields), **times}}, fields)
 
     def write_many(
-        self, tuples: Iterable[Sequence[Any]], *, lease: Seconds | None = None, delay: Seconds = 0
+        self, tuples: Iterable[Fields], *, lease: Seconds | None = None, delay: Seconds = 0
     ) -> None:
         """Calls `write` for each tuple."""
         for fields in tuples:
@@ -123,7 +121,7 @@ class Transaction(Queries):
 
     def put(
         self,
-        fields: Sequence[Any],
+        fields: Fields,
         *,
         lease: Seconds | None = None,
         delay: Seconds | None = None,
@@ -136,10 +134,10 @@ class Transaction(Queries):
         """See `Space.delete`."""
         self._add(delete_of(tag, key))
 
-    def increment(self, template: Sequence[Any], field: int, delta: float = 1) -> None:
+    def increment(self, template: Sequence[Any], field: Field, delta: float = 1) -> None:
         """Adds `delta` to a field of a match. It reads nothing, so it causes no conflict.
 
-            tx.increment(("stock", item, tuplet.at_least(1)), 2, -1)
+            tx.increment(tuplet.where(Stock, item=item, left=tuplet.at_least(1)), "left", -1)
 
         If no tuple matches at the commit, the transaction raises CONDITION_FAILED.
         """
@@ -165,7 +163,7 @@ class Transaction(Queries):
             answer = await self._call("ReadMany", max=max_of(limit - len(taken)), **request)
             if answer.found:
                 self._add({"take": answer.check})
-            taken += [plain_tuple(each.tuple) for each in answer.found]
+            taken += [plain_tuple(each.tuple, template) for each in answer.found]
             if len(taken) >= least:
                 return taken
             if not answer.found:

@@ -7,6 +7,7 @@ from datetime import datetime, timedelta, timezone
 from typing import Any, Union
 
 from ._contract import message, number
+from ._named import KINDS, Where, as_fields, as_instance, is_type, path_of, tag_of, type_of
 
 Matcher = message("tuplet.v1.Matcher")
 Template = message("tuplet.v1.Template")
@@ -17,11 +18,11 @@ Seconds = Union[float, timedelta]
 """A time span: a number of seconds, or a timedelta."""
 
 
-Fields = tuple[Any, ...]
-"""A tuple that was read."""
+Fields = Any
+"""A tuple, or an instance of a dataclass."""
 
 Field = int | str
-"""The position of a field, from 0, or a path into a dict, such as `"4.address.city"`."""
+"""The name of a field, or its position from 0. A path into a dict can follow: `"4.city"`."""
 
 
 class Timestamp(datetime):
@@ -42,16 +43,6 @@ _SCALARS = {
     bytes: "bytes_value",
 }
 _STATES = ("ready", "handed", "claimed", "delayed", "dead")
-_FORMALS = {
-    bool: "bool",
-    int: "int",
-    float: "number",
-    str: "string",
-    bytes: "bytes",
-    datetime: "timestamp",
-    list: "list",
-    dict: "record",
-}
 
 
 def value_of(value: object) -> Any:
@@ -63,6 +54,9 @@ def value_of(value: object) -> Any:
         return Value(null_value=0)
     if isinstance(value, (list, tuple)):
         return Value(list_value={"values": map(value_of, value)})
+    if is_type(type(value)):
+        text = "is a whole tuple; store its fields, or a dict from dataclasses.asdict"
+        raise TypeError(f"a {type(value).__name__} {text}")
     if isinstance(value, dict):
         entries = {key: value_of(each) for key, each in value.items()}
         return Value(record_value={"entries": entries})
@@ -96,8 +90,14 @@ def plain(value: Any) -> Any:
     return getattr(value, kind)
 
 
-def tuple_of(fields: Sequence[object]) -> Any:
+def tag_value(tag: object) -> Any:
+    """Encodes a tag, or that of a dataclass."""
+    return value_of(tag_of(tag))
+
+
+def tuple_of(fields: Fields) -> Any:
     """Encodes a tuple."""
+    fields = as_fields(fields)
     if not isinstance(fields, (tuple, list)):
         raise TypeError(
             f'expected a tuple such as ("order", 17), got a {type(fields).__name__}; '
@@ -106,24 +106,35 @@ def tuple_of(fields: Sequence[object]) -> Any:
     return Tuple(fields=map(value_of, fields))
 
 
-def shown(tuple_id: int, fields: Sequence[object]) -> str:
+def shown(tuple_id: int, fields: Fields) -> str:
     """Names a tuple in the log. Leaves out all fields but the tag, because they can be personal data."""
-    tag = fields[0] if isinstance(fields[0], str) and len(fields[0]) <= _TAG_MAX else "no tag"
+    first = first_of(fields)
+    tag = first if isinstance(first, str) and len(first) <= _TAG_MAX else "no tag"
     return f"tuple {tuple_id} ({tag})"
 
 
-def plain_tuple(message: Any) -> Fields:
-    """Decodes a tuple."""
-    return tuple(map(plain, message.fields))
+def first_of(fields: Fields) -> Any:
+    """The tag of a tuple, or None if it is empty."""
+    return next(iter(fields), None) if isinstance(fields, Sequence) else tag_of(type(fields))
+
+
+def plain_tuple(message: Any, source: object = None) -> Fields:
+    """Decodes a tuple. `source` is the template or the tag that has found it."""
+    fields, cls = tuple(map(plain, message.fields)), type_of(source)
+    return fields if cls is None else as_instance(cls, fields)
 
 
 def template_of(fields: Sequence[object]) -> Any:
     """Encodes a template: values, types, `Any`, Matcher messages, and `...` at the end."""
     if not isinstance(fields, (tuple, list)):
-        raise TypeError(f'expected a template such as ("order", int), got {fields!r}')
+        raise TypeError(
+            f'expected a template such as ("order", int) or tuplet.where(Order), got {fields!r}'
+        )
     rest = len(fields) > 0 and fields[-1] is ...
     matchers = [_matcher_of(field) for field in (fields[:-1] if rest else fields)]
-    return Template(alternatives=[{"matchers": matchers, "rest": rest}])
+    return Template(
+        alternatives=[{"matchers": matchers, "rest": rest, "pad": isinstance(fields, Where)}]
+    )
 
 
 def _matcher_of(field: object) -> Any:
@@ -132,10 +143,10 @@ def _matcher_of(field: object) -> Any:
     if field is Any:
         return Matcher(any={})
     if isinstance(field, type):
-        if field not in _FORMALS:
-            names = ", ".join(kind.__name__ for kind in _FORMALS)
+        if field not in KINDS:
+            names = ", ".join(kind.__name__ for kind in KINDS)
             raise TypeError(f"a template cannot contain {field!r}; use Any, {names}")
-        return Matcher(formal=number("Kind", _FORMALS[field]))
+        return Matcher(formal=number("Kind", KINDS[field]))
     if field is ...:
         raise TypeError("... must be the last field of a template; use Any for a single field")
     try:
@@ -167,11 +178,11 @@ def states_of(states: Iterable[str]) -> list[int]:
     return [number("TupleState", state) for state in chosen]
 
 
-def order_of(field: Field | None, descending: bool) -> dict[str, Any] | None:
+def order_of(template: object, field: Field | None, descending: bool) -> dict[str, Any] | None:
     """Encodes the order of a read or take. None: the oldest tuple comes first."""
     if field is None and descending:
         raise ValueError("descending needs order_by")
-    return None if field is None else {"field": str(field), "descending": descending}
+    return None if field is None else {"field": path_of(template, field), "descending": descending}
 
 
 def max_of(limit: int | None) -> int:

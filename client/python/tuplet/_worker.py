@@ -37,10 +37,17 @@ class Worker:
     """
 
     def __init__(
-        self, space: Space, start: Any, offline: float, handler: Any, on_dead: Any, on_failure: Any
+        self,
+        space: Space,
+        start: Any,
+        template: object,
+        offline: float,
+        handler: Any,
+        on_dead: Any,
+        on_failure: Any,
     ) -> None:
         self._space = space
-        self._options = start.claim
+        self._options, self._template = start.claim, template
         self._handler, self._on_dead, self._on_failure = handler, on_dead, on_failure or _warn
         self._loop = asyncio.get_running_loop()
         # The node limits the handlers. A thread starts only if none is idle.
@@ -101,7 +108,9 @@ class Worker:
 
     def _start(self, jobs: list[Any]) -> None:
         """Runs the handler for a job or a batch, and `on_dead` for each job that is ending."""
-        claims = [Claim(self._space, stored, self._options, self) for stored in jobs]
+        claims = [
+            Claim(self._space, stored, self._options, self._template, self) for stored in jobs
+        ]
         self._claims.update((key_of(claim._stored), claim) for claim in claims)
         usual = [each for each in claims if not each.ending]
         # They run at the same time, because all their timeouts have begun.

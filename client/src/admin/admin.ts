@@ -22,7 +22,7 @@ import {
   timeoutOf,
   unchecked,
 } from '../calls/options.ts';
-import { toOrder } from '../calls/request-fields.ts';
+import { prepare, toOrder } from '../calls/request-fields.ts';
 import { timeLeft } from '../calls/time-left.ts';
 import { TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
@@ -203,7 +203,7 @@ export class Admin {
     const request = () => ({
       space: checkedName(space),
       template: templateBytes(template),
-      order: toOrder(options),
+      order: toOrder(prepare(template), options),
     });
     return (await this.#call('explainTake', request, options, { ...callChecks, ...orderChecks }))
       .searches;

@@ -63,12 +63,12 @@ export function toStates(
   return numbersOf('states', states, stateNumbers);
 }
 
-/** The position of a field, from 0, or a path into a record, such as `'4.address.city'`. */
+/** The name of a field, or its position from 0. A path into a record can follow: `'address.city'` or `'4.city'`. */
 export type Field = number | string;
 
 export function checkField(name: string, field: Field): void {
   if (typeof field === 'string' ? field !== '' : Number.isInteger(field)) return;
-  rejectOption(name, field, "the position of a field such as 1, or a path such as '4.email'");
+  rejectOption(name, field, "the name or position of a field, or a path such as '4.email'");
 }
 
 /** The order in which a call finds tuples. */
@@ -263,12 +263,6 @@ export const manyChecks: Checks<ManyOptions> = {
 export function rejectOption(field: string, value: unknown, wanted: string): never {
   const message = `${field} must be ${wanted}, got ${shown(value)}`;
   throw errorFor('VALUE_OUT_OF_RANGE', message, { field });
-}
-
-/** Rejects anything but a list of tuples. Passing a single tuple is a common mistake. */
-export function checkTuples(field: string, tuples: readonly unknown[]): void {
-  if (Array.isArray(tuples) && tuples.every((tuple) => Array.isArray(tuple))) return;
-  rejectOption(field, tuples, 'a list of tuples, such as [["done", 1]]');
 }
 
 /** Formats a value as one line of at most 200 characters, with the data of nested objects. */

@@ -10,8 +10,8 @@ import {
 } from '@tuplet/proto';
 import type { OrderInit, WriteItemInit } from '@tuplet/proto/contract';
 import { errorFor } from '../error.ts';
+import { namingOf } from '../tuples/naming.ts';
 import { PreparedTemplate, type Template } from '../tuples/template.ts';
-import type { WritableTuple } from '../tuples/typed.ts';
 import { invalidArgument, toStored, toStoredFields, type Writable } from '../tuples/value.ts';
 import { type OrderOptions, rejectOption, type WriteManyOptions } from './options.ts';
 
@@ -24,7 +24,7 @@ let slab = new Writer(slabBytes);
 /** Encodes a tuple of the program. Throws EncodeError. */
 export function tupleBytes(tuple: unknown): Uint8Array {
   // Read the tuple first, because a getter in it could call the space again.
-  const fields = toStoredFields(tuple as WritableTuple);
+  const fields = toStoredFields(namingOf(tuple)?.toList(tuple) ?? (tuple as readonly Writable[]));
   if (slab.position + sharedBytesMax > slabBytes) slab = new Writer(slabBytes);
   const start = slab.position;
   writeTuple(slab, fields, limits);
@@ -60,6 +60,20 @@ export function valueBytes(value: unknown): Uint8Array {
   return encodeValue(toStored(value as Writable));
 }
 
+/** Encodes a tag, or that of a `TupleType`. Throws EncodeError. */
+export function tagBytes(tag: unknown): Uint8Array {
+  if (typeof tag !== 'function' && namingOf(tag) !== undefined)
+    rejectOption('the tag', tag, 'a tag or its type, followed by the key, such as (Seat, seat.id)');
+  return valueBytes(namingOf(tag)?.tag ?? tag);
+}
+
+/** Rejects anything but a list of tuples. Passing a single tuple is a common mistake. */
+export function checkTuples(field: string, tuples: readonly unknown[]): void {
+  if (Array.isArray(tuples) && tuples.every((each) => Array.isArray(each) || namingOf(each)))
+    return;
+  rejectOption(field, tuples, 'a list of tuples, such as [["done", 1]] or [Done({ id: 1 })]');
+}
+
 /** Like `valueBytes`, but explains a missing key. */
 export function keyBytes(key: unknown): Uint8Array {
   if (key !== undefined) return valueBytes(key);
@@ -87,8 +101,11 @@ export function toDuration(ms: number | undefined): SecondsAndNanos | undefined 
   return ms === undefined ? undefined : durationOfMs(Math.ceil(ms));
 }
 
-export function toOrder({ orderBy, descending }: OrderOptions = {}): OrderInit | undefined {
-  if (orderBy !== undefined) return { field: String(orderBy), descending };
+export function toOrder(
+  template: PreparedTemplate,
+  { orderBy, descending }: OrderOptions = {},
+): OrderInit | undefined {
+  if (orderBy !== undefined) return { field: template.pathOf(orderBy), descending };
   return descending
     ? rejectOption('descending', descending, 'used together with orderBy')
     : undefined;

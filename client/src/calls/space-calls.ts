@@ -9,7 +9,7 @@ import { errorFor, TupletError } from '../error.ts';
 import type { NotifyHost } from '../events/notify.ts';
 import type { HeartbeatThread } from '../heartbeat/heartbeat.ts';
 import { Traces } from '../tracing/traces.ts';
-import { asStored, tupleOf } from '../tuples/answers.ts';
+import { converterOf, tupleOf } from '../tuples/answers.ts';
 import type { Converter } from '../tuples/template.ts';
 import { Call, type ReadResponse, type UnconfirmedListener } from './call.ts';
 import { callerOf, failed, type Method, rejected } from './caller.ts';
@@ -139,7 +139,7 @@ export class SpaceCalls {
       states,
       failed,
       tupleId,
-      order: toOrder(options),
+      order: toOrder(prepared, options),
     };
     const read: ReadResponse<typeof name, unknown> = ({ found }) => {
       if (found && 'length' in found) return found.map((stored) => tupleOf(stored, converter));
@@ -159,7 +159,7 @@ export class SpaceCalls {
       max: options?.limit,
       states: toStates(options?.states),
       failed: options?.failed,
-      order: toOrder(options),
+      order: toOrder(prepared, options),
       page: { kind: 'cursor', value: options?.cursor ?? '' } as const,
     };
     return this.send('readMany', request, options, ({ found, cursor }) => ({
@@ -180,7 +180,7 @@ export class SpaceCalls {
 
   /** Converts the values of answers to the types of the template. */
   converter<Its extends Converter | undefined>(template: Its): Its | Converter {
-    return this.host.exactValues ? asStored : template;
+    return converterOf(template, this.host.exactValues);
   }
 
   #start<Result>(call: Call<Result>, signal: AbortSignal | undefined): Promise<Result> {

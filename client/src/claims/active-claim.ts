@@ -15,7 +15,6 @@ import {
   checkedCount,
   checkedDuration,
   checkOptions,
-  checkTuples,
   type FailOptions,
   failChecks,
   type RetryOptions,
@@ -24,7 +23,14 @@ import {
   type WriteManyOptions,
   writeManyChecks,
 } from '../calls/options.ts';
-import { checked, prepare, toDuration, tupleBytes, valueBytes } from '../calls/request-fields.ts';
+import {
+  checked,
+  checkTuples,
+  prepare,
+  toDuration,
+  tupleBytes,
+  valueBytes,
+} from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { cannotWait, claimLost, tooLarge } from '../engine/reasons.ts';
 import { TupletError } from '../error.ts';

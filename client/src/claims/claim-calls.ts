@@ -30,7 +30,7 @@ export class ClaimCalls {
     const prepared = prepare(template);
     const converter = this.calls.converter(prepared);
     const claim = toClaimOptions(options);
-    const request = { template: prepared.encode(), max, claim, order: toOrder(options) };
+    const request = { template: prepared.encode(), max, claim, order: toOrder(prepared, options) };
     const read: ReadResponse<'take' | 'takeMany', ActiveClaim[]> = ({ found }, operation) => {
       const session = operation.session as Session;
       const take = { session, sequence: operation.sequence, claimTimeoutMs };

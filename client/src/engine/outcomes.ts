@@ -21,7 +21,7 @@ const storedReasons: ReadonlySet<string> = new Set([
   'CONDITION_FAILED',
   'KEY_EXISTS',
   'ROUTE_CHANGES',
-  'FIELD_NOT_NUMERIC',
+  'FIELD_MISMATCH',
   'INCREMENT_OVERFLOW',
   'TUPLE_TOO_LARGE',
 ]);

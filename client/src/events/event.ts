@@ -2,8 +2,9 @@
 import { encodeTemplate, type Timestamp } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { type Numbers, numbersByName, required } from '../calls/answer-fields.ts';
-import { asStored, timestampOf, tupleOf, valuesOf } from '../tuples/answers.ts';
+import { converterOf, timestampOf, tupleOf, valuesOf } from '../tuples/answers.ts';
 import { type Converter, type PreparedTemplate, tupleTest } from '../tuples/template.ts';
+import type { Named } from '../tuples/tuple-type.ts';
 
 const { PRESENT, ...changes } = contract.EventKind;
 /** The kinds of events, with their numbers in the contract. */
@@ -53,11 +54,11 @@ interface MatchedEvent<Tuple, Kind extends EventKind | SyncKind> extends Happene
 }
 
 /** A tuple was replaced. The old tuple, the new one or both match the template. */
-interface ReplacedEvent extends Happened<'replaced'> {
+interface ReplacedEvent<Tuple> extends Happened<'replaced'> {
   /** The new tuple. `metaOf` returns its id and revision. */
-  readonly tuple: unknown[];
+  readonly tuple: Tuple extends Named ? Tuple : unknown[];
   /** The old tuple. */
-  readonly old: unknown[];
+  readonly old: Tuple extends Named ? Tuple : unknown[];
   /** Whether the new tuple matches the template. */
   readonly matches: boolean;
 }
@@ -77,7 +78,7 @@ export type TupleEvent<
   Tuple,
   Kind extends EventKind | SyncKind = EventKind,
 > = Kind extends 'replaced'
-  ? ReplacedEvent
+  ? ReplacedEvent<Tuple>
   : Kind extends 'synced' | 'restarted'
     ? SyncEvent<Kind>
     : MatchedEvent<Tuple, Kind>;
@@ -88,11 +89,15 @@ export class EventDecoder {
   readonly template: Uint8Array | undefined;
   readonly #matches: (tuple: Uint8Array) => boolean;
   readonly #converter: Converter | undefined;
+  readonly #otherConverter: Converter | undefined;
 
   constructor(template: PreparedTemplate | undefined, isExact = false) {
     this.template = template && encodeTemplate(template.specs);
     this.#matches = this.template === undefined ? () => true : tupleTest(this.template);
-    this.#converter = isExact ? asStored : template;
+    this.#converter = converterOf(template, isExact);
+    this.#otherConverter = template?.names.length
+      ? { convert: (values) => template.named(values) }
+      : converterOf(undefined, isExact);
   }
 
   eventOf(message: contract.Event): TupleEvent<unknown> {
@@ -114,9 +119,9 @@ export class EventDecoder {
     } as TupleEvent<unknown>;
   }
 
-  /** One tuple of a replacement may not match. It does not get the types of the template. */
+  /** One tuple of a replacement may not match. It gets the names of the template, but not its types. */
   #types(matches: boolean): Converter | undefined {
-    return matches || this.#converter === asStored ? this.#converter : undefined;
+    return matches ? this.#converter : this.#otherConverter;
   }
 }
 

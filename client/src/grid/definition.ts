@@ -1,5 +1,5 @@
 /** The definition of a tag: its type, and its messages. The server checks what the options mean. */
-import { decodeValue, encodeValue } from '@tuplet/proto';
+import { decodeValue, encodeValue, kindNames } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
 import {
   type Checks,
@@ -10,6 +10,7 @@ import {
   type Field,
   rejectOption,
 } from '../calls/options.ts';
+import type { FieldDefinition, FieldTypes } from '../tuples/tuple-type.ts';
 import { fromStored, toStored, type Value, type Writable } from '../tuples/value.ts';
 
 /** A limit for all keys together, for each key, or both. */
@@ -18,8 +19,14 @@ export interface Limits<Limit> {
   readonly perKey?: Limit;
 }
 
-/** The key, the order and the limits of a tag. All options combine. */
+/** The fields, the key, the order and the limits of a tag. All options combine. */
 export interface Definition {
+  /**
+   * The names and kinds of the fields after the tag, such as `{ id: t.int, note: t.nullable(t.string) }`, or a list that
+   * `definitions` has returned. The server then rejects tuples, keys and templates that contradict them with
+   * FIELD_MISMATCH. A higher version can add nullable fields at the end.
+   */
+  readonly fields?: FieldTypes | readonly FieldDefinition[];
   /** The field that says which tuples belong together, or a list of up to 8. */
   readonly key?: Field | readonly Field[];
   /** At most one tuple has each key. `put`, `get` and `delete` need this. */
@@ -45,10 +52,11 @@ export interface Definition {
   readonly version?: number;
 }
 
-/** A definition that is in force. It has only the options that are set. */
+/** A definition that is in force. It has only the options that are set. `key` and `priority` are positions. */
 export interface TagDefinition extends Definition {
   /** One tag, or several that share the order and the limits. */
   readonly tags: readonly Value[];
+  readonly fields?: readonly FieldDefinition[];
   readonly version: number;
 }
 
@@ -61,6 +69,12 @@ function checkRate(name: string, rate: string): void {
 }
 
 export const definitionChecks: Checks<Definition> = {
+  fields: (name, fields: object) => {
+    const isListed =
+      Array.isArray(fields) && fields.every((each) => kindNames.includes(each?.kind));
+    if (!isListed && (typeof fields !== 'object' || fields === null || Array.isArray(fields)))
+      rejectOption(name, fields, 'an object such as { id: t.int, name: t.string }');
+  },
   key: (name, key) => {
     for (const field of [key].flat()) checkField(name, field);
   },
@@ -84,10 +98,15 @@ export const definitionChecks: Checks<Definition> = {
 export function toDefinitionMessage(
   tags: Writable | readonly Writable[],
   { key = [], weights = {}, priority = '', split, ...others }: Definition,
+  fields: readonly FieldDefinition[] = [],
 ): contract.DefinitionInit {
   return {
     ...others,
     tags: (Array.isArray(tags) ? tags : [tags]).map((tag) => encodeValue(toStored(tag))),
+    fields: fields.map((each) => ({
+      ...each,
+      kind: kindNames.indexOf(each.kind) as contract.Kind,
+    })),
     key: [key].flat().map(String),
     weights: Object.entries(weights).map(([name, weight]) => ({ key: name, weight })),
     priority: String(priority),
@@ -96,10 +115,21 @@ export function toDefinitionMessage(
 }
 
 export function toTagDefinition(message: contract.Definition): TagDefinition {
-  const { tags, key, weights, priority, concurrency, rate, forbidsSplit, version, ...flags } =
-    message;
+  const {
+    tags,
+    fields: named,
+    key,
+    weights,
+    priority,
+    concurrency,
+    rate,
+    forbidsSplit,
+    version,
+    ...flags
+  } = message;
   const fields = key.map(toField);
   const options = {
+    fields: named.length > 0 && named.map(toFieldDefinition),
     key: fields.length > 1 ? fields : fields[0],
     ...flags,
     weights: withoutUnset(Object.fromEntries(weights.map((each) => [each.key, each.weight]))),
@@ -115,6 +145,20 @@ export function toTagDefinition(message: contract.Definition): TagDefinition {
     ...withoutUnset(options),
     ...(forbidsSplit && { split: false }),
     version,
+  };
+}
+
+function toFieldDefinition({
+  name,
+  kind,
+  nullable,
+  values,
+}: contract.FieldDefinition): FieldDefinition {
+  return {
+    name,
+    kind: kindNames[kind],
+    ...(nullable && { nullable }),
+    ...(values.length > 0 && { values }),
   };
 }
 

@@ -22,16 +22,20 @@ import {
   shown,
   toStates,
 } from '../calls/options.ts';
-import { keyBytes, prepare, valueBytes } from '../calls/request-fields.ts';
+import { keyBytes, prepare, tagBytes, valueBytes } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { toDelete, toPut } from '../transactions/changes.ts';
 import { TupleOperations } from '../tuple-operations.ts';
 import { toWritten, tupleOf, tuplesByKey } from '../tuples/answers.ts';
+import { Naming, namingOf } from '../tuples/naming.ts';
+import type { FieldTypes, FieldValues, TupleType } from '../tuples/tuple-type.ts';
 import type {
   AnyTuple,
   Fitting,
   Found,
+  GivenTuple,
   TagFor,
+  TagOrType,
   TemplateFor,
   TupleFor,
   WithTag,
@@ -83,13 +87,15 @@ export class GridOperations<
   }
 
   /**
-   * Gives a tag a key, an order or limits. Call it at each start of your program. The definition also applies to
+   * Gives a tag named fields, a key, an order or limits. Call it at each start of your program. The definition also applies to
    * the tuples that are already there.
    *
    * ```ts
-   * await space.define('user', { key: 1, unique: true });
+   * const User = await space.define('user', { fields: { id: t.int, name: t.string }, key: 'id', unique: true });
    * await space.define('webhook', { key: 1, ordered: true, rate: { perKey: '5/s' } });
    * ```
+   *
+   * With `fields`, it resolves with a `TupleType`, which creates tuples and templates.
    *
    * To change a definition, pass a higher `version`. With the same version, the call rejects with
    * DEFINITION_DIFFERS. With a lower one, it changes nothing, and prints a process warning. It rejects with
@@ -97,22 +103,25 @@ export class GridOperations<
    *
    * A list of tags shares one order and one limit. These tags must be `together`: see `createSpace`.
    */
+  define<const Tag extends string | number, Types extends FieldTypes>(
+    tag: Tag,
+    definition: Omit<Definition, 'fields'> & { readonly fields: Types },
+    options?: CallOptions,
+  ): Promise<TupleType<Tag, FieldValues<Types>>>;
   define(
     tag: TagFor<Tuple> | readonly TagFor<Tuple>[],
     definition: Definition,
     options?: CallOptions,
-  ): Promise<void> {
+  ): Promise<void>;
+  define(tag: unknown, definition: Definition, options?: CallOptions): Promise<unknown> {
     return this.#calls.run(methods.define, options, callChecks, () => {
       checkOptions(definition ?? null, definitionChecks, 'definition');
-      const request = { definition: toDefinitionMessage(tag as Writable, definition) };
-      return this.#calls.send('define', request, options, ({ newer }) => {
-        if (newer === null) return;
-        const { tags, ...kept } = toTagDefinition(newer);
-        const text = `tag ${tags.map(shown).join(', ')} of space ${this.#calls.spaceName} keeps its newer definition ${shown(kept)}`;
-        process.emitWarning(
-          `${text}; to replace it, pass version ${kept.version + 1}`,
-          'TupletWarning',
-        );
+      const { fields } = definition;
+      const naming = fields && new Naming([tag as Value].flat()[0] as Value, fields);
+      const message = toDefinitionMessage(tag as Writable, definition, naming?.definitions);
+      return this.#calls.send('define', { definition: message }, options, ({ newer }) => {
+        if (newer !== null) warnOfNewer(this.#calls.spaceName, toTagDefinition(newer));
+        return naming?.toType();
       });
     });
   }
@@ -137,7 +146,7 @@ export class GridOperations<
    * This and the next three calls reject with NO_UNIQUE_KEY unless `define` has given the tag a unique key. If the
    * tuple is claimed, a put without `delayMs` waits, and rejects with TUPLE_BUSY after 5 s.
    */
-  put<const Fields extends readonly unknown[]>(
+  put<const Fields extends GivenTuple>(
     tuple: TupleFor<Tuple, Fields>,
     options?: PutOptions,
   ): Promise<Written> {
@@ -153,7 +162,7 @@ export class GridOperations<
    * Returns the tuple with a key, also if it is claimed, delayed or dead. Resolves with undefined if there is
    * none. For a key of several fields, pass a list of their values.
    */
-  get<const Tag extends TagFor<Tuple>>(
+  get<const Tag extends TagOrType<Tuple>>(
     tag: Tag,
     key: Writable,
     options?: CallOptions,
@@ -161,10 +170,10 @@ export class GridOperations<
     return this.#calls.run(methods.get, options, callChecks, () =>
       this.#calls.send(
         'get',
-        { tag: valueBytes(tag), keys: [keyBytes(key)] },
+        { tag: tagBytes(tag), keys: [keyBytes(key)] },
         options,
         ({ found: [stored] }) =>
-          stored && (tupleOf(stored, this.#calls.converter(undefined)) as WithTag<Tuple, Tag>),
+          stored && (tupleOf(stored, this.#calls.converter(namingOf(tag))) as WithTag<Tuple, Tag>),
       ),
     );
   }
@@ -173,7 +182,7 @@ export class GridOperations<
    * Like `get`, for up to 1,000 keys at the same moment. Returns a tuple or undefined for each key, in their order.
    * Rejects with REQUEST_TOO_LARGE if the tuples exceed 3.5 MiB.
    */
-  getMany<const Tag extends TagFor<Tuple>>(
+  getMany<const Tag extends TagOrType<Tuple>>(
     tag: Tag,
     keys: readonly Writable[],
     options?: CallOptions,
@@ -181,15 +190,15 @@ export class GridOperations<
     return this.#calls.run(methods.getMany, options, callChecks, async () => {
       if (!Array.isArray(keys)) rejectOption('keys', keys, 'a list of keys');
       if (keys.length === 0) return [];
-      const request = { tag: valueBytes(tag), keys: keys.map(valueBytes) };
+      const request = { tag: tagBytes(tag), keys: keys.map(valueBytes) };
       return this.#calls.send('get', request, options, (response) =>
-        tuplesByKey(response, this.#calls.converter(undefined)),
+        tuplesByKey(response, this.#calls.converter(namingOf(tag))),
       ) as Promise<(WithTag<Tuple, Tag> | undefined)[]>;
     });
   }
 
   /** Removes the tuple with a key. Resolves with false if there was none. Waits like `put`. */
-  delete(tag: TagFor<Tuple>, key: Writable, options?: CallOptions): Promise<boolean> {
+  delete(tag: TagOrType<Tuple>, key: Writable, options?: CallOptions): Promise<boolean> {
     return this.#calls.run(methods.delete, options, callChecks, () => {
       const transaction = { changes: [toDelete(tag, key)] };
       return this.#calls.send(
@@ -258,10 +267,11 @@ export class GridOperations<
     return this.#calls.run(methods[name], options, aggregateChecks, () => {
       checkField('field', field);
       const states = toStates(options?.states);
+      const prepared = prepare(template);
       const request = {
-        template: prepare(template).encode(),
+        template: prepared.encode(),
         kind: aggregateKinds[name],
-        field: String(field),
+        field: prepared.pathOf(field),
         states,
       };
       return this.#calls.send('aggregate', request, options, ({ value }) =>
@@ -269,6 +279,11 @@ export class GridOperations<
       );
     });
   }
+}
+
+function warnOfNewer(space: string, { tags, ...kept }: TagDefinition): void {
+  const text = `tag ${tags.map(shown).join(', ')} of space ${space} keeps its newer definition ${shown(kept)}`;
+  process.emitWarning(`${text}; to replace it, pass version ${kept.version + 1}`, 'TupletWarning');
 }
 
 const aggregateKinds = { sum: AggregateKind.SUM, min: AggregateKind.MIN, max: AggregateKind.MAX };

@@ -28,7 +28,7 @@ import {
 } from '../calls/options.ts';
 import { TupletError } from '../error.ts';
 import type { NotifyHost } from '../events/notify.ts';
-import { asStored, type Step, timestampOf, tupleOf } from '../tuples/answers.ts';
+import { asStored, converterOf, type Step, timestampOf, tupleOf } from '../tuples/answers.ts';
 import type { Converter, PreparedTemplate } from '../tuples/template.ts';
 import { fromStored, toStored, type Writable } from '../tuples/value.ts';
 
@@ -146,7 +146,7 @@ export class HistorySearch<Tuple = readonly unknown[]>
     const { since, until, outcomes, id, containing, reason } = options ?? {};
     this.#host = host;
     this.#options = { ...options };
-    this.#converter = host.exactValues ? asStored : template;
+    this.#converter = converterOf(template, host.exactValues);
     this.#caller = caller;
     this.#request = {
       space: { name: space },

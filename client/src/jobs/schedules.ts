@@ -8,14 +8,13 @@ import {
   checkedDuration,
   checkFlag,
   checkText,
-  checkTuples,
   rejectOption,
 } from '../calls/options.ts';
-import { tupleBytes } from '../calls/request-fields.ts';
+import { checkTuples, tupleBytes } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { timestampOf } from '../tuples/answers.ts';
 import { t } from '../tuples/template.ts';
-import type { AnyTuple, ReturnedFor, TupleFor } from '../tuples/typed.ts';
+import type { AnyTuple, GivenTuple, ReturnedFor, TupleFor } from '../tuples/typed.ts';
 import type { Value } from '../tuples/value.ts';
 
 /** When a schedule runs: a cron expression, or an interval in ms. */
@@ -80,7 +79,7 @@ export class SpaceSchedules<Tuple extends readonly unknown[] = AnyTuple> {
    * await space.schedules.set('poll', { every: 60_000 }, ['poll', 'mail']);
    * ```
    */
-  set<const Fields extends readonly unknown[]>(
+  set<const Fields extends GivenTuple>(
     name: string,
     when: When,
     tuple: TupleFor<Tuple, Fields>,

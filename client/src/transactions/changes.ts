@@ -1,14 +1,20 @@
 /** Encodes the changes of a transaction. All functions throw if an argument is invalid. */
 import { encodeValue, type Float } from '@tuplet/proto';
 import type { ChangeInit } from '@tuplet/proto/contract';
-import type { PutOptions, WriteManyOptions } from '../calls/options.ts';
+import {
+  checkField,
+  type Field,
+  type PutOptions,
+  rejectOption,
+  type WriteManyOptions,
+} from '../calls/options.ts';
 import {
   keyBytes,
   prepare,
+  tagBytes,
   toDuration,
   toWriteItems,
   tupleBytes,
-  valueBytes,
 } from '../calls/request-fields.ts';
 import { type ClaimKey, toVersion } from '../claims/claim-link.ts';
 
@@ -27,15 +33,20 @@ export function toPut(tuple: unknown, options?: PutOptions): ChangeInit {
 }
 
 export function toDelete(tag: unknown, key: unknown): ChangeInit {
-  return { kind: { kind: 'delete', value: { tag: valueBytes(tag), key: keyBytes(key) } } };
+  return { kind: { kind: 'delete', value: { tag: tagBytes(tag), key: keyBytes(key) } } };
 }
 
 export function toIncrement(
   template: unknown,
-  field: number,
+  field: Field,
   delta: number | bigint | Float,
 ): ChangeInit {
-  const value = { template: prepare(template).encode(), field, delta: encodeValue(delta) };
+  checkField('field', field);
+  const prepared = prepare(template);
+  const position = Number(prepared.pathOf(field));
+  if (String(field).includes('.'))
+    rejectOption('field', field, 'a whole field, not a path into a record');
+  const value = { template: prepared.encode(), field: position, delta: encodeValue(delta) };
   return { kind: { kind: 'increment', value } };
 }
 

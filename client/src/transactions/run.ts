@@ -8,7 +8,6 @@ import {
   checkedCount,
   checkField,
   checkOptions,
-  checkTuples,
   type Field,
   type ManyOptions,
   manyChecks,
@@ -22,12 +21,13 @@ import {
   type WriteManyOptions,
   type WriteOptions,
 } from '../calls/options.ts';
-import { keyBytes, prepare, toOrder, valueBytes } from '../calls/request-fields.ts';
+import { checkTuples, keyBytes, prepare, tagBytes, toOrder } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import type { ClaimKey } from '../claims/claim-link.ts';
 import type { Requests, Responses } from '../engine/operation.ts';
 import { errorFor, TupletError } from '../error.ts';
 import { tupleOf, tuplesByKey } from '../tuples/answers.ts';
+import { namingOf } from '../tuples/naming.ts';
 import { fromStored, type Value } from '../tuples/value.ts';
 import { toComplete, toDelete, toIncrement, toPut, toWrites } from './changes.ts';
 import type { Transaction } from './transaction.ts';
@@ -169,13 +169,17 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
   }
 
   async #get(tag: unknown, keys: readonly unknown[]): Promise<unknown[]> {
-    const response = await this.#send('get', { tag: valueBytes(tag), keys: keys.map(keyBytes) });
-    return tuplesByKey(response, this.#owner.calls.converter(undefined));
+    const response = await this.#send('get', { tag: tagBytes(tag), keys: keys.map(keyBytes) });
+    return tuplesByKey(response, this.#owner.calls.converter(namingOf(tag)));
   }
 
   async #find(template: unknown, options?: FindOptions, take = false): Promise<unknown[]> {
     const prepared = prepare(template);
-    const request = { template: prepared.encode(), max: options?.limit, order: toOrder(options) };
+    const request = {
+      template: prepared.encode(),
+      max: options?.limit,
+      order: toOrder(prepared, options),
+    };
     const { found, check } = await this.#send('readMany', { ...request, take });
     if (take && found.length > 0) this.changes.push({ kind: { kind: 'take', value: check } });
     return found.map((stored) => tupleOf(stored, this.#owner.calls.converter(prepared)));
@@ -200,7 +204,8 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
     field: Field,
   ): Promise<Value | undefined> {
     checkField('field', field);
-    const request = { template: prepare(template).encode(), kind, field: String(field) };
+    const prepared = prepare(template);
+    const request = { template: prepared.encode(), kind, field: prepared.pathOf(field) };
     const { value } = await this.#send('aggregate', request);
     return value === null ? undefined : fromStored(decodeValue(value));
   }
@@ -245,7 +250,7 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
     this.#change(methods.delete, undefined, {}, () => this.#add(toDelete(tag, key)));
   }
 
-  increment(template: unknown, field: number, delta: number | bigint | Float = 1): void {
+  increment(template: unknown, field: Field, delta: number | bigint | Float = 1): void {
     this.#change(methods.increment, undefined, {}, () =>
       this.#add(toIncrement(template, field, delta), template),
     );

@@ -4,7 +4,7 @@ import { rejectOption, shown, timeoutOf } from '../calls/options.ts';
 import { openTransaction, type SpaceCalls } from '../calls/space-calls.ts';
 import { timedOut } from '../engine/reasons.ts';
 import { errorFor, TupletError } from '../error.ts';
-import { Matcher, Rest } from '../tuples/matched.ts';
+import { Matcher, Rest, Union } from '../tuples/matched.ts';
 import { type Interruption, TransactionRun } from './run.ts';
 import type { TransactOptions } from './transaction.ts';
 
@@ -189,7 +189,9 @@ class TimeLimits {
 }
 
 /** The plain values of a template. */
-function outline(template: unknown): string {
+function outline(given: unknown): string {
+  const template =
+    given instanceof Union && given.patterns.length === 1 ? given.patterns[0] : given;
   if (!Array.isArray(template)) return 'its template';
   const fields = template.map((field) =>
     field instanceof Matcher || field instanceof Rest ? '…' : shown(field),

@@ -14,7 +14,8 @@ import type {
   AnyTuple,
   Fitting,
   Found,
-  TagFor,
+  GivenTuple,
+  TagOrType,
   TemplateFor,
   TupleFor,
   TuplesFor,
@@ -47,13 +48,13 @@ type Own<Options> = Omit<Options, keyof CallOptions>;
  */
 export interface Transaction<Tuple extends readonly unknown[] = AnyTuple> {
   /** See `Space.get`. */
-  get<const Tag extends TagFor<Tuple>>(
+  get<const Tag extends TagOrType<Tuple>>(
     tag: Tag,
     key: Writable,
   ): Promise<WithTag<Tuple, Tag> | undefined>;
 
   /** See `Space.getMany`. */
-  getMany<const Tag extends TagFor<Tuple>>(
+  getMany<const Tag extends TagOrType<Tuple>>(
     tag: Tag,
     keys: readonly Writable[],
   ): Promise<(WithTag<Tuple, Tag> | undefined)[]>;
@@ -120,37 +121,37 @@ export interface Transaction<Tuple extends readonly unknown[] = AnyTuple> {
   retry(): Promise<never>;
 
   /** Adds a tuple. If another one has its unique key, the transaction rejects with KEY_EXISTS. */
-  write<const Fields extends readonly unknown[]>(
+  write<const Fields extends GivenTuple>(
     tuple: TupleFor<Tuple, Fields>,
     options?: Own<WriteOptions>,
   ): void;
 
   /** Calls `write` for each tuple. */
-  writeMany<const Tuples extends readonly (readonly unknown[])[]>(
+  writeMany<const Tuples extends readonly GivenTuple[]>(
     tuples: TuplesFor<Tuple, Tuples>,
     options?: Own<WriteManyOptions>,
   ): void;
 
   /** See `Space.put`. */
-  put<const Fields extends readonly unknown[]>(
+  put<const Fields extends GivenTuple>(
     tuple: TupleFor<Tuple, Fields>,
     options?: Own<PutOptions>,
   ): void;
 
   /** See `Space.delete`. */
-  delete(tag: TagFor<Tuple>, key: Writable): void;
+  delete(tag: TagOrType<Tuple>, key: Writable): void;
 
   /**
    * Adds `delta` to a field of a matching tuple. It reads nothing, so it causes no conflict. If no tuple matches at
    * the commit, the transaction rejects with CONDITION_FAILED.
    *
    * ```ts
-   * tx.increment(['stock', item, t.atLeast(1)], 2, -1);
+   * tx.increment(Stock.where({ item, left: t.atLeast(1) }), 'left', -1);
    * ```
    */
   increment<const From extends TemplateFor<Tuple>>(
     template: Fitting<Tuple, From>,
-    field: number,
+    field: Field,
     delta?: number | bigint | Float,
   ): void;
 

@@ -18,7 +18,10 @@ import type {
 } from '@tuplet/proto/contract';
 import { stateNumbers, type TupleState } from '../calls/options.ts';
 import { errorFor } from '../error.ts';
+import { newMark } from './mark.ts';
+import { namingOf } from './naming.ts';
 import type { Converter } from './template.ts';
+import type { Named } from './tuple-type.ts';
 import type { TupleVersion } from './typed.ts';
 import { fromStored, type Value } from './value.ts';
 import type { Written } from './written.ts';
@@ -126,42 +129,18 @@ const stateNames = new Map(
   Object.entries(stateNumbers).map(([name, number]) => [number as number, name as TupleState]),
 );
 
-/** A constructor that returns its argument. A subclass then adds its private fields to `target`. */
-const Host = function host(target: object): object {
-  return target;
-} as unknown as new (
-  target: object,
-) => object;
-
-/**
- * Stores the metadata of a tuple in a private field of its array. Copies of the array do not have
- * it, and it is invisible when properties are listed or compared. A non-enumerable property would
- * cost ten times as much.
- */
-class Marked extends Host {
-  readonly #meta: TupleMeta;
-
-  constructor(tuple: object, meta: TupleMeta) {
-    super(tuple);
-    this.#meta = meta;
-  }
-
-  static metaOf(tuple: object | undefined): TupleMeta | undefined {
-    const target: object = Object(tuple);
-    return #meta in target ? target.#meta : undefined;
-  }
-}
+const metas = newMark<TupleMeta>();
 
 /**
  * Returns the metadata of a tuple that this SDK returned: id, partition, revision, state and more,
- * as they were at that time. Returns undefined for any other array, and for undefined.
+ * as they were at that time. Returns undefined for any other tuple, and for undefined.
  */
-export function metaOf(tuple: readonly unknown[] | undefined): TupleMeta | undefined {
-  return Marked.metaOf(tuple);
+export function metaOf(tuple: readonly unknown[] | Named | undefined): TupleMeta | undefined {
+  return metas.get(tuple);
 }
 
 /** A tuple that this SDK returned, or the id of a tuple. */
-export type TupleReference = readonly unknown[] | number | { readonly id: number };
+export type TupleReference = readonly unknown[] | Named | number | { readonly id: number };
 
 export function idOf(tuple: TupleReference): number {
   if (typeof tuple === 'number') return tuple;
@@ -172,11 +151,12 @@ export function idOf(tuple: TupleReference): number {
 }
 
 export function isVersion<Version = TupleVersion>(target: unknown): target is Version {
-  return typeof target === 'object' && target !== null && 'revision' in target;
+  return typeof target === 'object' && target !== null && 'revision' in target && !isTuple(target);
 }
 
-function isTuple(tuple: object): tuple is readonly unknown[] {
-  return Array.isArray(tuple);
+/** Named fields can be called `id` or `revision`, too. */
+function isTuple(tuple: object): tuple is readonly unknown[] | Named {
+  return Array.isArray(tuple) || namingOf(tuple) !== undefined;
 }
 
 /** Converts a timestamp. Returns undefined if there is none. */
@@ -185,9 +165,17 @@ export function timestampOf(message: SecondsAndNanos | null): Timestamp | undefi
 }
 
 /** Returns every value as it is stored, with floats as Float. */
-export const asStored: Converter = { convert: () => {} };
+export const asStored: Converter = { convert: (values) => values };
 
-/** Decodes the values of a tuple. Accepts any size. */
+/** The converter for the matches of a template. `isExact`: see `exactValues`, which applies only to lists. */
+export function converterOf<Its extends Converter | undefined>(
+  template: Its,
+  isExact: boolean | undefined,
+): Its | Converter {
+  return isExact && !template?.names?.length ? asStored : template;
+}
+
+/** Decodes the values of a tuple. Accepts any size. The converter can turn the list into an object with named fields. */
 export function valuesOf(bytes: Uint8Array, converter: Converter | undefined): Value[] {
   const stored = decodeTuple(bytes);
   // Change the array in place. Values that need no conversion stay in it.
@@ -197,8 +185,7 @@ export function valuesOf(bytes: Uint8Array, converter: Converter | undefined): V
     if (typeof value === 'object' && value !== null)
       values[i] = fromStored(value, converter === asStored);
   }
-  converter?.convert(values, bytes);
-  return values;
+  return (converter?.convert(values, bytes) ?? values) as Value[];
 }
 
 function jobOf(message: JobMessage, failures: number, isExact: boolean): Job {
@@ -264,7 +251,7 @@ function withMeta(values: Value[], stored: StoredTuple, isExact = false): Value[
   };
   if (stored.trace !== null) meta = { ...meta, trace: stored.trace };
   if (stored.originalId !== 0) meta = { ...meta, originalId: stored.originalId };
-  new Marked(values, meta);
+  metas.set(values, meta);
   return values;
 }
 

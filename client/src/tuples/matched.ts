@@ -19,9 +19,27 @@ export class Matcher<Type> {
   }
 }
 
-/** Allows additional fields at the end. Use `t.rest`. */
+/** Allows additional fields at the end. Use `t.rest` or `t.pad`. */
 export class Rest {
   readonly kind = 'rest';
+}
+
+/** The type of a named field that can be null. Use `t.nullable` to create one. */
+export class Nullable<Type> {
+  readonly matcher: Matcher<Type>;
+  constructor(matcher: Matcher<Type>) {
+    this.matcher = matcher;
+  }
+}
+
+/** The names of a tag's fields. */
+export interface Names {
+  readonly tag: Value;
+  readonly names: readonly string[];
+  /** Returns a tuple with named fields. */
+  convert(values: readonly Value[]): object;
+  /** Throws the error for an unknown name. */
+  rejectName(name: string): never;
 }
 
 /** One field of a template: a matcher, or a value that the field must equal. */
@@ -29,14 +47,17 @@ export type TemplateField = Matcher<unknown> | Rest | Writable;
 /** One matcher or value for each field. The last one can be `t.rest`. */
 export type Pattern = readonly TemplateField[];
 
-/** A template with several alternatives. Use `t.union` or `t.prefer` to create one. */
+/** A template with alternatives or named fields. Use `t.union`, `t.prefer` or `TupleType.where` to create one. */
 export class Union<Tuple> {
   /** Exists only as a type. */
   declare readonly matched: Tuple;
   readonly patterns: readonly Pattern[];
   /** Whether takes prefer earlier alternatives. */
   readonly prefersFirst: boolean;
-  constructor(patterns: readonly Pattern[], prefersFirst = false) {
+  /** One for each alternative with named fields. */
+  readonly names: readonly Names[];
+  constructor(patterns: readonly Pattern[], prefersFirst = false, names: readonly Names[] = []) {
+    this.names = names;
     this.patterns = patterns;
     this.prefersFirst = prefersFirst;
   }

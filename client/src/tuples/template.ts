@@ -15,14 +15,19 @@ import {
   type MatcherSpec,
   matchTuple,
   type PatternSpec,
+  positionalPath,
   type RangeFamily,
   type Timestamp,
 } from '@tuplet/proto';
+import type { Field } from '../calls/options.ts';
+import { errorFor } from '../error.ts';
 import {
   type Convert,
   type MatchedField,
   type MatchedTuple,
   Matcher,
+  type Names,
+  Nullable,
   type Orderable,
   type Ordered,
   type Pattern,
@@ -77,6 +82,8 @@ function matcherOf(field: Matcher<unknown> | Writable): Matcher<unknown> {
   if (field instanceof Matcher) return field;
   if (typeof field === 'string') return new Matcher({ kind: 'actual', value: field });
   if (field === undefined || field instanceof Union || field instanceof Rest) rejectField(field);
+  if (field instanceof Nullable)
+    rejectTemplate('t.nullable is for definitions; in a template, use null or t.any');
   const number = field instanceof Float ? field.value : field;
   const convert =
     typeof number === 'bigint'
@@ -113,7 +120,10 @@ function convertParts(parts: readonly Part[]): Convert | undefined {
 
 /** Prepares the fields of a template or of `t.list`. */
 function patternOf(fields: Pattern) {
-  if (!Array.isArray(fields)) rejectTemplate('a template must be a list of values and matchers');
+  if (!Array.isArray(fields))
+    rejectTemplate(
+      'a template must be a list of values and matchers, or the result of `where`, such as Seat.where({ id: 1 })',
+    );
   const rest = fields[fields.length - 1] instanceof Rest;
   const matchers: MatcherSpec[] = [];
   const parts: Part[] = [];
@@ -122,7 +132,8 @@ function patternOf(fields: Pattern) {
     matchers.push(spec);
     if (convert !== undefined) parts.push([index, convert]);
   }
-  return { spec: { matchers, rest }, parts, convert: convertParts(parts) };
+  const spec: PatternSpec = { matchers, rest, pad: fields[fields.length - 1] === t.pad };
+  return { spec, parts, convert: convertParts(parts) };
 }
 
 function rejectTemplate(message: string): never {
@@ -140,18 +151,23 @@ export function tupleTest(template: Uint8Array): (tuple: Uint8Array) => boolean 
 }
 
 /**
- * Converts the values of a tuple to the types of the template. Changes the array in place. `tuple`
- * contains the encoded tuple.
+ * Converts the values of a tuple to the types of the template. Returns the same array, or an object with
+ * named fields. `tuple` contains the encoded tuple.
  */
 export interface Converter {
-  convert(values: Value[], tuple: Uint8Array): void;
+  /** Set if it names fields. */
+  readonly names?: readonly unknown[];
+  convert(values: Value[], tuple: Uint8Array): object;
 }
+
+const noNames: readonly Names[] = [];
 
 /** A checked template. Also converts the tuples that it finds. */
 export class PreparedTemplate implements Converter {
   readonly specs: readonly PatternSpec[];
   /** See Union. */
   readonly prefersFirst: boolean;
+  readonly names: readonly Names[];
   readonly #patterns: readonly ReturnType<typeof patternOf>[];
   /** Set only if the converter must know which alternative has matched. */
   readonly #tests: readonly ((tuple: Uint8Array) => boolean)[] | undefined;
@@ -163,6 +179,7 @@ export class PreparedTemplate implements Converter {
     if (!isUnion && template.length === 0)
       rejectTemplate('an empty template matches nothing; use [t.rest] to match any tuple');
     this.prefersFirst = isUnion && template.prefersFirst;
+    this.names = isUnion ? template.names : noNames;
     this.specs = this.#patterns.map(({ spec }) => spec);
     // Encode the alternatives now, because the program can change their values later.
     if (isUnion && this.#patterns.some(({ convert }) => convert !== undefined))
@@ -174,10 +191,34 @@ export class PreparedTemplate implements Converter {
     return encodeTemplate(this.specs, this.prefersFirst);
   }
 
-  /** Converts the values of a matching tuple, in place. */
-  convert(values: Value[], tuple: Uint8Array): void {
+  /** Converts the values of a matching tuple. */
+  convert(values: Value[], tuple: Uint8Array): object {
+    const named = this.named(values);
+    if (named !== values) return named;
     const alternative = this.#tests?.findIndex((matches) => matches(tuple)) ?? 0;
     this.#patterns[alternative]?.convert?.(values);
+    return values;
+  }
+
+  /** Names the fields of a tuple that need not match. Returns the same array if its tag has no names here. */
+  named(values: Value[]): object {
+    for (const names of this.names) if (names.tag === values[0]) return names.convert(values);
+    return values;
+  }
+
+  /** Converts a field to a path that begins with a position. Throws if a name is unknown. */
+  pathOf(field: Field): string {
+    const text = String(field);
+    if (!/^[a-z]/i.test(text)) return text;
+    const [path, ...others] = this.names.map(
+      (each) => positionalPath(each.names, text) ?? each.rejectName(text),
+    );
+    const hasNames = path !== undefined && this.names.length === this.specs.length;
+    if (hasNames && others.every((other) => other === path)) return path;
+    const message = hasNames
+      ? `field ${text} must have the same position in each alternative of the template`
+      : `the name ${text} needs a template with named fields, such as Seat.where(); or pass a position such as 2`;
+    throw errorFor('FIELD_MISMATCH', message, { field: text });
   }
 }
 
@@ -200,6 +241,8 @@ export const t: Matchers = {
   bytes: formal<Uint8Array>(Kind.BYTES),
   timestamp: formal<Timestamp>(Kind.TIMESTAMP),
   rest: new Rest(),
+  pad: new Rest(),
+  nullable: (matcher) => new Nullable(matcher),
   list: (...fields) => {
     const { spec, convert } = patternOf(fields);
     return new Matcher({ kind: 'list', pattern: spec }, convert);
@@ -226,9 +269,20 @@ export const t: Matchers = {
   oneOf: (...values) =>
     new Matcher({ kind: 'any-of', values: values.map((value) => toStored(value)) }),
   not: (field) => new Matcher({ kind: 'negation', matcher: matcherOf(field).spec }),
-  union: (...patterns) => new Union(patterns),
-  prefer: (...patterns) => new Union(patterns, true),
+  union: (...alternatives) => unionOf(alternatives, false),
+  prefer: (...alternatives) => unionOf(alternatives, true),
 };
+
+function unionOf<Tuple>(alternatives: readonly Template[], prefersFirst: boolean): Union<Tuple> {
+  // Any other union stays, and is rejected when the template is used.
+  const isNamed = (each: Template): each is Union<unknown> =>
+    each instanceof Union && each.patterns.length === 1;
+  return new Union(
+    alternatives.flatMap((each) => (isNamed(each) ? each.patterns : [each as Pattern])),
+    prefersFirst,
+    alternatives.filter(isNamed).flatMap(({ names }) => names),
+  );
+}
 
 /** See `t`. */
 export interface Matchers {
@@ -256,6 +310,10 @@ export interface Matchers {
   readonly timestamp: Matcher<Timestamp>;
   /** Allows additional fields. Use it at the end of a template or list. */
   readonly rest: Rest;
+  /** Like `rest`, and the fields that a shorter tuple lacks count as null. Only for the end of a template. */
+  readonly pad: Rest;
+  /** For the `fields` of a definition: the field can also be null, or be left out. */
+  nullable<Type>(matcher: Matcher<Type>): Nullable<Type>;
   /** A list whose elements match. `t.list(t.rest)` matches any list. */
   list<const Fields extends Pattern>(...fields: Fields): Matcher<MatchedTuple<Fields>>;
   /**
@@ -300,14 +358,14 @@ export interface Matchers {
   /** Any value that does not match, or does not equal the given value. */
   not(field: Matcher<unknown> | Writable): Matcher<unknown>;
   /** A template that matches if one of 1 to 8 patterns matches. */
-  union<const Patterns extends readonly Pattern[]>(
+  union<const Patterns extends readonly Template[]>(
     ...patterns: Patterns
   ): Union<MatchedTuple<Patterns[number]>>;
   /**
    * Like `union`, but a take or claim prefers tuples that match an earlier pattern:
    * `t.prefer(['job', 'urgent', t.rest], ['job', t.rest])`.
    */
-  prefer<const Patterns extends readonly Pattern[]>(
+  prefer<const Patterns extends readonly Template[]>(
     ...patterns: Patterns
   ): Union<MatchedTuple<Patterns[number]>>;
 }

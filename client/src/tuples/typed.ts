@@ -19,21 +19,22 @@ import type {
   Union,
 } from './matched.ts';
 import type { Template } from './template.ts';
+import type { Named, TupleType } from './tuple-type.ts';
 import type { Value, Writable } from './value.ts';
 
 /** The tuples of a space without a type. */
 // biome-ignore lint/suspicious/noExplicitAny: a Space<Jobs> can then be passed where a Space is expected.
 export type AnyTuple = any;
 
-/** A tuple to write, with 1 to 64 values. */
-export type WritableTuple = readonly Writable[];
+/** A tuple to write: a list of 1 to 64 values, or a tuple with named fields. */
+export type WritableTuple = readonly Writable[] | Named;
 
 type Scalar = null | boolean | number | bigint | string | Float | Uint8Array | Timestamp | Date;
 
 /** The type itself if its values can be stored. Otherwise a text that says what to do. */
 export type Storable<Type, At extends Depth = 0> = [Writable] extends [Type]
   ? Type
-  : Type extends Scalar
+  : Type extends Scalar | Named
     ? Type
     : Type extends undefined
       ? 'cannot store undefined; use null'
@@ -60,13 +61,18 @@ type StorableFields<Type, At extends Depth> = {
     : Storable<Type[Key], At>;
 };
 
+/** Any argument that can be a tuple. */
+export type GivenTuple = readonly unknown[] | Named;
+
 /** A tuple that can be written to a space of this type. `Fields` is the type of the argument. */
-export type TupleFor<Tuple, Fields> = unknown[] extends Tuple ? Storable<Fields> : Readonly<Tuple>;
+export type TupleFor<Tuple, Fields> = unknown[] extends Tuple
+  ? Storable<Fields>
+  : Readonly<Tuple> | Named;
 
 /** A list of tuples that can be written to a space of this type. */
 export type TuplesFor<Tuple, Tuples> = unknown[] extends Tuple
   ? Storable<Tuples>
-  : readonly Readonly<Tuple>[];
+  : readonly (Readonly<Tuple> | Named)[];
 
 /**
  * What `cancel` returns for a template: a number. A variable can also contain a tuple that the SDK
@@ -90,7 +96,7 @@ export interface TupleVersion {
 }
 
 /** The tuples that a claim or handler can write to a space of this type. */
-export type ResultFor<Tuple> = unknown[] extends Tuple ? WritableTuple : Readonly<Tuple>;
+export type ResultFor<Tuple> = unknown[] extends Tuple ? WritableTuple : Readonly<Tuple> | Named;
 
 /** The opposite of `ResultFor`: the type of the space to which a claim writes. */
 export type SpaceOf<Result> = WritableTuple extends Result ? AnyTuple : Writeable<Result>;
@@ -112,7 +118,7 @@ export type TemplateFor<Tuple extends readonly unknown[]> = unknown[] extends Tu
 /** The tuples of the space that match the template. Never if there are none. */
 export type Found<Tuple, From> = unknown[] extends Tuple
   ? MatchedTuple<From>
-  : Narrowed<Tuple, MatchedTuple<From>>;
+  : Narrowed<Tuple, MatchedTuple<From>> | Extract<MatchedTuple<From>, Named>;
 
 /**
  * The template itself if it can match tuples of the space. Otherwise a type that shows the mistake.
@@ -234,7 +240,14 @@ export type TagFor<Tuple extends readonly unknown[]> = unknown[] extends Tuple
   ? string | number
   : Tuple[0];
 
-/** The tuples of the space with a tag. */
-export type WithTag<Tuple, Tag> = unknown[] extends Tuple
-  ? [Tag, ...Value[]]
-  : Narrowed<Tuple, [Tag, ...unknown[]]>;
+/** A tag of a space of this type, or a `TupleType`. */
+export type TagOrType<Tuple extends readonly unknown[]> =
+  | TagFor<Tuple>
+  | Pick<TupleType, 'tag' | 'fields'>;
+
+/** The tuples of the space with a tag, or those of a `TupleType`. */
+export type WithTag<Tuple, Tag> = Tag extends (fields: never) => infer Created
+  ? Created
+  : unknown[] extends Tuple
+    ? [Tag, ...Value[]]
+    : Narrowed<Tuple, [Tag, ...unknown[]]>;

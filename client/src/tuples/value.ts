@@ -103,7 +103,11 @@ function rejectInstance(value: object): void {
 /** Converts the fields of a tuple for @tuplet/proto. Returns the same array if nothing changes. */
 export function toStoredFields(fields: readonly Writable[]): readonly StoredValue[] {
   // Without this check, a string would count as a list of its characters.
-  if (!Array.isArray(fields)) reject('VALUE_WITHOUT_KIND', 'a tuple must be a list of values');
+  if (!Array.isArray(fields))
+    reject(
+      'VALUE_WITHOUT_KIND',
+      'a tuple must be a list of values, or come from the function that define returns, such as Seat({ id: 1 })',
+    );
   if (fields.every((field) => typeof field !== 'object')) return fields;
   return fields.map((field, index) => {
     try {

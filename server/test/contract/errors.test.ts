@@ -21,7 +21,7 @@ const failing: readonly (readonly [string, (client: BareClient) => Promise<CallF
   ['SPACE_EXISTS', (c) => c.failure(admin.createSpace, { name: 'jobs' })],
   ['TUPLE_ARITY', (c) => c.failure(methods.write, { space: jobs, tuple: new Uint8Array(0) })],
   ['REQUEST_INVALID', (c) => c.failure(methods.commit, increment(template(any, any)))],
-  ['FIELD_NOT_NUMERIC', (c) => c.failure(methods.commit, increment(job))],
+  ['FIELD_MISMATCH', (c) => c.failure(methods.commit, increment(job))],
   ['CONDITION_FAILED', (c) => c.failure(methods.commit, increment(template('job', 7)))],
   [
     'SESSION_EXPIRED',

@@ -49,7 +49,7 @@ export async function run({ settings, operations }: Program, observe: Observer):
     await client.admin.createSpace('jobs', { keepDone: '1d', together: settings.isTogether });
     const space = client.space('jobs');
     await space.define('job', toDefinition(settings));
-    await space.define('account', { key: 1, unique: true });
+    await space.define('account', { fields: { id: t.int, sum: t.int }, key: 'id', unique: true });
     await space.define('signal', { key: 1 });
     await space.writeMany(accounts.map((account) => ['account', account, 0]));
     for (const [number, operation] of operations.entries()) {

@@ -5,7 +5,8 @@ import java.util.List;
 import java.util.function.Consumer;
 
 /**
- * The key, the order and the limits of a tag, for {@link Space#define}. All options combine.
+ * The fields, the key, the order and the limits of a tag, for {@link Space#define}. All options
+ * combine.
  *
  * <pre>{@code
  * Definition.of(User.class).key("id").unique();
@@ -24,12 +25,16 @@ public final class Definition {
   }
 
   /**
-   * Returns a definition without options. Each tag is the class of a record, or a first field.
-   * Several tags share one order and one limit, and must be together in the settings of the space.
+   * Returns a definition without options. Each tag is the class of a record, or a first field. A
+   * single record also names the fields, which the server then checks: only an Optional or an
+   * Object can be null. Several tags share one order and one limit, and must be together in the
+   * settings of the space.
    */
   public static Definition of(Object... tags) {
     var encoded = dev.tuplet.v1.Definition.newBuilder();
     for (var tag : tags) encoded.addTags(Values.encodeTag(tag));
+    if (tags.length == 1 && tags[0] instanceof Class<?> type)
+      for (var accessor : Values.ACCESSORS.get(type)) encoded.addFields(Values.field(accessor));
     return new Definition(Arrays.asList(tags.clone()), encoded.build());
   }
 
@@ -53,7 +58,9 @@ public final class Definition {
     return with(copy -> copy.setFair(true));
   }
 
-  /** False keeps the tag in one partition. By default, a busy or large tag splits between its keys. */
+  /**
+   * False keeps the tag in one partition. By default, a busy or large tag splits between its keys.
+   */
   public Definition split(boolean split) {
     return with(copy -> copy.setForbidsSplit(!split));
   }

@@ -18,7 +18,7 @@ public abstract sealed class Grid extends Reads permits Space {
   public abstract String name();
 
   /**
-   * Gives a tag a key, an order or limits. Call it at each start. Fails with {@code
+   * Gives a tag named fields, a key, an order or limits. Call it at each start. Fails with {@code
    * DEFINITION_INVALID} if existing tuples contradict the definition.
    *
    * <p>To change a definition, pass a higher version. With the same version, the call fails with

@@ -26,6 +26,9 @@ public final class Match {
       new Match(Matcher.newBuilder().setAny(Any.getDefaultInstance()), "any");
   private static final Match REST = new Match(Matcher.newBuilder(), "...");
 
+  /** Like {@link #rest}, and the fields that a shorter tuple lacks count as null. */
+  static final Match PAD = new Match(Matcher.newBuilder(), "...");
+
   /** The plain types. A component of a record can also have their supertypes. */
   static final Map<Class<?>, Kind> KINDS =
       Map.ofEntries(
@@ -135,8 +138,9 @@ public final class Match {
   }
 
   static Pattern pattern(List<?> fields) {
-    boolean rest = !fields.isEmpty() && fields.get(fields.size() - 1) == REST;
-    var pattern = Pattern.newBuilder().setRest(rest);
+    var last = fields.isEmpty() ? null : fields.get(fields.size() - 1);
+    boolean rest = last == REST || last == PAD;
+    var pattern = Pattern.newBuilder().setRest(rest).setPad(last == PAD);
     for (var field : fields.subList(0, fields.size() - (rest ? 1 : 0)))
       pattern.addMatchers(encode(field));
     return pattern.build();

@@ -18,9 +18,14 @@ final class Matching {
 
   static boolean matches(Pattern pattern, List<Value> values) {
     int count = pattern.getMatchersCount();
-    return (pattern.getRest() ? values.size() >= count : values.size() == count)
+    boolean hasLength = pattern.getRest() ? values.size() >= count : values.size() == count;
+    return (hasLength || pattern.getPad())
         && IntStream.range(0, count)
-            .allMatch(at -> matches(pattern.getMatchers(at), values.get(at)));
+            .allMatch(
+                at ->
+                    matches(
+                        pattern.getMatchers(at),
+                        at < values.size() ? values.get(at) : Values.encode(null)));
   }
 
   /** The value is null if a record lacks it. */

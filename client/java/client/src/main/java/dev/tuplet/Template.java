@@ -47,13 +47,20 @@ public final class Template<T extends Record> {
     encoded = dev.tuplet.v1.Template.newBuilder().addAllAlternatives(patterns).build();
   }
 
-  /** Matches all tuples of a record: those with its {@link Tag} and its number of components. */
+  /**
+   * Matches all tuples of a record: those with its {@link Tag} and its components. A newer program
+   * can have added fields at the end, and an older tuple can lack the last Optional ones.
+   */
   public static <T extends Record> Template<T> of(Class<T> type) {
     if (type == Tuple.class) return new Template<>(type, List.of(List.of(Match.rest())));
     var fields = new ArrayList<Object>(List.of(Values.tag(type)));
     // All other components can be null.
     for (var accessor : Values.ACCESSORS.get(type))
       fields.add(accessor.getReturnType().isPrimitive() ? accessor.getReturnType() : Match.any());
+    fields.add(
+        Values.ACCESSORS.get(type).stream().anyMatch(Values::isOptional)
+            ? Match.PAD
+            : Match.rest());
     return new Template<>(type, List.of(fields));
   }
 

@@ -3,6 +3,8 @@ package dev.tuplet;
 import com.google.protobuf.ByteString;
 import com.google.protobuf.NullValue;
 import com.google.protobuf.Timestamp;
+import dev.tuplet.v1.FieldDefinition;
+import dev.tuplet.v1.Kind;
 import dev.tuplet.v1.ListValue;
 import dev.tuplet.v1.RecordValue;
 import dev.tuplet.v1.Value;
@@ -22,6 +24,7 @@ import java.util.Collections;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.TreeMap;
 import java.util.UUID;
 import java.util.concurrent.Callable;
@@ -30,7 +33,7 @@ import java.util.function.Function;
 /** Converts Java values and records to messages, and back. */
 final class Values {
   private static final String TYPES =
-      "a boolean, long, double, String, byte[], Instant, enum, List, Map or record";
+      "a boolean, long, double, String, byte[], Instant, enum, List, Map, Optional or record";
 
   /** Types that are stored as their text. */
   private static final Map<Class<?>, Function<String, ?>> PARSERS =
@@ -70,6 +73,31 @@ final class Values {
     return encode(tag instanceof Class<?> type ? tag(type) : tag);
   }
 
+  static boolean isOptional(Method accessor) {
+    return accessor.getReturnType() == Optional.class;
+  }
+
+  /** The named field of a record's component. Only an Optional is nullable. */
+  static FieldDefinition field(Method accessor) {
+    var field =
+        FieldDefinition.newBuilder().setName(accessor.getName()).setNullable(isOptional(accessor));
+    var type = accessor.getGenericReturnType();
+    if (isOptional(accessor)) type = ((ParameterizedType) type).getActualTypeArguments()[0];
+    if (type instanceof ParameterizedType generic) type = generic.getRawType();
+    if (!(type instanceof Class<?> raw)) return field.build();
+    if (raw.isEnum())
+      for (var constant : raw.getEnumConstants()) field.addValues(((Enum<?>) constant).name());
+    return field.setKind(kind(raw)).build();
+  }
+
+  private static Kind kind(Class<?> type) {
+    if (type.isEnum() || PARSERS.containsKey(type)) return Kind.KIND_STRING;
+    if (type == Tuple.class || Iterable.class.isAssignableFrom(type)) return Kind.KIND_LIST;
+    if (type.isRecord()) return Kind.KIND_RECORD;
+    var boxed = MethodType.methodType(type).wrap().returnType();
+    return Match.KINDS.getOrDefault(boxed, Kind.KIND_UNSPECIFIED);
+  }
+
   private static Map<String, Object> components(Record record) {
     var components = new LinkedHashMap<String, Object>();
     for (var accessor : ACCESSORS.get(record.getClass()))
@@ -101,7 +129,7 @@ final class Values {
     if (type instanceof WildcardType wildcard)
       checkReadable(component, wildcard.getUpperBounds()[0]);
     else if (type instanceof ParameterizedType generic) {
-      checkReadable(component, generic.getRawType());
+      if (generic.getRawType() != Optional.class) checkReadable(component, generic.getRawType());
       for (var argument : generic.getActualTypeArguments()) checkReadable(component, argument);
     } else if (!(type instanceof Class<?> raw)
         || !(raw.isPrimitive() || raw.isRecord() || raw.isEnum() || PARSERS.containsKey(raw))
@@ -126,12 +154,15 @@ final class Values {
   static <T extends Record> T decodeTuple(dev.tuplet.v1.Tuple tuple, Class<T> type) {
     var fields = decode(tuple.getFieldsList());
     if (type == Tuple.class) return type.cast(new Tuple(fields));
-    int count = ACCESSORS.get(type).size();
+    var accessors = ACCESSORS.get(type);
     try {
-      if (fields.size() != count + 1 || !tag(type).equals(fields.get(0)))
+      var values = new ArrayList<>(fields.subList(1, fields.size()));
+      while (values.size() < accessors.size() && isOptional(accessors.get(values.size())))
+        values.add(null);
+      if (values.size() < accessors.size() || !tag(type).equals(fields.get(0)))
         throw new IllegalArgumentException(
-            "expected the tag " + tag(type) + " and " + count + " more fields");
-      return create(type, fields.subList(1, fields.size()));
+            "expected the tag " + tag(type) + " and " + accessors.size() + " more fields");
+      return create(type, values);
     } catch (RuntimeException error) {
       throw new IllegalArgumentException(
           fields + " does not fit " + type.getName() + ": " + error.getMessage(), error);
@@ -159,6 +190,7 @@ final class Values {
           Timestamp.newBuilder().setSeconds(at.getEpochSecond()).setNanos(at.getNano()));
     else if (value instanceof Enum<?> constant) encoded.setStringValue(constant.name());
     else if (PARSERS.containsKey(value.getClass())) encoded.setStringValue(value.toString());
+    else if (value instanceof Optional<?> optional) return encode(optional.orElse(null));
     else if (value instanceof Tuple tuple) return encode(tuple.fields());
     else if (value instanceof List<?> list)
       encoded.setListValue(ListValue.newBuilder().addAllValues(encodeAll(list)));
@@ -233,6 +265,8 @@ final class Values {
   static Object convert(Object value, Type type) {
     if (type instanceof WildcardType wildcard) return convert(value, wildcard.getUpperBounds()[0]);
     var raw = (Class<?>) (type instanceof ParameterizedType generic ? generic.getRawType() : type);
+    if (raw == Optional.class && type instanceof ParameterizedType generic)
+      return Optional.ofNullable(convert(value, generic.getActualTypeArguments()[0]));
     if (value == null && !raw.isPrimitive()) return null;
     var boxed = raw.isPrimitive() ? MethodType.methodType(raw).wrap().returnType() : raw;
     if (value instanceof List<?> list

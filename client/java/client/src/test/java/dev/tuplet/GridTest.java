@@ -24,7 +24,7 @@ class GridTest extends ServerTestBase {
     space.define(Definition.of(Player.class).key("name").unique());
     var ann = new Player("ann", 70, new Address("Rome"));
     var bob = new Player("bob", 90, new Address("Bern"));
-    space.put(new Player("ann", 0, null));
+    space.put(new Player("ann", 0, bob.address()));
     space.put(new Player("bob", 80, bob.address()));
     space.put(ann);
     assertEquals(Optional.of(90L), space.increment(PLAYERS.where("name", "bob"), "score", 10));

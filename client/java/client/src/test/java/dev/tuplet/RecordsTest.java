@@ -106,6 +106,29 @@ class RecordsTest extends ServerTestBase {
   }
 
   @Test
+  void aDefinedRecordIsCheckedAndCanGetAField() throws Exception {
+    record Berth(long id, Size size, String deck) {}
+    @Tag("berth")
+    record NewBerth(long id, Size size, String deck, Optional<String> guest) {}
+    space.define(Definition.of(Berth.class).key("id").unique());
+    space.writeMany(List.of(new Berth(1, Size.SMALL, "A"), new Berth(2, Size.SMALL, "A")));
+    fails("FIELD_MISMATCH", () -> space.put(new Berth(3, Size.SMALL, null)));
+    fails("FIELD_MISMATCH", () -> space.put(Tuple.of("berth", 3, "HUGE", "A")));
+    fails("FIELD_MISMATCH", () -> space.get(Berth.class, "1"));
+
+    space.define(Definition.of(NewBerth.class).key("id").unique().version(2));
+    space.put(new NewBerth(1, Size.SMALL, "A", Optional.of("ann")));
+    assertEquals(2L, space.count(Template.of(Berth.class)));
+    assertEquals(
+        new NewBerth(2, Size.SMALL, "A", Optional.empty()),
+        space.take(Template.of(NewBerth.class).where("guest", null)));
+    space.put(new Berth(1, Size.LARGE, "B"));
+    assertEquals(
+        Optional.of(new NewBerth(1, Size.LARGE, "B", Optional.of("ann"))),
+        space.get(NewBerth.class, 1));
+  }
+
+  @Test
   void aTupleThatDoesNotFitItsRecordStays() throws Exception {
     space.write(Tuple.of("line", "a", 1L << 40));
     invalid("does not fit", () -> space.take(Template.of(Line.class)));

@@ -1,0 +1,90 @@
+"""Dataclasses as tuples with named fields."""
+
+from dataclasses import dataclass, replace
+from typing import Literal
+
+import pytest
+
+import tuplet
+from tuplet import TupletError, where
+
+
+@dataclass
+class Seat:
+    id: int
+    price: float
+    state: Literal["free", "sold"]
+
+
+@dataclass(frozen=True, slots=True)
+class NewSeat:
+    __tag__ = "seat"
+    id: int
+    price: float
+    state: Literal["free", "sold"]
+    buyer: str | None = None
+
+
+@pytest.fixture
+async def seats(space):
+    await space.define(Seat, key="id", unique=True)
+    await space.write_many([Seat(1, 50, "free"), Seat(2, 30, "free")])
+    return space
+
+
+async def test_a_name_works_wherever_a_position_does(seats):
+    async def sell(tx):
+        seat = await tx.take(where(Seat, state="free"), order_by="price")
+        tx.put(replace(seat, state="sold"))
+        tx.increment(where(Seat, id=seat.id), "price", 0.5)
+
+    events = await seats.notify(where(Seat))
+    await seats.transact(sell)
+    assert await seats.get(Seat, 2) == Seat(2, 30.5, "sold")
+    assert await seats.get("seat", 2) == ("seat", 2, 30.5, "sold")
+    assert await seats.sum(where(Seat, price=tuplet.at_least(40)), "price") == 50
+    assert (await anext(events)).old == Seat(2, 30, "free")
+    assert await seats.delete(Seat, 2)
+    assert await seats.read_many(where(Seat)) == [Seat(1, 50, "free")]
+    [definition] = await seats.definitions()
+    assert definition["fields"][2] == {
+        "name": "state",
+        "kind": "string",
+        "values": ["free", "sold"],
+    }
+
+
+async def test_a_worker_gets_waits_for_and_returns_instances(seats):
+    async def sell(claim):
+        other = await claim.wait_for("other", where(Seat, id=2))
+        return [replace(claim.tuple, price=other.price, state="sold")]
+
+    worker = seats.worker(where(Seat, id=1, state="free"), sell)
+    assert await seats.take(where(Seat, state="sold")) == Seat(1, 30, "sold")
+    await worker.close()
+
+
+async def test_old_and_new_programs_share_a_tag(seats):
+    await seats.define(NewSeat, key="id", unique=True, version=2)
+    await seats.put(NewSeat(1, 50, "sold", "ann"))
+    assert await seats.read_many(where(NewSeat, buyer=None)) == [NewSeat(2, 30, "free")]
+    await seats.put(replace(await seats.get(Seat, 1), price=60))
+    assert await seats.get(NewSeat, 1) == NewSeat(1, 60, "sold", "ann")
+
+
+async def test_mistakes_name_the_field(seats):
+    misspelt = Seat(1, 50, "free")
+    misspelt.stat = "sold"
+    for name, call in {
+        "price": lambda: seats.put(Seat(1, "50", "free")),
+        "id": lambda: seats.get(Seat, "1"),
+        "state": lambda: seats.take(where(Seat, state="fre")),
+        "status": lambda: seats.take(where(Seat, status="free")),
+        "prize": lambda: seats.read(where(Seat), order_by="prize"),
+        "stat": lambda: seats.put(misspelt),
+    }.items():
+        with pytest.raises(TupletError, match=f"field {name}") as raised:
+            await call()
+        assert raised.value.reason == "FIELD_MISMATCH"
+    with pytest.raises(TypeError, match="tuplet.where"):
+        await seats.take(Seat)

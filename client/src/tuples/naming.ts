@@ -1,0 +1,180 @@
+/** Converts between objects with named fields and the lists that the server stores. */
+import { isDate } from 'node:util/types';
+import { encodeTemplate, encodeTuple, Kind, kindNames, mostSimilar } from '@tuplet/proto';
+import { type Method, thrown } from '../calls/caller.ts';
+import { rejectOption, shown } from '../calls/options.ts';
+import { errorFor } from '../error.ts';
+import { newMark } from './mark.ts';
+import { type Convert, Matcher, type Names, Nullable, Union } from './matched.ts';
+import { type Converter, t, tupleTest } from './template.ts';
+import type { FieldDefinition, FieldTypes, TupleType } from './tuple-type.ts';
+import { toStored, type Value, type Writable } from './value.ts';
+
+type Fields = Record<string, unknown>;
+
+interface NamedField {
+  readonly definition: FieldDefinition;
+  readonly convert?: Convert | undefined;
+  /** Checks the contents of a list or record, which the server does not know. */
+  readonly hasContents?: (tuple: Uint8Array) => boolean;
+}
+
+/** Has each `TupleType`, and each tuple with named fields. */
+const namings = newMark<Naming>();
+
+/** Undefined unless the argument is a `TupleType`, or one of its tuples. */
+export function namingOf(target: unknown): Naming | undefined {
+  return typeof target === 'string' || Array.isArray(target) ? undefined : namings.get(target);
+}
+
+export class Naming implements Converter, Names {
+  readonly tag: Value;
+  readonly names: readonly string[];
+  readonly definitions: readonly FieldDefinition[];
+  readonly #fields: readonly NamedField[];
+
+  /** Throws if a type cannot be that of a field. */
+  constructor(tag: Value, types: FieldTypes | readonly FieldDefinition[]) {
+    this.tag = tag;
+    this.#fields = Array.isArray(types)
+      ? types.map((definition) => ({ definition }))
+      : Object.entries(types).map(([name, type]) => namedField(name, type));
+    this.definitions = this.#fields.map(({ definition }) => definition);
+    this.names = this.definitions.map(({ name }) => name);
+  }
+
+  /** Returns what programs use. */
+  toType(): TupleType {
+    const create = (given: unknown): unknown => guarded(create, () => this.#create(given));
+    const where = (given: unknown = {}): unknown => guarded(where, () => this.#where(given));
+    const is = (tuple: unknown): boolean => tuple !== create && namingOf(tuple)?.tag === this.tag;
+    namings.set(create, this);
+    Object.defineProperty(create, 'name', { value: String(this.tag) });
+    return Object.assign(create, { where, is, tag: this.tag, fields: this.definitions }) as never;
+  }
+
+  /** Names the fields of a stored tuple. An older one can have fewer, and a newer one more. */
+  convert(values: readonly Value[]): Fields {
+    const tuple: Fields = {};
+    for (const [at, { definition, convert }] of this.#fields.entries()) {
+      const value = values[at + 1] ?? null;
+      tuple[definition.name] = convert && value !== null ? convert(value) : value;
+    }
+    namings.set(tuple, this);
+    return tuple;
+  }
+
+  /** The list for a tuple of this type. The program can have changed it. */
+  toList(tuple: unknown): readonly Writable[] {
+    const values = this.#valuesOf(tuple);
+    for (const [at, { definition, hasContents }] of this.#fields.entries()) {
+      const value = values[at] ?? null;
+      if (hasContents && value !== null && !hasContents(encodeTuple([toStored(value)])))
+        this.#reject(definition.name, `does not match its type, got ${shown(value)}`);
+    }
+    return [this.tag, ...values];
+  }
+
+  #create(given: unknown): Fields {
+    if (Array.isArray(given) && given[0] === this.tag) return this.convert(given);
+    const values = this.#valuesOf(given);
+    const tuple: Fields = {};
+    for (const [at, name] of this.names.entries())
+      tuple[name] = isDate(values[at]) ? toStored(values[at]) : values[at];
+    namings.set(tuple, this);
+    return tuple;
+  }
+
+  #where(given: unknown): Union<unknown> {
+    const conditions = this.#withKnownNames(given);
+    const fields = this.names.map((name) => {
+      if (!Object.hasOwn(conditions, name)) return t.any;
+      // Otherwise a misspelt variable would match every tuple.
+      if (conditions[name] === undefined)
+        this.#reject(name, 'is undefined in a template; leave it out to match any value');
+      return conditions[name] as Writable;
+    });
+    const used = fields.slice(0, fields.findLastIndex((field) => field !== t.any) + 1);
+    return new Union([[this.tag, ...used, t.pad]], false, [this]);
+  }
+
+  #valuesOf(given: unknown): readonly Writable[] {
+    const fields = this.#withKnownNames(given);
+    return this.definitions.map(({ name, nullable }) => {
+      const value = Object.hasOwn(fields, name) ? fields[name] : undefined;
+      if (value === undefined && !nullable) this.#reject(name, 'is missing');
+      return (value ?? null) as Writable;
+    });
+  }
+
+  #withKnownNames(given: unknown): Fields {
+    if (
+      typeof given !== 'object' ||
+      given === null ||
+      Array.isArray(given) ||
+      given instanceof Promise
+    )
+      rejectOption('fields', given, `an object with ${this.names.join(', ')}`);
+    for (const name in given) if (!this.names.includes(name)) this.rejectName(name);
+    return given as Fields;
+  }
+
+  rejectName(name: string): never {
+    const similar = mostSimilar(name, this.names);
+    const advice = similar ? `did you mean ${similar}?` : `use ${this.names.join(', ')}`;
+    return this.#reject(name, `does not exist; ${advice}`);
+  }
+
+  #reject(name: string, problem: string): never {
+    const message = `field ${name} of tag ${JSON.stringify(this.tag)} ${problem}`;
+    throw errorFor('FIELD_MISMATCH', message, { field: name });
+  }
+}
+
+function guarded<Result>(method: Method, body: () => Result): Result {
+  try {
+    return body();
+  } catch (error) {
+    throw thrown(error, method);
+  }
+}
+
+function namedField(name: string, type: unknown): NamedField {
+  const nullable = type instanceof Nullable && { nullable: true };
+  const matcher: unknown = type instanceof Nullable ? type.matcher : type;
+  const kind = matcher instanceof Matcher ? kindOf(matcher) : undefined;
+  if (!(matcher instanceof Matcher) || kind === undefined) {
+    const message = `field ${name} needs a kind such as t.int, t.string or t.oneOf('a', 'b'); a definition cannot have ranges or other conditions`;
+    throw errorFor('REQUEST_INVALID', message, { field: 'fields' });
+  }
+  const { spec, convert } = matcher;
+  const values = spec.kind === 'any-of' && { values: spec.values as readonly string[] };
+  const isNested = kind === Kind.LIST || kind === Kind.RECORD;
+  return {
+    definition: { name, kind: kindNames[kind], ...nullable, ...values },
+    convert,
+    ...(isNested && { hasContents: tupleTest(encodeTemplate([{ matchers: [spec] }])) }),
+  };
+}
+
+/** 0 stands for any kind. Undefined if the matcher is more than a kind. */
+function kindOf(matcher: Matcher<unknown>): Kind | 0 | undefined {
+  const { spec } = matcher;
+  switch (spec.kind) {
+    case 'any':
+      return 0;
+    case 'formal':
+      return spec.formal;
+    case 'any-of':
+      return spec.values.length > 0 && spec.values.every((value) => typeof value === 'string')
+        ? Kind.STRING
+        : undefined;
+    case 'list':
+    case 'list-of':
+      return Kind.LIST;
+    case 'record':
+      return Kind.RECORD;
+    default:
+      return matcher === t.int ? Kind.INT : undefined;
+  }
+}

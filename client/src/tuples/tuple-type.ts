@@ -1,0 +1,86 @@
+/** The types of tuples with named fields. `Space.define` infers them, and naming.ts implements them. */
+import type { KindName, Timestamp } from '@tuplet/proto';
+import type { Matcher, Nullable, Union } from './matched.ts';
+
+/**
+ * The fields after the tag, in their order. Each is `t.bool`, `t.int`, `t.bigint`, `t.number`, `t.string`, `t.bytes`,
+ * `t.timestamp`, `t.any`, `t.oneOf` with strings, or the matcher of a list or record. `t.nullable` also allows null.
+ */
+export type FieldTypes = Readonly<Record<string, Matcher<unknown> | Nullable<unknown>>>;
+
+/** A named field, as the server stores it. */
+export interface FieldDefinition {
+  readonly name: string;
+  readonly kind: KindName;
+  /** Whether it can be null, or be left out. */
+  readonly nullable?: boolean;
+  /** The only strings that it can have. */
+  readonly values?: readonly string[];
+}
+
+/** Exists only as a type. A spread does not copy its member, so the compiler tells a tuple from a plain object. */
+export declare class Named<Tag = unknown> {
+  protected readonly $tag: Tag;
+}
+
+/** A tuple as an object with a property for each field. */
+export type NamedTuple<Tag, Fields> = Fields & Named<Tag>;
+
+/** The types in which these fields are read. */
+export type FieldValues<Types> = {
+  -readonly [Name in keyof Types]: Types[Name] extends Nullable<infer Type>
+    ? Type | null
+    : Types[Name] extends Matcher<infer Type>
+      ? Type
+      : never;
+};
+
+/** The types in which a field can be written. */
+type Given<Type> = Type extends Timestamp
+  ? Timestamp | Date
+  : Type extends bigint
+    ? bigint | number
+    : Type extends readonly unknown[]
+      ? Readonly<Type>
+      : Type;
+
+type NullableNames<Fields> = {
+  [Name in keyof Fields]: unknown extends Fields[Name]
+    ? never
+    : null extends Fields[Name]
+      ? Name
+      : never;
+}[keyof Fields];
+
+/** The argument of a `TupleType`. */
+export type GivenFields<Fields> = {
+  readonly [Name in Exclude<keyof Fields, NullableNames<Fields>>]: Given<Fields[Name]>;
+} & { readonly [Name in NullableNames<Fields>]?: Given<Fields[Name]> | undefined };
+
+/** A value or a matcher for some fields. */
+export type Conditions<Fields> = {
+  readonly [Name in keyof Fields]?: Given<Fields[Name]> | Matcher<unknown>;
+};
+
+/**
+ * Creates the tuples and templates of a tag with named fields. `Space.define` returns it. Pass it to `get`, `getMany`
+ * and `delete` in place of the tag.
+ *
+ * ```ts
+ * await space.put(Seat({ id: 1, price: 30, state: 'free' }));
+ * const { id } = await space.take(Seat.where({ state: 'free' }), { orderBy: 'price' });
+ * ```
+ */
+export interface TupleType<Tag = unknown, Fields = Record<string, unknown>> {
+  /**
+   * Returns a tuple with these fields, or with those of a tuple that is a list. A nullable field that is left out
+   * becomes null. Throws FIELD_MISMATCH if a name is unknown or missing. The server checks the kinds.
+   */
+  (fields: GivenFields<Fields> | readonly unknown[]): NamedTuple<Tag, Fields>;
+  /** Returns a template for the tuples whose fields have these values or matchers. Its matches have named fields. */
+  where(conditions?: Conditions<Fields>): Union<NamedTuple<Tag, Fields>>;
+  /** Whether a tuple has this type. Use it for the matches of `t.union` and `t.prefer`. */
+  is(tuple: unknown): tuple is NamedTuple<Tag, Fields>;
+  readonly tag: Tag;
+  readonly fields: readonly FieldDefinition[];
+}

@@ -1,0 +1,285 @@
+/** Named fields (semantics 2.15, 7.15 to 7.17). */
+import { type Claim, t as m, metaOf, type Space, Timestamp, TupletError } from '@tuplet/client';
+import test, { type ExecutionContext } from 'ava';
+import { advanceUntil, type House, startHouse } from './house.ts';
+
+const byId = { key: 'id', unique: true };
+const fields = { id: m.int, price: m.int, state: m.oneOf('free', 'sold') };
+const withBuyer = { fields: { ...fields, buyer: m.nullable(m.string) }, ...byId, version: 2 };
+const range = (length: number): number[] => Array.from({ length }, (_, at) => at);
+
+const defineSeat = (space: Space) => space.define('seat', { fields, ...byId });
+type SeatType = Awaited<ReturnType<typeof defineSeat>>;
+
+/** Runs a test with the free seats 0 to 39, whose prices fall, while time passes. */
+function testWithSeats(
+  title: string,
+  body: (t: ExecutionContext, house: House, Seat: SeatType) => Promise<void>,
+  splits = 0,
+): void {
+  test(title, async (t) => {
+    const house = await startHouse(t);
+    const { space, client, node } = house;
+    const Seat = await defineSeat(space);
+    await space.writeMany(range(40).map((id) => Seat({ id, price: 100 - id, state: 'free' })));
+    for (const _ of range(splits))
+      await client.admin.splitPartition({ space: space.name, tag: 'seat' });
+    await advanceUntil(node, body(t, house, Seat));
+  });
+}
+
+async function messageOf(
+  t: ExecutionContext,
+  reason: string,
+  call: () => unknown,
+): Promise<string> {
+  const error = await t.throwsAsync(async () => call(), { instanceOf: TupletError });
+  t.is(error?.reason, reason as never, error?.message);
+  return error?.message ?? '';
+}
+
+testWithSeats(
+  'a name works wherever a position does, after splits [7.15]',
+  async (t, { space }, Seat) => {
+    const free = Seat.where({ state: 'free' });
+    const cheapest = await space.take(free, { orderBy: 'price' });
+    t.deepEqual({ ...cheapest }, { id: 39, price: 61, state: 'free' });
+    t.is(metaOf(cheapest)?.deliveries, 0);
+    cheapest.state = 'sold';
+    await space.put(cheapest);
+    t.deepEqual(await space.get('seat', 39), ['seat', 39, 61, 'sold']);
+    t.like(await space.getMany(Seat, [39, 99]), [{ state: 'sold' }, undefined]);
+    t.is(await space.increment(Seat.where({ id: 39 }), 'price', 4), 65);
+    t.is(await space.sum(Seat.where({ state: m.not('free') }), 'price'), 65);
+    t.is(await space.max(free, 'price'), 100);
+    t.like((await space.readPage(free, { orderBy: 'price', limit: 1 })).tuples, [{ id: 38 }]);
+    await space.transact(async (tx) => {
+      const seat = await tx.take(free, { orderBy: 'price', descending: true });
+      tx.write(Seat({ ...seat, state: 'sold' }));
+      tx.increment(Seat.where({ id: seat.id }), 'price', -1);
+      t.like(await tx.get(Seat, 0), { price: 99, state: 'sold' });
+      tx.delete(Seat, 1);
+    });
+    t.is(await space.count(free), 37);
+    // The id of a seat is not that of its tuple.
+    t.true(await space.cancel((await space.get(Seat, 2)) ?? 0));
+    t.is(await space.get(Seat, 2), undefined);
+  },
+  2,
+);
+
+testWithSeats('workers, waits, events and views have names [7.15]', async (t, { space }, Seat) => {
+  const Order = await space.define('order', { fields: { seat: m.int, at: m.timestamp } });
+  const view = await space.view(Seat.where({ state: 'sold' }), { key: ({ id }) => id });
+  const events = space.notify(Seat.where({ state: 'free' }), { kinds: ['replaced'] });
+  await events.ready;
+  const worker = space.worker(Order.where(), async ({ seat: id, at }, claim) => {
+    const seat = await claim.waitFor('seat', Seat.where({ id }));
+    return [Seat({ ...seat, price: at.seconds, state: 'sold' })];
+  });
+  await space.write(Order({ seat: 3, at: new Date(7_000) }));
+  const sold = m.union(Seat.where({ state: 'sold' }), Order.where({ seat: -1 }));
+  const found = await space.read(sold, { waitMs: 60_000 });
+  t.is(Seat.is(found) && found.price, 7);
+  t.false(Order.is(found));
+  await space.put(Seat({ id: 4, price: 1, state: 'sold' }));
+  t.like((await events.next()).value, { tuple: { state: 'sold' }, old: { state: 'free' } });
+  while (view.size < 2) await space.count();
+  t.is(view.get(3)?.price, 7);
+  t.deepEqual(Order(['order', 1, new Timestamp(1, 0)]).seat, 1);
+  await Promise.all([worker.close(), view.close(), events.return()]);
+});
+
+// biome-ignore lint/suspicious/noExplicitAny: these are the mistakes of programs in JavaScript.
+type Untyped = any;
+const seat = { id: 1, price: 30, state: 'free' };
+
+/** Each mistake, and what its error must say. */
+const mismatches = (space: Untyped, Seat: Untyped): [() => unknown, RegExp][] => [
+  [
+    () => space.put(Seat({ ...seat, price: '30' })),
+    /price of tag "seat" must be int, got the string "30"/,
+  ],
+  [() => space.put(Seat({ ...seat, price: 29.5 })), /price .* got the float 29.5/],
+  [() => space.put(Seat({ ...seat, price: Number.NaN })), /price .* got the float NaN/],
+  [() => space.put(Seat({ ...seat, price: null })), /price .* got null/],
+  [
+    () => space.put(Seat({ ...seat, state: 'Sold' })),
+    /state .* "free" or "sold", got the string "Sold"/,
+  ],
+  [() => Seat({ id: 1, price: 30 }), /state of tag "seat" is missing/],
+  [() => Seat({ id: 1, prize: 30, state: 'free' }), /prize .* does not exist; did you mean price/],
+  [() => space.put(Object.assign(Seat(seat), { stat: 'sold' })), /stat .* does not exist/],
+  [() => space.write(['seat', 50, 30]), /state of tag "seat" is missing at position 3/],
+  [() => space.write(['seat', 50, 30, 'free', 'x']), /no field at position 4; .* id, price, state/],
+  [() => space.writeMany([['other'], ['seat', 50, 'free', 30]]), /price .* got the string "free"/],
+  [() => space.get(Seat, '1'), /id .* must be int, got the string "1"/],
+  [() => space.get(Seat, { id: 1 }), /id .* must be int, got the kind record/],
+  [() => space.getMany('seat', [1, 2, 3, '4']), /id .* got the string "4"/],
+  [() => space.delete(Seat, '1'), /id .* got the string "1"/],
+  [() => space.take(Seat.where({ state: 'fre' })), /state .* got the string "fre" in a template/],
+  [() => space.read(Seat.where({ id: '1' })), /id .* got the string "1" in a template/],
+  [() => space.count(Seat.where({ state: m.not('Sold') })), /state .* "Sold" in a template/],
+  [() => space.claim(Seat.where({ state: m.oneOf('free', 'held') })), /state .* "held"/],
+  [() => space.readMany(Seat.where({ price: m.atLeast('10') })), /price .* the kind string/],
+  [() => Seat.where({ id: undefined }), /id .* is undefined in a template/],
+  [() => Seat.where({ status: 'free' }), /status .* does not exist/],
+  [() => space.take(['seat', m.int, m.int]), /state .* is missing/],
+  [() => space.take(m.union(['other'], ['seat', m.string, m.rest])), /id .* the kind string/],
+  [() => space.sum(Seat.where(), 'state'), /state .* got a call that needs a number/],
+  [() => space.read(Seat.where(), { orderBy: 'prize' }), /prize .* does not exist/],
+  [() => space.read(['seat', m.rest], { orderBy: 4 }), /no field at position 4/],
+  [() => space.read(['seat', m.rest], { orderBy: 'price' }), /price needs a template with named/],
+  [() => space.increment(Seat.where({ id: '1' }), 'price'), /id .* got the string "1"/],
+  [() => space.increment(Seat.where({ id: 1 }), 'price', 0.5), /price is an int/],
+  [() => space.increment(Seat.where({ id: 99 }), 'state'), /state .* needs a number/],
+  [() => space.cancel(Seat.where({ state: 'old' })), /state .* "old"/],
+  [() => space.notify(Seat.where({ id: 1.5 })).next(), /id .* got the float 1.5/],
+  [() => space.view(Seat.where({ id: '1' })).then((view: Untyped) => view.done), /id .* "1"/],
+  [() => space.worker(Seat.where({ state: 'new' }), () => {}).done, /state .* "new"/],
+  [() => space.readers.create('r', Seat.where({ id: '1' })), /id .* "1"/],
+  [() => space.schedules.set('s', { every: 1_000 }, ['seat', 1, '2', 'free']), /price .* "2"/],
+  [() => space.transact((tx: Untyped) => tx.get(Seat, '1')), /id .* "1"/],
+  [() => space.transact((tx: Untyped) => tx.take(Seat.where({ id: '1' }))), /id .* "1"/],
+];
+
+const misuses = (space: Untyped, Seat: Untyped): [() => unknown, RegExp][] => [
+  [() => space.put({ ...Seat(seat), state: 'sold' }), /function that define returns/],
+  [() => space.take(Seat), /Seat.where/],
+  [() => space.take(Seat(seat)), /Seat.where/],
+  [() => space.take({ state: 'free' }), /Seat.where/],
+  [() => space.writeMany(Seat(seat)), /a list of tuples/],
+  [() => space.delete(Seat(seat), 1), /followed by the key/],
+  [() => space.cancel(Seat(seat)), /a tuple that this SDK returned/],
+  [() => Seat(1, 30, 'free'), /an object with id, price, state/],
+  [() => space.define('a', { fields: { id: 'int' } }), /id needs a kind such as t.int/],
+  [() => space.define('a', { fields: { id: m.atLeast(0) } }), /cannot have ranges/],
+  [() => space.define('a', { fields: ['id'] }), /an object such as/],
+  [() => space.define('a', { fields, key: 'ID' }), /one of the fields id, price, state, got "ID"/],
+  [() => space.define('a', { fields, priority: 'state' }), /state .* needs a number/],
+  [() => space.define('a', { fields: { 'a.b': m.int } }), /letters, digits and underscores/],
+  [() => space.define('a', { key: 'id' }), /a name needs a definition with fields/],
+  [() => space.define(['a', 'b'], { fields }), /share a definition cannot have named fields/],
+  [
+    () => space.define('seat', { ...withBuyer, version: 1 }),
+    /buyer: string or null.* pass version 2/,
+  ],
+];
+
+for (const splits of [0, 2])
+  testWithSeats(
+    `no mistake of shape is silent, or changes a tuple, after ${splits} splits [7.15, 7.16]`,
+    async (t, { space }, Seat) => {
+      for (const [call, message] of mismatches(space, Seat))
+        t.regex(await messageOf(t, 'FIELD_MISMATCH', call), message);
+      for (const [call, message] of misuses(space, Seat))
+        await t.throwsAsync(async () => call(), { instanceOf: TupletError, message });
+      t.is(await space.count(), 40);
+      t.is(await space.sum(Seat.where({ state: 'free' }), 'price'), 3_220);
+    },
+    splits,
+  );
+
+testWithSeats(
+  'a job is dead if its results or its wait do not fit [7.16]',
+  async (t, { space }, Seat) => {
+    const handle = async ([, kind]: ['job', string], claim: Claim<unknown>) => {
+      if (kind === 'wait') await claim.waitFor('seat', ['seat', '1', m.rest]);
+      return [Seat({ id: 50, price: 1.5, state: 'free' })];
+    };
+    await using _ = space.worker(['job', m.string], handle, { onFailure: () => {} });
+    for (const [kind, reason] of Object.entries({ wait: /id .* "1"/, result: /price .* 1.5/ })) {
+      await space.write(['job', kind]);
+      const dead = await space.read(['job', kind], { states: ['dead'], waitMs: 600_000 });
+      t.regex(metaOf(dead)?.job?.reasons.join() ?? '', reason);
+    }
+  },
+  1,
+);
+
+testWithSeats(
+  'old tuples have null in an added field, also for templates [2.15, 7.17]',
+  async (t, { space }) => {
+    const Seat = await space.define('seat', withBuyer);
+    await space.put(Seat({ id: 1, price: 1, state: 'sold', buyer: 'ann' }));
+    await space.put(Seat({ id: 2, price: 2, state: 'free' }));
+    t.like(await space.get(Seat, 3), { id: 3, buyer: null });
+    const buyers = [null, 'ann', m.not('ann'), m.not(null), m.oneOf(null, 'ann'), m.string];
+    const counts = await Promise.all(buyers.map((buyer) => space.count(Seat.where({ buyer }))));
+    t.deepEqual(counts, [39, 1, 39, 1, 40, 1]);
+    t.like(await space.take(Seat.where({ id: 3, buyer: null })), { id: 3 });
+    const waiting = space.take(Seat.where({ price: 0, buyer: null }));
+    await space.write(['seat', 50, 0, 'free', 'bob']);
+    await space.write(['seat', 51, 0, 'free']);
+    t.like(await waiting, { id: 51 });
+  },
+  2,
+);
+
+testWithSeats(
+  'an old program keeps an added field, unless it deletes the tuple [7.17]',
+  async (t, { space }, Old) => {
+    const Seat = await space.define('seat', withBuyer);
+    const sold = (id: number) => Old({ id, price: 1, state: 'sold' });
+    for (const id of range(6)) await space.put(Seat({ id, price: 0, state: 'free', buyer: 'ann' }));
+    await space.put(sold(0));
+    await space.put(sold(1), { delayMs: 0 });
+    await space.transact(async (tx) => tx.write(sold((await tx.take(Old.where({ id: 2 }))).id)));
+    await (await space.claim(Old.where({ id: 3 }))).complete([sold(3)]);
+    await space.transact((tx) => {
+      tx.delete(Old, 4);
+      tx.put(sold(4));
+    });
+    await space.put(Seat({ id: 5, price: 1, state: 'sold' }));
+    t.deepEqual(
+      (await space.getMany(Seat, range(6))).map((each) => `${each?.state} ${each?.buyer}`),
+      ['sold ann', 'sold ann', 'sold ann', 'sold ann', 'sold null', 'sold null'],
+    );
+  },
+  1,
+);
+
+testWithSeats(
+  'a definition that present tuples contradict changes nothing, also after a split [7.15]',
+  async (t, { space }, Seat) => {
+    const redefine = (its: Untyped, version = 2) =>
+      space.define('seat', { fields: its, ...byId, version });
+    const invalid = (its: object) => messageOf(t, 'DEFINITION_INVALID', () => redefine(its));
+    t.regex(await invalid({ ...fields, buyer: m.string }), /buyer .* is missing.*nullable/);
+    t.regex(await invalid({ ...fields, price: m.string }), /price .* must be string/);
+    t.regex(await invalid({ id: m.int, price: m.int }), /no field at position 3/);
+    t.regex(await invalid({ id: m.int, row: m.any, price: m.any }), /price .* another position/);
+    await space.put(Seat({ id: 1, price: 1, state: 'sold' }));
+    t.regex(await invalid({ ...fields, state: m.oneOf('free') }), /\["seat", 1, 1, "sold"\]/);
+    await space.delete(Seat, 1);
+    await redefine({ id: m.int, cost: m.number, state: m.oneOf('free') });
+    t.is(await space.increment(['seat', 2, m.rest], 2, 0.5), 98.5);
+    await messageOf(t, 'FIELD_MISMATCH', () => space.put(Seat({ id: 1, price: 1, state: 'sold' })));
+    // An older program must not use other positions.
+    await messageOf(t, 'DEFINITION_DIFFERS', () => redefine({ id: m.int, state: m.string }, 1));
+  },
+  1,
+);
+
+test('the SDK checks the contents of lists and records [7.15]', async (t) => {
+  const { space } = await startHouse(t);
+  const types = { seats: m.listOf(m.int), to: m.nullable(m.record({ email: m.string })) };
+  const Order: Untyped = await space.define('order', { fields: types });
+  await space.write(Order({ seats: [1] }));
+  for (const order of [{ seats: ['1'] }, { seats: [], to: { mail: 'a' } }])
+    t.regex(await messageOf(t, 'FIELD_MISMATCH', () => space.write(Order(order))), /its type/);
+});
+
+test('large tuples and a restart keep the fields [7.15, 7.17]', async (t) => {
+  const first = await startHouse(t);
+  const types = { id: m.int, state: m.oneOf('a', 'b'), text: m.nullable(m.string) };
+  await first.space.write(['page', 1, 'a', 'x'.repeat(200_000)]);
+  const Page = await first.space.define('page', { fields: types, ...byId });
+  await first.client.close();
+  await first.node.close();
+  const { space } = await startHouse(t, { disk: first.node.disk });
+  await messageOf(t, 'FIELD_MISMATCH', () => space.put(['page', 1, 'c']));
+  await space.put(['page', 1, 'b']);
+  t.is(await space.count(Page.where({ text: null })), 0);
+  t.is((await space.get(Page, 1))?.text?.length, 200_000);
+});
