@@ -1,7 +1,7 @@
 /** Parses, prints, compares and changes the definitions of tags. */
 import type {
+  Definition as AnyDefinition,
   CallOptions,
-  Definition,
   Field,
   Space,
   TagDefinition,
@@ -10,14 +10,19 @@ import type {
 import { parseFieldPath, parseRate as rateOf, rateText } from '@tuplet/proto';
 import { InvalidArgumentError } from 'commander';
 import { formatTuple, formatValue } from './language/format.ts';
+import { typeText } from './language/named.ts';
 import { quoted } from './language/quoted.ts';
 import { valueToJson } from './value-json.ts';
 
-/** Parses a field such as `1` or `4.email`. */
+/** A definition whose fields are a list, as servers return them. */
+export type Definition = Omit<AnyDefinition, 'fields'> & Pick<TagDefinition, 'fields'>;
+
+/** Parses a field such as `price`, `1` or `4.email`. */
 export function parseField(text: string): Field {
   const path = parseFieldPath(text);
   if (path !== undefined) return path.text.includes('.') ? path.text : path.field;
-  throw new InvalidArgumentError('A field looks like 1, or 4.email inside a record.');
+  if (/^[a-z]\w*(\.[^.]+)*$/i.test(text)) return text;
+  throw new InvalidArgumentError('A field looks like price or 1, or 4.email inside a record.');
 }
 
 /** Parses a rate. Returns it as servers write it, so that `5/1000ms` is no change from `5/s`. */
@@ -31,13 +36,18 @@ export function parseRate(text: string): string {
 export function optionsText(definition: Definition): string {
   const { key = [], unique, ordered, fair, weights = {}, priority, concurrency, rate } = definition;
   const shares = Object.entries(weights).filter(([, weight]) => weight !== 1);
+  const { fields = [] } = definition;
+  const nameOf = (field: Field): string =>
+    String(field).replace(/^\d+/, (position) => fields[Number(position) - 1]?.name ?? position);
   return [
-    [key].flat().length > 0 && `--key ${key}`,
+    fields.length > 0 &&
+      `--fields ${quoted(fields.map((each) => `${each.name}:${typeText(each)}`).join())}`,
+    [key].flat().length > 0 && `--key ${[key].flat().map(nameOf)}`,
     unique && '--unique',
     ordered && '--ordered',
     fair && '--fair',
     ...shares.map(([name, weight]) => `--weight ${quoted(name)}=${weight}`).sort(),
-    priority !== undefined && `--priority ${priority}`,
+    priority !== undefined && `--priority ${nameOf(priority)}`,
     concurrency?.total && `--concurrency ${concurrency.total}`,
     concurrency?.perKey && `--concurrency-per-key ${concurrency.perKey}`,
     rate?.total && `--rate ${rate.total}`,

@@ -49,6 +49,7 @@ const addresses = {
   cluster: '/cluster',
   tuples: '/tuples/mail',
   dead: '/tuples/mail?state=dead',
+  table: '/tuples/hall?q=seat,...&order=-3',
   why: '/why/orders',
   live: '/live/mail?past=yes',
   schedules: '/schedules/reports',
@@ -304,21 +305,41 @@ test.serial(
     await page.getByText('1–100 of 150').waitFor();
     await page.getByLabel('Select all on this page').check();
     await page.getByRole('button', { name: 'Select all 150' }).click();
-    await page.getByRole('button', { name: 'Cancel…' }).click();
-    await page.getByRole('button', { name: 'Cancel 150 jobs' }).click();
-    await said('Removed 150 jobs');
+    await page.getByRole('button', { name: 'Delete…' }).click();
+    await page.getByRole('button', { name: 'Delete 150 jobs' }).click();
+    await said('Deleted 150 jobs');
     t.is(await scene.mail.count(['fax', m.int], { states: ['ready', 'delayed'] }), 1);
     await page.getByText('No ready tuple is left in this list').waitFor();
     t.is(await page.getByText('which field differs').count(), 0);
-    await said('Removed 150 jobs');
+    await said('Deleted 150 jobs');
   },
 );
+
+test.serial('a tag with named fields is a table, which a click sorts', async (t) => {
+  await open('/tuples/hall?q=seat');
+  const price = page.getByRole('columnheader', { name: 'price' });
+  const firstRow = (...texts: string[]) =>
+    page.locator('tbody tr:first-child', { hasText: texts.join('') }).waitFor();
+  await firstRow('opera', '1', '2000', 'sold');
+  const heads = await page.locator('th.field').allTextContents();
+  t.deepEqual(heads, ['eventkey', 'idkey', 'price', 'state', 'buyer']);
+  await page.getByText('state:free|sold,buyer:string|null').waitFor();
+  await price.getByRole('link').click();
+  await page.locator('th[aria-sort=ascending]').waitFor();
+  await price.getByRole('link').click();
+  await firstRow('3199', 'free', 'null');
+  await page.getByLabel('Find tuples').fill('seat,buyer:null,price:<2004');
+  await page.keyboard.press('Enter');
+  await page.getByRole('button', { name: 'Delete all 3…' }).waitFor();
+  await page.locator('a[data-row]').first().click();
+  await page.getByText('price: ').waitFor();
+});
 
 test.serial('all matches of a search are cancelled in two clicks, but no later ones', async (t) => {
   const letters = (count: number) => Array.from({ length: count }, (_, at) => ['letter', at]);
   await scene.mail.writeMany(letters(3));
   await open(`${addresses.tuples}?q=letter,...`);
-  await page.getByRole('button', { name: 'Cancel all 3…' }).click();
+  await page.getByRole('button', { name: 'Delete all 3…' }).click();
   await page.route(
     '**/api/change',
     async (route) => {
@@ -327,8 +348,8 @@ test.serial('all matches of a search are cancelled in two clicks, but no later o
     },
     { times: 1 },
   );
-  await page.getByRole('button', { name: 'Cancel 3 jobs' }).click();
-  await said('Removed 3 jobs');
+  await page.getByRole('button', { name: 'Delete 3 jobs' }).click();
+  await said('Deleted 3 jobs');
   t.is(await scene.mail.cancel(['letter', m.int]), 2);
 });
 
@@ -365,10 +386,10 @@ test.serial('everything works with a keyboard only', async (t) => {
   await press('Enter');
   await page.getByText('1–3 of 3').waitFor();
   await press('Escape', 'j', 'j', 'x', 'd');
-  await page.getByRole('heading', { name: 'Cancel 1 job?' }).waitFor();
+  await page.getByRole('heading', { name: 'Delete 1 job?' }).waitFor();
   await page.keyboard.type('wrong number');
   await press('Enter');
-  await said('Removed 1 job');
+  await said('Deleted 1 job');
   t.deepEqual(await scene.mail.readMany(['sms', m.int]), [
     ['sms', 1],
     ['sms', 3],

@@ -54,6 +54,7 @@ export async function startScene(): Promise<Scene> {
     [1, 2, 3].map((at) => ['order', 4710 + at, { customer: 'ann', eur: 12.5 }]),
   );
   await fillShop(client.space('shop'), worker.space('shop'));
+  await fillHall(client);
   const shipping = await connect(server, { name: 'shipping-1', token: adminToken });
   // These workers ask for texts, but the ids are numbers.
   const stop = new AbortController();
@@ -162,6 +163,20 @@ async function fillShop(shop: Space, worker: Space): Promise<void> {
     return claim.fail(reason, { retry: false });
   });
   await Promise.all(ends);
+}
+
+/** A table with more rows than the console lists. The last field was added later. */
+async function fillHall(client: Client): Promise<void> {
+  await client.admin.createSpace('hall');
+  const hall = client.space('hall');
+  const state = t.oneOf('free', 'sold');
+  const fields = { event: t.string, id: t.int, price: t.int, state, buyer: t.nullable(t.string) };
+  await hall.define('seat', { fields, key: ['event', 'id'], unique: true });
+  const seats = Array.from({ length: 1_200 }, (_, at) => {
+    const seat = ['seat', 'opera', at + 1, 2_000 + ((at * 37) % 1_200)];
+    return at % 4 === 0 ? [...seat, 'sold', addresses[at % 3] ?? ''] : [...seat, 'free'];
+  });
+  for (const from of [0, 600]) await hall.writeMany(seats.slice(from, from + 600));
 }
 
 /** One job with a failure and a step, and then more than a page of others. */

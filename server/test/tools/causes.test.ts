@@ -176,3 +176,21 @@ test('`tuplet run` starts no processes for jobs that their order holds back', as
   const template = Buffer.from(templateBytes(['mail', m.int])).toString('base64');
   t.like(await backlogOf(client, [{ space: 'jobs', template, slots: 1 } as never]), { ready: 2 });
 });
+
+test('finished records are not stuck, although a worker waits for others of their tag', async (t) => {
+  const { client, space, sdkClient } = await startHouse(t);
+  const Order = await space.define('order', {
+    fields: { id: m.int, state: m.string },
+    key: 'id',
+    unique: true,
+  });
+  await space.writeMany([Order({ id: 1, state: 'paid' }), ['parcel', 'packed']]);
+  const worker = (await sdkClient({ name: 'shop' })).space('jobs');
+  await idle(t, client, worker, Order.where({ state: 'new' }));
+  await idle(t, client, worker, ['parcel', 'new']);
+  const stuck = await stuckAfter(client, 120_000);
+  t.deepEqual(
+    stuck.map((text) => text.split(' ')[1]),
+    ['parcel'],
+  );
+});

@@ -1,8 +1,9 @@
 /** Finds what must change so that a cluster has the spaces, roles and users in a file. */
-import type { Access, Definition, Writable } from '@tuplet/client';
+import type { Access, Writable } from '@tuplet/client';
 import { limits, rights as rightNumbers } from '@tuplet/proto';
 import type { Access as AccessMessage } from '@tuplet/proto/contract';
 import { defined } from '../defined.ts';
+import type { Definition } from '../definitions.ts';
 import { isPlain, optionsText, tagsText } from '../definitions.ts';
 import { formatValue } from '../language/format.ts';
 import { parseTuple } from '../language/language.ts';

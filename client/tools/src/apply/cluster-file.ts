@@ -4,15 +4,17 @@
  */
 import { readFileSync } from 'node:fs';
 import { text as textOf } from 'node:stream/consumers';
-import type { Definition, Limits, Right, SpaceQuotas } from '@tuplet/client';
+import type { Limits, Right, SpaceQuotas } from '@tuplet/client';
 import { failureLimitMax, limits, rightNames } from '@tuplet/proto';
 import { InvalidArgumentError } from 'commander';
 import { isCollection, isNode, isPair, LineCounter, parseAllDocuments } from 'yaml';
+import type { Definition } from '../definitions.ts';
 import { parseField, parseRate } from '../definitions.ts';
 import { formatDuration, parseCount, parseDuration, parseNames, parseSize } from '../duration.ts';
 import { UsageError } from '../exit.ts';
 import { formatValue } from '../language/format.ts';
 import { LanguageError, parseTuple } from '../language/language.ts';
+import { parseFields } from '../language/named.ts';
 
 export interface SpaceEntry extends SpaceQuotas {
   /** By tag, or by several such as `mail,sms`. */
@@ -138,6 +140,10 @@ function limitsOf<Limit>(limit: Reader<Exclude<Limit, undefined>>): Reader<Limit
 }
 
 const definition = settingsOf<Omit<Definition, 'version'>>({
+  fields: (value, place) =>
+    entriesOf(value, place).flatMap(([name, type, at]) =>
+      parsed((text) => parseFields(`${name}:${text}`))(type, at),
+    ),
   key: (value, place) => (Array.isArray(value) ? listOf(field) : field)(value, place),
   unique: flag,
   ordered: flag,

@@ -1,5 +1,5 @@
 /** `tuplet define`: lists and changes the definitions of tags. */
-import type { Definition, Field, Limits, Space, Writable } from '@tuplet/client';
+import type { Field, Limits, Space, Writable } from '@tuplet/client';
 import { type Command, InvalidArgumentError } from 'commander';
 import {
   type ClientOptions,
@@ -9,6 +9,7 @@ import {
   type Session,
 } from '../client-command.ts';
 import { defined } from '../defined.ts';
+import type { Definition } from '../definitions.ts';
 import {
   definitionJson,
   definitionsWith,
@@ -23,9 +24,10 @@ import { parseCount } from '../duration.ts';
 import { UsageError } from '../exit.ts';
 import { formatTuple } from '../language/format.ts';
 import { parseTuple } from '../language/language.ts';
+import { parseFields } from '../language/named.ts';
 
 /** What the operator has named. 0, false and an empty text remove an option. */
-interface Changes extends Pick<Definition, 'unique' | 'ordered' | 'fair' | 'split'> {
+interface Changes extends Pick<Definition, 'fields' | 'unique' | 'ordered' | 'fair' | 'split'> {
   readonly key?: readonly Field[];
   readonly weight?: Readonly<Record<string, number>>;
   readonly priority?: Field | false;
@@ -37,7 +39,7 @@ interface Changes extends Pick<Definition, 'unique' | 'ordered' | 'fair' | 'spli
 }
 
 const changeNames = [
-  ...['key', 'unique', 'ordered', 'fair', 'weight', 'priority', 'split', 'reset'],
+  ...['fields', 'key', 'unique', 'ordered', 'fair', 'weight', 'priority', 'split', 'reset'],
   ...['concurrency', 'concurrencyPerKey', 'rate', 'ratePerKey'],
 ];
 
@@ -49,10 +51,12 @@ To remove an option, use --no-unique, --no-ordered, --no-fair or --no-priority, 
 --reset removes all options that you do not name.
 
 Several tags share one order and one limit. They must be together: see --together of \`tuplet space create NAME\`.
-Fields are counted from 0: the tag is field 0. Pass the private key of --cert in TUPLET_KEY.
+A field is a name or a position: the tag is field 0. Its kind is bool, int, number, string, bytes, timestamp,
+list, record or any. Pass the private key of --cert in TUPLET_KEY.
 ${examples(
   'define                                 # list the definitions of the space',
   'define user --key 1 --unique           # for put, get and delete',
+  "define seat --fields 'id:int,state:free|sold,note:string|null' --key id --unique",
   'define webhook --key 1 --ordered --rate-per-key 5/s',
   'define webhook --concurrency 50        # the key, the order and the rate stay',
   'define webhook --rate-per-key 0        # no rate limit any more',
@@ -61,13 +65,14 @@ ${examples(
 )}`;
 
 export function addDefine(program: Command): void {
-  const description = 'give a tag a key, an order or limits, or list the definitions';
+  const description = 'give a tag named fields, a key, an order or limits, or list the definitions';
   const rate = (text: string): string => (text === '0' ? '' : parseRate(text));
   const command = clientCommand(program, 'define [tag...]', description, {
     hasSpace: true,
     hasKeyFile: false,
   })
-    .option('--key <fields>', 'which tuples belong together: 1, 1,2 or 4.email', (text) =>
+    .option('--fields <list>', 'the names and kinds of all fields after the tag', parseFieldList)
+    .option('--key <fields>', 'which tuples belong together: id, 1,2 or 4.email', (text) =>
       text.split(',').map(parseField),
     )
     .option('--unique', 'at most one tuple for each key')
@@ -88,6 +93,14 @@ export function addDefine(program: Command): void {
     );
   for (const name of ['unique', 'ordered', 'fair', 'priority'])
     command.addOption(command.createOption(`--no-${name}`).hideHelp());
+}
+
+function parseFieldList(text: string): Changes['fields'] {
+  try {
+    return parseFields(text);
+  } catch (error) {
+    throw new InvalidArgumentError((error as Error).message);
+  }
 }
 
 function addWeight(text: string, before: Changes['weight']): Changes['weight'] {
@@ -121,9 +134,10 @@ async function change(space: Space, tags: readonly Writable[], changes: Changes)
 }
 
 function changed(present: Definition, changes: Changes): Definition {
-  const { key, unique, ordered, fair, priority, split } = { ...present, ...changes };
+  const { fields, key, unique, ordered, fair, priority, split } = { ...present, ...changes };
   const weights = Object.entries({ ...(fair && present.weights), ...changes.weight });
   return defined({
+    fields,
     key,
     unique,
     ordered,

@@ -17,7 +17,7 @@ import { definitionJson, definitionText } from '../definitions.ts';
 import { definitionsHoldingBack } from '../jobs/held-back.ts';
 import { type Compared, compared, mismatchOf } from '../jobs/mismatch.ts';
 import { formatTuple } from '../language/format.ts';
-import { parseTemplate } from '../language/language.ts';
+import { positionIn, templateIn } from '../language/named.ts';
 import { shortened, type Tuple, table, tupleJson, tupleStates } from '../output.ts';
 import { causeFor, causeText } from './job-command.ts';
 import { addOrderOptions } from './tuple-commands.ts';
@@ -76,9 +76,12 @@ export async function explained(
   order: OrderOptions = {},
 ): Promise<{ readonly json: object; readonly text: string }> {
   const { admin } = client;
-  const template = parseTemplate(text);
+  const template = await templateIn(space, text);
+  const orderBy = order.orderBy && (await positionIn(space, template, order.orderBy));
   const matches = await countsOf(space, template);
-  const searches = await admin.explainTake(space.name, template, order).catch(notPermitted);
+  const searches = await admin
+    .explainTake(space.name, template, { ...order, ...defined({ orderBy }) })
+    .catch(notPermitted);
   const limited = matches.ready === 0 ? [] : await definitionsHoldingBack(space, template);
   const misses = matches.ready > 0 ? [] : groupMisses(await compared(space, template));
   const oldest =

@@ -22,7 +22,8 @@ import { defined } from '../defined.ts';
 import { formatAge, parseCount, parseNames, parseTime } from '../duration.ts';
 import { exitCodes, UsageError } from '../exit.ts';
 import { formatTuple, formatValue } from '../language/format.ts';
-import { LanguageError, parseTemplate, parseTuple } from '../language/language.ts';
+import { LanguageError, parseTuple } from '../language/language.ts';
+import { templateIn } from '../language/named.ts';
 import { instant, shortened, table } from '../output.ts';
 import { agrees, printed, say, unaskedMax } from '../terminal.ts';
 import { valueToJson } from '../value-json.ts';
@@ -84,7 +85,7 @@ ${examples(
         const search: HistorySearch =
           text === undefined
             ? space.jobs.history(undefined, wanted)
-            : (space.jobs.history(parseTemplate(text), wanted) as HistorySearch);
+            : (space.jobs.history(await templateIn(space, text), wanted) as HistorySearch);
         if (remove) {
           if ((text ?? since ?? until ?? outcomes ?? containing ?? reason ?? id) === undefined)
             throw new UsageError(

@@ -16,7 +16,7 @@ import { UsageError } from '../exit.ts';
 import { failureGroups } from '../jobs/failures.ts';
 import { clientsOf, readSome } from '../jobs/find.ts';
 import { formatTuple } from '../language/format.ts';
-import { parseTemplate } from '../language/language.ts';
+import { templateIn } from '../language/named.ts';
 import { shortened, type Tuple, table, tupleJson, tupleStates } from '../output.ts';
 import { say } from '../terminal.ts';
 import { notCounted } from './cluster-status.ts';
@@ -101,7 +101,7 @@ async function showGroups(
   text: string | undefined,
   since: Date | undefined,
 ): Promise<void> {
-  const { groups, isAll } = await failureGroups(space, parseTemplate(text ?? '...'), {
+  const { groups, isAll } = await failureGroups(space, await templateIn(space, text ?? '...'), {
     from: since?.getTime(),
   });
   showRows(
@@ -122,7 +122,7 @@ export async function jobs(
   space: Space,
   text: string | undefined,
 ): Promise<{ readonly json: object; readonly text: string }> {
-  const template = text === undefined ? undefined : parseTemplate(text);
+  const template = text === undefined ? undefined : await templateIn(space, text);
   const summaries = await Promise.all(
     tupleStates.map(async (state): Promise<Summary> => {
       const [count, { tuples }] = await Promise.all([

@@ -6,6 +6,7 @@ import { defined } from '../defined.ts';
 import { parseDuration, parseLimit } from '../duration.ts';
 import { exitCodes } from '../exit.ts';
 import { parseTuple } from '../language/language.ts';
+import { tupleIn } from '../language/named.ts';
 import { instant, showTuple } from '../output.ts';
 
 /** In ms. */
@@ -42,7 +43,10 @@ export function addKeyCommands(program: Command): void {
     .action(
       withClient(async ({ space, show }, text: string, { lease, delay, maxDelay }: PutTimes) => {
         const options = defined({ leaseMs: lease, delayMs: delay, maxDelayMs: maxDelay });
-        const { id, partition, revision, leaseEnd } = await space.put(parseTuple(text), options);
+        const { id, partition, revision, leaseEnd } = await space.put(
+          await tupleIn(space, text),
+          options,
+        );
         show({ id, partition, revision, leaseEnd: instant(leaseEnd) }, `written ${id}`);
       }),
     );

@@ -15,7 +15,7 @@ import { clientCommand, examples, withClient } from '../client-command.ts';
 import { defined } from '../defined.ts';
 import { parseNames } from '../duration.ts';
 import { formatTuple } from '../language/format.ts';
-import { parseTemplate } from '../language/language.ts';
+import { templateIn } from '../language/named.ts';
 import { type Format, instant, shortened, tupleJson } from '../output.ts';
 import { writable } from '../run/decode-template.ts';
 import { printed } from '../terminal.ts';
@@ -82,10 +82,11 @@ ${examples(
         const wanted = { signal, ...defined({ kinds: options.kinds, from }) };
         try {
           const { name } = options;
-          if (name === undefined) await follow(space.notify(parseTemplate(text), wanted), format);
+          if (name === undefined)
+            await follow(space.notify(await templateIn(space, text), wanted), format);
           else {
             const reader = { signal, ...defined({ kinds: options.kinds }) };
-            await space.readers.create(name, parseTemplate(text), reader);
+            await space.readers.create(name, await templateIn(space, text), reader);
             await followReader(space, name, format, signal);
           }
         } catch (error) {

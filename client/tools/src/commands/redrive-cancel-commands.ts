@@ -13,7 +13,7 @@ import { parseCount, parseDuration, parseTime } from '../duration.ts';
 import { exitCodes, UsageError } from '../exit.ts';
 import { testOf } from '../jobs/failures.ts';
 import { changeEach, readAll, type Version } from '../jobs/find.ts';
-import { parseTemplate } from '../language/language.ts';
+import { templateIn } from '../language/named.ts';
 import { tupleStates } from '../output.ts';
 import { agrees, say, unaskedMax } from '../terminal.ts';
 import { statesOption } from './tuple-commands.ts';
@@ -92,7 +92,13 @@ function changeCommand(program: Command, action: Action, description: string): C
     .action((text: string, { timeout = 0, ...options }: ChangeOptions) =>
       run(options, async (session) => {
         // The time limit applies to counting. Changing millions of jobs takes longer.
-        const plan = await planOf(session, action, parseTemplate(text), options, timeout);
+        const plan = await planOf(
+          session,
+          action,
+          await templateIn(session.space, text),
+          options,
+          timeout,
+        );
         const isAsked =
           !options.dryRun && !options.yes && process.stdin.isTTY && process.stderr.isTTY;
         const planned = options.dryRun || isAsked ? await plan.count() : 0;

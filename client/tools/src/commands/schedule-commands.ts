@@ -26,7 +26,7 @@ import { exitCodes } from '../exit.ts';
 import { readSome } from '../jobs/find.ts';
 import { type AnyEvent, endKinds } from '../jobs/recent.ts';
 import { formatTuple } from '../language/format.ts';
-import { parseTuple } from '../language/language.ts';
+import { tupleIn } from '../language/named.ts';
 import { instant, shortened, tupleStates } from '../output.ts';
 import { say } from '../terminal.ts';
 import { valueToJson } from '../value-json.ts';
@@ -152,7 +152,7 @@ ${examples(
           const next = await space.schedules.set(
             name,
             parseWhen(when),
-            parseTuple(tuple),
+            await tupleIn(space, tuple),
             defined({ timeZone }),
           );
           const time = instant(next);

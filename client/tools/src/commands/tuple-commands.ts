@@ -22,8 +22,8 @@ import { parseField } from '../definitions.ts';
 import { parseCount, parseDuration, parseLimit, parseNames } from '../duration.ts';
 import { exitCodes, explain, UsageError } from '../exit.ts';
 import { formatValue } from '../language/format.ts';
-import { parseTemplate, parseTuple } from '../language/language.ts';
 import { kindNames } from '../language/matcher.ts';
+import { positionIn, templateIn, tupleIn } from '../language/named.ts';
 import { instant, showTuple, type Tuple, tupleStates } from '../output.ts';
 import { printed, say } from '../terminal.ts';
 import { valueToJson } from '../value-json.ts';
@@ -46,6 +46,7 @@ Tuples:     job,42,"two words",2.5,true,null,0x00ff,@2026-01-31T12:00:00Z,[1,[2]
 Templates:  * any   ?int a kind   >=2 <5 1..9 ranges   ^pre prefix   a|b one of   !x not
             ... more fields may follow   [..] {k: ..} inside lists and records   ; or else
             []?int a list of ints
+Names:      seat,id:1,price:30,state:free   seat,price:<50   (see \`tuplet define --fields\`)
 Kinds:      ${kindNames.join(', ')};
             640.0 is a float: ?int does not match it. ?float and ?number match it, and 640 too`;
 
@@ -91,7 +92,7 @@ function addWrite(program: Command): void {
     .addHelpText('after', languageHelp)
     .action(
       withClient(async ({ space, show }, texts: string[], { lease, delay }: WriteTimes) => {
-        const tuples = texts.map(parseTuple);
+        const tuples = await Promise.all(texts.map((text) => tupleIn(space, text)));
         rejectSplit(texts, tuples);
         const times = defined({ leaseMs: lease, delayMs: delay });
         for (const tuple of tuples) {
@@ -140,12 +141,13 @@ function addFind(program: Command, name: 'read' | 'take', description: string): 
     )
     .addHelpText('after', languageHelp)
     .action((text = '...', { timeout = 0, ...options }: FindOptions) => {
-      const { limit, states, orderBy, descending } = options;
+      const { limit, states, descending } = options;
       const waitMs = options.wait === true ? Number.POSITIVE_INFINITY : (options.wait ?? 0);
       return run({ ...options, timeout: waitMs + timeout }, async (session) => {
         const { space, signal, format } = session;
-        const template = parseTemplate(text);
+        const template = await templateIn(space, text);
         if (options.all) return await printAll(session, template, states);
+        const orderBy = options.orderBy && (await positionIn(space, template, options.orderBy));
         const calls = { waitMs, signal, ...defined({ states, orderBy, descending }) };
         const found = (
           limit === undefined
@@ -161,7 +163,7 @@ function addFind(program: Command, name: 'read' | 'take', description: string): 
 }
 
 export function addOrderOptions(command: Command): Command {
-  const description = 'sort by this field, such as 2 or 4.age (default: the oldest first)';
+  const description = 'sort by this field, such as price, 2 or 4.age (default: the oldest first)';
   return command
     .option('--order-by <field>', description, parseField)
     .option('--descending', 'with --order-by: begin with the highest value');
@@ -230,7 +232,7 @@ function addCount(program: Command): void {
     .addHelpText('after', languageHelp)
     .action(
       withClient(async ({ space, show }, text: string | undefined, { states }: FindOptions) => {
-        const template = text === undefined ? undefined : parseTemplate(text);
+        const template = text === undefined ? undefined : await templateIn(space, text);
         const count = await space.count(template, defined({ states }));
         show({ count }, String(count));
       }),
@@ -240,13 +242,15 @@ function addCount(program: Command): void {
 function addAggregate(program: Command, name: 'sum' | 'min' | 'max', description: string): void {
   clientCommand(program, name, description, { hasSpace: true })
     .argument('<template>')
-    .argument('<field>', 'such as 2 or 4.age; the tag is field 0', parseField)
+    .argument('<field>', 'such as price, 2 or 4.age; the tag is field 0', parseField)
     .addOption(statesOption())
     .addHelpText('after', examples(`${name} 'player,...' 2`, `${name} 'order,*,eu,...' 3.price`))
     .addHelpText('after', languageHelp)
     .action(
       withClient(async ({ space, show }, text: string, field: Field, { states }: FindOptions) => {
-        const value = await space[name](parseTemplate(text), field, defined({ states }));
+        const template = await templateIn(space, text);
+        const position = await positionIn(space, template, field);
+        const value = await space[name](template, position, defined({ states }));
         if (value === undefined) return exitCodes.nothing;
         show({ [name]: valueToJson(value) }, formatValue(value));
         return exitCodes.ok;

@@ -1,5 +1,5 @@
 /** `tuplet work` runs any program as a worker. */
-import type { Claim, Template, TupletError, WritableTuple } from '@tuplet/client';
+import type { Claim, Template, TupletError, Writable, WritableTuple } from '@tuplet/client';
 import { failureLimitMax, limits, timerMsMax } from '@tuplet/proto';
 import type { Command } from 'commander';
 import {
@@ -15,7 +15,7 @@ import { defined } from '../defined.ts';
 import { parseCount, parseLimit } from '../duration.ts';
 import { exitCodes } from '../exit.ts';
 import { formatTuple } from '../language/format.ts';
-import { parseTemplate } from '../language/language.ts';
+import { templateIn } from '../language/named.ts';
 import { shortened, tupleJson } from '../output.ts';
 import { whenInterruptedAgain } from '../signals.ts';
 import { say } from '../terminal.ts';
@@ -127,25 +127,28 @@ export function addWork(program: Command): void {
     .addHelpText('after', help)
     .action((text: string, words: readonly string[], { timeout, ...options }: WorkOptions) =>
       // With --exit-when-idle, the next start may follow soon.
-      run(options.exitWhenIdle ? { ...options, startingMs: connectMs } : options, (session) => {
-        const killed = new AbortController();
-        const kill = (): void => killed.abort();
-        session.signal.addEventListener('abort', () => whenInterruptedAgain(kill));
-        // The terminal does not end the commands, because they have their own process groups.
-        process.once('SIGHUP', kill).once('SIGQUIT', kill);
-        return work(session, {
-          template: parseTemplate(text, options.prefer),
-          command: words,
-          concurrency: options.concurrency,
-          timeoutMs: timeout && Math.min(timeout, timerMsMax),
-          idleMs: options.exitWhenIdle && Math.min(options.exitWhenIdle, timerMsMax),
-          offlineTimeoutMs: options.offlineTimeout,
-          maxErrors: options.maxErrors,
-          maxCrashes: options.maxCrashes,
-          hasResults: options.results === true,
-          killed: killed.signal,
-        });
-      }),
+      run(
+        options.exitWhenIdle ? { ...options, startingMs: connectMs } : options,
+        async (session) => {
+          const killed = new AbortController();
+          const kill = (): void => killed.abort();
+          session.signal.addEventListener('abort', () => whenInterruptedAgain(kill));
+          // The terminal does not end the commands, because they have their own process groups.
+          process.once('SIGHUP', kill).once('SIGQUIT', kill);
+          return work(session, {
+            template: await templateIn(session.space, text, options.prefer),
+            command: words,
+            concurrency: options.concurrency,
+            timeoutMs: timeout && Math.min(timeout, timerMsMax),
+            idleMs: options.exitWhenIdle && Math.min(options.exitWhenIdle, timerMsMax),
+            offlineTimeoutMs: options.offlineTimeout,
+            maxErrors: options.maxErrors,
+            maxCrashes: options.maxCrashes,
+            hasResults: options.results === true,
+            killed: killed.signal,
+          });
+        },
+      ),
     );
 }
 
@@ -241,7 +244,7 @@ export async function work(
 
 function sayFailure(error: unknown, { tuple }: Claim<unknown>): void {
   const { message } = error as Error;
-  say(`tuplet: ${shortened(formatTuple(tuple as WritableTuple))} failed: ${message}`);
+  say(`tuplet: ${shortened(formatTuple(tuple as readonly Writable[]))} failed: ${message}`);
 }
 
 /** Runs the command for one tuple and returns its results. Throws if the tuple has failed. */

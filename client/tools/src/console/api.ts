@@ -184,12 +184,30 @@ export interface Search extends Filter {
   readonly not?: string | undefined;
 }
 
-export type Order = 'oldest' | 'newest' | 'failures';
+export type NamedOrder = 'oldest' | 'newest' | 'failures';
+/** `field` is a position. */
+export type Order = NamedOrder | { readonly field: number; readonly descending: boolean };
+
+/** A tag with named fields. */
+export interface Table {
+  /** Its definition, as a command. */
+  readonly command: string;
+  /** The fields after the tag. */
+  readonly columns: readonly {
+    readonly name: string;
+    /** Such as `int` or `free|sold`. */
+    readonly type: string;
+    readonly isNumber: boolean;
+    readonly isKey: boolean;
+  }[];
+}
 
 /** The first matches of a search. */
 export interface Listed {
   /** What `q` means in this space. */
   readonly template: string;
+  /** Set if all matches have the same tag, and it has named fields. */
+  readonly table: Table | undefined;
   /** Up to 1,000. */
   readonly found: readonly TupleVersion[];
   /** The position of the first shown tuple in `found`. */
@@ -286,7 +304,7 @@ export interface ConsoleCalls {
   tuple(args: {
     readonly space: string;
     readonly id: number;
-  }): Promise<(ShownTuple & { readonly cause: Cause | undefined }) | null>;
+  }): Promise<(ShownTuple & Pick<Listed, 'table'> & { readonly cause: Cause | undefined }) | null>;
   /** The number of matches by state, and the ready tuples that come closest to the template. */
   explain(args: {
     readonly space: string;

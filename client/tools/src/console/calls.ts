@@ -1,15 +1,26 @@
 /** Answers the pages of `tuplet console`, with the functions behind the other commands. */
-import { type Client, metaOf, type Space, type TupleState, t, type Writable } from '@tuplet/client';
+import {
+  type Client,
+  metaOf,
+  type Space,
+  type Template,
+  type TupleState,
+  t,
+  type Writable,
+} from '@tuplet/client';
 import { countsOf } from '../commands/explain-command.ts';
 import { scheduleChanges, whenText } from '../commands/schedule-commands.ts';
 import { defined } from '../defined.ts';
+import { definitionText } from '../definitions.ts';
 import { UsageError } from '../exit.ts';
 import { causeOfWait } from '../jobs/causes.ts';
 import { changeEach, readAll, readById, type Version } from '../jobs/find.ts';
+import { readDefinitions } from '../jobs/held-back.ts';
 import { compared, type Mismatch, mismatchOf } from '../jobs/mismatch.ts';
 import { formatTuple } from '../language/format.ts';
+import { namedDefinitionOf, typeText } from '../language/named.ts';
 import { shortened, type Tuple } from '../output.ts';
-import type { ConsoleCalls } from './api.ts';
+import type { ConsoleCalls, Table } from './api.ts';
 import { codeSnippet } from './code-snippets.ts';
 import type { Feed } from './feed.ts';
 import { finished } from './history.ts';
@@ -48,7 +59,8 @@ export function consoleCalls(client: Client, feed: Known): ConsoleCalls {
       const lastPage = max * Math.floor(Math.max(0, tuples.length - 1) / max);
       const from = Math.min(wantedFrom, lastPage);
       const shown = await shownTuples(client, tuples.slice(from, from + max), listedLength);
-      return { template: text, found: tuples.map(versionOf), from, shown, counts, scanned };
+      const table = await tableOf(space, template);
+      return { template: text, table, found: tuples.map(versionOf), from, shown, counts, scanned };
     },
     counts: ({ space, template }) =>
       countsOf(client.space(space), template === '' ? undefined : templateIn(template)),
@@ -98,11 +110,31 @@ async function jobOf(
   const kind = kinds.find((each) => each.space === name && each.tag === tuple[0]);
   const isObserved = spaces.some((each) => each.name === name);
   const waits = isObserved && metaOf(tuple)?.state === 'ready' && kind?.role !== 'record';
-  const [[shown], cause] = await Promise.all([
+  const [table, [shown], cause] = await Promise.all([
+    tableOf(space, [tuple[0] as Writable]),
     shownTuples(client, [tuple], Number.POSITIVE_INFINITY),
     waits ? causeOfWait(client, { space: name, tuple }, workers, kind) : undefined,
   ]);
-  return shown === undefined ? null : { ...shown, cause };
+  return shown === undefined ? null : { ...shown, table, cause };
+}
+
+/** Undefined also if a partition does not answer, because the tuples can be shown without names. */
+async function tableOf(space: Space, template: Template): Promise<Table | undefined> {
+  const definition = await namedDefinitionOf(
+    { definitions: () => readDefinitions(space) },
+    template,
+  );
+  if (definition === undefined) return undefined;
+  const key = [definition.key ?? []].flat().map((field) => Number.parseInt(String(field), 10));
+  return {
+    command: `tuplet define ${definitionText(definition)}`,
+    columns: definition.fields.map((field, at) => ({
+      name: field.name,
+      type: typeText(field),
+      isNumber: ['int', 'float', 'number'].includes(field.kind),
+      isKey: key.includes(at + 1),
+    })),
+  };
 }
 
 function scheduleCalls(client: Client): Pick<ConsoleCalls, 'schedules' | 'changeSchedule'> {

@@ -6,14 +6,19 @@ import {
   type Template,
   type TupleState,
   templateBytes,
+  type Writable,
 } from '@tuplet/client';
+import { keyOf, type Value } from '@tuplet/proto';
 import { testOf } from '../jobs/failures.ts';
-import { readSome, writtenMsOf } from '../jobs/find.ts';
+import { readSome, readSomeWith, writtenMsOf } from '../jobs/find.ts';
 import { tuplesOf } from '../jobs/kinds.ts';
 import { compare, patternsOf } from '../jobs/mismatch.ts';
+import { formatValue } from '../language/format.ts';
+import { kindOfValue } from '../language/format-template.ts';
 import { kindNames } from '../language/matcher.ts';
+import { positionalText } from '../language/named.ts';
 import { type Tuple, tupleStates } from '../output.ts';
-import type { Counts, Known, Order, Search } from './api.ts';
+import type { Counts, Known, NamedOrder, Order, Search } from './api.ts';
 import { alternativesMax, isTemplate, patternsFor } from './completions.ts';
 import type { Feed } from './feed.ts';
 import { shapesOf } from './shapes.ts';
@@ -29,7 +34,7 @@ const scannedMax = 20_000;
 /** Number of fields in which a word is looked for. Each eight of them cost a read. */
 const fieldsMax = 64;
 
-const orders: Readonly<Record<Order, (one: Tuple, other: Tuple) => number>> = {
+const orders: Readonly<Record<NamedOrder, (one: Tuple, other: Tuple) => number>> = {
   oldest: (one, other) => writtenMsOf(one) - writtenMsOf(other),
   newest: (one, other) => writtenMsOf(other) - writtenMsOf(one) || idOf(other) - idOf(one),
   failures: (one, other) => (metaOf(other)?.failures ?? 0) - (metaOf(one)?.failures ?? 0),
@@ -89,7 +94,7 @@ export class SearchResolver {
 
   /** Converts a word or a number to a template for this space. Returns templates unchanged. */
   async templateOf(space: string, text: string): Promise<string> {
-    if (isTemplate(text)) return text;
+    if (isTemplate(text)) return await positionalText(this.#client.space(space), text);
     const patterns = patternsFor(text, await this.known(space)).slice(0, fieldsMax);
     const used =
       patterns.length > alternativesMax ? await matching(this.#client.space(space), patterns) : [];
@@ -128,6 +133,23 @@ async function matching(space: Space, patterns: readonly string[]): Promise<read
   return found;
 }
 
+/** Among equal values, the oldest tuple comes first. */
+function sorted(tuples: readonly Tuple[], order: Order): readonly Tuple[] {
+  const byAge = tuples.toSorted(orders.oldest);
+  if (typeof order === 'string') return byAge.sort(orders[order]);
+  const sign = order.descending ? -1 : 1;
+  return byAge
+    .map((tuple) => ({ tuple, key: sortKeyOf(tuple[order.field] as Writable | undefined) }))
+    .sort((one, other) => sign * Buffer.compare(one.key, other.key))
+    .map(({ tuple }) => tuple);
+}
+
+/** The order of the servers, except that lists and records are sorted by their texts. */
+function sortKeyOf(value: Writable = null): Uint8Array {
+  const isNested = ['list', 'record'].includes(kindOfValue(value));
+  return keyOf(isNested ? formatValue(value) : (value as Value));
+}
+
 /** Reads the matches of a search, and counts them as far as the same read allows. */
 export async function matchesOf(
   { space, template, states, test }: Resolved,
@@ -146,7 +168,7 @@ export async function matchesOf(
     ]);
     const listed = passed.filter((each) => states.includes(stateOf(each)));
     return {
-      tuples: listed.sort(orders.oldest).sort(orders[order]).slice(0, listedMax),
+      tuples: sorted(listed, order).slice(0, listedMax),
       counts: Object.fromEntries(counts),
       scanned,
     };
@@ -156,6 +178,10 @@ export async function matchesOf(
   const some = states.length === 1 ? await readSome(space, template, ...states) : all;
   if (some.isAll) return counted(some.tuples, states);
   if (test === undefined && order === 'oldest') return counted(some.tuples, []);
+  if (test === undefined && typeof order === 'object') {
+    const options = { states, orderBy: order.field, descending: order.descending };
+    return counted((await readSomeWith(space, template, options)).tuples, []);
+  }
   const scanned: Tuple[] = [];
   // Large tuples are read in smaller numbers.
   const max = (scannedMax * some.tuples.length) / listedMax;

@@ -1,7 +1,6 @@
 /** Says why ready jobs wait: it compares them with the workers that wait or work. */
 import {
   type Client,
-  type Definition,
   metaOf,
   type Space,
   type Template,
@@ -10,6 +9,7 @@ import {
   type Writable,
 } from '@tuplet/client';
 import { mostSimilar } from '@tuplet/proto';
+import type { Definition } from '../definitions.ts';
 import { definitionsWith, definitionText, holdsBack } from '../definitions.ts';
 import { ageText } from '../duration.ts';
 import { formatValue } from '../language/format.ts';
@@ -60,9 +60,9 @@ function isRelated({ space, tags }: IdleWorker, jobSpace: string, tag: unknown):
 }
 
 function nearOf(found: Compared & { readonly worker: IdleWorker }, who: string): NearWorker {
-  const { matchers, rest } = found.pattern;
+  const { matchers, padded, rest } = found.pattern;
   const fields = [
-    ...matchers.map((each) => shortened(formatMatcher(each))),
+    ...[...matchers, ...padded].map((each) => shortened(formatMatcher(each))),
     ...(rest ? ['...'] : []),
   ];
   return { ...mismatchOf(found, who), name: found.worker.name, fields };
@@ -111,8 +111,15 @@ export async function causeOfWait(
   const { name, space: other } = near.worker;
   if (!isHere) return { text: `${name} asks for it, but in the space ${other}.`, isStuck: true };
   const nearest = nearOf(near, 'the worker');
+  if (isAtRest(definition, nearest))
+    return { text: `It is a record that no worker asks for now: ${nearest.why}.`, isStuck: false };
   const text = `No worker asks for it. The nearest one is ${name}: ${nearest.why}.`;
   return { text, isStuck: true, nearest };
+}
+
+/** Whether a tuple is a record whose values no worker wants, such as a finished order. */
+function isAtRest(definition: Definition | undefined, { isMistake, differs }: Mismatch): boolean {
+  return definition?.unique === true && !isMistake && !differs.includes(0);
 }
 
 function isOldestFirst(definition: Definition): boolean {
@@ -230,9 +237,12 @@ export class StuckFinder {
     const { name, space: other } = near.worker;
     if (other !== space)
       return { ...work, fix: `${name} asks for them, but in the space ${other}.` };
-    const { why, isMistake, differs } = nearOf(near, name);
+    const mismatch = nearOf(near, name);
+    const { why, isMistake, differs } = mismatch;
     if (why === '' || (!isMistake && !differs.includes(0) && oldestReadyMs < missedMs))
       return undefined;
+    const [definition] = definitionsWith(await readDefinitions(this.#client.space(space)), [tag]);
+    if (isAtRest(definition, mismatch)) return undefined;
     return { ...work, fix: `No worker matches the oldest one: ${why}.` };
   }
 

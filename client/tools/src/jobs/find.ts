@@ -2,6 +2,7 @@
 import {
   type Client,
   metaOf,
+  type OrderOptions,
   type ReadOptions,
   type Space,
   type Template,
@@ -33,7 +34,7 @@ export function readSome(
 export async function readSomeWith(
   space: Space,
   template: Template,
-  options: ReadOptions & { readonly limit?: number },
+  options: ReadOptions & OrderOptions & { readonly limit?: number },
 ): Promise<Some> {
   for (let max = Math.min(manyMax, options.limit ?? manyMax); ; max = Math.ceil(max / 10)) {
     try {

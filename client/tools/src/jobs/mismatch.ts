@@ -46,11 +46,11 @@ export function compare(patterns: readonly CompiledPattern[], tuple: Tuple): Com
 }
 
 function failedFields(
-  { matchers, rest }: CompiledPattern,
+  { matchers, padded, rest }: CompiledPattern,
   values: readonly CompiledMatcher[],
 ): Subject[] {
   const isOfLength = values.length === matchers.length || (rest && values.length > matchers.length);
-  const failed = matchers.flatMap((matcher, at) => {
+  const failed = [...matchers, ...padded].flatMap((matcher, at) => {
     const value = values[at];
     if (value?.kind !== 'actual') return [];
     return matchValue(matcher, value.bytes, value.start, value.end) ? [] : [at];
@@ -124,12 +124,15 @@ export interface Mismatch {
 
 /** `who` has the template, such as `the worker`. */
 export function mismatchOf(
-  { tuple, fields, pattern: { matchers, rest } }: Compared,
+  { tuple, fields, pattern: { matchers, padded, rest } }: Compared,
   who = 'the template',
 ): Mismatch {
   const differs = fields.filter((field) => field !== 'length');
   const reasons = differs.map((at) => {
-    const [matcher, value] = [matchers[at] as CompiledMatcher, tuple[at] as Writable];
+    const [matcher, value] = [
+      [...matchers, ...padded][at] as CompiledMatcher,
+      tuple[at] as Writable,
+    ];
     const kind = otherKind(matcher, value);
     const text = shortened(formatValue(value));
     const why =

@@ -4,9 +4,9 @@ import {
   type CompiledPattern,
   compileTemplate,
   decodeValue,
+  decodeValues,
   isProblem,
   Kind,
-  Reader,
   type Run,
   StoredTag,
 } from '@tuplet/proto';
@@ -45,8 +45,9 @@ export function matcherKind(value: Writable): string {
   return typeof value === 'bigint' || Number.isSafeInteger(value) ? 'int' : 'float';
 }
 
-function formatPattern({ matchers, rest }: CompiledPattern, show: ShowValue): string {
-  return [...matchers.map((each) => formatMatcher(each, show)), ...(rest ? ['...'] : [])].join(',');
+function formatPattern({ matchers, padded, rest }: CompiledPattern, show: ShowValue): string {
+  const fields = [...matchers, ...padded].map((each) => formatMatcher(each, show));
+  return [...fields, ...(rest ? [padded.length > 0 ? '...null' : '...'] : [])].join(',');
 }
 
 export function formatMatcher(matcher: CompiledMatcher, show: ShowValue = formatValue): string {
@@ -129,15 +130,7 @@ export function valueIn({ bytes, start, end }: Run): Writable {
 
 /** The values of a `t.oneOf`. */
 export function valuesIn({ bytes, start, end }: Run): readonly Writable[] {
-  const reader = new Reader(bytes, start, end);
-  const values: Writable[] = [];
-  while (reader.position < reader.end) {
-    reader.tag();
-    const size = reader.length();
-    const at = reader.advance(size);
-    values.push(valueIn({ bytes, start: at, end: at + size }));
-  }
-  return values;
+  return decodeValues(bytes.subarray(start, end)) as readonly Writable[];
 }
 
 /** The name of a kind as in `?int`. */

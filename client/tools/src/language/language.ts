@@ -38,6 +38,11 @@ export function parseTemplate(text: string, prefersFirst = false): Template {
   do patterns.push(parsePattern(scanner, '', 0));
   while (scanner.accept(';'));
   scanner.end();
+  return combine(patterns, prefersFirst);
+}
+
+/** The template with these alternatives. */
+export function combine(patterns: readonly Pattern[], prefersFirst: boolean): Template {
   const [only] = patterns;
   if (patterns.length === 1 && only !== undefined) return only;
   return (prefersFirst ? preferOf : unionOf)(...patterns);

@@ -36,19 +36,21 @@ export const kindNames: readonly string[] = [...formals.keys()];
  */
 const list: (...fields: Pattern) => Matcher<unknown> = t.list;
 
-/** Parses matchers until `close`, `;` or the end of the text. A final `...` allows more fields. */
+/** Parses matchers until `close`, `;` or the end of the text. A final `...` allows more fields, and `...null` also fewer. */
 export function parsePattern(scanner: Scanner, close: string, depth: number): Pattern {
   const fields: TemplateField[] = [];
   if (close !== '' && scanner.accept(close)) return fields;
   do {
-    if (fields.at(-1) === t.rest) scanner.fail('... must be the last field');
-    fields.push(scanner.accept('...') ? t.rest : parseMatcher(scanner, depth));
+    if (fields.at(-1) === t.rest || fields.at(-1) === t.pad)
+      scanner.fail('... must be the last field');
+    if (close === '' && scanner.accept('...null')) fields.push(t.pad);
+    else fields.push(scanner.accept('...') ? t.rest : parseMatcher(scanner, depth));
   } while (scanner.accept(','));
   if (close !== '') scanner.expect(close);
   return fields;
 }
 
-function parseMatcher(scanner: Scanner, depth: number): Matcher<unknown> | Writable {
+export function parseMatcher(scanner: Scanner, depth: number): Matcher<unknown> | Writable {
   if (depth > limits.matcherDepthMax) {
     scanner.fail(`matchers nest ${limits.matcherDepthMax} deep at most`);
   }

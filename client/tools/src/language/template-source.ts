@@ -27,6 +27,7 @@ export function templateSource(template: Template): string {
 function patternSource(fields: Pattern): string {
   const sources = fields.map((field) => {
     if (field === t.rest) return 't.rest';
+    if (field === t.pad) return 't.pad';
     const isMatcher = typeof field === 'object' && field !== null && 'spec' in field;
     return isMatcher ? matcherSource(field.spec as MatcherSpec) : valueSource(field as Value);
   });

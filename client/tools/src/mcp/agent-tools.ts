@@ -11,7 +11,7 @@ import { defined } from '../defined.ts';
 import { explain, UsageError } from '../exit.ts';
 import { compared, mismatchOf } from '../jobs/mismatch.ts';
 import { formatTuple } from '../language/format.ts';
-import { parseTemplate } from '../language/language.ts';
+import { templateIn } from '../language/named.ts';
 import { shortened, type Tuple, tupleStates } from '../output.ts';
 import { valueFromJson, valueToJson } from '../value-json.ts';
 
@@ -152,7 +152,7 @@ function addTupleTools(host: Host): void {
     run: async ({ template: text, max, state, waitSeconds: seconds }, space, signal) => {
       const states = state && { states: [state] };
       const options = { ...states, limit: max + 1, waitMs: seconds * 1_000, signal };
-      const found = (await space.readMany(parseTemplate(text), options)) as Tuple[];
+      const found = (await space.readMany(await templateIn(space, text), options)) as Tuple[];
       const shown = found.slice(0, max).map(shownTuple);
       let characters = 0;
       const fitting = shown.filter((tuple, at) => {
@@ -169,7 +169,7 @@ function addTupleTools(host: Host): void {
     output: { tuple: fields.nullable() },
     hints: { destructiveHint: true },
     run: async ({ template: text }, space) => {
-      const tuple = (await space.takeIfExists(parseTemplate(text))) as Tuple | undefined;
+      const tuple = (await space.takeIfExists(await templateIn(space, text))) as Tuple | undefined;
       return { tuple: tuple === undefined ? null : fieldsOf(tuple) };
     },
   });
@@ -205,7 +205,9 @@ function addClaimTools(host: Host): void {
     hints: { destructiveHint: false },
     run: async ({ template: text, waitSeconds: seconds, minutes: its }, space, signal) => {
       const options = { waitMs: seconds * 1_000, claimTimeoutMs: its * 60_000, signal };
-      const claim = (await space.claim(parseTemplate(text), options)) as Claim | undefined;
+      const claim = (await space.claim(await templateIn(space, text), options)) as
+        | Claim
+        | undefined;
       if (claim === undefined) return { claim: null };
       if (signal.aborted) {
         // The host no longer waits for the answer, so the agent would never see the claim.
@@ -272,7 +274,7 @@ function addCountingTools(host: Host): void {
     output: { counts },
     hints: { readOnlyHint: true },
     run: async ({ template: text }, space) => ({
-      counts: await countsOf(space, parseTemplate(text)),
+      counts: await countsOf(space, await templateIn(space, text)),
     }),
   });
   add(host, 'explain_template', {
@@ -282,7 +284,7 @@ function addCountingTools(host: Host): void {
     output: { counts, closest: z.array(z.object({ tuple: z.string(), why: z.string() })) },
     hints: { readOnlyHint: true },
     run: async ({ template: text }, space) => {
-      const wanted = parseTemplate(text);
+      const wanted = await templateIn(space, text);
       const [matches, misses] = await Promise.all([
         countsOf(space, wanted),
         compared(space, wanted),

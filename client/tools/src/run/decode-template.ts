@@ -29,7 +29,8 @@ export function decodeTemplate(bytes: Uint8Array): Template {
   return union(...compiled.alternatives.map(patternOf));
 }
 
-function patternOf({ matchers, rest }: CompiledPattern): Pattern {
+function patternOf({ matchers, padded, rest }: CompiledPattern): Pattern {
+  if (padded.length > 0) return [...[...matchers, ...padded].map(fieldOf), t.pad];
   return [...matchers.map(fieldOf), ...(rest ? [t.rest] : [])];
 }
 

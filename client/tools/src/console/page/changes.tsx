@@ -1,4 +1,4 @@
-/** The buttons that retry and cancel tuples. They ask before they delete, or retry many. */
+/** The buttons that retry and delete tuples. They ask before they delete, or retry many. */
 import type { TupleState } from '@tuplet/client';
 import type { ComponentChildren, JSX } from 'preact';
 import { useState } from 'preact/hooks';
@@ -23,6 +23,8 @@ interface ChangesProps {
   readonly selection: Selection;
   /** Number of selected tuples. */
   readonly count: number;
+  /** What they are called. Default: job. */
+  readonly noun?: string;
   /** Whether there can be more than `count`. */
   readonly isMore?: boolean;
   /** The state of all of them. Undefined if they can have different ones. */
@@ -56,9 +58,9 @@ export function Changes(props: ChangesProps): JSX.Element {
     setAsked(undefined);
     try {
       const done = await call('change', { space, action, selection, ...(reason && { reason }) });
-      const what = action === 'redrive' ? 'Retried' : 'Removed';
+      const what = action === 'redrive' ? 'Retried' : 'Deleted';
       const rest = done < count ? `. ${number(count - done)} ${notDone[action]}` : '';
-      const jobs = some(done, 'job');
+      const jobs = some(done, props.noun ?? 'job');
       onSaid?.(`${what} ${jobs}${rest}`);
       setSaid(
         <>
@@ -91,13 +93,13 @@ export function Changes(props: ChangesProps): JSX.Element {
           type="button"
           disabled={count === 0 && !all}
           {...(!only && !all && { 'data-key': 'd', 'data-does': 'delete the selected jobs' })}
-          title="Delete jobs, in whatever state they are"
+          title="Delete tuples, in whatever state they are"
           onClick={() => {
             all?.select();
             setAsked('cancel');
           }}
         >
-          Cancel
+          Delete
           {all && ` all ${number(all.count)}`}…
         </button>
       )}
@@ -116,6 +118,7 @@ function Question({
   isMore,
   state,
   about,
+  noun = 'job',
   onYes,
   onNo,
 }: ChangesProps & {
@@ -123,7 +126,7 @@ function Question({
   readonly onYes: (action: Action, reason: string) => Promise<void>;
   readonly onNo: () => void;
 }): JSX.Element {
-  const deed = `${action === 'redrive' ? 'Retry' : 'Cancel'} ${isMore ? 'at least ' : ''}${some(count, 'job')}`;
+  const deed = `${action === 'redrive' ? 'Retry' : 'Delete'} ${isMore ? 'at least ' : ''}${some(count, noun)}`;
   return (
     <Dialog title={`${deed}?`} onClose={onNo}>
       <form

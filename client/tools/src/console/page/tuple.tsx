@@ -93,7 +93,12 @@ export function TuplePage({
           <h2 title="Counted from 0, as in the keys of definitions">Fields</h2>
           <ol class="fields" start={0}>
             {tuple.fields.map((field, at) => (
-              <Field key={at} text={field} similar={similarTo(space, tuple.fields, at)} />
+              <Field
+                key={at}
+                name={tuple.table?.columns[at - 1]?.name}
+                text={field}
+                similar={similarTo(space, tuple.fields, at)}
+              />
             ))}
           </ol>
         </>
@@ -289,9 +294,11 @@ function similarTo(space: string, fields: readonly string[], at: number): string
 const similarLength = 200;
 
 function Field({
+  name,
   text,
   similar,
 }: {
+  readonly name: string | undefined;
   readonly text: string;
   readonly similar: string | undefined;
 }): JSX.Element {
@@ -299,6 +306,7 @@ function Field({
   return (
     <li>
       <pre>
+        {name !== undefined && <span class="hint">{name}: </span>}
         <bdi>{isWhole ? text : `${text.slice(0, shownLength)}…`}</bdi>
         {similar !== undefined && (
           <a href={similar} title="Tuples with the same value">

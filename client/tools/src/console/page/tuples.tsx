@@ -2,7 +2,7 @@
 import type { TupleState } from '@tuplet/client';
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import type { Counts, Listed, Order, Sample, Search, TupleVersion } from '../api.ts';
+import type { Counts, Listed, NamedOrder, Order, Sample, Search, TupleVersion } from '../api.ts';
 import { Changes, selectionOf } from './changes.tsx';
 import { CopyCode } from './copy-code.tsx';
 import {
@@ -23,7 +23,7 @@ import { TupleTable } from './tuple-table.tsx';
 /** Number of tuples on a page. */
 const pageLength = 100;
 
-const orders: Readonly<Record<Order, string>> = {
+const orders: Readonly<Record<NamedOrder, string>> = {
   oldest: 'oldest first',
   newest: 'newest first',
   failures: 'most failures first',
@@ -43,7 +43,7 @@ export function Tuples({
 }): JSX.Element {
   const search = searchIn(space, query);
   const { q, state, reason, cause, since, from, not } = search;
-  const order = (Object.keys(orders) as Order[]).find((each) => each === query.get('order'));
+  const order = orderIn(query);
   const link: Link = (changes) =>
     linkTo('tuples', space, { ...Object.fromEntries(query), page: undefined, ...changes });
   const page = Math.max(1, Number(query.get('page') ?? 1) || 1);
@@ -83,7 +83,11 @@ export function Tuples({
         words={stateNames}
         // To find the text `dead` instead of the state, users type it in quotes.
         onSearch={(text) =>
-          link(stateNames.some((each) => each === text) ? { q: '', state: text } : { q: text })
+          link({
+            ...(stateNames.some((each) => each === text) ? { q: '', state: text } : { q: text }),
+            // Another tag has other columns.
+            ...(typeof order === 'object' && { order: undefined }),
+          })
         }
       />
       <Filters query={query} link={link} />
@@ -96,6 +100,7 @@ export function Tuples({
         <List
           key={at}
           search={search}
+          order={listing.order}
           link={link}
           sample={sample}
           listed={list.answer}
@@ -111,6 +116,15 @@ export function Tuples({
       )}
     </>
   );
+}
+
+/** `order=2` sorts by the field at this position, and `order=-2` begins with its highest value. */
+function orderIn(query: URLSearchParams): Order | undefined {
+  const text = query.get('order') ?? '';
+  if (Object.hasOwn(orders, text)) return text as NamedOrder;
+  return /^-?\d\d?$/.test(text)
+    ? { field: Math.abs(Number(text)), descending: text.startsWith('-') }
+    : undefined;
 }
 
 function searchIn(space: string, query: URLSearchParams): Search {
@@ -145,7 +159,10 @@ function Filters({
       />
     </label>
   );
-  const isSet = ['since', 'reason', 'cause', 'not', 'order'].some((name) => query.has(name));
+  const order = orderIn(query);
+  const isSet =
+    ['since', 'reason', 'cause', 'not'].some((name) => query.has(name)) ||
+    typeof order === 'string';
   return (
     <details class="filters" open={isSet}>
       <summary>Filter and sort</summary>
@@ -170,6 +187,9 @@ function Filters({
             value={query.get('order') ?? 'oldest'}
             onChange={({ currentTarget }) => go(link({ order: currentTarget.value }))}
           >
+            {typeof order === 'object' && (
+              <option value={query.get('order') ?? ''}>by a column</option>
+            )}
             {Object.entries(orders).map(([value, text]) => (
               <option key={value} value={value}>
                 {text}
@@ -229,6 +249,7 @@ function StateTabs({
 
 interface ListProps {
   readonly search: Search;
+  readonly order: Order;
   readonly link: Link;
   readonly listed: Listed;
   /** Whether it only contains the oldest match, and the search for others continues. */
@@ -245,7 +266,7 @@ interface ListProps {
 function List(props: ListProps): JSX.Element {
   const { sample, search, listed, total, chosen, onChoose, onDone } = props;
   const { space, state } = search;
-  const { found, shown, template } = listed;
+  const { found, shown, template, table } = listed;
   const { isReadOnly } = sample;
   const [isChanged, setChanged] = useState(false);
   const isChosen = ({ id }: TupleVersion): boolean => chosen === 'all' || chosen.has(id);
@@ -262,6 +283,7 @@ function List(props: ListProps): JSX.Element {
   };
   return (
     <>
+      {table && <code class="definition">{table.command}</code>}
       <div class="bar">
         {isReadOnly ? (
           copy
@@ -276,6 +298,7 @@ function List(props: ListProps): JSX.Element {
                 ? { count: total, select: () => onChoose('all') }
                 : undefined
             }
+            noun={table ? 'tuple' : 'job'}
             state={state}
             link={only && linkTo('tuples', space, { template: its }, only.id)}
             onDone={() => {
@@ -312,6 +335,7 @@ function List(props: ListProps): JSX.Element {
           <TupleTable
             space={space}
             shown={shown}
+            columns={table && { table, order: props.order, link: (order) => props.link({ order }) }}
             choice={isReadOnly ? undefined : { isChosen, toggle }}
           />
           {props.isPart ? <Loading>Searching for others</Loading> : <Pages {...props} />}
