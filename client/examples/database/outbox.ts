@@ -6,7 +6,7 @@
  * Start it several times, and kill some of the processes: each order is still shipped once.
  */
 import { connect, metaOf, t } from '@tuplet/client';
-import { mirror, pump } from '@tuplet/postgres';
+import { pump, writeBehind } from '@tuplet/postgres';
 import pg from 'pg';
 
 const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
@@ -39,7 +39,7 @@ const shipper = space.worker(['ship', t.int], async ([, order]) => {
 });
 
 // Keeps a table with all jobs of the space, for queries in SQL.
-const copying = mirror(space, ['ship', t.int], {
+const copying = writeBehind(space, ['ship', t.int], {
   database,
   table: 'jobs',
   row: (job) => ({ order_id: job[1], state: metaOf(job)?.state }),

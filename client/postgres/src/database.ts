@@ -1,4 +1,4 @@
-/** What `mirror` and `pump` share: their types, their tables, and how they retry. */
+/** What `load`, `writeBehind` and `pump` share: their types, their tables, and how they retry. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { TupletError } from '@tuplet/client';
 
@@ -22,7 +22,7 @@ export interface Database extends Queries {
   listenerCount(event: 'error'): number;
 }
 
-/** Options of `mirror` and `pump`. */
+/** Options of `load`, `writeBehind` and `pump`. */
 export interface TransferOptions {
   /** A `Pool` of the package `pg`. Keep it open until `done` resolves. */
   readonly database: Database;
@@ -35,7 +35,7 @@ export interface TransferOptions {
   readonly onFailure?: (error: unknown) => void;
 }
 
-/** A running `mirror` or `pump`. */
+/** A running `writeBehind` or `pump`. */
 export interface Transfer extends AsyncDisposable {
   /**
    * How far the copy can be behind, in ms: up to 5,000 while nothing changes. It grows while the
@@ -58,9 +58,10 @@ export interface Transfer extends AsyncDisposable {
  */
 const ownTables = `
   create table if not exists tuplet_database as select gen_random_uuid() as id;
-  create table if not exists tuplet_mirror
+  create table if not exists tuplet_write_behind
     (name text primary key, template text not null, position text, complete_at timestamptz);
-  create table if not exists tuplet_unseen (name text, id text, primary key (name, id));
+  create table if not exists tuplet_rows
+    (name text, key text, is_seen boolean not null, primary key (name, key));
   create table if not exists tuplet_rejected (name text, id text, content json not null,
     reason text not null, at timestamptz not null default now(), primary key (name, id))`;
 
@@ -77,8 +78,8 @@ const dataClasses: ReadonlySet<string> = new Set(['22', '23', '54', 'P0']);
 /** What to do about an error, by SQLSTATE. */
 const advice: Readonly<Record<string, string>> = {
   '42501': `grant the right to the user of this program. If the tables of the transfer are missing, their owner can create them:${ownTables}`,
-  '42703': 'add this column to the table, or leave it out of the row',
-  '42P10': 'make the column tuple_id its primary key',
+  '42703':
+    'add this column to the table, name another one in `columns`, or leave it out of the row. Without a unique key, the table needs the primary key `tuple_id bigint`',
 };
 
 /**
@@ -101,6 +102,17 @@ export async function prepare(
   const create = `create table ${quotedTable(table)} (${await columns()})`;
   const message = `the table ${table} does not exist. Create it, for example: ${create}`;
   throw Object.assign(new Error(message), { code: '42P01' });
+}
+
+/** Returns false if another connection changes the rows of this table. The lock lasts as long as the connection. */
+export async function lockTable(connection: Connection, table: string): Promise<boolean> {
+  const lock = `select pg_try_advisory_lock(${0x7447}, hashtext($1)) as mine`;
+  return (await connection.query(lock, [table])).rows[0]?.['mine'] === true;
+}
+
+/** An error that no retry can repair. Its SQLSTATE means "invalid definition". */
+export function misuse(message: string): Error {
+  return Object.assign(new Error(message), { code: '42P17' });
 }
 
 /** What a running transfer shares with its caller. */
@@ -184,7 +196,7 @@ export function start(options: TransferOptions, transfer: (run: Run) => Promise<
   };
 }
 
-const noAnswer = `the database has not answered for ${answerMs / 1_000} s. If all connections of the pool are in use, raise its \`max\`: each mirror keeps one`;
+const noAnswer = `the database has not answered for ${answerMs / 1_000} s. If all connections of the pool are in use, raise its \`max\`: each writeBehind keeps one`;
 
 function isFinal(error: unknown): boolean {
   if (!(error instanceof TupletError)) return finalClasses.has(classOf(error));

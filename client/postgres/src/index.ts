@@ -1,4 +1,6 @@
 /** Everything that programs can import from this package. */
+export type { ColumnOptions, NamedType } from './columns.ts';
 export type { Connection, Database, Row, Transfer, TransferOptions } from './database.ts';
-export { type MirrorOptions, mirror } from './mirror.ts';
+export { type LoadOptions, load } from './load.ts';
 export { type PumpOptions, pump } from './pump.ts';
+export { type RowOptions, writeBehind } from './write-behind.ts';

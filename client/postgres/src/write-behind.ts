@@ -1,10 +1,6 @@
 /**
- * `mirror`: keeps a table of PostgreSQL equal to the matching tuples of a space. The position of
- * the notification is stored in the transaction that changes the rows, so each change has its
- * effect once.
- *
- * A copy begins with all tuples. The ids of the rows that are already in the table are then in
- * `tuplet_unseen`, until their tuples come. Those that are left at the end have no tuple any more.
+ * `writeBehind`: keeps a row of a table equal to each matching tuple of a space. The position of the notification is
+ * stored in the transaction that changes the rows, so each change has its effect once.
  */
 import { isDate } from 'node:util/types';
 import {
@@ -22,23 +18,24 @@ import {
   TupletError,
   templateBytes,
 } from '@tuplet/client';
+import { type ColumnOptions, columnsOf, keyColumnsOf, type NamedType, rowOf } from './columns.ts';
 import {
   type Connection,
-  isAboutData,
+  lockTable,
+  misuse,
   pause,
   prepare,
   quoted,
-  quotedTable,
   type Row,
   type Run,
-  reasonOf,
   start,
   type Transfer,
   type TransferOptions,
 } from './database.ts';
+import { idColumn, jsonOf, type RowChange, Rows } from './rows.ts';
 
-/** Options of `mirror`. */
-export interface MirrorOptions<Tuple> extends TransferOptions {
+/** Options of `writeBehind` for a template. */
+export interface RowOptions<Tuple> extends TransferOptions {
   /**
    * Returns the row of a tuple: a value for each column except `tuple_id`. Undefined: it has no row.
    * If the function throws, the tuple is rejected.
@@ -67,50 +64,97 @@ const standbyMs = 1_000;
 const removals: ReadonlySet<string> = new Set(['taken', 'expired', 'cancelled', 'completed']);
 
 /**
- * Keeps a table that has a row for each matching tuple of a space. The table needs the primary key
- * `tuple_id bigint`.
+ * Keeps a row for each tuple of a tag with named fields. Each field has the column of its name. With a unique key, rows
+ * are found by that key, so the table can be an existing one: its other rows and columns stay as they are. Without one,
+ * the table needs the primary key `tuple_id bigint`.
  *
  * ```ts
- * // create table prices (tuple_id bigint primary key, name text, price numeric)
- * const copying = mirror(space, ['price', t.string, t.number], {
- *   database: new pg.Pool(),
- *   table: 'prices',
- *   row: ([, name, price]) => ({ name, price }),
- * });
+ * const writing = writeBehind(space, Seat, { database: new pg.Pool(), table: 'seats' });
  * ```
  *
  * A tuple has a row in every state, also while a worker has claimed it. If the database rejects a row,
  * its tuple is in the table `tuplet_rejected`, and the others continue. If several processes call this
  * for a table, one of them does the work.
  */
-export function mirror<Tuple extends readonly unknown[], const From extends TemplateFor<Tuple>>(
+export function writeBehind<Tuple extends readonly unknown[]>(
+  space: Space<Tuple>,
+  type: NamedType,
+  options: ColumnOptions,
+): Transfer;
+/** The same for the matches of a template. `row` makes their rows, and the table needs the primary key `tuple_id bigint`. */
+export function writeBehind<
+  Tuple extends readonly unknown[],
+  const From extends TemplateFor<Tuple>,
+>(
   space: Space<Tuple>,
   template: Fitting<Tuple, From>,
-  options: MirrorOptions<Found<Tuple, From>>,
+  options: RowOptions<Found<Tuple, From>>,
+): Transfer;
+export function writeBehind(
+  space: Space,
+  source: unknown,
+  options: ColumnOptions & Partial<RowOptions<never>>,
 ): Transfer {
-  const untyped = options as unknown as MirrorOptions<unknown[]>;
   return start(options, async (run) => {
-    const mirroring = new Mirror(run, space as unknown as Space, template as Template, untyped);
-    await run.retry(() => mirroring.run());
+    await run.retry(async () => {
+      const mapping = await mappingOf(space, source, options as RowOptions<unknown[]>);
+      await new Writer(run, space, options.table, mapping).run();
+    });
   });
 }
 
-class Mirror {
+/** How tuples become rows. */
+interface Mapping {
+  readonly template: Template;
+  readonly keyColumns: readonly string[];
+  /** All columns, if they are known before the first tuple. */
+  readonly columns?: readonly string[];
+  key(tuple: unknown[]): Row;
+  row(tuple: unknown[]): Row | undefined;
+}
+
+async function mappingOf(
+  space: Space,
+  source: unknown,
+  options: ColumnOptions & Partial<RowOptions<unknown[]>>,
+): Promise<Mapping> {
+  const byId = {
+    keyColumns: [idColumn],
+    key: (tuple: unknown[]) => ({ [idColumn]: metaOf(tuple)?.id }),
+  };
+  const isType = typeof source === 'function';
+  if (isType === (options.row !== undefined))
+    throw misuse('pass either a type such as Seat, or a template and the option `row`');
+  if (options.row !== undefined) return { ...byId, template: source as Template, row: options.row };
+  const type = source as NamedType;
+  const columns = columnsOf(type, options);
+  const key = await keyColumnsOf(space, type, columns);
+  const byKey = {
+    keyColumns: key.map(({ column }) => column),
+    key: (tuple: unknown[]) => rowOf(key, tuple),
+  };
+  const template = type.where() as Template;
+  return {
+    ...(key.length > 0 ? byKey : byId),
+    template,
+    columns: columns.map(({ column }) => column),
+    row: (tuple) => rowOf(columns, tuple),
+  };
+}
+
+class Writer {
   readonly #run: Run;
   readonly #space: Space;
-  readonly #template: Template;
-  readonly #options: MirrorOptions<unknown[]>;
-  /** The quoted name of the table. */
-  readonly #name: string;
+  readonly #table: string;
+  readonly #mapping: Mapping;
   /** Whether all tuples have come since the copy began. */
   #isSynced = false;
 
-  constructor(run: Run, space: Space, template: Template, options: MirrorOptions<unknown[]>) {
+  constructor(run: Run, space: Space, table: string, mapping: Mapping) {
     this.#run = run;
     this.#space = space;
-    this.#template = template;
-    this.#options = options;
-    this.#name = quotedTable(options.table);
+    this.#table = table;
+    this.#mapping = mapping;
   }
 
   async run(): Promise<void> {
@@ -119,10 +163,11 @@ class Mirror {
     connection.on('error', () => {});
     try {
       const position = await this.#begin(connection);
-      await this.#follow(connection, position).catch((error) => {
+      await this.#follow(connection, position).catch(async (error) => {
         // The position comes from a different cluster, or from an earlier space with this name.
         if (TupletError.from(error).reason !== 'CURSOR_INVALID') throw error;
-        return this.#follow(connection, undefined);
+        await this.#rows(connection).disown();
+        await this.#follow(connection, undefined);
       });
     } finally {
       // This also gives back the lock.
@@ -132,18 +177,16 @@ class Mirror {
 
   /** Waits until no other process does the work. Returns the stored position. */
   async #begin(connection: Connection): Promise<string | undefined> {
-    const { table } = this.#options;
+    const table = this.#table;
     const { signal } = this.#run;
     // If this machine fails, the server notices within 25 s, and another process can continue.
     await connection.query(`select set_config('tcp_keepalives_idle', '10', false),
       set_config('tcp_keepalives_interval', '5', false), set_config('tcp_keepalives_count', '3', false)`);
     await prepare(connection, table, () => this.#columns());
-    const lock = `select pg_try_advisory_lock(${0x7447}, hashtext($1)) as mine`;
-    while ((await connection.query(lock, [table])).rows[0]?.['mine'] !== true && !signal.aborted)
-      await pause(standbyMs, signal);
+    while (!(await lockTable(connection, table)) && !signal.aborted) await pause(standbyMs, signal);
     const { rows } = await connection.query(
       `select position, extract(epoch from complete_at)::float8 * 1000 as ms
-        from tuplet_mirror where name = $1 and template = $2`,
+        from tuplet_write_behind where name = $1 and template = $2`,
       [table, this.#key()],
     );
     const { position, ms } = rows[0] ?? {};
@@ -156,10 +199,9 @@ class Mirror {
   async #follow(connection: Connection, from: string | undefined): Promise<void> {
     const { signal } = this.#run;
     if (signal.aborted) return;
-    const events = this.#space.notify(this.#template, { from: from ?? 'all' }) as Subscription<
-      unknown[],
-      EventKind | SyncKind
-    >;
+    const events = this.#space.notify(this.#mapping.template, {
+      from: from ?? 'all',
+    }) as Subscription<unknown[], EventKind | SyncKind>;
     const end = (): unknown => events.return();
     signal.addEventListener('abort', end);
     let position = from;
@@ -209,37 +251,22 @@ class Mirror {
     position: string | undefined,
     silentMs: number,
   ): Promise<void> {
-    const { table } = this.#options;
-    // Only the last event of a tuple matters.
-    const last = new Map(events.map((event) => [metaOf(event.tuple)?.id, event]));
-    last.delete(undefined);
-    const ids = [...last.keys()];
+    const table = this.#table;
+    const rows = this.#rows(connection);
     // Deferred constraints would otherwise reject the whole batch at the end.
     await connection.query('begin; set constraints all immediate');
-    if (events[0]?.kind === 'restarted') await this.#restart(connection);
-    await connection.query(
-      `with seen as (delete from tuplet_unseen where name = $1 and id = any($2))
-        delete from tuplet_rejected where name = $1 and id = any($2)`,
-      [table, ids],
-    );
-    const changed: Changed[] = [];
-    const gone: unknown[] = [];
-    for (const [id, event] of last) {
-      const { tuple = [] } = event;
-      try {
-        const row = isThere(event) ? this.#options.row(tuple) : undefined;
-        if (row === undefined) gone.push(id);
-        else changed.push({ id, tuple, row });
-      } catch (error) {
-        await this.#reject(connection, { id, tuple }, error);
-      }
+    if (events[0]?.kind === 'restarted') {
+      this.#isSynced = false;
+      await rows.beginCopy();
     }
-    await connection.query(`delete from ${this.#name} where tuple_id = any($1)`, [gone]);
-    await this.#write(connection, changed);
-    if (events.some(({ kind }) => kind === 'synced')) await this.#finish(connection);
+    await this.#change(rows, events);
+    if (events.some(({ kind }) => kind === 'synced')) {
+      this.#isSynced = true;
+      await rows.endCopy();
+    }
     const changedMs = events.at(-1)?.at?.toMilliseconds() ?? Date.now() - silentMs;
     await connection.query(
-      `insert into tuplet_mirror values ($1, $2, $3, to_timestamp($4)) on conflict (name) do update
+      `insert into tuplet_write_behind values ($1, $2, $3, to_timestamp($4)) on conflict (name) do update
         set (template, position, complete_at) = row(excluded.template, excluded.position, excluded.complete_at)`,
       [table, this.#key(), position, this.#isSynced ? changedMs / 1_000 : null],
     );
@@ -247,100 +274,56 @@ class Mirror {
     if (this.#isSynced) this.#run.completeMs = changedMs;
   }
 
-  /** All tuples will come again. Remembers which rows there are. */
-  async #restart(connection: Connection): Promise<void> {
-    const { table } = this.#options;
-    this.#isSynced = false;
-    await connection.query(
-      `with old as (delete from tuplet_rejected where name = $1)
-        insert into tuplet_unseen select $1, tuple_id from ${this.#name} on conflict do nothing`,
-      [table],
-    );
+  async #change(rows: Rows, events: readonly Event[]): Promise<void> {
+    // Only the last event of a row matters.
+    const last = new Map<string, Event>();
+    for (const event of events)
+      if (event.tuple !== undefined) last.set(jsonOf(this.#mapping.key(event.tuple)), event);
+    const failures = new Map<RowChange, unknown>();
+    const changes = [...last].map(([key, event]): RowChange => {
+      const { tuple = [] } = event;
+      const removal = { key, row: undefined, content: tuple };
+      try {
+        const row = isThere(event) ? this.#mapping.row(tuple) : undefined;
+        return row === undefined
+          ? removal
+          : { ...removal, row: { ...row, ...this.#mapping.key(tuple) } };
+      } catch (error) {
+        failures.set(removal, error);
+        return removal;
+      }
+    });
+    await rows.change(changes);
+    for (const [change, error] of failures) await rows.reject(change, error);
   }
 
-  /** All tuples have come. Deletes the rows of the others. */
-  async #finish(connection: Connection): Promise<void> {
-    this.#isSynced = true;
-    await connection.query(
-      `with unseen as (delete from tuplet_unseen where name = $1 returning id)
-        delete from ${this.#name} where tuple_id in (select id::bigint from unseen)`,
-      [this.#options.table],
-    );
+  #rows(connection: Connection): Rows {
+    return new Rows(connection, this.#table, this.#mapping.keyColumns);
   }
 
-  /** Writes these rows. If the database rejects some, it searches for them. */
-  async #write(connection: Connection, changed: readonly Changed[]): Promise<void> {
-    const [first] = changed;
-    if (first === undefined) return;
-    const names = ['tuple_id', ...changed.flatMap(({ row }) => Object.keys(row))];
-    const columns = [...new Set(names)].map(quoted);
-    const rows = changed.map(({ id, row }) => ({ ...row, tuple_id: id }));
-    await connection.query('savepoint rows');
-    try {
-      await connection.query(
-        `insert into ${this.#name} (${columns}) select ${columns}
-          from json_populate_recordset(null::${this.#name}, $1) on conflict (tuple_id)
-          do update set ${columns.map((column) => `${column} = excluded.${column}`)}`,
-        [jsonOf(rows)],
-      );
-    } catch (error) {
-      if (!isAboutData(error)) throw error;
-      await connection.query('rollback to savepoint rows');
-      const half = changed.length / 2;
-      if (half < 1) return this.#reject(connection, first, error);
-      await this.#write(connection, changed.slice(0, half));
-      await this.#write(connection, changed.slice(half));
-    }
-  }
-
-  async #reject(
-    connection: Connection,
-    { id, tuple }: Omit<Changed, 'row'>,
-    error: unknown,
-  ): Promise<void> {
-    await connection.query(
-      `with old as (delete from ${this.#name} where tuple_id = $2::text::bigint)
-        insert into tuplet_rejected values ($1, $2, $3, $4)`,
-      [this.#options.table, id, jsonOf(tuple), reasonOf(error)],
-    );
-  }
-
-  /** With a different template, the copy must begin again. */
+  /** With another template, key or columns, the copy must begin again. */
   #key(): string {
-    return Buffer.from(templateBytes(this.#template)).toString('base64');
+    const { template, keyColumns, columns = [] } = this.#mapping;
+    return `${Buffer.from(templateBytes(template)).toString('base64')} ${keyColumns} ${columns}`;
   }
 
   /** The columns of a table for these tuples. */
   async #columns(): Promise<string> {
-    const tuple = await this.#space.read(this.#template);
-    const row = tuple && this.#options.row(tuple as unknown[]);
+    const tuple = await this.#space.read(this.#mapping.template);
+    const row = tuple && this.#mapping.row(tuple as unknown[]);
     const columns = Object.entries(row ?? {}).map(
       ([name, value]) => `${quoted(name)} ${typeOf(value)}`,
     );
-    return ['tuple_id bigint primary key', ...(columns.length > 0 ? columns : ['…'])].join(', ');
+    const { keyColumns } = this.#mapping;
+    const all = columns.length > 0 ? columns : ['…'];
+    return keyColumns[0] === idColumn
+      ? `${idColumn} bigint primary key, ${all.join(', ')}`
+      : `${all.join(', ')}, primary key (${keyColumns.map(quoted).join(', ')})`;
   }
-}
-
-/** A tuple and its new row. */
-interface Changed {
-  readonly id: number | undefined;
-  readonly tuple: readonly unknown[];
-  readonly row: Row;
 }
 
 function isThere(event: Event): boolean {
   return !removals.has(event.kind) && !('matches' in event && !event.matches);
-}
-
-/** JSON that PostgreSQL converts to the type of each column. */
-function jsonOf(value: unknown): string {
-  return JSON.stringify(value, function json(this: Row, key, converted: unknown) {
-    // `converted` is the result of `toJSON`, which a Buffer has, too.
-    const given = this[key];
-    if (given instanceof Uint8Array) return `\\x${Buffer.from(given).toString('hex')}`;
-    const isPlain = typeof given === 'number' ? Number.isFinite(given) : typeof given !== 'bigint';
-    return isPlain ? converted : String(given);
-  });
 }
 
 /** The type of a column for this value. */

@@ -10,7 +10,7 @@ import {
   type Space,
   Timestamp,
 } from '@tuplet/client';
-import { mirror, pump, type Transfer } from '@tuplet/postgres';
+import { load, pump, type Transfer, writeBehind } from '@tuplet/postgres';
 import test, { type ExecutionContext } from 'ava';
 import { Pool } from 'pg';
 import { type RealTimeNode, startRealTimeNode } from 'tuplet/test/example';
@@ -27,7 +27,7 @@ test.before(async () => {
   postgres = new Postgres();
   node = await startRealTimeNode(undefined, 4);
   client = await connect(node.url);
-  // The tests run at the same time, and each mirror keeps a connection.
+  // The tests run at the same time, and each write-behind keeps a connection.
   database = new Pool({ host: postgres.env['PGHOST'] ?? '', user: 'postgres', max: 30 });
 });
 test.after.always(async () => {
@@ -55,13 +55,13 @@ async function until(t: ExecutionContext, sql: string, expected: string): Promis
   t.is(await answerTo(sql), expected);
 }
 
-test('a mirror begins with the tuples that are there, and follows each change', async (t) => {
+test('a write-behind begins with the tuples that are there, and follows each change', async (t) => {
   const space = await newSpace('prices');
   postgres.sql('create table prices (tuple_id bigint primary key, name text, price int)');
   await space.define('price', { key: 1, unique: true });
   await space.write(['price', 'apple', 3]);
   await space.write(['other', 'apple', 3]);
-  const copying = mirror(space, ['price', m.string, m.int], {
+  const copying = writeBehind(space, ['price', m.string, m.int], {
     ...{ database, table: 'prices' },
     row: ([, name, price]) => ({ name, price }),
   });
@@ -87,7 +87,7 @@ async function annotated(t: ExecutionContext, table: string, items: readonly str
     create table ${table}_invoices (item text references ${table} (item) on delete cascade)`);
   await space.define('stock', { key: 1, unique: true });
   await space.writeMany(items.map((item) => ['stock', item, 1]));
-  const copying = mirror(space, ['stock', m.string, m.int], {
+  const copying = writeBehind(space, ['stock', m.string, m.int], {
     ...{ database, table },
     row: ([, item, amount]) => ({ item, amount }),
   });
@@ -188,12 +188,12 @@ test('a job that is debounced while it runs keeps its row, however that run ends
     await end(claim);
   }
   t.is(await lostAt(2), null);
-  // These changes follow the ends of the runs, so the mirror has seen those, too.
+  // These changes follow the ends of the runs, so the write-behind has seen those, too.
   for (const item of Object.keys(ends)) await space.increment(stockOf(item), 2);
   t.is(await lostAt(3), null);
 });
 
-test('a mirror continues after the last stored change, and begins again for another space or template', async (t) => {
+test('a write-behind continues after the last stored change, and begins again for another space or template', async (t) => {
   const one = await newSpace('one');
   const other = await newSpace('other');
   postgres.sql(`create table kept (tuple_id bigint primary key, n int, writes int default 0);
@@ -201,7 +201,7 @@ test('a mirror continues after the last stored change, and begins again for anot
       $$ begin new.writes = coalesce(old.writes, 0) + 1; return new; end $$;
     create trigger counted before insert or update on kept for each row execute function counted()`);
   const start = (space: Space, tag: string): Transfer =>
-    mirror(space, [tag, m.int], { ...{ database, table: 'kept' }, row: ([, n]) => ({ n }) });
+    writeBehind(space, [tag, m.int], { ...{ database, table: 'kept' }, row: ([, n]) => ({ n }) });
   const rows = "select string_agg(n || 'x' || writes, ' ' order by n) from kept";
   await one.writeMany([
     ['a', 1],
@@ -240,7 +240,7 @@ test('a change is copied again if its transaction is lost', async (t) => {
     create trigger tear before insert on torn for each row execute function tear()`);
   await space.write(['n', 1]);
   const failures: unknown[] = [];
-  await using copying = mirror(space, ['n', m.int], {
+  await using copying = writeBehind(space, ['n', m.int], {
     ...{ database, table: 'torn', onFailure: (error) => failures.push(error) },
     row: ([, n]) => ({ n }),
   });
@@ -249,14 +249,14 @@ test('a change is copied again if its transaction is lost', async (t) => {
   await copying.close();
 });
 
-test('a mirror that was away for too long compares all tuples', async (t) => {
+test('a write-behind that was away for too long compares all tuples', async (t) => {
   const forgetful = await startRealTimeNode(100);
   t.teardown(() => forgetful.close());
   await using other = await connect(forgetful.url);
   const space = other.space('default');
   postgres.sql('create table away (tuple_id bigint primary key, n int)');
   const start = (): Transfer =>
-    mirror(space, ['n', m.int], { ...{ database, table: 'away' }, row: ([, n]) => ({ n }) });
+    writeBehind(space, ['n', m.int], { ...{ database, table: 'away' }, row: ([, n]) => ({ n }) });
   const rows = "select string_agg(n::text, ' ' order by n) from away";
   await space.writeMany([
     ['n', 1],
@@ -283,7 +283,7 @@ test('values become the types of the columns', async (t) => {
   await space.write(['v', 2n ** 63n - 1n, Number.NaN, bytes, at, [1, 2], record], {
     delayMs: 60_000,
   });
-  await using copying = mirror(space, ['v', m.rest], {
+  await using copying = writeBehind(space, ['v', m.rest], {
     ...{ database, table: 'every' },
     row: (tuple) => {
       const [, big, small, data, time, list, content] = tuple;
@@ -304,7 +304,7 @@ test('rows that the database or the program rejects are listed with the reason, 
   const space = await newSpace('bad');
   postgres.sql('create table checked (tuple_id bigint primary key, n int check (n < 100))');
   await space.writeMany([1, 100, 'text', 'a\0b', 2].map((n) => ['n', n]));
-  await using copying = mirror(space, ['n', m.any], {
+  await using copying = writeBehind(space, ['n', m.any], {
     ...{ database, table: 'checked' },
     row: ([, n]) => {
       if (n === 2) throw new Error('no 2');
@@ -328,12 +328,12 @@ test('rows that the database or the program rejects are listed with the reason, 
   await copying.close();
 });
 
-test('a mirror needs a single connection', async (t) => {
+test('a write-behind needs a single connection', async (t) => {
   const space = await newSpace('single');
   postgres.sql('create table single (tuple_id bigint primary key, text text)');
   await space.write(['t', 'one']);
   const small = new Pool({ host: postgres.env['PGHOST'] ?? '', user: 'postgres', max: 1 });
-  await using copying = mirror(space, ['t', m.string], {
+  await using copying = writeBehind(space, ['t', m.string], {
     ...{ database: small, table: 'single' },
     row: ([, text]) => ({ text }),
   });
@@ -347,7 +347,7 @@ test('a row that is too large for an index, or no JSON, does not stop the others
   postgres.sql('create table indexed (tuple_id bigint primary key, text text unique)');
   const random = randomBytes(9_000).toString('base64');
   await space.writeMany([random, 'circular', 'short'].map((text) => ['t', text]));
-  await using copying = mirror(space, ['t', m.string], {
+  await using copying = writeBehind(space, ['t', m.string], {
     ...{ database, table: 'indexed' },
     row: ([, text]) => {
       const row: Record<string, unknown> = { text };
@@ -368,20 +368,20 @@ test('the error for a missing table contains the statement that creates it', asy
     ...{ database, table: 'Missing' },
     row: ([, name, n, isNew, order]: readonly unknown[]) => ({ name, n, isNew, order }),
   };
-  const copying = mirror(space, ['m', m.rest], options);
+  const copying = writeBehind(space, ['m', m.rest], options);
   const { message } = (await t.throwsAsync(copying.done)) ?? { message: '' };
   const [, create = ''] = /for example: (.*)$/.exec(message) ?? [];
   postgres.sql(create);
-  await using second = mirror(space, ['m', m.rest], options);
+  await using second = writeBehind(space, ['m', m.rest], options);
   await until(
     t,
     `select concat_ws('|', name, n, "isNew", "order") from "Missing"`,
     'text|1|t|{"a": 1}',
   );
   await second.close();
-  const unknown = mirror(space, ['m', m.rest], { ...options, row: () => ({ colour: 1 }) });
+  const unknown = writeBehind(space, ['m', m.rest], { ...options, row: () => ({ colour: 1 }) });
   await space.write(['m', 'more']);
-  await t.throwsAsync(unknown.done, { message: /column "colour" .* add this column to the table/ });
+  await t.throwsAsync(unknown.done, { message: /colour does not exist: add this column to the table/ });
 });
 
 test('a pump writes the tuples of all rows in order, except those that the server rejects', async (t) => {
@@ -498,4 +498,98 @@ test('equal tables of several databases and schemas, or of one after the other, 
     t.deepEqual(await Promise.all(counts), [2 * round, 2 * round, 2 * round]);
     for (const pool of pools) await pool.query('truncate jobs restart identity');
   }
+});
+
+const seatFields = { id: m.int, price: m.int, soldAt: m.nullable(m.timestamp) };
+
+/** A space with the tag `seat`, and a table with 600 seats and more columns. */
+async function withSeats(table: string) {
+  const space = await newSpace(table);
+  postgres.sql(`create table ${table} (id bigint generated always as identity primary key,
+      price int check (price > 0), sold_at timestamptz, hall text not null default 'main', code text not null);
+    insert into ${table} (price, sold_at, code)
+      select n, case when n = 1 then timestamptz '1969-12-31 23:59:58.000001Z' end, 'c' || n
+      from generate_series(1, 600) as n`);
+  const Seat = await space.define('seat', { fields: seatFields, key: 'id', unique: true });
+  return { space, Seat, options: { database, table, columns: { soldAt: 'sold_at' } } };
+}
+
+test('an existing table is loaded once, and written behind by key', async (t) => {
+  const { space, Seat, options } = await withSeats('seats');
+  await space.put(Seat({ id: 2, price: 20 }));
+  const counts = await Promise.all([load(space, Seat, options), load(space, Seat, options)]);
+  t.deepEqual(counts.sort(), [0, 600]);
+  t.deepEqual((await space.get(Seat, 1))?.soldAt, new Timestamp(-2, 1_000));
+  await space.delete(Seat, 3);
+  t.is(await load(space, Seat, options), 0);
+  postgres.sql(
+    "alter table seats alter code set default 'new'; insert into seats (price) values (601)",
+  );
+  const versions = "select string_agg(xmin::text, '') from seats where id in (1, 600)";
+  const untouched = await answerTo(versions);
+  await using _ = writeBehind(space, Seat, options);
+  const rows = `select string_agg(concat_ws(':', id, price, code), ' ' order by id)
+    from seats where id not between 5 and 600`;
+  await until(t, rows, '1:1:c1 2:20:c2 4:4:c4 601:601:new');
+  t.is(await answerTo(versions), untouched);
+  await space.transact(async (tx) => {
+    tx.write(Seat({ ...(await tx.take(Seat.where({ id: 4 }))), price: 40 }));
+    tx.put(Seat({ id: 700, price: 7 }));
+    tx.put(Seat({ id: 2, price: -1 }));
+    tx.delete(Seat, 1);
+  });
+  await until(t, rows, '2:20:c2 4:40:c4 601:601:new 700:7:new');
+  t.is(await answerTo("select id from tuplet_rejected where name = 'seats'"), '2');
+});
+
+test('a new, empty space deletes no row of an existing table', async (t) => {
+  const { space, Seat, options } = await withSeats('spared');
+  await load(space, Seat, options);
+  const isComplete = "select count(complete_at) from tuplet_write_behind where name = 'spared'";
+  const first = writeBehind(space, Seat, options);
+  await until(t, isComplete, '1');
+  await first.close();
+  const empty = await newSpace('spared-again');
+  await empty.define('seat', { fields: seatFields, key: 'id', unique: true });
+  await empty.put(Seat({ id: 1, price: 11 }));
+  await using _ = writeBehind(empty, Seat, options);
+  await until(t, 'select price::text from spared where id = 1', '11');
+  await empty.put(Seat({ id: 1, price: 12 }));
+  await until(t, 'select price::text from spared where id = 1', '12');
+  t.is(await answerTo('select count(*) from spared'), '600');
+  await t.throwsAsync(load(empty, Seat, options), { message: /call load before it/ });
+});
+
+test('a row that a foreign key keeps is rejected, and the others continue', async (t) => {
+  const { space, Seat, options } = await withSeats('referenced');
+  postgres.sql(
+    'create table tickets (seat bigint references referenced); insert into tickets values (1)',
+  );
+  await load(space, Seat, options);
+  await space.cancel(Seat.where());
+  await using _ = writeBehind(space, Seat, options);
+  await until(t, 'select count(*) from referenced', '1');
+  t.is(await answerTo("select id from tuplet_rejected where name = 'referenced'"), '1');
+});
+
+test('a load names a missing column, and the row that does not fit', async (t) => {
+  const { space, Seat, options } = await withSeats('misfit');
+  await t.throwsAsync(load(space, Seat, { ...options, columns: {} }), {
+    message: /soldAt.*columns/,
+  });
+  postgres.sql('update misfit set price = null where id = 550');
+  await t.throwsAsync(load(space, Seat, options), { message: /{"id":550}.*price .* got null/ });
+  postgres.sql('update misfit set price = 1 where id = 550');
+  t.is(await load(space, Seat, options), 600);
+  t.is(await space.count(Seat.where()), 600);
+});
+
+test('without a unique key, named fields become columns beside the id', async (t) => {
+  const space = await newSpace('visits');
+  postgres.sql('create table visits (tuple_id bigint primary key, page text)');
+  const Visit = await space.define('visit', { fields: { page: m.string } });
+  await space.writeMany([Visit({ page: 'a' }), Visit({ page: 'a' })]);
+  await using _ = writeBehind(space, Visit, { database, table: 'visits' });
+  await until(t, "select string_agg(page, '') from visits", 'aa');
+  await t.throwsAsync(load(space, Visit, { database, table: 'visits' }), { message: /unique key/ });
 });

@@ -1,6 +1,6 @@
-/** A program that runs a pump and a mirror until it is killed. */
+/** A program that runs a pump and a write-behind until it is killed. */
 import { connect, t } from '@tuplet/client';
-import { mirror, pump } from '@tuplet/postgres';
+import { pump, writeBehind } from '@tuplet/postgres';
 import { Pool } from 'pg';
 
 // The lease is short, because a killed process keeps its claim for so long.
@@ -9,7 +9,7 @@ const space = client.space('default');
 const database = new Pool();
 const onFailure = (): void => {};
 const moving = pump(space, { database, table: 'outbox', onFailure });
-const copying = mirror(space, ['item', t.int, t.int], {
+const copying = writeBehind(space, ['item', t.int, t.int], {
   database,
   table: 'items',
   onFailure,

@@ -1,0 +1,193 @@
+/**
+ * Changes the rows of a table by their keys. The table can have other rows and columns, which must survive. So
+ * `tuplet_rows` lists the keys that belong to tuples, and only these are ever deleted.
+ */
+import {
+  type Connection,
+  isAboutData,
+  quoted,
+  quotedTable,
+  type Row,
+  reasonOf,
+} from './database.ts';
+
+/** The new state of a row. */
+export interface RowChange {
+  /** The columns of its key, as `jsonOf` encodes them. */
+  readonly key: string;
+  /** Undefined: the row is deleted. */
+  readonly row: Row | undefined;
+  /** What is stored if the change is rejected. */
+  readonly content: unknown;
+}
+
+/** The key of rows whose tag has no unique key. */
+export const idColumn = 'tuple_id';
+/** How many rows one statement deletes at the end of a copy. */
+const deletedMax = 1_000;
+
+/** All methods must run in a transaction. */
+export class Rows {
+  readonly #connection: Connection;
+  /** As the program has passed it. */
+  readonly #table: string;
+  readonly #quoted: string;
+  readonly #keyColumns: readonly string[];
+
+  constructor(connection: Connection, table: string, keyColumns: readonly string[]) {
+    this.#connection = connection;
+    this.#table = table;
+    this.#quoted = quotedTable(table);
+    this.#keyColumns = keyColumns;
+  }
+
+  get #isById(): boolean {
+    return this.#keyColumns[0] === idColumn;
+  }
+
+  /** Records that these rows have tuples. */
+  async own(keys: readonly string[]): Promise<void> {
+    await this.#connection.query(
+      `insert into tuplet_rows select $1, unnest($2::text[]), true
+        on conflict (name, key) do update set is_seen = true where not tuplet_rows.is_seen`,
+      [this.#table, keys],
+    );
+  }
+
+  /** Leaves the present rows alone from now on, because their tuples were in another space. */
+  async disown(): Promise<void> {
+    await this.#connection.query('delete from tuplet_rows where name = $1', [this.#table]);
+  }
+
+  /** All tuples will come again. */
+  async beginCopy(): Promise<void> {
+    const query = (text: string): Promise<unknown> => this.#connection.query(text, [this.#table]);
+    await query('delete from tuplet_rejected where name = $1');
+    await query('update tuplet_rows set is_seen = false where name = $1');
+    // Only tuples have ids, so all rows are ours.
+    if (this.#isById)
+      await query(`insert into tuplet_rows select $1, '{"${idColumn}":' || ${idColumn} || '}', false
+        from ${this.#quoted} on conflict do nothing`);
+  }
+
+  /** All tuples have come. Deletes the rows of those that are gone. */
+  async endCopy(): Promise<void> {
+    for (;;) {
+      const { rows } = await this.#connection.query(
+        `select key from tuplet_rows where name = $1 and not is_seen limit ${deletedMax}`,
+        [this.#table],
+      );
+      if (rows.length === 0) return;
+      const keys = rows.map(({ key }) => String(key));
+      await this.change(keys.map((key) => ({ key, row: undefined, content: JSON.parse(key) })));
+    }
+  }
+
+  /** Each key can occur once. */
+  async change(changes: readonly RowChange[]): Promise<void> {
+    if (changes.length === 0) return;
+    const deleted = changes.filter(({ row }) => row === undefined);
+    const written = changes.filter(({ row }) => row !== undefined);
+    await this.#connection.query(
+      `with gone as (delete from tuplet_rows where name = $1 and key = any($2))
+        delete from tuplet_rejected where name = $1 and id = any($3)`,
+      [this.#table, keysOf(deleted), changes.map(idOf)],
+    );
+    await this.own(keysOf(written));
+    await this.#tryAll(deleted, (some) => this.#delete(some));
+    await this.#tryAll(written, (some) => this.#write(some));
+  }
+
+  /** Stores why a row cannot change. A row of an existing table keeps its old values. */
+  async reject(change: RowChange, error: unknown): Promise<void> {
+    if (this.#isById && change.row !== undefined) await this.#delete([change]);
+    await this.#connection.query('insert into tuplet_rejected values ($1, $2, $3, $4)', [
+      this.#table,
+      idOf(change),
+      jsonOf(change.content),
+      reasonOf(error),
+    ]);
+  }
+
+  /** If the database rejects some changes, searches for them, and makes the others. */
+  async #tryAll(
+    changes: readonly RowChange[],
+    make: (changes: readonly RowChange[]) => Promise<void>,
+  ): Promise<void> {
+    const [first] = changes;
+    if (first === undefined) return;
+    await this.#connection.query('savepoint rows');
+    try {
+      await make(changes);
+    } catch (error) {
+      if (!isAboutData(error)) throw error;
+      await this.#connection.query('rollback to savepoint rows');
+      const half = changes.length / 2;
+      if (half < 1) return this.reject(first, error);
+      await this.#tryAll(changes.slice(0, half), make);
+      await this.#tryAll(changes.slice(half), make);
+    }
+  }
+
+  async #delete(changes: readonly RowChange[]): Promise<void> {
+    await this.#connection.query(
+      `delete from ${this.#quoted} as stored using ${this.#given} where ${this.#hasSameKey}`,
+      [`[${keysOf(changes)}]`],
+    );
+  }
+
+  /** An upsert would fail for a present row if the table has another column that must not be null. */
+  async #write(changes: readonly RowChange[]): Promise<void> {
+    const rows = changes.map(({ row }) => row ?? {});
+    const names = [...new Set(rows.flatMap(Object.keys))];
+    const all = names.map(quoted);
+    const others = names.filter((name) => !this.#keyColumns.includes(name)).map(quoted);
+    const rowIn = (table: string): string => `row(${others.map((each) => `${table}.${each}`)})`;
+    const values = [jsonOf(rows)];
+    // Equal rows are skipped, so that a copy fires no triggers. Not all types can be compared, but their texts can.
+    if (others.length > 0)
+      await this.#connection.query(
+        `update ${this.#quoted} as stored set (${others}) = ${rowIn('given')} from ${this.#given}
+          where ${this.#hasSameKey} and ${rowIn('stored')}::text <> ${rowIn('given')}::text`,
+        values,
+      );
+    await this.#connection.query(
+      `insert into ${this.#quoted} (${all}) overriding system value select ${all} from ${this.#given}
+        where not exists (select from ${this.#quoted} as stored where ${this.#hasSameKey})`,
+      values,
+    );
+  }
+
+  /** The rows in the first parameter, with the types of the table. */
+  get #given(): string {
+    return `json_populate_recordset(null::${this.#quoted}, $1) as given`;
+  }
+
+  get #hasSameKey(): string {
+    return this.#keyColumns
+      .map((name) => `stored.${quoted(name)} = given.${quoted(name)}`)
+      .join(' and ');
+  }
+}
+
+/** For people: the value of a key with one column, or else the whole key. */
+function idOf({ key }: RowChange): string {
+  const values = Object.values(JSON.parse(key));
+  return values.length === 1 ? String(values[0]).replaceAll('\0', '\\0') : key;
+}
+
+function keysOf(changes: readonly RowChange[]): string[] {
+  return changes.map(({ key }) => key);
+}
+
+/** JSON that PostgreSQL converts to the type of each column. */
+export function jsonOf(value: unknown): string {
+  return JSON.stringify(value, function json(this: Row, key, converted: unknown) {
+    // `converted` is the result of `toJSON`, which a Buffer has, too.
+    const given = this[key];
+    if (given instanceof Uint8Array) return `\\x${Buffer.from(given).toString('hex')}`;
+    if (typeof given === 'bigint' && Number.isSafeInteger(Number(given))) return Number(given);
+    const isPlain = typeof given === 'number' ? Number.isFinite(given) : typeof given !== 'bigint';
+    return isPlain ? converted : String(given);
+  });
+}
