@@ -1,67 +1,77 @@
 /**
  * A ticket sale in space-based architecture. Without arguments, it is the manager, which starts the other parts:
  *
- *     node client/dist/examples/tickets.js
+ *     node server/dist/examples/tickets.js
  */
 import { spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { createServer } from 'node:http';
 import { setTimeout as pause } from 'node:timers/promises';
-import { type Claim, connect, TupletError, t } from '@tuplet/client';
+import { type Claim, open, TupletError, t } from 'tuplet';
 
-type Order = ['order', id: string, customer: string, count: number, seats: number[], state: string];
-type Tuples =
-  | Order
-  | ['confirmed', id: string]
-  | ['free seat', seat: number]
-  | ['wallet', customer: string, euros: number]
-  | ['opened']
-  | ['alive', part: string, number: number, token: string];
-
-const { TUPLET_SERVER = 'tuplet://localhost:7447', PORT = '8080', HOLD_MS = '60000' } = process.env;
+const { TUPLET_SERVER = './tickets-data', PORT = '8080', HOLD_MS = '60000' } = process.env;
 const [seatsInHall, seatsPerCustomer, price, firstCredit] = [100, 4, 30, 100];
 
-await using client = await connect(TUPLET_SERVER, { sessionLeaseMs: 3_000 });
-const space = client.space<Tuples>('default');
-for (const tag of ['order', 'confirmed', 'free seat', 'wallet'] as const)
-  await space.define(tag, { key: 1, unique: true });
-await space.define('alive', { key: [1, 2], unique: true });
+await using space = await open(TUPLET_SERVER, { sessionLeaseMs: 3_000 });
+const byId = { key: 'id', unique: true };
+const Order = await space.define('order', {
+  fields: {
+    id: t.string,
+    customer: t.string,
+    count: t.int,
+    seats: t.listOf(t.int),
+    state: t.oneOf('new', 'held', 'paid', 'lapsed', 'no money', 'over the limit', 'sold out'),
+  },
+  ...byId,
+});
+type Order = ReturnType<typeof Order>;
+const Confirmed = await space.define('confirmed', { fields: { id: t.string }, ...byId });
+const FreeSeat = await space.define('free seat', { fields: { id: t.int }, ...byId });
+const Wallet = await space.define('wallet', { fields: { id: t.string, euros: t.int }, ...byId });
+const Hall = await space.define('hall', { fields: { seats: t.int } });
+const Alive = await space.define('alive', {
+  fields: { part: t.string, number: t.int, token: t.string },
+  key: ['part', 'number'],
+  unique: true,
+});
 
 const log = (text: string) => console.log(`${process.pid} ${text}`);
-const inbox = (part: string) =>
-  ['order', t.string, t.string, t.int, t.any, part === 'seating' ? 'new' : 'held'] as const;
+const inbox = (part: string) => Order.where({ state: part === 'seating' ? 'new' : 'held' });
 const backlog = (part: string) => space.count(inbox(part), { states: ['ready', 'claimed'] });
 
 /** Processing unit: holds all seats of an order, or none. */
-async function seating([, id, customer, count]: Order, claim: Claim<Order, Tuples>) {
+async function seating(order: Order, claim: Claim<Order>) {
+  const { id, customer, count } = order;
   log(`seating ${id}`);
   await pause(100); // slow work, such as a check for fraud. A conflict does not repeat it
   await claim.complete(async (tx) => {
-    const becomes = (state: string, seats: number[] = []) =>
-      tx.put(['order', id, customer, count, seats, state]);
-    const had = await tx.sum(['order', t.any, customer, t.int, t.any, t.oneOf('held', 'paid')], 3);
-    if (Number(had) + count > seatsPerCustomer) return becomes('over the limit');
-    const free = await tx.takeMany(['free seat', t.int], { limit: count });
-    const seats = free.map(([, seat]) => seat);
-    if (seats.length === count) return becomes('held', seats);
+    const had = await tx.sum(Order.where({ customer, state: t.oneOf('held', 'paid') }), 'count');
+    if (Number(had) + count > seatsPerCustomer)
+      return tx.put(Order({ ...order, state: 'over the limit' }));
+    const free = await tx.takeMany(FreeSeat.where(), { limit: count });
+    const seats = free.map((seat) => seat.id);
+    if (seats.length === count) return tx.put(Order({ ...order, seats, state: 'held' }));
     tx.writeMany(free); // too few, so they stay free
-    return becomes('sold out');
+    return tx.put(Order({ ...order, state: 'sold out' }));
   });
 }
 
 /** Processing unit: charges the wallet when the customer confirms. Otherwise frees the seats. */
-async function checkout([, id, customer, count, seats]: Order, claim: Claim<Order, Tuples>) {
-  const giveBack = (state: string): Tuples[] => [
-    ['order', id, customer, count, [], state],
-    ...seats.map((seat): Tuples => ['free seat', seat]),
+async function checkout(order: Order, claim: Claim<Order>) {
+  const { id, customer, count, seats } = order;
+  const giveBack = (state: Order['state']) => [
+    Order({ ...order, seats: [], state }),
+    ...seats.map((seat) => FreeSeat({ id: seat })),
   ];
-  const confirmed = await claim.waitFor('hold', ['confirmed', id], { timeoutMs: Number(HOLD_MS) });
+  const timeoutMs = Number(HOLD_MS);
+  const confirmed = await claim.waitFor('hold', Confirmed.where({ id }), { timeoutMs });
   if (!confirmed) return giveBack('lapsed');
   log(`charging ${id}`);
+  const cost = count * price;
   try {
     return await claim.complete((tx) => {
-      tx.increment(['wallet', customer, t.atLeast(count * price)], 2, -count * price);
-      tx.put(['order', id, customer, count, seats, 'paid']);
+      tx.increment(Wallet.where({ id: customer, euros: t.atLeast(cost) }), 'euros', -cost);
+      tx.put(Order({ ...order, state: 'paid' }));
     });
   } catch (error) {
     if (!(error instanceof TupletError) || error.reason !== 'CONDITION_FAILED') throw error;
@@ -72,20 +82,21 @@ async function checkout([, id, customer, count, seats]: Order, claim: Claim<Orde
 /** Load balancer: PUT /ID/CUSTOMER/COUNT orders seats, and POST /ID confirms the order. */
 function balancer() {
   return createServer(async ({ method, url = '' }, response) => {
-    const [, id = '', customer = '', count = ''] = url.split('/');
-    if (method === 'POST') await space.put(['confirmed', id], { leaseMs: 3_600_000 });
+    const [id = '', customer = '', count = ''] = url.slice(1).split('/');
+    if (method === 'POST') await space.put(Confirmed({ id }), { leaseMs: 3_600_000 });
     else if (method === 'PUT' && /^[1-9]$/.test(count))
       await space.transact(async (tx) => {
-        if (await tx.get('order', id)) return; // a repeated request
-        if (!(await tx.get('wallet', customer))) tx.write(['wallet', customer, firstCredit]);
-        tx.write(['order', id, customer, Number(count), [], 'new']);
+        if (await tx.get(Order, id)) return; // a repeated request
+        if (!(await tx.get(Wallet, customer)))
+          tx.write(Wallet({ id: customer, euros: firstCredit }));
+        tx.write(Order({ id, customer, count: Number(count), seats: [], state: 'new' }));
       });
     else return response.writeHead(404).end('not found\n');
     log(`received ${id}`);
     const state = t.not(method === 'PUT' ? 'new' : t.oneOf('new', 'held'));
-    const order = await space.read(['order', id, t.any, t.any, t.any, state], { waitMs: 10_000 });
+    const order = await space.read(Order.where({ id, state }), { waitMs: 10_000 });
     if (order === undefined) return response.writeHead(202).end('pending\n');
-    return response.end(`${[order[5], ...order[4]].join(' ')}\n`);
+    return response.end(`${[order.state, ...order.seats].join(' ')}\n`);
   }).listen(Number(PORT), '127.0.0.1');
 }
 
@@ -96,10 +107,10 @@ async function run(part: string, number: number, token: string): Promise<void> {
   const running =
     part === 'balancer' ? balancer() : space.worker(inbox(part), unit, { maxErrors: 0 });
   do {
-    await space.put(['alive', part, number, token], { leaseMs: 5_000 });
+    await space.put(Alive({ part, number, token }), { leaseMs: 5_000 });
     await pause(1_000);
-    const alive = await space.get('alive', [part, number]);
-    if (alive !== undefined && alive[3] !== token) break;
+    const alive = await space.get(Alive, [part, number]);
+    if (alive !== undefined && alive.token !== token) break;
   } while (number === 1 || (await backlog(part)) > 0);
   await running.close();
   log(`stopped ${part} ${number}`);
@@ -108,9 +119,9 @@ async function run(part: string, number: number, token: string): Promise<void> {
 /** Deployment manager: keeps one process for each part, and adds one for each 20 waiting orders. */
 async function manage(): Promise<void> {
   await space.transact(async (tx) => {
-    if (await tx.read(['opened'])) return;
-    tx.write(['opened']);
-    for (let seat = 1; seat <= seatsInHall; seat += 1) tx.write(['free seat', seat]);
+    if (await tx.read(Hall.where())) return;
+    tx.write(Hall({ seats: seatsInHall }));
+    for (let id = 1; id <= seatsInHall; id += 1) tx.write(FreeSeat({ id }));
   });
   for (; ; await pause(1_000))
     for (const part of ['balancer', 'seating', 'checkout']) {
@@ -122,8 +133,8 @@ async function manage(): Promise<void> {
 async function startIfMissing(part: string, number: number): Promise<void> {
   const token = randomUUID();
   const isMissing = await space.transact(async (tx) => {
-    if (await tx.get('alive', [part, number])) return false;
-    tx.write(['alive', part, number, token], { leaseMs: 60_000 }); // time to start
+    if (await tx.get(Alive, [part, number])) return false;
+    tx.write(Alive({ part, number, token }), { leaseMs: 60_000 }); // time to start
     return true;
   });
   if (!isMissing) return;

@@ -15,6 +15,7 @@ const groups: Record<string, (string | [title: string, path: string])[]> = {
     ['Overview', 'README.md'],
     'docs/start.md',
     'docs/guides/embedded.md',
+    'docs/guides/named-fields.md',
     'docs/guides/grid.md',
     'docs/guides/order-and-limits.md',
     'docs/guides/schedules.md',

@@ -1,4 +1,7 @@
-/** Runs the ticket sale of docs/guides/space-based.md on three nodes, kills its parts, and audits its books. */
+/** Runs the ticket sale of docs/guides/space-based.md on three nodes and in a folder, kills its parts, and audits its books. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { connect, t as m, type Space } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
@@ -22,7 +25,7 @@ test('the ticket sale keeps right books through kills and splits, and sells each
   const split = (tag: string) => client.admin.splitPartition({ space: 'default', tag });
 
   const first = await sale.manage();
-  await space.read(['opened'], { waitMs: 60_000 });
+  await space.read(['hall', m.int], { waitMs: 60_000 });
   let isOpen = true;
   const auditing = (async () => {
     for (; isOpen; await pause(500)) await sale.audit();
@@ -56,9 +59,34 @@ test('the ticket sale keeps right books through kills and splits, and sells each
   t.is(await space.sum(['order', m.any, m.any, m.int, m.any, 'paid'], 3), seatsInHall);
 });
 
+test.serial(
+  'the same program sells from a folder, also after its first process has died',
+  async (t) => {
+    t.timeout(120_000);
+    const folder = mkdtempSync(join(tmpdir(), 'tickets-'));
+    t.teardown(() => rmSync(folder, { recursive: true, maxRetries: 5 }));
+    const [port = 0] = await freePorts(1);
+    const connecting = connect(folder, { connectTimeoutMs: 60_000 });
+    const sale = new Sale(
+      t,
+      connecting.then((client) => client.space('default')),
+      { TUPLET_SERVER: folder, PORT: `${port}` },
+    );
+    const manager = await sale.manage();
+    await using _ = await connecting;
+    t.is(await sale.buy('ann', 3), 'paid 1 2 3');
+    await manager.end('SIGKILL');
+    // The parts that have lost their sessions are replaced.
+    await sale.manage();
+    t.is(await sale.buy('bob', 2), 'paid 4 5');
+    t.is(await sale.buy('ann', 2), 'over the limit');
+    await sale.checkAnswers();
+  },
+);
+
 class Sale {
   readonly #t: ExecutionContext;
-  readonly #space: Space;
+  readonly #space: Space | Promise<Space>;
   readonly #env: NodeJS.ProcessEnv;
   /** The parts print through the manager that started them, also after its death. */
   readonly #managers: Example[] = [];
@@ -66,7 +94,7 @@ class Sale {
   /** The last answer for each order. Its index is its id. */
   readonly #answers: string[] = [];
 
-  constructor(t: ExecutionContext, space: Space, env: NodeJS.ProcessEnv) {
+  constructor(t: ExecutionContext, space: Space | Promise<Space>, env: NodeJS.ProcessEnv) {
     this.#t = t;
     this.#space = space;
     this.#env = env;
@@ -77,7 +105,7 @@ class Sale {
   }
 
   async manage(): Promise<Example> {
-    const command = [process.execPath, `${repositoryRoot}/client/dist/examples/tickets.js`];
+    const command = [process.execPath, `${repositoryRoot}/server/dist/examples/tickets.js`];
     const manager = await Example.run(this.#t, command, this.#env);
     this.#managers.push(manager);
     return manager;
@@ -126,13 +154,13 @@ class Sale {
   /** Resolves when each hold is paid or has lapsed. */
   async settled(): Promise<void> {
     const open = ['order', m.any, m.any, m.any, m.any, m.oneOf('new', 'held')] as const;
-    while ((await this.#space.transact((tx) => tx.count(open))) > 0) await pause(200);
+    while ((await (await this.#space).transact((tx) => tx.count(open))) > 0) await pause(200);
   }
 
   /** At one instant, each seat is free or in one order, and each customer has paid for exactly its tickets. */
   async audit(): Promise<void> {
     const t = this.#t;
-    const [all, free, wallets] = await this.#space.transact((tx) =>
+    const [all, free, wallets] = await (await this.#space).transact((tx) =>
       Promise.all([
         tx.readMany(orders),
         tx.readMany(['free seat', m.int]),
@@ -159,7 +187,7 @@ class Sale {
   /** Each order exists once, in the state that its customer was told. Resolves with the orders. */
   async checkAnswers(): Promise<(readonly unknown[])[]> {
     await this.audit();
-    const all = await this.#space.readMany(orders);
+    const all = await (await this.#space).readMany(orders);
     all.sort((a, b) => Number(a[1]) - Number(b[1]));
     this.#t.deepEqual(
       all.map(([, , , , seats, state]) => [state, ...seats].join(' ')),
