@@ -26,7 +26,13 @@ import {
   writeChecks,
   writeManyChecks,
 } from './calls/options.ts';
-import { checkTuples, toDuration, toWriteItems, tupleBytes } from './calls/request-fields.ts';
+import {
+  checkTuples,
+  optionsFor,
+  toDuration,
+  toWriteItems,
+  tupleBytes,
+} from './calls/request-fields.ts';
 import type { SpaceCalls } from './calls/space-calls.ts';
 import { cancel, isTemplate } from './jobs/change-jobs.ts';
 import { toIncrement } from './transactions/changes.ts';
@@ -77,7 +83,7 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
     tuple: TupleFor<Tuple, Fields>,
     options?: WriteOptions,
   ): Promise<Written> {
-    return this.#calls.run(methods.write, options, writeChecks, () => {
+    return this.#calls.run(methods.write, optionsFor(tuple, options), writeChecks, () => {
       const { leaseMs, delayMs } = options ?? {};
       const request = {
         tuple: tupleBytes(tuple),

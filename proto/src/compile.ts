@@ -143,7 +143,7 @@ class Compiler extends Reader {
         this.#leave(outer);
       } else if (tag === 0x10 && rest === undefined) rest = this.bool();
       else if (tag === 0x18 && pad === undefined && depth === 0) pad = this.bool();
-      else throw unexpected(tag, tag === 0x10 || pad !== undefined, 'pattern');
+      else throw unexpected(tag, tag === 0x10 || (tag === 0x18 && pad !== undefined), 'pattern');
     }
     if (pad !== true) return { matchers: matchers.slice(), rest: rest === true, padded: NONE };
     // Every tuple has a tag.

@@ -87,6 +87,7 @@ export {
   word,
 } from './stored.ts';
 export {
+  allMatchers,
   type CompiledMatcher,
   type CompiledPattern,
   fixedValue,

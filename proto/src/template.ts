@@ -96,6 +96,11 @@ export class Template implements Run {
   }
 }
 
+/** The matcher for each position of a pattern, including those that a tuple can lack. */
+export function allMatchers({ matchers, padded }: CompiledPattern): readonly CompiledMatcher[] {
+  return padded.length === 0 ? matchers : [...matchers, ...padded];
+}
+
 /**
  * Returns the single value that a matcher accepts: an actual value, or an `any_of` whose values are
  * all equal.

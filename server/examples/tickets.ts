@@ -1,7 +1,5 @@
 /**
- * A ticket sale in space-based architecture. Without arguments, it is the manager, which starts the other parts:
- *
- *     node server/dist/examples/tickets.js
+ * A ticket sale in space-based architecture. Without arguments, it is the manager, which starts the other parts.
  */
 import { spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';

@@ -1,9 +1,12 @@
 /** Maps the named fields of a tag to the columns of a table. */
-import type { FieldDefinition, Space, TupleType } from '@tuplet/client';
+import { type FieldDefinition, type Pattern, type Space, type TupleType, t } from '@tuplet/client';
 import { misuse, type Row, type TransferOptions } from './database.ts';
+import { idColumn } from './rows.ts';
 
 /** What `Space.define` returns for a definition with `fields`. */
-export type NamedType = Pick<TupleType, 'tag' | 'fields'> & { where(): unknown };
+export type NamedType = Pick<TupleType, 'tag' | 'fields'> & { where(): unknown } & ((
+    fields: never,
+  ) => unknown);
 
 /** Options of `load`, and of `writeBehind` for a tag with named fields. */
 export interface ColumnOptions extends TransferOptions {
@@ -34,12 +37,34 @@ export async function keyColumnsOf(
   const definition = (await space.definitions()).find(({ tags }) => tags.includes(tag as string));
   return (definition?.unique ? [definition.key ?? []].flat() : []).map((field) => {
     const column = typeof field === 'number' ? columns[field - 1] : undefined;
-    if (column !== undefined) return column;
-    throw misuse(`the key of tag ${tag} has the part ${field}, but a column needs a whole field`);
+    if (column !== undefined && column.kind !== 'any' && column.column !== idColumn) return column;
+    throw misuse(
+      `part ${column?.name ?? field} of the key of tag ${tag} cannot identify a row; it must be a whole field with a kind, and its column cannot be ${idColumn}`,
+    );
   });
 }
 
 /** These columns of a tuple with named fields. */
 export function rowOf(columns: readonly Column[], tuple: object): Row {
   return Object.fromEntries(columns.map(({ name, column }) => [column, (tuple as Row)[name]]));
+}
+
+/** What a space remembers of its last load of a table. */
+export interface Loaded {
+  /** `tuplet_write_behind` has the same text until the next load, or until `writeBehind` has begun. */
+  readonly id: string;
+  readonly columns: readonly string[];
+}
+
+/** The first fields of the tuple in which a space keeps that. */
+export function loadMarker({ tag }: NamedType, table: string): readonly string[] {
+  return ['tuplet/load', tag as string, table];
+}
+
+/** Undefined if the space has never loaded the table. */
+export async function lastLoad(
+  space: Space,
+  marker: readonly string[],
+): Promise<Loaded | undefined> {
+  return (await space.read([...marker, t.any] as Pattern))?.at(-1) as Loaded | undefined;
 }

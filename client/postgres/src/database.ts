@@ -71,7 +71,7 @@ const retryMs = 1_000;
 const answerMs = 5_000;
 
 /** SQLSTATE classes of errors that a retry repeats, such as a wrong password or a missing column. */
-const finalClasses: ReadonlySet<string> = new Set(['28', '3D', '3F', '42']);
+const finalClasses: ReadonlySet<string> = new Set(['0A', '28', '3D', '3F', '42']);
 /** SQLSTATE classes of errors that concern the data: invalid values, constraints, limits, and triggers. */
 const dataClasses: ReadonlySet<string> = new Set(['22', '23', '54', 'P0']);
 
@@ -92,7 +92,7 @@ export async function prepare(
   columns: () => Promise<string> | string,
 ): Promise<void> {
   const { rows } = await database.query(
-    "select to_regclass('tuplet_database') as own, to_regclass($1) as given",
+    "select to_regclass('tuplet_rows') as own, to_regclass($1) as given",
     [quotedTable(table)],
   );
   // With the lock, several processes can start at once.

@@ -1,21 +1,34 @@
 /** `load`: fills a tag from an existing table, once. */
-import { type Space, Timestamp, TupletError, type Writable } from '@tuplet/client';
+import { randomUUID } from 'node:crypto';
+import {
+  type Named,
+  type Pattern,
+  type Space,
+  Timestamp,
+  TupletError,
+  t,
+  type Writable,
+} from '@tuplet/client';
 import {
   type Column,
   type ColumnOptions,
   columnsOf,
   keyColumnsOf,
+  lastLoad,
+  loadMarker,
   type NamedType,
   rowOf,
 } from './columns.ts';
 import {
   type Connection,
+  isAboutData,
   lockTable,
   misuse,
   prepare,
   quoted,
   quotedTable,
   type Row,
+  reasonOf,
   start,
 } from './database.ts';
 import { jsonOf, Rows } from './rows.ts';
@@ -38,7 +51,8 @@ const batchRows = 500;
  * ```
  *
  * The tag needs named fields and a unique key. The call retries while the database or the space is down. It rejects if
- * a column is missing, or a row does not fit the fields. The next call then completes the load.
+ * a column is missing, or a row does not fit the fields. The next call then completes the load. After you have added
+ * a field, it loads only that column.
  */
 export async function load<Tuple extends readonly unknown[]>(
   space: Space<Tuple>,
@@ -51,80 +65,137 @@ export async function load<Tuple extends readonly unknown[]>(
       const connection = await database.connect();
       // Without a listener, Node.js would end the process. The next query reports the error.
       connection.on('error', () => {});
-      // This also ends the transaction and gives back the locks.
-      count = await loadOnce(space as unknown as Space, type, options, connection).finally(() =>
-        connection.release(true),
-      );
+      try {
+        count = await loadOnce({ space: space as unknown as Space, type, options, connection });
+      } catch (error) {
+        throw isAboutData(error)
+          ? misuse(`cannot load ${options.table}: ${reasonOf(error)}`)
+          : error;
+      } finally {
+        // This also ends the transaction and gives back the locks.
+        connection.release(true);
+      }
     });
   }).done;
   return count;
 }
 
-async function loadOnce(
-  space: Space,
-  type: NamedType,
-  options: LoadOptions,
-  connection: Connection,
-): Promise<number> {
-  const { table, onProgress } = options;
-  // Loading again would bring back the tuples whose removal has not reached the table yet.
-  const marker = ['tuplet/load', type.tag as string, table] as const;
-  await connection.query(`select pg_advisory_lock(${0x7448}, hashtext($1))`, [table]);
-  if ((await space.count(marker)) > 0) return 0;
+interface Loading {
+  readonly space: Space;
+  readonly type: NamedType;
+  readonly options: LoadOptions;
+  readonly connection: Connection;
+}
+
+/** Returns the new tuple for a row, or undefined to leave its key alone. `old` is the present tuple. */
+type Merge = (fields: Row, old: Row | undefined) => Row | undefined;
+
+async function loadOnce(loading: Loading): Promise<number> {
+  const { space, type, options, connection } = loading;
+  const { table } = options;
+  const marker = loadMarker(type, table);
   const columns = columnsOf(type, options);
+  await connection.query(`select pg_advisory_lock(${0x7448}, hashtext($1))`, [table]);
+  // Loading again would bring back the tuples whose removal has not reached the table yet.
+  const last = await lastLoad(space, marker);
+  const added = columns.filter(({ column }) => !last?.columns.includes(column));
+  if (added.length === 0) return 0;
   const key = await keyColumnsOf(space, type, columns);
   if (key.length === 0)
     throw misuse(`load needs a unique key; define the tag ${type.tag} with key and unique`);
   await prepare(connection, table, () => '…');
-  if (!(await lockTable(connection, table)))
+  if (last === undefined && !(await lockTable(connection, table)))
     throw misuse(`writeBehind is running for the table ${table}; stop it, and call load before it`);
-  const rows = new Rows(
-    connection,
-    table,
-    key.map(({ column }) => column),
-  );
-  await connection.query('begin');
-  await connection.query('delete from tuplet_write_behind where name = $1', [table]);
-  await rows.disown();
-  await connection.query(
-    `declare given cursor for select ${columns.map(selected)} from ${quotedTable(table)}`,
-  );
-  let count = 0;
-  for (;;) {
-    const { rows: batch } = await connection.query(`fetch ${batchRows} from given`);
-    if (batch.length === 0) break;
-    const tuples = batch.map((row) => tupleOf(columns, row));
-    await writeMissing(space, type, key, tuples);
-    await rows.own([...new Set(tuples.map((tuple) => jsonOf(rowOf(key, tuple))))]);
-    count += batch.length;
-    onProgress?.(count);
-  }
+  const id = last?.id ?? randomUUID();
+  await connection.query('begin isolation level repeatable read');
+  const count = await copyRows(loading, key, last === undefined ? undefined : added);
+  if (last === undefined)
+    await connection.query(
+      `insert into tuplet_write_behind values ($1, $2) on conflict (name)
+        do update set (template, position, complete_at) = row($2, null, null)`,
+      [table, id],
+    );
   await connection.query('commit');
-  await space.write(marker);
+  const loaded = { id, columns: [...(last?.columns ?? []), ...added.map(({ column }) => column)] };
+  await space.transact(async (tx) => {
+    await tx.takeMany([...marker, t.any] as Pattern);
+    tx.write([...marker, loaded]);
+  });
   return count;
 }
 
-/** Writes the tuples whose keys have none. If they are too large or invalid, tries fewer. */
-async function writeMissing(
-  space: Space,
-  type: NamedType,
+/** Writes the missing tuples, or with `added` only fills these fields of the present ones. Returns the number of rows. */
+async function copyRows(
+  loading: Loading,
+  key: readonly Column[],
+  added: readonly Column[] | undefined,
+): Promise<number> {
+  const { type, options, connection } = loading;
+  const columns = added === undefined ? columnsOf(type, options) : [...key, ...added];
+  const rows = new Rows(
+    connection,
+    options.table,
+    key.map(({ column }) => column),
+  );
+  const repeated = await rows.repeatedKey();
+  if (repeated !== undefined)
+    throw misuse(`several rows of ${options.table} have the key ${repeated}`);
+  if (added === undefined) await rows.disown();
+  await connection.query(
+    `declare given cursor for select ${columns.map(selected)} from ${quotedTable(options.table)}`,
+  );
+  for (let count = 0; ; ) {
+    const { rows: batch } = await connection.query(`fetch ${batchRows} from given`);
+    if (batch.length === 0) return count;
+    const tuples = batch.map((row) => tupleOf(columns, row));
+    // Otherwise `writeBehind` would round or convert values that no program has changed.
+    const { column, value } =
+      (await rows.changedBy(tuples.map((tuple) => rowOf(columns, tuple)))) ?? {};
+    if (column !== undefined)
+      throw misuse(
+        `the field of column ${column} cannot hold ${String(value).slice(0, 100)} exactly; give it another kind, such as t.string for a numeric, or t.any for JSON`,
+      );
+    await writeAll(loading, key, tuples, added === undefined ? whereMissing : whereNull);
+    if (added === undefined) await rows.own(tuples.map((tuple) => jsonOf(rowOf(key, tuple))));
+    count += batch.length;
+    // An error of the program must not be retried like one of the database.
+    if (options.onProgress) queueMicrotask(options.onProgress.bind(undefined, count));
+  }
+}
+
+const whereMissing: Merge = (fields, old) => (old === undefined ? fields : undefined);
+
+const whereNull: Merge = (fields, old) => {
+  const filled = Object.entries(fields).filter(
+    ([name, value]) => old?.[name] === null && value !== null,
+  );
+  return filled.length === 0 ? undefined : { ...old, ...Object.fromEntries(filled) };
+};
+
+/** Puts the tuples that `merge` returns. If they are too large or invalid, tries fewer. */
+async function writeAll(
+  loading: Loading,
   key: readonly Column[],
   tuples: readonly Row[],
+  merge: Merge,
 ): Promise<void> {
+  const { space, type } = loading;
   const keys = tuples.map((tuple) => key.map(({ name }) => tuple[name] as Writable));
   try {
     await space.transact(async (tx) => {
-      const found = await tx.getMany(type.tag as string, key.length > 1 ? keys : keys.flat());
-      for (const [at, tuple] of tuples.entries())
-        if (found[at] === undefined) tx.write([type.tag, ...Object.values(tuple)] as Writable[]);
+      const found = await tx.getMany(type, key.length > 1 ? keys : keys.flat());
+      for (const [at, tuple] of tuples.entries()) {
+        const merged = merge(tuple, found[at] as Row | undefined);
+        if (merged !== undefined) tx.put(type(merged as never) as Named);
+      }
     });
   } catch (error) {
     if (!(error instanceof TupletError) || error.code !== 'INVALID_ARGUMENT') throw error;
     const half = tuples.length / 2;
     if (half < 1)
       throw misuse(`cannot load the row ${jsonOf(rowOf(key, tuples[0] ?? {}))}: ${error.message}`);
-    await writeMissing(space, type, key, tuples.slice(0, half));
-    await writeMissing(space, type, key, tuples.slice(half));
+    await writeAll(loading, key, tuples.slice(0, half), merge);
+    await writeAll(loading, key, tuples.slice(half), merge);
   }
 }
 

@@ -32,6 +32,8 @@ export class Rows {
   /** As the program has passed it. */
   readonly #table: string;
   readonly #quoted: string;
+  /** Names its entries in `tuplet_rows`. Keys with other columns must never be used for a delete. */
+  readonly #owner: string;
   readonly #keyColumns: readonly string[];
 
   constructor(connection: Connection, table: string, keyColumns: readonly string[]) {
@@ -39,6 +41,7 @@ export class Rows {
     this.#table = table;
     this.#quoted = quotedTable(table);
     this.#keyColumns = keyColumns;
+    this.#owner = `${table} (${keyColumns})`;
   }
 
   get #isById(): boolean {
@@ -50,19 +53,19 @@ export class Rows {
     await this.#connection.query(
       `insert into tuplet_rows select $1, unnest($2::text[]), true
         on conflict (name, key) do update set is_seen = true where not tuplet_rows.is_seen`,
-      [this.#table, keys],
+      [this.#owner, keys],
     );
   }
 
-  /** Leaves the present rows alone from now on, because their tuples were in another space. */
+  /** Leaves the present rows alone from now on, because their tuples may be in another space. */
   async disown(): Promise<void> {
-    await this.#connection.query('delete from tuplet_rows where name = $1', [this.#table]);
+    await this.#connection.query('delete from tuplet_rows where name = $1', [this.#owner]);
   }
 
-  /** All tuples will come again. */
+  /** Starts a full copy. */
   async beginCopy(): Promise<void> {
-    const query = (text: string): Promise<unknown> => this.#connection.query(text, [this.#table]);
-    await query('delete from tuplet_rejected where name = $1');
+    const query = (text: string): Promise<unknown> => this.#connection.query(text, [this.#owner]);
+    await this.#connection.query('delete from tuplet_rejected where name = $1', [this.#table]);
     await query('update tuplet_rows set is_seen = false where name = $1');
     // Only tuples have ids, so all rows are ours.
     if (this.#isById)
@@ -70,17 +73,43 @@ export class Rows {
         from ${this.#quoted} on conflict do nothing`);
   }
 
-  /** All tuples have come. Deletes the rows of those that are gone. */
+  /** Ends a full copy: deletes the rows whose tuples no longer exist. */
   async endCopy(): Promise<void> {
     for (;;) {
       const { rows } = await this.#connection.query(
         `select key from tuplet_rows where name = $1 and not is_seen limit ${deletedMax}`,
-        [this.#table],
+        [this.#owner],
       );
       if (rows.length === 0) return;
       const keys = rows.map(({ key }) => String(key));
       await this.change(keys.map((key) => ({ key, row: undefined, content: JSON.parse(key) })));
     }
+  }
+
+  /** The key of two rows, as JSON. Undefined if each row has its own. */
+  async repeatedKey(): Promise<string | undefined> {
+    const key = this.#keyColumns.map(quoted);
+    const { rows } = await this.#connection.query(
+      `select to_json(repeated)::text as key
+        from (select ${key} from ${this.#quoted} group by ${key} having count(*) > 1 limit 1) as repeated`,
+    );
+    return rows[0]?.['key'] as string | undefined;
+  }
+
+  /** A value of the table that writing these rows would change, and its column. Undefined if there is none. */
+  async changedBy(rows: readonly Row[]): Promise<Row | undefined> {
+    const names = Object.keys(rows[0] ?? {});
+    const cases = names.map(
+      (name, at) => `(${at}, stored.${quoted(name)}::text, ${differs(quoted(name))})`,
+    );
+    const {
+      rows: [found],
+    } = await this.#connection.query(
+      `select field.at, field.value from ${this.#given} join ${this.#quoted} as stored on ${this.#hasSameKey},
+        lateral (values ${cases}) as field (at, value, differs) where field.differs limit 1`,
+      [jsonOf(rows)],
+    );
+    return found && { column: names[Number(found['at'])], value: found['value'] };
   }
 
   /** Each key can occur once. */
@@ -90,8 +119,8 @@ export class Rows {
     const written = changes.filter(({ row }) => row !== undefined);
     await this.#connection.query(
       `with gone as (delete from tuplet_rows where name = $1 and key = any($2))
-        delete from tuplet_rejected where name = $1 and id = any($3)`,
-      [this.#table, keysOf(deleted), changes.map(idOf)],
+        delete from tuplet_rejected where name = $3 and id = any($4)`,
+      [this.#owner, keysOf(deleted), this.#table, changes.map(idOf)],
     );
     await this.own(keysOf(written));
     await this.#tryAll(deleted, (some) => this.#delete(some));
@@ -101,6 +130,8 @@ export class Rows {
   /** Stores why a row cannot change. A row of an existing table keeps its old values. */
   async reject(change: RowChange, error: unknown): Promise<void> {
     if (this.#isById && change.row !== undefined) await this.#delete([change]);
+    // The next full copy then tries a delete again.
+    await this.own([change.key]);
     await this.#connection.query('insert into tuplet_rejected values ($1, $2, $3, $4)', [
       this.#table,
       idOf(change),
@@ -142,13 +173,12 @@ export class Rows {
     const names = [...new Set(rows.flatMap(Object.keys))];
     const all = names.map(quoted);
     const others = names.filter((name) => !this.#keyColumns.includes(name)).map(quoted);
-    const rowIn = (table: string): string => `row(${others.map((each) => `${table}.${each}`)})`;
     const values = [jsonOf(rows)];
-    // Equal rows are skipped, so that a copy fires no triggers. Not all types can be compared, but their texts can.
+    // Equal rows are skipped, so that a copy fires no triggers.
     if (others.length > 0)
       await this.#connection.query(
-        `update ${this.#quoted} as stored set (${others}) = ${rowIn('given')} from ${this.#given}
-          where ${this.#hasSameKey} and ${rowIn('stored')}::text <> ${rowIn('given')}::text`,
+        `update ${this.#quoted} as stored set (${others}) = row(${others.map((each) => `given.${each}`)})
+          from ${this.#given} where ${this.#hasSameKey} and (${others.map(differs).join(' or ')})`,
         values,
       );
     await this.#connection.query(
@@ -174,6 +204,11 @@ export class Rows {
 function idOf({ key }: RowChange): string {
   const values = Object.values(JSON.parse(key));
   return values.length === 1 ? String(values[0]).replaceAll('\0', '\\0') : key;
+}
+
+/** Not all types can be compared, but their JSON can. The column must be quoted. */
+function differs(column: string): string {
+  return `jsonb_build_array(stored.${column}) <> jsonb_build_array(given.${column})`;
 }
 
 function keysOf(changes: readonly RowChange[]): string[] {

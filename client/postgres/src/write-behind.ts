@@ -18,7 +18,16 @@ import {
   TupletError,
   templateBytes,
 } from '@tuplet/client';
-import { type ColumnOptions, columnsOf, keyColumnsOf, type NamedType, rowOf } from './columns.ts';
+import {
+  type ColumnOptions,
+  columnsOf,
+  keyColumnsOf,
+  type Loaded,
+  lastLoad,
+  loadMarker,
+  type NamedType,
+  rowOf,
+} from './columns.ts';
 import {
   type Connection,
   lockTable,
@@ -109,6 +118,8 @@ interface Mapping {
   readonly keyColumns: readonly string[];
   /** All columns, if they are known before the first tuple. */
   readonly columns?: readonly string[];
+  /** The tuple that shows that this space has loaded the table. */
+  readonly marker?: readonly string[];
   key(tuple: unknown[]): Row;
   row(tuple: unknown[]): Row | undefined;
 }
@@ -137,6 +148,7 @@ async function mappingOf(
   return {
     ...(key.length > 0 ? byKey : byId),
     template,
+    marker: loadMarker(type, options.table),
     columns: columns.map(({ column }) => column),
     row: (tuple) => rowOf(columns, tuple),
   };
@@ -163,6 +175,15 @@ class Writer {
     connection.on('error', () => {});
     try {
       const position = await this.#begin(connection);
+      if (this.#run.signal.aborted) return;
+      const loaded = await this.#checkedLoad();
+      // Without a position, the rows belong to this space only if it was the last one to load them.
+      const isOwn = 'select from tuplet_write_behind where name = $1 and template = $2';
+      if (
+        position === undefined &&
+        !(await connection.query(isOwn, [this.#table, loaded?.id])).rows[0]
+      )
+        await this.#rows(connection).disown();
       await this.#follow(connection, position).catch(async (error) => {
         // The position comes from a different cluster, or from an earlier space with this name.
         if (TupletError.from(error).reason !== 'CURSOR_INVALID') throw error;
@@ -173,6 +194,17 @@ class Writer {
       // This also gives back the lock.
       connection.release(true);
     }
+  }
+
+  /** Throws if a field was added after the load, because its nulls would erase the column. */
+  async #checkedLoad(): Promise<Loaded | undefined> {
+    const { marker, columns = [] } = this.#mapping;
+    const loaded = marker && (await lastLoad(this.#space, marker));
+    const added = loaded && columns.find((column) => !loaded.columns.includes(column));
+    if (added === undefined) return loaded;
+    throw misuse(
+      `the space has not loaded the column ${added} of ${this.#table}; await load before writeBehind`,
+    );
   }
 
   /** Waits until no other process does the work. Returns the stored position. */

@@ -381,7 +381,9 @@ test('the error for a missing table contains the statement that creates it', asy
   await second.close();
   const unknown = writeBehind(space, ['m', m.rest], { ...options, row: () => ({ colour: 1 }) });
   await space.write(['m', 'more']);
-  await t.throwsAsync(unknown.done, { message: /colour does not exist: add this column to the table/ });
+  await t.throwsAsync(unknown.done, {
+    message: /colour does not exist: add this column to the table/,
+  });
 });
 
 test('a pump writes the tuples of all rows in order, except those that the server rejects', async (t) => {
@@ -558,6 +560,43 @@ test('a new, empty space deletes no row of an existing table', async (t) => {
   await until(t, 'select price::text from spared where id = 1', '12');
   t.is(await answerTo('select count(*) from spared'), '600');
   await t.throwsAsync(load(empty, Seat, options), { message: /call load before it/ });
+});
+
+test('an empty space deletes no row that another space has only loaded', async (t) => {
+  const { space, Seat, options } = await withSeats('loaded');
+  await load(space, Seat, options);
+  const empty = await newSpace('loaded-again');
+  await empty.define('seat', { fields: seatFields, key: 'id', unique: true });
+  await using _ = writeBehind(empty, Seat, options);
+  await until(t, "select count(complete_at) from tuplet_write_behind where name = 'loaded'", '1');
+  t.is(await answerTo('select count(*) from loaded'), '600');
+});
+
+test('an added field is loaded from its column, and never erases it', async (t) => {
+  const { space, Seat, options } = await withSeats('grown');
+  await load(space, Seat, options);
+  await space.delete(Seat, 2);
+  const fields = { ...seatFields, code: m.nullable(m.string) };
+  const Coded = await space.define('seat', { fields, key: 'id', unique: true, version: 2 });
+  await t.throwsAsync(writeBehind(space, Coded, options).done, { message: /column code/ });
+  await load(space, Coded, options);
+  t.like(await space.getMany(Coded, [1, 2]), [{ price: 1, code: 'c1' }, undefined]);
+  await using _ = writeBehind(space, Coded, options);
+  await until(t, 'select count(code) from grown', '599');
+});
+
+test('a load rejects a repeated key, and a value that it would round', async (t) => {
+  const space = await newSpace('amounts');
+  postgres.sql(`create table amounts (id int, amount numeric);
+    insert into amounts values (1, 1.50), (2, 12345678901234567.89), (2, 0)`);
+  const fields = { id: m.int, amount: m.number };
+  const Amount = await space.define('amount', { fields, key: 'id', unique: true });
+  const loadAll = () => load(space, Amount, { database, table: 'amounts' });
+  await t.throwsAsync(loadAll, { message: /several rows .* {"id":2}/ });
+  postgres.sql('delete from amounts where amount = 0');
+  await t.throwsAsync(loadAll, { message: /amount cannot hold 12345678901234567.89 exactly/ });
+  postgres.sql('delete from amounts where id = 2');
+  t.is(await loadAll(), 1);
 });
 
 test('a row that a foreign key keeps is rejected, and the others continue', async (t) => {

@@ -1,6 +1,6 @@
 """Dataclasses as tuples with named fields."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, make_dataclass, replace
 from typing import Literal
 
 import pytest
@@ -86,5 +86,7 @@ async def test_mistakes_name_the_field(seats):
         with pytest.raises(TupletError, match=f"field {name}") as raised:
             await call()
         assert raised.value.reason == "FIELD_MISMATCH"
+    with pytest.raises(TupletError, match="First call space.define"):
+        await seats.write(make_dataclass("Seat", ["price", "id"])(50, 1))
     with pytest.raises(TypeError, match="tuplet.where"):
         await seats.take(Seat)

@@ -13,7 +13,7 @@ from . import _traces
 from ._awaiting import check_awaited, check_begun, must_await
 from ._contract import CONTINUING, FULL, TupletError, error_in, log, names
 from ._failure import Failure, Postponed, Suspended
-from ._named import as_instance, type_of
+from ._named import as_instance, is_type, type_of
 from ._steps import Step, Steps, check_stored, run_step, run_transaction
 from ._threads import block_in, blocking, resolved
 from ._transaction import SyncTransaction, Transaction, transact, with_sync
@@ -298,6 +298,10 @@ class Claim:
             text = "the job cannot complete while its transaction runs"
             raise TupletError("REQUEST_INVALID", text, "Await each call of the claim.")
         with self._storing():
+            if is_type(type(results)):
+                raise TypeError(
+                    f"results are a list of tuples, such as [{type(results).__name__}(…)]"
+                )
             changes = [{"write": {"tuple": tuple_of(each)}} for each in results]
             if len(changes) > _RESULTS_MAX:
                 text = f"the job has {len(changes)} results, but the limit is {_RESULTS_MAX}"

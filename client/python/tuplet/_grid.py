@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from ._awaiting import must_await
 from ._contract import TupletError, log, names, number
-from ._named import definitions_of, is_type, path_of
+from ._named import declared_tag, defined, definitions_of, is_type, path_of
 from ._values import (
     Field,
     Fields,
@@ -159,7 +159,7 @@ class Grid(Queries):
             raise TypeError("tags that share a definition cannot have named fields; pass strings")
         fields = definitions_of(tag) if is_type(tag) else []
         definition = dict(
-            tags=map(tag_value, _listed(tag)),
+            tags=map(value_of, [declared_tag(tag)] if is_type(tag) else _listed(tag)),
             fields=[{**each, "kind": f"KIND_{each['kind'].upper()}"} for each in fields],
             key=map(str, _listed(key)),
             unique=unique,
@@ -173,6 +173,8 @@ class Grid(Queries):
             version=version,
         )
         answer = await self._call("Define", definition=definition)
+        if is_type(tag):
+            defined.add(tag)
         if answer.HasField("newer"):
             text = "space %s keeps its newer definition %s; to replace it, pass version %d"
             log.warning(text, self.name, _plain_definition(answer.newer), answer.newer.version + 1)

@@ -7,6 +7,7 @@ import types
 from datetime import datetime
 from functools import cache
 from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
+from weakref import WeakSet
 
 from ._contract import TupletError
 
@@ -21,6 +22,9 @@ KINDS = {
     dict: "record",
 }
 """The kind of each type, in templates and in definitions."""
+
+defined: WeakSet[type] = WeakSet()
+"""The classes that a server has accepted. Another one could have its fields in the wrong order."""
 
 
 class Where(tuple[Any, ...]):
@@ -56,10 +60,16 @@ def type_of(source: object) -> Any:
 
 
 def tag_of(tag: Any) -> Any:
-    """The tag of `OrderLine` is its `__tag__`, or else `orderLine`. Other tags stay as they are."""
-    if not is_type(tag):
-        return tag
-    return vars(tag).get("__tag__", tag.__name__[0].lower() + tag.__name__[1:])
+    """The tag of a dataclass that was defined. Other tags stay as they are."""
+    if is_type(tag) and tag not in defined:
+        text = f"the dataclass {tag.__name__} has no definition"
+        raise TupletError("REQUEST_INVALID", text, f"First call space.define({tag.__name__}).")
+    return declared_tag(tag) if is_type(tag) else tag
+
+
+def declared_tag(cls: type) -> Any:
+    """The tag of `OrderLine` is its `__tag__`, or else `orderLine`."""
+    return vars(cls).get("__tag__", cls.__name__[0].lower() + cls.__name__[1:])
 
 
 def position_of(cls: type, name: str) -> int:

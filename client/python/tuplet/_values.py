@@ -95,6 +95,10 @@ def tag_value(tag: object) -> Any:
     return value_of(tag_of(tag))
 
 
+def is_tuple(fields: object) -> bool:
+    return isinstance(fields, (tuple, list)) or is_type(type(fields))
+
+
 def tuple_of(fields: Fields) -> Any:
     """Encodes a tuple."""
     fields = as_fields(fields)

@@ -18,7 +18,7 @@ from ._contract import CONTINUING, FULL, TupletError, log
 from ._failure import POSTPONE_SECONDS, Failure, Postponed, Suspended, cause_of, failure_of
 from ._stream import WorkStream, key_of
 from ._threads import guarded, resolved
-from ._values import duration_of, shown
+from ._values import duration_of, is_tuple, shown
 
 if TYPE_CHECKING:
     from ._space import Space
@@ -131,6 +131,9 @@ class Worker:
         if claim._has_ended:
             if error and not isinstance(error, Suspended) and not claim.lost:
                 self._report(error, claim)
+            elif isinstance(outcome, list) and outcome and all(map(is_tuple, outcome)):
+                text = "the handler has ended the claim, so its results are ignored"
+                self._report(Failure(text), claim)
         elif claim.lost and not isinstance(error, Postponed):
             if claim.lost.reason == "CLAIM_LOST" and error is None:
                 self._report(claim.lost, claim)

@@ -10,6 +10,7 @@ import {
 } from '@tuplet/proto';
 import type { OrderInit, WriteItemInit } from '@tuplet/proto/contract';
 import { errorFor } from '../error.ts';
+import { Union } from '../tuples/matched.ts';
 import { namingOf } from '../tuples/naming.ts';
 import { PreparedTemplate, type Template } from '../tuples/template.ts';
 import { invalidArgument, toStored, toStoredFields, type Writable } from '../tuples/value.ts';
@@ -23,6 +24,8 @@ let slab = new Writer(slabBytes);
 
 /** Encodes a tuple of the program. Throws EncodeError. */
 export function tupleBytes(tuple: unknown): Uint8Array {
+  if (typeof tuple === 'function')
+    rejectOption('the tuple', tuple, 'a list, or the result of a call such as Seat({ id: 1 })');
   // Read the tuple first, because a getter in it could call the space again.
   const fields = toStoredFields(namingOf(tuple)?.toList(tuple) ?? (tuple as readonly Writable[]));
   if (slab.position + sharedBytesMax > slabBytes) slab = new Writer(slabBytes);
@@ -34,6 +37,11 @@ export function tupleBytes(tuple: unknown): Uint8Array {
   // Small tuples must not keep a buffer that has grown in memory.
   if (bytes.length > slabBytes) slab = new Writer(slabBytes);
   return bytes.slice(start, position);
+}
+
+/** In `put(Seat, { id: 1 })`, the mistake is the first argument, so the second one must not be checked. */
+export function optionsFor<Options>(tuple: unknown, options: Options): Options | undefined {
+  return typeof tuple === 'function' ? undefined : options;
 }
 
 /** Encodes tuples, each with its lease and delay. Throws EncodeError. */
@@ -62,15 +70,18 @@ export function valueBytes(value: unknown): Uint8Array {
 
 /** Encodes a tag, or that of a `TupleType`. Throws EncodeError. */
 export function tagBytes(tag: unknown): Uint8Array {
-  if (typeof tag !== 'function' && namingOf(tag) !== undefined)
+  if (tag instanceof Union || (typeof tag !== 'function' && namingOf(tag) !== undefined))
     rejectOption('the tag', tag, 'a tag or its type, followed by the key, such as (Seat, seat.id)');
   return valueBytes(namingOf(tag)?.tag ?? tag);
 }
 
+export function isTupleList(tuples: unknown): tuples is readonly unknown[] {
+  return Array.isArray(tuples) && tuples.every((each) => Array.isArray(each) || namingOf(each));
+}
+
 /** Rejects anything but a list of tuples. Passing a single tuple is a common mistake. */
 export function checkTuples(field: string, tuples: readonly unknown[]): void {
-  if (Array.isArray(tuples) && tuples.every((each) => Array.isArray(each) || namingOf(each)))
-    return;
+  if (isTupleList(tuples)) return;
   rejectOption(field, tuples, 'a list of tuples, such as [["done", 1]] or [Done({ id: 1 })]');
 }
 

@@ -22,7 +22,7 @@ import {
   shown,
   toStates,
 } from '../calls/options.ts';
-import { keyBytes, prepare, tagBytes, valueBytes } from '../calls/request-fields.ts';
+import { keyBytes, optionsFor, prepare, tagBytes, valueBytes } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { toDelete, toPut } from '../transactions/changes.ts';
 import { TupleOperations } from '../tuple-operations.ts';
@@ -150,7 +150,7 @@ export class GridOperations<
     tuple: TupleFor<Tuple, Fields>,
     options?: PutOptions,
   ): Promise<Written> {
-    return this.#calls.run(methods.put, options, putChecks, () => {
+    return this.#calls.run(methods.put, optionsFor(tuple, options), putChecks, () => {
       const transaction = { changes: [toPut(tuple, options)] };
       return this.#calls.send('commit', { transaction }, options, ({ result }) =>
         toWritten(result?.kind === 'written' ? result.value : null),

@@ -6,6 +6,7 @@
  * which ends at once. It is the parent of the handler, the steps, the writes and the next jobs.
  * `client/python/tuplet/_traces.py` writes the same spans.
  */
+
 import {
   type Attributes,
   type Context,
@@ -28,6 +29,7 @@ import type { Call } from '../calls/call.ts';
 import type { SpaceAddress } from '../calls/space-address.ts';
 import { TupletError } from '../error.ts';
 import { metaOf, type Trace } from '../tuples/answers.ts';
+import { firstField } from '../tuples/naming.ts';
 
 /**
  * After so many jobs in a chain, or claims of one job, a new trace begins. Otherwise work that never
@@ -247,7 +249,7 @@ function linksTo(job: Job): Link[] {
 }
 
 function tagOfJob({ tuple }: Job): string | undefined {
-  return tagOf((tuple as readonly unknown[])[0]);
+  return tagOf(firstField(tuple));
 }
 
 /** The tags of the tuples in a request that writes. Undefined for a tuple without one. */

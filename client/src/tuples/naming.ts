@@ -19,12 +19,17 @@ interface NamedField {
   readonly hasContents?: (tuple: Uint8Array) => boolean;
 }
 
-/** Has each `TupleType`, and each tuple with named fields. */
+/** Maps each `TupleType` and each of its tuples to their Naming. */
 const namings = newMark<Naming>();
 
 /** Undefined unless the argument is a `TupleType`, or one of its tuples. */
 export function namingOf(target: unknown): Naming | undefined {
   return typeof target === 'string' || Array.isArray(target) ? undefined : namings.get(target);
+}
+
+/** The first field of a tuple, or the tag of one with named fields. */
+export function firstField(tuple: unknown): unknown {
+  return namingOf(tuple)?.tag ?? (tuple as readonly unknown[])[0];
 }
 
 export class Naming implements Converter, Names {
@@ -45,8 +50,10 @@ export class Naming implements Converter, Names {
 
   /** Returns what programs use. */
   toType(): TupleType {
-    const create = (given: unknown): unknown => guarded(create, () => this.#create(given));
-    const where = (given: unknown = {}): unknown => guarded(where, () => this.#where(given));
+    const create = (...given: unknown[]): unknown =>
+      guarded(create, () => this.#create(this.#only(given)));
+    const where = (...given: unknown[]): unknown =>
+      guarded(where, () => this.#where(given.length === 0 ? {} : this.#only(given)));
     const is = (tuple: unknown): boolean => tuple !== create && namingOf(tuple)?.tag === this.tag;
     namings.set(create, this);
     Object.defineProperty(create, 'name', { value: String(this.tag) });
@@ -75,6 +82,13 @@ export class Naming implements Converter, Names {
     return [this.tag, ...values];
   }
 
+  /** Options in the wrong parentheses would be ignored. `map` passes a position as its second argument. */
+  #only([given, other]: readonly unknown[]): unknown {
+    if (typeof other === 'object')
+      rejectOption('a second argument', other, 'omitted; pass options to the call of the space');
+    return given;
+  }
+
   #create(given: unknown): Fields {
     if (Array.isArray(given) && given[0] === this.tag) return this.convert(given);
     const values = this.#valuesOf(given);
@@ -92,6 +106,11 @@ export class Naming implements Converter, Names {
       // Otherwise a misspelt variable would match every tuple.
       if (conditions[name] === undefined)
         this.#reject(name, 'is undefined in a template; leave it out to match any value');
+      if (typeof conditions[name] === 'function')
+        this.#reject(
+          name,
+          'has a function in a template; use a value, or a matcher such as t.atMost(40)',
+        );
       return conditions[name] as Writable;
     });
     const used = fields.slice(0, fields.findLastIndex((field) => field !== t.any) + 1);
@@ -102,7 +121,8 @@ export class Naming implements Converter, Names {
     const fields = this.#withKnownNames(given);
     return this.definitions.map(({ name, nullable }) => {
       const value = Object.hasOwn(fields, name) ? fields[name] : undefined;
-      if (value === undefined && !nullable) this.#reject(name, 'is missing');
+      if (value === undefined && !nullable)
+        this.#reject(name, 'is missing; pass all fields, and await a tuple before you spread it');
       return (value ?? null) as Writable;
     });
   }
@@ -144,7 +164,7 @@ function namedField(name: string, type: unknown): NamedField {
   const matcher: unknown = type instanceof Nullable ? type.matcher : type;
   const kind = matcher instanceof Matcher ? kindOf(matcher) : undefined;
   if (!(matcher instanceof Matcher) || kind === undefined) {
-    const message = `field ${name} needs a kind such as t.int, t.string or t.oneOf('a', 'b'); a definition cannot have ranges or other conditions`;
+    const message = `field ${name} needs a kind such as t.int, t.string or t.oneOf('a', 'b') with one argument for each string; it cannot have ranges or other conditions`;
     throw errorFor('REQUEST_INVALID', message, { field: 'fields' });
   }
   const { spec, convert } = matcher;

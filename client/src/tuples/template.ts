@@ -19,7 +19,7 @@ import {
   type RangeFamily,
   type Timestamp,
 } from '@tuplet/proto';
-import type { Field } from '../calls/options.ts';
+import { type Field, rejectOption } from '../calls/options.ts';
 import { errorFor } from '../error.ts';
 import {
   type Convert,
@@ -209,6 +209,8 @@ export class PreparedTemplate implements Converter {
   /** Converts a field to a path that begins with a position. Throws if a name is unknown. */
   pathOf(field: Field): string {
     const text = String(field);
+    if (/^-[a-z]/i.test(text))
+      rejectOption('the field', text, 'a name; to reverse an order, pass descending: true');
     if (!/^[a-z]/i.test(text)) return text;
     const [path, ...others] = this.names.map(
       (each) => positionalPath(each.names, text) ?? each.rejectName(text),
@@ -245,6 +247,7 @@ export const t: Matchers = {
   nullable: (matcher) => new Nullable(matcher),
   list: (...fields) => {
     const { spec, convert } = patternOf(fields);
+    if (spec.pad) rejectTemplate('t.pad can only end a template; in a list, use t.rest');
     return new Matcher({ kind: 'list', pattern: spec }, convert);
   },
   listOf: (element) => {

@@ -1,4 +1,5 @@
 /** A job of a worker: links its claim to the stream, and turns the end of its handler into a report. */
+
 import type {
   Assignment,
   ReportInit,
@@ -6,6 +7,7 @@ import type {
   TransactionInit,
 } from '@tuplet/proto/contract';
 import type { CallOptions } from '../calls/options.ts';
+import { isTupleList } from '../calls/request-fields.ts';
 import { timeLeft, withinTimeout } from '../calls/time-left.ts';
 import { ActiveClaim } from '../claims/active-claim.ts';
 import type { Claim } from '../claims/claim.ts';
@@ -15,6 +17,7 @@ import { BatchFailure, Failure, Postponement, Requeue } from '../claims/failure.
 import { messageOf, TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
 import { tagOf } from '../tracing/traces.ts';
+import { firstField } from '../tuples/naming.ts';
 import type { ResumingStream } from './resuming-stream.ts';
 import type { WorkerOptions } from './worker-options.ts';
 
@@ -36,6 +39,8 @@ const storing: ReadonlySet<string | undefined> = new Set([
   'waitFor',
 ] satisfies (keyof Claim)[]);
 
+const ignoredMessage =
+  'the handler has ended the claim, so its results are ignored; write them with tx.write in claim.complete';
 const unawaitedMessage =
   'the handler has returned while a step was running: await each step, and put a time limit inside its function';
 
@@ -170,9 +175,11 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
     // A retry could skip that step, and complete the job without the later ones.
     if (this.#hasLeftSteps)
       return this.#fail(new Failure(unawaitedMessage, { retry: false }), false);
-    if (this.claim.isSettled) return undefined;
     const results = (returned.value ?? undefined) as unknown[] | undefined;
-    return this.claim.complete(results).then(ignore, (error) => this.#fail(error, true));
+    if (!this.claim.isSettled)
+      return this.claim.complete(results).then(ignore, (error) => this.#fail(error, true));
+    const hasResults = isTupleList(results) && results.length > 0;
+    return hasResults ? this.#fail(new Failure(ignoredMessage), true) : undefined;
   }
 
   async #fail(error: unknown, isOwn: boolean): Promise<void> {
@@ -278,7 +285,7 @@ function stackOf(error: unknown): string {
 /** Prints a warning if the program has no listener for failures. */
 export function warnOfFailure(error: unknown, { id, tuple, failures }: ActiveClaim): void {
   // Logs must not contain the other fields, which can be personal data.
-  const job = `tuple ${id} (${tagOf(tuple[0]) ?? 'no tag'})`;
+  const job = `tuple ${id} (${tagOf(firstField(tuple)) ?? 'no tag'})`;
   const isPostponed = error instanceof Postponement || error instanceof BatchFailure;
   // The program has expected a Failure, so its stack does not help.
   const omitsStack = error instanceof Failure || isPostponed;

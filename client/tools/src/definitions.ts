@@ -32,22 +32,28 @@ export function parseRate(text: string): string {
   throw new InvalidArgumentError('A rate looks like 5/s, 1/250ms or 1000/d.');
 }
 
+/** Replaces the position at the start of a field by its name, if it has one. */
+export function nameOf({ fields = [] }: Definition, field: Field): string {
+  return String(field).replace(
+    /^\d+/,
+    (position) => fields[Number(position) - 1]?.name ?? position,
+  );
+}
+
 /** The options of `tuplet define` that make a definition. Equal definitions have equal texts. Empty: a plain tag. */
 export function optionsText(definition: Definition): string {
   const { key = [], unique, ordered, fair, weights = {}, priority, concurrency, rate } = definition;
   const shares = Object.entries(weights).filter(([, weight]) => weight !== 1);
   const { fields = [] } = definition;
-  const nameOf = (field: Field): string =>
-    String(field).replace(/^\d+/, (position) => fields[Number(position) - 1]?.name ?? position);
   return [
     fields.length > 0 &&
       `--fields ${quoted(fields.map((each) => `${each.name}:${typeText(each)}`).join())}`,
-    [key].flat().length > 0 && `--key ${[key].flat().map(nameOf)}`,
+    [key].flat().length > 0 && `--key ${[key].flat().map((field) => nameOf(definition, field))}`,
     unique && '--unique',
     ordered && '--ordered',
     fair && '--fair',
     ...shares.map(([name, weight]) => `--weight ${quoted(name)}=${weight}`).sort(),
-    priority !== undefined && `--priority ${nameOf(priority)}`,
+    priority !== undefined && `--priority ${nameOf(definition, priority)}`,
     concurrency?.total && `--concurrency ${concurrency.total}`,
     concurrency?.perKey && `--concurrency-per-key ${concurrency.perKey}`,
     rate?.total && `--rate ${rate.total}`,

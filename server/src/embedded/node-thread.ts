@@ -1,7 +1,9 @@
 /** The thread of an embedded node. `process.exit` ends only this thread, and frees the folder's lock. */
 import { once } from 'node:events';
+import { existsSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
+import { socketIn } from '@tuplet/proto';
 import { DiskError } from '../base/environment.ts';
 import { hasNode } from '../cli/processes/folders.ts';
 import { explainStart } from '../cli/start-failure.ts';
@@ -28,6 +30,7 @@ export type ThreadReport =
 /** Size of a log segment in bytes: room for two of the largest entries. Small, because the log preallocates its files. */
 const segmentBytes = 8_388_608;
 const lockPollMs = 50;
+const socketPollMs = 250;
 
 const port = parentPort as MessagePort;
 const { folder, memoryBytes, waitMs } = workerData as ThreadInput;
@@ -41,9 +44,18 @@ async function run(): Promise<void> {
   const node = await startUnlessServed();
   if (node === undefined) end({ kind: 'not-needed' });
   port.postMessage({ kind: 'serving' } satisfies ThreadReport);
+  const watching = setInterval(checkSocket, socketPollMs);
   await closing;
+  clearInterval(watching);
   await node.close();
   process.exit();
+}
+
+/** Writes to the open files of a removed folder would succeed, and be lost. */
+function checkSocket(): void {
+  if (existsSync(socketIn(folder))) return;
+  const reason = `the node has stopped, because ${socketIn(folder)} was removed; close the space before you move or remove its folder`;
+  end({ kind: 'failed', reason });
 }
 
 /** Undefined if another process serves the folder, or the program has closed it meanwhile. */

@@ -27,10 +27,19 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
     'FIELD_MISMATCH',
     (tag, name, type, found) => `field ${name} of tag ${tag} must be ${type}, got ${found}`,
   ],
+  'field-not-number': [
+    'FIELD_MISMATCH',
+    (tag, name, kind) =>
+      `field ${name} of tag ${tag} has the kind ${kind}, but this call needs a number`,
+  ],
+  'kept-too-large': [
+    'TUPLE_TOO_LARGE',
+    (bytes, max) => `with the old fields that it keeps, the tuple has ${bytes} bytes, limit ${max}`,
+  ],
   'field-missing': [
     'FIELD_MISMATCH',
     (tag, name, position) =>
-      `field ${name} of tag ${tag} is missing at position ${position}; a tuple needs it, and a template must match it or end with rest`,
+      `field ${name} of tag ${tag} is missing at position ${position}; add it, or end the template with rest (... on the command line)`,
   ],
   'field-unknown': [
     'FIELD_MISMATCH',

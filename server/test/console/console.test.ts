@@ -685,7 +685,7 @@ if (screenshots !== undefined)
     const json = pastOf(32);
     await page.route('**/api/series', (route) => route.fulfill({ json }));
     await page.setViewportSize({ width: 1100, height: 720 });
-    for (const name of ['overview', 'job', 'failures', 'live', 'cluster'] as const) {
+    for (const name of ['overview', 'job', 'failures', 'table', 'live', 'cluster'] as const) {
       if (name === 'job') await page.setViewportSize({ width: 1100, height: 460 });
       if (name === 'cluster') keepWriting(t);
       await open(addresses[name]);

@@ -117,16 +117,16 @@ const mismatches = (space: Untyped, Seat: Untyped): [() => unknown, RegExp][] =>
   [() => space.get(Seat, { id: 1 }), /id .* must be int, got the kind record/],
   [() => space.getMany('seat', [1, 2, 3, '4']), /id .* got the string "4"/],
   [() => space.delete(Seat, '1'), /id .* got the string "1"/],
-  [() => space.take(Seat.where({ state: 'fre' })), /state .* got the string "fre" in a template/],
-  [() => space.read(Seat.where({ id: '1' })), /id .* got the string "1" in a template/],
-  [() => space.count(Seat.where({ state: m.not('Sold') })), /state .* "Sold" in a template/],
+  [() => space.take(Seat.where({ state: 'fre' })), /state .* got the string "fre"/],
+  [() => space.read(Seat.where({ id: '1' })), /id .* got the string "1"/],
+  [() => space.count(Seat.where({ state: m.not('Sold') })), /state .* "Sold"/],
   [() => space.claim(Seat.where({ state: m.oneOf('free', 'held') })), /state .* "held"/],
   [() => space.readMany(Seat.where({ price: m.atLeast('10') })), /price .* the kind string/],
   [() => Seat.where({ id: undefined }), /id .* is undefined in a template/],
   [() => Seat.where({ status: 'free' }), /status .* does not exist/],
   [() => space.take(['seat', m.int, m.int]), /state .* is missing/],
   [() => space.take(m.union(['other'], ['seat', m.string, m.rest])), /id .* the kind string/],
-  [() => space.sum(Seat.where(), 'state'), /state .* got a call that needs a number/],
+  [() => space.sum(Seat.where(), 'state'), /state .* needs a number/],
   [() => space.read(Seat.where(), { orderBy: 'prize' }), /prize .* does not exist/],
   [() => space.read(['seat', m.rest], { orderBy: 4 }), /no field at position 4/],
   [() => space.read(['seat', m.rest], { orderBy: 'price' }), /price needs a template with named/],
@@ -145,6 +145,13 @@ const mismatches = (space: Untyped, Seat: Untyped): [() => unknown, RegExp][] =>
 
 const misuses = (space: Untyped, Seat: Untyped): [() => unknown, RegExp][] => [
   [() => space.put({ ...Seat(seat), state: 'sold' }), /function that define returns/],
+  [() => space.put(Seat, seat), /such as Seat\({ id: 1 }\)/],
+  [() => Seat(seat, { leaseMs: 5 }), /pass options to the call/],
+  [() => Seat.where({}, { limit: 1 }), /pass options to the call/],
+  [() => space.cancel(Seat.where(undefined)), /an object with id, price, state/],
+  [() => Seat.where({ price: m.atMost }), /price .* has a function/],
+  [() => space.get(Seat.where({ id: 1 })), /followed by the key/],
+  [() => space.read(Seat.where(), { orderBy: '-price' }), /descending: true/],
   [() => space.take(Seat), /Seat.where/],
   [() => space.take(Seat(seat)), /Seat.where/],
   [() => space.take({ state: 'free' }), /Seat.where/],
@@ -158,6 +165,7 @@ const misuses = (space: Untyped, Seat: Untyped): [() => unknown, RegExp][] => [
   [() => space.define('a', { fields, key: 'ID' }), /one of the fields id, price, state, got "ID"/],
   [() => space.define('a', { fields, priority: 'state' }), /state .* needs a number/],
   [() => space.define('a', { fields: { 'a.b': m.int } }), /letters, digits and underscores/],
+  [() => space.define('a', { ...withBuyer, key: 'buyer' }), /buyer .* cannot be nullable/],
   [() => space.define('a', { key: 'id' }), /a name needs a definition with fields/],
   [() => space.define(['a', 'b'], { fields }), /share a definition cannot have named fields/],
   [
@@ -197,6 +205,18 @@ testWithSeats(
   1,
 );
 
+test('a handler that ends its claim and returns tuples is reported [5.3]', async (t) => {
+  const { space } = await startHouse(t);
+  const Job = await space.define('job', { fields: { id: m.int } });
+  await space.write(Job({ id: 1 }));
+  const error = await new Promise((onFailure) => {
+    const handle = (_: unknown, claim: Claim<unknown>) => claim.complete(() => [['done']]);
+    const worker = space.worker(Job.where(), handle, { onFailure });
+    t.teardown(() => worker.close());
+  });
+  t.regex(String(error), /its results are ignored/);
+});
+
 testWithSeats(
   'old tuples have null in an added field, also for templates [2.15, 7.17]',
   async (t, { space }) => {
@@ -226,7 +246,8 @@ testWithSeats(
     await space.put(sold(1), { delayMs: 0 });
     await space.transact(async (tx) => tx.write(sold((await tx.take(Old.where({ id: 2 }))).id)));
     await (await space.claim(Old.where({ id: 3 }))).complete([sold(3)]);
-    await space.transact((tx) => {
+    await space.transact(async (tx) => {
+      await tx.take(Old.where({ id: 4 }));
       tx.delete(Old, 4);
       tx.put(sold(4));
     });
@@ -248,15 +269,22 @@ testWithSeats(
     t.regex(await invalid({ ...fields, buyer: m.string }), /buyer .* is missing.*nullable/);
     t.regex(await invalid({ ...fields, price: m.string }), /price .* must be string/);
     t.regex(await invalid({ id: m.int, price: m.int }), /no field at position 3/);
-    t.regex(await invalid({ id: m.int, row: m.any, price: m.any }), /price .* another position/);
+    t.regex(
+      await invalid({ id: m.int, row: m.any, price: m.any }),
+      /field 2 .* is price, but this call has row/,
+    );
     await space.put(Seat({ id: 1, price: 1, state: 'sold' }));
     t.regex(await invalid({ ...fields, state: m.oneOf('free') }), /\["seat", 1, 1, "sold"\]/);
+    t.regex(
+      await invalid({ id: m.int, cost: m.int, state: m.string }),
+      /is price, but this call has cost/,
+    );
     await space.delete(Seat, 1);
-    await redefine({ id: m.int, cost: m.number, state: m.oneOf('free') });
+    await redefine({ id: m.int, price: m.number, state: m.oneOf('free') });
     t.is(await space.increment(['seat', 2, m.rest], 2, 0.5), 98.5);
     await messageOf(t, 'FIELD_MISMATCH', () => space.put(Seat({ id: 1, price: 1, state: 'sold' })));
     // An older program must not use other positions.
-    await messageOf(t, 'DEFINITION_DIFFERS', () => redefine({ id: m.int, state: m.string }, 1));
+    await messageOf(t, 'DEFINITION_INVALID', () => redefine({ id: m.int, cost: m.int }, 1));
   },
   1,
 );

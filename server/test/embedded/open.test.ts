@@ -181,6 +181,16 @@ test.serial('a program takes over if the node goes while its client connects', a
   t.is(await (await opened(t, folder)).count(), 0);
 });
 
+test.serial('a node stops if its socket is removed, and the program learns why', async (t) => {
+  const folder = temporaryFolder(t);
+  const reasons: string[] = [];
+  await opened(t, folder, { onStatus: ({ reason = '' }) => void reasons.push(reason) });
+  fs.rmSync(join(folder, 'socket'), { recursive: true });
+  while (!reasons.some((reason) => reason.includes('was removed'))) await pause(20);
+  await (await opened(t, folder)).write(['again']);
+  t.pass();
+});
+
 test.serial('an embedded node says how to grow to a cluster', async (t) => {
   const folder = temporaryFolder(t);
   await opened(t, folder);

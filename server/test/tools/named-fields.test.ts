@@ -31,7 +31,7 @@ test('names become positions, and other texts stay as they are', async (t) => {
   t.deepEqual(await tupleIn(space, 'seat,{a: 1, b: 2}'), ['seat', { a: 1, b: 2 }]);
   const shown = async (text: string) =>
     formatTemplate(templateBytes(await templateIn(space, text)));
-  t.is(await shown('seat,price:<5; job,{a: 1}'), 'seat,*,<5,...; job,{a: 1}');
+  t.is(await shown('seat,price:<5,...; job,{a: 1}'), 'seat,*,<5,...; job,{a: 1}');
   t.is(await shown('seat,id:1,note:null'), 'seat,1,*,*,null,...null');
   t.is(await shown('seat,1,*,*,null,...null'), 'seat,1,*,*,null,...null');
 });
@@ -42,7 +42,8 @@ test('a mistake in a name shows its place and its fix', async (t) => {
     'seat,id:1,price:2': /state is missing/,
     'seat,id:1,id:2': /named twice/,
     'seat,id:1,2': /expected name:value/,
-    'link,http://a': /needs double quotes.* no named fields/,
+    'link,http://a': /no named fields.* double quotes/,
+    'seat,id=1,price=2': /write id:/,
   }))
     await t.throwsAsync(tupleIn(space, text), { message });
   t.throws(() => parseFields('id:integer'), { message: /expected one of any, bool, int/ });
@@ -68,7 +69,7 @@ test('commands use names, and `define`, `apply` and an export keep the fields', 
   await run('apply', '-f', file);
   await run('write', 'seat,id:1,price:5,state:free', 'seat,id:2,price:3,state:free');
   t.is(await run('read', 'seat,state:free', '--order-by', 'price'), 'seat,2,3,free,null');
-  t.regex(await run('sum', 'seat,...', 'state'), /field state of tag "seat" must be/);
+  t.regex(await run('sum', 'seat,...', 'state'), /field state of tag "seat" has the kind string/);
   // Only this raises the version.
   await run('apply', '-f', file);
   t.regex(

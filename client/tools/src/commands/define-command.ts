@@ -15,6 +15,7 @@ import {
   definitionsWith,
   definitionText,
   isPlain,
+  nameOf,
   optionsText,
   parseField,
   parseRate,
@@ -134,7 +135,18 @@ async function change(space: Space, tags: readonly Writable[], changes: Changes)
 }
 
 function changed(present: Definition, changes: Changes): Definition {
-  const { fields, key, unique, ordered, fair, priority, split } = { ...present, ...changes };
+  // New fields can have other positions.
+  const named =
+    changes.fields &&
+    defined({
+      key: present.key && [present.key].flat().map((field) => nameOf(present, field)),
+      priority: present.priority && nameOf(present, present.priority),
+    });
+  const { fields, key, unique, ordered, fair, priority, split } = {
+    ...present,
+    ...named,
+    ...changes,
+  };
   const weights = Object.entries({ ...(fair && present.weights), ...changes.weight });
   return defined({
     fields,

@@ -184,9 +184,9 @@ export interface Search extends Filter {
   readonly not?: string | undefined;
 }
 
-export type NamedOrder = 'oldest' | 'newest' | 'failures';
+export type JobOrder = 'oldest' | 'newest' | 'failures';
 /** `field` is a position. */
-export type Order = NamedOrder | { readonly field: number; readonly descending: boolean };
+export type Order = JobOrder | { readonly field: number; readonly descending: boolean };
 
 /** A tag with named fields. */
 export interface Table {

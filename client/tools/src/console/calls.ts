@@ -27,7 +27,7 @@ import { finished } from './history.ts';
 import { matchesOf, type Resolved, SearchResolver } from './search.ts';
 import { allSpacesCalls } from './search-all-spaces.ts';
 import { shownTuples, versionOf } from './shown-tuples.ts';
-import { listedLength, templateIn, templateOf } from './tuple-texts.ts';
+import { listedLength, parseSearch, templateOf } from './tuple-texts.ts';
 
 /** Number of ready tuples, the closest to a match, that the page compares with a waiting template. */
 const missesShown = 20;
@@ -63,13 +63,13 @@ export function consoleCalls(client: Client, feed: Known): ConsoleCalls {
       return { template: text, table, found: tuples.map(versionOf), from, shown, counts, scanned };
     },
     counts: ({ space, template }) =>
-      countsOf(client.space(space), template === '' ? undefined : templateIn(template)),
+      countsOf(client.space(space), template === '' ? undefined : parseSearch(template)),
     known: ({ space }) => searches.known(space),
     templateOf: ({ space, text }) => searches.templateOf(space, text),
     tuple: (wanted) => jobOf(client, feed, wanted),
     async explain({ space: name, template: text }) {
       const space = client.space(name);
-      const template = templateIn(text);
+      const template = parseSearch(text);
       const [counts, found] = await Promise.all([
         countsOf(space, template),
         compared(space, template),

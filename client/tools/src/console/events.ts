@@ -10,7 +10,7 @@ import { defined } from '../defined.ts';
 import { explain } from '../exit.ts';
 import type { Tuple } from '../output.ts';
 import type { EventNews, ShownEvent, WantedEvents } from './api.ts';
-import { fieldTexts, templateIn, templateOf } from './tuple-texts.ts';
+import { fieldTexts, parseSearch, templateOf } from './tuple-texts.ts';
 
 /** Number of events that a page gets at once. If there are more, it gets the newest. */
 const eventsMax = 200;
@@ -35,7 +35,7 @@ export async function sendEvents(
   let timer: NodeJS.Timeout | undefined;
   try {
     const wanted = { signal, ...defined({ from }) };
-    const events = client.space(space).notify(templateIn(template), wanted);
+    const events = client.space(space).notify(parseSearch(template), wanted);
     const flush = (): void => {
       clearTimeout(timer);
       const isSent = send({ events: collected.map(shownEvent), skipped }, events.position);

@@ -9,7 +9,7 @@ import {
 import { type Moment, momentsOf, valuesFor } from '../commands/history-command.ts';
 import { defined } from '../defined.ts';
 import { isTemplate } from './completions.ts';
-import { cut, fieldTexts, templateIn, templateOf } from './tuple-texts.ts';
+import { cut, fieldTexts, parseSearch, templateOf } from './tuple-texts.ts';
 
 /** Number of jobs on a page. */
 const pageLength = 50;
@@ -65,7 +65,7 @@ export async function finished(
     id,
     max: pageLength,
   });
-  const search = space.jobs.history(templateIn(containing ? '' : text), options) as HistorySearch;
+  const search = space.jobs.history(parseSearch(containing ? '' : text), options) as HistorySearch;
   const endMs = performance.now() + searchMs;
   const jobs: ShownJob[] = [];
   let shown: ShownJobs | null = null;

@@ -13,7 +13,7 @@ import type { Feed } from './feed.ts';
 import { finished, type ShownJob } from './history.ts';
 import type { SearchResolver } from './search.ts';
 import { shownTuples } from './shown-tuples.ts';
-import { cut, fieldTexts, listedLength, templateIn, templateOf } from './tuple-texts.ts';
+import { cut, fieldTexts, listedLength, parseSearch, templateOf } from './tuple-texts.ts';
 
 /** Number of spaces that are searched: those with the most tuples. */
 const searchedMax = 100;
@@ -65,7 +65,7 @@ export function allSpacesCalls(
     search: ({ space: here, q }) =>
       inEach(here, tuplesIn, async (name) => {
         const space = client.space(name);
-        const template = templateIn(await searches.templateOf(name, q));
+        const template = parseSearch(await searches.templateOf(name, q));
         const options = { states: tupleStates, limit: shownMax + 1 };
         const byId = isId(q) ? await readById(space, Number(q)).catch(ifRejected) : undefined;
         const matches = await readSomeWith(space, template, options);
@@ -172,7 +172,7 @@ async function endedIn(
 ): Promise<Ended> {
   const space = client.space(name);
   const matching = async () =>
-    recentEvents(space, templateIn(await searches.templateOf(name, q)), {
+    recentEvents(space, parseSearch(await searches.templateOf(name, q)), {
       kinds: endKinds,
       test: () => true,
     });

@@ -18,11 +18,11 @@ import { kindOfValue } from '../language/format-template.ts';
 import { kindNames } from '../language/matcher.ts';
 import { positionalText } from '../language/named.ts';
 import { type Tuple, tupleStates } from '../output.ts';
-import type { Counts, Known, NamedOrder, Order, Search } from './api.ts';
+import type { Counts, JobOrder, Known, Order, Search } from './api.ts';
 import { alternativesMax, isTemplate, patternsFor } from './completions.ts';
 import type { Feed } from './feed.ts';
 import { shapesOf } from './shapes.ts';
-import { templateIn } from './tuple-texts.ts';
+import { parseSearch } from './tuple-texts.ts';
 
 /** How long the shapes of a space are kept, in ms, because finding them can take a while. */
 const knownMs = 60_000;
@@ -34,7 +34,7 @@ const scannedMax = 20_000;
 /** Number of fields in which a word is looked for. Each eight of them cost a read. */
 const fieldsMax = 64;
 
-const orders: Readonly<Record<NamedOrder, (one: Tuple, other: Tuple) => number>> = {
+const orders: Readonly<Record<JobOrder, (one: Tuple, other: Tuple) => number>> = {
   oldest: (one, other) => writtenMsOf(one) - writtenMsOf(other),
   newest: (one, other) => writtenMsOf(other) - writtenMsOf(one) || idOf(other) - idOf(one),
   failures: (one, other) => (metaOf(other)?.failures ?? 0) - (metaOf(one)?.failures ?? 0),
@@ -104,7 +104,7 @@ export class SearchResolver {
   async resolve({ space, q, state, not = '', ...filter }: Search): Promise<Resolved> {
     const text = await this.templateOf(space, q);
     const excluded =
-      not === '' ? [] : patternsOf(templateBytes(templateIn(await this.templateOf(space, not))));
+      not === '' ? [] : patternsOf(templateBytes(parseSearch(await this.templateOf(space, not))));
     const passes = testOf(filter);
     const hasReason = testOf({ reason: not });
     const isLeft = (tuple: Tuple): boolean =>
@@ -112,7 +112,7 @@ export class SearchResolver {
     return {
       space: this.#client.space(space),
       text,
-      template: templateIn(text),
+      template: parseSearch(text),
       states: state === undefined ? tupleStates : [state],
       test: not === '' ? passes : (tuple) => passes?.(tuple) !== false && isLeft(tuple),
     };
@@ -122,7 +122,7 @@ export class SearchResolver {
 /** The patterns that match a tuple. A template has no room for the others. */
 async function matching(space: Space, patterns: readonly string[]): Promise<readonly string[]> {
   const matches = async (some: readonly string[]): Promise<boolean> =>
-    (await space.readMany(templateIn(some.join('; ')), { states: tupleStates, limit: 1 })).length >
+    (await space.readMany(parseSearch(some.join('; ')), { states: tupleStates, limit: 1 })).length >
     0;
   const found: string[] = [];
   for (let at = 0; at < patterns.length; at += alternativesMax) {

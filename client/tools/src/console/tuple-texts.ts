@@ -10,7 +10,7 @@ export const listedLength = 160;
 const exactLengthMax = 100;
 
 /** Parses a template. An empty one matches all tuples. */
-export function templateIn(text: string): Template {
+export function parseSearch(text: string): Template {
   return text === '' ? [t.rest] : parseTemplate(text);
 }
 

@@ -8,7 +8,7 @@ import {
   t,
   type Writable,
 } from '@tuplet/client';
-import { mostSimilar } from '@tuplet/proto';
+import { allMatchers, mostSimilar } from '@tuplet/proto';
 import type { Definition } from '../definitions.ts';
 import { definitionsWith, definitionText, holdsBack } from '../definitions.ts';
 import { ageText } from '../duration.ts';
@@ -60,9 +60,9 @@ function isRelated({ space, tags }: IdleWorker, jobSpace: string, tag: unknown):
 }
 
 function nearOf(found: Compared & { readonly worker: IdleWorker }, who: string): NearWorker {
-  const { matchers, padded, rest } = found.pattern;
+  const { rest } = found.pattern;
   const fields = [
-    ...[...matchers, ...padded].map((each) => shortened(formatMatcher(each))),
+    ...allMatchers(found.pattern).map((each) => shortened(formatMatcher(each))),
     ...(rest ? ['...'] : []),
   ];
   return { ...mismatchOf(found, who), name: found.worker.name, fields };

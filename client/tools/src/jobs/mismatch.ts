@@ -8,6 +8,7 @@ import {
   type Writable,
 } from '@tuplet/client';
 import {
+  allMatchers,
   type CompiledMatcher,
   type CompiledPattern,
   compileTemplate,
@@ -45,12 +46,10 @@ export function compare(patterns: readonly CompiledPattern[], tuple: Tuple): Com
     .sort((one, other) => one.fields.length - other.fields.length)[0];
 }
 
-function failedFields(
-  { matchers, padded, rest }: CompiledPattern,
-  values: readonly CompiledMatcher[],
-): Subject[] {
+function failedFields(pattern: CompiledPattern, values: readonly CompiledMatcher[]): Subject[] {
+  const { matchers, rest } = pattern;
   const isOfLength = values.length === matchers.length || (rest && values.length > matchers.length);
-  const failed = [...matchers, ...padded].flatMap((matcher, at) => {
+  const failed = allMatchers(pattern).flatMap((matcher, at) => {
     const value = values[at];
     if (value?.kind !== 'actual') return [];
     return matchValue(matcher, value.bytes, value.start, value.end) ? [] : [at];
@@ -123,16 +122,11 @@ export interface Mismatch {
 }
 
 /** `who` has the template, such as `the worker`. */
-export function mismatchOf(
-  { tuple, fields, pattern: { matchers, padded, rest } }: Compared,
-  who = 'the template',
-): Mismatch {
+export function mismatchOf({ tuple, fields, pattern }: Compared, who = 'the template'): Mismatch {
+  const { matchers, rest } = pattern;
   const differs = fields.filter((field) => field !== 'length');
   const reasons = differs.map((at) => {
-    const [matcher, value] = [
-      [...matchers, ...padded][at] as CompiledMatcher,
-      tuple[at] as Writable,
-    ];
+    const [matcher, value] = [allMatchers(pattern)[at] as CompiledMatcher, tuple[at] as Writable];
     const kind = otherKind(matcher, value);
     const text = shortened(formatValue(value));
     const why =

@@ -1,5 +1,6 @@
 import { Float, Timestamp, type Writable } from '@tuplet/client';
 import {
+  allMatchers,
   type CompiledMatcher,
   type CompiledPattern,
   compileTemplate,
@@ -45,8 +46,9 @@ export function matcherKind(value: Writable): string {
   return typeof value === 'bigint' || Number.isSafeInteger(value) ? 'int' : 'float';
 }
 
-function formatPattern({ matchers, padded, rest }: CompiledPattern, show: ShowValue): string {
-  const fields = [...matchers, ...padded].map((each) => formatMatcher(each, show));
+function formatPattern(pattern: CompiledPattern, show: ShowValue): string {
+  const { padded, rest } = pattern;
+  const fields = allMatchers(pattern).map((each) => formatMatcher(each, show));
   return [...fields, ...(rest ? [padded.length > 0 ? '...null' : '...'] : [])].join(',');
 }
 

@@ -34,6 +34,7 @@ const namedStart = /\s*("(?:[^"\\]|\\.)*"|[^,;"[{]+),\s*[a-z]\w*\s*:/iy;
 /** Like `parseTuple`. A nullable field that is not named becomes null. */
 export async function tupleIn(space: Definitions, text: string): Promise<readonly Writable[]> {
   const scanner = new Scanner(text);
+  await rejectEqualsSign(space, text);
   if (!seesNames(scanner)) return parseTuple(text);
   const { tag, fields, given } = parseNamed(scanner, await space.definitions(), parseValue);
   scanner.end();
@@ -48,6 +49,7 @@ export async function templateIn(
   text: string,
   prefersFirst = false,
 ): Promise<Template> {
+  await rejectEqualsSign(space, text);
   if (!text.includes(':')) return parseTemplate(text, prefersFirst);
   const scanner = new Scanner(text);
   const patterns: Pattern[] = [];
@@ -97,6 +99,14 @@ export async function positionIn(
   return path;
 }
 
+/** `seat,state=free` would be valid, with the string "state=free". */
+async function rejectEqualsSign(space: Definitions, text: string): Promise<void> {
+  const [, tag, name] = /^\s*([\w/-]+),\s*([a-z]\w*)=/i.exec(text) ?? [];
+  if (tag === undefined) return;
+  if (definitionOf(await space.definitions(), tag)?.fields?.some((each) => each.name === name))
+    throw new UsageError(`write ${name}: instead of ${name}=, or put the string in double quotes`);
+}
+
 function namedPattern(scanner: Scanner, definitions: readonly TagDefinition[]): Pattern {
   const { tag, fields, given } = parseNamed(scanner, definitions, (its) => parseMatcher(its, 0));
   const used = fields.slice(0, fields.findLastIndex(({ name }) => given.has(name)) + 1);
@@ -116,11 +126,11 @@ function parseNamed<Item>(
   const fields = definitionOf(definitions, tag)?.fields;
   if (fields === undefined)
     scanner.fail(
-      `a text with : needs double quotes, and the tag ${formatValue(tag)} has no named fields`,
+      `tag ${formatValue(tag)} has no named fields; define them with --fields, or put a string that contains : in double quotes`,
     );
   const names = fields.map(({ name }) => name);
   const given = new Map<string, Item>();
-  while (scanner.accept(',')) {
+  while (scanner.accept(',') && !scanner.accept('...')) {
     const { text: name, position } = scanner.atom();
     if (!scanner.accept(':')) scanner.fail('expected name:value, as for the first field', position);
     if (!names.includes(name)) scanner.fail(unknownName(name, names), position);

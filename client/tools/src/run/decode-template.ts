@@ -9,6 +9,7 @@ import {
   type Writable,
 } from '@tuplet/client';
 import {
+  allMatchers,
   type CompiledMatcher,
   type CompiledPattern,
   compileTemplate,
@@ -29,9 +30,9 @@ export function decodeTemplate(bytes: Uint8Array): Template {
   return union(...compiled.alternatives.map(patternOf));
 }
 
-function patternOf({ matchers, padded, rest }: CompiledPattern): Pattern {
-  if (padded.length > 0) return [...[...matchers, ...padded].map(fieldOf), t.pad];
-  return [...matchers.map(fieldOf), ...(rest ? [t.rest] : [])];
+function patternOf(pattern: CompiledPattern): Pattern {
+  const end = pattern.padded.length > 0 ? t.pad : t.rest;
+  return [...allMatchers(pattern).map(fieldOf), ...(pattern.rest ? [end] : [])];
 }
 
 function fieldOf(matcher: CompiledMatcher): Matcher<unknown> | Writable {

@@ -134,6 +134,10 @@ function fieldContradiction(definition: Definition): string | undefined {
     return 'tags that share a definition cannot have named fields; use one tag with a field for the kind of job';
   const twice = fields.find(({ name }, at) => fields.findIndex((each) => each.name === name) < at);
   if (twice !== undefined) return `two fields are called ${twice.name}`;
+  // A missing field and null would be different keys.
+  const nullable = key.map(({ field }) => fields[field - 1]).find((field) => field?.isNullable);
+  if (nullable !== undefined)
+    return `field ${nullable.name} is part of the key, so it cannot be nullable`;
   const named = new NamedFields(definition);
   const [mismatch] = [
     ...key.flatMap((path) => named.checkPath(path) ?? []),

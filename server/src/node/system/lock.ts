@@ -27,14 +27,27 @@ const windowsExclusive = 0x1000_0000;
 export function lockFolder(root: string): Cancel {
   const path = join(root, 'lock');
   const descriptor = process.platform === 'win32' ? openExclusively(path) : openAndLock(path);
-  if (descriptor === undefined)
-    throw new DiskError('locked', `another process${holder(path)} uses the data folder ${root}`);
-  noteHolder(descriptor);
-  let held = true;
-  return () => {
-    if (held) fs.closeSync(descriptor);
-    held = false;
+  const held = descriptor === undefined ? [] : [descriptor];
+  const unlock = (): void => {
+    for (const each of held.splice(0)) fs.closeSync(each);
   };
+  if (descriptor === undefined || !lockItself(root, held)) {
+    unlock();
+    throw new DiskError('locked', `another process${holder(path)} uses the data folder ${root}`);
+  }
+  noteHolder(descriptor);
+  return unlock;
+}
+
+/**
+ * Also locks the folder itself, because people remove lock files that look stale. Returns false if it is locked
+ * already. Other errors do not count: NFS can lock only files.
+ */
+function lockItself(root: string, held: number[]): boolean {
+  if (process.platform === 'win32') return true;
+  const descriptor = fs.openSync(root, fs.constants.O_RDONLY);
+  held.push(descriptor);
+  return loadFlock()(descriptor, exclusiveNow) !== constants.errno.EWOULDBLOCK;
 }
 
 /** Returns undefined if the file is locked already. */
@@ -67,7 +80,8 @@ function loadFlock(): (descriptor: number, operation: number) => number {
 }
 
 function holder(path: string): string {
-  return process.platform === 'win32' ? '' : ` (pid ${fs.readFileSync(path, 'utf8').trim()})`;
+  const pid = process.platform === 'win32' ? '' : fs.readFileSync(path, 'utf8').trim();
+  return pid && ` (pid ${pid})`;
 }
 
 function noteHolder(descriptor: number): void {

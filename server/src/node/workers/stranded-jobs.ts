@@ -9,6 +9,7 @@
  * because its named reader has overflowed.
  */
 import {
+  allMatchers,
   type CompiledMatcher,
   type CompiledPattern,
   decodeValue,
@@ -203,7 +204,9 @@ function shapeDifference(
   tuple: readonly Uint8Array[],
 ): Difference | undefined {
   const { matchers, rest } = pattern;
-  const misses = [...matchers.entries()].filter(([at, matcher]) => !accepts(matcher, tuple[at]));
+  const misses = [...allMatchers(pattern).entries()].filter(
+    ([at, matcher]) => at < Math.max(matchers.length, tuple.length) && !accepts(matcher, tuple[at]),
+  );
   if (!misses.every(([, matcher]) => asksForType(matcher))) return undefined;
   const values = plainValues(pattern);
   const alike = tuple.map((_, at) => values[at] ?? any);

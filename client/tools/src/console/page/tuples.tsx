@@ -2,7 +2,7 @@
 import type { TupleState } from '@tuplet/client';
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import type { Counts, Listed, NamedOrder, Order, Sample, Search, TupleVersion } from '../api.ts';
+import type { Counts, JobOrder, Listed, Order, Sample, Search, TupleVersion } from '../api.ts';
 import { Changes, selectionOf } from './changes.tsx';
 import { CopyCode } from './copy-code.tsx';
 import {
@@ -23,7 +23,7 @@ import { TupleTable } from './tuple-table.tsx';
 /** Number of tuples on a page. */
 const pageLength = 100;
 
-const orders: Readonly<Record<NamedOrder, string>> = {
+const orders: Readonly<Record<JobOrder, string>> = {
   oldest: 'oldest first',
   newest: 'newest first',
   failures: 'most failures first',
@@ -121,7 +121,7 @@ export function Tuples({
 /** `order=2` sorts by the field at this position, and `order=-2` begins with its highest value. */
 function orderIn(query: URLSearchParams): Order | undefined {
   const text = query.get('order') ?? '';
-  if (Object.hasOwn(orders, text)) return text as NamedOrder;
+  if (Object.hasOwn(orders, text)) return text as JobOrder;
   return /^-?\d\d?$/.test(text)
     ? { field: Math.abs(Number(text)), descending: text.startsWith('-') }
     : undefined;

@@ -36,7 +36,7 @@ export function fieldMismatch(
   return undefined;
 }
 
-/** After a split between slots, both sides have all definitions, but only those of their own tags change. */
+/** A split between slots copies all definitions, but `define` updates only the partition that owns the tag. */
 function isCurrent({ state, ports }: LeaderContext, { space, definition }: Defined): boolean {
   const record = ports.map.spaceById(space);
   return (

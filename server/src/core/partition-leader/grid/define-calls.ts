@@ -7,14 +7,9 @@ import { decodeTuple, FieldOffsets, Fifo, identityOfValue, valueText } from '@tu
 import type { RouterId, SpaceId } from '../../../base/ids.ts';
 import { definitionsBytesMax } from '../../../base/limits.ts';
 import type { Answer, DefinitionCall } from '../../../schema/gen/coordination.ts';
-import type { Definition, FieldDefinition } from '../../../schema/gen/log.ts';
+import type { Definition } from '../../../schema/gen/log.ts';
 import { describeRejection, type RequestRejection } from '../../../schema/rejections.ts';
-import {
-  type Conflict,
-  needsCheck,
-  needsIndex,
-  presentFields,
-} from '../../partition/grid/define.ts';
+import { type Conflict, needsCheck, needsIndex } from '../../partition/grid/define.ts';
 import {
   areEqual,
   definitionBytes,
@@ -22,7 +17,7 @@ import {
   isPlain,
   optionsOf,
 } from '../../partition/grid/definition.ts';
-import { movedField, NamedFields, typeText } from '../../partition/grid/fields.ts';
+import { NamedFields, typeText } from '../../partition/grid/fields.ts';
 import { keyText } from '../../partition/grid/key-checks.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { isDropped, lackOfRoom, spaceDropped } from '../context/admission.ts';
@@ -85,11 +80,10 @@ export class DefineCalls {
     const isSame = newest !== undefined && areEqual(newest, definition);
     if (isSame && (newest.version >= definition.version || !canChange))
       return { kind: 'definitions', definitions: [] };
+    const moved = newest && movesField(newest, definition);
+    if (moved !== undefined) return { kind: 'rejected', ...moved };
     if (newest !== undefined && newest.version > definition.version)
-      return movedField(newest.fields, definition.fields) === undefined
-        ? { kind: 'definitions', definitions: [newest] }
-        : // The program would read and write the wrong fields.
-          { kind: 'rejected', ...differs(newest, definition) };
+      return { kind: 'definitions', definitions: [newest] };
     const rejection =
       (canChange ? undefined : needsRights) ??
       (newest?.version === definition.version ? differs(newest, definition) : undefined) ??
@@ -120,7 +114,6 @@ export class DefineCalls {
 
   #log(asked: Asked, definition: Definition, isPreparation: boolean): void {
     const { space } = asked.message;
-    const present = presentFields(this.#context.state, space, definition);
     this.#context.isDefining = true;
     this.#context.propose({ kind: 'define', space, definition, isPreparation }, (outcome) => {
       if (outcome.kind === 'prepared') {
@@ -128,7 +121,7 @@ export class DefineCalls {
         return;
       }
       if (outcome.kind === 'conflict')
-        this.#answer(asked, contradicted(present, definition, outcome.conflict));
+        this.#answer(asked, contradicted(definition, outcome.conflict));
       else
         this.#answer(
           asked,
@@ -165,6 +158,17 @@ function differs(present: Definition, wanted: Definition): RequestRejection {
   return { reason: 'DEFINITION_DIFFERS', message };
 }
 
+/** Whatever the versions, programs with these two definitions would read and write each other's fields. */
+function movesField(present: Definition, wanted: Definition): RequestRejection | undefined {
+  const at = present.fields.findIndex(
+    ({ name }, at) => at < wanted.fields.length && wanted.fields[at]?.name !== name,
+  );
+  if (at < 0) return undefined;
+  const [its, other] = [present, wanted].map(({ fields }) => fields[at]?.name);
+  const message = `field ${at + 1} of ${tagsText(present)} is ${its}, but this call has ${other}; add new fields at the end. To move or rename one, stop all programs, and first define the tag without fields, with version ${present.version + 1}`;
+  return { reason: 'DEFINITION_INVALID', message };
+}
+
 /** Rejects a definition for only some tags of a shared one, because the others would lose their partners. */
 function leavesTags(
   others: readonly Definition[],
@@ -199,30 +203,23 @@ function needsOnePartition(
   return { reason: 'DEFINITION_INVALID', message };
 }
 
-function contradicted(
-  present: readonly FieldDefinition[],
-  definition: Definition,
-  conflict: Conflict,
-): Answer {
-  const message = conflictText(present, definition, conflict);
-  return { kind: 'rejected', reason: 'DEFINITION_INVALID', message };
+function contradicted(definition: Definition, conflict: Conflict): Answer {
+  return {
+    kind: 'rejected',
+    reason: 'DEFINITION_INVALID',
+    message: conflictText(definition, conflict),
+  };
 }
 
-function conflictText(
-  present: readonly FieldDefinition[],
-  definition: Definition,
-  { kind, tuple }: Conflict,
-): string {
+function conflictText(definition: Definition, { kind, tuple }: Conflict): string {
   const tags = tagsText(definition);
-  if (kind === 'moved')
-    return `field ${movedField(present, definition.fields)} of ${tags} cannot get another position while the tag has tuples; keep the order of the fields, and add new ones at the end`;
   if (kind === 'duplicate')
     return `the key of ${tags} cannot be unique, because several tuples have the key ${keyText(definition.key, tuple)}; remove such tuples first`;
   const shown = valueText(decodeTuple(tuple));
   if (kind === 'missing')
     return `the key of ${tags} cannot be unique, because the tuple ${shown} lacks a field of the key (${definition.key.map(({ text }) => text).join(', ')}); remove such tuples first`;
   const mismatch = new NamedFields(definition).checkTuple(tuple, new FieldOffsets().scan(tuple));
-  const [why] = mismatch === undefined ? [] : describeRejection(mismatch).message.split(';');
+  const why = mismatch && describeRejection(mismatch).message.replace(/; add it, .*$/, '');
   return `the tuple ${shown} does not fit the definition: ${why}; make new fields nullable, or first change or remove such tuples`;
 }
 

@@ -6,13 +6,13 @@
 
 import { FieldOffsets } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
-import type { DefineCommand, Definition, FieldDefinition } from '../../../schema/gen/log.ts';
+import type { DefineCommand, Definition } from '../../../schema/gen/log.ts';
 import { noRow, type Row } from '../store/rows.ts';
 import type { ContentObserver } from '../store/tuple-store.ts';
 import { ByTag } from './by-tag.ts';
 import { areEqual, hasKeyOf } from './definition.ts';
 import type { GridParts } from './definitions.ts';
-import { isWidening, movedField, NamedFields } from './fields.ts';
+import { isWidening, NamedFields } from './fields.ts';
 import { UniqueKeys } from './unique-keys.ts';
 
 type Parts = Pick<GridParts, 'definitions'>;
@@ -22,9 +22,9 @@ const rowOverheadBytes = 256;
 
 const offsets = new FieldOffsets();
 
-/** A tuple that contradicts a definition: it lacks or repeats a unique key, does not fit the fields, or has one that moves. */
+/** A tuple that contradicts a definition: it lacks or repeats a unique key, or does not fit the fields. */
 export interface Conflict {
-  readonly kind: 'missing' | 'duplicate' | 'mismatch' | 'moved';
+  readonly kind: 'missing' | 'duplicate' | 'mismatch';
   readonly tuple: Uint8Array;
 }
 
@@ -47,8 +47,6 @@ export class Preparation implements ContentObserver {
   /** Undefined unless the key becomes unique. */
   readonly keys: UniqueKeys | undefined;
   readonly #fields: NamedFields | undefined;
-  /** Whether a name gets another position, which no tuple survives. */
-  readonly #movesField: boolean;
   readonly #state: GridParts;
   readonly #tags = new ByTag<true>();
   /** The tuples up to this id are checked. */
@@ -64,8 +62,6 @@ export class Preparation implements ContentObserver {
       ? new UniqueKeys(state, definition)
       : undefined;
     this.#fields = definition.fields.length > 0 ? new NamedFields(definition) : undefined;
-    this.#movesField =
-      movedField(presentFields(state, space, definition), definition.fields) !== undefined;
     this.#tags.setSpace(space, [true], () => definition.tags);
   }
 
@@ -116,9 +112,8 @@ export class Preparation implements ContentObserver {
     });
   }
 
-  #fieldConflict(row: Row): 'mismatch' | 'moved' | undefined {
+  #fieldConflict(row: Row): 'mismatch' | undefined {
     if (this.#fields === undefined) return undefined;
-    if (this.#movesField) return 'moved';
     const bytes = this.#state.tuples.scanWith(row, this.#fields.compared, offsets);
     return this.#fields.fits(bytes, offsets) ? undefined : 'mismatch';
   }
@@ -148,19 +143,10 @@ export function needsIndex(state: Parts, space: SpaceId, definition: Definition)
   return definition.isUnique && existingKeys(state, space, definition) === undefined;
 }
 
-/** The fields that the tag of a definition has now. */
-export function presentFields(
-  { definitions }: Parts,
-  space: SpaceId,
-  { tags }: Definition,
-): readonly FieldDefinition[] {
-  return definitions.ofTag(space, tags[0] ?? null)?.definition.fields ?? [];
-}
-
 /** Whether present tuples can contradict a definition. */
 export function needsCheck(state: Parts, space: SpaceId, definition: Definition): boolean {
-  const isStricter = !isWidening(presentFields(state, space, definition), definition.fields);
-  return isStricter || needsIndex(state, space, definition);
+  const present = state.definitions.ofTag(space, definition.tags[0] ?? null)?.definition.fields;
+  return !isWidening(present ?? [], definition.fields) || needsIndex(state, space, definition);
 }
 
 /** Checks one more slice for the last entry of a definition. Returns whether none is left. */

@@ -1,11 +1,12 @@
 /** Checks tuples, keys and templates against the named fields of a definition (semantics 7.15 to 7.17). */
 import {
+  allMatchers,
   type CompiledMatcher,
   type CompiledPattern,
+  compareBytes,
   decodeValue,
   decodeValues,
   encodeValue,
-  equalStored,
   type FieldOffsets,
   type FieldPath,
   fieldPaths,
@@ -25,7 +26,7 @@ import { rejected } from '../../../schema/rejections.ts';
 const decodedBytesMax = 16 * 1_024;
 
 interface Field extends FieldDefinition {
-  /** `values` as they are stored. */
+  /** `values` as they are stored, sorted by these bytes. */
   readonly stored: readonly Uint8Array[];
 }
 
@@ -45,7 +46,9 @@ export class NamedFields {
     this.#tag = valueText(tags[0] ?? null);
     this.#fields = fields.map((field) => ({
       ...field,
-      stored: field.values.map((value) => encodeValue(value)),
+      stored: field.values
+        .map((value) => encodeValue(value))
+        .sort((one, other) => compareBytes(one, 0, one.length, other, 0, other.length)),
     }));
   }
 
@@ -80,15 +83,15 @@ export class NamedFields {
   }
 
   /** Rejects an alternative of a template that can never match, or names a value that cannot exist. */
-  checkPattern({ matchers, padded, rest }: CompiledPattern): StoredRejection | undefined {
-    const all = [...matchers, ...padded];
+  checkPattern(pattern: CompiledPattern): StoredRejection | undefined {
+    const all = allMatchers(pattern);
     if (all.length > this.arity) return this.#noField(this.arity);
     for (let position = 1; position < all.length; position += 1) {
       const field = this.#fields[position - 1] as Field;
       const impossible = impossiblePart(field, all[position] as CompiledMatcher);
-      if (impossible !== undefined) return this.#wrong(field, `${impossible} in a template`);
+      if (impossible !== undefined) return this.#wrong(field, impossible);
     }
-    return rest ? undefined : this.#checkEnd(all.length);
+    return pattern.rest ? undefined : this.#checkEnd(all.length);
   }
 
   /** Checks a field by which a call sorts. */
@@ -103,7 +106,7 @@ export class NamedFields {
   checkNumber(path: FieldPath): StoredRejection | undefined {
     const field = path.keys.length === 0 ? this.#fields[path.field - 1] : undefined;
     if (field === undefined || canHave(field, Kind.NUMBER)) return this.checkPath(path);
-    return this.#wrong(field, 'a call that needs a number');
+    return rejected('field-not-number', this.#tag, field.name, kindNames[field.kind] ?? '');
   }
 
   /** The position of the first value that does not fit, or else the arity of the tuple. */
@@ -152,22 +155,13 @@ export function isWidening(
     const old = before[at];
     if (old === undefined) return field.isNullable;
     if (old.isNullable && !field.isNullable) return false;
-    if (field.values.length > 0)
-      return old.values.length > 0 && old.values.every((value) => field.values.includes(value));
+    const values = new Set(field.values);
+    if (values.size > 0)
+      return old.values.length > 0 && old.values.every((value) => values.has(value));
     const becomesNumber = field.kind === Kind.NUMBER && isNumeric(old.kind);
     return field.kind === 0 || field.kind === old.kind || becomesNumber;
   };
-  return after.every(isWider) && movedField(before, after) === undefined;
-}
-
-/** The name of a field that has different positions in two definitions. */
-export function movedField(
-  before: readonly FieldDefinition[],
-  after: readonly FieldDefinition[],
-): string | undefined {
-  const hasMoved = ({ name }: FieldDefinition, at: number): boolean =>
-    after[at]?.name !== name && after.some((other) => other.name === name);
-  return before.find(hasMoved)?.name;
+  return after.every(isWider);
 }
 
 function accepts(field: Field, bytes: Uint8Array, start: number, end: number): boolean {
@@ -175,7 +169,16 @@ function accepts(field: Field, bytes: Uint8Array, start: number, end: number): b
   if (field.kind === 0) return true;
   if (tag === StoredTag.NULL) return field.isNullable;
   if (field.stored.length === 0) return isOfKind(field.kind as Kind, tag);
-  return field.stored.some((value) => equalStored(value, 0, value.length, bytes, start, end));
+  // A binary search, because no budget counts this work.
+  for (let low = 0, high = field.stored.length; low < high; ) {
+    const middle = (low + high) >>> 1;
+    const value = field.stored[middle] as Uint8Array;
+    const order = compareBytes(value, 0, value.length, bytes, start, end);
+    if (order === 0) return true;
+    if (order < 0) low = middle + 1;
+    else high = middle;
+  }
+  return false;
 }
 
 /** Unlike `accepts`, this knows that 1 equals 1.0. */

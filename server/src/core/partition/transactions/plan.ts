@@ -63,9 +63,11 @@ export class Plan {
   readonly #space: SpaceId;
   readonly #isForRead: boolean;
   readonly #byRow = new Map<Row, Draft>();
-  // Most plans need neither of these.
+  // Most plans need none of these.
   #byKey: Map<string, Draft> | undefined;
   #added: Map<number, Draft> | undefined;
+  /** What takes have removed. A program changes a record by taking and writing it, but not by deleting it. */
+  #taken: Map<Draft, Pick<Draft, 'row' | 'contents'>> | undefined;
 
   /** `isForRead`: the plan only shows a transaction its own changes, so claims and intents are no obstacles. */
   constructor(state: GridParts, space: SpaceId, isForRead = false) {
@@ -170,7 +172,9 @@ export class Plan {
     const key = encodeKey(this.#state, this.#space, tagAndKey);
     if ('cause' in key) return veto(key);
     const draft = this.#draftWithKey(key, position);
-    return 'row' in draft ? (this.#claimedByOther(draft) ?? remove(draft)) : draft;
+    if (!('row' in draft)) return draft;
+    this.#taken?.delete(draft);
+    return this.#claimedByOther(draft) ?? remove(draft);
   }
 
   #increment(
@@ -198,6 +202,8 @@ export class Plan {
     if (!exists(draft) || (isStored && !this.#isForRead && !canBeTaken(this.#state, draft.row)))
       return stale;
     draft.isTaken ||= draft.row !== noRow;
+    this.#taken ??= new Map();
+    this.#taken.set(draft, { row: draft.row, contents: draft.contents });
     return this.#claimedByOther(draft) ?? remove(draft);
   }
 
@@ -231,15 +237,15 @@ export class Plan {
     kind: Effect['kind'],
     tuple: NewTuple,
   ): Obstacle | undefined {
-    const { row, contents, isTaken } = draft;
     const isShort = fields !== undefined && offsets.scan(tuple.bytes).arity < fields.arity;
-    // A program changes a record by taking and writing it, but not by deleting it.
-    if (!isShort || !(exists(draft) || isTaken)) return this.#set(draft, kind, tuple);
-    const bytes = withOldFields(tuple.bytes, contents?.bytes ?? this.#state.tuples.bytesOf(row));
+    const old = exists(draft) ? draft : this.#taken?.get(draft);
+    if (!isShort || old === undefined) return this.#set(draft, kind, tuple);
+    const oldBytes = old.contents?.bytes ?? this.#state.tuples.bytesOf(old.row);
+    const bytes = withOldFields(tuple.bytes, oldBytes);
     matching.bytes += bytes.length;
-    if (bytes.length <= limits.tupleBytesMax) return this.#set(draft, kind, { ...tuple, bytes });
-    const field = fields.nameAt(fields.arity - 1) ?? '';
-    return veto(rejected('sum-too-large', field, bytes.length, limits.tupleBytesMax));
+    return bytes.length > limits.tupleBytesMax
+      ? veto(rejected('kept-too-large', bytes.length, limits.tupleBytesMax))
+      : this.#set(draft, kind, { ...tuple, bytes });
   }
 
   /** Gives a draft new contents. What earlier changes have done to its job stays. */

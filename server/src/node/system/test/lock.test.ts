@@ -53,6 +53,13 @@ test('two servers in one process cannot share a folder, and a failed attempt kee
   t.notThrows(() => lockFolder(root)());
 });
 
+test('a folder stays locked if its lock file is removed', (t) => {
+  const root = folder(t);
+  t.teardown(lockFolder(root));
+  fs.rmSync(join(root, 'lock'));
+  t.throws(() => lockFolder(root), locked);
+});
+
 const container = ['unshare', '--map-root-user', '--pid', '--net', '--mount', '--fork'];
 
 testWith([...container, 'true'], 'a server in another container locks the folder', async (t) => {
