@@ -75,7 +75,7 @@ test.serial(
     const manager = await sale.manage();
     await using _ = await connecting;
     t.is(await sale.buy('ann', 3), 'paid 1 2 3');
-    await manager.end('SIGKILL');
+    void manager.end('SIGKILL');
     // The parts that have lost their sessions are replaced.
     await sale.manage();
     t.is(await sale.buy('bob', 2), 'paid 4 5');
