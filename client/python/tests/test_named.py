@@ -90,3 +90,10 @@ async def test_mistakes_name_the_field(seats):
         await seats.write(make_dataclass("Seat", ["price", "id"])(50, 1))
     with pytest.raises(TypeError, match="tuplet.where"):
         await seats.take(Seat)
+
+
+async def test_a_claim_is_not_mistaken_for_its_tuple(seats):
+    claim = await seats.claim(where(Seat, id=1))
+    assert claim.tuple.id == 1
+    assert not hasattr(claim, "id")
+    await claim.release()

@@ -144,7 +144,7 @@ async def test_a_cancelled_tuple_cancels_its_handler(space):
     lost = asyncio.get_running_loop().create_future()
 
     async def wait(claim):
-        cancel = {"tuple_id": claim.id, "claim": {"reason": "obsolete"}}
+        cancel = {"tuple_id": claim.tuple_id, "claim": {"reason": "obsolete"}}
         asyncio.get_running_loop().call_later(
             0.3, asyncio.ensure_future, space._call("Cancel", **cancel)
         )
@@ -162,7 +162,7 @@ async def test_a_cancelled_tuple_cancels_its_handler(space):
 async def test_a_step_that_succeeds_after_a_stop_is_stored(space):
     def handle(claim):
         def charge(_key):
-            space._client._run(space._call("Cancel", tuple_id=claim.id, stop={})).result()
+            space._client._run(space._call("Cancel", tuple_id=claim.tuple_id, stop={})).result()
             while not claim.lost:
                 time.sleep(0.01)
 

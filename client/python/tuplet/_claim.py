@@ -57,7 +57,7 @@ class Claim:
 
     Attributes:
         tuple: the tuple.
-        id: its id, which operators see.
+        tuple_id: its id, which operators see.
         token: a fencing token: each claim of the tuple has a higher one than the claim before. So
             other systems can reject a worker that has lost its claim.
         failures: how many earlier claims have failed: `errors` and `crashes`.
@@ -77,7 +77,7 @@ class Claim:
         worker: Worker | None = None,
     ) -> None:
         self.tuple: Fields = plain_tuple(stored.tuple, template)
-        self.id: int = stored.tuple_id
+        self.tuple_id: int = stored.tuple_id
         self.token: int = stored.revision
         self.failures: int = stored.failures
         self.crashes: int = (job := stored.job).crashes
@@ -280,7 +280,7 @@ class Claim:
                 if error.reason not in FULL or not self._worker or self._worker._stream.is_draining:
                     raise
                 if not has_warned:
-                    log.warning("the results of tuple %d wait for room: %s", self.id, error)
+                    log.warning("the results of tuple %d wait for room: %s", self.tuple_id, error)
                 has_warned = True
             await self.extend(self._options.timeout.ToMilliseconds() / 1000 + _FULL_PAUSE_SECONDS)
             await asyncio.sleep(_FULL_PAUSE_SECONDS)
@@ -331,7 +331,7 @@ class Claim:
             settle = None if commit else {"claim": self._version, **outcome}
             report = {"commit": commit, "settle": settle, "batch_failed": batch_failed}
             self._run.before_end(self)
-            reply = self._worker._stream.report((self.id, self.token), **report)
+            reply = self._worker._stream.report((self.tuple_id, self.token), **report)
             reply.add_done_callback(lambda _: self._continue_after(reply.result()))
             self._has_ended = True
             return reply

@@ -288,5 +288,5 @@ async def _finished(results: Any) -> Any:
 def _warn(error: BaseException, claim: Claim) -> None:
     # A Failure without a cause is expected, so its traceback does not help.
     cause = error if not isinstance(error, Failure) or error.__cause__ else None
-    job = shown(claim.id, claim.tuple)
+    job = shown(claim.tuple_id, claim.tuple)
     log.warning("a worker failed to process %s: %s", job, failure_of(error), exc_info=cause)
