@@ -60,8 +60,8 @@ const ownTables = `
   create table if not exists tuplet_database as select gen_random_uuid() as id;
   create table if not exists tuplet_write_behind
     (name text primary key, template text not null, position text, complete_at timestamptz);
-  create table if not exists tuplet_rows
-    (name text, key text, is_seen boolean not null, primary key (name, key));
+  create table if not exists tuplet_rows (name text not null, key text not null, is_seen boolean not null);
+  create unique index if not exists tuplet_rows_by_key on tuplet_rows (name, md5(key));
   create table if not exists tuplet_rejected (name text, id text, content json not null,
     reason text not null, at timestamptz not null default now(), primary key (name, id))`;
 
@@ -198,7 +198,8 @@ export function start(options: TransferOptions, transfer: (run: Run) => Promise<
 
 const noAnswer = `the database has not answered for ${answerMs / 1_000} s. If all connections of the pool are in use, raise its \`max\`: each writeBehind keeps one`;
 
-function isFinal(error: unknown): boolean {
+/** Whether a retry would fail again. */
+export function isFinal(error: unknown): boolean {
   if (!(error instanceof TupletError)) return finalClasses.has(classOf(error));
   // A space or a server that is full will have room again.
   return !error.retryable && error.code !== 'RESOURCE_EXHAUSTED';

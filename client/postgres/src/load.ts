@@ -1,8 +1,10 @@
 /** `load`: fills a tag from an existing table, once. */
 import { randomUUID } from 'node:crypto';
 import {
+  metaOf,
   type Named,
   type Pattern,
+  type PutOptions,
   type Space,
   Timestamp,
   TupletError,
@@ -22,6 +24,7 @@ import {
 import {
   type Connection,
   isAboutData,
+  isFinal,
   lockTable,
   misuse,
   prepare,
@@ -51,8 +54,8 @@ const batchRows = 500;
  * ```
  *
  * The tag needs named fields and a unique key. The call retries while the database or the space is down. It rejects if
- * a column is missing, or a row does not fit the fields. The next call then completes the load. After you have added
- * a field, it loads only that column.
+ * a column is missing, or a row does not fit the fields, and then removes the tuples that it has written. After you have
+ * added a field, it loads only that column.
  */
 export async function load<Tuple extends readonly unknown[]>(
   space: Space<Tuple>,
@@ -65,9 +68,11 @@ export async function load<Tuple extends readonly unknown[]>(
       const connection = await database.connect();
       // Without a listener, Node.js would end the process. The next query reports the error.
       connection.on('error', () => {});
+      const loading = { space: space as unknown as Space, type, options, connection, written: [] };
       try {
-        count = await loadOnce({ space: space as unknown as Space, type, options, connection });
+        count = await loadOnce(loading);
       } catch (error) {
+        if (isAboutData(error) || isFinal(error)) await undo(loading);
         throw isAboutData(error)
           ? misuse(`cannot load ${options.table}: ${reasonOf(error)}`)
           : error;
@@ -85,10 +90,17 @@ interface Loading {
   readonly type: NamedType;
   readonly options: LoadOptions;
   readonly connection: Connection;
+  /** The keys of the new tuples, for each transaction. */
+  readonly written: (readonly Writable[])[];
 }
 
-/** Returns the new tuple for a row, or undefined to leave its key alone. `old` is the present tuple. */
-type Merge = (fields: Row, old: Row | undefined) => Row | undefined;
+/** The table can change before the next load, and these tuples would then overwrite its rows. */
+async function undo({ space, type, written }: Loading): Promise<void> {
+  for (const keys of written)
+    await space.transact((tx) => {
+      for (const key of keys) tx.delete(type, key);
+    });
+}
 
 async function loadOnce(loading: Loading): Promise<number> {
   const { space, type, options, connection } = loading;
@@ -106,6 +118,12 @@ async function loadOnce(loading: Loading): Promise<number> {
   await prepare(connection, table, () => '…');
   if (last === undefined && !(await lockTable(connection, table)))
     throw misuse(`writeBehind is running for the table ${table}; stop it, and call load before it`);
+  // From its old position, `writeBehind` would see the removals of `undo`, and delete their rows.
+  if (last === undefined)
+    await connection.query(
+      "update tuplet_write_behind set template = '' where name = $1 and position is not null",
+      [table],
+    );
   const id = last?.id ?? randomUUID();
   await connection.query('begin isolation level repeatable read');
   const count = await copyRows(loading, key, last === undefined ? undefined : added);
@@ -116,6 +134,8 @@ async function loadOnce(loading: Loading): Promise<number> {
       [table, id],
     );
   await connection.query('commit');
+  // From now on, a removed tuple would delete its row.
+  loading.written.length = 0;
   const loaded = { id, columns: [...(last?.columns ?? []), ...added.map(({ column }) => column)] };
   await space.transact(async (tx) => {
     await tx.takeMany([...marker, t.any] as Pattern);
@@ -124,7 +144,7 @@ async function loadOnce(loading: Loading): Promise<number> {
   return count;
 }
 
-/** Writes the missing tuples, or with `added` only fills these fields of the present ones. Returns the number of rows. */
+/** Writes the missing tuples, and fills the nulls of present ones. With `added`, only fills these fields. Returns the number of rows. */
 async function copyRows(
   loading: Loading,
   key: readonly Column[],
@@ -155,7 +175,7 @@ async function copyRows(
       throw misuse(
         `the field of column ${column} cannot hold ${String(value).slice(0, 100)} exactly; give it another kind, such as t.string for a numeric, or t.any for JSON`,
       );
-    await writeAll(loading, key, tuples, added === undefined ? whereMissing : whereNull);
+    await writeAll(loading, key, tuples, added === undefined);
     if (added === undefined) await rows.own(tuples.map((tuple) => jsonOf(rowOf(key, tuple))));
     count += batch.length;
     // An error of the program must not be retried like one of the database.
@@ -163,40 +183,53 @@ async function copyRows(
   }
 }
 
-const whereMissing: Merge = (fields, old) => (old === undefined ? fields : undefined);
-
-const whereNull: Merge = (fields, old) => {
-  const filled = Object.entries(fields).filter(
-    ([name, value]) => old?.[name] === null && value !== null,
-  );
-  return filled.length === 0 ? undefined : { ...old, ...Object.fromEntries(filled) };
-};
-
-/** Puts the tuples that `merge` returns. If they are too large or invalid, tries fewer. */
+/** Fills the nulls of present tuples, and with `canAdd` writes missing ones. If they are too large or invalid, tries fewer. */
 async function writeAll(
   loading: Loading,
   key: readonly Column[],
   tuples: readonly Row[],
-  merge: Merge,
+  canAdd: boolean,
 ): Promise<void> {
   const { space, type } = loading;
-  const keys = tuples.map((tuple) => key.map(({ name }) => tuple[name] as Writable));
+  const parts = tuples.map((tuple) => key.map(({ name }) => tuple[name] as Writable));
+  const keys = key.length > 1 ? parts : parts.flat();
   try {
-    await space.transact(async (tx) => {
-      const found = await tx.getMany(type, key.length > 1 ? keys : keys.flat());
+    const found = await space.transact(async (tx) => {
+      const present = await tx.getMany(type, keys);
       for (const [at, tuple] of tuples.entries()) {
-        const merged = merge(tuple, found[at] as Row | undefined);
-        if (merged !== undefined) tx.put(type(merged as never) as Named);
+        const old = present[at] as Row | undefined;
+        const fields = old === undefined ? canAdd && tuple : filled(old, tuple);
+        if (fields) tx.put(type(fields as never) as Named, timesOf(old));
       }
+      return present;
     });
+    if (canAdd) loading.written.push(keys.filter((_, at) => found[at] === undefined));
   } catch (error) {
     if (!(error instanceof TupletError) || error.code !== 'INVALID_ARGUMENT') throw error;
     const half = tuples.length / 2;
     if (half < 1)
       throw misuse(`cannot load the row ${jsonOf(rowOf(key, tuples[0] ?? {}))}: ${error.message}`);
-    await writeAll(loading, key, tuples.slice(0, half), merge);
-    await writeAll(loading, key, tuples.slice(half), merge);
+    await writeAll(loading, key, tuples.slice(0, half), canAdd);
+    await writeAll(loading, key, tuples.slice(half), canAdd);
   }
+}
+
+/** Replaces the nulls of a tuple, which would erase their columns. Undefined if nothing changes. */
+function filled(old: Row, fields: Row): Row | undefined {
+  const added = Object.entries(fields).filter(
+    ([name, value]) => old[name] === null && value !== null,
+  );
+  return added.length === 0 ? undefined : { ...old, ...Object.fromEntries(added) };
+}
+
+/** The rest of a tuple's lease and delay, which a put would remove. */
+function timesOf(old: Row | undefined): PutOptions {
+  const { leaseEnd, state, job } = (old && metaOf(old as never)) ?? {};
+  const msUntil = (end: Timestamp): number => Math.max(1, end.toMilliseconds() - Date.now());
+  return {
+    ...(leaseEnd && { leaseMs: msUntil(leaseEnd) }),
+    ...(state === 'delayed' && job?.due && { delayMs: msUntil(job.due) }),
+  };
 }
 
 /** Selects a column as a text, because `pg` can be configured to return any types. */

@@ -2,6 +2,7 @@
  * Changes the rows of a table by their keys. The table can have other rows and columns, which must survive. So
  * `tuplet_rows` lists the keys that belong to tuples, and only these are ever deleted.
  */
+import { createHash } from 'node:crypto';
 import {
   type Connection,
   isAboutData,
@@ -25,6 +26,8 @@ export interface RowChange {
 export const idColumn = 'tuple_id';
 /** How many rows one statement deletes at the end of a copy. */
 const deletedMax = 1_000;
+/** A longer id of a rejected row may not fit into an index, so it is hashed. */
+const idLengthMax = 500;
 
 /** All methods must run in a transaction. */
 export class Rows {
@@ -52,7 +55,7 @@ export class Rows {
   async own(keys: readonly string[]): Promise<void> {
     await this.#connection.query(
       `insert into tuplet_rows select $1, unnest($2::text[]), true
-        on conflict (name, key) do update set is_seen = true where not tuplet_rows.is_seen`,
+        on conflict (name, md5(key)) do update set is_seen = true where not tuplet_rows.is_seen`,
       [this.#owner, keys],
     );
   }
@@ -99,13 +102,18 @@ export class Rows {
   /** A value of the table that writing these rows would change, and its column. Undefined if there is none. */
   async changedBy(rows: readonly Row[]): Promise<Row | undefined> {
     const names = Object.keys(rows[0] ?? {});
-    const cases = names.map(
-      (name, at) => `(${at}, stored.${quoted(name)}::text, ${differs(quoted(name))})`,
-    );
+    // A key that would change finds no row.
+    const cases = names
+      .map(quoted)
+      .map((column, at) =>
+        this.#keyColumns.includes(names[at] as string)
+          ? `(${at}, coalesce(stored.${column}, given.${column})::text, ${differs(column)})`
+          : `(${at}, stored.${column}::text, ${this.#hasSameKey} and ${differs(column)})`,
+      );
     const {
       rows: [found],
     } = await this.#connection.query(
-      `select field.at, field.value from ${this.#given} join ${this.#quoted} as stored on ${this.#hasSameKey},
+      `select field.at, field.value from ${this.#given} left join ${this.#quoted} as stored on ${this.#hasSameKey},
         lateral (values ${cases}) as field (at, value, differs) where field.differs limit 1`,
       [jsonOf(rows)],
     );
@@ -118,7 +126,7 @@ export class Rows {
     const deleted = changes.filter(({ row }) => row === undefined);
     const written = changes.filter(({ row }) => row !== undefined);
     await this.#connection.query(
-      `with gone as (delete from tuplet_rows where name = $1 and key = any($2))
+      `with gone as (delete from tuplet_rows where name = $1 and md5(key) in (select md5(unnest($2::text[]))))
         delete from tuplet_rejected where name = $3 and id = any($4)`,
       [this.#owner, keysOf(deleted), this.#table, changes.map(idOf)],
     );
@@ -177,7 +185,7 @@ export class Rows {
     // Equal rows are skipped, so that a copy fires no triggers.
     if (others.length > 0)
       await this.#connection.query(
-        `update ${this.#quoted} as stored set (${others}) = row(${others.map((each) => `given.${each}`)})
+        `update ${this.#quoted} as stored set (${others}) = row(${others.map(newValue)})
           from ${this.#given} where ${this.#hasSameKey} and (${others.map(differs).join(' or ')})`,
         values,
       );
@@ -203,12 +211,18 @@ export class Rows {
 /** For people: the value of a key with one column, or else the whole key. */
 function idOf({ key }: RowChange): string {
   const values = Object.values(JSON.parse(key));
-  return values.length === 1 ? String(values[0]).replaceAll('\0', '\\0') : key;
+  const id = values.length === 1 ? String(values[0]).replaceAll('\0', '\\0') : key;
+  return id.length <= idLengthMax ? id : createHash('sha256').update(id).digest('hex');
 }
 
 /** Not all types can be compared, but their JSON can. The column must be quoted. */
 function differs(column: string): string {
   return `jsonb_build_array(stored.${column}) <> jsonb_build_array(given.${column})`;
+}
+
+/** An equal value stays as it is written, such as the numeric 1.10. The column must be quoted. */
+function newValue(column: string): string {
+  return `case when ${differs(column)} then given.${column} else stored.${column} end`;
 }
 
 function keysOf(changes: readonly RowChange[]): string[] {

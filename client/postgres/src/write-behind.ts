@@ -154,6 +154,14 @@ async function mappingOf(
   };
 }
 
+/** The row of a table in `tuplet_write_behind`. */
+interface Progress {
+  /** See `Writer.#key` and `Loaded.id`. */
+  readonly template?: string;
+  readonly position?: string;
+  readonly completeMs?: number;
+}
+
 class Writer {
   readonly #run: Run;
   readonly #space: Space;
@@ -174,15 +182,11 @@ class Writer {
     // Without a listener, Node.js would end the process. The next query reports the error.
     connection.on('error', () => {});
     try {
-      const position = await this.#begin(connection);
+      const stored = await this.#begin(connection);
       if (this.#run.signal.aborted) return;
       const loaded = await this.#checkedLoad();
-      // Without a position, the rows belong to this space only if it was the last one to load them.
-      const isOwn = 'select from tuplet_write_behind where name = $1 and template = $2';
-      if (
-        position === undefined &&
-        !(await connection.query(isOwn, [this.#table, loaded?.id])).rows[0]
-      )
+      const position = stored.template === this.#key() ? stored.position : undefined;
+      if (position === undefined && !(await this.#ownsRows(stored, loaded)))
         await this.#rows(connection).disown();
       await this.#follow(connection, position).catch(async (error) => {
         // The position comes from a different cluster, or from an earlier space with this name.
@@ -193,6 +197,21 @@ class Writer {
     } finally {
       // This also gives back the lock.
       connection.release(true);
+    }
+  }
+
+  /** Whether this space was the last one to load or write the rows. */
+  async #ownsRows({ template, position }: Progress, loaded: Loaded | undefined): Promise<boolean> {
+    if (position === undefined) return loaded !== undefined && template === loaded.id;
+    const events = this.#space.notify(this.#mapping.template, { from: position });
+    try {
+      await events.ready;
+      return true;
+    } catch (error) {
+      if (TupletError.from(error).reason !== 'CURSOR_INVALID') throw error;
+      return false;
+    } finally {
+      await events.return();
     }
   }
 
@@ -207,24 +226,36 @@ class Writer {
     );
   }
 
-  /** Waits until no other process does the work. Returns the stored position. */
-  async #begin(connection: Connection): Promise<string | undefined> {
+  /** Waits until no other process does the work. */
+  async #begin(connection: Connection): Promise<Progress> {
     const table = this.#table;
     const { signal } = this.#run;
     // If this machine fails, the server notices within 25 s, and another process can continue.
     await connection.query(`select set_config('tcp_keepalives_idle', '10', false),
       set_config('tcp_keepalives_interval', '5', false), set_config('tcp_keepalives_count', '3', false)`);
     await prepare(connection, table, () => this.#columns());
-    while (!(await lockTable(connection, table)) && !signal.aborted) await pause(standbyMs, signal);
+    // A row that another program keeps locked must not stop the copy without a message.
+    await connection.query("set lock_timeout = '5s'");
+    while (!(await lockTable(connection, table)) && !signal.aborted) {
+      const { template, position } = await this.#progress(connection);
+      if (position !== undefined && template !== this.#key())
+        throw new Error(`another writeBehind for ${table} has other fields; waiting until it ends`);
+      await pause(standbyMs, signal);
+    }
+    const stored = await this.#progress(connection);
+    const completeMs = stored.template === this.#key() ? stored.completeMs : undefined;
+    this.#isSynced = completeMs !== undefined;
+    this.#run.completeMs = completeMs ?? this.#run.completeMs;
+    return stored;
+  }
+
+  async #progress(connection: Connection): Promise<Progress> {
     const { rows } = await connection.query(
-      `select position, extract(epoch from complete_at)::float8 * 1000 as ms
-        from tuplet_write_behind where name = $1 and template = $2`,
-      [table, this.#key()],
+      `select template, position, extract(epoch from complete_at)::float8 * 1000 as "completeMs"
+        from tuplet_write_behind where name = $1`,
+      [this.#table],
     );
-    const { position, ms } = rows[0] ?? {};
-    this.#isSynced = typeof ms === 'number';
-    if (typeof ms === 'number') this.#run.completeMs = ms;
-    return typeof position === 'string' ? position : undefined;
+    return Object.fromEntries(Object.entries(rows[0] ?? {}).filter(([, value]) => value !== null));
   }
 
   /** Reads events, and stores them at the same time. */
@@ -307,10 +338,14 @@ class Writer {
   }
 
   async #change(rows: Rows, events: readonly Event[]): Promise<void> {
-    // Only the last event of a row matters.
+    // Only the last event of a row matters. Their order is kept for the unique constraints of other columns.
     const last = new Map<string, Event>();
-    for (const event of events)
-      if (event.tuple !== undefined) last.set(jsonOf(this.#mapping.key(event.tuple)), event);
+    for (const event of events) {
+      if (event.tuple === undefined) continue;
+      const key = jsonOf(this.#mapping.key(event.tuple));
+      last.delete(key);
+      last.set(key, event);
+    }
     const failures = new Map<RowChange, unknown>();
     const changes = [...last].map(([key, event]): RowChange => {
       const { tuple = [] } = event;

@@ -503,6 +503,12 @@ test('equal tables of several databases and schemas, or of one after the other, 
 });
 
 const seatFields = { id: m.int, price: m.int, soldAt: m.nullable(m.timestamp) };
+const codedSeat = {
+  fields: { ...seatFields, code: m.nullable(m.string) },
+  key: 'id',
+  unique: true,
+  version: 2,
+} as const;
 
 /** A space with the tag `seat`, and a table with 600 seats and more columns. */
 async function withSeats(table: string) {
@@ -576,8 +582,7 @@ test('an added field is loaded from its column, and never erases it', async (t) 
   const { space, Seat, options } = await withSeats('grown');
   await load(space, Seat, options);
   await space.delete(Seat, 2);
-  const fields = { ...seatFields, code: m.nullable(m.string) };
-  const Coded = await space.define('seat', { fields, key: 'id', unique: true, version: 2 });
+  const Coded = await space.define('seat', codedSeat);
   await t.throwsAsync(writeBehind(space, Coded, options).done, { message: /column code/ });
   await load(space, Coded, options);
   t.like(await space.getMany(Coded, [1, 2]), [{ price: 1, code: 'c1' }, undefined]);
@@ -631,4 +636,75 @@ test('without a unique key, named fields become columns beside the id', async (t
   await using _ = writeBehind(space, Visit, { database, table: 'visits' });
   await until(t, "select string_agg(page, '') from visits", 'aa');
   await t.throwsAsync(load(space, Visit, { database, table: 'visits' }), { message: /unique key/ });
+});
+
+test('a load that is rejected removes its tuples, but not their rows', async (t) => {
+  const { space, Seat, options } = await withSeats('corrected');
+  await space.put(Seat({ id: 3, price: 30 }));
+  const first = writeBehind(space, Seat, options);
+  await until(t, 'select price::text from corrected where id = 3', '30');
+  await first.close();
+  postgres.sql('update corrected set price = null where id = 600');
+  await t.throwsAsync(load(space, Seat, options), { message: /cannot load the row {"id":600}/ });
+  t.like(await space.readMany(Seat.where()), [{ id: 3 }, undefined]);
+  await space.put(Seat({ id: 3, price: 31 }));
+  await using _ = writeBehind(space, Seat, options);
+  await until(t, 'select price::text from corrected where id = 3', '31');
+  t.is(await answerTo('select count(*) from corrected'), '600');
+});
+
+test('a first load fills the nulls of present tuples, which keep their lease and delay', async (t) => {
+  const { space, Seat, options } = await withSeats('filled');
+  await space.put(Seat({ id: 1, price: 10 }), { leaseMs: 2 * hourMs, delayMs: hourMs });
+  const Coded = await space.define('seat', codedSeat);
+  await load(space, Coded, options);
+  const seat = await space.get(Coded, 1);
+  t.like(seat, { price: 10, code: 'c1' });
+  t.is(seat && metaOf(seat)?.state, 'delayed');
+  t.truthy(seat && metaOf(seat)?.leaseEnd);
+});
+
+test('a delete is not lost when a writer with an added field takes over', async (t) => {
+  const { space, Seat, options } = await withSeats('handed');
+  await load(space, Seat, options);
+  const old = writeBehind(space, Seat, options);
+  await until(t, "select count(complete_at) from tuplet_write_behind where name = 'handed'", '1');
+  const Coded = await space.define('seat', codedSeat);
+  await load(space, Coded, options);
+  const warning = await new Promise((onFailure) => {
+    const standby = writeBehind(space, Coded, { ...options, onFailure });
+    t.teardown(() => standby.close());
+  });
+  t.regex(String(warning), /another writeBehind for handed has other fields/);
+  await old.close();
+  await space.delete(Coded, 2);
+  await until(t, 'select count(*) from handed', '599');
+});
+
+test('long keys, unique columns and the spelling of unchanged values survive a write-behind', async (t) => {
+  const space = await newSpace('people');
+  postgres.sql(`create table people (name text, email text unique, score numeric);
+    insert into people values ('ann', 'a@x', 1.10), ('bob', 'b@x', 2)`);
+  const fields = { name: m.string, email: m.string, score: m.number };
+  const Person = await space.define('person', { fields, key: 'name', unique: true });
+  const options = { database, table: 'people' };
+  await load(space, Person, options);
+  await using _ = writeBehind(space, Person, options);
+  await space.put(Person({ name: randomBytes(3_000).toString('hex'), email: 'long', score: 3 }));
+  await until(t, 'select count(*) from people', '3');
+  // The lock collects the next changes in one batch.
+  const other = await database.connect();
+  await other.query("begin; select from people where email = 'long' for update");
+  await space.cancel(Person.where({ email: 'long' }));
+  for (const [name, email] of [
+    ['ann', 'a2@x'],
+    ['bob', 'b2@x'],
+    ['ann', 'b@x'],
+  ] as const)
+    await space.put(Person({ name, email, score: 1.1 }));
+  await other.query('commit');
+  other.release();
+  const rows =
+    "select string_agg(concat_ws(':', name, email, score), ' ' order by name) from people";
+  await until(t, rows, 'ann:b@x:1.10 bob:b2@x:1.1');
 });
