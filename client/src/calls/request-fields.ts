@@ -26,6 +26,12 @@ let slab = new Writer(slabBytes);
 export function tupleBytes(tuple: unknown): Uint8Array {
   if (typeof tuple === 'function')
     rejectOption('the tuple', tuple, 'a list, or the result of a call such as Seat({ id: 1 })');
+  if (Array.isArray(tuple) && namingOf(tuple[0]) !== undefined)
+    rejectOption(
+      'the tuple',
+      tuple,
+      'one tuple, such as Seat({ id: 1 }); pass several to writeMany',
+    );
   // Read the tuple first, because a getter in it could call the space again.
   const fields = toStoredFields(namingOf(tuple)?.toList(tuple) ?? (tuple as readonly Writable[]));
   if (slab.position + sharedBytesMax > slabBytes) slab = new Writer(slabBytes);

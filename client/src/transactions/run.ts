@@ -30,6 +30,7 @@ import { tupleOf, tuplesByKey } from '../tuples/answers.ts';
 import { namingOf } from '../tuples/naming.ts';
 import { fromStored, type Value } from '../tuples/value.ts';
 import { toComplete, toDelete, toIncrement, toPut, toWrites } from './changes.ts';
+import { LostEdits } from './lost-edits.ts';
 import type { Transaction } from './transaction.ts';
 
 type ReadName = 'get' | 'readMany' | 'count' | 'aggregate';
@@ -65,6 +66,7 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
   /** For each change that can fail, the template or the tuple that the program has passed. */
   readonly conditions: Map<ChangeInit, unknown> = new Map();
   readonly claims: CompletedClaim[] = [];
+  readonly lostEdits: LostEdits = new LostEdits();
   /** False once the function has ended, or was interrupted. */
   isOpen = true;
   /** Number of reads without an answer. */
@@ -170,7 +172,9 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
 
   async #get(tag: unknown, keys: readonly unknown[]): Promise<unknown[]> {
     const response = await this.#send('get', { tag: tagBytes(tag), keys: keys.map(keyBytes) });
-    return tuplesByKey(response, this.#owner.calls.converter(namingOf(tag)));
+    const tuples = tuplesByKey(response, this.#owner.calls.converter(namingOf(tag)));
+    this.lostEdits.onRead(tuples);
+    return tuples;
   }
 
   async #find(template: unknown, options?: FindOptions, take = false): Promise<unknown[]> {
@@ -182,7 +186,9 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
     };
     const { found, check } = await this.#send('readMany', { ...request, take });
     if (take && found.length > 0) this.changes.push({ kind: { kind: 'take', value: check } });
-    return found.map((stored) => tupleOf(stored, this.#owner.calls.converter(prepared)));
+    const tuples = found.map((stored) => tupleOf(stored, this.#owner.calls.converter(prepared)));
+    if (!take) this.lostEdits.onRead(tuples);
+    return tuples;
   }
 
   async #take(template: unknown, options: FindOptions): Promise<unknown[]> {
@@ -243,7 +249,10 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
   }
 
   put(tuple: unknown, options?: PutOptions): void {
-    this.#change(methods.put, options, putTimeChecks, () => this.#add(toPut(tuple, options)));
+    this.#change(methods.put, options, putTimeChecks, () => {
+      this.#add(toPut(tuple, options));
+      this.lostEdits.onWritten(tuple);
+    });
   }
 
   delete(tag: unknown, key: unknown): void {
@@ -281,6 +290,7 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
 
   #write(tuples: readonly unknown[], options: WriteManyOptions | undefined): void {
     for (const [at, change] of toWrites(tuples, options).entries()) this.#add(change, tuples[at]);
+    for (const tuple of tuples) this.lostEdits.onWritten(tuple);
   }
 
   #add(change: ChangeInit, condition?: unknown): void {

@@ -106,6 +106,7 @@ async function finish(
         throw withCondition(error, run.changes, committer.firstChange, run.conditions);
       });
       for (const claim of run.claims) claim.completedElsewhere();
+      run.lostEdits.warn();
     }
   }
 }

@@ -26,6 +26,7 @@ import { TupletError } from '../error.ts';
 import type { HeartbeatThread } from '../heartbeat/heartbeat.ts';
 import { tupleOf } from '../tuples/answers.ts';
 import type { Converter, PreparedTemplate } from '../tuples/template.ts';
+import { warnOnce } from '../warn-once.ts';
 import { type BatchHandler, runBatch } from './batch.ts';
 import { ResumingStream, type StreamHost } from './resuming-stream.ts';
 import { type JobOwner, type Return, WorkerJob, warnOfFailure } from './worker-job.ts';
@@ -69,8 +70,6 @@ const hangMs = 5_000;
 const hangMsMax = 60_000;
 /** How long `close` waits for the servers after the last handler has finished, in ms. */
 const closeMsMax = 10_000;
-/** How many warnings a process remembers, so that it does not repeat them. */
-const warnedMax = 1_000;
 
 /** Functions of the client that a worker uses. */
 export interface WorkerHost extends StreamHost {
@@ -436,18 +435,6 @@ function giveBack({ claim }: WorkerJob): void {
 
 function claimName(claim: TupleVersion | null): string {
   return `${claim?.tupleId} ${claim?.revision}`;
-}
-
-/** The last warnings of all workers in this process, without their numbers. */
-const warned = new Set<string>();
-
-function warnOnce(warning: string): void {
-  const kind = warning.replace(/\d{4,}/g, '');
-  if (warned.has(kind)) return;
-  if (warned.size === warnedMax) warned.clear();
-  warned.add(kind);
-  const [text = '', detail = ''] = warning.split('\n');
-  process.emitWarning(text, { type: 'TupletWarning', ...(detail && { detail }) });
 }
 
 /** Like `Promise.withResolvers`, which Node.js 20 lacks. */

@@ -155,6 +155,7 @@ const misuses = (space: Untyped, Seat: Untyped): [() => unknown, RegExp][] => [
   [() => space.take(Seat), /Seat.where/],
   [() => space.take(Seat(seat)), /Seat.where/],
   [() => space.take({ state: 'free' }), /Seat.where/],
+  [() => space.write([Seat(seat), Seat(seat)]), /pass several to writeMany/],
   [() => space.writeMany(Seat(seat)), /a list of tuples/],
   [() => space.delete(Seat(seat), 1), /followed by the key/],
   [() => space.cancel(Seat(seat)), /a tuple that this SDK returned/],
@@ -203,6 +204,25 @@ testWithSeats(
     }
   },
   1,
+);
+
+testWithSeats(
+  'a transaction that assigns to a field and does not put it warns',
+  async (t, { space }, Seat) => {
+    const warnings: string[] = [];
+    process.on('warning', ({ message }) => message.includes('assigned') && warnings.push(message));
+    await space.transact(async (tx) => {
+      const stored = await tx.get(Seat, 1);
+      if (stored) tx.put(Object.assign(stored, { price: 1 }));
+    });
+    await space.transact(
+      async (tx) => void Object.assign((await tx.get(Seat, 1)) ?? {}, { state: 'sold' }),
+    );
+    t.like(await space.get(Seat, 1), { price: 1, state: 'free' });
+    t.deepEqual(warnings, [
+      'a transaction has assigned to field state of tag "seat"; to store the change, call tx.put',
+    ]);
+  },
 );
 
 test('a handler that ends its claim and returns tuples is reported [5.3]', async (t) => {
