@@ -93,7 +93,7 @@ const mistakes: { readonly [mistake: string]: Mistake } = {
   'a handler that returns a tuple instead of a list': {
     code: `await space.worker(['job', t.int], () => ['done', 1], { concurrency: 2 }).done;`,
     compiler: /Type 'string' is not assignable to type 'WritableTuple'/,
-    error: /results must be a list of tuples, such as \[\["done", 1\]\], got \[ 'done', 1 \]/,
+    error: /results must be a list of tuples, such as \[\["done", 1\]\] .*, got \[ 'done', 1 \]/,
   },
   'a lease of 0': {
     code: `await space.write(['job', 1], { leaseMs: 0 });`,
