@@ -207,7 +207,7 @@ testWithSeats(
 );
 
 testWithSeats(
-  'a transaction that assigns to a field and does not put it warns',
+  'a transaction that assigns to a field and does not put it warns [15.1]',
   async (t, { space }, Seat) => {
     const warnings: string[] = [];
     process.on('warning', ({ message }) => message.includes('assigned') && warnings.push(message));
