@@ -395,7 +395,7 @@ test('a definition that makes no sense is rejected with the fix [7.14]', async (
     [{ rate: { total: 5 } }, /such as '5\/s'/],
     [{ rate: '5/s' }, /an object with total, perKey/],
     [{ concurrency: { total: 0 } }, /from 1 to/],
-    [{ uniq: true }, /unknown option uniq: use key, unique/],
+    [{ uniq: true }, /unknown option uniq: use fields, key, unique/],
     [undefined, /definition must be an object/],
   ] as const)
     await t.throwsAsync(space.define('job', definition as never), {

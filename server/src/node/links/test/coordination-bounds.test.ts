@@ -118,7 +118,7 @@ bound(
 );
 
 const looks = (...states: readonly string[]): CoordinationItem =>
-  say({ ...toLeaders.count(prng), states: states as Read['states'] });
+  say({ ...toLeaders.read(prng), states: states as Read['states'] });
 bound(
   'states',
   [looks('ready'), looks('handed', 'ready')],
