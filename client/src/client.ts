@@ -37,7 +37,6 @@ import {
 } from './grpc/security.ts';
 import { HeartbeatThread } from './heartbeat/heartbeat.ts';
 import { Space } from './space.ts';
-import type { AnyTuple } from './tuples/typed.ts';
 import type { StreamWorker, WorkerHost } from './workers/worker.ts';
 import type { Worker } from './workers/worker-options.ts';
 
@@ -120,18 +119,8 @@ export interface Client extends AsyncDisposable {
   /**
    * Returns the space with this name. Sends no request: if the space does not exist, the first call
    * to it rejects with SPACE_NOT_FOUND.
-   *
-   * If you pass a union of tuple types, the compiler checks every tuple and template. At run time
-   * the types have no effect.
-   *
-   * ```ts
-   * type Jobs = ['resize', string, number] | ['resized', string];
-   * const jobs = client.space<Jobs>('default');
-   * await jobs.write(['resized', 'cat.png']);
-   * const [, file] = await jobs.take(['resized', t.any]); // file is a string
-   * ```
    */
-  space<Tuple extends readonly unknown[] = AnyTuple>(name: string): Space<Tuple>;
+  space(name: string): Space;
   /** Manages spaces and the cluster. */
   readonly admin: Admin;
   /** Returns whether the client is connected, for health checks. Sends no request. */
@@ -249,7 +238,7 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
     return this.#closing !== undefined;
   }
 
-  space<Tuple extends readonly unknown[]>(name: string): Space<Tuple> {
+  space(name: string): Space {
     try {
       return new Space(this, this, this.#address(checkedName(name)), this.#options.traces ?? true);
     } catch (error) {

@@ -28,14 +28,8 @@ import { SpaceJobs } from './jobs/change-jobs.ts';
 import { SpaceSchedules } from './jobs/schedules.ts';
 import { transact } from './transactions/transact.ts';
 import type { TransactionFunction, TransactOptions } from './transactions/transaction.ts';
-import type {
-  AnyTuple,
-  Fitting,
-  Found,
-  ResultFor,
-  ReturnedFor,
-  TemplateFor,
-} from './tuples/typed.ts';
+import type { MatchedTuple } from './tuples/matched.ts';
+import type { Template } from './tuples/template.ts';
 import { type HandlerFor, StreamWorker, type WorkerHost } from './workers/worker.ts';
 import type { BatchOptions, Worker, WorkerOptions } from './workers/worker-options.ts';
 
@@ -43,22 +37,20 @@ import type { BatchOptions, Worker, WorkerOptions } from './workers/worker-optio
  * A tuple space. All methods reject with TupletError. After a method has returned its promise, you
  * can change the arguments that you passed.
  *
- * `Tuple` is the type of its tuples: see `Client.space`.
- *
  * ```ts
  * const space = client.space('default');
  * await space.write(['job', 42, { path: '/a.png' }]);
  * const [, id] = await space.take(['job', t.int, t.any]); // 42
  * ```
  */
-export class Space<Tuple extends readonly unknown[] = AnyTuple> extends GridOperations<Tuple> {
+export class Space extends GridOperations {
   readonly name: string;
   /** Stops and retries jobs, and searches those that have ended. */
-  readonly jobs: SpaceJobs<Tuple>;
+  readonly jobs: SpaceJobs;
   /** Writes tuples at regular times. */
-  readonly schedules: SpaceSchedules<Tuple>;
+  readonly schedules: SpaceSchedules;
   /** Named readers, which turn events into jobs. */
-  readonly readers: SpaceReaders<Tuple>;
+  readonly readers: SpaceReaders;
   /** For tools that copy spaces. */
   readonly copies: SpaceCopies;
   readonly #host: SpaceHost;
@@ -91,14 +83,14 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> extends GridOper
    * await claim.complete([['resized', claim.tuple[1]]]);
    * ```
    */
-  claim<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
+  claim<const From extends Template>(
+    template: From,
     options?: ClaimOptions & { readonly waitMs?: undefined },
-  ): Promise<Claim<Found<Tuple, From>, ResultFor<Tuple>>>;
-  claim<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
+  ): Promise<Claim<MatchedTuple<From>>>;
+  claim<const From extends Template>(
+    template: From,
     options: ClaimOptions,
-  ): Promise<Claim<Found<Tuple, From>, ResultFor<Tuple>> | undefined>;
+  ): Promise<Claim<MatchedTuple<From>> | undefined>;
   claim(template: unknown, options?: ClaimOptions): Promise<unknown> {
     return this.#calls.run(methods.claim, options, claimChecks, () =>
       this.#claims.claim(template, options),
@@ -109,11 +101,11 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> extends GridOper
    * Like `claim`, but claims up to `limit` tuples. It can get fewer although more match. Each claim
    * ends separately. Resolves with an empty list if nothing matches within `waitMs`.
    */
-  claimMany<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
+  claimMany<const From extends Template>(
+    template: From,
     limit: number,
     options?: ClaimOptions,
-  ): Promise<Claim<Found<Tuple, From>, ResultFor<Tuple>>[]> {
+  ): Promise<Claim<MatchedTuple<From>>[]> {
     return this.#calls.run(methods.claimMany, options, claimChecks, () => {
       checkedCount('limit', limit ?? 0, [1, manyMax]);
       return this.#claims.claimMany(template, limit, options) as Promise<never>;
@@ -136,10 +128,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> extends GridOper
    * It rejects with CONDITION_FAILED or KEY_EXISTS if a change is not possible, and with CONFLICT if it still
    * conflicts at its timeout. By default, that is 30 s after its start or its last wait.
    */
-  transact<Result>(
-    run: TransactionFunction<Tuple, Result>,
-    options?: TransactOptions,
-  ): Promise<Result> {
+  transact<Result>(run: TransactionFunction<Result>, options?: TransactOptions): Promise<Result> {
     return this.#calls.run(methods.transact, options, waitChecks, () =>
       transact(this.#calls, run, options),
     ) as Promise<Result>;
@@ -164,10 +153,10 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> extends GridOper
    * });
    * ```
    */
-  worker<const From extends TemplateFor<Tuple>, Size extends number | undefined = undefined>(
-    template: Fitting<Tuple, From>,
-    handler: HandlerFor<Size, Found<Tuple, From>, ResultFor<Tuple>>,
-    options: WorkerOptions<Found<Tuple, From>, ResultFor<Tuple>> & BatchOptions<Size> = {},
+  worker<const From extends Template, Size extends number | undefined = undefined>(
+    template: From,
+    handler: HandlerFor<Size, MatchedTuple<From>>,
+    options: WorkerOptions<MatchedTuple<From>> & BatchOptions<Size> = {},
   ): Worker {
     try {
       const prepared = prepare(template);
@@ -197,10 +186,10 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> extends GridOper
    * for await (const [, id] of space.readEach(['job', t.int, t.any])) console.log(id);
    * ```
    */
-  async *readEach<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
+  async *readEach<const From extends Template>(
+    template: From,
     options?: Omit<ReadOptions, 'waitMs'>,
-  ): AsyncGenerator<Found<Tuple, From>, void, undefined> {
+  ): AsyncGenerator<MatchedTuple<From>, void, undefined> {
     const { readEach } = methods;
     try {
       checkOptions(options, countChecks);
@@ -213,7 +202,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> extends GridOper
     const listing = { isOnly: true, states, failed, silentMsMax: timeoutOf(options) };
     for await (const { tuple } of this.#follow(readEach, template, from, listing)) {
       if (tuple === undefined) return;
-      yield tuple as Found<Tuple, From>;
+      yield tuple as MatchedTuple<From>;
     }
     // Throw, or the caller would take a partial list for a complete one.
     throw clientClosed(true).during(readEach.name);
@@ -237,17 +226,17 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> extends GridOper
    * To miss no event while no process runs, use a named reader: see `readers`.
    */
   notify<
-    const From extends TemplateFor<Tuple>,
+    const From extends Template,
     Kind extends EventKind = EventKind,
     Start extends string = 'oldest',
   >(
-    template: Fitting<Tuple, From>,
+    template: From,
     options?: NotifyOptions<Kind, Start>,
-  ): Subscription<Found<Tuple, From>, KindFrom<Kind, Start>>;
+  ): Subscription<MatchedTuple<From>, KindFrom<Kind, Start>>;
   notify<Kind extends EventKind = EventKind, Start extends string = 'oldest'>(
     template?: undefined,
     options?: NotifyOptions<Kind, Start>,
-  ): Subscription<ReturnedFor<Tuple>, KindFrom<Kind, Start>>;
+  ): Subscription<unknown[], KindFrom<Kind, Start>>;
   notify(template?: unknown, options?: NotifyOptions): unknown {
     return this.#follow(methods.notify, template, options);
   }
@@ -277,10 +266,10 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> extends GridOper
    * const [, , price] = prices.get('apple') ?? [];
    * ```
    */
-  async view<const From extends TemplateFor<Tuple>, Key = number>(
-    template: Fitting<Tuple, From>,
-    options: ViewOptions<Found<Tuple, From>, Key> = {},
-  ): Promise<View<Found<Tuple, From>, Key>> {
+  async view<const From extends Template, Key = number>(
+    template: From,
+    options: ViewOptions<MatchedTuple<From>, Key> = {},
+  ): Promise<View<MatchedTuple<From>, Key>> {
     const method = methods.view;
     try {
       checkOptions(options, viewChecks);
@@ -288,7 +277,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> extends GridOper
       const from = { from: 'all', ...(signal && { signal }) } as const;
       const events = this.#follow(method, template, from);
       return await followedView(
-        events as Subscription<Found<Tuple, From>, EventKind | SyncKind>,
+        events as Subscription<MatchedTuple<From>, EventKind | SyncKind>,
         options,
       );
     } catch (error) {

@@ -43,17 +43,9 @@ import {
   timestampOf,
   toWritten,
 } from './tuples/answers.ts';
-import type {
-  AnyTuple,
-  Cancelled,
-  Fitting,
-  Found,
-  GivenTuple,
-  Single,
-  TemplateFor,
-  TupleFor,
-  TuplesFor,
-} from './tuples/typed.ts';
+import type { MatchedTuple } from './tuples/matched.ts';
+import type { Template } from './tuples/template.ts';
+import type { Cancelled, GivenTuple, Single, Storable } from './tuples/typed.ts';
 import { fromStored } from './tuples/value.ts';
 import type { Written } from './tuples/written.ts';
 
@@ -62,7 +54,7 @@ const readManyChecks = { ...readChecks, ...manyChecks };
 const takeManyChecks = { ...takeChecks, ...manyChecks };
 
 /** The part of `Space` that has no claims and no streams. */
-export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
+export class TupleOperations {
   readonly #calls: SpaceCalls;
 
   /** Use `Client.space`. */
@@ -80,7 +72,7 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
    * If the tag has a unique key that another tuple has, rejects with KEY_EXISTS: see `put`.
    */
   write<const Fields extends GivenTuple>(
-    tuple: TupleFor<Tuple, Fields>,
+    tuple: Storable<Fields>,
     options?: WriteOptions,
   ): Promise<Written> {
     return this.#calls.run(methods.write, optionsFor(tuple, options), writeChecks, () => {
@@ -99,7 +91,7 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
    * BATCH_HAS_DUPLICATE.
    */
   writeMany<const Tuples extends readonly GivenTuple[]>(
-    tuples: TuplesFor<Tuple, Tuples>,
+    tuples: Storable<Tuples>,
     options?: WriteManyOptions,
   ): Promise<readonly number[]> {
     return this.#calls.run(methods.writeMany, options, writeManyChecks, () => {
@@ -115,10 +107,10 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
    *
    * It also finds a tuple that is claimed, delayed or dead. To leave those out, set `states`.
    */
-  read<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
+  read<const From extends Template>(
+    template: From,
     options?: ReadOneOptions,
-  ): Promise<Found<Tuple, From> | undefined> {
+  ): Promise<MatchedTuple<From> | undefined> {
     return this.#calls.run(methods.read, options, readOneChecks, () =>
       this.#calls.find('read', template, options),
     );
@@ -140,14 +132,14 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
    * const next = await space.take(['job', t.int], { waitMs: 5_000 }); // undefined: none in 5 s
    * ```
    */
-  take<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
+  take<const From extends Template>(
+    template: From,
     options?: TakeOptions & { readonly waitMs?: undefined },
-  ): Promise<Found<Tuple, From>>;
-  take<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
+  ): Promise<MatchedTuple<From>>;
+  take<const From extends Template>(
+    template: From,
     options: TakeOptions,
-  ): Promise<Found<Tuple, From> | undefined>;
+  ): Promise<MatchedTuple<From> | undefined>;
   take(template: unknown, options?: TakeOptions): Promise<unknown> {
     return this.#calls.run(methods.take, options, takeChecks, () =>
       this.#calls.find('take', template, options, true),
@@ -155,10 +147,10 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
   }
 
   /** Removes and returns a matching tuple. Resolves with undefined if there is none now. */
-  takeIfExists<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
+  takeIfExists<const From extends Template>(
+    template: From,
     options?: CallOptions & OrderOptions,
-  ): Promise<Found<Tuple, From> | undefined> {
+  ): Promise<MatchedTuple<From> | undefined> {
     return this.#calls.run(methods.takeIfExists, options, takeIfExistsChecks, () =>
       this.#calls.find('take', template, options),
     );
@@ -172,10 +164,10 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
    * Rejects with REQUEST_TOO_LARGE if these are more than 1,000 tuples or 3.5 MiB: use `readPage` or
    * `readEach` for those. Also rejects if a partition that can contain matches does not answer.
    */
-  readMany<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
+  readMany<const From extends Template>(
+    template: From,
     options?: ReadOptions & OrderOptions & ManyOptions,
-  ): Promise<Found<Tuple, From>[]> {
+  ): Promise<MatchedTuple<From>[]> {
     return this.#calls.run(methods.readMany, options, readManyChecks, () =>
       this.#calls.find('readMany', template, options),
     );
@@ -185,10 +177,10 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
    * Removes and returns up to `limit` matches. The list is shorter if it would exceed 3.5 MiB, and can be
    * shorter with `waitMs`. To take every match, repeat the call until the list is empty.
    */
-  takeMany<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
+  takeMany<const From extends Template>(
+    template: From,
     options?: TakeOptions & ManyOptions,
-  ): Promise<Found<Tuple, From>[]> {
+  ): Promise<MatchedTuple<From>[]> {
     return this.#calls.run(methods.takeMany, options, takeManyChecks, () =>
       this.#calls.find('takeMany', template, options),
     );
@@ -204,8 +196,8 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
    * const left = await space.increment(['stock', 'tea', t.atLeast(1)], 2, -1); // undefined: sold out
    * ```
    */
-  increment<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
+  increment(
+    template: Template,
     field: Field,
     delta: number | bigint | Float = 1,
     options?: CallOptions,
@@ -227,10 +219,7 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
    * Counts matching tuples, or all tuples without a template. A tuple counts until its work is done:
    * also while it is claimed, delayed or dead.
    */
-  count<const From extends TemplateFor<Tuple>>(
-    template?: Fitting<Tuple, From>,
-    options?: CallOptions & Omit<ReadOptions, 'waitMs'>,
-  ): Promise<number> {
+  count(template?: Template, options?: CallOptions & Omit<ReadOptions, 'waitMs'>): Promise<number> {
     return this.#calls.run(methods.count, options, countChecks, () =>
       this.#calls.count(template, options),
     );
@@ -268,8 +257,8 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
    * With a template, the default of `timeoutMs` is 5 minutes. If the call fails, it can have removed some
    * tuples: repeat it.
    */
-  cancel<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
+  cancel<const From extends Template>(
+    template: From,
     options?: CancelManyOptions,
   ): Promise<Cancelled<From>>;
   cancel<Reference extends TupleReference>(

@@ -3,11 +3,6 @@ import { startTupletNodes } from '../cluster/tuplet.ts';
 import { MeasuredServer } from '../server-process.ts';
 import { type Books, firstStocks, handlers, type Sale, type Shop } from './shop.ts';
 
-type Tuples =
-  | ['order', id: number, item: number]
-  | ['stock', item: number, pieces: number]
-  | ['shipment', order: number, item: number];
-
 /** Number of tuples in one `writeMany`. */
 const tuplesPerWrite = 1_000;
 
@@ -31,7 +26,7 @@ export async function startTupletShop(
       const settings =
         way === 'together' ? { together: [['order', 'stock', 'shipment']] } : { like: 'default' };
       await client.admin.createSpace(name, settings);
-      const space = client.space<Tuples>(name);
+      const space = client.space(name);
       await fill(space, sale);
       const seconds = await ship(space, sale);
       const books = await readBooks(space);
@@ -45,17 +40,17 @@ export async function startTupletShop(
   };
 }
 
-async function fill(space: Space<Tuples>, sale: Sale): Promise<void> {
+async function fill(space: Space, sale: Sale): Promise<void> {
   await space.define('stock', { key: 1, unique: true });
   const tuples = [
-    ...firstStocks(sale).map((pieces, item): Tuples => ['stock', item, pieces]),
-    ...Array.from({ length: sale.orders }, (_, id): Tuples => ['order', id, id % sale.items]),
+    ...firstStocks(sale).map((pieces, item) => ['stock', item, pieces]),
+    ...Array.from({ length: sale.orders }, (_, id) => ['order', id, id % sale.items]),
   ];
   while (tuples.length > 0) await space.writeMany(tuples.splice(0, tuplesPerWrite));
 }
 
 /** Resolves with the seconds until the last order has its shipment. */
-async function ship(space: Space<Tuples>, { orders }: Sale): Promise<number> {
+async function ship(space: Space, { orders }: Sale): Promise<number> {
   const beganMs = performance.now();
   let [shipped, endedMs] = [0, beganMs];
   let failure: unknown;
@@ -83,7 +78,7 @@ async function ship(space: Space<Tuples>, { orders }: Sale): Promise<number> {
   return (endedMs - beganMs) / 1_000;
 }
 
-async function readBooks(space: Space<Tuples>): Promise<Books> {
+async function readBooks(space: Space): Promise<Books> {
   const [stocks, shipped]: [number[], number[]] = [[], []];
   for await (const [, , pieces] of space.readEach(['stock', t.int, t.int])) stocks.push(pieces);
   for await (const [, order] of space.readEach(['shipment', t.int, t.int])) shipped.push(order);

@@ -57,18 +57,14 @@ const batchRows = 500;
  * a column is missing, or a row does not fit the fields, and then removes the tuples that it has written. After you have
  * added a field, it loads only that column.
  */
-export async function load<Tuple extends readonly unknown[]>(
-  space: Space<Tuple>,
-  type: NamedType,
-  options: LoadOptions,
-): Promise<number> {
+export async function load(space: Space, type: NamedType, options: LoadOptions): Promise<number> {
   let count = 0;
   await start(options, async ({ database, retry }) => {
     await retry(async () => {
       const connection = await database.connect();
       // Without a listener, Node.js would end the process. The next query reports the error.
       connection.on('error', () => {});
-      const loading = { space: space as unknown as Space, type, options, connection, written: [] };
+      const loading = { space, type, options, connection, written: [] };
       try {
         count = await loadOnce(loading);
       } catch (error) {

@@ -6,7 +6,6 @@
  */
 import {
   type Claim,
-  type ResultFor,
   type Space,
   TupletError,
   t,
@@ -26,7 +25,7 @@ import {
 } from './database.ts';
 
 /** Options of `pump`. */
-export interface PumpOptions<Tuple, Columns> extends TransferOptions {
+export interface PumpOptions<Columns> extends TransferOptions {
   /**
    * Returns the tuple of a row. Default: the column `tuple`, which contains a list as JSON.
    *
@@ -34,7 +33,7 @@ export interface PumpOptions<Tuple, Columns> extends TransferOptions {
    * tuple: ({ id, item }: { id: string; item: string }) => ['ship', id, item],
    * ```
    */
-  readonly tuple?: (row: Columns) => ResultFor<Tuple>;
+  readonly tuple?: (row: Columns) => WritableTuple;
 }
 
 const tag = 'tuplet/pump';
@@ -56,18 +55,14 @@ const idleMs = 50;
  * If the server rejects a tuple, for example because its unique key exists, its row moves to the table
  * `tuplet_rejected`, and the others continue. If several processes call this for a table, one of them does the work.
  */
-export function pump<Tuple extends readonly unknown[], Columns = Row>(
-  space: Space<Tuple>,
-  options: PumpOptions<Tuple, Columns>,
-): Transfer {
-  const untyped = options as unknown as PumpOptions<unknown[], Row>;
-  return start(options, (run) => new Pump(run, space as unknown as Space, untyped).run());
+export function pump<Columns = Row>(space: Space, options: PumpOptions<Columns>): Transfer {
+  return start(options, (run) => new Pump(run, space, options as PumpOptions<Row>).run());
 }
 
 class Pump {
   readonly #run: Run;
   readonly #space: Space;
-  readonly #options: PumpOptions<unknown[], Row>;
+  readonly #options: PumpOptions<Row>;
   /** The quoted name of the table. */
   readonly #name: string;
   /** The list without its ids. */
@@ -75,7 +70,7 @@ class Pump {
   /** How many rows to write at once. Smaller while it searches for a tuple that is rejected. */
   #max = rowsMax;
 
-  constructor(run: Run, space: Space, options: PumpOptions<unknown[], Row>) {
+  constructor(run: Run, space: Space, options: PumpOptions<Row>) {
     this.#run = run;
     this.#space = space;
     this.#options = options;

@@ -5,14 +5,12 @@
 import { isDate } from 'node:util/types';
 import {
   type EventKind,
-  type Fitting,
-  type Found,
+  type MatchedTuple,
   metaOf,
   type Space,
   type Subscription,
   type SyncKind,
   type Template,
-  type TemplateFor,
   Timestamp,
   type TupleEvent,
   TupletError,
@@ -85,19 +83,12 @@ const removals: ReadonlySet<string> = new Set(['taken', 'expired', 'cancelled', 
  * its tuple is in the table `tuplet_rejected`, and the others continue. If several processes call this
  * for a table, one of them does the work.
  */
-export function writeBehind<Tuple extends readonly unknown[]>(
-  space: Space<Tuple>,
-  type: NamedType,
-  options: ColumnOptions,
-): Transfer;
+export function writeBehind(space: Space, type: NamedType, options: ColumnOptions): Transfer;
 /** The same for the matches of a template. `row` makes their rows, and the table needs the primary key `tuple_id bigint`. */
-export function writeBehind<
-  Tuple extends readonly unknown[],
-  const From extends TemplateFor<Tuple>,
->(
-  space: Space<Tuple>,
-  template: Fitting<Tuple, From>,
-  options: RowOptions<Found<Tuple, From>>,
+export function writeBehind<const From extends Template>(
+  space: Space,
+  template: From,
+  options: RowOptions<MatchedTuple<From>>,
 ): Transfer;
 export function writeBehind(
   space: Space,

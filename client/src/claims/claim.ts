@@ -6,7 +6,9 @@ import type { Timestamp } from '@tuplet/proto';
 import type { CallOptions, FailOptions, RetryOptions, WriteManyOptions } from '../calls/options.ts';
 import type { TransactionFunction } from '../transactions/transaction.ts';
 import type { Ending } from '../tuples/answers.ts';
-import type { Fitting, Found, SpaceOf, TemplateFor, WritableTuple } from '../tuples/typed.ts';
+import type { MatchedTuple } from '../tuples/matched.ts';
+import type { Template } from '../tuples/template.ts';
+import type { WritableTuple } from '../tuples/typed.ts';
 import type { BegunStep, Returned, StepResult } from './steps.ts';
 
 /** Options of `Claim.waitFor`. */
@@ -47,7 +49,7 @@ export type Waited<Tuple, Options> =
  * If the claim has ended, all methods reject with CLAIM_LOST and change nothing. In a worker, an end
  * whose answer was lost can reject with OUTCOME_UNKNOWN.
  */
-export interface Claim<Tuple = unknown[], Result = WritableTuple> {
+export interface Claim<Tuple = unknown[]> {
   /** The claimed tuple. */
   readonly tuple: Tuple;
   /** Id of the tuple. */
@@ -136,7 +138,7 @@ export interface Claim<Tuple = unknown[], Result = WritableTuple> {
    */
   transact<StepReturn extends Returned>(
     name: string,
-    run: TransactionFunction<SpaceOf<Result>, StepReturn>,
+    run: TransactionFunction<StepReturn>,
   ): Promise<StepResult<StepReturn>>;
 
   /**
@@ -168,21 +170,18 @@ export interface Claim<Tuple = unknown[], Result = WritableTuple> {
    * The job and all tuples that it has waited for can have 3 MiB together. If the matches are larger, they
    * stay in the space, and the job fails for good.
    */
-  waitFor<
-    const From extends TemplateFor<SpaceOf<Result>>,
-    const Options extends WaitForOptions = Record<never, never>,
-  >(
+  waitFor<const From extends Template, const Options extends WaitForOptions = Record<never, never>>(
     name: string,
-    template: Fitting<SpaceOf<Result>, From>,
+    template: From,
     options?: Options,
-  ): Promise<Waited<Found<SpaceOf<Result>, From>, Options>>;
+  ): Promise<Waited<MatchedTuple<From>, Options>>;
 
   /**
    * Call it when the work is done. Removes the tuple and writes up to 10,000 results, at one instant. Rejects with
    * KEY_EXISTS if another record has the key of a result. If the job was stopped, it releases the claim instead, and
    * rejects with TUPLE_STOPPED.
    */
-  complete(results?: readonly Result[], options?: WriteManyOptions): Promise<void>;
+  complete(results?: readonly WritableTuple[], options?: WriteManyOptions): Promise<void>;
   /**
    * Completes the job in the commit of a transaction, and resolves with what the function returns. A conflict repeats
    * only the function. If it throws, or a change is not possible, the claim continues:
@@ -196,10 +195,7 @@ export interface Claim<Tuple = unknown[], Result = WritableTuple> {
    *
    * The commit removes the claimed tuple, unless the function changes it. See `Space.transact`.
    */
-  complete<Return>(
-    run: TransactionFunction<SpaceOf<Result>, Return>,
-    options?: CallOptions,
-  ): Promise<Return>;
+  complete<Return>(run: TransactionFunction<Return>, options?: CallOptions): Promise<Return>;
 
   /**
    * Call it when the work has failed. Returns the tuple to the space and counts a failure.

@@ -9,7 +9,7 @@ import {
 } from '../calls/options.ts';
 import { prepare } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
-import type { AnyTuple, Fitting, TemplateFor } from '../tuples/typed.ts';
+import type { Template } from '../tuples/template.ts';
 import { type EventKind, kindNumbers } from './event.ts';
 
 /** Options of `readers.create`. */
@@ -36,7 +36,7 @@ const readerChecks: Checks<ReaderOptions> = {
 };
 
 /** The named readers of a space. */
-export class SpaceReaders<Tuple extends readonly unknown[] = AnyTuple> {
+export class SpaceReaders {
   readonly #calls: SpaceCalls;
 
   /** Use `Space.readers`. */
@@ -55,11 +55,7 @@ export class SpaceReaders<Tuple extends readonly unknown[] = AnyTuple> {
    * Without a template, all tuples match. Rejects with READER_DIFFERS if the reader has another template or
    * other kinds, and with READER_OVERFLOWED if it has lost events.
    */
-  create<const From extends TemplateFor<Tuple>>(
-    name: string,
-    template?: Fitting<Tuple, From>,
-    options?: ReaderOptions,
-  ): Promise<void> {
+  create(name: string, template?: Template, options?: ReaderOptions): Promise<void> {
     return this.#calls.run(methods.create, options, readerChecks, () => {
       checkText('name', name);
       const kinds = numbersOf('kinds', options?.kinds, kindNumbers);

@@ -27,19 +27,11 @@ import type { SpaceCalls } from '../calls/space-calls.ts';
 import { toDelete, toPut } from '../transactions/changes.ts';
 import { TupleOperations } from '../tuple-operations.ts';
 import { toWritten, tupleOf, tuplesByKey } from '../tuples/answers.ts';
+import type { MatchedTuple } from '../tuples/matched.ts';
 import { Naming, namingOf } from '../tuples/naming.ts';
+import type { Template } from '../tuples/template.ts';
 import type { FieldTypes, FieldValues, TupleType } from '../tuples/tuple-type.ts';
-import type {
-  AnyTuple,
-  Fitting,
-  Found,
-  GivenTuple,
-  TagFor,
-  TagOrType,
-  TemplateFor,
-  TupleFor,
-  WithTag,
-} from '../tuples/typed.ts';
+import type { GivenTuple, Storable, TagOrType, WithTag } from '../tuples/typed.ts';
 import { fromStored, type Value, type Writable } from '../tuples/value.ts';
 import type { Written } from '../tuples/written.ts';
 import {
@@ -75,9 +67,7 @@ export interface Page<Tuple> {
 const aggregateChecks: Checks<SelectOptions> = { ...callChecks, states: countChecks.states };
 
 /** The part of `Space` that makes it a data grid. */
-export class GridOperations<
-  Tuple extends readonly unknown[] = AnyTuple,
-> extends TupleOperations<Tuple> {
+export class GridOperations extends TupleOperations {
   readonly #calls: SpaceCalls;
 
   /** Use `Client.space`. */
@@ -109,7 +99,7 @@ export class GridOperations<
     options?: CallOptions,
   ): Promise<TupleType<Tag, FieldValues<Types>>>;
   define(
-    tag: TagFor<Tuple> | readonly TagFor<Tuple>[],
+    tag: string | number | readonly (string | number)[],
     definition: Definition,
     options?: CallOptions,
   ): Promise<void>;
@@ -147,7 +137,7 @@ export class GridOperations<
    * tuple is claimed, a put without `delayMs` waits, and rejects with TUPLE_BUSY after 5 s.
    */
   put<const Fields extends GivenTuple>(
-    tuple: TupleFor<Tuple, Fields>,
+    tuple: Storable<Fields>,
     options?: PutOptions,
   ): Promise<Written> {
     return this.#calls.run(methods.put, optionsFor(tuple, options), putChecks, () => {
@@ -162,18 +152,18 @@ export class GridOperations<
    * Returns the tuple with a key, also if it is claimed, delayed or dead. Resolves with undefined if there is
    * none. For a key of several fields, pass a list of their values.
    */
-  get<const Tag extends TagOrType<Tuple>>(
+  get<const Tag extends TagOrType>(
     tag: Tag,
     key: Writable,
     options?: CallOptions,
-  ): Promise<WithTag<Tuple, Tag> | undefined> {
+  ): Promise<WithTag<Tag> | undefined> {
     return this.#calls.run(methods.get, options, callChecks, () =>
       this.#calls.send(
         'get',
         { tag: tagBytes(tag), keys: [keyBytes(key)] },
         options,
         ({ found: [stored] }) =>
-          stored && (tupleOf(stored, this.#calls.converter(namingOf(tag))) as WithTag<Tuple, Tag>),
+          stored && (tupleOf(stored, this.#calls.converter(namingOf(tag))) as WithTag<Tag>),
       ),
     );
   }
@@ -182,23 +172,23 @@ export class GridOperations<
    * Like `get`, for up to 1,000 keys at the same moment. Returns a tuple or undefined for each key, in their order.
    * Rejects with REQUEST_TOO_LARGE if the tuples exceed 3.5 MiB.
    */
-  getMany<const Tag extends TagOrType<Tuple>>(
+  getMany<const Tag extends TagOrType>(
     tag: Tag,
     keys: readonly Writable[],
     options?: CallOptions,
-  ): Promise<(WithTag<Tuple, Tag> | undefined)[]> {
+  ): Promise<(WithTag<Tag> | undefined)[]> {
     return this.#calls.run(methods.getMany, options, callChecks, async () => {
       if (!Array.isArray(keys)) rejectOption('keys', keys, 'a list of keys');
       if (keys.length === 0) return [];
       const request = { tag: tagBytes(tag), keys: keys.map(valueBytes) };
       return this.#calls.send('get', request, options, (response) =>
         tuplesByKey(response, this.#calls.converter(namingOf(tag))),
-      ) as Promise<(WithTag<Tuple, Tag> | undefined)[]>;
+      ) as Promise<(WithTag<Tag> | undefined)[]>;
     });
   }
 
   /** Removes the tuple with a key. Resolves with false if there was none. Waits like `put`. */
-  delete(tag: TagOrType<Tuple>, key: Writable, options?: CallOptions): Promise<boolean> {
+  delete(tag: TagOrType, key: Writable, options?: CallOptions): Promise<boolean> {
     return this.#calls.run(methods.delete, options, callChecks, () => {
       const transaction = { changes: [toDelete(tag, key)] };
       return this.#calls.send(
@@ -219,10 +209,10 @@ export class GridOperations<
    * const { tuples, cursor } = await space.readPage(['user', t.rest], { orderBy: '2.name', limit: 50 });
    * ```
    */
-  readPage<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
+  readPage<const From extends Template>(
+    template: From,
     options?: PageOptions,
-  ): Promise<Page<Found<Tuple, From>>> {
+  ): Promise<Page<MatchedTuple<From>>> {
     return this.#calls.run(methods.readPage, options, pageChecks, () =>
       this.#calls.page(template, options),
     );
@@ -232,29 +222,17 @@ export class GridOperations<
    * Adds up a field of the tuples that `count` would count, on the server. Leaves out values that are not numbers.
    * A sum of whole numbers is exact if it fits into 64 bits, and a bigint beyond ±(2^53−1).
    */
-  sum<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
-    field: Field,
-    options?: SelectOptions,
-  ): Promise<number | bigint> {
+  sum(template: Template, field: Field, options?: SelectOptions): Promise<number | bigint> {
     return this.#aggregate('sum', template, field, options) as Promise<number | bigint>;
   }
 
   /** The lowest value of a field in the tuples that `count` would count. Undefined if all have null, or none. */
-  min<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
-    field: Field,
-    options?: SelectOptions,
-  ): Promise<Value | undefined> {
+  min(template: Template, field: Field, options?: SelectOptions): Promise<Value | undefined> {
     return this.#aggregate('min', template, field, options);
   }
 
   /** Like `min`, for the highest value. */
-  max<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
-    field: Field,
-    options?: SelectOptions,
-  ): Promise<Value | undefined> {
+  max(template: Template, field: Field, options?: SelectOptions): Promise<Value | undefined> {
     return this.#aggregate('max', template, field, options);
   }
 

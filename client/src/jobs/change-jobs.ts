@@ -22,17 +22,9 @@ import { timeLeft } from '../calls/time-left.ts';
 import { shortReason } from '../claims/claim-link.ts';
 import { TupletError } from '../error.ts';
 import { idOf, isVersion, metaOf, type TupleMeta, type TupleReference } from '../tuples/answers.ts';
-import { Union } from '../tuples/matched.ts';
+import { type MatchedTuple, Union } from '../tuples/matched.ts';
 import { PreparedTemplate, type Template } from '../tuples/template.ts';
-import type {
-  AnyTuple,
-  Cancelled,
-  Fitting,
-  Found,
-  ReturnedFor,
-  Single,
-  TemplateFor,
-} from '../tuples/typed.ts';
+import type { Cancelled, Single } from '../tuples/typed.ts';
 import { type HistoryOptions, HistorySearch } from './history.ts';
 
 /** Default timeout of a call with a template, in ms. It can change millions of jobs. */
@@ -46,7 +38,7 @@ const rejectedCodes: ReadonlySet<string> = new Set([
 ]);
 
 /** Stops and retries the jobs of a space, and searches those that have ended. */
-export class SpaceJobs<Tuple extends readonly unknown[] = AnyTuple> {
+export class SpaceJobs {
   readonly #calls: SpaceCalls;
 
   /** Use `Space.jobs`. */
@@ -69,8 +61,8 @@ export class SpaceJobs<Tuple extends readonly unknown[] = AnyTuple> {
    * Instead of a template, you can pass a tuple that the SDK has returned, or its id. The call then
    * resolves with a boolean. For timeouts, see `Space.cancel`.
    */
-  stop<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
+  stop<const From extends Template>(
+    template: From,
     reason: string,
     options?: CallOptions,
   ): Promise<Cancelled<From>>;
@@ -103,10 +95,7 @@ export class SpaceJobs<Tuple extends readonly unknown[] = AnyTuple> {
    * resolves with whether this tuple is retried. It is false if the tuple has changed since, or if it
    * is neither dead nor delayed.
    */
-  redrive<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
-    options?: RedriveOptions,
-  ): Promise<number>;
+  redrive(template: Template, options?: RedriveOptions): Promise<number>;
   redrive(
     tuple: Pick<TupleMeta, 'id' | 'revision' | 'state'>,
     options?: RetryOptions,
@@ -135,11 +124,11 @@ export class SpaceJobs<Tuple extends readonly unknown[] = AnyTuple> {
    *   console.log(job.endedAt, job.outcome, job.worker, job.reason);
    * ```
    */
-  history<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
+  history<const From extends Template>(
+    template: From,
     options?: HistoryOptions,
-  ): HistorySearch<Found<Tuple, From>>;
-  history(template?: undefined, options?: HistoryOptions): HistorySearch<ReturnedFor<Tuple>>;
+  ): HistorySearch<MatchedTuple<From>>;
+  history(template?: undefined, options?: HistoryOptions): HistorySearch<unknown[]>;
   history(template?: unknown, options?: HistoryOptions): unknown {
     const { history } = methods;
     try {

@@ -14,7 +14,7 @@ import { checkTuples, tupleBytes } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { timestampOf } from '../tuples/answers.ts';
 import { t } from '../tuples/template.ts';
-import type { AnyTuple, GivenTuple, ReturnedFor, TupleFor } from '../tuples/typed.ts';
+import type { GivenTuple, Storable } from '../tuples/typed.ts';
 import type { Value } from '../tuples/value.ts';
 
 /** When a schedule runs: a cron expression, or an interval in ms. */
@@ -54,7 +54,7 @@ const scheduleChecks: Checks<ScheduleOptions> = {
 };
 
 /** The schedules of a space. */
-export class SpaceSchedules<Tuple extends readonly unknown[] = AnyTuple> {
+export class SpaceSchedules {
   readonly #calls: SpaceCalls;
 
   /** Use `Space.schedules`. */
@@ -82,7 +82,7 @@ export class SpaceSchedules<Tuple extends readonly unknown[] = AnyTuple> {
   set<const Fields extends GivenTuple>(
     name: string,
     when: When,
-    tuple: TupleFor<Tuple, Fields>,
+    tuple: Storable<Fields>,
     options?: ScheduleOptions,
   ): Promise<Timestamp | undefined> {
     return this.#calls.run(methods.set, options, scheduleChecks, () => {
@@ -109,7 +109,7 @@ export class SpaceSchedules<Tuple extends readonly unknown[] = AnyTuple> {
   }
 
   /** Returns the schedules of the space. */
-  list(options?: CallOptions): Promise<Schedule<ReturnedFor<Tuple>>[]> {
+  list(options?: CallOptions): Promise<Schedule[]> {
     return this.#calls.run(methods.list, options, callChecks, () =>
       readSchedules(this.#calls, options),
     );

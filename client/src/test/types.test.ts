@@ -86,12 +86,6 @@ interface Job {
   readonly size?: number;
   readonly due: Date;
 }
-type Jobs =
-  | ['job', number, Job]
-  | ['done', number, string]
-  | ['color', 'red' | 'green']
-  | ['tags', readonly ('new' | 'old')[], [string, number]];
-declare const typed: Space<Jobs>;
 declare const job: Job;
 declare const tuples: readonly (['a', number] | ['b'])[];
 
@@ -107,95 +101,13 @@ async function storedTypes(something: unknown): Promise<void> {
   expectTypeOf(await space.take(['reading', reading])).toEqualTypeOf<
     ['reading', { value: number }]
   >();
+  expectTypeOf(await space.cancel(['job', t.any])).toEqualTypeOf<number>();
+  expectTypeOf(await space.cancel(5)).toEqualTypeOf<boolean>();
+  expectTypeOf(await space.cancel(await space.write(['b']))).toEqualTypeOf<boolean>();
   // @ts-expect-error a Map in a record is no value
   await space.write(['job', { a: [new Map()] }]);
   // @ts-expect-error one tuple is no list of tuples
   await space.writeMany(['job', 1]);
-}
-
-/** Never called: only its types are tested. */
-async function typedSpaces(untyped: (space: Space) => void): Promise<void> {
-  interface Returned {
-    path: string;
-    size?: number;
-    due: Timestamp;
-  }
-  untyped(typed);
-  await typed.write(['job', 1, job]);
-  const done = ['done', 1, 'yes'] as const;
-  await typed.put(done);
-  await typed.writeMany([['color', 'red'], done]);
-  expectTypeOf((await typed.take(['job', t.int, t.any]))[2]).toEqualTypeOf<Returned>();
-  expectTypeOf(await typed.read(['done', t.rest])).toEqualTypeOf<
-    ['done', number, string] | undefined
-  >();
-  expectTypeOf(await typed.take(['color', t.oneOf('red', 'blue')])).toEqualTypeOf<
-    ['color', 'red']
-  >();
-  expectTypeOf(await typed.takeMany([t.any, 5, t.string])).toEqualTypeOf<['done', 5, string][]>();
-  expectTypeOf(await typed.read(t.union(['done', t.rest], ['color', t.any]))).toEqualTypeOf<
-    ['done', number, string] | ['color', 'red' | 'green'] | undefined
-  >();
-  typed.worker(['done', t.int, t.any], ([, id, text], claim) => {
-    expectTypeOf(text).toEqualTypeOf<string>();
-    void claim.complete([['color', 'green']]);
-    // @ts-expect-error no such tuple
-    void claim.complete([['color', 'blue']]);
-    return [['done', id, 'twice']];
-  });
-  // @ts-expect-error no such result
-  typed.worker(['done', t.int, t.any], ([, id]) => [['done', id]]);
-  typed.worker(['done', t.int, t.any], (all) => all.map(([, id]) => [['done', id, 'a']]), {
-    batch: 2,
-  });
-  // @ts-expect-error a field is missing
-  typed.worker(['done', t.int, t.any], (all) => all.map(([, id]) => [['done', id]]), { batch: 2 });
-  for await (const [, color] of typed.readEach(['color', t.any]))
-    expectTypeOf(color).toEqualTypeOf<'red' | 'green'>();
-  for await (const { tuple } of typed.notify(['color', t.any], { kinds: ['written'] }))
-    expectTypeOf(tuple).toEqualTypeOf<['color', 'red' | 'green']>();
-  const similar: Space<
-    ['float', { value: number }] | ['time', { seconds: number; nanos: number }]
-  > = typed as never;
-  expectTypeOf(await similar.take(['float', t.any])).toEqualTypeOf<['float', { value: number }]>();
-  expectTypeOf(await similar.take(['time', t.any])).toEqualTypeOf<
-    ['time', { seconds: number; nanos: number }]
-  >();
-  // @ts-expect-error misspelled tag
-  await typed.write(['colour', 'red']);
-  // @ts-expect-error misspelled tag
-  await typed.take(['colour', t.any]);
-  // @ts-expect-error misspelled tag in a union
-  await typed.take(t.union(['colour', t.any]));
-  // @ts-expect-error wrong type
-  await typed.claim(['done', t.string, t.any]);
-  // @ts-expect-error wrong value
-  typed.notify(['color', 'blue']);
-  // @ts-expect-error too few fields
-  await typed.count(['done', 5]);
-  // @ts-expect-error too many fields
-  await typed.readMany(['color', t.any, t.any]);
-  expectTypeOf(await typed.take(['tags', t.listOf(t.string), t.any])).toEqualTypeOf<
-    ['tags', ('new' | 'old')[], [string, number]]
-  >();
-  expectTypeOf(await typed.take(['tags', t.listOf('new'), t.rest])).toEqualTypeOf<
-    ['tags', 'new'[], [string, number]]
-  >();
-  // @ts-expect-error wrong type of elements
-  await typed.take(['tags', t.listOf(t.int), t.any]);
-  // @ts-expect-error one element has another type
-  await typed.take(['tags', t.any, t.listOf(t.string)]);
-  // @ts-expect-error wrong type in a record
-  await typed.take(['job', t.int, t.record({ path: 5 })]);
-  expectTypeOf(await typed.cancel(['color', t.any])).toEqualTypeOf<number>();
-  const read = await typed.read(['job', t.int, t.any]);
-  if (read !== undefined) expectTypeOf(await typed.cancel(read)).toExtend<number | boolean>();
-  expectTypeOf(await typed.cancel(5)).toEqualTypeOf<boolean>();
-  expectTypeOf(await typed.cancel(await typed.write(done))).toEqualTypeOf<boolean>();
-  // @ts-expect-error misspelled tag
-  await typed.cancel(['colour', t.any]);
-  // @ts-expect-error wrong new tuple
-  await typed.put(['color', 'blue']);
 }
 
 type Json = null | boolean | number | string | Json[] | { [key: string]: Json };
@@ -207,17 +119,12 @@ interface Tree {
 /** Types without a last level of nesting. */
 async function recursiveTypes(json: Json, tree: Tree): Promise<void> {
   await space.write(['json', json, tree]);
-  const typed = space as unknown as Space<['json', Json] | ['tree', Tree]>;
-  await typed.write(['json', json]);
-  expectTypeOf(await typed.take(['json', t.any])).toEqualTypeOf<['json', Json]>();
-  expectTypeOf(await typed.take(['tree', t.any])).toEqualTypeOf<['tree', Tree]>();
 }
 
 test('types follow from templates [1.17]', (tt) => {
   tt.is(typeof recursiveTypes, 'function');
   tt.is(typeof calls, 'function');
   tt.is(typeof storedTypes, 'function');
-  tt.is(typeof typedSpaces, 'function');
   expectTypeOf<
     MatchedTuple<readonly [typeof t.bigint, typeof t.number, typeof t.float]>
   >().toEqualTypeOf<[bigint, number, number]>();

@@ -10,17 +10,9 @@ import type {
   WriteOptions,
 } from '../calls/options.ts';
 import type { ClaimKey } from '../claims/claim-link.ts';
-import type {
-  AnyTuple,
-  Fitting,
-  Found,
-  GivenTuple,
-  TagOrType,
-  TemplateFor,
-  TupleFor,
-  TuplesFor,
-  WithTag,
-} from '../tuples/typed.ts';
+import type { MatchedTuple } from '../tuples/matched.ts';
+import type { Template } from '../tuples/template.ts';
+import type { GivenTuple, Storable, TagOrType, WithTag } from '../tuples/typed.ts';
 import type { Value, Writable } from '../tuples/value.ts';
 
 /** Options of `Space.transact`. */
@@ -33,9 +25,7 @@ export interface TransactOptions extends CallOptions {
 }
 
 /** The function of a transaction. It can run more than once, so it must have no effects outside of `tx`. */
-export type TransactionFunction<Tuple extends readonly unknown[], Result> = (
-  tx: Transaction<Tuple>,
-) => Result | Promise<Result>;
+export type TransactionFunction<Result> = (tx: Transaction) => Result | Promise<Result>;
 
 /** The timeout and the signal belong to the whole transaction. */
 type Own<Options> = Omit<Options, keyof CallOptions>;
@@ -46,69 +36,57 @@ type Own<Options> = Omit<Options, keyof CallOptions>;
  *
  * A run that will be discarded can read tuples from different instants. Its result or error never reaches the caller.
  */
-export interface Transaction<Tuple extends readonly unknown[] = AnyTuple> {
+export interface Transaction {
   /** See `Space.get`. */
-  get<const Tag extends TagOrType<Tuple>>(
-    tag: Tag,
-    key: Writable,
-  ): Promise<WithTag<Tuple, Tag> | undefined>;
+  get<const Tag extends TagOrType>(tag: Tag, key: Writable): Promise<WithTag<Tag> | undefined>;
 
   /** See `Space.getMany`. */
-  getMany<const Tag extends TagOrType<Tuple>>(
+  getMany<const Tag extends TagOrType>(
     tag: Tag,
     keys: readonly Writable[],
-  ): Promise<(WithTag<Tuple, Tag> | undefined)[]>;
+  ): Promise<(WithTag<Tag> | undefined)[]>;
 
   /** Returns a matching tuple, or undefined if there is none. To wait for one, call `retry`. */
-  read<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
+  read<const From extends Template>(
+    template: From,
     options?: OrderOptions,
-  ): Promise<Found<Tuple, From> | undefined>;
+  ): Promise<MatchedTuple<From> | undefined>;
 
   /** See `Space.readMany`. */
-  readMany<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
+  readMany<const From extends Template>(
+    template: From,
     options?: OrderOptions & Pick<ManyOptions, 'limit'>,
-  ): Promise<Found<Tuple, From>[]>;
+  ): Promise<MatchedTuple<From>[]>;
 
   /** See `Space.count`. */
-  count<const From extends TemplateFor<Tuple>>(template: Fitting<Tuple, From>): Promise<number>;
+  count(template: Template): Promise<number>;
 
   /** See `Space.sum`. */
-  sum<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
-    field: Field,
-  ): Promise<number | bigint>;
+  sum(template: Template, field: Field): Promise<number | bigint>;
 
   /** See `Space.min`. */
-  min<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
-    field: Field,
-  ): Promise<Value | undefined>;
+  min(template: Template, field: Field): Promise<Value | undefined>;
 
   /** See `Space.max`. */
-  max<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
-    field: Field,
-  ): Promise<Value | undefined>;
+  max(template: Template, field: Field): Promise<Value | undefined>;
 
   /** Returns a matching tuple, and removes it at the commit. If there is none, waits like `retry`. */
-  take<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
+  take<const From extends Template>(
+    template: From,
     options?: OrderOptions,
-  ): Promise<Found<Tuple, From>>;
+  ): Promise<MatchedTuple<From>>;
 
   /** Like `take`, but resolves with undefined instead of waiting. */
-  takeIfExists<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
+  takeIfExists<const From extends Template>(
+    template: From,
     options?: OrderOptions,
-  ): Promise<Found<Tuple, From> | undefined>;
+  ): Promise<MatchedTuple<From> | undefined>;
 
   /** Takes up to `limit` matches. With `min`, waits like `retry` until there are that many. */
-  takeMany<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
+  takeMany<const From extends Template>(
+    template: From,
     options?: OrderOptions & ManyOptions,
-  ): Promise<Found<Tuple, From>[]>;
+  ): Promise<MatchedTuple<From>[]>;
 
   /**
    * Discards this run, and runs the function again when something that it has read changes. The promise never
@@ -122,24 +100,21 @@ export interface Transaction<Tuple extends readonly unknown[] = AnyTuple> {
 
   /** Adds a tuple. If another one has its unique key, the transaction rejects with KEY_EXISTS. */
   write<const Fields extends GivenTuple>(
-    tuple: TupleFor<Tuple, Fields>,
+    tuple: Storable<Fields>,
     options?: Own<WriteOptions>,
   ): void;
 
   /** Calls `write` for each tuple. */
   writeMany<const Tuples extends readonly GivenTuple[]>(
-    tuples: TuplesFor<Tuple, Tuples>,
+    tuples: Storable<Tuples>,
     options?: Own<WriteManyOptions>,
   ): void;
 
   /** See `Space.put`. */
-  put<const Fields extends GivenTuple>(
-    tuple: TupleFor<Tuple, Fields>,
-    options?: Own<PutOptions>,
-  ): void;
+  put<const Fields extends GivenTuple>(tuple: Storable<Fields>, options?: Own<PutOptions>): void;
 
   /** See `Space.delete`. */
-  delete(tag: TagOrType<Tuple>, key: Writable): void;
+  delete(tag: TagOrType, key: Writable): void;
 
   /**
    * Adds `delta` to a field of a matching tuple. It reads nothing, so it causes no conflict. If no tuple matches at
@@ -149,11 +124,7 @@ export interface Transaction<Tuple extends readonly unknown[] = AnyTuple> {
    * tx.increment(Stock.where({ item, left: t.atLeast(1) }), 'left', -1);
    * ```
    */
-  increment<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
-    field: Field,
-    delta?: number | bigint | Float,
-  ): void;
+  increment(template: Template, field: Field, delta?: number | bigint | Float): void;
 
   /**
    * Completes a claim of this space at the commit, such as that of a resource which was claimed for slow work. Its

@@ -7,7 +7,6 @@ import type { Claim } from '../claims/claim.ts';
 import { BatchFailure, Failure, Postponement, Requeue } from '../claims/failure.ts';
 import type { StepResult, Returned as StepReturn } from '../claims/steps.ts';
 import { messageOf } from '../error.ts';
-import type { WritableTuple } from '../tuples/typed.ts';
 import { readable, type WorkerJob } from './worker-job.ts';
 import type { Results, Returned } from './worker-options.ts';
 
@@ -15,13 +14,10 @@ import type { Results, Returned } from './worker-options.ts';
  * The outcome of one job of a batch: its results, undefined if it is done without results, or an Error
  * if it has failed. A promise stands for its value, or for its error if it rejects.
  */
-export type Outcome<Result = WritableTuple> =
-  | Results<Result>
-  | Error
-  | PromiseLike<Returned<Result> | Error>;
+export type Outcome = Results | Error | PromiseLike<Returned | Error>;
 
 // biome-ignore lint/suspicious/noConfusingVoidType: `() => {}` returns void for TypeScript 5.
-type Outcomes<Result> = readonly Outcome<Result>[] | undefined | void;
+type Outcomes = readonly Outcome[] | undefined | void;
 
 /**
  * Does the work for several jobs. Returns one outcome for each, in the same order, or nothing if all are
@@ -29,11 +25,11 @@ type Outcomes<Result> = readonly Outcome<Result>[] | undefined | void;
  * other error, or the wrong number of outcomes, the jobs are retried in smaller batches, and only a job that
  * fails alone counts an error.
  */
-export type BatchHandler<Tuple, Result = WritableTuple> = (
+export type BatchHandler<Tuple> = (
   tuples: readonly Tuple[],
-  claims: readonly Claim<Tuple, Result>[],
+  claims: readonly Claim<Tuple>[],
   batch: BatchSteps<Tuple>,
-) => Outcomes<Result> | Promise<Outcomes<Result>>;
+) => Outcomes | Promise<Outcomes>;
 
 /** Runs steps for all jobs of a batch together. */
 export interface BatchSteps<Tuple> {
@@ -129,7 +125,7 @@ async function stepTogether(
   return await Promise.all(each);
 }
 
-async function resultsOf<Result>(outcome: Outcome<Result>): Promise<Returned<Result>> {
+async function resultsOf(outcome: Outcome): Promise<Returned> {
   const results = await outcome;
   // Errors of Node.js are no instances of Error in the sandbox of Jest.
   if (results instanceof Error || types.isNativeError(results)) throw results;

@@ -3,10 +3,10 @@ import type { Claim } from '../claims/claim.ts';
 import type { WritableTuple } from '../tuples/typed.ts';
 
 /** The tuples that a handler returns, if any. */
-export type Results<Result = WritableTuple> = readonly Result[] | undefined;
+export type Results = readonly WritableTuple[] | undefined;
 
 // biome-ignore lint/suspicious/noConfusingVoidType: `() => {}` returns void for TypeScript 5.
-export type Returned<Result> = Results<Result> | void;
+export type Returned = Results | void;
 
 /**
  * Does the work for a tuple and returns the results, if any. The results are written and the
@@ -15,20 +15,17 @@ export type Returned<Result> = Results<Result> | void;
  * Map, the tuple is dead at once. To decide that yourself, throw a Failure. A handler can also end the
  * claim itself.
  */
-export type Handler<Tuple, Result = WritableTuple> = (
-  tuple: Tuple,
-  claim: Claim<Tuple, Result>,
-) => Returned<Result> | Promise<Returned<Result>>;
+export type Handler<Tuple> = (tuple: Tuple, claim: Claim<Tuple>) => Returned | Promise<Returned>;
 
 /** Ends a job that cannot be completed, and returns the results, if any. See `onDead` and `Claim.ending`. */
-export type EndHandler<Tuple, Result = WritableTuple> = (
+export type EndHandler<Tuple> = (
   tuple: Tuple,
   reason: string,
-  claim: Claim<Tuple, Result>,
-) => Returned<Result> | Promise<Returned<Result>>;
+  claim: Claim<Tuple>,
+) => Returned | Promise<Returned>;
 
 /** Options of `worker`. */
-export interface WorkerOptions<Tuple, Result = WritableTuple> {
+export interface WorkerOptions<Tuple> {
   /**
    * How many handlers can run at the same time, 1 to 4,096. Default: 1. Handlers that block the
    * event loop run one after the other. If you set `claimTimeoutMs` for such handlers, keep
@@ -58,7 +55,7 @@ export interface WorkerOptions<Tuple, Result = WritableTuple> {
    * with CLAIM_LOST because it took too long, or when it still runs 5 seconds after its claim has
    * ended. Must not throw. Default: prints a warning.
    */
-  readonly onFailure?: (error: unknown, claim: Claim<Tuple, Result>) => void;
+  readonly onFailure?: (error: unknown, claim: Claim<Tuple>) => void;
   /**
    * Runs instead of the handler when a job would be dead, because of errors, crashes, `Space.jobs.stop`, its
    * deadline, or a Failure with `retry: false`. `claim.steps` has the steps to undo. The results are written
@@ -72,7 +69,7 @@ export interface WorkerOptions<Tuple, Result = WritableTuple> {
    * it is dead. It does not
    * run for jobs that expire or are removed with `cancel`.
    */
-  readonly onDead?: EndHandler<Tuple, Result>;
+  readonly onDead?: EndHandler<Tuple>;
   /**
    * A job must be done this many ms after it was written, including its delay and all attempts. After
    * that, it is stopped as by `Space.jobs.stop`: it can write no results, and goes to `onDead` or is dead.

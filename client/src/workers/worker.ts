@@ -39,9 +39,9 @@ import type {
 } from './worker-options.ts';
 
 /** The handler of a worker with these BatchOptions. */
-export type HandlerFor<Size, Tuple, Result> = [Size] extends [undefined]
-  ? Handler<Tuple, Result>
-  : BatchHandler<Tuple, Result>;
+export type HandlerFor<Size, Tuple> = [Size] extends [undefined]
+  ? Handler<Tuple>
+  : BatchHandler<Tuple>;
 
 const concurrencyMax = 4_096;
 const workerChecks: Checks<WorkerOptions<never> & BatchOptions<number | undefined>> = {
@@ -97,7 +97,7 @@ interface Run {
   hangTimer: NodeJS.Timeout | undefined;
 }
 
-type AnyOptions = WorkerOptions<unknown, never> & BatchOptions<number | undefined>;
+type AnyOptions = WorkerOptions<unknown> & BatchOptions<number | undefined>;
 type AnyHandler = (...args: readonly unknown[]) => unknown;
 
 /** The call of a handler that the running code belongs to. */

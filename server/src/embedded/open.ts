@@ -1,14 +1,7 @@
 /** `open`: one way to reach a space, whether it is in a folder or in a cluster. */
 import { resolve } from 'node:path';
 import { inspect } from 'node:util';
-import {
-  type AnyTuple,
-  type Client,
-  type ConnectOptions,
-  connect,
-  type Space,
-  TupletError,
-} from '@tuplet/client';
+import { type Client, type ConnectOptions, connect, type Space, TupletError } from '@tuplet/client';
 import { isFolder, socketIn, socketProblem } from '@tuplet/proto';
 import { EmbeddedNode } from './embedded-node.ts';
 
@@ -22,7 +15,7 @@ export interface OpenOptions extends Omit<ConnectOptions, 'allowExitOnIdle'> {
 }
 
 /** The space `default`, with its client. */
-export type OpenSpace<Tuple extends readonly unknown[] = AnyTuple> = Space<Tuple> &
+export type OpenSpace = Space &
   AsyncDisposable & {
     /** For other spaces, and for administration. */
     readonly client: Client;
@@ -50,10 +43,10 @@ const memoryBytesMin = 200_000_000;
  * Rejects with TupletError: INVALID_ARGUMENT for an invalid location or option, and CONNECTION_LOST if the folder cannot be
  * used, or if no server answers within `connectTimeoutMs`.
  */
-export async function open<Tuple extends readonly unknown[] = AnyTuple>(
+export async function open(
   location: string,
   { memoryBytes = embeddedBytesDefault, ...options }: OpenOptions = {},
-): Promise<OpenSpace<Tuple>> {
+): Promise<OpenSpace> {
   if (typeof location !== 'string')
     throw invalid(`pass a folder such as './data', or a URL, got ${inspect(location)}`);
   if (!Number.isSafeInteger(memoryBytes) || memoryBytes < memoryBytesMin)
@@ -80,7 +73,7 @@ export async function open<Tuple extends readonly unknown[] = AnyTuple>(
     });
     const client = await connect(folder ?? location, { ...options, allowExitOnIdle: true });
     connected = client;
-    return Object.assign(client.space<Tuple>('default'), {
+    return Object.assign(client.space('default'), {
       client,
       close,
       [Symbol.asyncDispose]: close,

@@ -40,7 +40,7 @@ test('each example of transactions.md is run', (t) => {
 check(
   'a transfer changes two accounts',
   'transactions',
-  `const space = client.space<['account', string, number]>('default');
+  `const space = client.space('default');
   await space.writeMany([['account', 'ann', 15], ['account', 'bob', 0]]);
   ${transfer}
   print(await space.getMany('account', ['ann', 'bob']));`,

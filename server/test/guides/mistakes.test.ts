@@ -40,18 +40,6 @@ const mistakes: { readonly [mistake: string]: Mistake } = {
     code: `await client.space('defualt').write(['job', 1]);`,
     error: /write: no space is called "defualt"; correct the name, or create the space with client/,
   },
-  'a misspelled tag': {
-    code: `await client.space<Jobs>('default').take(['jbo', t.int]);`,
-    compiler: /Type '"jbo"' is not assignable to type '"done" \| "job"/,
-  },
-  'a matcher of the wrong type': {
-    code: `await client.space<Jobs>('default').take(['job', t.string]);`,
-    compiler: /Type 'Matcher<string>' is not assignable to type 'Matcher<number>'/,
-  },
-  'a template that is too short': {
-    code: `await client.space<Jobs>('default').take(['done', t.int]);`,
-    compiler: /"match the other fields too, or end with t.rest"/,
-  },
   'an increment without a plain tag': {
     code: `await space.increment([t.string, t.int], 1);`,
     error: /increment: .*plain values for the tag/,
@@ -131,7 +119,6 @@ const mistakes: { readonly [mistake: string]: Mistake } = {
 
 const introduction = `import { connect, t } from '@tuplet/client';
 const url = process.env.TUPLET_SERVER;
-type Jobs = ['job', number] | ['done', number, string];
 const client = await connect(url);
 const space = client.space('default');
 await space.write(['job', 1]);

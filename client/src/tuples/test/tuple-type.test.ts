@@ -2,17 +2,17 @@
 import test from 'ava';
 import { type Space, type Timestamp, t } from '../../index.ts';
 
-async function program(space: Space, typed: Space<['note', string]>): Promise<unknown> {
+async function program(space: Space): Promise<unknown> {
   const Seat = await space.define('seat', {
     fields: { id: t.int, state: t.oneOf('free', 'sold'), soldAt: t.nullable(t.timestamp) },
   });
   const seat = await space.take(Seat.where({ id: t.atLeast(1) }));
   const read: { id: number; state: 'free' | 'sold'; soldAt: Timestamp | null } = seat;
   await space.writeMany([Seat({ ...seat, soldAt: new Date() }), ['other', 1]]);
-  await typed.put(Seat({ id: 1, state: 'free' }));
+  await space.put(Seat({ id: 1, state: 'free' }));
   const ids: (number | undefined)[] = [
     (await space.get(Seat, 1))?.id,
-    (await typed.take(Seat.where())).id,
+    (await space.take(Seat.where())).id,
   ];
   space.worker(Seat.where(), (job) => [Seat({ ...job, state: 'sold' })]);
   // @ts-expect-error: a wrong kind
