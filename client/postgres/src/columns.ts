@@ -54,11 +54,18 @@ export interface Loaded {
   /** `tuplet_write_behind` has the same text until the next load, or until `writeBehind` has begun. */
   readonly id: string;
   readonly columns: readonly string[];
+  /** The id of its entries in the journal: see `LoadedTuples`. */
+  readonly journal: string;
 }
 
 /** The first fields of the tuple in which a space keeps that. */
 export function loadMarker({ tag }: NamedType, table: string): readonly string[] {
   return ['tuplet/load', tag as string, table];
+}
+
+/** The first fields of the tuples that list the changes of a load until it is complete. */
+export function journalMarker({ tag }: NamedType, table: string): readonly string[] {
+  return ['tuplet/loading', tag as string, table];
 }
 
 /** Undefined if the space has never loaded the table. */

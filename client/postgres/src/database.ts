@@ -144,10 +144,11 @@ export function start(options: TransferOptions, transfer: (run: Run) => Promise<
         return await work();
       } catch (error) {
         if (signal.aborted) break;
-        const { message } = error as Error;
         if (isFinal(error)) throw explained(error);
-        if (message !== told) onFailure(error);
-        told = message;
+        // After progress, the same error is a new outage.
+        const outage = `${(error as Error).message} at ${Math.round(run.completeMs)}`;
+        if (outage !== told) onFailure(error);
+        told = outage;
         await pause(retryMs, signal);
       }
     }
@@ -180,7 +181,7 @@ export function start(options: TransferOptions, transfer: (run: Run) => Promise<
       });
     },
   };
-  const run = { signal, retry, completeMs: Date.now(), database: patientDatabase };
+  const run: Run = { signal, retry, completeMs: Date.now(), database: patientDatabase };
   const done = transfer(run);
   const close = async (): Promise<void> => {
     stopping.abort();

@@ -1,16 +1,6 @@
 /** `load`: fills a tag from an existing table, once. */
 import { randomUUID } from 'node:crypto';
-import {
-  metaOf,
-  type Named,
-  type Pattern,
-  type PutOptions,
-  type Space,
-  Timestamp,
-  TupletError,
-  t,
-  type Writable,
-} from '@tuplet/client';
+import { type Pattern, type Space, Timestamp, t } from '@tuplet/client';
 import {
   type Column,
   type ColumnOptions,
@@ -34,6 +24,7 @@ import {
   reasonOf,
   start,
 } from './database.ts';
+import { LoadedTuples } from './loaded-tuples.ts';
 import { jsonOf, Rows } from './rows.ts';
 
 /** Options of `load`. */
@@ -54,7 +45,7 @@ const batchRows = 500;
  * ```
  *
  * The tag needs named fields and a unique key. The call retries while the database or the space is down. It rejects if
- * a column is missing, or a row does not fit the fields, and then removes the tuples that it has written. After you have
+ * a column is missing, or a row does not fit the fields, and then undoes its changes. After you have
  * added a field, it loads only that column.
  */
 export async function load(space: Space, type: NamedType, options: LoadOptions): Promise<number> {
@@ -64,11 +55,9 @@ export async function load(space: Space, type: NamedType, options: LoadOptions):
       const connection = await database.connect();
       // Without a listener, Node.js would end the process. The next query reports the error.
       connection.on('error', () => {});
-      const loading = { space, type, options, connection, written: [] };
       try {
-        count = await loadOnce(loading);
+        count = await loadOnce({ space, type, options, connection });
       } catch (error) {
-        if (isAboutData(error) || isFinal(error)) await undo(loading);
         throw isAboutData(error)
           ? misuse(`cannot load ${options.table}: ${reasonOf(error)}`)
           : error;
@@ -86,16 +75,6 @@ interface Loading {
   readonly type: NamedType;
   readonly options: LoadOptions;
   readonly connection: Connection;
-  /** The keys of the new tuples, for each transaction. */
-  readonly written: (readonly Writable[])[];
-}
-
-/** The table can change before the next load, and these tuples would then overwrite its rows. */
-async function undo({ space, type, written }: Loading): Promise<void> {
-  for (const keys of written)
-    await space.transact((tx) => {
-      for (const key of keys) tx.delete(type, key);
-    });
 }
 
 async function loadOnce(loading: Loading): Promise<number> {
@@ -107,8 +86,10 @@ async function loadOnce(loading: Loading): Promise<number> {
   // Loading again would bring back the tuples whose removal has not reached the table yet.
   const last = await lastLoad(space, marker);
   const added = columns.filter(({ column }) => !last?.columns.includes(column));
-  if (added.length === 0) return 0;
   const key = await keyColumnsOf(space, type, columns);
+  const tuples = new LoadedTuples(space, type, key, table);
+  if (last !== undefined) await tuples.keep(last.journal);
+  if (added.length === 0) return 0;
   if (key.length === 0)
     throw misuse(`load needs a unique key; define the tag ${type.tag} with key and unique`);
   await prepare(connection, table, () => '…');
@@ -120,9 +101,14 @@ async function loadOnce(loading: Loading): Promise<number> {
       "update tuplet_write_behind set template = '' where name = $1 and position is not null",
       [table],
     );
-  const id = last?.id ?? randomUUID();
+  await tuples.undo();
+  const [id, journal] = [last?.id ?? randomUUID(), randomUUID()];
   await connection.query('begin isolation level repeatable read');
-  const count = await copyRows(loading, key, last === undefined ? undefined : added);
+  const write = (batch: readonly Row[]) => tuples.write(journal, batch, last === undefined);
+  const count = await copyRows(loading, key, last && added, write).catch(async (error) => {
+    if (isAboutData(error) || isFinal(error)) await tuples.undo();
+    throw error;
+  });
   if (last === undefined)
     await connection.query(
       `insert into tuplet_write_behind values ($1, $2) on conflict (name)
@@ -130,21 +116,21 @@ async function loadOnce(loading: Loading): Promise<number> {
       [table, id],
     );
   await connection.query('commit');
-  // From now on, a removed tuple would delete its row.
-  loading.written.length = 0;
-  const loaded = { id, columns: [...(last?.columns ?? []), ...added.map(({ column }) => column)] };
+  const names = [...(last?.columns ?? []), ...added.map(({ column }) => column)];
   await space.transact(async (tx) => {
     await tx.takeMany([...marker, t.any] as Pattern);
-    tx.write([...marker, loaded]);
+    tx.write([...marker, { id, columns: names, journal }]);
   });
+  await tuples.keep(journal);
   return count;
 }
 
-/** Writes the missing tuples, and fills the nulls of present ones. With `added`, only fills these fields. Returns the number of rows. */
+/** Passes all rows to `write`, and returns their number. With `added`, they have only these fields and the key. */
 async function copyRows(
   loading: Loading,
   key: readonly Column[],
   added: readonly Column[] | undefined,
+  write: (tuples: readonly Row[]) => Promise<void>,
 ): Promise<number> {
   const { type, options, connection } = loading;
   const columns = added === undefined ? columnsOf(type, options) : [...key, ...added];
@@ -171,61 +157,12 @@ async function copyRows(
       throw misuse(
         `the field of column ${column} cannot hold ${String(value).slice(0, 100)} exactly; give it another kind, such as t.string for a numeric, or t.any for JSON`,
       );
-    await writeAll(loading, key, tuples, added === undefined);
+    await write(tuples);
     if (added === undefined) await rows.own(tuples.map((tuple) => jsonOf(rowOf(key, tuple))));
     count += batch.length;
     // An error of the program must not be retried like one of the database.
     if (options.onProgress) queueMicrotask(options.onProgress.bind(undefined, count));
   }
-}
-
-/** Fills the nulls of present tuples, and with `canAdd` writes missing ones. If they are too large or invalid, tries fewer. */
-async function writeAll(
-  loading: Loading,
-  key: readonly Column[],
-  tuples: readonly Row[],
-  canAdd: boolean,
-): Promise<void> {
-  const { space, type } = loading;
-  const parts = tuples.map((tuple) => key.map(({ name }) => tuple[name] as Writable));
-  const keys = key.length > 1 ? parts : parts.flat();
-  try {
-    const found = await space.transact(async (tx) => {
-      const present = await tx.getMany(type, keys);
-      for (const [at, tuple] of tuples.entries()) {
-        const old = present[at] as Row | undefined;
-        const fields = old === undefined ? canAdd && tuple : filled(old, tuple);
-        if (fields) tx.put(type(fields as never) as Named, timesOf(old));
-      }
-      return present;
-    });
-    if (canAdd) loading.written.push(keys.filter((_, at) => found[at] === undefined));
-  } catch (error) {
-    if (!(error instanceof TupletError) || error.code !== 'INVALID_ARGUMENT') throw error;
-    const half = tuples.length / 2;
-    if (half < 1)
-      throw misuse(`cannot load the row ${jsonOf(rowOf(key, tuples[0] ?? {}))}: ${error.message}`);
-    await writeAll(loading, key, tuples.slice(0, half), canAdd);
-    await writeAll(loading, key, tuples.slice(half), canAdd);
-  }
-}
-
-/** Replaces the nulls of a tuple, which would erase their columns. Undefined if nothing changes. */
-function filled(old: Row, fields: Row): Row | undefined {
-  const added = Object.entries(fields).filter(
-    ([name, value]) => old[name] === null && value !== null,
-  );
-  return added.length === 0 ? undefined : { ...old, ...Object.fromEntries(added) };
-}
-
-/** The rest of a tuple's lease and delay, which a put would remove. */
-function timesOf(old: Row | undefined): PutOptions {
-  const { leaseEnd, state, job } = (old && metaOf(old as never)) ?? {};
-  const msUntil = (end: Timestamp): number => Math.max(1, end.toMilliseconds() - Date.now());
-  return {
-    ...(leaseEnd && { leaseMs: msUntil(leaseEnd) }),
-    ...(state === 'delayed' && job?.due && { delayMs: msUntil(job.due) }),
-  };
 }
 
 /** Selects a column as a text, because `pg` can be configured to return any types. */

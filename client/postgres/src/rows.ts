@@ -31,6 +31,8 @@ const idLengthMax = 500;
 
 /** All methods must run in a transaction. */
 export class Rows {
+  /** The keys whose changes were rejected. */
+  readonly rejected: Set<string> = new Set();
   readonly #connection: Connection;
   /** As the program has passed it. */
   readonly #table: string;
@@ -137,6 +139,7 @@ export class Rows {
 
   /** Stores why a row cannot change. A row of an existing table keeps its old values. */
   async reject(change: RowChange, error: unknown): Promise<void> {
+    this.rejected.add(change.key);
     if (this.#isById && change.row !== undefined) await this.#delete([change]);
     // The next full copy then tries a delete again.
     await this.own([change.key]);

@@ -7,6 +7,7 @@ import {
   type EventKind,
   type MatchedTuple,
   metaOf,
+  type Pattern,
   type Space,
   type Subscription,
   type SyncKind,
@@ -14,11 +15,13 @@ import {
   Timestamp,
   type TupleEvent,
   TupletError,
+  t,
   templateBytes,
 } from '@tuplet/client';
 import {
   type ColumnOptions,
   columnsOf,
+  journalMarker,
   keyColumnsOf,
   type Loaded,
   lastLoad,
@@ -51,6 +54,8 @@ export interface RowOptions<Tuple> extends TransferOptions {
 }
 
 type Event = TupleEvent<unknown[], EventKind | SyncKind>;
+/** An event with the key of its row. */
+type KeyedEvent = readonly [string, Event];
 
 /** The first event of a copy. */
 const restarted: Event = {
@@ -111,6 +116,8 @@ interface Mapping {
   readonly columns?: readonly string[];
   /** The tuple that shows that this space has loaded the table. */
   readonly marker?: readonly string[];
+  /** The tuples of a load that is not complete. */
+  readonly journal?: Pattern;
   key(tuple: unknown[]): Row;
   row(tuple: unknown[]): Row | undefined;
 }
@@ -140,6 +147,7 @@ async function mappingOf(
     ...(key.length > 0 ? byKey : byId),
     template,
     marker: loadMarker(type, options.table),
+    journal: [...journalMarker(type, options.table), t.rest] as Pattern,
     columns: columns.map(({ column }) => column),
     row: (tuple) => rowOf(columns, tuple),
   };
@@ -206,10 +214,12 @@ class Writer {
     }
   }
 
-  /** Throws if a field was added after the load, because its nulls would erase the column. */
+  /** Throws if the first load was interrupted, or if a field was added after it, whose nulls would erase the column. */
   async #checkedLoad(): Promise<Loaded | undefined> {
-    const { marker, columns = [] } = this.#mapping;
+    const { marker, journal, columns = [] } = this.#mapping;
     const loaded = marker && (await lastLoad(this.#space, marker));
+    if (loaded === undefined && journal && (await this.#space.read(journal)))
+      throw misuse(`the load of ${this.#table} is not complete; await load before writeBehind`);
     const added = loaded && columns.find((column) => !loaded.columns.includes(column));
     if (added === undefined) return loaded;
     throw misuse(
@@ -329,16 +339,26 @@ class Writer {
   }
 
   async #change(rows: Rows, events: readonly Event[]): Promise<void> {
-    // Only the last event of a row matters. Their order is kept for the unique constraints of other columns.
+    const keyed = events.flatMap((event): KeyedEvent[] =>
+      event.tuple === undefined ? [] : [[jsonOf(this.#mapping.key(event.tuple)), event]],
+    );
+    // Usually only the last event of a row matters. Their order is kept for the unique constraints of other columns.
     const last = new Map<string, Event>();
-    for (const event of events) {
-      if (event.tuple === undefined) continue;
-      const key = jsonOf(this.#mapping.key(event.tuple));
+    for (const [key, event] of keyed) {
       last.delete(key);
       last.set(key, event);
     }
+    await this.#changeAtOnce(rows, [...last]);
+    // Two rows can only swap a unique value step by step.
+    const again = keyed.filter(([key]) => rows.rejected.has(key));
+    if (again.length > rows.rejected.size)
+      for (const each of again) await this.#changeAtOnce(rows, [each]);
+  }
+
+  /** Each key can occur once. */
+  async #changeAtOnce(rows: Rows, events: readonly KeyedEvent[]): Promise<void> {
     const failures = new Map<RowChange, unknown>();
-    const changes = [...last].map(([key, event]): RowChange => {
+    const changes = events.map(([key, event]): RowChange => {
       const { tuple = [] } = event;
       const removal = { key, row: undefined, content: tuple };
       try {

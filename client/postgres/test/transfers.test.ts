@@ -708,3 +708,81 @@ test('long keys, unique columns and the spelling of unchanged values survive a w
     "select string_agg(concat_ws(':', name, email, score), ' ' order by name) from people";
   await until(t, rows, 'ann:b@x:1.10 bob:b2@x:1.1');
 });
+
+test('a rejected load of an added field leaves no value that could overwrite its column', async (t) => {
+  const { space, Seat, options } = await withSeats('refilled');
+  await load(space, Seat, options);
+  const code = m.nullable(m.oneOf('old', 'new'));
+  const Coded = await space.define('seat', { ...codedSeat, fields: { ...seatFields, code } });
+  postgres.sql("update refilled set code = 'old' where id < 600");
+  await t.throwsAsync(load(space, Coded, options), { message: /{"id":600}/ });
+  postgres.sql("update refilled set code = 'new'");
+  await load(space, Coded, options);
+  t.is(await space.count(Coded.where({ code: 'new' })), 600);
+  t.is(await space.count(['tuplet/loading', m.rest]), 0);
+});
+
+test('a load starts over after an interruption, and no write-behind begins before that', async (t) => {
+  const { space, Seat, options } = await withSeats('interrupted');
+  const interrupt = `select pg_terminate_backend(pid, 10000) from pg_locks
+    where relation = 'interrupted'::regclass and pid <> pg_backend_pid()`;
+  let batches = 0;
+  const loading = load(space, Seat, {
+    ...options,
+    onProgress: () => void (batches++ === 0 && postgres.sql(interrupt)),
+    onFailure: () =>
+      postgres.sql('update interrupted set price = 777; delete from interrupted where id = 2'),
+  });
+  t.is(await loading, 599);
+  t.is(await space.count(Seat.where({ price: 777 })), 599);
+  t.is(await space.count(Seat.where()), 599);
+
+  const unfinished = await withSeats('unfinished');
+  await unfinished.space.write(['tuplet/loading', 'seat', 'unfinished', 'an id', []]);
+  const { done } = writeBehind(unfinished.space, Seat, unfinished.options);
+  await t.throwsAsync(done, { message: /load of unfinished is not complete/ });
+});
+
+test('a load restarts no job that was stopped or has steps', async (t) => {
+  const { space, Seat, options } = await withSeats('begun');
+  await load(space, Seat, options);
+  await space.jobs.stop(Seat.where({ id: 550 }), 'the customer has left');
+  const claim = await space.claim(Seat.where({ id: 560 }));
+  await claim.step('charge', () => 1);
+  await claim.release({ retryInMs: hourMs });
+  const Coded = await space.define('seat', codedSeat);
+  for (const id of [550, 560]) {
+    const message = new RegExp(`{"id":${id}}: its tuple is a job`);
+    await t.throwsAsync(load(space, Coded, options), { message });
+    t.is(await space.count(Coded.where({ code: m.string })), 0);
+    await space.cancel(Coded.where({ id }));
+  }
+  t.is(await load(space, Coded, options), 600);
+});
+
+test('two rows swap a unique value, and each outage is reported', async (t) => {
+  const { space, Seat, options } = await withSeats('swapped');
+  postgres.sql('create unique index on swapped (price)');
+  await load(space, Seat, options);
+  const failures: unknown[] = [];
+  await using _ = writeBehind(space, Seat, { ...options, onFailure: (e) => failures.push(e) });
+  await until(t, "select count(complete_at) from tuplet_write_behind where name = 'swapped'", '1');
+  const rows = "select string_agg(price::text, ' ' order by id) from swapped where id < 3";
+  const other = await database.connect();
+  t.teardown(() => other.release());
+  for (const [first, second] of [
+    [2, 1],
+    [1, 2],
+  ] as const) {
+    // The lock collects the changes in one batch.
+    await other.query('begin; select from swapped where id = 3 for update');
+    await space.put(Seat({ id: 3, price: 2_000 + first }));
+    await space.put(Seat({ id: 1, price: 1_000 }));
+    await space.put(Seat({ id: 2, price: second }));
+    await space.put(Seat({ id: 1, price: first }));
+    while (!failures.splice(0).some((error) => /lock timeout/.test(String(error)))) await pause(20);
+    await other.query('commit');
+    await until(t, rows, `${first} ${second}`);
+  }
+  t.is(await answerTo("select count(*) from tuplet_rejected where name = 'swapped'"), '0');
+});
