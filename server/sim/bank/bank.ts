@@ -37,7 +37,7 @@ function definitions(): readonly Definition[] {
   const keyed = (tag: string) => ({ ...plainDefinition([tag], 1), key: fieldPaths.slice(1, 2) });
   const records = [...accountTags, ...rivalTags, ...stockTags];
   // The programs are older than the last fields, so each put looks for old values to keep.
-  const fields = ['key', 'amount', 'note', 'added'].map((name, at) => ({
+  const fields = ['key', 'unique', 'amount', 'version', 'padding', 'added'].map((name, at) => ({
     name,
     kind: 0,
     isNullable: at > 0,
