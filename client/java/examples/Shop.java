@@ -102,8 +102,9 @@ public class Shop {
 
   /** Deployment manager: keeps one process for each part, and adds one for each 20 waiting orders. */
   static void manage() throws Exception {
-    space.define(Definition.of(Alive.class).key("part", "number").unique());
-    for (var type : List.of(Order.class, Stock.class, Bill.class)) space.define(Definition.of(type).key("1").unique());
+    // The same definitions as in shop.clj, so that both programs can share a space.
+    space.define(Definition.of("alive").key("1", "2").unique());
+    for (var tag : List.of("order", "stock", "bill")) space.define(Definition.of(tag).key("1").unique());
     add(new Stock("book", 1200, 1000));
     add(new Stock("lamp", 4500, 5));
     String classPath = System.getProperty("java.class.path");
