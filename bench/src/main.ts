@@ -15,6 +15,7 @@ import {
 import { compare } from './comparison.ts';
 import { connects } from './connects.ts';
 import { consolePages } from './console.ts';
+import { counts } from './counts.ts';
 import { everyday } from './everyday.ts';
 import { type FailoverKind, failover, failoverKinds } from './failover.ts';
 import { fair } from './fair.ts';
@@ -81,6 +82,11 @@ interface Inspection {
 }
 
 const inspections: readonly Inspection[] = [
+  {
+    name: 'counts',
+    says: 'log entries, disk writes, messages, turns, allocations and function calls for each call',
+    run: (folder, { rounds }) => counts(folder, rounds),
+  },
   {
     name: 'memory',
     says: 'memory per tuple with two indexes, with and without the event log',

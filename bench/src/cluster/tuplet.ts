@@ -22,12 +22,14 @@ export interface TupletClusterOptions {
   readonly profiles?: string;
   /** More arguments for `tuplet serve`. */
   readonly arguments?: readonly string[];
+  /** See `ServerProcessOptions`. */
+  readonly probe?: boolean;
 }
 
 /** Starts a cluster with the default options (one partition for each node, three replicas). */
 export async function startTupletNodes(
   folder: string,
-  { nodes: count, before, profiles, arguments: more = [] }: TupletClusterOptions,
+  { nodes: count, before, profiles, probe = false, arguments: more = [] }: TupletClusterOptions,
 ): Promise<MeasuredServer[]> {
   const ports = await freePorts(count);
   const initialMembers = ports.map((port, at) => `${at + 1}=127.0.0.1:${port}`).join(',');
@@ -36,6 +38,7 @@ export async function startTupletNodes(
     ports.map((_port, at) =>
       MeasuredServer.start(folder, {
         arguments: ['--node', `${at + 1}`, ...bootstrap],
+        probe,
         ...(before === undefined ? {} : { checkout: before }),
         ...(profiles === undefined ? {} : { node: profiling(profiles, at + 1) }),
       }),

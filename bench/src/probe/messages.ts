@@ -7,7 +7,11 @@ export type ProbeRequest =
   /** Report the measurements since then. */
   | { readonly kind: 'turns' }
   /** Report how many snapshots were started and completed. */
-  | { readonly kind: 'snapshots' };
+  | { readonly kind: 'snapshots' }
+  /** Report the totals of the node's work. */
+  | { readonly kind: 'work' }
+  /** Report the function calls since the last such request. */
+  | { readonly kind: 'calls' };
 
 /** The answer to each kind of request. */
 export interface ProbeAnswers {
@@ -15,6 +19,8 @@ export interface ProbeAnswers {
   readonly 'begin-turns': null;
   readonly turns: TurnReport;
   readonly snapshots: SnapshotReport;
+  readonly work: WorkCounts;
+  readonly calls: FunctionCalls;
 }
 
 /** A request or an answer, with the number that connects them. */
@@ -41,6 +47,32 @@ export interface SnapshotReport {
   readonly ended: number;
   /** Number of partitions with at least one completed snapshot. */
   readonly partitions: number;
+}
+
+/** The work of a node. */
+export interface WorkCounts {
+  /** Log entries that it has appended, as a leader or follower. */
+  readonly entries: number;
+  /** Size of their payloads. */
+  readonly entryBytes: number;
+  /** Synchronous writes of the log. */
+  readonly diskWrites: number;
+  /** Messages that it has sent to other nodes. */
+  readonly peerMessages: number;
+  /** Turns of its main loop. */
+  readonly turns: number;
+  /** How often one of its threads woke up. */
+  readonly wakeUps: number;
+  /** Bytes that it has allocated on the JavaScript heap. */
+  readonly allocatedBytes: number;
+}
+
+/** Calls of JavaScript functions. */
+export interface FunctionCalls {
+  /** In Tuplet's code. */
+  readonly ownCalls: number;
+  /** In Node.js and in dependencies. */
+  readonly libraryCalls: number;
 }
 
 /** One measured run of code. */

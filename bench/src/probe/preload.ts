@@ -12,6 +12,7 @@ import type {
   SnapshotReport,
 } from './messages.ts';
 import { TurnMeter } from './turn-meter.ts';
+import { countFunctionCalls, countWork } from './work-counter.ts';
 
 /**
  * The parts of the server's classes that are wrapped. See node/system/clock.ts and partition-group.ts.
@@ -86,6 +87,10 @@ async function answerTo(request: ProbeRequest): Promise<ProbeAnswers[ProbeReques
       return null;
     case 'turns':
       return meter.report();
+    case 'work':
+      return countWork();
+    case 'calls':
+      return await countFunctionCalls();
     case 'snapshots':
       return {
         begun: snapshots.begun,
