@@ -80,7 +80,7 @@ async function startQueues(folder: string, nodes: number): Promise<JobQueue[]> {
     nodes === 1 ? [await startBullmq(folder, 'always'), await startBullmq(folder, 'everysec')] : [];
   return [
     await startTupletQueue(folder, nodes),
-    ...(rabbitmq === undefined ? [] : [rabbitmqQueue(rabbitmq)]),
+    ...(rabbitmq === undefined ? [] : [queueOf(rabbitmq)]),
     ...bullmqs.filter((each) => each !== undefined),
   ];
 }
@@ -117,7 +117,7 @@ async function startTupletQueue(
 }
 
 /** Takes and acknowledges messages, with the same prefetch as the other workloads. */
-function rabbitmqQueue(target: Target): JobQueue {
+export function queueOf(target: Target): JobQueue {
   const lanes = async (run: (client: TargetClient) => Promise<void>, count: number) => {
     const client = await target.connect();
     let left = count;
@@ -131,7 +131,7 @@ function rabbitmqQueue(target: Target): JobQueue {
     await client.close();
   };
   return {
-    name: 'rabbitmq',
+    name: target.name,
     fill: async (count) => {
       await target.clear();
       await lanes((client) => client.write(), count);

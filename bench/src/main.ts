@@ -27,6 +27,7 @@ import { groupedJobs, jobs } from './jobs.ts';
 import { largeTable } from './large-table.ts';
 import { list } from './list.ts';
 import { memory } from './memory.ts';
+import { overview } from './overview.ts';
 import { processes } from './processes.ts';
 import { calibrated, jsonRows, machine } from './report.ts';
 import { restart } from './restart.ts';
@@ -72,6 +73,7 @@ interface Options {
   readonly settle: number;
   readonly warmUp: number;
   readonly json?: string;
+  readonly chart?: string;
 }
 
 /** A workload that measures a single server. It prints its results and returns them. */
@@ -82,6 +84,11 @@ interface Inspection {
 }
 
 const inspections: readonly Inspection[] = [
+  {
+    name: 'overview',
+    says: 'the table in the README: one node and three, compared with RabbitMQ, NATS and Redis',
+    run: (folder, options) => overview(folder, options),
+  },
   {
     name: 'counts',
     says: 'log entries, disk writes, messages, turns, allocations and function calls for each call',
@@ -251,7 +258,7 @@ Examples:
   $ npm run bench -- waiting --jobs 20000
   $ npm run bench -- failover --nodes 3 --times 50
   $ npm run bench -- scale                            # exit code 1 if a target is missed
-  $ npm run bench -- --json bench/results/one-node.json`;
+  $ npm run bench -- overview --json all.json --chart all.svg   # 20 minutes`;
 
 const program = new Command('bench')
   .description('Measure Tuplet and compare it with other systems.')
@@ -343,6 +350,7 @@ const program = new Command('bench')
   .option('--settle <seconds>', 'in scale: time from adding nodes to the measurement', positive, 60)
   .option('--warm-up <seconds>', 'in grid, grids and scale: time to compile the code', positive, 60)
   .option('--json <file>', 'also write all results to this file')
+  .option('--chart <file>', 'in overview: draw the results in this SVG file')
   .addHelpText('after', help)
   .action((names: string[], options: Options) => main(names, options));
 
