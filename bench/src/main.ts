@@ -258,7 +258,7 @@ Examples:
   $ npm run bench -- waiting --jobs 20000
   $ npm run bench -- failover --nodes 3 --times 50
   $ npm run bench -- scale                            # exit code 1 if a target is missed
-  $ npm run bench -- overview --json all.json --chart all.svg   # 20 minutes`;
+  $ npm run bench -- overview --json all.json --chart all.svg   # 15 minutes`;
 
 const program = new Command('bench')
   .description('Measure Tuplet and compare it with other systems.')

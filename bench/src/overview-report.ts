@@ -54,8 +54,9 @@ ${panels.join('\n')}
 /** A bar for each median, and a line for its range. */
 function panelOf(title: string, figures: readonly Figure[]): string {
   const { labelWidth, barWidth, rowHeight } = panel;
-  const most = Math.max(...figures.flatMap(({ values }) => values));
-  const widthOf = (value: number): number => Math.ceil((barWidth * value) / most);
+  // One stalled round must not shrink all bars, so its line is cut.
+  const most = 1.3 * Math.max(...figures.map(({ values }) => median(values)));
+  const widthOf = (value: number): number => Math.ceil(barWidth * Math.min(1, value / most));
   const bars = figures.map(({ system, values }, at) => {
     const [least, high] = [Math.min(...values), Math.max(...values)].map(widthOf);
     const color = system.startsWith('Tuplet') ? '#1565c0' : '#b0b0b0';

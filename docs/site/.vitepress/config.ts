@@ -79,6 +79,7 @@ const groups: Record<string, (string | [title: string, path: string])[]> = {
     'docs/development/files.md',
     'docs/development/numbers.md',
     'docs/development/conformance.md',
+    'docs/development/cost-of-a-call.md',
     'docs/development/mutants.md',
     ['Design of the SDK', 'client/DESIGN.md'],
     ['Decisions', 'docs/decisions/README.md'],
