@@ -1,5 +1,12 @@
 /** Maps the named fields of a tag to the columns of a table. */
-import { type FieldDefinition, type Pattern, type Space, type TupleType, t } from '@tuplet/client';
+import {
+  type FieldDefinition,
+  type Pattern,
+  type Space,
+  type Transaction,
+  type TupleType,
+  t,
+} from '@tuplet/client';
 import { misuse, type Row, type TransferOptions } from './database.ts';
 import { idColumn } from './rows.ts';
 
@@ -70,7 +77,7 @@ export function journalMarker({ tag }: NamedType, table: string): readonly strin
 
 /** Undefined if the space has never loaded the table. */
 export async function lastLoad(
-  space: Space,
+  space: Pick<Transaction, 'read'>,
   marker: readonly string[],
 ): Promise<Loaded | undefined> {
   return (await space.read([...marker, t.any] as Pattern))?.at(-1) as Loaded | undefined;

@@ -1,6 +1,6 @@
 /** `load`: fills a tag from an existing table, once. */
 import { randomUUID } from 'node:crypto';
-import { type Pattern, type Space, Timestamp, t } from '@tuplet/client';
+import { type Space, Timestamp } from '@tuplet/client';
 import {
   type Column,
   type ColumnOptions,
@@ -88,7 +88,7 @@ async function loadOnce(loading: Loading): Promise<number> {
   const added = columns.filter(({ column }) => !last?.columns.includes(column));
   const key = await keyColumnsOf(space, type, columns);
   const tuples = new LoadedTuples(space, type, key, table);
-  if (last !== undefined) await tuples.keep(last.journal);
+  if (last !== undefined) await tuples.removeJournal(last);
   if (added.length === 0) return 0;
   if (key.length === 0)
     throw misuse(`load needs a unique key; define the tag ${type.tag} with key and unique`);
@@ -101,10 +101,10 @@ async function loadOnce(loading: Loading): Promise<number> {
       "update tuplet_write_behind set template = '' where name = $1 and position is not null",
       [table],
     );
-  await tuples.undo();
-  const [id, journal] = [last?.id ?? randomUUID(), randomUUID()];
+  await tuples.begin(last);
+  const id = last?.id ?? randomUUID();
   await connection.query('begin isolation level repeatable read');
-  const write = (batch: readonly Row[]) => tuples.write(journal, batch, last === undefined);
+  const write = (batch: readonly Row[]) => tuples.write(batch, last === undefined);
   const count = await copyRows(loading, key, last && added, write).catch(async (error) => {
     if (isAboutData(error) || isFinal(error)) await tuples.undo();
     throw error;
@@ -117,11 +117,7 @@ async function loadOnce(loading: Loading): Promise<number> {
     );
   await connection.query('commit');
   const names = [...(last?.columns ?? []), ...added.map(({ column }) => column)];
-  await space.transact(async (tx) => {
-    await tx.takeMany([...marker, t.any] as Pattern);
-    tx.write([...marker, { id, columns: names, journal }]);
-  });
-  await tuples.keep(journal);
+  await tuples.complete({ id, columns: names });
   return count;
 }
 

@@ -1,7 +1,8 @@
 /**
- * Writes the tuples of a load. Until the load is complete, the table can change, and these tuples would then overwrite
- * its rows. So each transaction also writes a journal entry, with which this load or the next one can undo it.
+ * Writes the tuples of a load, with a journal that can undo them. Until the load is complete, the table can change, and
+ * these tuples would then overwrite its rows.
  */
+import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import {
   metaOf,
@@ -10,11 +11,20 @@ import {
   type PutOptions,
   type Space,
   type Timestamp,
+  type Transaction,
   TupletError,
   t,
   type Writable,
 } from '@tuplet/client';
-import { type Column, journalMarker, type NamedType, rowOf } from './columns.ts';
+import {
+  type Column,
+  journalMarker,
+  type Loaded,
+  lastLoad,
+  loadMarker,
+  type NamedType,
+  rowOf,
+} from './columns.ts';
 import { misuse, type Row } from './database.ts';
 import { jsonOf } from './rows.ts';
 
@@ -24,37 +34,66 @@ interface Change {
   readonly filled: Row | null;
 }
 
+/** After this many conflicts, a transaction for several tuples is divided. */
+const conflictsMax = 2;
+/** Thrown by such a transaction. Busy workers would never leave all its tuples alone at once. */
+const contended = new Error('workers use these tuples');
+
+/**
+ * One attempt to load a table. The lock in the database can be lost while a transaction is on its way. So the attempt
+ * also has a fencing token in the space, which each of its transactions checks.
+ */
 export class LoadedTuples {
+  readonly #id: string = randomUUID();
   readonly #space: Space;
   readonly #type: NamedType;
   readonly #key: readonly Column[];
-  readonly #marker: readonly string[];
+  /** Followed by the id of an attempt, this is its token. Followed by changes too, it is an entry of its journal. */
+  readonly #journal: readonly string[];
+  readonly #loaded: readonly string[];
 
   constructor(space: Space, type: NamedType, key: readonly Column[], table: string) {
     this.#space = space;
     this.#type = type;
     this.#key = key;
-    this.#marker = journalMarker(type, table);
+    this.#journal = journalMarker(type, table);
+    this.#loaded = loadMarker(type, table);
   }
 
-  /** Fills the nulls of present tuples, and with `canAdd` writes missing ones. If they are too large or invalid, tries fewer. */
-  async write(id: string, tuples: readonly Row[], canAdd: boolean): Promise<void> {
+  /** Ends all other attempts, and undoes their changes. Rejects if one has completed since `last`. */
+  async begin(last: Loaded | undefined): Promise<void> {
+    await this.#space.transact(async (tx) => {
+      if ((await lastLoad(tx, this.#loaded))?.journal !== last?.journal) throw overtaken();
+      await tx.takeMany([...this.#journal, t.string] as Pattern);
+      tx.write([...this.#journal, this.#id]);
+    });
+    await this.undo();
+  }
+
+  /** Fills the nulls of present tuples, and with `canAdd` writes missing ones. If they are too large, invalid or in use, tries fewer. */
+  async write(tuples: readonly Row[], canAdd: boolean): Promise<void> {
     try {
-      await this.#writeAtOnce(id, tuples, canAdd);
+      await this.#writeAtOnce(tuples, canAdd);
     } catch (error) {
-      if (!(error instanceof TupletError) || error.code !== 'INVALID_ARGUMENT') throw error;
+      const isInvalid = error instanceof TupletError && error.code === 'INVALID_ARGUMENT';
+      if (!isInvalid && error !== contended) throw error;
       const half = tuples.length / 2;
-      if (half < 1) throw this.#rejected(tuples[0] ?? {}, error.message);
-      await this.write(id, tuples.slice(0, half), canAdd);
-      await this.write(id, tuples.slice(half), canAdd);
+      if (half < 1) throw this.#rejected(tuples[0] ?? {}, (error as Error).message);
+      const halves = [tuples.slice(0, half), tuples.slice(half)];
+      // Workers take the oldest tuples first. In the same order, the load would wait for each of them.
+      for (const some of isInvalid ? halves : halves.reverse()) await this.write(some, canAdd);
     }
   }
 
-  #writeAtOnce(id: string, tuples: readonly Row[], canAdd: boolean): Promise<void> {
+  #writeAtOnce(tuples: readonly Row[], canAdd: boolean): Promise<void> {
     const parts = tuples.map((tuple) => this.#key.map(({ name }) => tuple[name] as Writable));
     const keys = this.#key.length > 1 ? parts : parts.flat();
-    return this.#space.transact(async (tx) => {
+    let conflicts = 0;
+    return this.#fenced(async (tx) => {
       const present = (await tx.getMany(this.#type, keys)) as (Row | undefined)[];
+      const isClaimed = present.some((old) => old && metaOf(old as never)?.state === 'claimed');
+      if (tuples.length > 1 && (isClaimed || conflicts === conflictsMax)) throw contended;
+      conflicts += 1;
       const changes: Change[] = [];
       for (const [at, tuple] of tuples.entries()) {
         const [old, key] = [present[at], keys[at] as Writable];
@@ -64,24 +103,43 @@ export class LoadedTuples {
         tx.put(this.#type({ ...(old ?? tuple), ...filled } as never) as Named, timesOf(old));
         changes.push({ key, filled });
       }
-      if (changes.length > 0) tx.write([...this.#marker, id, changes as unknown as Writable]);
+      if (changes.length > 0)
+        tx.write([...this.#journal, this.#id, changes as unknown as Writable]);
     });
   }
 
-  /** Keeps the changes of a complete load. */
-  async keep(id: string): Promise<void> {
-    await this.#space.cancel([...this.#marker, id, t.any] as Pattern);
+  /** Records that the table is loaded. From then on, the changes stay. */
+  async complete(loaded: Omit<Loaded, 'journal'>): Promise<void> {
+    const journal = this.#id;
+    await this.#fenced(async (tx) => {
+      await tx.takeMany([...this.#journal, journal] as Pattern);
+      await tx.takeMany([...this.#loaded, t.any] as Pattern);
+      tx.write([...this.#loaded, { ...loaded, journal }]);
+    });
+    await this.removeJournal({ journal });
   }
 
-  /** Undoes all other changes. */
+  /** Removes the journal of a complete load. */
+  async removeJournal({ journal }: Pick<Loaded, 'journal'>): Promise<void> {
+    await this.#space.cancel([...this.#journal, journal, t.any] as Pattern);
+  }
+
+  /** Undoes the changes in all journals. */
   async undo(): Promise<void> {
     while (await this.#undoOne());
   }
 
+  #fenced<Result>(run: (tx: Transaction) => Promise<Result>): Promise<Result> {
+    return this.#space.transact(async (tx) => {
+      if (!(await tx.read([...this.#journal, this.#id] as Pattern))) throw overtaken();
+      return await run(tx);
+    });
+  }
+
   /** Returns false if the journal is empty. */
   #undoOne(): Promise<boolean> {
-    return this.#space.transact(async (tx) => {
-      const entry = await tx.takeIfExists([...this.#marker, t.string, t.any] as Pattern);
+    return this.#fenced(async (tx) => {
+      const entry = await tx.takeIfExists([...this.#journal, t.string, t.any] as Pattern);
       if (entry === undefined) return false;
       const changes = entry.at(-1) as Change[];
       const keys = changes.map(({ key }) => key);
@@ -106,6 +164,11 @@ export class LoadedTuples {
   #rejected(tuple: Row, reason: string): Error {
     return misuse(`cannot load the row ${jsonOf(rowOf(this.#key, tuple))}: ${reason}`);
   }
+}
+
+/** The load is then retried. */
+function overtaken(): Error {
+  return new Error('another process has begun to load the table');
 }
 
 const begunJob =

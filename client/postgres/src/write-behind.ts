@@ -147,7 +147,7 @@ async function mappingOf(
     ...(key.length > 0 ? byKey : byId),
     template,
     marker: loadMarker(type, options.table),
-    journal: [...journalMarker(type, options.table), t.rest] as Pattern,
+    journal: [...journalMarker(type, options.table), t.string, t.any] as Pattern,
     columns: columns.map(({ column }) => column),
     row: (tuple) => rowOf(columns, tuple),
   };

@@ -9,6 +9,7 @@ import {
   metaOf,
   type Space,
   Timestamp,
+  type TransactionFunction,
 } from '@tuplet/client';
 import { load, pump, type Transfer, writeBehind } from '@tuplet/postgres';
 import test, { type ExecutionContext } from 'ava';
@@ -785,4 +786,54 @@ test('two rows swap a unique value, and each outage is reported', async (t) => {
     await until(t, rows, `${first} ${second}`);
   }
   t.is(await answerTo("select count(*) from tuplet_rejected where name = 'swapped'"), '0');
+});
+
+test('a load that has lost its lock leaves nothing for a later one to undo', async (t) => {
+  const { space, Seat, options } = await withSeats('fenced');
+  const [isHeld, release] = [gate(), gate()];
+  // Holds back the first transaction after the first batch.
+  let rows = 0;
+  const slow = new Proxy(space, {
+    get: (_, name: keyof Space) =>
+      name === 'transact' && rows === 500
+        ? async (run: TransactionFunction<unknown>) => {
+            rows += 1;
+            isHeld.open();
+            await release.opened;
+            return await space.transact(run);
+          }
+        : (space[name] as () => unknown).bind(space),
+  });
+  const onProgress = (count: number): void => {
+    rows += rows === 0 ? count : 0;
+  };
+  const first = load(slow, Seat, { ...options, onProgress, onFailure: () => {} });
+  await isHeld.opened;
+  postgres.sql(`select pg_terminate_backend(pid, 10000) from pg_locks
+    where relation = 'fenced'::regclass and pid <> pg_backend_pid()`);
+  t.is(await load(space, Seat, options), 600);
+  await space.delete(Seat, 600);
+  release.open();
+  t.is(await first, 0);
+  t.is(await space.get(Seat, 600), undefined);
+  t.is(await space.count(['tuplet/loading', m.rest]), 0);
+});
+
+function gate(): { readonly opened: Promise<void>; open(): void } {
+  let open = (): void => {};
+  const opened = new Promise<void>((resolve) => {
+    open = resolve;
+  });
+  return { opened, open };
+}
+
+test('a load fills the other tuples while a worker has claimed one', async (t) => {
+  const { space, Seat, options } = await withSeats('busy');
+  await load(space, Seat, options);
+  const claim = await space.claim(Seat.where({ id: 400 }));
+  const Coded = await space.define('seat', codedSeat);
+  const loading = load(space, Coded, { ...options, onFailure: () => {} });
+  t.truthy(await space.read(Coded.where({ id: 401, code: 'c401' }), { waitMs: 60_000 }));
+  await claim.release();
+  t.is(await loading, 600);
 });
