@@ -51,6 +51,8 @@ export class Transaction implements RequestedTransaction {
     const isOwn = (key: number): boolean =>
       this.writes.some((each) => each.tag === tag && each.key === key);
     this.versions.push(...versionsOf(tag, keys, found).filter(({ key }) => !isOwn(key)));
+    // This can be the only proof that a commit with an unknown outcome has taken effect.
+    for (const { key, unique } of found) if (!isOwn(key)) this.#teller.books.seen.add(unique);
     return keys.map((key) => found.find((each) => each.key === key));
   }
 

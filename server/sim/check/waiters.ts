@@ -152,6 +152,13 @@ function mayMissOffer({ operation, arguments: { pinned, waitMs } }: Operation): 
   return waitMs === 0 && pinned === false && /^(take|claim)/.test(operation);
 }
 
+/** How many rounds of messages a call needs. A take of several tuples chooses them, checks its holds, and hands them over (protocol T12). */
+function roundsOf(operation: Operation): number {
+  const { pinned, min = 1 } = operation.arguments;
+  if (pinned === false && isTake(operation) && min > 1) return 3;
+  return mayMissOffer(operation) ? 2 : 1;
+}
+
 /** Semantics 7.10: how long a take without a wait can wait for the receipt of a job that holds others back, in ms. */
 function receiptWaitMs(history: History, operation: Operation): number {
   const { space = '', template, waitMs } = operation.arguments;
@@ -174,7 +181,7 @@ export const waitEnds: Checker = {
       if (history.ends.has(operation.process)) continue;
       // The first call of a session is sent when the session is open.
       const isFirst = (firstAnswers.get(sessionOf(operation)) ?? 0) >= operation.invoked;
-      const ways = 1 + Number(isFirst) + Number(mayMissOffer(operation));
+      const ways = Number(isFirst) + roundsOf(operation);
       const lateMs = endAnsweredMs + ways * history.wayMs + receiptWaitMs(history, operation);
       const due = operation.invoked + (waitMs + lateMs) * nsPerMs;
       if (
