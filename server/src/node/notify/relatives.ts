@@ -58,8 +58,10 @@ export function placeAtBirth({ child, counter, layout }: Split, { listed, sides 
 /** Where a stream continues in a parent. Undefined if that would need too many sides. */
 export function afterMerge(merge: Merge, parent: Place, child: Place = parent): Place | undefined {
   const { layout } = merge;
+  // A parent without listed tuples skips its events, but those after the merge can be about the child's tuples.
+  const hasSkipped = parent.listed === 0 && child.listed > 0;
   // A client that has resumed can already have events of the merge's own entry.
-  const isAhead = parent.revision >= merge.revision;
+  const isAhead = parent.revision >= merge.revision && !hasSkipped;
   const place = isAhead ? parent : { revision: beforeMerge(merge), position: 0 };
   if (child === parent || (child.listed === parent.listed && !child.sides && !parent.sides))
     return { ...parent, ...place, layout };

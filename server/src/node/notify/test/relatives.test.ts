@@ -65,6 +65,18 @@ test('a stream knows exactly which tuples it has listed, after any splits and me
   }
 });
 
+test('after a merge, a parent that has skipped its events reads them for the tuples of its child [8.12]', (t) => {
+  const merge = { split: { layout: 1 }, layout: 2, revision: 500 } as Merge;
+  const placeAt = (revision: number, listed: number) =>
+    ({ revision, position: 0, listed, layout: 1 }) as Place;
+  const continuesAt = (parentListed: number, childListed: number): number =>
+    present(afterMerge(merge, placeAt(900, parentListed), placeAt(400, childListed)), 'a place')
+      .revision;
+  t.true(continuesAt(0, 70) < merge.revision);
+  t.is(continuesAt(30, 70), 900, 'the client has the events of this parent');
+  t.is(continuesAt(0, 0), 900, 'no tuple needs events');
+});
+
 function throughCursor(place: Place | undefined): Place {
   const places = new Map([[1, place]]) as unknown as ReadonlyMap<never, Place>;
   const [decoded] = decodeCursor(encodeCursor({ fingerprint: '', places }))?.places.values() ?? [];
