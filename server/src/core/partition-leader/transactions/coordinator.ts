@@ -8,6 +8,7 @@
  */
 import { groupBy } from '../../../base/group-by.ts';
 import type { PartitionId } from '../../../base/ids.ts';
+import { agesPerMs } from '../../../base/limits.ts';
 import type {
   CommitChange,
   OutcomeQuery,
@@ -103,7 +104,8 @@ export class Coordinator {
   begin(sent: SentChange, asked: CommitChange): void {
     const change = withoutOtherHolders(this.#context, asked);
     const { space, parts } = change;
-    const age = Math.min(change.age, sent.age ?? change.age);
+    // The low digits keep commits apart that were wounded in the same ms. With equal ages, neither could wound the other.
+    const age = Math.min(change.age, (sent.age ?? change.age) + (change.age % agesPerMs));
     const { operation } = sent.message;
     // T6: its reads are gone by now, and must not count as a conflict.
     const earlier = operation && earlierOf(this.#context.state, operation);
