@@ -79,8 +79,16 @@ export class Example {
     this.#child = spawn(file, args, {
       env: { ...process.env, ...env },
       stdio: ['ignore', 'pipe', 'inherit'],
+      detached: true,
     });
-    t.teardown(() => this.#child.kill('SIGKILL'));
+    // End its whole process group. A child that is still starting would keep the output of the test run open.
+    t.teardown(() => {
+      try {
+        if (this.#child.pid !== undefined) process.kill(-this.#child.pid, 'SIGKILL');
+      } catch {
+        // All its processes have ended.
+      }
+    });
     createInterface({ input: this.#child.stdout }).on('line', (line) => {
       this.lines.push(line);
       this.#onLine();
