@@ -69,7 +69,7 @@ async function calls(): Promise<void> {
   space.worker(['a', t.int], (tuples) => tuples.map(([, n]) => ['b', n]), { batch: 2 });
   space.worker(['a'], async () => {});
   space.worker(['a'], () => {});
-  // @ts-expect-error one tuple is no list of tuples
+  // @ts-expect-error one tuple is not a list of tuples
   space.worker(['a'], async () => ['b', 1]);
   // @ts-expect-error a Map is no value
   await space.write(['a', new Map()]);
@@ -106,7 +106,7 @@ async function storedTypes(something: unknown): Promise<void> {
   expectTypeOf(await space.cancel(await space.write(['b']))).toEqualTypeOf<boolean>();
   // @ts-expect-error a Map in a record is no value
   await space.write(['job', { a: [new Map()] }]);
-  // @ts-expect-error one tuple is no list of tuples
+  // @ts-expect-error one tuple is not a list of tuples
   await space.writeMany(['job', 1]);
 }
 

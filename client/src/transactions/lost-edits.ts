@@ -19,7 +19,7 @@ export class LostEdits {
     this.#writtenTags.add(firstField(tuple));
   }
 
-  /** It is no error, because the program may have changed the object for its own use. */
+  /** This is not an error, because the program may have changed the object for its own use. */
   warn(): void {
     for (const [tuple, copy] of this.#read) {
       const tag = firstField(tuple);

@@ -15,13 +15,13 @@ async function callsOfTransaction(space: Space): Promise<void> {
     expectTypeOf(await tx.takeIfExists(Seat.where())).toEqualTypeOf<Seat | undefined>();
     expectTypeOf(await tx.takeMany(Seat.where(), { min: 2 })).toEqualTypeOf<Seat[]>();
     tx.writeMany([['buy', 1], await tx.take(Seat.where())]);
-    // @ts-expect-error one tuple is no list of tuples
+    // @ts-expect-error one tuple is not a list of tuples
     tx.writeMany(['buy', 1]);
     // @ts-expect-error a matcher is not written
     tx.write(['buy', t.int]);
     // @ts-expect-error the timeout belongs to the whole transaction
     tx.put(['buy', 1], { timeoutMs: 5 });
-    // @ts-expect-error a tuple is no claim
+    // @ts-expect-error a tuple is not a claim
     tx.complete(['buy', 1]);
     return (await tx.take(['buy', t.int]))[1];
   });
