@@ -104,7 +104,7 @@ export class Coordinator {
   begin(sent: SentChange, asked: CommitChange): void {
     const change = withoutOtherHolders(this.#context, asked);
     const { space, parts } = change;
-    // The low digits keep commits apart that were wounded in the same ms. With equal ages, neither could wound the other.
+    // The low digits keep the order of commits that were wounded in the same ms.
     const age = Math.min(change.age, (sent.age ?? change.age) + (change.age % agesPerMs));
     const { operation } = sent.message;
     // T6: its reads are gone by now, and must not count as a conflict.
@@ -208,6 +208,7 @@ export class Coordinator {
     }
     const { attempt: id = { home, leadership, counter: this.#counter }, partitions = [] } =
       attempt.prepared ?? {};
+    attempt.own.attempt = id;
     attempt.prepared = {
       kind: 'abort',
       attempt: id,

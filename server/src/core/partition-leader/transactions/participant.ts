@@ -78,6 +78,7 @@ export class Participant {
         message,
         space,
         age,
+        attempt,
         changes,
         reads,
         isWork,

@@ -5,10 +5,17 @@
 
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import type { RequestedPart, Verdict } from '../../../schema/gen/coordination.ts';
-import type { Checks, Command, Intent, Part, StoredRejection } from '../../../schema/gen/log.ts';
+import type {
+  AttemptId,
+  Checks,
+  Command,
+  Intent,
+  Part,
+  StoredRejection,
+} from '../../../schema/gen/log.ts';
 import { encodeKey } from '../../partition/grid/key-checks.ts';
 import type { Outcome } from '../../partition/outcome.ts';
-import type { Footprint } from '../../partition/store/intents.ts';
+import { type Footprint, nameOf } from '../../partition/store/intents.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import { footprintOf, graceMs } from '../../partition/transactions/commit.ts';
 import { isDropped, lockedTooLong, rejectionOfGrowth, spaceDropped } from '../context/admission.ts';
@@ -29,6 +36,8 @@ export type Refusal = Extract<Verdict, { readonly kind: 'veto' | 'busy' | 'rejec
 export interface PartRequest extends Pick<RequestedPart, 'changes' | 'reads'> {
   readonly space: SpaceId;
   readonly age: number;
+  /** Set once the transaction may have intents, for which others can wait. */
+  attempt?: AttemptId;
   /** See Prepare. */
   readonly isWork: boolean;
   /** Whether the transaction has other parts. */
@@ -183,7 +192,10 @@ export class Parts {
     { again, giveUp, mayWait }: Next,
   ): undefined {
     if (!mayWait()) return;
-    const { space, age, changes } = request;
+    const { space, age, attempt, changes } = request;
+    // T10: if the ages are equal, the names decide. Otherwise the two could wait for each other.
+    if (age === intent.age && attempt !== undefined && nameOf(attempt) < nameOf(intent.attempt))
+      this.#context.blocked.wound(intent);
     const wait = (footprint: Footprint | undefined): void => {
       const first = this.#first;
       if (footprint !== undefined && (first === undefined || age < first.request.age)) {

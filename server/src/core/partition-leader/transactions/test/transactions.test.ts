@@ -302,6 +302,15 @@ test('T10: of two transactions that each have what the other one needs, the olde
   t.deepEqual(balances(here, there), [20, 20]);
 });
 
+test('T10: two transactions of the same age do not wait for each other [15.3]', (t) => {
+  const [here, there] = newPair();
+  commit(here, 10, part(here, [setting(1)]), part(there, [setting(1)]));
+  commit(there, 10, part(there, [setting(2)]), part(here, [setting(2)]));
+  deliverBetween(here, there);
+  t.deepEqual([...answers(here), ...answers(there)], ['10 committed', '10 committed']);
+  t.deepEqual(balances(here, there), [2, 2]);
+});
+
 test('T10: a wounded transaction cannot keep an older take waiting by preparing again [15.3]', (t) => {
   const [here, there] = newPair();
   commit(here, 20, part(here, [setting(1)]), part(there, [writing(newTuple('clamp', 1))]));
