@@ -36,6 +36,8 @@ export class ServerProcess {
   #address = '';
   #process: ChildProcess | undefined;
   #starts = 0;
+  /** Resolves when the last process and its children, which share its output, have exited. */
+  #allExited: Promise<unknown> = Promise.resolve();
 
   private constructor(options: ServerProcessOptions) {
     this.#options = options;
@@ -86,6 +88,7 @@ export class ServerProcess {
       stdio: ['ignore', 'pipe', 'pipe', ...(script === undefined ? [] : (['ipc'] as const))],
     });
     this.#process = child;
+    this.#allExited = new Promise((resolve) => child.once('close', resolve));
     const { log } = this.#options;
     if (log !== undefined) child.stderr?.on('data', (chunk: Buffer) => log(chunk.toString()));
     this.#address = await served(child, this.#options.startMs ?? 120_000);
@@ -131,6 +134,8 @@ export class ServerProcess {
   /** Kills the server and removes its temporary folder. */
   async dispose(): Promise<void> {
     if (this.#process !== undefined) await this.kill();
+    // The children of `--processes` outlive it for a moment, and may still write to the folder.
+    await this.#allExited;
     if (this.#temporary) rmSync(this.folder, { recursive: true, force: true });
   }
 
