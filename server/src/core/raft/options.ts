@@ -56,6 +56,11 @@ export interface RaftOptions {
    * are an exception: their commit is sent at once.
    */
   readonly lazyCommits: boolean;
+  /**
+   * Send new entries at once only to the followers that the last commit needed. The others get them in one
+   * append when the caller calls `sendDeferred` (thrifty replication: Moraru et al. 2013, §6.2).
+   */
+  readonly thrifty: boolean;
   /** Maximum size of the entries in an append, in bytes. A larger entry is sent alone. */
   readonly messageBytesMax: number;
   /** Maximum number of appends to a follower without an answer. */
@@ -70,6 +75,7 @@ export const raftDefaults: Omit<RaftOptions, 'random'> = {
   preVote: true,
   checkQuorum: true,
   lazyCommits: false,
+  thrifty: false,
   messageBytesMax: appendBytesMax,
   inflightMessagesMax: inflightAppendsMax,
   inflightBytesMax: inflightAppendBytesMax,

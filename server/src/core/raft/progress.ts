@@ -53,6 +53,8 @@ export class Progress {
    * entries or heartbeat.
    */
   wantsCommits = false;
+  /** Whether new entries wait for `sendDeferred`, because other members make a majority sooner. */
+  isDeferred = false;
   /** The highest round of heartbeats that this replica has answered (see reads.ts). */
   round = 0;
   /** The last round after which the replica rests. 0 if it does not. */
@@ -85,6 +87,7 @@ export class Progress {
     this.wasActive = false;
     this.paused = false;
     this.wantsCommits = false;
+    this.isDeferred = false;
     this.round = 0;
     this.restRound = 0;
     this.ballot = Ballot.none;

@@ -32,7 +32,9 @@ import {
   acknowledgeOwn,
   broadcastHeartbeat,
   broadcastNew,
+  hasDeferred,
   owesCommits,
+  sendDeferred,
   tellCommits,
 } from './replication.ts';
 import { type RaftStart, RaftState, Role } from './state.ts';
@@ -256,6 +258,16 @@ export class RaftNode extends RaftState {
    */
   tellCommits(index: number): void {
     if (this.role === Role.leader) tellCommits(this, index);
+  }
+
+  /** Leader: whether entries wait for `sendDeferred`. Call that soon, because a commit may need it. See `thrifty`. */
+  get hasDeferred(): boolean {
+    return this.role === Role.leader && hasDeferred(this);
+  }
+
+  /** Leader: sends the entries that `thrifty` has held back. */
+  sendDeferred(): void {
+    if (this.hasDeferred) sendDeferred(this);
   }
 
   /** Reports whether a snapshot has arrived at its replica. */

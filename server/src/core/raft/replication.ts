@@ -16,10 +16,29 @@ export function broadcastAppend(raft: RaftState): void {
 
 /** Leader: sends its new entries to all followers that do not wait for an answer. */
 export function broadcastNew(raft: RaftState): void {
-  for (const member of raft.tracker.members) {
-    if (member.id === raft.id) continue;
-    while (sendAppend(raft, member, false));
+  for (const member of raft.tracker.members) if (member.id !== raft.id) sendNew(raft, member);
+}
+
+function sendNew(raft: RaftState, to: Progress): void {
+  while (!to.isDeferred && sendAppend(raft, to, false));
+}
+
+/** Leader: whether a follower waits for `sendDeferred`. */
+export function hasDeferred({ id, log, tracker }: RaftState): boolean {
+  for (const member of tracker.members) {
+    const canSend = member.state === ProgressState.replicate && !member.paused;
+    if (member.id !== id && canSend && member.next <= log.lastIndex) return true;
   }
+  return false;
+}
+
+/**
+ * Leader: sends all followers the entries that they lack. They also get the next ones, until a commit shows
+ * which of them answer first.
+ */
+export function sendDeferred(raft: RaftState): void {
+  for (const member of raft.tracker.members) member.isDeferred = false;
+  broadcastNew(raft);
 }
 
 /**
@@ -143,7 +162,17 @@ export function maybeCommit(raft: RaftState): boolean {
   const index = raft.tracker.committedIndex();
   if (index <= log.committed || log.term(index) !== raft.term) return false;
   log.commitTo(index);
+  if (raft.options.thrifty) deferSlowFollowers(raft);
   return true;
+}
+
+/** Followers that are catching up, or from which clients read events, never wait. */
+function deferSlowFollowers({ id, log, tracker }: RaftState): void {
+  for (const member of tracker.members) {
+    const isInStep = member.state === ProgressState.replicate && member.match >= member.backlogEnd;
+    const mayWait = member.id !== id && isInStep && !member.wantsCommits;
+    member.isDeferred = mayWait && member.match < log.committed;
+  }
 }
 
 /** Leader: its own entries are on disk, so they count for the majority. */
@@ -236,8 +265,7 @@ export function handleAppendAnswer(raft: RaftState, from: Progress, message: Mes
     if (!isLater) broadcastAppend(raft);
   } else if (!isLater && from.canBumpCommit(raft.log.committed)) sendAppend(raft, from, true);
   // The window may now have room for several messages.
-  let sent = true;
-  while (sent) sent = sendAppend(raft, from, false);
+  sendNew(raft, from);
   resumeHandOver(raft, from);
 }
 

@@ -132,11 +132,12 @@ export class GroupMaker {
       },
       contradicted: () => onEvent?.({ kind: 'contradiction', group: group().id }),
     };
-    // The map sends new commit indexes at once, because nodes wait until their own replica has
+    // The map sends entries and commit indexes at once, because nodes wait until their own replica has
     // applied a change. Nothing waits for the followers of a partition.
-    const lazyCommits = start.group !== mapGroup;
+    const isPartition = start.group !== mapGroup;
     return new Replica(start, ports, {
-      lazyCommits,
+      lazyCommits: isPartition,
+      thrifty: isPartition,
       ...raft,
       random,
     });

@@ -376,9 +376,9 @@ export class TurnLoop {
     this.#parts.storage.log.append(writes, () => {
       if (this.#stopped) return;
       this.#writingSinceMs.shift();
-      // Groups with a pending write stay active, so `wake` needs no group.
       for (const { replica, write } of pending) replica.written(write);
-      this.wake();
+      // A leader usually still waits for a follower. Groups with a pending write stay active, so `wake` needs no group.
+      if (this.#hasWork() || this.#drained !== undefined) this.wake();
     });
   }
 
@@ -461,6 +461,7 @@ export class TurnLoop {
       this.#tickReplicas(nowMs);
       this.#failovers.tick(nowMs);
     }
+    for (const { replica } of this.#partitions) replica.sendDeferred();
     // This tick, or messages since the last turn, may have ended a leadership.
     this.#settleRoles(this.#groups, nowMs);
     if (this.#drained === undefined) {
