@@ -14,7 +14,7 @@ import {
   TupletError,
 } from '@tuplet/client/engine';
 import { DecodeError, Layout, Routing } from '@tuplet/proto';
-import { ExchangeResponse, TupleSpaceService } from '@tuplet/proto/contract';
+import { TupleSpaceService } from '@tuplet/proto/contract';
 import { unreachable } from '../src/base/assert.ts';
 import type { Random } from '../src/base/environment.ts';
 import {
@@ -203,10 +203,6 @@ export interface ClientOptions {
    * are.
    */
   readonly partitions: number;
-  /** If a message has this many replies, the engine processes it in two turns. */
-  readonly repliesHalvedMin: number;
-  /** Called when a message was processed in two turns. */
-  readonly onHalved: () => void;
   /** Called when a take of a session was answered and definitely got nothing. */
   readonly onClosed: (session: number, sequence: number) => void;
 }
@@ -241,7 +237,6 @@ export class SimClient {
     this.#partitions = options.partitions;
     this.#onClosed = options.onClosed;
     const { clock } = this.process;
-    const { repliesHalvedMin, onHalved } = options;
     const swept = (run: () => void) => (): void => {
       run();
       this.#sweep();
@@ -262,17 +257,14 @@ export class SimClient {
         connect: (events, told) => {
           const address = this.#partitions > 0 ? told : undefined;
           const link = this.#net.connect(address ?? this.#address(), {
-            message: (bytes) => {
-              if (ExchangeResponse.decode(bytes).replies.length >= repliesHalvedMin) onHalved();
-              swept(() => events.message(bytes))();
-            },
+            message: (bytes) => swept(() => events.message(bytes))(),
             drained: () => events.drained(),
             closed: () => swept(() => events.closed(connectionLost()))(),
           });
           return { send: (bytes) => link.send(bytes), close: () => link.close() };
         },
       },
-      { leaseMs: options.leaseMs, name: this.process.name, repliesHalvedMin },
+      { leaseMs: options.leaseMs, name: this.process.name },
     );
   }
 

@@ -78,7 +78,6 @@ export const pathNames = [
   'a notify resumed before it had all tuples',
   'a space was listed',
   'a cursor had been compacted',
-  'a message was processed in two turns',
   'a snapshot was cut',
   'a start from a snapshot',
   'a snapshot during a write',

@@ -174,8 +174,6 @@ export class Crowd {
       address: () => random.pick(this.#addresses()),
       leaseMs: this.#settings.leaseMs,
       partitions: this.#partitions,
-      repliesHalvedMin: random.pick([2, 3, 48]),
-      onHalved: () => this.#record.count('a message was processed in two turns'),
       onClosed: (session, sequence) => this.#closed(session, sequence),
     });
   }

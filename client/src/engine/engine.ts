@@ -11,12 +11,6 @@ import { cancelled, clientClosed, closedWhileWaiting, timedOut, tooLarge } from 
 import type { Session } from './session.ts';
 
 /**
- * Messages with at least this many replies are handled in two halves, so that client and server
- * work at the same time. With fewer replies, another batch costs more than it gains (0.2 ms on
- * either side).
- */
-const repliesHalvedDefault = 48;
-/**
  * `close` gives up if no server has sent anything for this many ms, unless the program has tuples
  * whose receipts are not confirmed.
  */
@@ -39,8 +33,6 @@ export interface EngineOptions {
   readonly name?: string;
   /** Maximum number of operations that wait to be sent. Default: 65,536. */
   readonly queuedMax?: number;
-  /** Messages with at least this many replies are handled in two halves. Default: 48. */
-  readonly repliesHalvedMin?: number;
 }
 
 export interface Lease {
@@ -92,7 +84,6 @@ export class Engine {
     this.#links = new Links({
       ...environment,
       wake,
-      repliesHalvedMin: options.repliesHalvedMin ?? repliesHalvedDefault,
       arriving: (nowMs) => this.#arriving(nowMs),
       answered: (operation, response, bytes) => outcomes.answered(operation, response, bytes),
       lost: (operation, error) => outcomes.lost(operation, error),

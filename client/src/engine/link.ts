@@ -34,8 +34,6 @@ export const lateMs = 250;
 
 /** What a link needs, and its events. */
 export interface LinkHost extends EngineEnvironment {
-  /** See EngineOptions. */
-  readonly repliesHalvedMin: number;
   /** Called before replies are handled. */
   arriving(nowMs: number): void;
   /** `messageBytes`: the size of the message that contains the response. */
@@ -77,8 +75,6 @@ export class Link {
   #dropAtMs: number | undefined;
   /** What the channel had received at the last check. */
   #bytesReceived = 0;
-  /** Handles the second half of the last message. */
-  #secondHalf: (() => void) | undefined;
 
   constructor(slowStart: SlowStart<Operation>, host: LinkHost) {
     this.#slowStart = slowStart;
@@ -94,7 +90,6 @@ export class Link {
         this.#host.wake();
       },
       closed: (error: TupletError) => {
-        this.#secondHalf?.();
         this.#channel = undefined;
         const culprit = this.#slowStart.blame(error, this.#host.clock.nowMs());
         if (culprit?.link === this) this.#host.lost(culprit, undeliverable(culprit, error));
@@ -171,27 +166,14 @@ export class Link {
 
   // Receiving
 
-  /**
-   * Handles the first half of a large message now, and the rest in the next turn. Then the server
-   * can already work on the calls that follow from the first half.
-   */
   #receive(bytes: Uint8Array): void {
-    this.#secondHalf?.();
     const message = this.#state === 'closed' ? undefined : this.#decode(bytes);
     if (message === undefined) return;
     const { replies, topology } = message;
     this.#heardMs = this.#host.clock.nowMs();
     this.#dropAtMs = undefined;
     if (topology !== null) this.#host.topology(topology);
-    const isHalved = replies.length >= this.#host.repliesHalvedMin;
-    const half = Math.ceil(replies.length / 2);
-    this.#answer(isHalved ? replies.slice(0, half) : replies, bytes.length);
-    if (!isHalved) return;
-    this.#secondHalf = () => {
-      this.#secondHalf = undefined;
-      this.#answer(replies.slice(half), bytes.length);
-    };
-    this.#host.clock.soon(() => this.#secondHalf?.());
+    this.#answer(replies, bytes.length);
   }
 
   #decode(bytes: Uint8Array): ExchangeResponse | undefined {

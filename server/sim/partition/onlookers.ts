@@ -73,8 +73,6 @@ export class Onlookers {
       address: () => address,
       leaseMs: settings.leaseMs,
       partitions: 0,
-      repliesHalvedMin: 48,
-      onHalved: () => undefined,
       onClosed: closed,
     });
     this.#clients.add(client);
