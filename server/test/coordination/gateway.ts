@@ -2,11 +2,12 @@
  * Gateways of the simulation: they run the router's calls, and the schedule advances their clock.
  */
 
+import { present } from '../../src/base/assert.ts';
 import type { PartitionId, RouterId, Term } from '../../src/base/ids.ts';
 import type { Call, CallPorts } from '../../src/node/router/call.ts';
 import { takeCall } from '../../src/node/router/calls.ts';
 import { isFailure } from '../../src/node/router/failure.ts';
-import { MutationCall } from '../../src/node/router/kinds/mutation.ts';
+import { ChangeCall } from '../../src/node/router/kinds/change-call.ts';
 import type { Answer as TakeAnswer } from '../../src/node/router/request.ts';
 import type { Change, FromLeader, Query } from '../../src/schema/gen/coordination.ts';
 import type { SessionOperation } from '../../src/schema/gen/log.ts';
@@ -153,11 +154,14 @@ export class CoordinationGateway {
         waits: !request.isWaitEnded,
       });
     }
-    return new MutationCall(this.#ports, number, {
-      part: { partition: partitions[0] as PartitionId, change, layout: undefined },
-      operation,
-      settled: (outcome) =>
-        this.#answer(number, isFailure(outcome) ? outcome : { kind: 'result', result: outcome }),
+    const plan = [{ partition: partitions[0] as PartitionId, change, layout: undefined }];
+    return new ChangeCall(this.#ports, number, operation, plan, {
+      plan: () => plan,
+      answer: ([ended]) => {
+        const { outcome } = present(ended, 'a change must have a part');
+        // The schedules check the result itself, not the answer that a client would get.
+        return isFailure(outcome) ? outcome : ({ kind: 'result', result: outcome } as never);
+      },
     });
   }
 }

@@ -1,13 +1,31 @@
-/** A change, which is planned again if one of its partitions splits or merges (protocol Y4). */
+/**
+ * A change on its way to the leaders of its partitions. It goes to a new leader only if it cannot take effect
+ * twice, and is planned again if a partition splits or merges (protocol Y4).
+ */
 import type { CallId, PartitionId, Term } from '../../../base/ids.ts';
-import type { FromLeader } from '../../../schema/gen/coordination.ts';
+import type { Change, FromLeader } from '../../../schema/gen/coordination.ts';
 import type { Operation } from '../../../schema/gen/log.ts';
 import type { Result } from '../../../schema/gen/results.ts';
 import type { Call, CallPorts } from '../call.ts';
-import { type Failure, isFailure, outcomeUnknown } from '../failure.ts';
+import {
+  type Failure,
+  inDoubt,
+  isFailure,
+  noLeader,
+  outcomeUnknown,
+  rejectedBy,
+  stopped,
+} from '../failure.ts';
 import type { Answer } from '../request.ts';
 import type { RoutedSpace, SpaceDirectory } from '../routing.ts';
-import { MutationCall, type Part } from './mutation.ts';
+
+/** What a change asks of one partition. */
+export interface Part {
+  readonly partition: PartitionId;
+  readonly change: Change;
+  /** See `RoutedSpace.layout`. */
+  readonly layout: number | undefined;
+}
 
 /** How a part has ended. */
 export interface PartOutcome {
@@ -22,7 +40,7 @@ export interface PartOutcome {
 export type ChangePlan = readonly Part[];
 
 interface Planner {
-  /** Plans the change with this node's present map. */
+  /** Plans the change again, with this node's present map. */
   plan(): ChangePlan | Failure;
   /** Combines the outcomes of all parts, also those of earlier plans. */
   answer(outcomes: readonly PartOutcome[]): Answer;
@@ -52,14 +70,35 @@ export function plannedCall(
   return new ChangeCall(ports, number, operation, first, { plan, answer });
 }
 
-/** Unlike other calls, it cannot simply begin again, because it must remember whether it may have had an effect. */
-class ChangeCall implements Call {
+/** A part without an outcome. */
+interface OpenPart {
+  readonly part: Part;
+  /** The epoch of the leader that may apply it. Undefined if none can. */
+  sentTo: Term | undefined;
+  /** The epoch of the first leader that was asked. */
+  firstEpoch: number;
+  /** When the change was first sent, in monotonic ms. */
+  firstSentMs: number | undefined;
+  /** Whether an earlier leader may have applied the change. */
+  isInDoubt: boolean;
+  /** Set when no leader will apply this part any more. */
+  hasMoved: boolean;
+}
+
+function unsent(part: Part, isInDoubt = false, firstSentMs?: number): OpenPart {
+  return { part, sentTo: undefined, firstEpoch: 0, firstSentMs, isInDoubt, hasMoved: false };
+}
+
+/**
+ * Unlike other calls, a change cannot simply begin again, because it may have had an effect. It is resent only if
+ * it has an identity that the partition recognizes, or if the last leader has confirmed that it did not log it.
+ */
+export class ChangeCall implements Call {
   readonly #ports: CallPorts;
   readonly #number: CallId;
   readonly #operation: Operation | undefined;
   readonly #planner: Planner;
-  /** The parts without an outcome. */
-  #open: readonly MutationCall[];
+  #open: readonly OpenPart[];
   readonly #outcomes: PartOutcome[] = [];
   /** The layout that the next plan needs. */
   #layout = 0;
@@ -75,46 +114,124 @@ class ChangeCall implements Call {
     this.#number = number;
     this.#operation = operation;
     this.#planner = planner;
-    this.#open = parts.map((part) => this.#mutationFor(part, []));
+    this.#open = parts.map((part) => unsent(part));
   }
 
   start(): void {
-    for (const mutation of this.#open) mutation.start();
+    for (const open of this.#open) {
+      const epoch = this.#ports.epochOf(open.part.partition);
+      if (epoch !== undefined) this.#send(open, epoch);
+    }
   }
 
   receive(message: FromLeader): void {
-    this.#openIn(message.partition)?.receive(message);
+    const open = this.#openIn(message.partition);
+    // A late answer to an earlier plan.
+    if (open === undefined || message.epoch < open.firstEpoch) return;
+    switch (message.kind) {
+      case 'result':
+        this.#settle(open, message.result);
+        return;
+      case 'stop':
+        this.#settle(open, stopped(message.why));
+        return;
+      case 'rejected':
+        // A late answer of an earlier leader. The current one may have applied the change since then.
+        if (message.epoch !== open.sentTo) return;
+        // Even if this message had no effect, an earlier one may have had.
+        this.#settle(
+          open,
+          open.isInDoubt || message.inDoubt === true ? inDoubt(message) : rejectedBy(message),
+        );
+        return;
+      case 'not-leader':
+        this.#notLeader(open, message.epoch, message.definite);
+        return;
+      default:
+        return; // A late answer to another kind of call.
+    }
   }
 
   moved(partition: PartitionId, layout: number): boolean {
-    const mutation = this.#openIn(partition);
+    const open = this.#openIn(partition);
     // A late answer can be about an earlier plan.
-    if (mutation === undefined || mutation.hasMoved || layout <= (mutation.part.layout ?? 0))
-      return true;
-    mutation.stop();
+    if (open === undefined || open.hasMoved || layout <= (open.part.layout ?? 0)) return true;
+    open.hasMoved = true;
+    open.sentTo = undefined;
     this.#layout = Math.max(this.#layout, layout);
     this.#continue();
     return true;
   }
 
   newEpoch(partition: PartitionId, epoch: Term): void {
-    this.#openIn(partition)?.newEpoch(partition, epoch);
+    const open = this.#openIn(partition);
+    if (open === undefined || open.hasMoved) return;
+    if (open.sentTo !== undefined && epoch <= open.sentTo) return;
+    if (open.sentTo !== undefined) open.isInDoubt = true;
+    if (this.#mayResend(open)) this.#send(open, epoch);
+    else this.#fail(open);
   }
 
   linkBroken(partition: PartitionId): void {
-    this.#openIn(partition)?.linkBroken(partition);
+    const open = this.#openIn(partition);
+    if (open?.sentTo === undefined) return;
+    open.sentTo = undefined;
+    open.isInDoubt = true;
+    if (!this.#mayResend(open)) this.#fail(open);
   }
 
   giveUp(): void {
-    for (const mutation of this.#open) mutation.giveUp();
+    for (const open of this.#open) this.#fail(open);
   }
 
   abandon(): void {
     this.#open = [];
   }
 
-  #openIn(partition: PartitionId): MutationCall | undefined {
+  #openIn(partition: PartitionId): OpenPart | undefined {
     return this.#open.find(({ part }) => part.partition === partition);
+  }
+
+  #mayResend({ isInDoubt }: OpenPart): boolean {
+    return !isInDoubt || this.#operation !== undefined;
+  }
+
+  #send(open: OpenPart, epoch: Term): void {
+    const { partition, change, layout } = open.part;
+    const nowMs = this.#ports.nowMs();
+    open.sentTo = epoch;
+    open.firstEpoch ||= epoch;
+    open.firstSentMs ??= nowMs;
+    this.#ports.send(partition, {
+      kind: 'mutate',
+      call: this.#number,
+      operation: this.#operation,
+      epoch,
+      change,
+      layout,
+      waitedMs: Math.max(0, Math.floor(nowMs - open.firstSentMs)) || undefined,
+    });
+  }
+
+  #notLeader(open: OpenPart, epoch: Term, isDefinite: boolean): void {
+    if (open.sentTo === undefined || epoch < open.sentTo) return;
+    open.sentTo = undefined;
+    if (!isDefinite) open.isInDoubt = true;
+    const present = this.#ports.epochOf(open.part.partition);
+    if (!this.#mayResend(open)) this.#fail(open);
+    else if (present !== undefined && present > epoch) this.#send(open, present);
+  }
+
+  #fail(open: OpenPart): void {
+    const { partition } = open.part;
+    const isUnsure = open.isInDoubt || open.sentTo !== undefined;
+    this.#settle(open, isUnsure ? outcomeUnknown(partition) : noLeader(partition));
+  }
+
+  #settle(settled: OpenPart, outcome: Result | Failure): void {
+    this.#outcomes.push({ part: settled.part, outcome });
+    this.#open = this.#open.filter((each) => each !== settled);
+    this.#continue();
   }
 
   /** A new plan waits for all parts. Otherwise a late answer could be mistaken for an answer to the new plan. */
@@ -130,23 +247,11 @@ class ChangeCall implements Call {
     const isInDoubt = earlier.some((each) => each.isInDoubt);
     const plan = this.#planner.plan();
     if (isFailure(plan))
-      for (const { part } of earlier)
-        this.#settled(part, isInDoubt ? outcomeUnknown(part.partition) : plan);
+      for (const open of earlier)
+        this.#settle(open, isInDoubt ? outcomeUnknown(open.part.partition) : plan);
     else {
-      this.#open = plan.map((part) => this.#mutationFor(part, earlier));
+      this.#open = plan.map((part) => unsent(part, isInDoubt, earlier[0]?.firstSentMs));
       this.start();
     }
-  }
-
-  #mutationFor(part: Part, earlier: readonly MutationCall[]): MutationCall {
-    const settled = (outcome: Result | Failure): void => this.#settled(part, outcome);
-    const options = { part, operation: this.#operation, earlier, settled };
-    return new MutationCall(this.#ports, this.#number, options);
-  }
-
-  #settled(part: Part, outcome: Result | Failure): void {
-    this.#outcomes.push({ part, outcome });
-    this.#open = this.#open.filter((each) => each.part !== part);
-    this.#continue();
   }
 }
