@@ -1,5 +1,6 @@
 /** The disk of a real node: a folder in the file system. */
 import * as fs from 'node:fs';
+import { constants } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import {
@@ -11,6 +12,7 @@ import {
 } from '../../base/environment.ts';
 import { StartError } from '../recovery/start-error.ts';
 import { keepSpareFile, openNow, whenFileIsFree } from './file-limit.ts';
+import { libcFunction } from './libc.ts';
 import { lockFolder } from './lock.ts';
 import { fileMode, makeFolders, syncFolder } from './make-folders.ts';
 
@@ -56,6 +58,17 @@ const writeBytes = promisify(fs.write);
  */
 const promptWriteBytesMax = 64 * 1024;
 
+/** Linux's `fallocate`, once a file has needed it. */
+let fallocate: ReturnType<typeof libcFunction> | undefined;
+
+function loadFallocate(): ReturnType<typeof libcFunction> {
+  try {
+    return libcFunction('int fallocate64(int fd, int mode, int64_t offset, int64_t size)');
+  } catch {
+    return () => constants.errno.ENOSYS;
+  }
+}
+
 class HostFile implements DiskFile {
   readonly #descriptor: number;
   /** A descriptor with O_DSYNC, if possible. Undefined until the first `writeThrough`. */
@@ -92,6 +105,12 @@ class HostFile implements DiskFile {
     const path = `/proc/self/fd/${this.#descriptor}`;
     const flags = fs.constants.O_RDWR | fs.constants.O_DSYNC;
     return openFile(path, flags).catch(() => this.#descriptor);
+  }
+
+  /** Returns false after any error. A write then succeeds, or reports the cause. */
+  allocate(offset: number, size: number): boolean {
+    fallocate ??= loadFallocate();
+    return fallocate(this.#descriptor, 0, offset, size) === 0;
   }
 
   async read(offset: number, size: number, scratch?: Uint8Array): Promise<Uint8Array> {
