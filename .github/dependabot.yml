@@ -15,7 +15,7 @@ updates:
     # The package keeps its lowest supported versions.
     versioning-strategy: increase-if-necessary
   - package-ecosystem: maven
-    directories: [/client/java, /bench/grids]
+    directories: [/client/java]
     schedule: { interval: monthly }
     groups:
       maven: { update-types: [minor, patch] }

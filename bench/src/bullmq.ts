@@ -1,20 +1,17 @@
 import { Queue, Worker } from 'bullmq';
-import { type RedisSync, startRedisServer } from './redis.ts';
+import { startRedisServer } from './redis.ts';
 import { filler, type JobQueue } from './target.ts';
 
 /** Number of jobs added per call. */
 const batch = 1_000;
 const concurrency = 64;
-/** The name of a BullMQ whose Redis can lose the last second. */
-export const lossyBullmq = 'bullmq everysec';
 
-/** BullMQ on a Redis with this `appendfsync`. Undefined if Redis is not installed. */
-export async function startBullmq(folder: string, sync: RedisSync): Promise<JobQueue | undefined> {
-  const server = await startRedisServer(folder, sync);
+/** BullMQ on a Redis that syncs each write. Undefined if Redis is not installed. */
+export async function startBullmq(folder: string): Promise<JobQueue | undefined> {
+  const server = await startRedisServer(folder);
   if (server === undefined) return undefined;
   const connection = { host: '127.0.0.1', port: server.port };
   return {
-    name: sync === 'always' ? 'bullmq' : lossyBullmq,
     fill: async (count: number): Promise<void> => {
       await server.clear();
       const queue = new Queue('jobs', { connection });
@@ -41,7 +38,6 @@ export async function startBullmq(folder: string, sync: RedisSync): Promise<JobQ
       });
       await worker.close();
     },
-    cpuUs: () => server.cpuUs(),
     close: () => server.close(),
   };
 }

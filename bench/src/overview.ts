@@ -17,7 +17,7 @@ import { MeasuredServer } from './server-process.ts';
 import { filler, type JobQueue, type Target, type TargetClient } from './target.ts';
 import { TupletTarget } from './tuplet.ts';
 import { UnaryTarget } from './unary.ts';
-import { handOff, type Load, type Measured, pairs, write } from './workload.ts';
+import { handOffMs, perSecond } from './workload.ts';
 
 /** Options of the comparison. */
 export interface OverviewOptions {
@@ -52,8 +52,8 @@ const warmUpSeconds = 6;
 const jobsPerSecond = 6_000;
 
 const workloads: readonly Workload[] = [
-  { name: 'writes', unit: '/s', measure: throughput(write) },
-  { name: 'write and take', unit: '/s', measure: throughput(pairs) },
+  { name: 'writes', unit: '/s', measure: throughput((client) => client.write()) },
+  { name: 'write and take', unit: '/s', measure: throughput(writeAndTake) },
   { name: 'jobs', unit: '/s', measure: jobRate },
   { name: 'hand-off at 20/s', unit: 'ms', measure: handOffTime(20) },
   { name: 'hand-off at 200/s', unit: 'ms', measure: handOffTime(200) },
@@ -105,21 +105,22 @@ async function measureAll(
 }
 
 /** Operations a second, with 64 in flight. */
-function throughput(run: (load: Load) => Promise<Measured>): Workload['measure'] {
+function throughput(operation: (client: TargetClient) => Promise<void>): Workload['measure'] {
   return (system, seconds) =>
-    withClients(system, async (client) => {
-      const measured = await run({ clients: [client], seconds, pace: { lanes: 64 } });
-      return measured.operations / measured.seconds;
-    });
+    withClients(system, (client) => perSecond(seconds, () => operation(client)));
 }
 
 /** The median time from a write until the only consumer has it, in ms. */
-function handOffTime(perSecond: number): Workload['measure'] {
+function handOffTime(rate: number): Workload['measure'] {
   return (system, seconds) =>
-    withClients(system, async (producer, consumer) => {
-      const { latency } = await handOff(producer, consumer, { perSecond, seconds });
-      return latency.percentile(50);
-    });
+    withClients(system, (producer, consumer) =>
+      handOffMs(producer, consumer, { perSecond: rate, seconds }),
+    );
+}
+
+async function writeAndTake(client: TargetClient): Promise<void> {
+  await client.write();
+  await client.takeAny();
 }
 
 async function jobRate({ queue }: System, seconds: number): Promise<number | undefined> {
@@ -192,6 +193,6 @@ async function startPeers(folder: string, nodes: number, closers: Closers): Prom
   // The replicas of Redis do not confirm writes, so three nodes would be no match.
   const redis = nodes === 1 ? started('Redis', await startRedis(folder)) : undefined;
   if (redis === undefined) return systems;
-  const queue = started('BullMQ', await startBullmq(folder, 'always'));
+  const queue = started('BullMQ', await startBullmq(folder));
   return [...systems, { name: 'Redis', target: redis, queue }];
 }

@@ -1,39 +1,37 @@
 import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { Redis } from 'ioredis';
 import { freePorts } from './cluster/processes.ts';
-import { processCpuUs } from './process-cpu.ts';
 import { filler, type Target, type TargetClient } from './target.ts';
 
 /** A running redis-server. */
 export interface RedisServer {
   readonly port: number;
   clear(): Promise<void>;
-  cpuUs(): number;
+  pid(): number;
+  /** Kills the server, and resolves when it has loaded its data again. */
+  restart(): Promise<void>;
   close(): Promise<void>;
 }
 
-/**
- * When Redis syncs its log: before it answers, or once a second, which is the default of Redis and
- * can lose the last second.
- */
-export type RedisSync = 'always' | 'everysec';
-
-/** Starts Debian's redis-server in its own folder. Undefined if it is not installed. */
-export async function startRedisServer(
-  folder: string,
-  sync: RedisSync = 'always',
-): Promise<RedisServer | undefined> {
+/** Starts Debian's redis-server in its own folder. It syncs each write. Undefined if it is not installed. */
+export async function startRedisServer(folder: string): Promise<RedisServer | undefined> {
   const own = mkdtempSync(join(folder, 'redis-'));
   const [port = 0] = await freePorts(1);
   const settings = ['--port', `${port}`, '--bind', '127.0.0.1', '--dir', own];
-  const durable = ['--appendonly', 'yes', '--appendfsync', sync, '--save', ''];
-  const server = spawn('redis-server', [...settings, ...durable], { stdio: 'ignore' });
-  if (!(await started(server, port))) {
+  const durable = ['--appendonly', 'yes', '--appendfsync', 'always', '--save', ''];
+  const run = (): ChildProcess => spawn('redis-server', [...settings, ...durable]);
+  let server = run();
+  if (!(await started(server))) {
     rmSync(own, { recursive: true });
     return undefined;
   }
+  const kill = async (): Promise<void> => {
+    server.kill('SIGKILL');
+    await once(server, 'exit');
+  };
   return {
     port,
     clear: async () => {
@@ -41,10 +39,14 @@ export async function startRedisServer(
       await redis.flushall();
       await redis.quit();
     },
-    cpuUs: () => processCpuUs(server.pid ?? 0),
+    pid: () => server.pid ?? 0,
+    restart: async () => {
+      await kill();
+      server = run();
+      await started(server);
+    },
     close: async () => {
-      server.kill('SIGTERM');
-      await new Promise((resolve) => server.once('exit', resolve));
+      await kill();
       rmSync(own, { recursive: true });
     },
   };
@@ -56,10 +58,8 @@ export async function startRedis(folder: string): Promise<Target | undefined> {
   if (server === undefined) return undefined;
   const { port } = server;
   return {
-    name: 'redis always',
     connect: async () => new RedisClient(new Redis({ port, host: '127.0.0.1' })),
     clear: () => server.clear(),
-    serverCpuUs: () => [server.cpuUs()],
     close: () => server.close(),
   };
 }
@@ -90,27 +90,16 @@ class RedisClient implements TargetClient {
     return Number(popped[1].slice(filler.length));
   }
 
-  async put(key: number): Promise<void> {
-    await this.#redis.set(`key:${key}`, this.#value);
-  }
-
-  async readKey(key: number): Promise<void> {
-    if ((await this.#redis.get(`key:${key}`)) === null) throw new Error('the key is gone');
-  }
-
   async close(): Promise<void> {
     await this.#redis.quit();
   }
 }
 
-async function started(server: ChildProcess, port: number): Promise<boolean> {
-  const missing = new Promise<false>((resolve) => server.once('error', () => resolve(false)));
-  const probe = new Redis({ port, host: '127.0.0.1', maxRetriesPerRequest: 100 });
-  probe.on('error', () => {
-    // Expected until the server listens: ioredis retries.
+/** Resolves with false if the program is missing or exits. */
+function started(server: ChildProcess): Promise<boolean> {
+  return new Promise((resolve) => {
+    server.once('error', () => resolve(false));
+    server.once('exit', () => resolve(false));
+    server.stdout?.on('data', (text) => `${text}`.includes('Ready to accept') && resolve(true));
   });
-  const up = probe.ping().then(() => true);
-  const result = await Promise.race([missing, up]);
-  probe.disconnect();
-  return result;
 }

@@ -8,9 +8,7 @@ export function say(text: string): void {
 }
 
 /** A calibration in one line. */
-export function calibrationLine(calibration: Calibration | undefined): string {
-  if (calibration === undefined) return '';
-  const { cpuMops, cpuShare, syncs, echoes } = calibration;
+function calibrationLine({ cpuMops, cpuShare, syncs, echoes }: Calibration): string {
   const cpu = `cpu ${cpuMops.toFixed(0)} Mops/s (${(cpuShare * 100).toFixed(0)}% of a CPU)`;
   return `${cpu}, ${syncs.toFixed(0)} fdatasyncs/s, ${echoes.toFixed(0)} echoes/s`;
 }

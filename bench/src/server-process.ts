@@ -6,22 +6,15 @@ import { fileURLToPath } from 'node:url';
 import type { Numbered, ProbeAnswers, ProbeRequest } from './probe/messages.ts';
 
 const here = dirname(fileURLToPath(import.meta.url));
-/** The root of this checkout. */
-export const checkout: string = join(here, '../../..');
-/** Paths relative to the root of a checkout. */
-const command = 'server/bin/tuplet.js';
+const command = join(here, '../../../server/bin/tuplet.js');
 const preload = join(here, 'probe/preload.js');
 
 /** Options for starting a server. */
 export interface ServerProcessOptions {
-  /** The root of another built checkout whose server to start. Default: this one. */
-  readonly checkout?: string;
   /** The data folder. Default: a new one. */
   readonly data?: string;
   /** More arguments for `tuplet serve`. */
   readonly arguments?: readonly string[];
-  /** More arguments for Node. */
-  readonly node?: readonly string[];
   /** Whether the server runs with the probe, so that `ask` works. */
   readonly probe?: boolean;
 }
@@ -51,13 +44,7 @@ export class MeasuredServer {
     const node = options.probe === true ? ['--import', preload] : [];
     const child = spawn(
       process.execPath,
-      [
-        ...node,
-        ...(options.node ?? []),
-        join(options.checkout ?? checkout, command),
-        ...args,
-        ...(options.arguments ?? []),
-      ],
+      [...node, command, ...args, ...(options.arguments ?? [])],
       { stdio: ['ignore', 'pipe', 'inherit', ...(node.length > 0 ? (['ipc'] as const) : [])] },
     );
     const { stdout } = child;

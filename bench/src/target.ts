@@ -1,20 +1,11 @@
 /** A system to measure: a server with durable writes, used through its usual client. */
 export interface Target {
-  readonly name: string;
   /** Opens one client connection. */
   connect(): Promise<TargetClient>;
   /** Removes all data before a round. */
   clear(): Promise<void>;
-  /** CPU microseconds that each server process has used. */
-  serverCpuUs(): readonly number[];
   close(): Promise<void>;
 }
-
-/**
- * How Tuplet is used: `exchange` is the SDK with its default options, `unary` one gRPC call per
- * operation, without sessions.
- */
-export type Protocol = 'exchange' | 'unary';
 
 /** One connection. Tuples (or their equivalents) have 100 bytes. */
 export interface TargetClient {
@@ -26,22 +17,15 @@ export interface TargetClient {
   send(stamp: number): Promise<void>;
   /** Waits for a tuple of `send`, and returns its timestamp. */
   receive(): Promise<number>;
-  /** Adds the tuple with this key, and resolves when it is durable. */
-  put(key: number): Promise<void>;
-  /** Reads the tuple with this key. */
-  readKey(key: number): Promise<void>;
   close(): Promise<void>;
 }
 
 /** A queue with jobs of 100 bytes. */
 export interface JobQueue {
-  readonly name: string;
   /** Empties the queue and adds `count` jobs. */
   fill(jobs: number): Promise<void>;
   /** Completes `count` jobs, 64 at a time. */
   work(jobs: number): Promise<void>;
-  /** CPU microseconds that the servers have used. */
-  cpuUs(): number;
   close(): Promise<void>;
 }
 

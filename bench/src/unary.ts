@@ -8,10 +8,10 @@ import {
   type Method,
   type Value,
 } from '@tuplet/proto';
-import { Outcome, TupleSpaceService } from '@tuplet/proto/contract';
+import { TupleSpaceService } from '@tuplet/proto/contract';
 import { filler, type TargetClient } from './target.ts';
 
-const { write, read, take } = TupleSpaceService.methods;
+const { write, take } = TupleSpaceService.methods;
 const any: MatcherSpec = { kind: 'any' };
 
 /**
@@ -44,16 +44,6 @@ export class UnaryTarget implements TargetClient {
     const formal: MatcherSpec = { kind: 'formal', formal: Kind.NUMBER };
     const [, stamp] = decodeTuple(await this.#take([actual('hand-off'), formal, any]));
     return Number(stamp);
-  }
-
-  async put(key: number): Promise<void> {
-    await this.#write(['key', key, filler]);
-  }
-
-  async readKey(key: number): Promise<void> {
-    const template = encodeTemplate([{ matchers: [actual('key'), actual(key), any] }]);
-    const { outcome } = await this.#call(read, { space: this.#space, template });
-    if (outcome !== Outcome.FOUND) throw new Error('the key is gone');
   }
 
   close(): Promise<void> {

@@ -47,13 +47,11 @@ export async function startNats(folder: string, count: number): Promise<Target |
     const manager = await eventually(() => jetstreamManager(admin));
     let leader = 0;
     return {
-      name: `nats r${count}`,
       connect: async () =>
         new NatsClient(await connect({ servers: servers(clientPorts.slice(leader)) })),
       clear: async () => {
         leader = await declare(manager, count);
       },
-      serverCpuUs: () => processes.cpuUs(),
       close: async () => {
         await admin.close();
         await processes.close();
@@ -124,14 +122,6 @@ class NatsClient implements TargetClient {
 
   async receive(): Promise<number> {
     return Number((await this.#next('hand-off')).slice(filler.length));
-  }
-
-  put(): Promise<void> {
-    return Promise.reject(new Error('a queue has no keys'));
-  }
-
-  readKey(): Promise<void> {
-    return Promise.reject(new Error('a queue has no keys'));
   }
 
   async close(): Promise<void> {

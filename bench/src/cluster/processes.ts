@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { familyCpuUs, familyOf } from '../process-cpu.ts';
+import { familyOf } from '../process-cpu.ts';
 
 /** Time limit for the start of a system. */
 const startMsMax = 60_000;
@@ -42,10 +42,6 @@ export class Processes {
    * CPU microseconds that each process and its children have used. Some servers are started by
    * scripts.
    */
-  cpuUs(): number[] {
-    return this.#children.map(({ pid }) => familyCpuUs(pid ?? 0));
-  }
-
   /** The ids of each process and its children. */
   pids(): number[][] {
     return this.#children.map(({ pid }) => (pid === undefined ? [] : familyOf(pid)));

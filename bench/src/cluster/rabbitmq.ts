@@ -37,10 +37,8 @@ export async function startRabbitmq(folder: string, count: number): Promise<Targ
     const admin = await brokers.open();
     const channel = await admin.createChannel();
     return {
-      name: 'rabbitmq',
       connect: async () => RabbitmqClient.open(await brokers.open()),
       clear: () => declare(channel, count),
-      serverCpuUs: brokers.cpuUs,
       close: async () => {
         await admin.close();
         await brokers.close();
@@ -53,7 +51,7 @@ export async function startRabbitmq(folder: string, count: number): Promise<Targ
 }
 
 /** The brokers of a cluster. */
-interface Brokers extends Pick<Processes, 'cpuUs' | 'pids' | 'kill' | 'close'> {
+interface Brokers extends Pick<Processes, 'pids' | 'kill' | 'close'> {
   /** Connects to the first broker. */
   open(): Promise<ChannelModel>;
   /** Starts the brokers again after `kill`. Does not wait for them. */
@@ -80,7 +78,6 @@ export async function startBrokers(
   let processes = new Processes(programs);
   const brokers: Brokers = {
     open: () => open(ports[0] ?? 0),
-    cpuUs: () => processes.cpuUs(),
     pids: () => processes.pids(),
     kill: () => processes.kill(),
     start: async () => {
@@ -221,14 +218,6 @@ class RabbitmqClient implements TargetClient {
 
   async receive(): Promise<number> {
     return Number((await this.#next('hand-off')).subarray(filler.length).toString());
-  }
-
-  put(): Promise<void> {
-    return Promise.reject(new Error('a queue has no keys'));
-  }
-
-  readKey(): Promise<void> {
-    return Promise.reject(new Error('a queue has no keys'));
   }
 
   async close(): Promise<void> {

@@ -21,7 +21,7 @@ export interface SaleRow {
 
 interface SaleOptions {
   readonly rounds: number;
-  readonly peer: 'redis' | 'none';
+  readonly withPostgres: boolean;
   /** Number of orders in each sale. */
   readonly orders: number | undefined;
 }
@@ -35,15 +35,15 @@ const aims = [
 /** Measures all systems in turn, and prints the medians. The first round does not count. Throws if books are wrong. */
 export async function sale(
   folder: string,
-  { rounds, peer, orders = 5_000 }: SaleOptions,
+  { rounds, withPostgres, orders = 5_000 }: SaleOptions,
 ): Promise<readonly SaleRow[]> {
   const rows: SaleRow[] = [];
   for (const nodes of [1, 3]) {
     const shops: Shop[] = [await startTupletShop(folder, nodes)];
     try {
-      const postgres = peer === 'none' ? undefined : await startPostgresShop(folder, nodes);
+      const postgres = withPostgres ? await startPostgresShop(folder, nodes) : undefined;
       if (postgres !== undefined) shops.push(postgres);
-      else if (peer !== 'none') say('postgresql is not installed: skipped');
+      else if (withPostgres) say('postgresql is not installed: skipped');
       for (let round = 0; round <= rounds; round += 1) {
         for (const shop of shops) rows.push(...(await measure(shop, orders, { round, nodes })));
         shops.reverse();
