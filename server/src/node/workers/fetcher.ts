@@ -211,13 +211,9 @@ export class Fetcher {
     return canWait ? this.#context.options.concurrency / 4 : 1;
   }
 
-  /**
-   * Several takes can ask several partitions, or wait for several writes. One backlog is taken in two halves,
-   * one after the other, so that the worker runs one half while the partition claims the other.
-   */
+  /** Several takes can ask several partitions, or wait for several writes. For one backlog, a single take is cheapest. */
   #shareOf(free: number): number {
-    if (!this.#hasOneBacklog) return Math.ceil(free / (takesMax - this.#takes.size));
-    return Math.min(free, Math.ceil(this.#context.options.concurrency / 2));
+    return this.#hasOneBacklog ? free : Math.ceil(free / (takesMax - this.#takes.size));
   }
 
   #answered(take: Take, answer: Answer): void {

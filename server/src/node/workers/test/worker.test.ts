@@ -90,7 +90,7 @@ test('after a very slow round trip, a job is still watched within seconds', (t) 
   t.is(open('watch-claim').length, 1);
 });
 
-test('one backlog is taken in two halves [X4]', (t) => {
+test('one take asks one backlog for all free slots [X4]', (t) => {
   const { worker, fill, takeSizes } = start(16);
   while (takeSizes().length > 0) fill();
   for (let tuple = 1; tuple <= 16; tuple += 1) {
@@ -99,7 +99,5 @@ test('one backlog is taken in two halves [X4]', (t) => {
     worker.report({ id: 0, item } as never);
   }
   worker.advance();
-  t.deepEqual(takeSizes(), [8]);
-  worker.advance();
-  t.deepEqual(takeSizes(), [8, 8]);
+  t.deepEqual(takeSizes(), [16]);
 });
