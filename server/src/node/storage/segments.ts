@@ -16,6 +16,11 @@ const logSparesTarget = 2;
 
 /** Files are filled with zeros in steps of this size, so that other writes can run in between. */
 export const zeros: Uint8Array = new Uint8Array(256 * 1_024);
+/**
+ * Segments get their zeros in writes of this size, in bytes. Linux caches a file in units as large as its
+ * writes, and counts a whole unit as written whenever a frame changes a part of it.
+ */
+const segmentWriteBytes = 64 * 1_024;
 /** Pause before the log tries again to prepare segments after the disk was full, in ms. */
 export const diskFullRetryMs = 1000;
 /**
@@ -281,11 +286,12 @@ async function writeZeros(
   try {
     let synced = 0;
     for (let offset = 0; offset < bytes && !stop(); ) {
-      const size = Math.min(zeros.length, bytes - offset);
+      const size = Math.min(segmentWriteBytes, bytes - offset);
       await file.write(offset, zeros.subarray(0, size));
       offset += size;
       // Sync in steps, because one large sync would delay those of the log.
-      if (offset < bytes && isUrgent() && offset - synced < snapshotSyncBytes) continue;
+      const stepBytes = isUrgent() ? snapshotSyncBytes : zeros.length;
+      if (offset < bytes && offset - synced < stepBytes) continue;
       await file.sync();
       synced = offset;
     }

@@ -52,11 +52,11 @@ const unlinkFile = promisify(fs.unlink);
 const writeBytes = promisify(fs.write);
 
 /**
- * Writes up to this size are synchronous. They only copy data to the page cache, which takes about
+ * Writes below this size are synchronous. They only copy data to the page cache, which takes about
  * 10 µs; handing them to a thread of the pool would take several times that. Only `sync` waits for
  * the device.
  */
-const promptWriteBytesMax = 64 * 1024;
+const pooledWriteBytesMin = 64 * 1024;
 
 /** Linux's `fallocate`, once a file has needed it. */
 let fallocate: ReturnType<typeof libcFunction> | undefined;
@@ -79,7 +79,7 @@ class HostFile implements DiskFile {
   }
 
   write(offset: number, bytes: Uint8Array): Promise<void> | undefined {
-    if (bytes.length > promptWriteBytesMax) return writeAll(this.#descriptor, offset, bytes);
+    if (bytes.length >= pooledWriteBytesMin) return writeAll(this.#descriptor, offset, bytes);
     try {
       for (let done = 0; done < bytes.length; ) {
         done += fs.writeSync(this.#descriptor, bytes, done, bytes.length - done, offset + done);
