@@ -4,6 +4,7 @@ import test from 'ava';
 import { HostCluster } from '../../../../sim/host-cluster.ts';
 import { defaultSpace, operationOf, type TestRouter, tupleOf } from '../../../../sim/host-world.ts';
 import type { ClusterNode } from '../../../../sim/partition/cluster-node.ts';
+import { present } from '../../../base/assert.ts';
 import type {
   CallId,
   GroupId,
@@ -13,7 +14,7 @@ import type {
   Term,
   TimestampMs,
 } from '../../../base/ids.ts';
-import { raftTickMs } from '../../../base/limits.ts';
+import { raftTickMs, tickMs } from '../../../base/limits.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
 import { StepKind } from '../../../core/raft/change.ts';
 import { Message, MessageKind } from '../../../core/raft/message.ts';
@@ -87,6 +88,30 @@ test('a write is answered once a majority has it, and never by a leader without 
   t.notDeepEqual(router.kinds(alone), ['result']);
   t.is(leader.host?.epochOf(p1), undefined, 'a leader without a majority does not serve');
   t.deepEqual(cluster.fatal, []);
+});
+
+test('if the follower in the majority falls silent, a write waits only for the next tick', async (t) => {
+  const cluster = await HostCluster.start();
+  const leader = await cluster.leaderOf(p1);
+  const router = cluster.router(leader);
+  const writeMs = async (): Promise<number> => {
+    const beganMs = cluster.scheduler.nowMs;
+    await cluster.answer(router, router.write(p1, ['a']));
+    return cluster.scheduler.nowMs - beganMs;
+  };
+  const { id, tracker } = present(cluster.host(leader).replicaOf(p1), 'a leader has a replica');
+  for (let round = 0; round < 10; round += 1) {
+    // After a pause, so that no tick is due for other reasons.
+    await cluster.run(raftTickMs + 7 * round);
+    let usualMs = await writeMs();
+    while (!tracker.members.some(({ isDeferred }) => isDeferred)) usualMs = await writeMs();
+    for (const member of tracker.members)
+      if (member.id !== id && !member.isDeferred) cluster.blockAppends(p1, member.id);
+    const tookMs = await writeMs();
+    t.true(tookMs < 2 * (usualMs + tickMs), `${tookMs} ms, and ${usualMs} before`);
+    for (const node of cluster.nodes) cluster.place(p1, node.id, node);
+    await cluster.agree(p1);
+  }
 });
 
 test('an entry that the other nodes cannot read stops neither them nor the partition', async (t) => {
