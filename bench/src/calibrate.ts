@@ -1,6 +1,6 @@
 /**
  * Measures the speed of this machine at the moment, without which the results of a shared machine
- * mean nothing. Runs before and after each round, and is printed with every table.
+ * mean nothing. Runs before and after each workload.
  */
 import {
   closeSync,
@@ -22,7 +22,7 @@ export interface Calibration extends CpuSpeed {
 }
 
 /** The speed of a fixed integer loop. */
-export interface CpuSpeed {
+interface CpuSpeed {
   /** Million iterations per second. */
   readonly cpuMops: number;
   /**
@@ -32,17 +32,16 @@ export interface CpuSpeed {
   readonly cpuShare: number;
 }
 
-/** Measures for about 3 × `windowMs`. `folder` must be on the disk that the run uses. */
-export async function calibrate(folder: string, windowMs = 300): Promise<Calibration> {
-  return {
-    ...cpuSpeed(windowMs),
-    syncs: syncs(folder, windowMs),
-    echoes: await echoes(windowMs),
-  };
+/** Duration of each of the three measurements, in ms. */
+const windowMs = 300;
+
+/** `folder` must be on the disk that the run uses. */
+export async function calibrate(folder: string): Promise<Calibration> {
+  return { ...cpuSpeed(), syncs: syncs(folder), echoes: await echoes() };
 }
 
-/** Runs the loop for this many milliseconds. */
-export function cpuSpeed(windowMs: number): CpuSpeed {
+/** Runs a fixed integer loop. */
+function cpuSpeed(): CpuSpeed {
   const { user } = process.cpuUsage();
   const began = performance.now();
   let rounds = 0;
@@ -57,7 +56,7 @@ export function cpuSpeed(windowMs: number): CpuSpeed {
   return { cpuMops, cpuShare: (process.cpuUsage().user - user) / 1000 / tookMs };
 }
 
-function syncs(folder: string, windowMs: number): number {
+function syncs(folder: string): number {
   const own = mkdtempSync(join(folder, 'calibrate-'));
   const file = openSync(join(own, 'file'), 'w');
   try {
@@ -78,7 +77,7 @@ function syncs(folder: string, windowMs: number): number {
   }
 }
 
-async function echoes(windowMs: number): Promise<number> {
+async function echoes(): Promise<number> {
   const server = createServer((socket) => socket.setNoDelay(true).pipe(socket));
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   const address = server.address();

@@ -27,7 +27,7 @@ export interface FootprintRow {
   /** What it wrote to the disk while it was filled, in MB. */
   readonly writtenMb: number;
   /** What it wrote in the pause after that. */
-  readonly laterMb: number;
+  readonly writtenIdleMb: number;
   /** Resident memory after the pause. */
   readonly memoryMb: number;
   readonly restartMs: number;
@@ -44,12 +44,21 @@ export async function footprint(
 ): Promise<FootprintRow[]> {
   const rows: FootprintRow[] = [];
   for (let round = 0; round < rounds; round += 1)
-    for (const [system, start] of Object.entries({ Tuplet: startTuplet, Redis: startRedis })) {
+    for (const [system, start] of Object.entries({
+      Tuplet: startTupletStore,
+      Redis: startRedisStore,
+    })) {
       const store = await start(folder);
       if (store === undefined) say(`${system} is not installed: skipped`);
       else rows.push({ system, ...(await measure(store, records).finally(store.close)) });
     }
-  for (const name of ['writtenMb', 'laterMb', 'memoryMb', 'restartMs', 'restartCpuMs'] as const)
+  for (const name of [
+    'writtenMb',
+    'writtenIdleMb',
+    'memoryMb',
+    'restartMs',
+    'restartCpuMs',
+  ] as const)
     for (const system of new Set(rows.map((row) => row.system))) {
       const values = rows.filter((row) => row.system === system).map((row) => row[name]);
       say(`${name}, ${system}: ${median(values)} (${Math.min(...values)}–${Math.max(...values)})`);
@@ -63,14 +72,14 @@ async function measure(store: Store, records: number): Promise<Omit<FootprintRow
   await store.fill(records);
   const filledMb = writtenMbOf(store.pid());
   await pause(pauseMs);
-  const laterMb = writtenMbOf(store.pid()) - filledMb;
+  const writtenIdleMb = writtenMbOf(store.pid()) - filledMb;
   const memoryMb = Math.round(residentBytes(store.pid()) / 1e6);
   const beganMs = performance.now();
   const found = await store.restart();
   if (found !== records) throw new Error(`${found} of ${records} records survived the restart`);
   const restartMs = Math.round(performance.now() - beganMs);
   const restartCpuMs = processCpuUs(store.pid()) / 1_000;
-  return { writtenMb: filledMb - emptyMb, laterMb, memoryMb, restartMs, restartCpuMs };
+  return { writtenMb: filledMb - emptyMb, writtenIdleMb, memoryMb, restartMs, restartCpuMs };
 }
 
 function writtenMbOf(pid: number): number {
@@ -78,7 +87,7 @@ function writtenMbOf(pid: number): number {
   return Math.round(Number(bytes) / 1e6);
 }
 
-async function startTuplet(folder: string): Promise<Store> {
+async function startTupletStore(folder: string): Promise<Store> {
   let server = await MeasuredServer.start(folder);
   return {
     pid: () => server.pid,
@@ -98,25 +107,25 @@ async function startTuplet(folder: string): Promise<Store> {
   };
 }
 
-async function startRedis(folder: string): Promise<Store | undefined> {
+async function startRedisStore(folder: string): Promise<Store | undefined> {
   const server = await startRedisServer(folder);
   if (server === undefined) return undefined;
-  const using = async <Result>(run: (redis: Redis) => Promise<Result>): Promise<Result> => {
+  const withClient = async <Result>(run: (redis: Redis) => Promise<Result>): Promise<Result> => {
     const redis = new Redis({ port: server.port, host: '127.0.0.1' });
     return await run(redis).finally(() => redis.disconnect());
   };
   return {
     pid: server.pid,
     fill: (records) =>
-      using(async (redis) => {
+      withClient(async (redis) => {
         for (let from = 0; from < records; from += 1_000) {
-          const ids = Array.from({ length: 1_000 }, (_, at) => from + at);
+          const ids = Array.from({ length: Math.min(1_000, records - from) }, (_, at) => from + at);
           await redis.mset(ids.flatMap((id) => [`record:${id}`, filler]));
         }
       }),
     restart: async () => {
       await server.restart();
-      return await using((redis) => redis.dbsize());
+      return await withClient((redis) => redis.dbsize());
     },
     close: server.close,
   };

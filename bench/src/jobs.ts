@@ -37,7 +37,9 @@ export async function addTuples(
   tuple: (at: number) => WritableTuple,
 ): Promise<void> {
   for (let at = 0; at < count; at += batch) {
-    await space.writeMany(Array.from({ length: batch }, (_, i) => tuple(at + i)));
+    await space.writeMany(
+      Array.from({ length: Math.min(batch, count - at) }, (_, i) => tuple(at + i)),
+    );
   }
 }
 

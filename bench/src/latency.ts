@@ -21,10 +21,6 @@ export class Latency {
   get maxMs(): number {
     return this.#histogram.maxValue / 1000;
   }
-
-  get count(): number {
-    return this.#histogram.totalCount;
-  }
 }
 
 /** The median. For an even number of values, the lower one of the two in the middle. */

@@ -87,10 +87,10 @@ ${listed}
 
 Examples:
   $ npm run bench -- --json all.json --chart all.svg   # the overview; 12 minutes
-  $ npm run bench -- sale --rounds 3                   # exit code 1 if books are wrong
+  $ npm run bench -- sale --rounds 3                   # fails if the books are wrong
   $ npm run bench -- backlog --content random          # needs 10 GB of disk
   $ npm run bench -- failover --times 50
-  $ npm run bench -- scale --loads jobs                # exit code 1 if a target is missed`;
+  $ npm run bench -- scale --loads jobs`;
 
 const program = new Command('bench')
   .description('Measure Tuplet and compare it with other systems.')

@@ -38,10 +38,6 @@ export class Processes {
     }
   }
 
-  /**
-   * CPU microseconds that each process and its children have used. Some servers are started by
-   * scripts.
-   */
   /** The ids of each process and its children. */
   pids(): number[][] {
     return this.#children.map(({ pid }) => (pid === undefined ? [] : familyOf(pid)));

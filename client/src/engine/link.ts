@@ -173,7 +173,17 @@ export class Link {
     this.#heardMs = this.#host.clock.nowMs();
     this.#dropAtMs = undefined;
     if (topology !== null) this.#host.topology(topology);
-    this.#answer(replies, bytes.length);
+    this.isHeard = true;
+    this.#host.arriving(this.#heardMs);
+    for (const { callId, response } of replies) {
+      const operation = this.#calls.get(callId);
+      if (operation === undefined) continue;
+      this.forget(operation);
+      if (needsPacing(operation)) this.#slowStart.answered(operation);
+      this.#host.answered(operation, response, bytes.length);
+    }
+    if (this.#slowStart.isPaced) this.#host.wake();
+    this.#owedSinceMs = this.owesPrompt ? this.#heardMs : undefined;
   }
 
   #decode(bytes: Uint8Array): ExchangeResponse | undefined {
@@ -184,20 +194,6 @@ export class Link {
       this.drop(answerUnreadable(error));
       return undefined;
     }
-  }
-
-  #answer(replies: readonly Reply[], messageBytes: number): void {
-    this.isHeard = true;
-    this.#host.arriving(this.#host.clock.nowMs());
-    for (const { callId, response } of replies) {
-      const operation = this.#calls.get(callId);
-      if (operation === undefined) continue;
-      this.forget(operation);
-      if (needsPacing(operation)) this.#slowStart.answered(operation);
-      this.#host.answered(operation, response, messageBytes);
-    }
-    if (this.#slowStart.isPaced) this.#host.wake();
-    this.#owedSinceMs = this.owesPrompt ? this.#heardMs : undefined;
   }
 
   // Probing

@@ -41,7 +41,7 @@ export const accessPollMs = 1_000;
  * applying entries and to searches. After that, the node reads its sockets again.
  */
 export const turnSliceMs = 2;
-/** Minimum interval of ticks, in ms. It applies under load and while leaders have offers. */
+/** Minimum interval of ticks, in ms. It applies under load, and while leaders have offers or deferred entries. */
 export const tickMs = 10;
 /** Maximum number of nodes in the cluster map, and the highest number of an initial member. */
 export const nodesMax = 255;

@@ -14,7 +14,7 @@ export function broadcastAppend(raft: RaftState): void {
   }
 }
 
-/** Leader: sends its new entries to all followers that do not wait for an answer. */
+/** Leader: sends its new entries to all followers that are neither paused nor deferred. */
 export function broadcastNew(raft: RaftState): void {
   for (const member of raft.tracker.members) if (member.id !== raft.id) sendNew(raft, member);
 }
@@ -23,7 +23,7 @@ function sendNew(raft: RaftState, to: Progress): void {
   while (!to.isDeferred && sendAppend(raft, to, false));
 }
 
-/** Leader: whether a follower waits for `sendDeferred`. */
+/** Leader: whether a follower could receive entries that it has not been sent yet. */
 export function hasDeferred({ id, log, tracker }: RaftState): boolean {
   for (const member of tracker.members) {
     const canSend = member.state === ProgressState.replicate && !member.paused;
@@ -166,7 +166,7 @@ export function maybeCommit(raft: RaftState): boolean {
   return true;
 }
 
-/** Followers that are catching up, or from which clients read events, never wait. */
+/** Defers the followers that this commit did not need, unless they are catching up or clients read events from them. */
 function deferSlowFollowers({ id, log, tracker }: RaftState): void {
   for (const member of tracker.members) {
     const isInStep = member.state === ProgressState.replicate && member.match >= member.backlogEnd;

@@ -446,6 +446,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
 
   /** In how many ms the leader needs a tick, or Infinity. */
   dueInMs(nowMs: number): number {
+    // The next tick sends the deferred entries.
     if (this.replica.hasDeferred) return 0;
     return this.#leaderAt(nowMs)?.dueInMs() ?? Number.POSITIVE_INFINITY;
   }

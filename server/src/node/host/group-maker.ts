@@ -133,7 +133,7 @@ export class GroupMaker {
       contradicted: () => onEvent?.({ kind: 'contradiction', group: group().id }),
     };
     // The map sends entries and commit indexes at once, because nodes wait until their own replica has
-    // applied a change. Nothing waits for the followers of a partition.
+    // applied a change. No call waits until a follower of a partition has applied an entry.
     const isPartition = start.group !== mapGroup;
     return new Replica(start, ports, {
       lazyCommits: isPartition,

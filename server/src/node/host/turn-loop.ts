@@ -377,7 +377,8 @@ export class TurnLoop {
       if (this.#stopped) return;
       this.#writingSinceMs.shift();
       for (const { replica, write } of pending) replica.written(write);
-      // A leader usually still waits for a follower. Groups with a pending write stay active, so `wake` needs no group.
+      // Skip the turn if it would have no work: a leader usually still waits for a follower.
+      // `wake` needs no group, because groups with a pending write stay active.
       if (this.#hasWork() || this.#drained !== undefined) this.wake();
     });
   }

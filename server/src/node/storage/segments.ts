@@ -14,11 +14,12 @@ import {
 /** Number of spare segments: the next one, and one more in case the disk becomes full. */
 const logSparesTarget = 2;
 
-/** Files are filled with zeros in steps of this size, so that other writes can run in between. */
+/** Files grow by this many bytes between two syncs, so that other writes can run in between. */
 export const zeros: Uint8Array = new Uint8Array(256 * 1_024);
 /**
  * Segments get their zeros in writes of this size, in bytes. Linux caches a file in units as large as its
- * writes, and counts a whole unit as written whenever a frame changes a part of it.
+ * writes, and counts a whole unit as written whenever a frame changes a part of it. Smaller writes would
+ * run on the main thread (`pooledWriteBytesMin`).
  */
 const segmentWriteBytes = 64 * 1_024;
 /** Pause before the log tries again to prepare segments after the disk was full, in ms. */

@@ -1,5 +1,5 @@
 /**
- * A file of zeros that reserves disk space. On a full disk, it is shortened step by step to make
+ * A file that reserves disk space, with `fallocate` or else by writing zeros. On a full disk, it is shortened step by step to make
  * room for snapshots.
  */
 import {

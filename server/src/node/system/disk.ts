@@ -58,7 +58,7 @@ const writeBytes = promisify(fs.write);
  */
 const pooledWriteBytesMin = 64 * 1024;
 
-/** Linux's `fallocate`, once a file has needed it. */
+/** Linux's `fallocate`, loaded on first use. */
 let fallocate: ReturnType<typeof libcFunction> | undefined;
 
 function loadFallocate(): ReturnType<typeof libcFunction> {
@@ -107,7 +107,7 @@ class HostFile implements DiskFile {
     return openFile(path, flags).catch(() => this.#descriptor);
   }
 
-  /** Returns false after any error. A write then succeeds, or reports the cause. */
+  /** Returns false after any error. The caller then writes zeros, which either works or reports the cause. */
   allocate(offset: number, size: number): boolean {
     fallocate ??= loadFallocate();
     return fallocate(this.#descriptor, 0, offset, size) === 0;

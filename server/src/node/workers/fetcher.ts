@@ -105,7 +105,6 @@ export class Fetcher {
       const free = this.#freeBeside(this.#standing, this.#takes);
       if (free < this.#shareMin || !this.#sessions.prepare()) return;
       this.#begin(this.#plan(free));
-      if (this.#hasOneBacklog) return;
     }
   }
 

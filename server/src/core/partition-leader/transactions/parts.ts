@@ -36,7 +36,7 @@ export type Refusal = Extract<Verdict, { readonly kind: 'veto' | 'busy' | 'rejec
 export interface PartRequest extends Pick<RequestedPart, 'changes' | 'reads'> {
   readonly space: SpaceId;
   readonly age: number;
-  /** Set once the transaction may have intents, for which others can wait. */
+  /** Breaks a tie of ages (T10). Undefined until the transaction prepares. */
   attempt?: AttemptId;
   /** See Prepare. */
   readonly isWork: boolean;
@@ -193,7 +193,7 @@ export class Parts {
   ): undefined {
     if (!mayWait()) return;
     const { space, age, attempt, changes } = request;
-    // T10: if the ages are equal, the names decide. Otherwise the two could wait for each other.
+    // T10: if the ages are equal, the attempt with the lower id wounds the other. Otherwise both could wait.
     if (age === intent.age && attempt !== undefined && nameOf(attempt) < nameOf(intent.attempt))
       this.#context.blocked.wound(intent);
     const wait = (footprint: Footprint | undefined): void => {

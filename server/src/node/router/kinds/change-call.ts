@@ -1,7 +1,4 @@
-/**
- * A change on its way to the leaders of its partitions. It goes to a new leader only if it cannot take effect
- * twice, and is planned again if a partition splits or merges (protocol Y4).
- */
+/** A change on its way to the leaders of its partitions. It is planned again if one splits or merges (protocol Y4). */
 import type { CallId, PartitionId, Term } from '../../../base/ids.ts';
 import type { Change, FromLeader } from '../../../schema/gen/coordination.ts';
 import type { Operation } from '../../../schema/gen/log.ts';
