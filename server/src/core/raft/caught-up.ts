@@ -6,8 +6,8 @@ import type { RaftStatus } from './raft-node.ts';
  * Whether a replica responds and lacks at most `caughtUpEntriesMax` entries, according to the
  * leader. A replica that lags more would stall the group if it became the leader or if its vote
  * were needed. A few entries can be large, so the leader must also have sent it everything that is
- * committed. And it must have confirmed the entries that it lacked at first: a node with an older
- * version may be unable to read them, and then confirms none.
+ * committed, or only have deferred that. And it must have confirmed the entries that it lacked at
+ * first: a node with an older version may be unable to read them, and then confirms none.
  */
 export function isCaughtUp(
   { id, committed, members }: Pick<RaftStatus, 'id' | 'committed' | 'members'>,
@@ -15,8 +15,9 @@ export function isCaughtUp(
 ): boolean {
   const progress = members.find((each) => each.id === replica);
   if (progress === undefined) return false;
-  const { active, state, next, match, backlogEnd } = progress;
+  const { active, state, next, match, backlogEnd, isDeferred } = progress;
+  const wasSentAll = isDeferred || next > committed;
   const isFollowing =
-    active && state === ProgressState.replicate && next > committed && match >= backlogEnd;
+    active && state === ProgressState.replicate && wasSentAll && match >= backlogEnd;
   return (replica === id || isFollowing) && committed - match <= caughtUpEntriesMax;
 }

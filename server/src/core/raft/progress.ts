@@ -122,6 +122,11 @@ export class Progress {
     return this.state === ProgressState.snapshot || this.paused;
   }
 
+  /** Whether the leader can send entries without waiting for an answer. */
+  hasRoom(): boolean {
+    return this.state === ProgressState.replicate && !this.inflights.full();
+  }
+
   /** An append with `count` entries was sent. Can be 0. */
   sentEntries(count: number, bytes: number): void {
     if (this.state === ProgressState.replicate) {

@@ -26,8 +26,8 @@ function sendNew(raft: RaftState, to: Progress): void {
 /** Leader: whether a follower could receive entries that it has not been sent yet. */
 export function hasDeferred({ id, log, tracker }: RaftState): boolean {
   for (const member of tracker.members) {
-    const canSend = member.state === ProgressState.replicate && !member.paused;
-    if (member.id !== id && canSend && member.next <= log.lastIndex) return true;
+    const isInLog = member.next >= log.firstIndex && member.next <= log.lastIndex;
+    if (member.id !== id && isInLog && member.hasRoom()) return true;
   }
   return false;
 }
@@ -169,7 +169,8 @@ export function maybeCommit(raft: RaftState): boolean {
 /** Defers the followers that this commit did not need, unless they are catching up or clients read events from them. */
 function deferSlowFollowers({ id, log, tracker }: RaftState): void {
   for (const member of tracker.members) {
-    const isInStep = member.state === ProgressState.replicate && member.match >= member.backlogEnd;
+    const wasSentAll = member.isDeferred || member.next > log.committed;
+    const isInStep = member.hasRoom() && wasSentAll && member.match >= member.backlogEnd;
     const mayWait = member.id !== id && isInStep && !member.wantsCommits;
     member.isDeferred = mayWait && member.match < log.committed;
   }

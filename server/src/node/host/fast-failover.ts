@@ -67,6 +67,12 @@ export class FastFailovers {
     this.#due.set(group, { atMs, lostTerm: term, term, triesLeft: failoverTriesMax });
   }
 
+  /** Call it when a replica with a shorter log asks for a pre-vote. It will hardly win, so the others move up. */
+  skipCandidate(group: AnyGroup): void {
+    const failover = this.#due.get(group);
+    if (failover?.triesLeft === failoverTriesMax) failover.atMs -= failoverStepMs;
+  }
+
   /** Starts the elections that are due. Drops groups that have a leader again. */
   tick(nowMs: number): void {
     for (const [group, failover] of this.#due) {

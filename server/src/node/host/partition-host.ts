@@ -140,6 +140,9 @@ export class PartitionHost {
       known.onHeartbeatAnswer(message);
       this.#parts.snapshotSender.onHeartbeatAnswer(known, message);
     }
+    const isCandidate = message.kind === MessageKind.preVote;
+    if (isCandidate && !known.replica.log.isUpToDate(message.index, message.logTerm))
+      this.#parts.loop.skipCandidate(known);
     if (message.entries.length > 0 && this.#isDiskBehind) return;
     const { nowMs } = this.#parts.loop;
     const isIgnored = known.ignores(message, nowMs, (error) =>

@@ -214,6 +214,11 @@ export class TurnLoop {
     if (group.replica.leaderLost(leader)) this.#electSoon(group, leader);
   }
 
+  /** See `FastFailovers.skipCandidate`. */
+  skipCandidate(group: AnyGroup): void {
+    this.#failovers.skipCandidate(group);
+  }
+
   /** Starts an election soon in each group without a leader, because other nodes can vote now. */
   electLeaders(): void {
     for (const group of this.#groups) {

@@ -1,9 +1,13 @@
 import test from 'ava';
+import { isCaughtUp } from '../caught-up.ts';
 import { TestGroup, type TestReplica } from './testing-group.ts';
 
 /** Replica 1 leads, and has committed an entry with replica 2 before 3 answered. */
-function thriftyGroup(watched: number[] = []): { group: TestGroup; leader: TestReplica } {
-  const group = new TestGroup(3, { lazyCommits: true, thrifty: true });
+function thriftyGroup(
+  watched: number[] = [],
+  options = {},
+): { group: TestGroup; leader: TestReplica } {
+  const group = new TestGroup(3, { lazyCommits: true, thrifty: true, ...options });
   for (const id of watched) group.watched.add(id);
   const leader = group.elect(1);
   group.tick(1);
@@ -52,6 +56,29 @@ test('a follower from which clients read events is never deferred', (t) => {
   commit(group, 'a');
   t.deepEqual(lags(group), [0, 0]);
   t.false(leader.node.hasDeferred);
+});
+
+test('a deferred follower counts as caught up', (t) => {
+  const { group, leader } = thriftyGroup();
+  commit(group, 'a');
+  t.deepEqual(lags(group), [0, 1]);
+  t.true(isCaughtUp(leader.node.status(), 3));
+});
+
+test('a follower with a full window needs no `sendDeferred`, and is not caught up', (t) => {
+  const { group, leader } = thriftyGroup([], { messageBytesMax: 100, inflightBytesMax: 1_000 });
+  const large = 'x'.repeat(2_000);
+  for (const text of ['small', large, large]) commit(group, text);
+  leader.node.sendDeferred();
+  // Only the first append arrives. Its answer ends the pause, although the window is still full.
+  leader.takeReady();
+  group.collect();
+  group.bag.length = 1;
+  group.settle();
+  group.cut.add(3);
+  t.deepEqual(lags(group), [0, 2]);
+  t.false(leader.node.hasDeferred);
+  t.false(isCaughtUp(leader.node.status(), 3));
 });
 
 test('a deferred follower can take over the leadership', (t) => {

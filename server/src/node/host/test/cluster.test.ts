@@ -114,6 +114,24 @@ test('if the follower in the majority falls silent, a write waits only for the n
   }
 });
 
+test('a deferred follower with a shorter log does not delay a failover', async (t) => {
+  for (let seed = 1; seed <= 8; seed += 1) {
+    const cluster = await HostCluster.start({ seed });
+    const leader = await cluster.leaderOf(p1);
+    const others = cluster.others(leader);
+    const router = cluster.router(leader);
+    const logEnds = (): unknown[] => others.map(({ host }) => host?.replicaOf(p1)?.lastIndex);
+    await cluster.run(500);
+    while (new Set(logEnds()).size === 1) await cluster.answer(router, router.write(p1, ['a']));
+    leader.crash(false);
+    await cluster.run(1);
+    const beganMs = cluster.scheduler.nowMs;
+    cluster.lose(leader, others);
+    await cluster.leaderOf(p1, others);
+    t.true(cluster.scheduler.nowMs - beganMs < 50, `seed ${seed}`);
+  }
+});
+
 test('an entry that the other nodes cannot read stops neither them nor the partition', async (t) => {
   const cluster = await HostCluster.start();
   const leader = await cluster.leaderOf(p1);
