@@ -110,7 +110,9 @@ class HostFile implements DiskFile {
   /** Returns false after any error. The caller then writes zeros, which either works or reports the cause. */
   allocate(offset: number, size: number): boolean {
     fallocate ??= loadFallocate();
-    return fallocate(this.#descriptor, 0, offset, size) === 0;
+    if (fallocate(this.#descriptor, 0, offset, size) !== 0) return false;
+    // ZFS reports success, but only makes the file longer.
+    return fs.fstatSync(this.#descriptor).blocks * 512 >= offset + size;
   }
 
   async read(offset: number, size: number, scratch?: Uint8Array): Promise<Uint8Array> {
