@@ -166,7 +166,7 @@ const sessionEnds: readonly Mutant[] = [
   one(
     'a client delivers tuples of a lost session',
     'client/dist/src/engine/link.js',
-    'this.#host.arriving(this.#host.clock.nowMs());',
+    'this.#host.arriving(this.#heardMs);',
     '',
     'sessions',
   ),
