@@ -1,6 +1,6 @@
 /**
- * A file that reserves disk space, with `fallocate` or else by writing zeros. On a full disk, it is shortened step by step to make
- * room for snapshots.
+ * A file that reserves disk space, with `fallocate` or else by writing zeros. On a full disk, it
+ * is shortened step by step to make room for snapshots.
  */
 import {
   type Cancel,

@@ -250,3 +250,14 @@ test('a file can be read at once although the process has too many open files', 
   const { stdout, stderr } = spawnSync('sh', ['-c', 'ulimit -n 256; exec "$@"', 'sh', ...node]);
   t.is(String(stdout), 'ab', String(stderr));
 });
+
+test('`allocate` reports success only if the file has got the space', async (t) => {
+  const root = folder(t);
+  const file = await (await HostDisk.open(root)).create('reserve');
+  t.teardown(() => file.close());
+  const bytes = 1_024 * 1_024;
+  // Not all file systems can allocate.
+  const isAllocated = file.allocate?.(0, bytes);
+  t.is(isAllocated, fs.statSync(join(root, 'reserve')).blocks * 512 >= bytes);
+  t.false(file.allocate?.(-1, bytes), 'an error leaves the work to a write');
+});
