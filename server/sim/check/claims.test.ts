@@ -107,6 +107,18 @@ test('a lost claim that counts no failure fails, and so does a tuple that is dea
   t.deepEqual(early.complaints, ['claims']);
 });
 
+test('a claim without a session may return if its connection broke during the call', (t) => {
+  const complaintsAfterBreakOf = (process: string): readonly string[] => {
+    const shift = new Shift();
+    const written = shift.write('1');
+    shift.recorder.fault('connection broken', { process });
+    shift.lose(shift.claim('w1', written, { session: false }), 'RETURNED');
+    return shift.complaints;
+  };
+  t.deepEqual(complaintsAfterBreakOf('w1'), []);
+  t.deepEqual(complaintsAfterBreakOf('w2'), ['claims']);
+});
+
 test('a claim that outlives its worker fails', (t) => {
   const shift = new Shift();
   const held = shift.claim('w1', shift.write('1'));

@@ -134,7 +134,7 @@ class Claims {
     }
     // If no worker has received the tuple, it may return with or without a failure.
     if (worker === undefined) return;
-    if (kind === 'RETURNED' && !isAsked('release')) {
+    if (kind === 'RETURNED' && !isAsked('release') && !this.#wasCutOff(worker)) {
       this.#say(`claim ${token} was lost, but no failure was counted`, worker);
     }
     if ((kind !== 'FAILED' && kind !== 'DEAD') || isAsked('fail')) return;
@@ -142,6 +142,18 @@ class Claims {
     if (claimLostAt(this.#history, worker) <= ended.time) return;
     if (began === undefined || this.#isTimeOver(worker, settlings, began, ended)) return;
     this.#say(`claim ${token} failed while ${worker.process} still held it`, worker);
+  }
+
+  /** Semantics 4.23: without a session, an answer can arrive although the node saw its connection break. */
+  #wasCutOff({ arguments: asked, process, invoked, completed }: Operation): boolean {
+    if (asked.session !== false) return false;
+    return this.#history.faults.some(
+      ({ fault, time, ...broken }) =>
+        fault === 'connection broken' &&
+        broken.process === process &&
+        time >= invoked &&
+        time <= completed,
+    );
   }
 
   #isTimeOver(
