@@ -29,6 +29,10 @@ const seedsMax = 1_000;
 const raftSeedsMax = 10_000;
 const secondsMax = 900;
 
+/** Seeds that took long to find, by world and profile. They reach rare paths, so they often kill other mutants. */
+const rareSeeds = new Map<string, readonly number[]>();
+const rareSeedMin = 15;
+
 /** The result for one mutant. */
 export interface Verdict {
   readonly mutant: Mutant;
@@ -84,13 +88,16 @@ class Copy {
   async #run(mutant: Mutant): Promise<Omit<Verdict, 'mutant'>> {
     const { world = 'node', profile, test } = mutant;
     if (test !== undefined) return failTest(this.folder, test);
-    const known = earlier.get(rowStart(mutant));
-    if (known !== undefined) {
-      const again = await this.#hunt({ world, seed: known.seed, seeds: 1, profile });
+    const rare = rareSeeds.get(`${world} ${profile}`) ?? [];
+    for (const seed of new Set([earlier.get(rowStart(mutant))?.seed ?? 1, ...rare.slice(-3)])) {
+      const again = await this.#hunt({ world, seed, seeds: 1, profile });
       if (again.outcome === 'killed') return again;
     }
     const seeds = world === 'raft' ? raftSeedsMax : seedsMax;
-    return this.#hunt({ world, seed: 1, seeds, profile });
+    const found = await this.#hunt({ world, seed: 1, seeds, profile });
+    if (found.outcome === 'killed' && found.seed >= rareSeedMin)
+      rareSeeds.set(`${world} ${profile}`, [...rare, found.seed]);
+    return found;
   }
 
   /** A seed that fails without the mutant, too, does not count. */
@@ -275,13 +282,15 @@ async function main(): Promise<number> {
         const verdict = await copy.try(next);
         verdicts.push(verdict);
         process.stdout.write(rowOf(verdict));
+        // After each mutant, so that an interrupted run keeps its seeds.
+        if (values.table !== undefined)
+          writeFileSync(values.table, tableOf(withEarlier(verdicts, all)));
       }
     } finally {
       copy.remove();
     }
   };
   await Promise.all(Array.from({ length: values.workers }, work));
-  if (values.table !== undefined) writeFileSync(values.table, tableOf(withEarlier(verdicts, all)));
   const killed = verdicts.filter(({ outcome }) => outcome === 'killed').length;
   const killers = new Map<string, number>();
   for (const { checker } of verdicts) {
