@@ -1,8 +1,9 @@
 /** Returns unused memory to the system, and keeps garbage within the memory limit. */
 
 import { performance } from 'node:perf_hooks';
-import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
+import { configureHeap } from './heap-settings.ts';
 import { libcFunction } from './libc.ts';
 
 /** An idle node returns memory to the system if at least this many bytes are free. */
@@ -27,11 +28,13 @@ const freedBytesMinPause = 80 * 1_024 * 1_024;
  * node for up to a millisecond per MiB, so it must not wait until gigabytes are free.
  */
 const freedBytesMinBusy = 512 * 1_024 * 1_024;
-/**
- * If the JavaScript heap is larger than this, the node does not force a garbage collection, because
- * that takes too long. In bytes.
- */
-const collectedHeapBytesMax = 256 * 1_024 * 1_024;
+/** The node forces no collection of a larger heap than this, in bytes, because calls would wait too long. */
+const heapBytesMax: Readonly<Record<Collection, number>> = {
+  young: Number.POSITIVE_INFINITY,
+  all: 96 * 1_024 * 1_024,
+  // Mostly for idle nodes.
+  compact: 256 * 1_024 * 1_024,
+};
 
 /** How often a node compares its resident memory with its limit, in ms. */
 const limitPollMs = 50;
@@ -46,33 +49,14 @@ const nearLimitShare = 0.8;
 const garbageShare = 1 / 16;
 /** But at least this many bytes, or a small node would spend its time on collections. */
 const garbageBytesMin = 16 * 1_024 * 1_024;
-/** Like `collectedHeapBytesMax`, for a node that may be busy. */
-const quickHeapBytesMax = 96 * 1_024 * 1_024;
-/** V8's young generation stops growing at this share of the limit. Node.js 24 lets it reach 128 MiB. */
-const youngShare = 1 / 16;
-/** On any node it stops at this size, in bytes, as with Node.js 20. */
-const youngBytesMax = 32 * 1_024 * 1_024;
-/**
- * V8 collects garbage when the heap has grown by this many percent. By itself it can wait for 300%, so
- * that a burst of rejected calls needs 100 MB.
- */
-const heapGrowthPercent = 30;
-/**
- * But it can always grow by this share of the young generation's size. With half of that size or less, V8
- * collects the whole heap several times a second, because the young objects might not fit into it.
- */
-const youngRoomShare = 0.6;
 /** The young generation is collected when buffers have grown by this many bytes. That takes about 1 ms. */
 const youngBufferBytes = 8 * 1_024 * 1_024;
 
-/**
- * V8 keeps the shapes that compiled code uses for this many collections after their last object has died. With
- * its default of 2, each pause between two bursts of jobs discards the code for jobs.
- */
-const shapesKeptCollections = 1_000;
-
 /** V8 shrinks its heap only in the second of two collections. */
 const releasesInRow = 2;
+
+/** What to collect: the young generation, the whole heap, or that and the gaps in its pages. Each takes longer. */
+type Collection = 'young' | 'all' | 'compact';
 
 /** Measures this process and releases its unused memory. */
 interface ProcessMemory {
@@ -80,8 +64,8 @@ interface ProcessMemory {
   residentBytes(): number;
   /** The share of the time since the last call in which the process has worked. */
   busyShare(): number;
-  /** `isQuick`: does not compact the heap, so that calls wait less. */
-  release(isQuick: boolean): void;
+  /** Collects garbage, and returns free memory to the system. */
+  release(collection: Collection): void;
 }
 
 /**
@@ -108,7 +92,7 @@ export class FreedMemory {
     if (this.#freedBytes(dataBytes) >= this.#freedBytesMin()) this.#releases = releasesInRow;
     else if (!isIdle || this.#releases === 0) return;
     this.#releases -= 1;
-    this.#release(dataBytes, false);
+    this.#release(dataBytes, 'compact');
   }
 
   /**
@@ -118,7 +102,11 @@ export class FreedMemory {
   keepWithin(bytesMax: number, dataBytes: number, othersBytes = 0): void {
     if (this.#process.residentBytes() + othersBytes < nearLimitShare * bytesMax) return;
     const garbageBytes = Math.max(garbageBytesMin, garbageShare * bytesMax);
-    if (this.#freedBytes(dataBytes) >= garbageBytes) this.#release(dataBytes, true);
+    if (this.#freedBytes(dataBytes) < garbageBytes) return;
+    // Under load, this happens several times a second, and most garbage is short-lived buffers. Collecting
+    // the whole heap each time would take half of the CPU.
+    this.#process.release('young');
+    if (this.#freedBytes(dataBytes) >= garbageBytes / 2) this.#release(dataBytes, 'all');
   }
 
   #freedBytes(dataBytes: number): number {
@@ -127,8 +115,8 @@ export class FreedMemory {
     return otherBytes - this.#otherBytes;
   }
 
-  #release(dataBytes: number, isQuick: boolean): void {
-    this.#process.release(isQuick);
+  #release(dataBytes: number, collection: Collection): void {
+    this.#process.release(collection);
     this.#otherBytes = this.#process.residentBytes() - dataBytes;
   }
 
@@ -144,39 +132,18 @@ export function releaseFreedMemory(
   dataBytes: () => number,
   othersBytes?: () => number,
 ): void {
-  setFlagsFromString(`--retain-maps-for-n-gc=${shapesKeptCollections}`);
+  const limitYoungGeneration = configureHeap(bytesMax);
   const memory = new FreedMemory(thisProcess());
-  const limitHeap = heapLimiter(Math.min(youngBytesMax, youngShare * bytesMax));
   const collectBuffers = bufferCollector();
   setInterval(() => memory.poll(dataBytes()), freedMemoryPollMs).unref();
   const cpuShare = cpuMeter();
   const poll = (): void => {
-    limitHeap();
+    limitYoungGeneration();
     collectBuffers();
     memory.keepWithin(bytesMax, dataBytes(), othersBytes?.());
     setTimeout(poll, cpuShare() < quiet.shareMax ? quiet.pollMs : limitPollMs).unref();
   };
   poll();
-}
-
-/**
- * Returns a function that limits how fast the heap grows, and its young generation to `youngMax` bytes.
- * V8 reads `--max-semi-space-size` only when the process starts, but these flags each time.
- */
-function heapLimiter(youngMax: number): () => void {
-  let current = '';
-  return () => {
-    const young = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
-    const youngBytes = young?.space_size ?? 0;
-    const oldBytes = getHeapStatistics().used_heap_size - (young?.space_used_size ?? 0);
-    // In steps of 5%, so that the flags rarely change.
-    const roomPercent = 5 * Math.ceil((20 * youngRoomShare * youngBytes) / oldBytes);
-    const percent = Math.max(heapGrowthPercent, roomPercent);
-    const factor = youngBytes < youngMax ? 2 : 1;
-    const wanted = `--heap-growing-percent=${percent} --semi-space-growth-factor=${factor}`;
-    if (wanted !== current) setFlagsFromString(wanted);
-    current = wanted;
-  };
 }
 
 /** Returns a function that frees short-lived buffers. V8 would wait until they have 64 MB or more. */
@@ -217,11 +184,10 @@ function thisProcess(): ProcessMemory {
       // utilization of the event loop is high even without work.
       return share > restingShareMax ? Math.max(share, utilization) : share;
     },
-    release: (isQuick) => {
+    release: (collection) => {
       trim ??= heapTrimmer();
-      const heapBytesMax = isQuick ? quickHeapBytesMax : collectedHeapBytesMax;
-      if (getHeapStatistics().used_heap_size <= heapBytesMax)
-        collectGarbage(isQuick ? 'all' : 'compact');
+      const fits = getHeapStatistics().used_heap_size <= heapBytesMax[collection];
+      if (fits) collectGarbage(collection);
       trim();
     },
   };
@@ -230,7 +196,7 @@ function thisProcess(): ProcessMemory {
 /** V8's `gc`, which only exists in contexts created after the flag is set. */
 let gc: ((options?: { readonly type: 'minor' }) => void) | undefined;
 
-function collectGarbage(what: 'young' | 'all' | 'compact'): void {
+function collectGarbage(what: Collection): void {
   if (gc === undefined) setFlagsFromString('--expose-gc');
   gc ??= runInNewContext('gc') as NonNullable<typeof gc>;
   // Without this, V8 keeps most pages of which only a small part is still in use.

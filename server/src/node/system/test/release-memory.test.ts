@@ -7,6 +7,9 @@ function processOf({ busy = 0 } = {}) {
     busy,
     usedBytes: 100_000_000,
     freeBytes: 0,
+    /** The part of `freeBytes` that a collection of the young generation frees. */
+    youngBytes: 0,
+    /** Collections of the whole heap. */
     releases: 0,
     residentBytes() {
       return this.usedBytes + this.freeBytes;
@@ -14,9 +17,10 @@ function processOf({ busy = 0 } = {}) {
     busyShare() {
       return this.busy;
     },
-    release() {
-      this.releases += 1;
-      this.freeBytes = 0;
+    release(collection: string) {
+      if (collection !== 'young') this.releases += 1;
+      this.freeBytes = collection === 'young' ? this.freeBytes - this.youngBytes : 0;
+      this.youngBytes = 0;
     },
   };
 }
@@ -76,4 +80,16 @@ test('near its limit, a busy process returns small amounts too', (t) => {
   process.usedBytes += 40_000_000;
   memory.keepWithin(300_000_000, 220_000_000);
   t.is(process.releases, 1, 'data is in use');
+});
+
+test('near its limit, short-lived garbage causes no collection of the whole heap', (t) => {
+  const process = processOf({ busy: 1 });
+  const memory = new FreedMemory(process);
+  process.usedBytes += 180_000_000;
+  for (let poll = 0; poll < 10; poll += 1) {
+    process.freeBytes = process.youngBytes = 20_000_000;
+    memory.keepWithin(300_000_000, 180_000_000);
+    t.is(process.freeBytes, 0);
+  }
+  t.is(process.releases, 0);
 });
