@@ -652,7 +652,9 @@ export class PartitionGroup extends Group<Command, Outcome> {
     const { tuples } = this.#state;
     for (const id of tuplesNamedBy(command)) {
       const row = tuples.rowOf(id);
-      if (row !== noRow && tuples.fileOf(row) !== undefined) tuples.bytesOf(row);
+      if (row === noRow || tuples.fileOf(row) === undefined) continue;
+      if (command.kind === 'hand') tuples.readForHandOver(row);
+      else tuples.bytesOf(row);
     }
   }
 

@@ -16,7 +16,7 @@ import { type RowCursor, SortedRows } from './sorted-rows.ts';
 import type { TupleStore } from './tuple-store.ts';
 
 /** Approximate memory that an index needs for a large tuple, besides its place, in bytes. */
-const largeEntryBytes = 200;
+const largeEntryBytes = { unsorted: 40, sorted: 200 };
 
 /** Where a row is in an index. */
 interface Entry extends Position {
@@ -74,8 +74,10 @@ export class TupleIndex {
   readonly #rows = new SortedRows<Position>((row, probe, value) =>
     this.#compare(row, probe, value),
   );
-  /** Large tuples can move to files, and then the index must not read them again. */
-  readonly #large = new NumberMap<Entry>();
+  /** The hashes of large tuples. These can move to files, and then the index must not read them again. */
+  readonly #largeHashes = new NumberMap<number>();
+  /** Their sort keys, if there is an order. Without one, a backlog needs no object for each job. */
+  readonly #largeKeys = new NumberMap<Uint8Array>();
   /** The rows of `removeLater`. Comparisons need their old contents until they are removed. */
   readonly #stale = new Map<Row, Entry | OldTuple>();
 
@@ -89,12 +91,13 @@ export class TupleIndex {
 
   /** Memory used, in bytes. */
   get bytes(): number {
-    return this.#rows.bytes + this.#large.size * largeEntryBytes;
+    const each = this.order === undefined ? largeEntryBytes.unsorted : largeEntryBytes.sorted;
+    return this.#rows.bytes + this.#largeHashes.size * each;
   }
 
   /** The large tuples, with their hashes. */
   *largeRows(): Generator<readonly [Row, number]> {
-    for (const row of this.#large.keys() as Row[]) yield [row, this.#entry(row).hash];
+    for (const row of this.#largeHashes.keys() as Row[]) yield [row, this.#entry(row).hash];
   }
 
   /** Adds a row unless it is there, and returns its hash. With a known `hash`, it does not read the tuple. */
@@ -103,24 +106,27 @@ export class TupleIndex {
     if (this.#stale.has(row)) this.remove(row);
     const entry =
       hash === undefined ? this.#entry(row) : { hash, key: noKey, id: tuples.idOf(row) };
-    if (tuples.canSpill(row)) this.#large.set(row, entry);
+    if (tuples.canSpill(row)) {
+      this.#largeHashes.set(row, entry.hash);
+      if (this.order !== undefined) this.#largeKeys.set(row, entry.key);
+    }
     this.#rows.add(entry.hash, this.#valueAt(entry), entry, row);
     return entry.hash;
   }
 
   /** Does nothing if the row is not there. */
   remove(row: Row): void {
-    if (!this.#stale.has(row) && this.#tuples.canSpill(row) && !this.#large.has(row)) return;
+    if (!this.#stale.has(row) && this.#tuples.canSpill(row) && !this.#largeHashes.has(row)) return;
     const entry = this.#entry(row);
     this.#rows.delete(entry.hash, this.#valueAt(entry), entry, row);
-    if (this.#large.size > 0) this.#large.delete(row);
+    if (this.#largeHashes.delete(row)) this.#largeKeys.delete(row);
     this.#stale.delete(row);
   }
 
   /** Remembers what `remove` will need after the row has changed. All indexes can share one `copy`. */
   removeLater(row: Row, copy: () => OldTuple): void {
     if (this.#stale.has(row)) return;
-    const old = this.#tuples.canSpill(row) ? this.#large.get(row) : copy();
+    const old = this.#tuples.canSpill(row) ? this.#largeEntry(row) : copy();
     if (old !== undefined) this.#stale.set(row, old);
   }
 
@@ -207,9 +213,15 @@ export class TupleIndex {
 
   /** The entry of a large or stale row. */
   #remembered(row: Row): Entry | undefined {
-    if (this.#stale.size + this.#large.size === 0) return undefined;
-    const old = this.#stale.get(row) ?? this.#large.get(row);
+    if (this.#stale.size + this.#largeHashes.size === 0) return undefined;
+    const old = this.#stale.get(row) ?? this.#largeEntry(row);
     return old && 'bytes' in old ? this.#entryOf(old.bytes, offsets.scan(old.bytes), old.id) : old;
+  }
+
+  #largeEntry(row: Row): Entry | undefined {
+    const hash = this.#largeHashes.get(row);
+    if (hash === undefined) return undefined;
+    return { hash, key: this.#largeKeys.get(row) ?? noKey, id: this.#tuples.idOf(row) };
   }
 
   #entryOf(bytes: Uint8Array, fields: FieldOffsets, id: number): Entry {

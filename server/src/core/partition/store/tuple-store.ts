@@ -137,7 +137,7 @@ export class TupleStore {
   /** The number of tuples in each file that has any. */
   readonly #fileCounts = new Map<number, number>();
   readonly #largeBytesMin: number;
-  /** Tuples that were read from files: the last one, and those that clients have. */
+  /** Tuples that were read from files: the last one, and those that clients have or are about to get. */
   #lastCopy: { readonly row: Row; readonly bytes: Uint8Array } | undefined;
   readonly #heldCopies = new Map<Row, Uint8Array>();
   #heldCopiesBytes = 0;
@@ -175,6 +175,14 @@ export class TupleStore {
   bytesOf(row: Row): Uint8Array {
     if (this.rows.stubBytes(row) > 0) return this.#copyOf(row);
     return this.slabs.view(this.rows.place(row), this.rows.size(row));
+  }
+
+  /** Reads a tuple from its file, and keeps it for the hand-over that follows. */
+  readForHandOver(row: Row): void {
+    const bytes = this.#copyOf(row);
+    // After damage, these bytes are a placeholder.
+    const isRead = this.#lastCopy?.row === row;
+    if (isRead && !this.#heldCopies.has(row)) this.#holdCopy(row, bytes);
   }
 
   /** Like `scan`, but the values at these paths are complete. So it rarely reads a file. */
@@ -657,11 +665,14 @@ export class TupleStore {
       this.#lastCopy = { row, bytes: read };
     }
     const { bytes } = this.#lastCopy;
-    if (this.rows.isHeld(row) && this.#heldCopiesBytes + bytes.length <= heldCopiesBytesMax) {
-      this.#heldCopies.set(row, bytes);
-      this.#heldCopiesBytes += bytes.length;
-    }
+    if (this.rows.isHeld(row)) this.#holdCopy(row, bytes);
     return bytes;
+  }
+
+  #holdCopy(row: Row, bytes: Uint8Array): void {
+    if (this.#heldCopiesBytes + bytes.length > heldCopiesBytesMax) return;
+    this.#heldCopies.set(row, bytes);
+    this.#heldCopiesBytes += bytes.length;
   }
 
   #dropHeldCopy(row: Row): void {

@@ -2,7 +2,7 @@
 import { decodeValue, FieldOffsets, fieldPaths, matching } from '@tuplet/proto';
 import test from 'ava';
 import { HostCluster } from '../../../../sim/host-cluster.ts';
-import { defaultSpace, HostWorld } from '../../../../sim/host-world.ts';
+import { defaultSpace, HostWorld, operationOf } from '../../../../sim/host-world.ts';
 import type { ClusterNode } from '../../../../sim/partition/cluster-node.ts';
 import {
   backlog,
@@ -191,4 +191,23 @@ test('a tuple does not get the contents of a removed one, if its leader changes 
   await cluster.run(1_000);
   t.deepEqual(cluster.fatal, []);
   t.deepEqual(jobsIn(cluster.host(old)), [7]);
+});
+
+test('a take reads each of its tuples from the file only once', async (t) => {
+  const { world, host, router } = await backlog(10);
+  const { files } = host.stateOfPartition(p1);
+  const read = files.read.bind(files);
+  let reads = 0;
+  files.read = (address) => {
+    reads += 1;
+    return read(address);
+  };
+  const opened = await world.answer(router, router.openSession(p1));
+  if (opened.kind !== 'session-opened') return t.fail(opened.kind);
+  const takes = [1, 2, 3].map((sequence) =>
+    router.take(p1, operationOf(opened.session, sequence), 'job'),
+  );
+  for (const take of takes) t.is((await world.answer(router, take)).kind, 'result');
+  t.is(reads, 3);
+  await world.close(host);
 });
