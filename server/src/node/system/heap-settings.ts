@@ -1,35 +1,44 @@
-/** The settings of V8's heap. They are made in code, because nobody should need flags to start a server. */
-import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
+/** V8 heap settings. They are set in code, so that the server needs no command-line flags. */
+import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 
 /**
- * V8 collects garbage when the heap has grown by this many percent. By itself it can wait for 300%, so that
- * a burst of rejected calls needs 100 MB. With much less, it collects a small heap several times a second,
- * because the young objects might not fit into it.
+ * V8 runs a full collection when the heap has grown by this percentage. Garbage counts towards the memory
+ * limit, and V8's default of up to 300% lets a burst of rejected calls use 100 MB.
  */
-const heapGrowthPercent = 80;
+const heapGrowthPercent = 30;
+/**
+ * A small heap can always grow by this share of the young generation. With half of it or less, V8 runs a full
+ * collection several times a second, because the young objects might not fit.
+ */
+const youngRoomShare = 0.6;
+/** The young generation stops growing at this share of the memory limit. Node.js 24 lets it reach 128 MiB. */
+const youngShare = 1 / 16;
+/** On any node it stops at this size, in bytes, as with Node.js 20. */
+const youngBytesMax = 32 * 1_024 * 1_024;
 /**
  * V8 keeps the shapes that compiled code uses for this many collections after their last object has died. With
  * its default of 2, each pause between two bursts of jobs discards the code for jobs.
  */
 const shapesKeptCollections = 1_000;
-/** The young generation stops growing at this share of the memory limit. Node.js 24 lets it reach 128 MiB. */
-const youngShare = 1 / 16;
-/** On any node it stops at this size, in bytes, as with Node.js 20. */
-const youngBytesMax = 32 * 1_024 * 1_024;
 
 /**
- * Sets up the heap for a memory limit in bytes. Call the result regularly: it limits the young generation.
- * That cannot be a fixed setting, because V8 reads `--max-semi-space-size` only when the process starts.
+ * Sets up the heap for a memory limit in bytes. Call the result regularly. Fixed settings would not do: the right
+ * growth depends on the size of the heap, and V8 reads `--max-semi-space-size` only when the process starts.
  */
 export function configureHeap(memoryBytesMax: number): () => void {
-  setFlagsFromString(`--heap-growing-percent=${heapGrowthPercent}`);
   setFlagsFromString(`--retain-maps-for-n-gc=${shapesKeptCollections}`);
-  const bytesMax = Math.min(youngBytesMax, youngShare * memoryBytesMax);
-  let couldGrow = true;
+  const youngMax = Math.min(youngBytesMax, youngShare * memoryBytesMax);
+  let current = '';
   return () => {
     const young = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
-    const canGrow = (young?.space_size ?? 0) < bytesMax;
-    if (canGrow !== couldGrow) setFlagsFromString(`--semi-space-growth-factor=${canGrow ? 2 : 1}`);
-    couldGrow = canGrow;
+    const youngBytes = young?.space_size ?? 0;
+    const oldBytes = getHeapStatistics().used_heap_size - (young?.space_used_size ?? 0);
+    // In steps of 5%, so that the flags rarely change.
+    const roomPercent = 5 * Math.ceil((20 * youngRoomShare * youngBytes) / oldBytes);
+    const percent = Math.max(heapGrowthPercent, roomPercent);
+    const factor = youngBytes < youngMax ? 2 : 1;
+    const wanted = `--heap-growing-percent=${percent} --semi-space-growth-factor=${factor}`;
+    if (wanted !== current) setFlagsFromString(wanted);
+    current = wanted;
   };
 }

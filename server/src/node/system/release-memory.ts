@@ -28,26 +28,23 @@ const freedBytesMinPause = 80 * 1_024 * 1_024;
  * node for up to a millisecond per MiB, so it must not wait until gigabytes are free.
  */
 const freedBytesMinBusy = 512 * 1_024 * 1_024;
-/** The node forces no collection of a larger heap than this, in bytes, because calls would wait too long. */
+/** The largest heap on which the node forces each kind of collection, in bytes. On a larger one, the pause is too long. */
 const heapBytesMax: Readonly<Record<Collection, number>> = {
   young: Number.POSITIVE_INFINITY,
   all: 96 * 1_024 * 1_024,
-  // Mostly for idle nodes.
+  // Higher, because compaction mostly runs on idle nodes.
   compact: 256 * 1_024 * 1_024,
 };
 
 /** How often a node compares its resident memory with its limit, in ms. */
 const limitPollMs = 50;
-/** Memory only grows with work. So below this share of a CPU, the node compares less often, and sleeps longer. */
+/** Memory only grows under load, so the node polls less often below this share of a CPU. */
 const quiet = { shareMax: 0.15, pollMs: 250 };
-/**
- * Garbage is collected above this share of the limit. So that happens before the node rejects writes
- * because of it.
- */
+/** Above this share of the limit, the node forces collections, so that garbage does not cause rejected writes. */
 const nearLimitShare = 0.8;
-/** There, garbage can use this share of the limit. V8 alone lets 64 MB of dead buffers pile up. */
+/** Near the limit, garbage may use this share of it. By default, V8 lets 64 MB of dead buffers pile up. */
 const garbageShare = 1 / 16;
-/** But at least this many bytes, or a small node would spend its time on collections. */
+/** Lower bound of that allowance, in bytes. Without it, a small node would collect constantly. */
 const garbageBytesMin = 16 * 1_024 * 1_024;
 /** The young generation is collected when buffers have grown by this many bytes. That takes about 1 ms. */
 const youngBufferBytes = 8 * 1_024 * 1_024;
@@ -55,7 +52,7 @@ const youngBufferBytes = 8 * 1_024 * 1_024;
 /** V8 shrinks its heap only in the second of two collections. */
 const releasesInRow = 2;
 
-/** What to collect: the young generation, the whole heap, or that and the gaps in its pages. Each takes longer. */
+/** From fastest to slowest: a minor collection, a full one, and a full one with compaction. */
 type Collection = 'young' | 'all' | 'compact';
 
 /** Measures this process and releases its unused memory. */
@@ -132,13 +129,13 @@ export function releaseFreedMemory(
   dataBytes: () => number,
   othersBytes?: () => number,
 ): void {
-  const limitYoungGeneration = configureHeap(bytesMax);
+  const adjustHeap = configureHeap(bytesMax);
   const memory = new FreedMemory(thisProcess());
   const collectBuffers = bufferCollector();
   setInterval(() => memory.poll(dataBytes()), freedMemoryPollMs).unref();
   const cpuShare = cpuMeter();
   const poll = (): void => {
-    limitYoungGeneration();
+    adjustHeap();
     collectBuffers();
     memory.keepWithin(bytesMax, dataBytes(), othersBytes?.());
     setTimeout(poll, cpuShare() < quiet.shareMax ? quiet.pollMs : limitPollMs).unref();
