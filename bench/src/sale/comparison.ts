@@ -3,7 +3,7 @@
  * a stock and writes a shipment, all in one commit.
  */
 import { median } from '../latency.ts';
-import { say, verdict } from '../report.ts';
+import { say } from '../report.ts';
 import { startPostgresShop } from './postgres.ts';
 import { faultIn, type Shop } from './shop.ts';
 import { startTupletShop } from './tuplet.ts';
@@ -26,11 +26,8 @@ interface SaleOptions {
   readonly orders: number | undefined;
 }
 
-/** How many times the orders of PostgreSQL's transaction one node must ship, by the number of items. */
-const aims = [
-  { items: 1, times: 5 },
-  { items: 1_000, times: 2 },
-];
+/** The number of different items in a sale. With one, all orders change the same record. */
+const itemCounts = [1, 1_000];
 
 /** Measures all systems in turn, and prints the medians. The first round does not count. Throws if books are wrong. */
 export async function sale(
@@ -64,7 +61,7 @@ async function measure(
 ): Promise<SaleRow[]> {
   const rows: SaleRow[] = [];
   const { name: target, durable } = shop;
-  for (const { items } of aims)
+  for (const items of itemCounts)
     for (const way of shop.ways) {
       const { seconds, books } = await shop.sell(way, { orders, items });
       const row = { ...of, items, target, way, durable, perSecond: orders / seconds };
@@ -76,7 +73,7 @@ async function measure(
   return rows;
 }
 
-/** Prints the medians of all rounds, and whether they meet the aims. */
+/** Prints the medians of all rounds. */
 function summary(rows: readonly SaleRow[]): void {
   const caseOf = ({ nodes, items, target, way }: SaleRow): string =>
     `${nodes} ${items} ${target} ${way}`;
@@ -87,11 +84,10 @@ function summary(rows: readonly SaleRow[]): void {
   for (const row of firsts.sort((a, b) => a.nodes - b.nodes || a.items - b.items))
     say(lineOf({ ...row, perSecond: medianOf(caseOf(row)) }));
   if (!rows.some(({ target }) => target === 'postgresql')) return;
-  for (const { items, times } of aims) {
+  for (const items of itemCounts) {
     const ratio =
       medianOf(`1 ${items} tuplet default`) / medianOf(`1 ${items} postgresql transaction`);
-    const aim = `aim ${times}: ${verdict(ratio >= times)}`;
-    say(`one node, ${items} item(s): ${ratio.toFixed(1)} times PostgreSQL's transaction, ${aim}`);
+    say(`one node, ${items} item(s): ${ratio.toFixed(1)} times PostgreSQL's transaction`);
   }
 }
 

@@ -394,7 +394,7 @@ function tellServing(
   else logger.info(`to see its tuples in a browser, run: tuplet console${target}`);
   if (Number.parseInt(process.versions.node, 10) < 22)
     logger.info(
-      `this is Node.js ${process.versions.node}: with Node.js 24, a busy server does 1.33 times as many writes`,
+      `this is Node.js ${process.versions.node}: a busy server is faster with Node.js 24`,
     );
 }
 
