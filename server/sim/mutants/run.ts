@@ -30,7 +30,8 @@ const raftSeedsMax = 10_000;
 const secondsMax = 900;
 
 /** Seeds that took long to find, by world and profile. They reach rare paths, so they often kill other mutants. */
-const rareSeeds = new Map<string, readonly number[]>();
+const rareSeeds = new Map<string, number[]>();
+/** A seed counts as rare if the search has needed this many tries. */
 const rareSeedMin = 15;
 
 /** The result for one mutant. */
@@ -88,15 +89,17 @@ class Copy {
   async #run(mutant: Mutant): Promise<Omit<Verdict, 'mutant'>> {
     const { world = 'node', profile, test } = mutant;
     if (test !== undefined) return failTest(this.folder, test);
-    const rare = rareSeeds.get(`${world} ${profile}`) ?? [];
-    for (const seed of new Set([earlier.get(rowStart(mutant))?.seed ?? 1, ...rare.slice(-3)])) {
+    const key = `${world} ${profile}`;
+    const rare = rareSeeds.get(key) ?? [];
+    rareSeeds.set(key, rare);
+    const known = earlier.get(rowStart(mutant));
+    for (const seed of new Set([...(known ? [known.seed] : []), ...rare.slice(-3)])) {
       const again = await this.#hunt({ world, seed, seeds: 1, profile });
       if (again.outcome === 'killed') return again;
     }
     const seeds = world === 'raft' ? raftSeedsMax : seedsMax;
     const found = await this.#hunt({ world, seed: 1, seeds, profile });
-    if (found.outcome === 'killed' && found.seed >= rareSeedMin)
-      rareSeeds.set(`${world} ${profile}`, [...rare, found.seed]);
+    if (found.outcome === 'killed' && found.seed >= rareSeedMin) rare.push(found.seed);
     return found;
   }
 

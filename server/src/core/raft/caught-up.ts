@@ -6,7 +6,7 @@ import type { RaftStatus } from './raft-node.ts';
  * Whether a replica responds and lacks at most `caughtUpEntriesMax` entries, according to the
  * leader. A replica that lags more would stall the group if it became the leader or if its vote
  * were needed. A few entries can be large, so the leader must also have sent it everything that is
- * committed, or only have deferred that. And it must have confirmed the entries that it lacked at
+ * committed, unless the replica is deferred. And it must have confirmed the entries that it lacked at
  * first: a node with an older version may be unable to read them, and then confirms none.
  */
 export function isCaughtUp(

@@ -67,7 +67,7 @@ export class FastFailovers {
     this.#due.set(group, { atMs, lostTerm: term, term, triesLeft: failoverTriesMax });
   }
 
-  /** Call it when a replica with a shorter log asks for a pre-vote. It will hardly win, so the others move up. */
+  /** Call it when a replica with a shorter log asks for a pre-vote. It is unlikely to win, so this one campaigns a step earlier. */
   skipCandidate(group: AnyGroup): void {
     const failover = this.#due.get(group);
     if (failover?.triesLeft === failoverTriesMax) failover.atMs -= failoverStepMs;

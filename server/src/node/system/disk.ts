@@ -107,7 +107,7 @@ class HostFile implements DiskFile {
     return openFile(path, flags).catch(() => this.#descriptor);
   }
 
-  /** Returns false after any error. The caller then writes zeros, which either works or reports the cause. */
+  /** Returns false if `fallocate` fails or reserves nothing. The caller then writes zeros, which reports any cause. */
   allocate(offset: number, size: number): boolean {
     fallocate ??= loadFallocate();
     if (fallocate(this.#descriptor, 0, offset, size) !== 0) return false;

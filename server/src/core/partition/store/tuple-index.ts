@@ -74,9 +74,9 @@ export class TupleIndex {
   readonly #rows = new SortedRows<Position>((row, probe, value) =>
     this.#compare(row, probe, value),
   );
-  /** The hashes of large tuples. These can move to files, and then the index must not read them again. */
+  /** Hashes of large tuples, cached so that the index never reads a tuple from its file. */
   readonly #largeHashes = new NumberMap<number>();
-  /** Their sort keys, if there is an order. Without one, a backlog needs no object for each job. */
+  /** Their sort keys, only in a sorted index. A separate map saves an object per tuple in unsorted ones. */
   readonly #largeKeys = new NumberMap<Uint8Array>();
   /** The rows of `removeLater`. Comparisons need their old contents until they are removed. */
   readonly #stale = new Map<Row, Entry | OldTuple>();

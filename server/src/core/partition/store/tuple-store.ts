@@ -137,8 +137,9 @@ export class TupleStore {
   /** The number of tuples in each file that has any. */
   readonly #fileCounts = new Map<number, number>();
   readonly #largeBytesMin: number;
-  /** Tuples that were read from files: the last one, and those that clients have or are about to get. */
+  /** The tuple that was last read from a file. */
   #lastCopy: { readonly row: Row; readonly bytes: Uint8Array } | undefined;
+  /** Tuples from files that clients hold, or are about to receive. */
   readonly #heldCopies = new Map<Row, Uint8Array>();
   #heldCopiesBytes = 0;
   readonly #index = new RowIndex(this.rows);
