@@ -106,7 +106,7 @@ export class Load {
     let lost = 0;
     if (this.#kind !== 'grid') {
       const states = ['ready', 'claimed', 'delayed'] as const;
-      while (await space.read(['jobs', t.rest], { states, ...patiently })) await delay(200);
+      while (await space.readIfExists(['jobs', t.rest], { states, ...patiently })) await delay(200);
       lost = this.#counts.filter((count) => count === 0).length;
       if (this.#kind === 'records')
         lost = Math.abs(

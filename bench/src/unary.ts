@@ -19,10 +19,10 @@ const any: MatcherSpec = { kind: 'any' };
  */
 export class UnaryTarget implements TargetClient {
   readonly #client: Client;
-  readonly #space: { readonly name: string };
+  readonly #space: string;
 
   constructor(address: string, space: string) {
-    this.#space = { name: space };
+    this.#space = space;
     this.#client = new Client(address, credentials.createInsecure(), {
       'grpc.use_local_subchannel_pool': 1,
     });
@@ -52,14 +52,14 @@ export class UnaryTarget implements TargetClient {
   }
 
   async #write(fields: readonly Value[]): Promise<void> {
-    await this.#call(write, { space: this.#space, tuple: encodeTuple(fields) });
+    await this.#call(write, { space: this.#space, items: [{ tuple: encodeTuple(fields) }] });
   }
 
   async #take(matchers: readonly MatcherSpec[]): Promise<Uint8Array> {
     const template = encodeTemplate([{ matchers }]);
     const { found } = await this.#call(take, { space: this.#space, template });
-    if (found?.tuple == null) throw new Error('the take ended without a tuple');
-    return found.tuple;
+    if (found[0]?.tuple == null) throw new Error('the take ended without a tuple');
+    return found[0]?.tuple;
   }
 
   #call<Request, RequestInit, Response, ResponseInit>(

@@ -18,7 +18,7 @@ const space = client.space('default');
 
 for (const phase of ['load', 'sort', 'merge']) {
   // After a restart, the process continues with its first unfinished phase.
-  if ((await space.read(['finished', job, phase, name])) === undefined) {
+  if ((await space.readIfExists(['finished', job, phase, name])) === undefined) {
     console.log(`${name}: ${phase}`);
     await pause(300); // the work
     await space.write(['finished', job, phase, name], { leaseMs: 3_600_000 });

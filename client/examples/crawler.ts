@@ -22,7 +22,7 @@ const worker = web.worker(
   ['page', t.string, t.string],
   async ([, host, url]) => {
     // Pages that link to each other are found several times.
-    if ((await web.read(['visited', url])) !== undefined) return [];
+    if ((await web.readIfExists(['visited', url])) !== undefined) return [];
     console.log(`visiting ${url}`);
     try {
       const links = await linksOf(url);

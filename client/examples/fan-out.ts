@@ -16,7 +16,7 @@ await using client = await connect(TUPLET_SERVER, { name: `reader ${name}` });
 const space = client.space('default');
 await space.define('reader', { key: 1, unique: true });
 
-const [, , saved] = (await space.read(['reader', name, t.string])) ?? [];
+const [, , saved] = (await space.readIfExists(['reader', name, t.string])) ?? [];
 const news = space.notify(['news', t.string], { kinds: ['written'], from: saved ?? 'all' });
 await news.ready;
 await save();

@@ -16,7 +16,7 @@ await client.admin.createSpace('locks', { maxErrors: 0, ifNotExists: true });
 const locks = client.space('locks');
 await locks.define('time', { key: 1, unique: true });
 await locks.transact(async (tx) => {
-  if (!(await tx.read(['leader', 'clock']))) tx.write(['leader', 'clock']);
+  if (!(await tx.readIfExists(['leader', 'clock']))) tx.write(['leader', 'clock']);
 });
 
 const stopping = new AbortController();
@@ -26,7 +26,7 @@ async function lead({ token, signal }: Claim): Promise<void> {
   console.log(`leading with token ${token}`);
   while (!stopping.signal.aborted && !signal.aborted) {
     await locks.transact(async (tx) => {
-      if (await tx.read(['time', 'clock', t.greaterThan(token), t.timestamp]))
+      if (await tx.readIfExists(['time', 'clock', t.greaterThan(token), t.timestamp]))
         throw new Error('a later leader has published');
       tx.put(['time', 'clock', token, new Date()]);
     });

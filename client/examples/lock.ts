@@ -29,7 +29,7 @@ await withLock(file, async () => {
 /** Waits for the lock and keeps it until the function has finished. */
 async function withLock(name: string, run: (signal: AbortSignal) => Promise<void>): Promise<void> {
   await locks.transact(async (tx) => {
-    if (!(await tx.read(['lock', name]))) tx.write(['lock', name]);
+    if (!(await tx.readIfExists(['lock', name]))) tx.write(['lock', name]);
   });
   const lock = await locks.claim(['lock', name]);
   try {

@@ -16,7 +16,7 @@ await client.admin.createSpace('locks', { maxErrors: 0, ifNotExists: true });
 const locks = client.space('locks');
 await locks.transact(async (tx) => {
   for (let n = 1; n <= downloadsMax; n += 1)
-    if (!(await tx.read(['permit', 'download', n]))) tx.write(['permit', 'download', n]);
+    if (!(await tx.readIfExists(['permit', 'download', n]))) tx.write(['permit', 'download', n]);
 });
 
 await Promise.all(process.argv.slice(2).map(download));

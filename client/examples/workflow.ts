@@ -21,7 +21,8 @@ for (const item of process.argv.slice(2)) {
   // Writes only new orders, so that you can start the program again with the same arguments.
   else
     await space.transact(async (tx) => {
-      if (!(await tx.read([t.oneOf('order', 'ended'), item, t.rest]))) tx.write(['order', item]);
+      if (!(await tx.readIfExists([t.oneOf('order', 'ended'), item, t.rest])))
+        tx.write(['order', item]);
     });
 }
 

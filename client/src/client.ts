@@ -226,11 +226,6 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
       openStream: (path, request) => this.#direct().openStream(path, request, { silentMsMax }),
       unary: (path, request, call) => this.#awaited(this.#direct().unary(path, request, call)),
       pause,
-      spaceRef: async (name, isStale, signal) => {
-        const address = this.#address(name);
-        if (isStale || !address.isKnown) await address.resolve(signal);
-        return address.reference;
-      },
     };
   }
 

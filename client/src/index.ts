@@ -31,7 +31,7 @@ export type {
   ManyOptions,
   OrderOptions,
   PutOptions,
-  ReadOneOptions,
+  ReadIfExistsOptions,
   ReadOptions,
   RedriveOptions,
   RetryOptions,
@@ -63,7 +63,7 @@ export type {
 export type { KindFrom, NotifyOptions, Subscription } from './events/notify.ts';
 export type { View, ViewOptions } from './events/view.ts';
 export type { Definition, Limits, TagDefinition } from './grid/definition.ts';
-export type { Page, PageOptions } from './grid/grid-operations.ts';
+export type { Page, PageOptions } from './grid/queries.ts';
 export type { FileSource, SecurityOptions, TlsOptions } from './grpc/security.ts';
 export type { SpaceJobs } from './jobs/change-jobs.ts';
 export {

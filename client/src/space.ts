@@ -1,19 +1,55 @@
-/** A space: adds claims, workers, transactions and streams to the operations on tuples. */
+/** The methods of a space. Each one checks its options, and leaves the work to another file. */
 
-import { manyMax } from '@tuplet/proto';
+import { decodeValue, type Float, manyMax } from '@tuplet/proto';
+import { required } from './calls/answer-fields.ts';
 import { callerOf, type Method, rejected, thrown } from './calls/caller.ts';
 import { SpaceCopies } from './calls/copies.ts';
 import {
+  type CallOptions,
+  type CancelManyOptions,
+  type CancelOptions,
   type ClaimOptions,
+  callChecks,
+  cancelChecks,
+  cancelManyChecks,
   checkedCount,
+  checkedLease,
   checkOptions,
   claimChecks,
   countChecks,
+  type Field,
+  type ManyOptions,
+  manyChecks,
+  type OrderOptions,
+  orderChecks,
+  type PutOptions,
+  putChecks,
+  type ReadIfExistsOptions,
   type ReadOptions,
+  readChecks,
+  readIfExistsChecks,
+  rejectOption,
+  type SelectOptions,
+  type TakeOptions,
+  takeChecks,
   timeoutOf,
+  type WriteManyOptions,
+  type WriteOptions,
   waitChecks,
+  writeChecks,
+  writeManyChecks,
 } from './calls/options.ts';
-import { prepare } from './calls/request-fields.ts';
+import {
+  checkTuples,
+  keyBytes,
+  optionsFor,
+  prepare,
+  tagBytes,
+  toDuration,
+  toNewTuples,
+  tupleBytes,
+  valueBytes,
+} from './calls/request-fields.ts';
 import type { SpaceAddress } from './calls/space-address.ts';
 import { SpaceCalls, type SpaceHost } from './calls/space-calls.ts';
 import type { Claim } from './claims/claim.ts';
@@ -23,15 +59,51 @@ import type { EventKind, SyncKind } from './events/event.ts';
 import { SpaceReaders } from './events/named-readers.ts';
 import { type KindFrom, type Listing, type NotifyOptions, Subscription } from './events/notify.ts';
 import { followedView, type View, type ViewOptions, viewChecks } from './events/view.ts';
-import { GridOperations } from './grid/grid-operations.ts';
-import { SpaceJobs } from './jobs/change-jobs.ts';
+import { type Definition, define, type TagDefinition, toTagDefinition } from './grid/definition.ts';
+import {
+  type Aggregate,
+  aggregate,
+  aggregateChecks,
+  count,
+  type Page,
+  type PageOptions,
+  pageChecks,
+  readPage,
+} from './grid/queries.ts';
+import { cancel, isTemplate, SpaceJobs } from './jobs/change-jobs.ts';
 import { SpaceSchedules } from './jobs/schedules.ts';
+import { toDelete, toIncrement, toPut } from './transactions/changes.ts';
 import { transact } from './transactions/transact.ts';
 import type { TransactionFunction, TransactOptions } from './transactions/transaction.ts';
+import {
+  idOf,
+  type Renewed,
+  type TupleReference,
+  timestampOf,
+  toWritten,
+  tupleOf,
+  tuplesByKey,
+} from './tuples/answers.ts';
 import type { MatchedTuple } from './tuples/matched.ts';
+import { namingOf } from './tuples/naming.ts';
 import type { Template } from './tuples/template.ts';
+import type { FieldTypes, FieldValues, TupleType } from './tuples/tuple-type.ts';
+import type {
+  Cancelled,
+  GivenTuple,
+  Single,
+  Storable,
+  TagOrType,
+  WithTag,
+} from './tuples/typed.ts';
+import { fromStored, type Value, type Writable } from './tuples/value.ts';
+import type { Written } from './tuples/written.ts';
 import { type HandlerFor, StreamWorker, type WorkerHost } from './workers/worker.ts';
 import type { BatchOptions, Worker, WorkerOptions } from './workers/worker-options.ts';
+
+const takeIfExistsChecks = { ...callChecks, ...orderChecks };
+const readManyChecks = { ...readChecks, ...manyChecks };
+const takeManyChecks = { ...takeChecks, ...manyChecks };
 
 /**
  * A tuple space. All methods reject with TupletError. After a method has returned its promise, you
@@ -43,7 +115,7 @@ import type { BatchOptions, Worker, WorkerOptions } from './workers/worker-optio
  * const [, id] = await space.take(['job', t.int, t.any]); // 42
  * ```
  */
-export class Space extends GridOperations {
+export class Space {
   readonly name: string;
   /** Stops and retries jobs, and searches those that have ended. */
   readonly jobs: SpaceJobs;
@@ -60,12 +132,10 @@ export class Space extends GridOperations {
 
   /** Use `Client.space` to create one. */
   constructor(host: SpaceHost, workerHost: WorkerHost, address: SpaceAddress, isTraced: boolean) {
-    const calls = new SpaceCalls(host, address, isTraced);
-    super(calls);
     this.name = address.name;
     this.#host = host;
     this.#workerHost = workerHost;
-    this.#calls = calls;
+    this.#calls = new SpaceCalls(host, address, isTraced);
     this.#claims = new ClaimCalls(this.#calls);
     this.jobs = new SpaceJobs(this.#calls);
     this.schedules = new SpaceSchedules(this.#calls);
@@ -73,44 +143,465 @@ export class Space extends GridOperations {
     this.copies = new SpaceCopies(this.#calls);
   }
 
+  // The four verbs
+
   /**
-   * Waits for a matching tuple and claims it: the tuple stays in the space until you complete the
-   * claim. If this process dies, other workers can get the tuple. Resolves with undefined if there
-   * is none within `waitMs`.
+   * Writes a tuple. When the promise resolves, the tuple is on disk on a majority of replicas.
    *
    * ```ts
-   * const claim = await space.claim(['resize', t.string]);
-   * await claim.complete([['resized', claim.tuple[1]]]);
+   * await space.write(['session', 'ann'], { leaseMs: 60_000 }); // expires after a minute
+   * ```
+   *
+   * If the tag has a unique key that another tuple has, rejects with KEY_EXISTS: see `put`.
+   */
+  write<const Fields extends GivenTuple>(
+    tuple: Storable<Fields>,
+    options?: WriteOptions,
+  ): Promise<Written> {
+    return this.#calls.run(methods.write, optionsFor(tuple, options), writeChecks, () => {
+      const { leaseMs, delayMs } = options ?? {};
+      const item = {
+        tuple: tupleBytes(tuple),
+        lease: toDuration(leaseMs),
+        delay: toDuration(delayMs),
+      };
+      return this.#calls.send(
+        'write',
+        { items: [item] },
+        options,
+        ({ tupleIds, revision, leaseEnd }) =>
+          toWritten({ tupleId: required(tupleIds[0], 'id'), revision, leaseEnd }),
+      );
+    });
+  }
+
+  /**
+   * Waits for a matching tuple, and returns it without removing it. Resolves with undefined if there is none
+   * within `waitMs`. It also finds a tuple that is claimed, delayed or dead. To leave those out, set `states`.
+   *
+   * ```ts
+   * const [, , result] = await space.read(['result', 42, t.any]);
    * ```
    */
-  claim<const From extends Template>(
+  read<const From extends Template>(
     template: From,
-    options?: ClaimOptions & { readonly waitMs?: undefined },
-  ): Promise<Claim<MatchedTuple<From>>>;
-  claim<const From extends Template>(
+    options?: ReadOptions & OrderOptions & { readonly waitMs?: undefined },
+  ): Promise<MatchedTuple<From>>;
+  read<const From extends Template>(
     template: From,
-    options: ClaimOptions,
-  ): Promise<Claim<MatchedTuple<From>> | undefined>;
-  claim(template: unknown, options?: ClaimOptions): Promise<unknown> {
-    return this.#calls.run(methods.claim, options, claimChecks, () =>
-      this.#claims.claim(template, options),
+    options: ReadOptions & OrderOptions,
+  ): Promise<MatchedTuple<From> | undefined>;
+  read(template: unknown, options?: ReadOptions & OrderOptions): Promise<unknown> {
+    return this.#calls.run(methods.read, options, readChecks, () =>
+      this.#calls.findOne('read', template, options, options?.waitMs ?? Infinity),
     );
   }
 
   /**
-   * Like `claim`, but claims up to `limit` tuples. It can get fewer although more match. Each claim
-   * ends separately. Resolves with an empty list if nothing matches within `waitMs`.
+   * Waits for a matching tuple, removes it and returns it. No other call gets the same tuple.
+   * Resolves with undefined if there is none within `waitMs`.
+   *
+   * If you abort or the call times out, the promise rejects, unless a tuple was already taken: then
+   * it resolves with that tuple. If no server can say whether a tuple was taken, the promise
+   * rejects with `definite: false` within one session lease. A tuple that was taken returns to the space.
+   *
+   * To limit the wait, use `waitMs` or `signal`, not `Promise.race`: the take would continue, and
+   * remove a tuple that your program never gets.
+   *
+   * ```ts
+   * const [, id] = await space.take(['job', t.int]);
+   * const next = await space.take(['job', t.int], { waitMs: 5_000 }); // undefined: none in 5 s
+   * ```
    */
-  claimMany<const From extends Template>(
+  take<const From extends Template>(
     template: From,
-    limit: number,
-    options?: ClaimOptions,
-  ): Promise<Claim<MatchedTuple<From>>[]> {
-    return this.#calls.run(methods.claimMany, options, claimChecks, () => {
-      checkedCount('limit', limit ?? 0, [1, manyMax]);
-      return this.#claims.claimMany(template, limit, options) as Promise<never>;
+    options?: TakeOptions & { readonly waitMs?: undefined },
+  ): Promise<MatchedTuple<From>>;
+  take<const From extends Template>(
+    template: From,
+    options: TakeOptions,
+  ): Promise<MatchedTuple<From> | undefined>;
+  take(template: unknown, options?: TakeOptions): Promise<unknown> {
+    return this.#calls.run(methods.take, options, takeChecks, () =>
+      this.#calls.findOne('take', template, options, options?.waitMs ?? Infinity),
+    );
+  }
+
+  /**
+   * Streams events of matching tuples, or of all tuples without a template. The events of each
+   * partition arrive in order, without gaps or duplicates.
+   *
+   * Iterate over the result with `for await`, and leave the loop to end the notification. To
+   * receive the events of your own changes, `await` the result's `ready` before you make them. The
+   * loop ends when the client is closed. It rejects with CANCELLED if `signal` aborts, and with
+   * CURSOR_COMPACTED if the server no longer has the events that follow `from`.
+   *
+   * ```ts
+   * for await (const { kind, tuple } of space.notify(['job', t.rest])) console.log(kind, tuple);
+   * ```
+   *
+   * With `{ from: 'all' }`, it begins with the tuples that are already there.
+   *
+   * To miss no event while no process runs, use a named reader: see `readers`.
+   */
+  notify<
+    const From extends Template,
+    Kind extends EventKind = EventKind,
+    Start extends string = 'oldest',
+  >(
+    template: From,
+    options?: NotifyOptions<Kind, Start>,
+  ): Subscription<MatchedTuple<From>, KindFrom<Kind, Start>>;
+  notify<Kind extends EventKind = EventKind, Start extends string = 'oldest'>(
+    template?: undefined,
+    options?: NotifyOptions<Kind, Start>,
+  ): Subscription<unknown[], KindFrom<Kind, Start>>;
+  notify(template?: unknown, options?: NotifyOptions): unknown {
+    return this.#follow(methods.notify, template, options);
+  }
+
+  /** Like `read`, but resolves with undefined if nothing matches now. */
+  readIfExists<const From extends Template>(
+    template: From,
+    options?: ReadIfExistsOptions,
+  ): Promise<MatchedTuple<From> | undefined> {
+    return this.#calls.run(methods.readIfExists, options, readIfExistsChecks, () =>
+      this.#calls.findOne('read', template, options, 0),
+    );
+  }
+
+  /** Like `take`, but resolves with undefined if nothing matches now. */
+  takeIfExists<const From extends Template>(
+    template: From,
+    options?: CallOptions & OrderOptions,
+  ): Promise<MatchedTuple<From> | undefined> {
+    return this.#calls.run(methods.takeIfExists, options, takeIfExistsChecks, () =>
+      this.#calls.findOne('take', template, options, 0),
+    );
+  }
+
+  // Several tuples at once
+
+  /**
+   * Writes 1 to 1,000 tuples, all or none, and resolves with their ids. If a unique key exists, rejects with
+   * BATCH_HAS_DUPLICATE.
+   */
+  writeMany<const Tuples extends readonly GivenTuple[]>(
+    tuples: Storable<Tuples>,
+    options?: WriteManyOptions,
+  ): Promise<readonly number[]> {
+    return this.#calls.run(methods.writeMany, options, writeManyChecks, () => {
+      checkTuples('tuples', tuples);
+      const items = toNewTuples(tuples as readonly unknown[], options);
+      return this.#calls.send('write', { items }, options, ({ tupleIds }) => tupleIds);
     });
   }
+
+  /**
+   * Returns all tuples that match now, or the first `limit` of them.
+   *
+   * With `min`, it waits until that many tuples match. The list is empty if `waitMs` ends before that.
+   *
+   * Rejects with REQUEST_TOO_LARGE if these are more than 1,000 tuples or 3.5 MiB: use `readPage` or
+   * `readEach` for those. Also rejects if a partition that can contain matches does not answer.
+   */
+  readMany<const From extends Template>(
+    template: From,
+    options?: ReadOptions & OrderOptions & ManyOptions,
+  ): Promise<MatchedTuple<From>[]> {
+    return this.#calls.run(methods.readMany, options, readManyChecks, () =>
+      this.#calls.findMany('read', template, options),
+    );
+  }
+
+  /**
+   * Removes and returns up to `limit` matches. The list is shorter if it would exceed 3.5 MiB, and can be
+   * shorter with `waitMs`. To take every match, repeat the call until the list is empty.
+   */
+  takeMany<const From extends Template>(
+    template: From,
+    options?: TakeOptions & ManyOptions,
+  ): Promise<MatchedTuple<From>[]> {
+    return this.#calls.run(methods.takeMany, options, takeManyChecks, () =>
+      this.#calls.findMany('take', template, options),
+    );
+  }
+
+  /**
+   * Returns up to `limit` matches, and a cursor for the next ones. A page has fewer if they exceed 3.5 MiB, so
+   * continue until the cursor is undefined. The cursor is a string that never expires, so a web page can keep it.
+   * With another template, order or states, the call rejects it with CURSOR_INVALID.
+   *
+   * ```ts
+   * const { tuples, cursor } = await space.readPage(['user', t.rest], { orderBy: '2.name', limit: 50 });
+   * ```
+   */
+  readPage<const From extends Template>(
+    template: From,
+    options?: PageOptions,
+  ): Promise<Page<MatchedTuple<From>>> {
+    return this.#calls.run(methods.readPage, options, pageChecks, () =>
+      readPage(this.#calls, template, options),
+    );
+  }
+
+  /**
+   * Returns all matching tuples, however many there are. The tuples of each partition come from the
+   * oldest to the newest. If a tuple is written, changed or removed in the meantime, the loop may
+   * return it as it was before or after that. It returns each of the others exactly once.
+   *
+   * The loop reads as fast as your program handles the tuples, and continues after a lost connection.
+   * It rejects if no server answers for `timeoutMs`. It can also reject with CURSOR_COMPACTED if it
+   * stalls for ten minutes; use `readPage` for such work.
+   *
+   * ```ts
+   * for await (const [, id] of space.readEach(['job', t.int, t.any])) console.log(id);
+   * ```
+   */
+  async *readEach<const From extends Template>(
+    template: From,
+    options?: Omit<ReadOptions, 'waitMs'>,
+  ): AsyncGenerator<MatchedTuple<From>, void, undefined> {
+    const { readEach } = methods;
+    try {
+      checkOptions(options, countChecks);
+      this.#calls.checkOutsideTransaction(readEach);
+    } catch (error) {
+      throw thrown(error, readEach);
+    }
+    const { states, failed, signal } = options ?? {};
+    const from = { from: 'all', ...(signal && { signal }) } as const;
+    const listing = { isOnly: true, states, failed, silentMsMax: timeoutOf(options) };
+    for await (const { tuple } of this.#follow(readEach, template, from, listing)) {
+      if (tuple === undefined) return;
+      yield tuple as MatchedTuple<From>;
+    }
+    // Throw, or the caller would take a partial list for a complete one.
+    throw clientClosed(true).during(readEach.name);
+  }
+
+  /**
+   * Copies all matching tuples into this process, and keeps the copy up to date. So you can read them
+   * often, without a network call. Resolves when the copy is complete.
+   *
+   * ```ts
+   * const prices = await space.view(['price', t.string, t.number], { key: ([, name]) => name });
+   * const [, , price] = prices.get('apple') ?? [];
+   * ```
+   */
+  async view<const From extends Template, Key = number>(
+    template: From,
+    options: ViewOptions<MatchedTuple<From>, Key> = {},
+  ): Promise<View<MatchedTuple<From>, Key>> {
+    const method = methods.view;
+    try {
+      checkOptions(options, viewChecks);
+      const { signal } = options;
+      const from = { from: 'all', ...(signal && { signal }) } as const;
+      const events = this.#follow(method, template, from);
+      return await followedView(
+        events as Subscription<MatchedTuple<From>, EventKind | SyncKind>,
+        options,
+      );
+    } catch (error) {
+      return rejected(error, method);
+    }
+  }
+
+  /**
+   * Counts matching tuples, or all tuples without a template. A tuple counts until its work is done:
+   * also while it is claimed, delayed or dead.
+   */
+  count(template?: Template, options?: CallOptions & Omit<ReadOptions, 'waitMs'>): Promise<number> {
+    return this.#calls.run(methods.count, options, countChecks, () =>
+      count(this.#calls, template, options),
+    );
+  }
+
+  /**
+   * Adds up a field of the tuples that `count` would count, on the server. Leaves out values that are not numbers.
+   * A sum of whole numbers is exact if it fits into 64 bits, and a bigint beyond ±(2^53−1).
+   */
+  sum(template: Template, field: Field, options?: SelectOptions): Promise<number | bigint> {
+    return this.#aggregate('sum', template, field, options) as Promise<number | bigint>;
+  }
+
+  /** The lowest value of a field in the tuples that `count` would count. Undefined if all have null, or none. */
+  min(template: Template, field: Field, options?: SelectOptions): Promise<Value | undefined> {
+    return this.#aggregate('min', template, field, options);
+  }
+
+  /** Like `min`, for the highest value. */
+  max(template: Template, field: Field, options?: SelectOptions): Promise<Value | undefined> {
+    return this.#aggregate('max', template, field, options);
+  }
+
+  // Records
+
+  /**
+   * Gives a tag named fields, a key, an order or limits. Call it at each start of your program. The definition also applies to
+   * the tuples that are already there.
+   *
+   * ```ts
+   * const User = await space.define('user', { fields: { id: t.int, name: t.string }, key: 'id', unique: true });
+   * await space.define('webhook', { key: 1, ordered: true, rate: { perKey: '5/s' } });
+   * ```
+   *
+   * With `fields`, it resolves with a `TupleType`, which creates tuples and templates.
+   *
+   * To change a definition, pass a higher `version`. With the same version, the call rejects with
+   * DEFINITION_DIFFERS. With a lower one, it changes nothing, and prints a process warning. It rejects with
+   * DEFINITION_INVALID if tuples contradict the definition.
+   *
+   * A list of tags shares one order and one limit. These tags must be `together`: see `createSpace`.
+   */
+  define<const Tag extends string | number, Types extends FieldTypes>(
+    tag: Tag,
+    definition: Omit<Definition, 'fields'> & { readonly fields: Types },
+    options?: CallOptions,
+  ): Promise<TupleType<Tag, FieldValues<Types>>>;
+  define(
+    tag: string | number | readonly (string | number)[],
+    definition: Definition,
+    options?: CallOptions,
+  ): Promise<void>;
+  define(tag: unknown, definition: Definition, options?: CallOptions): Promise<unknown> {
+    return this.#calls.run(methods.define, options, callChecks, () =>
+      define(this.#calls, tag, definition, options),
+    );
+  }
+
+  /** Lists the definitions of the space, sorted by tag. */
+  definitions(options?: CallOptions): Promise<TagDefinition[]> {
+    return this.#calls.run(methods.definitions, options, callChecks, () =>
+      this.#calls.send('listDefinitions', {}, options, ({ definitions }) =>
+        definitions.map(toTagDefinition),
+      ),
+    );
+  }
+
+  /**
+   * Sets the tuple of a key. Without `leaseMs`, it never expires, even if the old one had a lease.
+   *
+   * ```ts
+   * await space.put(['user', 42, { name: 'Ann' }]);
+   * await space.put(['index', page, text], { delayMs: 5_000 }); // debounces a job
+   * ```
+   *
+   * `put`, `get`, `getMany` and `delete` reject with NO_UNIQUE_KEY unless `define` has given the tag a unique key. If the
+   * tuple is claimed, a put without `delayMs` waits, and rejects with TUPLE_BUSY after 5 s.
+   */
+  put<const Fields extends GivenTuple>(
+    tuple: Storable<Fields>,
+    options?: PutOptions,
+  ): Promise<Written> {
+    return this.#calls.run(methods.put, optionsFor(tuple, options), putChecks, () => {
+      const transaction = { changes: [toPut(tuple, options)] };
+      return this.#calls.send('commit', { transaction }, options, ({ result }) =>
+        toWritten(result?.kind === 'written' ? result.value : null),
+      );
+    });
+  }
+
+  /**
+   * Returns the tuple with a key, also if it is claimed, delayed or dead. Resolves with undefined if there is
+   * none. For a key of several fields, pass a list of their values.
+   */
+  get<const Tag extends TagOrType>(
+    tag: Tag,
+    key: Writable,
+    options?: CallOptions,
+  ): Promise<WithTag<Tag> | undefined> {
+    return this.#calls.run(methods.get, options, callChecks, () =>
+      this.#calls.send(
+        'get',
+        { tag: tagBytes(tag), keys: [keyBytes(key)] },
+        options,
+        ({ found: [stored] }) =>
+          stored && (tupleOf(stored, this.#calls.converter(namingOf(tag))) as WithTag<Tag>),
+      ),
+    );
+  }
+
+  /**
+   * Like `get`, for up to 1,000 keys at the same moment. Returns a tuple or undefined for each key, in their order.
+   * Rejects with REQUEST_TOO_LARGE if the tuples exceed 3.5 MiB.
+   */
+  getMany<const Tag extends TagOrType>(
+    tag: Tag,
+    keys: readonly Writable[],
+    options?: CallOptions,
+  ): Promise<(WithTag<Tag> | undefined)[]> {
+    return this.#calls.run(methods.getMany, options, callChecks, async () => {
+      if (!Array.isArray(keys)) rejectOption('keys', keys, 'a list of keys');
+      if (keys.length === 0) return [];
+      const request = { tag: tagBytes(tag), keys: keys.map(valueBytes) };
+      return this.#calls.send('get', request, options, (response) =>
+        tuplesByKey(response, this.#calls.converter(namingOf(tag))),
+      ) as Promise<(WithTag<Tag> | undefined)[]>;
+    });
+  }
+
+  /** Removes the tuple with a key. Resolves with false if there was none. Waits like `put`. */
+  delete(tag: TagOrType, key: Writable, options?: CallOptions): Promise<boolean> {
+    return this.#calls.run(methods.delete, options, callChecks, () => {
+      const transaction = { changes: [toDelete(tag, key)] };
+      return this.#calls.send(
+        'commit',
+        { transaction },
+        options,
+        ({ result }) => result?.value === true,
+      );
+    });
+  }
+
+  /**
+   * Adds `delta` to the number in a field of a matching tuple, and resolves with the sum. Resolves
+   * with undefined if nothing matches. The template needs plain values for the tag, and for its key if it has one. For
+   * an int, `delta` must be a whole number, and a sum beyond ±(2^53−1) is a bigint. If all matches stay claimed for 5 s,
+   * rejects with TUPLE_BUSY.
+   *
+   * ```ts
+   * const left = await space.increment(['stock', 'tea', t.atLeast(1)], 2, -1); // undefined: sold out
+   * ```
+   */
+  increment(
+    template: Template,
+    field: Field,
+    delta: number | bigint | Float = 1,
+    options?: CallOptions,
+  ): Promise<number | bigint | undefined> {
+    return this.#calls.run(methods.increment, options, callChecks, () => {
+      const transaction = { changes: [toIncrement(template, field, delta)] };
+      return this.#calls
+        .send('commit', { transaction }, options, ({ result }) => {
+          const sum = required(result?.kind === 'sum' ? result.value : null, 'sum');
+          return fromStored(decodeValue(sum)) as number | bigint;
+        })
+        .catch((error) =>
+          error.reason === 'CONDITION_FAILED' ? undefined : Promise.reject(error),
+        );
+    });
+  }
+
+  /**
+   * Sets a new lease for a tuple. Without `leaseMs`, it never expires. Resolves with undefined if
+   * the tuple no longer exists.
+   */
+  renew(
+    tuple: TupleReference,
+    leaseMs?: number,
+    options?: CallOptions,
+  ): Promise<Renewed | undefined> {
+    return this.#calls.run(methods.renew, options, callChecks, () => {
+      const request = { tupleId: idOf(tuple), lease: toDuration(checkedLease('leaseMs', leaseMs)) };
+      return this.#calls.send('renew', request, options, ({ renewed, leaseEnd }) =>
+        renewed ? { leaseEnd: timestampOf(leaseEnd) } : undefined,
+      );
+    });
+  }
+
+  // Transactions and jobs
 
   /**
    * Runs a function as one transaction: all its reads and changes happen at one instant, wherever the tuples are.
@@ -174,71 +665,83 @@ export class Space extends GridOperations {
   }
 
   /**
-   * Returns all matching tuples, however many there are. The tuples of each partition come from the
-   * oldest to the newest. If a tuple is written, changed or removed in the meantime, the loop may
-   * return it as it was before or after that. It returns each of the others exactly once.
-   *
-   * The loop reads as fast as your program handles the tuples, and continues after a lost connection.
-   * It rejects if no server answers for `timeoutMs`. It can also reject with CURSOR_COMPACTED if it
-   * stalls for ten minutes; use `readPage` for such work.
+   * Waits for a matching tuple and claims it: the tuple stays in the space until you complete the
+   * claim. If this process dies, other workers can get the tuple. Resolves with undefined if there
+   * is none within `waitMs`.
    *
    * ```ts
-   * for await (const [, id] of space.readEach(['job', t.int, t.any])) console.log(id);
+   * const claim = await space.claim(['resize', t.string]);
+   * await claim.complete([['resized', claim.tuple[1]]]);
    * ```
    */
-  async *readEach<const From extends Template>(
+  claim<const From extends Template>(
     template: From,
-    options?: Omit<ReadOptions, 'waitMs'>,
-  ): AsyncGenerator<MatchedTuple<From>, void, undefined> {
-    const { readEach } = methods;
-    try {
-      checkOptions(options, countChecks);
-      this.#calls.checkOutsideTransaction(readEach);
-    } catch (error) {
-      throw thrown(error, readEach);
-    }
-    const { states, failed, signal } = options ?? {};
-    const from = { from: 'all', ...(signal && { signal }) } as const;
-    const listing = { isOnly: true, states, failed, silentMsMax: timeoutOf(options) };
-    for await (const { tuple } of this.#follow(readEach, template, from, listing)) {
-      if (tuple === undefined) return;
-      yield tuple as MatchedTuple<From>;
-    }
-    // Throw, or the caller would take a partial list for a complete one.
-    throw clientClosed(true).during(readEach.name);
+    options?: ClaimOptions & { readonly waitMs?: undefined },
+  ): Promise<Claim<MatchedTuple<From>>>;
+  claim<const From extends Template>(
+    template: From,
+    options: ClaimOptions,
+  ): Promise<Claim<MatchedTuple<From>> | undefined>;
+  claim(template: unknown, options?: ClaimOptions): Promise<unknown> {
+    return this.#calls.run(methods.claim, options, claimChecks, () =>
+      this.#claims.claim(template, options),
+    );
   }
 
   /**
-   * Streams events of matching tuples, or of all tuples without a template. The events of each
-   * partition arrive in order, without gaps or duplicates.
+   * Like `claim`, but claims up to `limit` tuples. It can get fewer although more match. Each claim
+   * ends separately. Resolves with an empty list if nothing matches within `waitMs`.
+   */
+  claimMany<const From extends Template>(
+    template: From,
+    limit: number,
+    options?: ClaimOptions,
+  ): Promise<Claim<MatchedTuple<From>>[]> {
+    return this.#calls.run(methods.claimMany, options, claimChecks, () => {
+      checkedCount('limit', limit ?? 0, [1, manyMax]);
+      return this.#claims.claimMany(template, limit, options) as Promise<never>;
+    });
+  }
+
+  /**
+   * Removes all matching tuples, whatever their state, and resolves with their number. If a worker
+   * has claimed one, `claim.signal` aborts there, and the worker can write no results. The call also removes
+   * the matches that running jobs write meanwhile. To remove only dead letters, pass `{ states: ['dead'] }`.
    *
-   * Iterate over the result with `for await`, and leave the loop to end the notification. To
-   * receive the events of your own changes, `await` the result's `ready` before you make them. The
-   * loop ends when the client is closed. It rejects with CANCELLED if `signal` aborts, and with
-   * CURSOR_COMPACTED if the server no longer has the events that follow `from`.
+   * Instead of a template, you can pass a tuple that the SDK has returned, or its id. The call then
+   * resolves with whether the tuple was removed. It is false if the tuple no longer exists.
    *
    * ```ts
-   * for await (const { kind, tuple } of space.notify(['job', t.rest])) console.log(kind, tuple);
+   * await space.cancel(['resize', 'cat.png', t.rest], { reason: 'the file was deleted' });
    * ```
    *
-   * With `{ from: 'all' }`, it begins with the tuples that are already there.
-   *
-   * To miss no event while no process runs, use a named reader: see `readers`.
+   * With a template, the default of `timeoutMs` is 5 minutes. If the call fails, it can have removed some
+   * tuples: repeat it.
    */
-  notify<
-    const From extends Template,
-    Kind extends EventKind = EventKind,
-    Start extends string = 'oldest',
-  >(
+  cancel<const From extends Template>(
     template: From,
-    options?: NotifyOptions<Kind, Start>,
-  ): Subscription<MatchedTuple<From>, KindFrom<Kind, Start>>;
-  notify<Kind extends EventKind = EventKind, Start extends string = 'oldest'>(
-    template?: undefined,
-    options?: NotifyOptions<Kind, Start>,
-  ): Subscription<unknown[], KindFrom<Kind, Start>>;
-  notify(template?: unknown, options?: NotifyOptions): unknown {
-    return this.#follow(methods.notify, template, options);
+    options?: CancelManyOptions,
+  ): Promise<Cancelled<From>>;
+  cancel<Reference extends TupleReference>(
+    tuple: Reference & Single<Reference>,
+    options?: CancelOptions,
+  ): Promise<boolean>;
+  cancel(target: unknown, options?: CancelManyOptions): Promise<unknown> {
+    const checks = isTemplate(target) ? cancelManyChecks : cancelChecks;
+    return this.#calls.run<unknown, CancelOptions>(methods.cancel, options, checks, () =>
+      cancel(this.#calls, target, options),
+    );
+  }
+
+  #aggregate(
+    name: Aggregate,
+    template: unknown,
+    field: Field,
+    options: SelectOptions | undefined,
+  ): Promise<Value | undefined> {
+    return this.#calls.run(methods[name], options, aggregateChecks, () =>
+      aggregate(this.#calls, name, { template, field }, options),
+    );
   }
 
   #follow(
@@ -254,34 +757,6 @@ export class Space extends GridOperations {
       return new Subscription(notifyHost, this.name, prepared, options, caller, listing);
     } catch (error) {
       throw thrown(error, method);
-    }
-  }
-
-  /**
-   * Copies all matching tuples into this process, and keeps the copy up to date. So you can read them
-   * often, without a network call. Resolves when the copy is complete.
-   *
-   * ```ts
-   * const prices = await space.view(['price', t.string, t.number], { key: ([, name]) => name });
-   * const [, , price] = prices.get('apple') ?? [];
-   * ```
-   */
-  async view<const From extends Template, Key = number>(
-    template: From,
-    options: ViewOptions<MatchedTuple<From>, Key> = {},
-  ): Promise<View<MatchedTuple<From>, Key>> {
-    const method = methods.view;
-    try {
-      checkOptions(options, viewChecks);
-      const { signal } = options;
-      const from = { from: 'all', ...(signal && { signal }) } as const;
-      const events = this.#follow(method, template, from);
-      return await followedView(
-        events as Subscription<MatchedTuple<From>, EventKind | SyncKind>,
-        options,
-      );
-    } catch (error) {
-      return rejected(error, method);
     }
   }
 }

@@ -3,24 +3,20 @@
  */
 import { Reader, WireType, Writer } from '@tuplet/proto';
 
-/** The names of Call's and Reply's fields, by the number in Call. */
+/** The names of Call's fields, by number. In Reply, the number of each is one less. */
 const names = new Map<number, string>([
-  [2, 'write'],
-  [3, 'write_many'],
+  [4, 'write'],
   [5, 'read'],
-  [6, 'read_many'],
-  [7, 'take'],
-  [8, 'take_many'],
-  [9, 'acknowledge'],
-  [10, 'cancel_take'],
-  [11, 'commit'],
-  [13, 'count'],
-  [14, 'renew'],
-  [15, 'cancel'],
-  [16, 'open_session'],
-  [17, 'keep_session'],
-  [18, 'close_session'],
-  [19, 'end_call'],
+  [6, 'take'],
+  [7, 'acknowledge'],
+  [8, 'commit'],
+  [9, 'count'],
+  [10, 'renew'],
+  [11, 'cancel'],
+  [12, 'open_session'],
+  [13, 'keep_session'],
+  [14, 'close_session'],
+  [15, 'end_call'],
 ]);
 
 /** The fields of a message: varints as numbers, the rest as bytes; repeated ones in order. */
@@ -69,7 +65,8 @@ export interface Identity {
 export interface SeenCall {
   readonly callId: number;
   readonly name: string;
-  readonly request: number;
+  /** The number of its field in Reply. */
+  readonly replyField: number;
   readonly fields: Fields;
   readonly identity: Identity | undefined;
   /** In hexadecimal. */
@@ -77,25 +74,25 @@ export interface SeenCall {
 }
 
 function identityOf(name: string, fields: Fields): Identity | undefined {
-  const sessionless = ['read', 'read_many', 'count', 'acknowledge', 'open_session'];
+  const sessionless = ['read', 'count', 'acknowledge', 'open_session'];
   if (sessionless.includes(name) || name.endsWith('_session') || name === 'end_call') {
     return undefined;
   }
   const operation = bytesIn(fields, 2);
   if (operation === undefined) return undefined;
-  const inner = bytesIn(fieldsOf(operation), 1);
+  const inner = bytesIn(fieldsOf(operation), 2);
   if (inner === undefined) return undefined;
   const identity = fieldsOf(inner);
   return {
     session: numberIn(identity, 1),
     sequence: numberIn(identity, 2),
-    lowWatermark: numberIn(identity, 4),
+    lowWatermark: numberIn(identity, 3),
   };
 }
 
 function requestIdOf(name: string, fields: Fields): string | undefined {
-  if (!name.startsWith('write')) return undefined;
-  const id = bytesIn(fieldsOf(bytesIn(fields, 2) ?? new Uint8Array()), 2);
+  if (name !== 'write') return undefined;
+  const id = bytesIn(fieldsOf(bytesIn(fields, 2) ?? new Uint8Array()), 1);
   return id && Buffer.from(id).toString('hex');
 }
 
@@ -105,13 +102,20 @@ export function readCalls(bytes: Uint8Array): SeenCall[] {
   for (const call of fieldsOf(bytes).get(1) ?? []) {
     if (typeof call === 'number') throw new Error('a call is a message');
     const outer = fieldsOf(call);
-    const request = [...outer.keys()].find((field) => field !== 1);
+    const request = [...outer.keys()].find((field) => field > 3);
     const name = request === undefined ? undefined : names.get(request);
     if (request === undefined || name === undefined) throw new Error('a call has a request');
     const fields = fieldsOf(bytesIn(outer, request) ?? new Uint8Array());
     const identity = identityOf(name, fields);
     const requestId = requestIdOf(name, fields);
-    calls.push({ callId: numberIn(outer, 1), name, request, fields, identity, requestId });
+    calls.push({
+      callId: numberIn(outer, 1),
+      name,
+      replyField: request - 1,
+      fields,
+      identity,
+      requestId,
+    });
   }
   return calls;
 }
@@ -185,8 +189,7 @@ export function stored(tuple: Uint8Array, tupleId: number, deliveries = 0): Uint
   return message([
     [1, tuple],
     [2, tupleId],
-    [3, 1],
-    [4, tupleId],
-    [5, deliveries],
+    [3, tupleId],
+    [4, deliveries],
   ]);
 }

@@ -295,7 +295,7 @@ export class FakeServer {
           [1, id],
           [2, duration(this.leaseMs)],
         ]);
-        this.#send(connection, call, 17, content);
+        this.#send(connection, call, call.replyField, content);
         return;
       }
       case 'keep_session':
@@ -303,7 +303,7 @@ export class FakeServer {
         return;
       case 'close_session':
         this.#end(numberIn(call.fields, 1));
-        this.#send(connection, call, 19, new Uint8Array());
+        this.#send(connection, call, call.replyField, new Uint8Array());
         return;
       case 'acknowledge':
         this.#acknowledge(connection, call);
@@ -330,7 +330,7 @@ export class FakeServer {
       return;
     }
     session.endsAtMs = this.clock.nowMs() + this.leaseMs;
-    this.#send(connection, call, 18, message([[1, duration(this.leaseMs)]]));
+    this.#send(connection, call, call.replyField, message([[1, duration(this.leaseMs)]]));
   }
 
   #acknowledge(connection: FakeConnection, call: SeenCall): void {
@@ -352,7 +352,7 @@ export class FakeServer {
       ...receipts.map((each) => [1, each] as const),
       ...returned.map((each) => [2, each] as const),
     ];
-    this.#send(connection, call, 10, message(confirmed));
+    this.#send(connection, call, call.replyField, message(confirmed));
   }
 
   #return(take: string): void {
@@ -365,7 +365,7 @@ export class FakeServer {
   }
 
   #write(connection: FakeConnection, call: SeenCall): void {
-    const tuple = bytesIn(call.fields, 3);
+    const tuple = bytesIn(fieldsOf(bytesIn(call.fields, 3) ?? new Uint8Array()), 1);
     if (tuple === undefined) throw new Error('a write has a tuple');
     const id = this.nextTuple;
     this.#finish(connection, call, 3, writtenAs(id), []);
@@ -383,22 +383,22 @@ export class FakeServer {
     if (!this.#waiters.includes(waiter)) return;
     const wait = bytesIn(call.fields, call.name === 'take' ? 4 : 3);
     if (wait === undefined) return;
-    this.clock.after(durationOf(wait), () => this.#leave(waiter, 2));
+    this.clock.after(durationOf(wait), () => this.#leave(waiter, 'over'));
   }
 
-  /** Ends a wait with outcome 2 (nothing) or 3 (cancelled). */
-  #leave(waiter: Waiter, outcome: number): void {
+  #leave(waiter: Waiter, why: 'over' | 'cancelled'): void {
     if (!this.#waiters.includes(waiter)) return;
     this.#waiters = this.#waiters.filter((other) => other !== waiter);
     const { connection, call } = waiter;
-    this.#finish(connection, call, call.request + 1, message([[1, outcome]]), []);
+    if (why === 'cancelled') this.#send(connection, call, 2, status(1, 'CANCELLED'));
+    else this.#finish(connection, call, call.replyField, new Uint8Array(), []);
   }
 
   #endCall(connection: FakeConnection, callId: number): void {
     const waiter = this.#waiters.find(
       (each) => each.connection === connection && each.call.callId === callId,
     );
-    if (waiter !== undefined) this.#leave(waiter, 3);
+    if (waiter !== undefined) this.#leave(waiter, 'cancelled');
   }
 
   #match(): void {
@@ -412,11 +412,8 @@ export class FakeServer {
       if (call.name === 'take' && call.identity !== undefined) {
         tuple.handedTo = `${call.identity.session}/${call.identity.sequence}`;
       }
-      const content = message([
-        [1, 1],
-        [2, stored(tuple.bytes, tuple.id, tuple.deliveries)],
-      ]);
-      this.#finish(connection, call, call.request + 1, content, [tuple.id]);
+      const content = message([[1, stored(tuple.bytes, tuple.id, tuple.deliveries)]]);
+      this.#finish(connection, call, call.replyField, content, [tuple.id]);
     }
   }
 
@@ -450,13 +447,7 @@ function matches(template: Template, bytes: TupleBytes): boolean {
 /** A WriteResponse. */
 export function writtenAs(id: number): Uint8Array {
   return message([
-    [
-      1,
-      message([
-        [1, id],
-        [2, 1],
-        [3, id],
-      ]),
-    ],
+    [1, id],
+    [2, id],
   ]);
 }

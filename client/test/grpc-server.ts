@@ -138,12 +138,11 @@ export async function startGrpcFake(address = '127.0.0.1:0'): Promise<GrpcFake> 
     },
     stop: () => server.forceShutdown(),
   };
-  const spaceService = '/tuplet.v1.TupleSpaceService/';
   const stream = { ...method, ...answers, requestStream: true, responseStream: true };
   server.addService(
     {
-      exchange: { ...stream, path: `${spaceService}Exchange` },
-      notify: { ...stream, requestStream: false, path: `${spaceService}Notify` },
+      exchange: { ...stream, path: '/tuplet.v1.SessionService/Exchange' },
+      notify: { ...stream, requestStream: false, path: '/tuplet.v1.TupleSpaceService/Notify' },
     },
     {
       exchange: exchange(fake, ended),

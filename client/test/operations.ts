@@ -1,7 +1,6 @@
 import { encodeTemplate, encodeTuple, type MatcherSpec, type Value } from '@tuplet/proto';
 import { Operation, type SpaceReference, type TupletError } from '../src/engine/index.ts';
 import type { CallName, Responses } from '../src/engine/operation.ts';
-import { toList } from '../src/engine/operation.ts';
 
 /** A space that never changes. */
 export const testSpace: SpaceReference = {
@@ -31,7 +30,7 @@ export class TestOperation extends Operation {
   override read(response: Responses[CallName]): undefined {
     this.decodes();
     if (this.effect === 'writes') return;
-    this.#ids = toList((response as Responses['take']).found).map(({ tupleId }) => tupleId);
+    this.#ids = (response as Responses['take']).found.map(({ tupleId }) => tupleId);
   }
 
   override succeed(): void {
@@ -65,7 +64,7 @@ export function writing(fields: readonly Value[], timeoutMs: number = 30_000): T
   return new TestOperation({
     name: 'write',
     space: testSpace,
-    request: { tuple: encodeTuple(fields) },
+    request: { items: [{ tuple: encodeTuple(fields) }] },
     waitMs: 0,
     timeoutMs,
   });
@@ -82,7 +81,10 @@ export function asking(
   return new TestOperation({
     name: name === 'read' ? name : 'take',
     space,
-    request: { template: encodeTemplate([{ matchers }]), claim: name === 'claim' ? {} : null },
+    request: {
+      template: encodeTemplate([{ matchers }]),
+      claimOptions: name === 'claim' ? {} : null,
+    },
     waitMs: times.waitMs ?? Number.POSITIVE_INFINITY,
     timeoutMs: times.timeoutMs ?? Number.POSITIVE_INFINITY,
   });

@@ -104,6 +104,7 @@ export {
   rateText,
   type SecondsAndNanos,
   timestampOfMs,
+  toRate,
 } from './time.ts';
 export { isTraceparent, isTracestate, traceparentLength, tracestateMax } from './trace.ts';
 export {

@@ -53,8 +53,14 @@ export interface Rate {
 /** Parses a text such as `5/s` or `100/10m`. Undefined for other texts. */
 export function parseRate(text: string): Rate | undefined {
   const [, count, period = ''] = /^([1-9]\d{0,8})\/(.{1,20})$/.exec(text) ?? [];
-  const perMs = Math.round(msOfText(/^\d/.test(period) ? period : `1${period}`) ?? 0);
+  const perMs = Math.round(msOfText(/^[a-z]/.test(period) ? `1${period}` : period) ?? 0);
   return perMs >= 1 ? { max: Number(count), perMs } : undefined;
+}
+
+/** Converts such a text to the message Rate. Undefined for other texts. */
+export function toRate(text = ''): { count: number; period: SecondsAndNanos } | undefined {
+  const rate = parseRate(text);
+  return rate && { count: rate.max, period: durationOfMs(rate.perMs) };
 }
 
 /** Such as `5/s` or `1/250ms`. Empty if `max` is 0. */

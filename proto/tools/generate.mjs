@@ -397,7 +397,7 @@ export const errorRows: Readonly<Record<ErrorReason, ErrorRow>> = {\n${lines.joi
 /** The .proto files that Python programs need, as a FileDescriptorSet with a line for each message. */
 function pythonContract() {
   const files = [
-    'tuplet/v1/space.proto',
+    'tuplet/v1/session.proto',
     'tuplet/v1/admin.proto',
     'tuplet/v1/work.proto',
     'google/rpc/error_details.proto',

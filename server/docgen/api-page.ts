@@ -5,7 +5,7 @@ import { repositoryRoot } from '../test/repository.ts';
 import { cell, row, tableHead } from './markdown.ts';
 
 const packageName = 'tuplet.v1';
-const files = ['tuple', 'space', 'admin'];
+const files = ['space', 'work', 'session', 'admin'];
 
 const head = `# API
 

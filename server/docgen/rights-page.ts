@@ -15,7 +15,7 @@ Without the right, a call fails with PERMISSION_DENIED and changes nothing. This
 
 const notes = `
 - \`Commit\` needs \`write\` for \`write\`, both \`write\` and \`take\` for \`put\` and \`increment\`, and \`take\` for all other changes.
-- \`ReadMany\` with \`take\` needs that right instead of \`read\`.
+- \`Read\` with \`for_take\` needs \`take\` instead of \`read\`.
 - \`Define\` also needs \`write\` and \`take\` if it changes a definition.
 - \`Notify\` also needs \`read\` if it begins with all tuples. If it only lists tuples, it needs \`read\` alone.
 - The events of a named reader are tuples of its space, so users with \`read\` or \`take\` can get them.

@@ -11,7 +11,7 @@ const Seat = await space.define('seat', {
 const sold = await space.transact(async (tx) => {
   if ((await tx.count(Seat.where())) === 0)
     for (const id of [1, 2, 3]) tx.write(Seat({ id, price: 60 - 10 * id, state: 'free' }));
-  const seat = await tx.read(Seat.where({ state: 'free' }), { orderBy: 'price' });
+  const seat = await tx.readIfExists(Seat.where({ state: 'free' }), { orderBy: 'price' });
   if (seat !== undefined) tx.put(Seat({ ...seat, state: 'sold' }));
   return seat;
 });

@@ -117,7 +117,7 @@ async function run(part: string, number: number, token: string): Promise<void> {
 /** Deployment manager: keeps one process for each part, and adds one for each 20 waiting orders. */
 async function manage(): Promise<void> {
   await space.transact(async (tx) => {
-    if (await tx.read(Hall.where())) return;
+    if (await tx.readIfExists(Hall.where())) return;
     tx.write(Hall({ seats: seatsInHall }));
     for (let id = 1; id <= seatsInHall; id += 1) tx.write(FreeSeat({ id }));
   });

@@ -7,33 +7,19 @@ import * as contract from '@tuplet/proto/contract';
 import type { Prng } from '../test/prng.ts';
 import type { ArgumentsJson, OutcomeJson, ResultJson } from './check/history.ts';
 import type { Recorder } from './check/recorder.ts';
-import { type AnyAsked, bodyOf, type Told } from './client.ts';
+import type { AnyAsked, Told } from './client.ts';
 import type { Link, Net } from './network.ts';
 import type { SimProcess } from './scheduler.ts';
-import { type AnswerJson, answerOf, reasonOf, spaceReference } from './wire.ts';
+import { type AnswerJson, answerOf, type Called, callOf, reasonOf, toDuration } from './wire.ts';
 
 /** Milliseconds after which it abandons a change with an unknown outcome. */
 const sendingsMax = 30;
 const pauseMsMax = 1_000;
 
-const { take, takeMany, write, commit, settle, cancel } = contract.TupleSpaceService.methods;
-
-/** The method of each operation, and for takes the field with the wait. */
-const methods: {
-  readonly [name in AnyAsked]?: { readonly path: string; readonly wait?: number };
-} = {
-  take: { path: take.path, wait: 4 },
-  'take-many': { path: takeMany.path, wait: 6 },
-  claim: { path: take.path, wait: 4 },
-  'claim-many': { path: takeMany.path, wait: 6 },
-  write,
-  increment: commit,
-  complete: commit,
-  fail: settle,
-  release: settle,
-  extend: settle,
-  step: settle,
-  cancel,
+const methods = {
+  ...contract.TupleSpaceService.methods,
+  ...contract.GridService.methods,
+  ...contract.JobService.methods,
 };
 
 /** What a caller needs. */
@@ -55,7 +41,7 @@ export interface CallerOptions {
 interface OpenCall {
   readonly id: number;
   readonly name: AnyAsked;
-  readonly path: string;
+  readonly kind: Called['kind'];
   readonly takes: boolean;
   readonly request: Uint8Array;
   readonly told: Told;
@@ -83,19 +69,21 @@ export class SimCaller {
 
   /** Starts an operation. `told` is called when it ends. */
   start(name: AnyAsked, asked: ArgumentsJson, _timeoutMs: number, told: Told): void {
-    const method = methods[name];
-    if (method === undefined) throw new Error(`a caller without a session asks no ${name}`);
-    const takes = method.wait !== undefined;
+    const { kind, value } = callOf(name, asked);
+    const takes = kind === 'take';
     const { recorder } = this.#options;
     const said = takes ? { ...asked, session: false } : asked;
     const id = recorder.invoke(this.process.name, name, said);
-    const body = bodyOf(name, asked);
-    if (method.wait === undefined) body.requestId(2, `${this.process.name}/${id}`);
-    else body.duration(method.wait, asked.waitMs ?? undefined);
-    const space = spaceReference({ name: asked.space ?? '' });
-    const request = Buffer.concat([space, body.finish()]);
-    const { path } = method;
-    const call = { id, name, path, takes, request, told, link: undefined };
+    const requestId = Buffer.from(`${this.process.name}/${id}`);
+    const envelope = takes
+      ? { wait: toDuration(asked.waitMs) }
+      : { operation: { kind: { kind: 'requestId', value: requestId } } };
+    const request = methods[kind].request.encode({
+      ...value,
+      ...envelope,
+      space: asked.space,
+    } as never);
+    const call = { id, name, kind, takes, request, told, link: undefined };
     const open: OpenCall = { ...call, sendings: 0, isInDoubt: false };
     this.#open.add(open);
     this.#send(open);
@@ -114,15 +102,18 @@ export class SimCaller {
   #send(call: OpenCall): void {
     call.sendings += 1;
     const isCurrent = (): boolean => call.link === link;
-    const link: Link = this.#options.net.connect(`${this.#options.address()}${call.path}`, {
-      message: (bytes) => {
-        if (isCurrent()) this.#answered(call, bytes);
+    const link: Link = this.#options.net.connect(
+      `${this.#options.address()}${methods[call.kind].path}`,
+      {
+        message: (bytes) => {
+          if (isCurrent()) this.#answered(call, bytes);
+        },
+        drained: () => undefined,
+        closed: () => {
+          if (isCurrent()) this.#failed(call, 'CONNECTION_LOST', false);
+        },
       },
-      drained: () => undefined,
-      closed: () => {
-        if (isCurrent()) this.#failed(call, 'CONNECTION_LOST', false);
-      },
-    });
+    );
     call.link = link;
     link.send(call.request);
   }
@@ -134,7 +125,11 @@ export class SimCaller {
       const { reason, definite } = reasonOf(bytes.subarray(1));
       if (reason === 'CONDITION_FAILED') this.#succeeded(call, { outcome: 'nothing', result: {} });
       else this.#failed(call, reason, definite);
-    } else this.#succeeded(call, answerOf(call.name, bytes, 1, bytes.length));
+      return;
+    }
+    const { name, kind } = call;
+    const value = methods[kind].response.decode(bytes.subarray(1));
+    this.#succeeded(call, answerOf(name, { kind, value } as contract.ReplyResponse));
   }
 
   #succeeded(call: OpenCall, { outcome, result }: AnswerJson): void {

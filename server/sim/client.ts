@@ -14,8 +14,7 @@ import {
   TupletError,
 } from '@tuplet/client/engine';
 import { DecodeError, Layout, Routing } from '@tuplet/proto';
-import { TupleSpaceService } from '@tuplet/proto/contract';
-import { unreachable } from '../src/base/assert.ts';
+import type { ReplyResponse } from '@tuplet/proto/contract';
 import type { Random } from '../src/base/environment.ts';
 import {
   type ArgumentsJson,
@@ -27,7 +26,7 @@ import {
 import type { Recorder } from './check/recorder.ts';
 import type { Net } from './network.ts';
 import type { SimProcess } from './scheduler.ts';
-import { type AnswerJson, answerOf, Request } from './wire.ts';
+import { type AnswerJson, answerOf, callOf } from './wire.ts';
 import { allSpaces } from './workload.ts';
 
 /** The operations that a client can start. */
@@ -49,104 +48,6 @@ export type Settling = 'complete' | 'fail' | 'release' | 'extend' | 'step';
 /** All operations, including those of workers. */
 export type AnyAsked = Asked | 'claim' | 'claim-many' | Settling;
 
-const noClaim = { id: 0, revision: 0 };
-
-const kindOf: Readonly<Record<AnyAsked, CallName & keyof typeof TupleSpaceService.methods>> = {
-  write: 'write',
-  'write-many': 'writeMany',
-  read: 'read',
-  take: 'take',
-  'read-many': 'readMany',
-  'take-many': 'takeMany',
-  increment: 'commit',
-  count: 'count',
-  renew: 'renew',
-  cancel: 'cancel',
-  claim: 'take',
-  'claim-many': 'takeMany',
-  complete: 'commit',
-  fail: 'settle',
-  release: 'settle',
-  extend: 'settle',
-  step: 'settle',
-};
-
-/** The body of a Settle. */
-function settle(operation: Exclude<Settling, 'complete'>, asked: ArgumentsJson): Request {
-  const { version = noClaim, retryMs, timeoutMs } = asked;
-  const request = new Request().version(3, version);
-  switch (operation) {
-    case 'fail':
-      return request.nested(5, () => request.text(1, 'no').duration(2, retryMs));
-    case 'release':
-      return request.nested(6, () => request.duration(1, retryMs));
-    case 'extend':
-      return request.duration(7, timeoutMs);
-    case 'step':
-      return request.nested(9, () => request.text(1, asked.step ?? ''));
-    default:
-      return unreachable(operation);
-  }
-}
-
-/** The body of a Commit. Each function writes one change. */
-function commit(changes: readonly ((request: Request) => void)[]): Request {
-  const request = new Request();
-  return request.nested(3, () => {
-    for (const change of changes) request.nested(3, () => change(request));
-  });
-}
-
-/** The body of the request: everything except space, identity and wait. */
-export function bodyOf(operation: AnyAsked, asked: ArgumentsJson): Request {
-  const { tuple = [], template = null, leaseMs, timeoutMs } = asked;
-  const request = new Request();
-  switch (operation) {
-    case 'write':
-      return request.tuple(3, tuple).duration(4, leaseMs).duration(5, asked.delayMs);
-    case 'write-many':
-      return request.items(3, asked.tuples ?? [], asked);
-    case 'read':
-    case 'count':
-      return request.template(2, template);
-    case 'read-many':
-      return request
-        .template(2, template)
-        .uint(3, asked.max ?? 1)
-        .uint(4, asked.min ?? 0)
-        .states(6, asked.states ?? []);
-    case 'take':
-      return request.template(3, template);
-    case 'claim':
-      return request.template(3, template).nested(5, () => request.duration(1, timeoutMs));
-    case 'take-many':
-      return request
-        .template(3, template)
-        .uint(4, asked.max ?? 1)
-        .uint(5, asked.min ?? 0);
-    case 'claim-many':
-      return request
-        .template(3, template)
-        .uint(4, asked.max ?? 1)
-        .uint(5, asked.min ?? 0)
-        .nested(7, () => request.duration(1, timeoutMs));
-    case 'increment':
-      return commit([(change) => change.increment(4, asked)]);
-    case 'complete':
-      return commit([
-        (change) => change.version(6, asked.version ?? noClaim),
-        ...(asked.tuples ?? []).map((each) => (change: Request) => change.items(1, [each], asked)),
-      ]);
-    case 'renew':
-      return request.uint(3, asked.tupleId ?? 0).duration(4, leaseMs);
-    case 'cancel':
-      request.uint(3, asked.tupleId ?? 0);
-      return asked.claimed === true ? request.nested(4, () => request) : request;
-    default:
-      return settle(operation, asked);
-  }
-}
-
 /** Called when an operation ends. `cancelled`: it had been cancelled before. */
 export type Told = (outcome: OutcomeJson, result: ResultJson, cancelled: boolean) => void;
 
@@ -166,10 +67,9 @@ class RecordedOperation extends Operation {
     this.#tell = tell;
   }
 
-  read(response: Responses[CallName]): void {
-    const bytes = TupleSpaceService.methods[kindOf[this.#name]].response.encode(response as never);
+  read(value: Responses[CallName]): void {
     try {
-      this.#answer = answerOf(this.#name, bytes, 0, bytes.length);
+      this.#answer = answerOf(this.#name, { kind: this.request.kind, value } as ReplyResponse);
     } catch (error) {
       if (error instanceof DecodeError) throw error;
       throw new DecodeError({ reason: 'MALFORMED_MESSAGE', field: '', message: String(error) });
@@ -281,9 +181,7 @@ export class SimClient {
   /** Starts an operation. `told` is called when it ends. `waitMs` null: waits forever. */
   start(name: AnyAsked, asked: ArgumentsJson, timeoutMs: number, told: Told): void {
     const id = this.#recorder.invoke(this.process.name, name, asked);
-    const body = bodyOf(name, asked);
-    const kind = kindOf[name];
-    const value = TupleSpaceService.methods[kind].request.decode(body.finish(), 'reject');
+    const { kind, value } = callOf(name, asked);
     const waitMs = asked.waitMs === null ? Number.POSITIVE_INFINITY : (asked.waitMs ?? 0);
     const input = {
       name: kind,

@@ -133,7 +133,7 @@ export class Follower {
     const { space, template, kinds, from } = this.#options;
     const isList = from === 'list';
     return contract.NotifyRequest.encode({
-      space: { name: space },
+      space,
       template: template === null ? null : encodeTemplate(specOf(template)),
       kinds: isList
         ? [contract.EventKind.PRESENT]
@@ -211,7 +211,7 @@ function placesIn(cursor: Uint8Array): Stop['places'] {
 }
 
 function jsonOfEvent(event: contract.Event, space: string): EventJson {
-  const { kind, place, tuple, old, last, at, reason } = event;
+  const { kind, place, stored: tuple, old, last, at, reason } = event;
   if (place === null || tuple === null) throw new TypeError('an event without place or tuple');
   return {
     kind: kindNames[kind - 1] ?? 'WRITTEN',

@@ -1,11 +1,11 @@
 /** The listener of a simulated gateway for callers without an SDK: one address for each method. */
-import * as contract from '@tuplet/proto/contract';
+import { TakeResponse } from '@tuplet/proto/contract';
 import type { Cancel } from '../src/base/environment.ts';
 import { addCalls } from '../src/edge/api/service.ts';
 import type { UnaryPorts } from '../src/edge/api/unary.ts';
 import type { FoundJson } from './check/history.ts';
 import type { SimCall } from './stream.ts';
-import { answerOf } from './wire.ts';
+import { foundOf } from './wire.ts';
 
 /** A service definition, as grpc-js gets it. */
 interface Service {
@@ -33,7 +33,7 @@ export function openUnaryListener(
   const server = {
     addService({ call: { path } }: Service, { call: handle }: Handler): void {
       const begin = (call: SimCall): void => {
-        if (/Take(Many)?$/.test(path)) {
+        if (path.endsWith('/Take')) {
           call.on('given', (answer) => givings.given(call.getPeer(), foundIn(answer)));
           call.on('taken', (answer) => givings.taken(foundIn(answer)));
         }
@@ -42,11 +42,10 @@ export function openUnaryListener(
       unlisten.push(listen(path, begin));
     },
   };
-  const { exchange: _, notify: __, ...methods } = contract.TupleSpaceService.methods;
-  addCalls(server as unknown as Parameters<typeof addCalls>[0], methods, ports);
+  addCalls(server as unknown as Parameters<typeof addCalls>[0], ports);
   return unlisten;
 }
 
 function foundIn(answer: Buffer): readonly FoundJson[] {
-  return answerOf('take', answer, 0, answer.length).result.found ?? [];
+  return TakeResponse.decode(answer).found.map(foundOf);
 }

@@ -1,37 +1,28 @@
-/**
- * The client's side of the API, written for the simulator: requests without space, identity and
- * wait (the engine adds those), and answers in the form of a history. Field numbers are those of
- * `tuplet/v1/space.proto`.
- */
+/** Converts between the operations in a history and the messages of the API. */
 
 import {
+  decodeStatus,
   decodeTuple,
   decodeValue,
+  durationOfMs,
+  encodeTemplate,
+  encodeTuple,
+  encodeValue,
   Float,
   Kind,
   type MatcherSpec,
-  Reader,
+  partitionOfId,
+  type SecondsAndNanos,
   type TemplateSpec,
   Timestamp,
   type Value,
-  Writer,
-  writeTemplate,
-  writeTuple,
 } from '@tuplet/proto';
-import { WriteManyResponse } from '@tuplet/proto/contract';
-import { assert, present } from '../src/base/assert.ts';
+import type * as contract from '@tuplet/proto/contract';
+import { assert, present, unreachable } from '../src/base/assert.ts';
 import type { TupleState } from '../src/schema/gen/results.ts';
-import type {
-  ArgumentsJson,
-  FoundJson,
-  OutcomeJson,
-  ResultJson,
-  WrittenJson,
-} from './check/history.ts';
+import type { ArgumentsJson, FoundJson, OutcomeJson, ResultJson } from './check/history.ts';
 import type { FieldJson, MatcherJson, TemplateJson, TupleJson } from './check/values.ts';
-
-const LENGTH = 2;
-const VARINT = 0;
+import type { AnyAsked, Settling } from './client.ts';
 
 /** A field for the encoder. The simulator's histories contain no other kinds. */
 function valueFrom(field: FieldJson): Value {
@@ -93,197 +84,96 @@ export function specOf(template: TemplateJson): TemplateSpec {
   return template.map(({ matchers, rest }) => ({ matchers: matchers.map(matcherOf), rest }));
 }
 
-function nested(writer: Writer, field: number, write: () => void): void {
-  writer.tag(field, LENGTH);
-  const mark = writer.open();
-  write();
-  writer.close(mark);
-}
+/** The calls that operations need. */
+export type Called = Extract<
+  contract.CallRequestInit,
+  { kind: 'write' | 'read' | 'take' | 'count' | 'commit' | 'renew' | 'cancel' | 'settle' }
+>;
 
-function uint(writer: Writer, field: number, value: number): void {
-  writer.tag(field, VARINT);
-  writer.uint64(value);
-}
-
-function duration(writer: Writer, field: number, ms: number | undefined): void {
-  if (ms === undefined) return;
-  nested(writer, field, () => {
-    if (ms >= 1000) uint(writer, 1, Math.floor(ms / 1000));
-    if (ms % 1000 > 0) uint(writer, 2, Math.round((ms % 1000) * 1_000_000));
+/** The call of an operation, without its space, identity and wait. */
+export function callOf(operation: AnyAsked, asked: ArgumentsJson): Called {
+  const { tuple = [], tuples = [], max: limit, min, tupleId } = asked;
+  const template = asked.template && encodeTemplate(specOf(asked.template));
+  const claim = { tupleId: asked.version?.id, revision: asked.version?.revision };
+  const [lease, delay] = [toDuration(asked.leaseMs), toDuration(asked.delayMs)];
+  const toItem = (fields: TupleJson): contract.NewTupleInit => ({
+    tuple: encodeTuple(fields.map(valueFrom)),
+    lease,
+    delay,
   });
-}
-
-/** Builds the body of a request in a buffer of its own. */
-export class Request {
-  readonly #writer = new Writer(128);
-
-  template(field: number, template: TemplateJson | null): this {
-    if (template === null) return this;
-    nested(this.#writer, field, () => writeTemplate(this.#writer, specOf(template)));
-    return this;
-  }
-
-  tuple(field: number, tuple: TupleJson): this {
-    nested(this.#writer, field, () => writeTuple(this.#writer, tuple.map(valueFrom)));
-    return this;
-  }
-
-  /** WriteItems, all with the same lease and delay. */
-  items(
-    field: number,
-    tuples: readonly TupleJson[],
-    { leaseMs, delayMs }: Pick<ArgumentsJson, 'leaseMs' | 'delayMs'>,
-  ): this {
-    for (const tuple of tuples)
-      this.nested(field, () => this.tuple(1, tuple).duration(2, leaseMs).duration(3, delayMs));
-    return this;
-  }
-
-  increment(field: number, asked: Pick<ArgumentsJson, 'template' | 'field' | 'delta'>): this {
-    return this.nested(field, () =>
-      this.template(1, asked.template ?? null)
-        .uint(2, asked.field ?? 0)
-        .int(3, Number(asked.delta ?? 1)),
-    );
-  }
-
-  /** A message, empty if `write` writes nothing. */
-  nested(field: number, write: () => void): this {
-    nested(this.#writer, field, write);
-    return this;
-  }
-
-  /** The states that a read finds; none: all but handed. */
-  states(field: number, states: readonly TupleState[]): this {
-    if (states.length === 0) return this;
-    return this.nested(field, () => {
-      for (const state of states) this.#writer.uint64(tupleStates.lastIndexOf(state));
-    });
-  }
-
-  text(field: number, text: string): this {
-    this.#writer.tag(field, LENGTH);
-    this.#writer.string(text);
-    return this;
-  }
-
-  duration(field: number, ms: number | undefined): this {
-    duration(this.#writer, field, ms);
-    return this;
-  }
-
-  uint(field: number, value: number): this {
-    if (value !== 0) uint(this.#writer, field, value);
-    return this;
-  }
-
-  /** A Value that is an int. */
-  int(field: number, value: number): this {
-    nested(this.#writer, field, () => {
-      this.#writer.tag(3, VARINT);
-      this.#writer.sint64(value);
-    });
-    return this;
-  }
-
-  version(field: number, version: { readonly id: number; readonly revision: number }): this {
-    nested(this.#writer, field, () => {
-      uint(this.#writer, 1, version.id);
-      uint(this.#writer, 2, version.revision);
-    });
-    return this;
-  }
-
-  /** The identity of an operation without a session, for exact retries. */
-  requestId(field: number, id: string): this {
-    nested(this.#writer, field, () => {
-      this.#writer.tag(2, LENGTH);
-      this.#writer.string(id);
-    });
-    return this;
-  }
-
-  finish(): Uint8Array {
-    return this.#writer.finish();
-  }
-}
-
-/** Field 1 of every request: the space. */
-export function spaceReference(
-  space: { readonly name: string } | { readonly id: number; readonly mapEpoch: number },
-): Uint8Array {
-  const writer = new Writer(32);
-  nested(writer, 1, () => {
-    if ('name' in space) {
-      writer.tag(1, LENGTH);
-      writer.string(space.name);
-    } else {
-      uint(writer, 2, space.id);
-      uint(writer, 3, space.mapEpoch);
+  switch (operation) {
+    case 'write':
+      return { kind: 'write', value: { items: [toItem(tuple)] } };
+    case 'write-many':
+      return { kind: 'write', value: { items: tuples.map(toItem) } };
+    case 'count':
+      return { kind: 'count', value: { template } };
+    case 'read':
+      return { kind: 'read', value: { template } };
+    case 'read-many': {
+      const states = asked.states?.map(
+        (state) => tupleStates.lastIndexOf(state) as contract.TupleState,
+      );
+      return { kind: 'read', value: { template, limit, min, states } };
     }
-  });
-  return writer.finish();
-}
-
-type Field = number | Uint8Array;
-
-/** A message's fields by number, in order. Varints are numbers, byte strings are views. */
-export function fieldsOf(
-  bytes: Uint8Array,
-  start = 0,
-  end: number = bytes.length,
-): Map<number, Field[]> {
-  const fields = new Map<number, Field[]>();
-  const reader = new Reader(bytes, start, end);
-  while (reader.position < end) {
-    const tag = reader.tag();
-    const value = (tag & 7) === LENGTH ? reader.lengthDelimited() : reader.int64();
-    const list = fields.get(tag >>> 3);
-    if (list === undefined) fields.set(tag >>> 3, [value]);
-    else list.push(value);
+    case 'take':
+    case 'take-many':
+      return { kind: 'take', value: { template, limit, min } };
+    case 'claim':
+    case 'claim-many': {
+      const claimOptions = { timeout: toDuration(asked.timeoutMs) };
+      return { kind: 'take', value: { template, limit, min, claimOptions } };
+    }
+    case 'increment': {
+      const delta = encodeValue(Number(asked.delta ?? 1));
+      return commit({ kind: 'increment', value: { template, fieldIndex: asked.field, delta } });
+    }
+    case 'complete': {
+      const writes = tuples.map((each) => ({ kind: 'write', value: toItem(each) }) as const);
+      return commit({ kind: 'complete', value: claim }, ...writes);
+    }
+    case 'renew':
+      return { kind: 'renew', value: { tupleId, lease } };
+    case 'cancel':
+      return { kind: 'cancel', value: { tupleId, force: asked.claimed ? {} : null } };
+    default:
+      return {
+        kind: 'settle',
+        value: { settlement: { claim, action: actionOf(operation, asked) } },
+      };
   }
-  return fields;
 }
 
-function number(fields: ReadonlyMap<number, Field[]>, field: number): number {
-  const value = fields.get(field)?.at(-1) ?? 0;
-  assert(typeof value === 'number', 'the field is a varint');
-  return value;
+function commit(...changes: readonly contract.ChangeKindInit[]): Called {
+  return { kind: 'commit', value: { transaction: { changes: changes.map((kind) => ({ kind })) } } };
 }
 
-function message(fields: ReadonlyMap<number, Field[]>, field: number): Uint8Array | undefined {
-  const value = fields.get(field)?.at(-1);
-  assert(value === undefined || typeof value !== 'number', 'the field is a byte string');
-  return value;
+function actionOf(
+  kind: Exclude<Settling, 'complete'>,
+  { retryMs, timeoutMs = 0, step }: ArgumentsJson,
+): contract.SettlementActionInit {
+  switch (kind) {
+    case 'fail':
+      return { kind, value: { reason: 'no', retryIn: toDuration(retryMs) } };
+    case 'release':
+      return { kind, value: { retryIn: toDuration(retryMs) } };
+    case 'extend':
+      return { kind, value: durationOfMs(timeoutMs) };
+    case 'step':
+      return { kind, value: { name: step } };
+    default:
+      return unreachable(kind);
+  }
 }
 
-function messages(fields: ReadonlyMap<number, Field[]>, field: number): readonly Uint8Array[] {
-  return (fields.get(field) ?? []).flatMap((each) => (typeof each === 'number' ? [] : [each]));
+/** Null and undefined both mean no limit. */
+export function toDuration(ms: number | null | undefined): SecondsAndNanos | undefined {
+  return typeof ms === 'number' ? durationOfMs(ms) : undefined;
 }
 
 /** A Timestamp in whole milliseconds; null if absent. */
-export function eventTimestampMs(bytes: Uint8Array | undefined): number | null {
-  if (bytes === undefined) return null;
-  const fields = fieldsOf(bytes);
-  return number(fields, 1) * 1000 + Math.round(number(fields, 2) / 1_000_000);
-}
-
-/** A decoded Timestamp in whole milliseconds; null if absent. */
-export function timestampMsOf(
-  at: { readonly seconds: number; readonly nanos: number } | null,
-): number | null {
+export function timestampMsOf(at: SecondsAndNanos | null): number | null {
   return at === null ? null : at.seconds * 1000 + Math.round(at.nanos / 1_000_000);
-}
-
-function writtenOf(bytes: Uint8Array | undefined): WrittenJson | undefined {
-  if (bytes === undefined) return undefined;
-  const fields = fieldsOf(bytes);
-  return {
-    id: number(fields, 1),
-    partition: number(fields, 2),
-    revision: number(fields, 3),
-    leaseEndMs: eventTimestampMs(message(fields, 4)),
-  };
 }
 
 /** A tuple's fields. */
@@ -292,35 +182,27 @@ export function tupleOf(bytes: Uint8Array | undefined): TupleJson {
 }
 
 /** The states, by their number in the API; a missing state means ready. */
-export const tupleStates: readonly (TupleState | undefined)[] = [
+export const tupleStates: readonly TupleState[] = [
   'ready',
   'ready',
   'handed',
   'claimed',
   'delayed',
-  undefined,
   'dead',
 ];
 
-/** The name of a Step. */
-function stepOf(bytes: Uint8Array): string {
-  return Buffer.from(message(fieldsOf(bytes), 1) ?? []).toString();
-}
-
-/** A StoredTuple. */
-export function foundOf(bytes: Uint8Array): FoundJson {
-  const fields = fieldsOf(bytes);
-  const job = message(fields, 10);
-  const steps = job === undefined ? [] : messages(fieldsOf(job), 6).map(stepOf);
+export function foundOf(stored: contract.StoredTuple): FoundJson {
+  const { tupleId: id, revision, deliveries } = stored;
+  const steps = stored.job?.steps.map(({ name }) => name) ?? [];
   return {
     ...(steps.length > 0 && { steps }),
-    id: number(fields, 2),
-    partition: number(fields, 3),
-    revision: number(fields, 4),
-    deliveries: number(fields, 5),
-    leaseEndMs: eventTimestampMs(message(fields, 6)),
-    state: tupleStates[number(fields, 8)] ?? 'ready',
-    tuple: tupleOf(message(fields, 1)),
+    id,
+    partition: partitionOfId(id),
+    revision,
+    deliveries,
+    leaseEndMs: timestampMsOf(stored.leaseEnd),
+    state: tupleStates[stored.state] ?? 'ready',
+    tuple: tupleOf(stored.tuple ?? undefined),
   };
 }
 
@@ -330,72 +212,42 @@ export interface AnswerJson {
   readonly result: ResultJson;
 }
 
-function waited(fields: ReadonlyMap<number, Field[]>): AnswerJson {
-  const outcome = number(fields, 1);
-  const found = messages(fields, 2).map(foundOf);
-  if (outcome === 1) return { outcome: 'ok', result: { found } };
-  assert(outcome === 2 || outcome === 3, 'the answer has an outcome');
-  return { outcome: outcome === 2 ? 'nothing' : 'cancelled', result: {} };
-}
-
 /** Reasons in proto/errors.json after which the operation may have taken effect. */
 const indefinite = new Set(['OUTCOME_UNKNOWN', 'INTERNAL', 'TIMED_OUT']);
 
-/** The reason in a google.rpc.Status: the ErrorInfo among its details. */
+/** The reason in an encoded google.rpc.Status. */
 export function reasonOf(status: Uint8Array): { reason: string; definite: boolean } {
-  for (const detail of messages(fieldsOf(status), 3)) {
-    const any = fieldsOf(detail);
-    const type = Buffer.from(message(any, 1) ?? []).toString();
-    if (!type.endsWith('google.rpc.ErrorInfo')) continue;
-    const reason = Buffer.from(message(fieldsOf(message(any, 2) ?? new Uint8Array()), 1) ?? []);
-    return { reason: reason.toString(), definite: !indefinite.has(reason.toString()) };
-  }
-  return { reason: 'UNKNOWN', definite: false };
+  const reason = decodeStatus(status)?.reason;
+  if (!reason) return { reason: 'UNKNOWN', definite: false };
+  return { reason, definite: !indefinite.has(reason) };
 }
 
-/** Decodes the answer of an operation, given its name in a history. */
-export function answerOf(
-  operation: string,
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-): AnswerJson {
-  const fields = fieldsOf(bytes, start, end);
-  switch (operation) {
+/** Converts the response to the call of an operation. */
+export function answerOf(operation: AnyAsked, { kind, value }: contract.ReplyResponse): AnswerJson {
+  const ok = (result: ResultJson): AnswerJson => ({ outcome: 'ok', result });
+  switch (kind) {
     case 'write': {
-      const written = writtenOf(message(fields, 1));
-      return written === undefined
-        ? { outcome: 'nothing', result: {} }
-        : { outcome: 'ok', result: { written } };
+      const { tupleIds: ids, revision } = value;
+      if (operation === 'write-many') return ok({ ids });
+      const id = present(ids[0], 'a write has an id');
+      const leaseEndMs = timestampMsOf(value.leaseEnd);
+      return ok({ written: { id, partition: partitionOfId(id), revision, leaseEndMs } });
     }
-    case 'write-many':
-      return {
-        outcome: 'ok',
-        result: { ids: WriteManyResponse.decode(bytes.subarray(start, end)).tupleIds },
-      };
-    case 'increment': {
-      const sum = present(message(fields, 3), 'an increment has a sum');
-      return { outcome: 'ok', result: { sum: Number(decodeValue(sum)) } };
-    }
+    case 'read':
+    case 'take':
+      if (value.found.length === 0) return { outcome: 'nothing', result: {} };
+      return ok({ found: value.found.map(foundOf) });
+    case 'commit':
+      if (operation !== 'increment') return ok({});
+      assert(value.result?.kind === 'sum', 'an increment has a sum');
+      return ok({ sum: Number(decodeValue(value.result.value)) });
     case 'count':
-      return { outcome: 'ok', result: { count: number(fields, 1) } };
+      return ok({ count: value.count });
     case 'renew':
-      return {
-        outcome: 'ok',
-        result: {
-          renewed: number(fields, 1) === 1,
-          leaseEndMs: eventTimestampMs(message(fields, 2)),
-        },
-      };
+      return ok({ renewed: value.renewed, leaseEndMs: timestampMsOf(value.leaseEnd) });
     case 'cancel':
-      return { outcome: 'ok', result: { cancelled: number(fields, 1) === 1 } };
-    case 'complete':
-    case 'fail':
-    case 'release':
-    case 'extend':
-    case 'step':
-      return { outcome: 'ok', result: {} };
+      return ok({ cancelled: value.cancelled });
     default:
-      return waited(fields);
+      return ok({});
   }
 }

@@ -1,4 +1,5 @@
 /** Conversions between the SDK and the history: templates, tuples, answers, events. */
+
 import {
   type EventKind,
   type Matcher,
@@ -10,6 +11,7 @@ import {
   t,
   type Written,
 } from '@tuplet/client';
+import { partitionOfId } from '@tuplet/proto';
 import type { EventJson, EventKindJson, FoundJson, WrittenJson } from '../sim/check/history.ts';
 import type {
   FieldJson,
@@ -94,8 +96,8 @@ function eventTimestampMs(timestamp: Timestamp | undefined): number | null {
 }
 
 /** The result of a write. */
-export function writtenJson({ id, partition, revision, leaseEnd }: Written): WrittenJson {
-  return { id, partition, revision, leaseEndMs: eventTimestampMs(leaseEnd) };
+export function writtenJson({ id, revision, leaseEnd }: Written): WrittenJson {
+  return { id, partition: partitionOfId(id), revision, leaseEndMs: eventTimestampMs(leaseEnd) };
 }
 
 /** A tuple that the SDK returned. */
@@ -103,7 +105,8 @@ export function foundJson(values: unknown): FoundJson {
   if (!Array.isArray(values)) throw new TypeError('a tuple is a list');
   const meta = metaOf(values);
   if (meta === undefined) throw new TypeError('a tuple of the SDK has its meta');
-  const { id, partition, revision, deliveries, leaseEnd, state } = meta;
+  const { id, revision, deliveries, leaseEnd, state } = meta;
+  const partition = partitionOfId(id);
   const leaseEndMs = eventTimestampMs(leaseEnd);
   return { id, partition, revision, deliveries, leaseEndMs, state, tuple: tupleJson(values) };
 }

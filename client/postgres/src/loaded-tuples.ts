@@ -131,7 +131,7 @@ export class LoadedTuples {
 
   #fenced<Result>(run: (tx: Transaction) => Promise<Result>): Promise<Result> {
     return this.#space.transact(async (tx) => {
-      if (!(await tx.read([...this.#journal, this.#id] as Pattern))) throw overtaken();
+      if (!(await tx.readIfExists([...this.#journal, this.#id] as Pattern))) throw overtaken();
       return await run(tx);
     });
   }

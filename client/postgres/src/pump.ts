@@ -91,7 +91,7 @@ class Pump {
       );
       this.#head = [tag, String(rows[0]?.['name']), String(rows[0]?.['id'])];
       await this.#space.transact(async (tx) => {
-        if (!(await tx.read([...this.#head, t.any]))) tx.write([...this.#head, []]);
+        if (!(await tx.readIfExists([...this.#head, t.any]))) tx.write([...this.#head, []]);
       });
     });
     for (let isOpen = true; isOpen; ) isOpen = (await retry(() => this.#claimAndMove())) ?? false;

@@ -218,7 +218,7 @@ class Writer {
   async #checkedLoad(): Promise<Loaded | undefined> {
     const { marker, journal, columns = [] } = this.#mapping;
     const loaded = marker && (await lastLoad(this.#space, marker));
-    if (loaded === undefined && journal && (await this.#space.read(journal)))
+    if (loaded === undefined && journal && (await this.#space.readIfExists(journal)))
       throw misuse(`the load of ${this.#table} is not complete; await load before writeBehind`);
     const added = loaded && columns.find((column) => !loaded.columns.includes(column));
     if (added === undefined) return loaded;
@@ -387,7 +387,7 @@ class Writer {
 
   /** The columns of a table for these tuples. */
   async #columns(): Promise<string> {
-    const tuple = await this.#space.read(this.#mapping.template);
+    const tuple = await this.#space.readIfExists(this.#mapping.template);
     const row = tuple && this.#mapping.row(tuple as unknown[]);
     const columns = Object.entries(row ?? {}).map(
       ([name, value]) => `${quoted(name)} ${typeOf(value)}`,

@@ -1,6 +1,6 @@
 /** Writes copies of tuples from another space, for imports (semantics 3.38). */
 import { encodeValue, manyMax } from '@tuplet/proto';
-import { type EndingCause, type StoredTupleInit, WriteItem } from '@tuplet/proto/contract';
+import { type EndingCause, StoredTuple, type StoredTupleInit } from '@tuplet/proto/contract';
 import { TupletError } from '../error.ts';
 import { endingCauses, type Job, type TupleMeta } from '../tuples/answers.ts';
 import { toStored, type Writable } from '../tuples/value.ts';
@@ -53,11 +53,11 @@ export class SpaceCopies {
     // One call follows the other, because a retry would change the order.
     for (const batch of batchesOf(copies)) {
       // Unlike the arguments, the encoded copies cannot have changed in the meantime.
-      const items = batch.map((item) => WriteItem.decode(item));
+      const originals = batch.map((item) => StoredTuple.decode(item));
       try {
         const { tupleIds } = await this.#calls.send(
-          'writeMany',
-          { items },
+          'importTuples',
+          { originals },
           options,
           (answer) => answer,
         );
@@ -89,15 +89,15 @@ function* batchesOf(items: readonly Uint8Array[]): Generator<readonly Uint8Array
 }
 
 function encodeCopy({ tuple, original }: Copy): Uint8Array {
-  const fields = tupleBytes(tuple);
-  return WriteItem.encode({ tuple: fields, original: storedOf(original) });
+  return StoredTuple.encode({ ...storedOf(original), tuple: tupleBytes(tuple) });
 }
 
 function storedOf(original: Original): StoredTupleInit {
   const { state = 'ready', deliveries, failures, writtenAt, leaseEnd, job, trace } = original;
   const { due, crashes, reasons, failedAt, begunSteps, wait, canEnd, replaced } = job ?? {};
-  const steps = job?.steps?.map(({ result, tuples, ...step }) => ({
-    ...step,
+  const steps = job?.steps?.map(({ name, result, tuples, wait }) => ({
+    name,
+    waitFor: wait,
     result: result === undefined ? null : encodeValue(toStored(result)),
     tuples: tuples?.map(tupleBytes),
   }));
@@ -105,7 +105,7 @@ function storedOf(original: Original): StoredTupleInit {
     ...job.ending,
     cause: (endingCauses.indexOf(job.ending.cause) + 1) as EndingCause,
   };
-  const progress = { steps, begunSteps, ending, wait, canEnd, replaced };
+  const progress = { steps, begunSteps, ending, waitFor: wait, canEnd, replaced };
   return {
     tupleId: original.id,
     originalId: original.originalId,

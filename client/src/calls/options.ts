@@ -46,7 +46,7 @@ export const stateNumbers = {
   handed: 2,
   claimed: 3,
   delayed: 4,
-  dead: 6,
+  dead: 5,
 } as const;
 
 /**
@@ -101,13 +101,14 @@ export const countChecks: Checks<Omit<ReadOptions, 'waitMs'>> = {
 };
 export const readChecks: Checks<ReadOptions & OrderOptions> = { ...takeChecks, ...countChecks };
 
-/** Options of `read`. */
-export interface ReadOneOptions extends ReadOptions, OrderOptions {
-  /** Only the tuple with this id, if it matches. Cannot be combined with `waitMs`. */
+/** Options of `readIfExists`. */
+export interface ReadIfExistsOptions extends Omit<ReadOptions, 'waitMs'>, OrderOptions {
+  /** Only the tuple with this id, if it matches. */
   readonly id?: number;
 }
-export const readOneChecks: Checks<ReadOneOptions> = {
-  ...readChecks,
+export const readIfExistsChecks: Checks<ReadIfExistsOptions> = {
+  ...countChecks,
+  ...orderChecks,
   id: (name, id) => checkedCount(name, id, [1, Number.MAX_SAFE_INTEGER]),
 };
 

@@ -7,7 +7,7 @@ import {
   partitionOfRevision,
   type TupleBytes,
 } from '@tuplet/proto';
-import type { CallRequestInit, ChangeInit, TupleVersionInit } from '@tuplet/proto/contract';
+import type { CallRequestInit, ChangeInit, ClaimTokenInit } from '@tuplet/proto/contract';
 
 const offsets = new FieldOffsets();
 
@@ -34,13 +34,13 @@ export class Placement {
       case 'watchClaim':
         return ofClaim(value.claim);
       case 'settle':
-        return ofClaim(value.claim);
+        return ofClaim(value.settlement?.claim);
       case 'write':
-        return this.#ofTuple(value.tuple);
+        return this.#ofTuple(value.items?.[0]?.tuple);
       case 'get':
         return this.#ofKey(value.tag, value.keys?.[0]);
-      case 'writeMany':
-        return this.#ofTuple(value.items?.[0]?.tuple);
+      case 'importTuples':
+        return this.#ofTuple(value.originals?.[0]?.tuple);
       case 'commit':
         return this.#ofChange(value.transaction?.changes?.at(-1));
       default:
@@ -84,6 +84,6 @@ export class Placement {
   }
 }
 
-function ofClaim(claim: TupleVersionInit | null | undefined): number {
+function ofClaim(claim: ClaimTokenInit | null | undefined): number {
   return partitionOfRevision(claim?.tupleId ?? 0, claim?.revision ?? 0);
 }

@@ -4,17 +4,29 @@ import {
   durationOfMs,
   encodeValue,
   limits,
+  manyMax,
   type SecondsAndNanos,
   Writer,
   writeTuple,
 } from '@tuplet/proto';
-import type { OrderInit, WriteItemInit } from '@tuplet/proto/contract';
+import type { NewTupleInit, OrderInit, ReadRequestInit } from '@tuplet/proto/contract';
 import { errorFor } from '../error.ts';
 import { Union } from '../tuples/matched.ts';
 import { namingOf } from '../tuples/naming.ts';
 import { PreparedTemplate, type Template } from '../tuples/template.ts';
 import { invalidArgument, toStored, toStoredFields, type Writable } from '../tuples/value.ts';
-import { type OrderOptions, rejectOption, type WriteManyOptions } from './options.ts';
+import {
+  type ManyOptions,
+  type OrderOptions,
+  type ReadIfExistsOptions,
+  rejectOption,
+  toStates,
+  type WaitOptions,
+  type WriteManyOptions,
+} from './options.ts';
+
+/** A limit above what a response can hold. A read then returns all matches, or fails if they do not fit. */
+export const allMatches: number = manyMax + 1;
 
 /** Small tuples share a buffer of this size, because one for each would cost more than encoding them. */
 const slabBytes = 65_536;
@@ -51,10 +63,10 @@ export function optionsFor<Options>(tuple: unknown, options: Options): Options |
 }
 
 /** Encodes tuples, each with its lease and delay. Throws EncodeError. */
-export function toWriteItems(
+export function toNewTuples(
   tuples: readonly unknown[],
   options: WriteManyOptions | undefined,
-): WriteItemInit[] {
+): NewTupleInit[] {
   const timeAt = (name: 'leaseMs' | 'delayMs', at: number): SecondsAndNanos | undefined => {
     const times = options?.[name];
     if (typeof times !== 'object') return toDuration(times);
@@ -126,4 +138,21 @@ export function toOrder(
   return descending
     ? rejectOption('descending', descending, 'used together with orderBy')
     : undefined;
+}
+
+/** The options of all reads and takes. Each method checks that it has got only its own. */
+export type FindOptions = ReadIfExistsOptions & ManyOptions & WaitOptions;
+
+/** The fields that say what a read or a take looks for. */
+export function toSearch(
+  template: PreparedTemplate,
+  options: FindOptions | undefined,
+): Pick<ReadRequestInit, 'template' | 'order' | 'states' | 'failed' | 'tupleId'> {
+  return {
+    template: template.encode(),
+    order: toOrder(template, options),
+    states: toStates(options?.states),
+    failed: options?.failed,
+    tupleId: options?.id,
+  };
 }

@@ -3,9 +3,9 @@
  * of date.
  */
 
-import type { CallRequestInit, SpaceRefInit } from '@tuplet/proto/contract';
+import type { CallRequestInit } from '@tuplet/proto/contract';
 import { type Admin, layouts } from '../admin/admin.ts';
-import type { SpaceReference } from '../engine/operation.ts';
+import type { NameOrId, SpaceReference } from '../engine/operation.ts';
 import { TupletError } from '../error.ts';
 import { Placement } from './placement.ts';
 import { withinTimeout } from './time-left.ts';
@@ -29,7 +29,7 @@ const lookupDoublingsMax = 3;
 export class SpaceAddress implements SpaceReference {
   readonly name: string;
   /** See SpaceReference. Contains the space's name until its id is known. */
-  reference: SpaceRefInit;
+  reference: NameOrId;
   /** Whether id and map version are known. */
   isKnown = false;
   #placement: Placement | undefined;

@@ -13,18 +13,8 @@ import { converterOf, tupleOf } from '../tuples/answers.ts';
 import type { Converter } from '../tuples/template.ts';
 import { Call, type ReadResponse, type UnconfirmedListener } from './call.ts';
 import { callerOf, failed, type Method, rejected } from './caller.ts';
-import {
-  type CallOptions,
-  type Checks,
-  checkedCount,
-  checkOptions,
-  type ManyOptions,
-  type ReadOneOptions,
-  type ReadOptions,
-  timeoutOf,
-  toStates,
-} from './options.ts';
-import { prepare, toOrder } from './request-fields.ts';
+import { type CallOptions, type Checks, checkedCount, checkOptions, timeoutOf } from './options.ts';
+import { allMatches, type FindOptions, prepare, toSearch } from './request-fields.ts';
 import type { SpaceAddress } from './space-address.ts';
 
 /**
@@ -118,64 +108,35 @@ export class SpaceCalls {
     return this.#start(call, options?.signal);
   }
 
-  /** Reads or takes tuples. `waits`: whether it waits by default. */
-  find<Result>(
-    name: 'read' | 'readMany' | 'take' | 'takeMany',
+  /** Reads or takes one tuple. Resolves with undefined if there is none within `waitMs`. */
+  findOne<Tuple>(
+    name: 'read' | 'take',
     template: unknown,
-    options: (ReadOneOptions & ManyOptions) | undefined,
-    waits: boolean = options?.min !== undefined,
-  ): Promise<Result> {
-    const { limit, min, failed, id: tupleId } = options ?? {};
-    const max = limit ?? (name === 'takeMany' ? manyMax : undefined);
-    const waitMs = options?.waitMs ?? (waits ? Number.POSITIVE_INFINITY : 0);
-    checkedCount('min', min, [1, limit ?? manyMax]);
+    options: FindOptions | undefined,
+    waitMs: number,
+  ): Promise<Tuple> {
     const prepared = prepare(template);
     const converter = this.converter(prepared);
-    const states = toStates(options?.states);
-    const request = {
-      template: prepared.encode(),
-      max,
-      min,
-      states,
-      failed,
-      tupleId,
-      order: toOrder(prepared, options),
-    };
-    const read: ReadResponse<typeof name, unknown> = ({ found }) => {
-      if (found && 'length' in found) return found.map((stored) => tupleOf(stored, converter));
-      return found || waitMs === Number.POSITIVE_INFINITY ? tupleOf(found, converter) : undefined;
-    };
-    return this.send(name, request, options, read, waitMs) as Promise<Result>;
+    const read: ReadResponse<typeof name, unknown> = ({ found: [stored] }) =>
+      stored || waitMs === Number.POSITIVE_INFINITY ? tupleOf(stored, converter) : undefined;
+    const request = toSearch(prepared, options);
+    return this.send(name, request, options, read, waitMs) as Promise<Tuple>;
   }
 
-  /** Reads one page of the matches. */
-  page<Tuple>(
+  /** Reads or takes several tuples. Waits only if the options have `min` or `waitMs`. */
+  findMany<Tuple>(
+    name: 'read' | 'take',
     template: unknown,
-    options: (ReadOneOptions & ManyOptions & { readonly cursor?: string | undefined }) | undefined,
-  ): Promise<{ tuples: Tuple[]; cursor: string | undefined }> {
+    options: FindOptions | undefined,
+  ): Promise<Tuple[]> {
+    const { min, limit = name === 'take' ? manyMax : allMatches } = options ?? {};
+    const waitMs = options?.waitMs ?? (min === undefined ? 0 : Number.POSITIVE_INFINITY);
+    checkedCount('min', min, [1, Math.min(limit, manyMax)]);
     const prepared = prepare(template);
-    const request = {
-      template: prepared.encode(),
-      max: options?.limit,
-      states: toStates(options?.states),
-      failed: options?.failed,
-      order: toOrder(prepared, options),
-      page: { kind: 'cursor', value: options?.cursor ?? '' } as const,
-    };
-    return this.send('readMany', request, options, ({ found, cursor }) => ({
-      tuples: found.map((stored) => tupleOf(stored, this.converter(prepared)) as Tuple),
-      cursor: cursor || undefined,
-    }));
-  }
-
-  /** Counts matching tuples, or all tuples without a template. */
-  count(template: unknown, options: Omit<ReadOptions, 'waitMs'> | undefined): Promise<number> {
-    const request = {
-      template: template === undefined ? null : prepare(template).encode(),
-      states: toStates(options?.states),
-      failed: options?.failed,
-    };
-    return this.send('count', request, options, ({ count }) => count);
+    const request = { ...toSearch(prepared, options), limit, min };
+    const read: ReadResponse<typeof name, Tuple[]> = ({ found }) =>
+      found.map((stored) => tupleOf(stored, this.converter(prepared)) as Tuple);
+    return this.send(name, request, options, read, waitMs);
   }
 
   /** Converts the values of answers to the types of the template. */

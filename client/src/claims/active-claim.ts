@@ -3,7 +3,7 @@ import { isDate } from 'node:util/types';
 import { decodeValue, durationOfMs, Timestamp, timestampOfMs } from '@tuplet/proto';
 import type {
   ClaimReleaseInit,
-  SettleItemInit,
+  SettlementInit,
   TransactionInit,
   WaitInit,
 } from '@tuplet/proto/contract';
@@ -67,7 +67,7 @@ const sleepChecks: Checks<SleepOptions> = { until: toUntil };
 
 const unawaitedMessage = 'the claim has ended before its step: await each step in the handler';
 
-type SettleOutcome = NonNullable<SettleItemInit['outcome']>;
+type SettleAction = NonNullable<SettlementInit['action']>;
 
 export class ActiveClaim implements Record<keyof Claim, unknown> {
   readonly tuple: unknown[];
@@ -221,7 +221,10 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     const commit: Committer['commit'] = async (transaction, returned, options) => {
       result = returned === undefined ? undefined : checked(() => valueBytes(returned));
       const value = { claim: toVersion(this), step: { name, result } };
-      const changes = [{ kind: { kind: 'step', value } } as const, ...(transaction.changes ?? [])];
+      const changes = [
+        { kind: { kind: 'saveStep', value } } as const,
+        ...(transaction.changes ?? []),
+      ];
       const send = () => this.#calls.commit(this.#traced({ ...transaction, changes }), options);
       try {
         await (this.#link.worker?.whenRoom(send) ?? send());
@@ -263,11 +266,11 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   }
 
   /** Stores a step or its begin. Retries while that can succeed, because otherwise the step would run again. */
-  async #store(outcome: SettleOutcome): Promise<void> {
+  async #store(action: SettleAction): Promise<void> {
     for (;;) {
       try {
         this.#checkOpen();
-        return await this.#link.settle({ claim: toVersion(this), outcome });
+        return await this.#link.settle({ claim: toVersion(this), action });
       } catch (error) {
         const failure = this.#isSettled ? claimLost(unawaitedMessage) : this.#learn(error);
         if (failure.reason === 'TUPLE_STOPPED') throw this.#interruption;
@@ -327,7 +330,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
 
   /** Ends the claim with a wait. */
   async #leave(worker: ClaimWorker, method: Method, encode: () => WaitInit): Promise<never> {
-    await this.#endWith(method, () => ({ kind: 'wait', value: encode() })).catch(
+    await this.#endWith(method, () => ({ kind: 'waitFor', value: encode() })).catch(
       (error: TupletError) => {
         if (error.reason !== 'TUPLE_STOPPED' && error.reason !== 'OUTCOME_UNKNOWN') throw error;
       },
@@ -341,9 +344,9 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   async extend(ms: number, options?: CallOptions): Promise<void> {
     try {
       checkOptions(options, callChecks);
-      const outcome: SettleOutcome = { kind: 'extend', value: durationOfMs(requiredMs(ms, 1)) };
+      const action: SettleAction = { kind: 'extend', value: durationOfMs(requiredMs(ms, 1)) };
       if (!this.#link.hasTimeout) this.#checkOpen();
-      else await this.#link.settle({ claim: toVersion(this), outcome }, options);
+      else await this.#link.settle({ claim: toVersion(this), action }, options);
     } catch (error) {
       return rejected(this.#isSettled ? error : this.#learn(error), methods.extend);
     }
@@ -398,28 +401,28 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   }
 
   fail(reason: string, options?: FailOptions): Promise<void> {
-    const outcome = (): SettleOutcome => {
+    const action = (): SettleAction => {
       checkOptions(options, failChecks);
       if (typeof reason !== 'string') rejectOption('reason', reason, 'a string');
       const retryIn = toDuration(options?.retryInMs);
       const value = { reason: shortReason(reason), retryIn, final: options?.retry === false };
       return { kind: 'fail', value };
     };
-    return this.#endWith(methods.fail, outcome, options);
+    return this.#endWith(methods.fail, action, options);
   }
 
   /** Only workers pass `details`. */
   release(options?: RetryOptions, details?: ClaimReleaseInit): Promise<void> {
-    const outcome = (): SettleOutcome => {
+    const action = (): SettleAction => {
       checkOptions(options, retryChecks);
       return { kind: 'release', value: { ...details, retryIn: toDuration(options?.retryInMs) } };
     };
-    return this.#endWith(methods.release, outcome, options);
+    return this.#endWith(methods.release, action, options);
   }
 
-  #endWith(method: Method, outcome: () => SettleOutcome, options?: CallOptions): Promise<void> {
+  #endWith(method: Method, action: () => SettleAction, options?: CallOptions): Promise<void> {
     return this.#end(method, () =>
-      this.#link.settle({ claim: toVersion(this), outcome: outcome() }, options),
+      this.#link.settle({ claim: toVersion(this), action: action() }, options),
     );
   }
 

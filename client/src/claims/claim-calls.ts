@@ -1,11 +1,10 @@
 /** Sends the calls that claim tuples, and those of claims without a worker. */
 
-import type { ClaimOptionsInit, SettleItemInit, SettleResponse } from '@tuplet/proto/contract';
+import type { ClaimOptionsInit, SettlementInit, SettleResponse } from '@tuplet/proto/contract';
 import type { ReadResponse } from '../calls/call.ts';
 import { type CallOptions, type ClaimOptions, failureLimit } from '../calls/options.ts';
 import { prepare, toDuration, toOrder } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
-import { toList } from '../engine/operation.ts';
 import type { Session } from '../engine/session.ts';
 import { TupletError } from '../error.ts';
 import { tupleOf } from '../tuples/answers.ts';
@@ -22,29 +21,34 @@ export class ClaimCalls {
 
   /** Resolves with undefined if nothing matches in time. */
   claim(template: unknown, options?: ClaimOptions): Promise<ActiveClaim | undefined> {
-    return this.claimMany(template, undefined, options).then(([claim]) => claim);
+    return this.claimMany(template, 1, options).then(([claim]) => claim);
   }
 
-  claimMany(template: unknown, max?: number, options?: ClaimOptions): Promise<ActiveClaim[]> {
+  claimMany(template: unknown, limit: number, options?: ClaimOptions): Promise<ActiveClaim[]> {
     const { waitMs = Number.POSITIVE_INFINITY, claimTimeoutMs, stallTimeoutMs } = options ?? {};
     const prepared = prepare(template);
     const converter = this.calls.converter(prepared);
-    const claim = toClaimOptions(options);
-    const request = { template: prepared.encode(), max, claim, order: toOrder(prepared, options) };
-    const read: ReadResponse<'take' | 'takeMany', ActiveClaim[]> = ({ found }, operation) => {
+    const claimOptions = toClaimOptions(options);
+    const request = {
+      template: prepared.encode(),
+      limit,
+      claimOptions,
+      order: toOrder(prepared, options),
+    };
+    const read: ReadResponse<'take', ActiveClaim[]> = ({ found }, operation) => {
       const session = operation.session as Session;
       const take = { session, sequence: operation.sequence, claimTimeoutMs };
-      const tuples = toList(found).map((stored) => tupleOf(stored, converter));
+      const tuples = found.map((stored) => tupleOf(stored, converter));
       const claims = tuples.map((tuple) => new SessionLink(tuple, this, take).claim);
       if (claims.length > 0) this.calls.host.heartbeatThread.claimed(session.id, stallTimeoutMs);
       return claims;
     };
-    return this.calls.send(max === undefined ? 'take' : 'takeMany', request, options, read, waitMs);
+    return this.calls.send('take', request, options, read, waitMs);
   }
 
   /** Ends or continues a claim. */
-  settle(item: SettleItemInit, options?: CallOptions): Promise<SettleResponse> {
-    return this.calls.send('settle', { ...item }, options, (response) => response);
+  settle(settlement: SettlementInit, options?: CallOptions): Promise<SettleResponse> {
+    return this.calls.send('settle', { settlement }, options, (response) => response);
   }
 
   /** Waits up to `waitMs` until a claim has ended. Resolves with the reason, and never rejects. */

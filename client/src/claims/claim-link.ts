@@ -1,5 +1,5 @@
 /** How a claim reaches the servers: over the stream of its worker, or in the session of its client. */
-import type { SettleItemInit, TransactionInit, TupleVersionInit } from '@tuplet/proto/contract';
+import type { ClaimTokenInit, SettlementInit, TransactionInit } from '@tuplet/proto/contract';
 import type { CallOptions } from '../calls/options.ts';
 import type { TupletError } from '../error.ts';
 
@@ -21,7 +21,7 @@ export interface ClaimLink {
    * Ends or continues the claim. Throws if the item cannot be sent. Rejects with CLAIM_LOST or
    * TUPLE_CANCELLED if the claim has ended, and with TUPLE_STOPPED if the work must not go on.
    */
-  settle(item: SettleItemInit, options?: CallOptions): Promise<void>;
+  settle(item: SettlementInit, options?: CallOptions): Promise<void>;
   /** Like `settle`, for a transaction whose first change completes the claim. */
   complete(transaction: TransactionInit, options?: CallOptions): Promise<void>;
   /** The program must learn soon if the job is stopped or cancelled. */
@@ -59,7 +59,7 @@ export interface ClaimWorker {
   whenRoom(call: () => Promise<unknown>): Promise<unknown>;
 }
 
-export function toVersion({ id, token }: ClaimKey): TupleVersionInit {
+export function toVersion({ id, token }: ClaimKey): ClaimTokenInit {
   return { tupleId: id, revision: token };
 }
 

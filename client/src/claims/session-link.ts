@@ -1,7 +1,7 @@
 /** The link of a claim without a worker. It ends with the session of its take, or with its timeout. */
 import { clearTimeout, setTimeout } from 'node:timers';
 import { msOfDuration, type SecondsAndNanos, timerMsMax } from '@tuplet/proto';
-import type { SettleItemInit, SettleResponse, TransactionInit } from '@tuplet/proto/contract';
+import type { SettlementInit, SettleResponse, TransactionInit } from '@tuplet/proto/contract';
 import type { CallOptions } from '../calls/options.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { claimLost, jobStopped } from '../engine/reasons.ts';
@@ -25,7 +25,7 @@ interface Take {
 /** What a link needs from `ClaimCalls`. */
 interface ClaimSpace {
   readonly calls: SpaceCalls;
-  settle(item: SettleItemInit, options?: CallOptions): Promise<SettleResponse>;
+  settle(item: SettlementInit, options?: CallOptions): Promise<SettleResponse>;
   watch(claim: ClaimKey, waitMs: number, options?: CallOptions): Promise<TupletError | undefined>;
 }
 
@@ -51,13 +51,13 @@ export class SessionLink implements ClaimLink {
     if (take.claimTimeoutMs !== undefined) this.#endAt(performance.now() + take.claimTimeoutMs);
   }
 
-  settle(item: SettleItemInit, options?: CallOptions): Promise<void> {
-    const { outcome } = item;
+  settle(item: SettlementInit, options?: CallOptions): Promise<void> {
+    const { action } = item;
     const answer = this.#explained(this.#space.settle(item, options)).then((response) =>
       this.#noticeStop(response, item),
     );
-    if (outcome?.kind !== 'extend') return answer;
-    return this.#extended(answer, msOfDuration(outcome.value as SecondsAndNanos));
+    if (action?.kind !== 'extend') return answer;
+    return this.#extended(answer, msOfDuration(action.value as SecondsAndNanos));
   }
 
   complete(transaction: TransactionInit, options?: CallOptions): Promise<void> {
@@ -72,8 +72,8 @@ export class SessionLink implements ClaimLink {
 
   /** If this fails, the claim has ended anyway, or ends with its session. */
   #release(): Promise<unknown> {
-    const outcome = { kind: 'release', value: {} } as const;
-    return this.#space.settle({ claim: toVersion(this.claim), outcome }).catch(() => undefined);
+    const action = { kind: 'release', value: {} } as const;
+    return this.#space.settle({ claim: toVersion(this.claim), action }).catch(() => undefined);
   }
 
   watch(afterMs: number = watchAfterMs): void {
@@ -116,9 +116,9 @@ export class SessionLink implements ClaimLink {
     });
   }
 
-  async #noticeStop({ stopped }: SettleResponse, item: SettleItemInit): Promise<void> {
+  async #noticeStop({ stopped }: SettleResponse, item: SettlementInit): Promise<void> {
     const { claim } = this;
-    if (!stopped || item.outcome?.kind !== 'step' || claim.interruption) return;
+    if (!stopped || item.action?.kind !== 'step' || claim.interruption) return;
     const why = await this.#space.watch(claim, 0);
     claim.interrupt(why?.reason === 'TUPLE_STOPPED' ? why : jobStopped());
   }

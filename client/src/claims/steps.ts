@@ -119,7 +119,7 @@ export class Steps {
   async check({ name, wait: stored }: Step, wait?: WaitInit): Promise<void> {
     if (isSameWait(stored, wait)) return;
     try {
-      await this.#store({ name, wait });
+      await this.#store({ name, waitFor: wait });
     } catch (error) {
       this.#failed.set(name, error);
       throw error;

@@ -122,7 +122,7 @@ export class Link {
     this.#calls.set(callId, operation);
     if (operation.waitMs === 0) this.#prompt += 1;
     if (this.owesPrompt) this.#owedSinceMs ??= nowMs;
-    ExchangeRequest.write(this.#unsent, { calls: [{ callId, request: operation.attempt(nowMs) }] });
+    ExchangeRequest.write(this.#unsent, { calls: [operation.attempt(nowMs)] });
     return true;
   }
 
@@ -156,7 +156,7 @@ export class Link {
 
   flush(): void {
     this.isHeard = false;
-    if (this.#wantsTopology) ExchangeRequest.write(this.#unsent, { topology: true });
+    if (this.#wantsTopology) ExchangeRequest.write(this.#unsent, { wantsTopology: true });
     this.#wantsTopology = false;
     if (this.#unsent.position === 0 || this.#state === 'closed') return;
     const message = this.#unsent.finish();

@@ -2,11 +2,10 @@
 import { durationMsMax, durationOfMs, Writer } from '@tuplet/proto';
 import {
   Call,
+  type CallInit,
   type CallRequestInit,
   type OperationIdInit,
   type ReplyResponse,
-  type SpaceRefInit,
-  type StoredTuple,
   type TakeRequestInit,
   type TraceContextInit,
 } from '@tuplet/proto/contract';
@@ -34,7 +33,6 @@ type Effect = 'reads' | 'sets' | 'changes' | 'writes' | 'takes';
 
 const effects: Readonly<Record<CallName, Effect>> = {
   read: 'reads',
-  readMany: 'reads',
   count: 'reads',
   aggregate: 'reads',
   get: 'reads',
@@ -56,9 +54,8 @@ const effects: Readonly<Record<CallName, Effect>> = {
   settle: 'changes',
   write: 'writes',
   commit: 'writes',
-  writeMany: 'writes',
+  importTuples: 'writes',
   take: 'takes',
-  takeMany: 'takes',
 };
 
 function effectOf({ kind, value }: CallRequestInit): Effect {
@@ -69,10 +66,17 @@ function effectOf({ kind, value }: CallRequestInit): Effect {
   return changes.some((change) => change.kind?.kind === 'complete') ? 'changes' : 'writes';
 }
 
+/** A space by its name, or by its id and the version of the cluster map that has it. */
+export interface NameOrId {
+  readonly name?: string;
+  readonly id?: number;
+  readonly mapEpoch?: number;
+}
+
 /** The space of an operation. All operations in a space share this object. */
 export interface SpaceReference {
   /** How requests name the space. */
-  readonly reference: SpaceRefInit;
+  readonly reference: NameOrId;
   /** False until `refresh` has found the space. New calls wait for that. */
   readonly isKnown?: boolean;
   /** Looks up the space, replaces `reference` and calls `done` once. */
@@ -171,7 +175,7 @@ export abstract class Operation<Name extends CallName = CallName> {
 
   /** Whether it is a take that claims its tuples. */
   get claims(): boolean {
-    return this.effect === 'takes' && Boolean((this.request.value as TakeRequestInit).claim);
+    return this.effect === 'takes' && Boolean((this.request.value as TakeRequestInit).claimOptions);
   }
 
   /** Whether it may have had an effect with this identity, or may still have one. */
@@ -187,7 +191,7 @@ export abstract class Operation<Name extends CallName = CallName> {
   /** Whether it writes tuples, and has no trace yet. */
   get needsTrace(): boolean {
     const { kind, value } = this.request;
-    if (kind !== 'commit') return this.effect === 'writes';
+    if (kind !== 'commit') return kind === 'write';
     const { changes = [], trace } = value.transaction ?? {};
     return (
       !trace && changes.some((each) => each.kind?.kind === 'write' || each.kind?.kind === 'put')
@@ -201,17 +205,18 @@ export abstract class Operation<Name extends CallName = CallName> {
     this.requestBytes = encodedBytes(this.request);
   }
 
-  /** Begins an attempt, and returns its request. */
-  attempt(nowMs: number): CallRequestInit {
+  /** Begins an attempt, and returns its call. */
+  attempt(nowMs: number): CallInit {
     this.stage = 'sent';
     if (this.effect !== 'writes' || !this.mayHaveActed) this.sentMs = nowMs;
     const envelope = this.request.value as Envelope;
     const waitMs = Math.max(0, this.waitEndMs - nowMs);
-    envelope.space = this.space?.reference;
+    const { name, id: spaceId, mapEpoch } = this.space?.reference ?? {};
+    envelope.space = name;
     envelope.operation = this.#identity();
     // Without this field, the wait has no limit.
     envelope.wait = waitMs < durationMsMax ? durationOfMs(Math.ceil(waitMs)) : undefined;
-    return this.request;
+    return { callId: this.callId, spaceId, mapEpoch, request: this.request };
   }
 
   #identity(): OperationIdInit | undefined {
@@ -236,12 +241,6 @@ export abstract class Operation<Name extends CallName = CallName> {
    * but other clients may get them as well. Must not throw.
    */
   unconfirmed(_tupleIds: readonly number[]): void {}
-}
-
-/** The tuples of a response with one or many. */
-export function toList(found: readonly StoredTuple[] | StoredTuple | null): readonly StoredTuple[] {
-  if (found === null) return [];
-  return 'length' in found ? found : [found];
 }
 
 let scratch = new Writer();

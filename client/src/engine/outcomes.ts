@@ -3,11 +3,11 @@
  * starts again with a new identity. Only this file ends operations, each exactly once.
  */
 import { DecodeError, malformed, readStatus } from '@tuplet/proto';
-import { Outcome, type ReplyResponse } from '@tuplet/proto/contract';
+import type { ReplyResponse } from '@tuplet/proto/contract';
 import { errorFor, TupletError } from '../error.ts';
 import { backOffMs } from './back-off.ts';
 import type { EngineEnvironment } from './environment.ts';
-import { type Operation, toList } from './operation.ts';
+import type { Operation } from './operation.ts';
 import { answerUnreadable, closedWhileWaiting, sessionExpired, timedOut } from './reasons.ts';
 import { isSessionOver } from './session.ts';
 import { errorOf } from './status.ts';
@@ -96,15 +96,19 @@ export class Outcomes {
 
   answered(operation: Operation, response: ReplyResponse | null, messageBytes: number): void {
     const { session, cancelError } = operation;
-    const isTake = response?.kind === 'take' || response?.kind === 'takeMany';
-    const found = isTake ? toList(response.value.found) : [];
-    const isCancelled = isTake && (cancelError || response.value.outcome === Outcome.CANCELLED);
+    const isTake = response?.kind === 'take';
+    const found = isTake ? response.value.found : [];
     operation.stage = 'paused';
-    if (isCancelled && found.length === 0) {
-      this.fail(operation, cancelError ?? TupletError.cancelled(undefined));
+    if (cancelError !== undefined && isTake && found.length === 0) {
+      this.fail(operation, cancelError);
       return;
     }
     const error = read(operation, response);
+    // With this error, the server confirms that the take has got no tuple.
+    if (operation.effect === 'takes' && error?.reason === 'CANCELLED') {
+      this.fail(operation, cancelError ?? TupletError.cancelled(undefined));
+      return;
+    }
     if (error !== undefined) {
       this.#rejected(operation, error);
       return;

@@ -104,7 +104,7 @@ export class EventDecoder {
     const { old, at, reason, outcome } = message;
     const kind = required(kindNames.get(message.kind), 'kind of event');
     const { partition, revision, position } = required(message.place, 'place');
-    const stored = required(message.tuple, 'tuple');
+    const stored = required(message.stored, 'tuple');
     const matches = kind !== 'replaced' || this.#matches(required(stored.tuple, 'tuple'));
     const isStopped = outcome === contract.JobOutcome.STOPPED;
     return {

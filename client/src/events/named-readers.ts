@@ -68,7 +68,7 @@ export class SpaceReaders {
   list(options?: CallOptions): Promise<ReaderDescription[]> {
     const names = Object.keys(kindNumbers) as EventKind[];
     const read = ({ readers }: ListReadersResponse): ReaderDescription[] =>
-      readers.map(({ name, template, kinds, events, overflowed }) => ({
+      readers.map(({ name, template, kinds, backlog: events, overflowed }) => ({
         name,
         template: template?.slice(),
         kinds: names.filter((kind) => kinds.includes(kindNumbers[kind])),
@@ -87,7 +87,7 @@ export class SpaceReaders {
   delete(name: string, options?: CallOptions): Promise<boolean> {
     return this.#calls.run(methods.delete, options, callChecks, () => {
       checkText('name', name);
-      return this.#calls.send('removeReader', { name }, options, ({ found }) => found);
+      return this.#calls.send('removeReader', { name }, options, ({ deleted }) => deleted);
     });
   }
 }

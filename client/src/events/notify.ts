@@ -64,11 +64,6 @@ export interface NotifyHost {
   openStream(path: string, request: Uint8Array): ServerStream;
   /** Resolves after `ms`, or when the signal aborts. */
   pause(ms: number, signal: AbortSignal): Promise<void>;
-  /**
-   * Returns the id and map version of a space. Looks it up again if it is out of date. Rejects when the
-   * signal aborts.
-   */
-  spaceRef(name: string, isStale: boolean, signal: AbortSignal): Promise<contract.SpaceRefInit>;
   readonly random: EngineRandom;
   /** See ConnectOptions. */
   readonly exactValues?: boolean;
@@ -222,7 +217,7 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
     try {
       for (let failures = 1; !stop.aborted; failures += 1) {
         try {
-          for await (const event of this.#connect(failure?.reason === 'STALE_MAP')) {
+          for await (const event of this.#connect()) {
             failures = 1;
             yield event;
             askedMs = performance.now();
@@ -256,10 +251,10 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
   }
 
   /** Yields the events of one stream, and advances the position. */
-  async *#connect(isStale: boolean): AsyncGenerator<unknown> {
+  async *#connect(): AsyncGenerator<unknown> {
     const stop = this.#stop.signal;
-    const space = await this.#host.spaceRef(this.#space, isStale, stop);
-    const start = { ...this.#filter, space, from: this.#from, seen: [...this.#seen.values()] };
+    const seen = [...this.#seen.values()];
+    const start = { ...this.#filter, space: this.#space, from: this.#from, seen };
     const open = () => this.#host.openStream(path, request.encode(start));
     const begun = new Map<number, contract.Event[]>();
     for await (const bytes of readStream(open, stop)) {
@@ -290,7 +285,7 @@ function* wholeRevisions(events: readonly contract.Event[], begun: Map<number, c
     const partition = event.place?.partition ?? 0;
     const revision = begun.get(partition) ?? [];
     // A replacement that does not fit into one message comes in two parts, the old tuple first.
-    const firstPart = revision.at(-1)?.tuple === null ? revision.pop() : undefined;
+    const firstPart = revision.at(-1)?.stored === null ? revision.pop() : undefined;
     revision.push(firstPart === undefined ? event : { ...event, old: firstPart.old });
     begun.set(partition, event.last ? [] : revision);
     if (event.last) yield* revision;

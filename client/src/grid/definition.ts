@@ -1,7 +1,17 @@
 /** The definition of a tag: its type, and its messages. The server checks what the options mean. */
-import { decodeValue, encodeValue, kindNames } from '@tuplet/proto';
+import {
+  decodeValue,
+  durationMsMax,
+  encodeValue,
+  kindNames,
+  msOfDuration,
+  parseRate,
+  rateText,
+  toRate,
+} from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
 import {
+  type CallOptions,
   type Checks,
   checkedCount,
   checkField,
@@ -9,7 +19,10 @@ import {
   checkOptions,
   type Field,
   rejectOption,
+  shown,
 } from '../calls/options.ts';
+import type { SpaceCalls } from '../calls/space-calls.ts';
+import { Naming } from '../tuples/naming.ts';
 import type { FieldDefinition, FieldTypes } from '../tuples/tuple-type.ts';
 import { fromStored, toStored, type Value, type Writable } from '../tuples/value.ts';
 
@@ -65,10 +78,13 @@ function checkPositive(name: string, count: number): void {
 }
 
 function checkRate(name: string, rate: string): void {
-  if (typeof rate !== 'string' || rate === '') rejectOption(name, rate, "a text such as '5/s'");
+  const parsed = typeof rate === 'string' ? parseRate(rate) : undefined;
+  if (parsed !== undefined && parsed.perMs <= durationMsMax) return;
+  const wanted = "a number of jobs and a period in ms, s, m, h or d, such as '5/s' or '100/10m'";
+  rejectOption(name, rate, wanted);
 }
 
-export const definitionChecks: Checks<Definition> = {
+const definitionChecks: Checks<Definition> = {
   fields: (name, fields: object) => {
     const isListed =
       Array.isArray(fields) && fields.every((each) => kindNames.includes(each?.kind));
@@ -95,9 +111,31 @@ export const definitionChecks: Checks<Definition> = {
   version: checkPositive,
 };
 
-export function toDefinitionMessage(
+/** See `Space.define`. */
+export function define(
+  calls: SpaceCalls,
+  tag: unknown,
+  definition: Definition,
+  options: CallOptions | undefined,
+): Promise<unknown> {
+  checkOptions(definition ?? null, definitionChecks, 'definition');
+  const { fields } = definition;
+  const naming = fields && new Naming([tag as Value].flat()[0] as Value, fields);
+  const message = toDefinitionMessage(tag as Writable, definition, naming?.definitions);
+  return calls.send('define', { definition: message }, options, ({ newer }) => {
+    if (newer !== null) warnOfNewer(calls.spaceName, toTagDefinition(newer));
+    return naming?.toType();
+  });
+}
+
+function warnOfNewer(space: string, { tags, ...kept }: TagDefinition): void {
+  const text = `tag ${tags.map(shown).join(', ')} of space ${space} keeps its newer definition ${shown(kept)}`;
+  process.emitWarning(`${text}; to replace it, pass version ${kept.version + 1}`, 'TupletWarning');
+}
+
+function toDefinitionMessage(
   tags: Writable | readonly Writable[],
-  { key = [], weights = {}, priority = '', split, ...others }: Definition,
+  { key = [], weights = {}, priority = '', rate, split, ...others }: Definition,
   fields: readonly FieldDefinition[] = [],
 ): contract.DefinitionInit {
   return {
@@ -107,20 +145,25 @@ export function toDefinitionMessage(
       ...each,
       kind: kindNames.indexOf(each.kind) as contract.Kind,
     })),
-    key: [key].flat().map(String),
+    keyFields: [key].flat().map(String),
     weights: Object.entries(weights).map(([name, weight]) => ({ key: name, weight })),
-    priority: String(priority),
+    priorityField: String(priority),
+    rate: { total: toRate(rate?.total), perKey: toRate(rate?.perKey) },
     forbidsSplit: split === false,
   };
+}
+
+function toRateText(rate: contract.Rate | null | undefined): string | undefined {
+  return rate?.period ? rateText({ max: rate.count, perMs: msOfDuration(rate.period) }) : undefined;
 }
 
 export function toTagDefinition(message: contract.Definition): TagDefinition {
   const {
     tags,
     fields: named,
-    key,
+    keyFields: key,
     weights,
-    priority,
+    priorityField: priority,
     concurrency,
     rate,
     forbidsSplit,
@@ -138,7 +181,7 @@ export function toTagDefinition(message: contract.Definition): TagDefinition {
       total: concurrency?.total || undefined,
       perKey: concurrency?.perKey || undefined,
     }),
-    rate: withoutUnset({ total: rate?.total || undefined, perKey: rate?.perKey || undefined }),
+    rate: withoutUnset({ total: toRateText(rate?.total), perKey: toRateText(rate?.perKey) }),
   };
   return {
     tags: tags.map((tag) => fromStored(decodeValue(tag))),

@@ -20,7 +20,7 @@ export { Dialer } from './dialer.ts';
 export { firstServer } from './first-server.ts';
 
 const { CONNECTING, READY, TRANSIENT_FAILURE } = connectivityState;
-const exchangePath = '/tuplet.v1.TupleSpaceService/Exchange';
+const exchangePath = '/tuplet.v1.SessionService/Exchange';
 const workPath = '/tuplet.v1.WorkerService/Work';
 
 /** The errors of a server that is unreachable, shutting down or cut off. */

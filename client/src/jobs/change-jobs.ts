@@ -1,8 +1,8 @@
 /** Cancels, stops and redrives jobs of other clients, one by one or all that match a template. */
 import type {
+  CancellationInit,
   CancelRequestInit,
   ChangeJobsRequestInit,
-  ClaimCancellationInit,
 } from '@tuplet/proto/contract';
 import { callerOf, thrown } from '../calls/caller.ts';
 import {
@@ -108,7 +108,7 @@ export class SpaceJobs {
       // A redrive is sent as a release, which would end a worker's claim of the tuple.
       if (target.state !== 'dead' && target.state !== 'delayed') return Promise.resolve(false);
       const claim = { tupleId: target.id, revision: target.revision };
-      const request = { claim, outcome: { kind: 'release', value } } as const;
+      const request = { settlement: { claim, action: { kind: 'release', value } } } as const;
       return this.#calls
         .send('settle', request, options, () => true)
         .catch((error) => (error.reason === 'CLAIM_LOST' ? false : Promise.reject(error)));
@@ -157,11 +157,11 @@ export function cancel(
   target: unknown,
   options?: CancelManyOptions,
 ): Promise<unknown> {
-  const claim = toCancellation(options?.reason ?? '');
+  const force = toCancellation(options?.reason ?? '');
   if (isTemplate(target))
-    return changeAll(calls, target, { kind: 'cancel', value: claim }, options);
+    return changeAll(calls, target, { kind: 'cancel', value: force }, options);
   const left = timeLeft(options);
-  const evenIfClaimed = (): Promise<boolean> => changeOne(calls, target, { claim }, left());
+  const evenIfClaimed = (): Promise<boolean> => changeOne(calls, target, { force }, left());
   if (options?.reason) return evenIfClaimed();
   // A request that can remove a claimed tuple always records a reason in the history.
   return changeOne(calls, target, {}, options).then((isDone) => isDone || evenIfClaimed());
@@ -171,7 +171,7 @@ export function isTemplate(target: unknown): target is Template {
   return target instanceof Union || (Array.isArray(target) && !metaOf(target));
 }
 
-function toCancellation(reason: string): ClaimCancellationInit {
+function toCancellation(reason: string): CancellationInit {
   checkText('reason', reason);
   return { reason: shortReason(reason) };
 }

@@ -32,7 +32,7 @@ import { asStored, converterOf, type Step, timestampOf, tupleOf } from '../tuple
 import type { Converter, PreparedTemplate } from '../tuples/template.ts';
 import { fromStored, toStored, type Writable } from '../tuples/value.ts';
 
-const { searchHistory, removeHistory } = contract.HistoryService.methods;
+const { searchHistory, removeHistory } = contract.JobService.methods;
 const outcomeNumbers = numbersByName(contract.JobOutcome);
 
 /**
@@ -149,7 +149,7 @@ export class HistorySearch<Tuple = readonly unknown[]>
     this.#converter = converterOf(template, host.exactValues);
     this.#caller = caller;
     this.#request = {
-      space: { name: space },
+      space,
       template: template && encodeTemplate(template.specs),
       since: since === undefined ? null : timeOf('since', since),
       until: until === undefined ? null : timeOf('until', until),
@@ -169,15 +169,15 @@ export class HistorySearch<Tuple = readonly unknown[]>
     const { from = '', max = Number.POSITIVE_INFINITY } = this.#options;
     let [cursor, left] = [from, max];
     do {
-      const request = { ...this.#request, cursor, max: Math.min(left, manyMax) };
+      const request = { ...this.#request, pageToken: cursor, limit: Math.min(left, manyMax) };
       const page = await this.#call(searchHistory, request, false);
-      cursor = page.cursor;
+      cursor = page.nextPageToken;
       left -= page.jobs.length;
       yield {
         jobs: page.jobs.map((job) => finishedJobOf(job, this.#converter) as FinishedJob<Tuple>),
         cursor: cursor || undefined,
         completeSince: timeIn(page.completeSince),
-        isCut: page.isCut,
+        isCut: page.truncated,
       };
     } while (cursor !== '' && left > 0);
   }
@@ -190,9 +190,9 @@ export class HistorySearch<Tuple = readonly unknown[]>
     const { from = '', max } = this.#options;
     let [cursor, count] = [from, 0];
     do {
-      const search = { ...this.#request, cursor, max };
+      const search = { ...this.#request, pageToken: cursor, limit: max };
       const page = await this.#call(removeHistory, { search }, true);
-      cursor = page.cursor;
+      cursor = page.nextPageToken;
       count += page.count;
     } while (cursor !== '');
     return count;
@@ -214,7 +214,7 @@ export class HistorySearch<Tuple = readonly unknown[]>
 }
 
 function finishedJobOf(job: contract.FinishedJob, converter: Converter | undefined): FinishedJob {
-  const tuple = required(job.tuple, 'tuple');
+  const tuple = required(job.stored, 'tuple');
   const attempts = job.attempts.map(({ startedAt, failedAt, worker, reason }) => ({
     startedAt: timeIn(startedAt),
     failedAt: timestampOf(failedAt),

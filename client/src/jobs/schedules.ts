@@ -12,6 +12,7 @@ import {
 } from '../calls/options.ts';
 import { checkTuples, tupleBytes } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
+import { readPage } from '../grid/queries.ts';
 import { timestampOf } from '../tuples/answers.ts';
 import { t } from '../tuples/template.ts';
 import type { GivenTuple, Storable } from '../tuples/typed.ts';
@@ -119,7 +120,7 @@ export class SpaceSchedules {
   delete(name: string, options?: CallOptions): Promise<boolean> {
     return this.#calls.run(methods.delete, options, callChecks, () => {
       checkText('name', name);
-      return this.#calls.send('deleteSchedule', { name }, options, ({ found }) => found);
+      return this.#calls.send('deleteSchedule', { name }, options, ({ deleted }) => deleted);
     });
   }
 }
@@ -147,7 +148,7 @@ async function readSchedules<Tuple>(
   const rows: Row[] = [];
   let cursor: string | undefined;
   do {
-    const page = await calls.page<Row>(template, { ...options, states, cursor });
+    const page = await readPage<Row>(calls, template, { ...options, states, cursor });
     rows.push(...page.tuples);
     cursor = page.cursor;
   } while (cursor !== undefined);

@@ -70,7 +70,7 @@ test('a call without a match returns undefined, at once or when its wait is over
   const { client } = await start(t);
   const jobs = client.space('jobs');
   t.is(await jobs.takeIfExists(['job', m.any]), undefined);
-  t.is(await jobs.read(['job', m.any]), undefined);
+  t.is(await jobs.readIfExists(['job', m.any]), undefined);
   t.is(await jobs.take(['job', m.any], { waitMs: 20 }), undefined);
 });
 
@@ -128,7 +128,7 @@ test('one server address is enough: the client learns the others and fails over 
   );
   fake.stop();
   // The second fake does not know the first one's sessions, but a read needs none.
-  t.is(await jobs.read(['a', m.any]), undefined);
+  t.is(await jobs.readIfExists(['a', m.any]), undefined);
   t.is(other.space.connections.length, 1);
   t.is((await client.admin.describeSpace('jobs')).partitions, 1);
 });
@@ -317,6 +317,7 @@ const ofSpace = (
   write: (wrong) => space.write(['a'], wrong),
   writeMany: (wrong) => space.writeMany([['a']], wrong),
   read: (wrong) => space.read(['a'], wrong),
+  readIfExists: (wrong) => space.readIfExists(['a'], wrong),
   readMany: (wrong) => space.readMany(['a'], wrong),
   take: (wrong) => space.take(['a'], wrong),
   readEach: (wrong) => space.readEach(['a'], wrong).next(),
@@ -502,7 +503,7 @@ test('an unknown state is rejected, not ignored', async (t) => {
   const { client } = await start(t);
   const jobs = client.space('jobs');
   const states = ['handled'] as unknown as ['handed'];
-  for (const call of [jobs.count(['a'], { states }), jobs.read(['a'], { states })]) {
+  for (const call of [jobs.count(['a'], { states }), jobs.readIfExists(['a'], { states })]) {
     t.like(await t.throwsAsync(call), { code: 'INVALID_ARGUMENT', field: 'states' });
   }
 });

@@ -1,13 +1,13 @@
 import { decodeTuple } from '@tuplet/proto';
-import type { WriteManyRequest } from '@tuplet/proto/contract';
+import type { WriteRequest } from '@tuplet/proto/contract';
 import test from 'ava';
 import { Space } from '../space.ts';
 
 test('a getter in a tuple can call the space without damage to earlier tuples', (t) => {
-  const requests: WriteManyRequest[] = [];
+  const requests: WriteRequest[] = [];
   const engine = {
     hasRoomFor: () => true,
-    start: ({ request }: { request: { value: WriteManyRequest } }) => requests.push(request.value),
+    start: ({ request }: { request: { value: WriteRequest } }) => requests.push(request.value),
   };
   const space = new Space(
     { engineFor: () => engine } as never,

@@ -20,7 +20,7 @@ async function calls(): Promise<void> {
     ['job', number] | undefined
   >();
   expectTypeOf(await space.takeIfExists([t.string])).toEqualTypeOf<[string] | undefined>();
-  expectTypeOf(await space.read([1, true, null, t.rest])).toEqualTypeOf<
+  expectTypeOf(await space.readIfExists([1, true, null, t.rest])).toEqualTypeOf<
     [1, true, null, ...unknown[]] | undefined
   >();
   expectTypeOf(await space.takeMany(['a', t.bytes])).toEqualTypeOf<['a', Uint8Array][]>();

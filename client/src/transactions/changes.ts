@@ -13,13 +13,13 @@ import {
   prepare,
   tagBytes,
   toDuration,
-  toWriteItems,
+  toNewTuples,
   tupleBytes,
 } from '../calls/request-fields.ts';
 import { type ClaimKey, toVersion } from '../claims/claim-link.ts';
 
 export function toWrites(tuples: readonly unknown[], options?: WriteManyOptions): ChangeInit[] {
-  return toWriteItems(tuples, options).map((value) => ({ kind: { kind: 'write', value } }));
+  return toNewTuples(tuples, options).map((value) => ({ kind: { kind: 'write', value } }));
 }
 
 export function toPut(tuple: unknown, options?: PutOptions): ChangeInit {
@@ -43,10 +43,10 @@ export function toIncrement(
 ): ChangeInit {
   checkField('field', field);
   const prepared = prepare(template);
-  const position = Number(prepared.pathOf(field));
+  const fieldIndex = Number(prepared.pathOf(field));
   if (String(field).includes('.'))
     rejectOption('field', field, 'a whole field, not a path into a record');
-  const value = { template: prepared.encode(), field: position, delta: encodeValue(delta) };
+  const value = { template: prepared.encode(), fieldIndex, delta: encodeValue(delta) };
   return { kind: { kind: 'increment', value } };
 }
 

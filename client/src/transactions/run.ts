@@ -21,7 +21,14 @@ import {
   type WriteManyOptions,
   type WriteOptions,
 } from '../calls/options.ts';
-import { checkTuples, keyBytes, prepare, tagBytes, toOrder } from '../calls/request-fields.ts';
+import {
+  allMatches,
+  checkTuples,
+  keyBytes,
+  prepare,
+  tagBytes,
+  toOrder,
+} from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import type { ClaimKey } from '../claims/claim-link.ts';
 import type { Requests, Responses } from '../engine/operation.ts';
@@ -33,7 +40,7 @@ import { toComplete, toDelete, toIncrement, toPut, toWrites } from './changes.ts
 import { LostEdits } from './lost-edits.ts';
 import type { Transaction } from './transaction.ts';
 
-type ReadName = 'get' | 'readMany' | 'count' | 'aggregate';
+type ReadName = 'get' | 'read' | 'count' | 'aggregate';
 type FindOptions = OrderOptions & ManyOptions;
 
 /** A claim that a transaction can complete. See ActiveClaim. */
@@ -94,6 +101,14 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
 
   read(template: unknown, options?: OrderOptions): Promise<unknown> {
     return this.#read(methods.read, async () => {
+      checkOptions(options, orderChecks);
+      const [tuple] = await this.#find(template, { ...options, limit: 1 });
+      return tuple ?? this.#interrupt({ kind: 'waits', waitsFor: template });
+    });
+  }
+
+  readIfExists(template: unknown, options?: OrderOptions): Promise<unknown> {
+    return this.#read(methods.readIfExists, async () => {
       checkOptions(options, orderChecks);
       return (await this.#find(template, { ...options, limit: 1 }))[0];
     });
@@ -181,10 +196,10 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
     const prepared = prepare(template);
     const request = {
       template: prepared.encode(),
-      max: options?.limit,
+      limit: options?.limit ?? allMatches,
       order: toOrder(prepared, options),
     };
-    const { found, check } = await this.#send('readMany', { ...request, take });
+    const { found, check } = await this.#send('read', { ...request, forTake: take });
     if (take && found.length > 0) this.changes.push({ kind: { kind: 'take', value: check } });
     const tuples = found.map((stored) => tupleOf(stored, this.#owner.calls.converter(prepared)));
     if (!take) this.lostEdits.onRead(tuples);

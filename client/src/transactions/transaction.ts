@@ -18,7 +18,7 @@ import type { Value, Writable } from '../tuples/value.ts';
 /** Options of `Space.transact`. */
 export interface TransactOptions extends CallOptions {
   /**
-   * How long the transaction can wait in `take` and `retry`, in ms. It then changes nothing, and rejects with
+   * How long the transaction can wait in `read`, `take` and `retry`, in ms. It then changes nothing, and rejects with
    * TUPLE_MISSING. Default: no limit.
    */
   readonly waitMs?: number;
@@ -46,8 +46,14 @@ export interface Transaction {
     keys: readonly Writable[],
   ): Promise<(WithTag<Tag> | undefined)[]>;
 
-  /** Returns a matching tuple, or undefined if there is none. To wait for one, call `retry`. */
+  /** Returns a matching tuple. If there is none, waits like `retry`. */
   read<const From extends Template>(
+    template: From,
+    options?: OrderOptions,
+  ): Promise<MatchedTuple<From>>;
+
+  /** Like `read`, but resolves with undefined instead of waiting. */
+  readIfExists<const From extends Template>(
     template: From,
     options?: OrderOptions,
   ): Promise<MatchedTuple<From> | undefined>;

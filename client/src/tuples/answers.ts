@@ -30,7 +30,6 @@ import type { Written } from './written.ts';
 export interface TupleMeta {
   /** Id of the tuple. It contains the partition and is never reused. */
   readonly id: number;
-  readonly partition: number;
   /** Position in the partition's log where the tuple was last changed. */
   readonly revision: number;
   /** How often the tuple was taken and then returned to the space. */
@@ -132,7 +131,7 @@ const stateNames = new Map(
 const metas = newMark<TupleMeta>();
 
 /**
- * Returns the metadata of a tuple that this SDK returned: id, partition, revision, state and more,
+ * Returns the metadata of a tuple that this SDK returned: id, revision, state and more,
  * as they were at that time. Returns undefined for any other tuple, and for undefined.
  */
 export function metaOf(tuple: readonly unknown[] | Named | undefined): TupleMeta | undefined {
@@ -189,7 +188,8 @@ export function valuesOf(bytes: Uint8Array, converter: Converter | undefined): V
 }
 
 function jobOf(message: JobMessage, failures: number, isExact: boolean): Job {
-  const { sessionId, claimedAt, due, reasons, failedAt, crashes, steps, ending, wait } = message;
+  const { sessionId, claimedAt, due, reasons, failedAt, crashes, steps, ending } = message;
+  const { waitFor: wait } = message;
   return {
     session: sessionId === 0 ? undefined : sessionId,
     claimedAt: timestampOf(claimedAt),
@@ -198,7 +198,7 @@ function jobOf(message: JobMessage, failures: number, isExact: boolean): Job {
     crashes,
     reasons,
     failedAt: timestampOf(failedAt),
-    steps: steps.map(({ name, result, tuples, wait }) => ({
+    steps: steps.map(({ name, result, tuples, waitFor: wait }) => ({
       name,
       result: result === null ? undefined : fromStored(decodeValue(result), isExact),
       ...(tuples.length > 0 && {
@@ -221,7 +221,10 @@ function jobOf(message: JobMessage, failures: number, isExact: boolean): Job {
 }
 
 /** Decodes the values of a stored tuple and attaches its metadata. */
-export function tupleOf(stored: StoredTuple | null, converter: Converter | undefined): Value[] {
+export function tupleOf(
+  stored: StoredTuple | null | undefined,
+  converter: Converter | undefined,
+): Value[] {
   if (!stored?.tuple) throw malformed('a tuple in the answer has no fields');
   return withMeta(valuesOf(stored.tuple, converter), stored, converter === asStored);
 }
@@ -240,7 +243,6 @@ export function tuplesByKey(
 function withMeta(values: Value[], stored: StoredTuple, isExact = false): Value[] {
   let meta: TupleMeta = {
     id: stored.tupleId,
-    partition: stored.partition,
     revision: stored.revision,
     deliveries: stored.deliveries,
     leaseEnd: timestampOf(stored.leaseEnd),
@@ -257,8 +259,8 @@ function withMeta(values: Value[], stored: StoredTuple, isExact = false): Value[
 
 export function toWritten(message: WrittenMessage | null): Written {
   if (message === null) throw malformed('the answer does not describe the written tuple');
-  const { tupleId, partition, revision, leaseEnd } = message;
-  return { id: tupleId, partition, revision, leaseEnd: timestampOf(leaseEnd) };
+  const { tupleId, revision, leaseEnd } = message;
+  return { id: tupleId, revision, leaseEnd: timestampOf(leaseEnd) };
 }
 
 /** The result of `renew`. */

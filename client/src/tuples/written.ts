@@ -3,10 +3,9 @@ import type { Timestamp } from '@tuplet/proto';
 
 /** The result of a write. */
 export interface Written {
-  /** Id of the tuple. It contains the partition and is never reused. */
+  /** The id of the tuple, which is never reused. */
   readonly id: number;
-  readonly partition: number;
-  /** Position of the write in the partition's log. */
+  /** Increases with each change or claim of the tuple. */
   readonly revision: number;
   /** When the tuple expires. Undefined if never. */
   readonly leaseEnd: Timestamp | undefined;

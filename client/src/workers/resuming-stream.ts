@@ -7,7 +7,7 @@ import {
   type Move,
   type ReportInit,
   type ReportReply,
-  type SettleItemInit,
+  type SettlementInit,
   WorkRequest,
   type WorkRequestInit,
   WorkResponse,
@@ -72,7 +72,7 @@ interface StreamOwner {
 /** A report without a final reply. */
 interface OpenReport extends PacedRequest {
   readonly id: number;
-  readonly claim: SettleItemInit['claim'];
+  readonly claim: SettlementInit['claim'];
   /** A WorkRequest with only this report. Protobuf merges messages that follow each other. */
   readonly bytes: Uint8Array;
   readonly endsJob: boolean;
@@ -363,9 +363,9 @@ export class ResumingStream {
   #giveUp({ id, claim, endsJob, reject }: OpenReport, error: TupletError): void {
     this.#reports.delete(id);
     this.#failures = 0;
-    const outcome = { kind: 'fail', value: { reason: error.message } } as const;
+    const action = { kind: 'fail', value: { reason: error.message } } as const;
     const fail = (): void => reject(error);
-    if (endsJob) this.report({ settle: { claim, outcome } }, true).then(fail, fail);
+    if (endsJob) this.report({ settle: { claim, action } }, true).then(fail, fail);
     else fail();
   }
 

@@ -3,7 +3,7 @@
 import type {
   Assignment,
   ReportInit,
-  SettleItemInit,
+  SettlementInit,
   TransactionInit,
 } from '@tuplet/proto/contract';
 import type { CallOptions } from '../calls/options.ts';
@@ -29,7 +29,12 @@ const roomPollMs = 1_000;
 const postponeMs = 5_000;
 /** Longest pause before a job is tried again whose tuples were claimed, in ms. */
 const busyRetryMs = 1_000;
-const endKinds: ReadonlySet<string | undefined> = new Set(['complete', 'fail', 'release', 'wait']);
+const endKinds: ReadonlySet<string | undefined> = new Set([
+  'complete',
+  'fail',
+  'release',
+  'waitFor',
+]);
 /** The methods that store what a handler has done. */
 const storing: ReadonlySet<string | undefined> = new Set([
   'complete',
@@ -78,7 +83,7 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
   #hasWarned = false;
 
   constructor(assignment: Assignment, tuple: unknown[], owner: JobOwner) {
-    this.assignment = { ...assignment, tuple: null };
+    this.assignment = { ...assignment, stored: null };
     this.claim = new ActiveClaim(tuple, owner.space.calls, this);
     this.#owner = owner;
   }
@@ -92,9 +97,9 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
     return this.claim.ending === undefined && (onDead ?? deadlineMs) !== undefined;
   }
 
-  settle(item: SettleItemInit, options?: CallOptions): Promise<void> {
+  settle(item: SettlementInit, options?: CallOptions): Promise<void> {
     const report = { settle: item, batchFailed: this.#hasBatchFailed };
-    return this.#report(report, endKinds.has(item.outcome?.kind), options);
+    return this.#report(report, endKinds.has(item.action?.kind), options);
   }
 
   complete(commit: TransactionInit, options?: CallOptions): Promise<void> {

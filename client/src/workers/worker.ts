@@ -3,7 +3,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { setImmediate } from 'node:timers';
 import { encodeTemplate, Fifo, manyMax, readStatus } from '@tuplet/proto';
-import type { Assignment, StoredTuple, TupleVersion, WorkStartInit } from '@tuplet/proto/contract';
+import type { Assignment, ClaimToken, WorkStartInit } from '@tuplet/proto/contract';
 import { blamedOn, type Caller } from '../calls/caller.ts';
 import {
   type Checks,
@@ -232,7 +232,7 @@ export class StreamWorker implements Worker {
   #assigned(batch: readonly Assignment[]): void {
     const { converter } = this.#source;
     const jobs = batch.map(
-      (each) => new WorkerJob(each, tupleOf(each.tuple as StoredTuple, converter), this.#owner),
+      (each) => new WorkerJob(each, tupleOf(each.stored, converter), this.#owner),
     );
     const run = { jobs, hangTimer: undefined };
     for (const job of jobs) this.#jobs.set(claimName(job.assignment.claim), [job, run]);
@@ -417,7 +417,7 @@ function toStart(
     space: name,
     template: template.encode(),
     concurrency: options.concurrency,
-    claim: {
+    claimOptions: {
       ...toClaimOptions(options),
       canEnd: options.onDead !== undefined,
       deadline: toDuration(options.deadlineMs),
@@ -433,7 +433,7 @@ function giveBack({ claim }: WorkerJob): void {
   claim.release(undefined, { unstarted: true }).catch(() => {});
 }
 
-function claimName(claim: TupleVersion | null): string {
+function claimName(claim: ClaimToken | null): string {
   return `${claim?.tupleId} ${claim?.revision}`;
 }
 

@@ -83,31 +83,27 @@ test('a message is the same after our codec and the protobuf runtime', (t) => {
 test('fields keep their names, and missing fields get their defaults', (t) => {
   const tuple = encodeTuple(['a', 1]);
   const bytes = contract.WriteRequest.encode({
-    space: { name: 'jobs', mapEpoch: 7 },
+    space: 'jobs',
     operation: { kind: { kind: 'session', value: { sessionId: 2 ** 53 - 1 } } },
-    tuple,
+    items: [{ tuple }],
   });
   t.deepEqual(contract.WriteRequest.decode(bytes), {
-    space: { name: 'jobs', id: 0, mapEpoch: 7 },
+    space: 'jobs',
     operation: {
       kind: {
         kind: 'session',
         value: { sessionId: 2 ** 53 - 1, sequence: 0, lowWatermark: 0 },
       },
     },
-    tuple,
-    lease: null,
-    delay: null,
+    items: [{ tuple, lease: null, delay: null }],
     trace: null,
   });
   const seen = runtime.lookupType('tuplet.v1.WriteRequest').decode(bytes).toJSON();
-  t.deepEqual(Reflect.get(seen, 'space'), { name: 'jobs', mapEpoch: '7' });
+  t.deepEqual(Reflect.get(seen, 'space'), 'jobs');
   t.deepEqual(contract.WriteRequest.decode(new Uint8Array(0)), {
-    space: null,
+    space: '',
     operation: null,
-    tuple: null,
-    lease: null,
-    delay: null,
+    items: [],
     trace: null,
   });
 });
@@ -124,52 +120,52 @@ function rejection(run: () => unknown): string {
 
 test('malformed messages that a lenient decoder would accept are rejected', (t) => {
   const bytes = (hex: string): Uint8Array => Uint8Array.from(Buffer.from(hex, 'hex'));
-  const { SpaceRef, ReadRequest, ReadResponse } = contract;
+  const { Order, Call, ReadRequest, Event } = contract;
   t.is(
-    rejection(() => SpaceRef.decode(bytes('0a02c328'))),
+    rejection(() => Order.decode(bytes('0a02c328'))),
     'STRING_NOT_UTF8',
   );
   t.is(
-    rejection(() => SpaceRef.decode(bytes('0a03ed a080'.replace(' ', '')))),
+    rejection(() => Order.decode(bytes('0a03ed a080'.replace(' ', '')))),
     'STRING_NOT_UTF8',
   );
   t.is(
-    rejection(() => SpaceRef.decode(bytes('0a05616263'))),
+    rejection(() => Order.decode(bytes('0a05616263'))),
     'MALFORMED_MESSAGE',
     'truncated string',
   );
   t.is(
-    rejection(() => SpaceRef.decode(bytes('1880'))),
+    rejection(() => Call.decode(bytes('1880'))),
     'MALFORMED_MESSAGE',
     'truncated varint',
   );
   t.is(
-    rejection(() => SpaceRef.decode(bytes('1880808080808080808002'))),
+    rejection(() => Call.decode(bytes('1880808080808080808002'))),
     'MALFORMED_MESSAGE',
     '65 bits',
   );
   t.is(
-    rejection(() => SpaceRef.decode(bytes('188080808080808010'))),
+    rejection(() => Call.decode(bytes('188080808080808010'))),
     'MALFORMED_MESSAGE',
     '2^53',
   );
   t.is(
-    rejection(() => SpaceRef.decode(bytes('18ffffffffffffff0f'))),
+    rejection(() => Call.decode(bytes('18ffffffffffffff0f'))),
     'accepted',
     '2^53-1',
   );
   t.is(
-    rejection(() => SpaceRef.decode(bytes('108080808010'))),
+    rejection(() => Call.decode(bytes('108080808010'))),
     'MALFORMED_MESSAGE',
     '2^32',
   );
   t.is(
-    rejection(() => SpaceRef.decode(bytes('00'))),
+    rejection(() => Order.decode(bytes('00'))),
     'MALFORMED_MESSAGE',
     'field 0',
   );
   t.is(
-    rejection(() => SpaceRef.decode(bytes('230a'))),
+    rejection(() => Order.decode(bytes('230a'))),
     'MALFORMED_MESSAGE',
     'group',
   );
@@ -179,7 +175,7 @@ test('malformed messages that a lenient decoder would accept are rejected', (t) 
     'length beyond the end',
   );
   t.is(
-    rejection(() => ReadResponse.decode(bytes('0863'))),
+    rejection(() => Event.decode(bytes('0863'))),
     'ENUM_UNKNOWN',
   );
 });
@@ -187,12 +183,12 @@ test('malformed messages that a lenient decoder would accept are rejected', (t) 
 test('a server rejects unknown fields, a client ignores them', (t) => {
   const bytes = Uint8Array.of(0x0a, 1, 97, 0x78, 5, 0x82, 1, 1, 9);
   t.is(
-    rejection(() => contract.SpaceRef.decode(bytes, 'reject')),
+    rejection(() => contract.Order.decode(bytes, 'reject')),
     'UNKNOWN_FIELD',
   );
-  t.is(contract.SpaceRef.decode(bytes).name, 'a');
-  const nested = contract.ReadRequest.encode({ space: { name: 'a' } });
-  const widened = Uint8Array.of(0x0a, nested.length, ...nested.subarray(2), 0x78, 5);
+  t.is(contract.Order.decode(bytes).field, 'a');
+  const nested = contract.ReadRequest.encode({ order: { field: 'a' } });
+  const widened = Uint8Array.of(nested[0] ?? 0, nested.length, ...nested.subarray(2), 0x78, 5);
   t.is(
     rejection(() => contract.ReadRequest.decode(widened, 'reject')),
     'UNKNOWN_FIELD',
@@ -221,7 +217,8 @@ test('each service has the paths and streams of the contract', (t) => {
   const { methods } = contract.TupleSpaceService;
   t.is(methods.take.path, '/tuplet.v1.TupleSpaceService/Take');
   t.deepEqual([methods.notify.requestStream, methods.notify.responseStream], [false, true]);
-  t.deepEqual([methods.exchange.requestStream, methods.exchange.responseStream], [true, true]);
+  const { exchange } = contract.SessionService.methods;
+  t.deepEqual([exchange.requestStream, exchange.responseStream], [true, true]);
   const service = runtime.lookupService('tuplet.v1.TupleSpaceService');
   t.is(Object.keys(methods).length, service.methodsArray.length);
 });

@@ -12,8 +12,8 @@ export async function supply(teller: Teller): Promise<void> {
   const { random, client, books } = teller;
   const tag = random.pick(['seat', 'seat', 'coin', 'order']);
   const { tuple } = teller.newTuple({ tag, key: random.below(3), amount: 0, version: 0 });
-  const answer = await client.call({ kind: 'write', space, operation: undefined, tuple });
-  if (answer?.kind === 'written') books.supplied.set(answer.tuple.id, books.now());
+  const answer = await client.call({ kind: 'write', space, operation: undefined, tuples: [tuple] });
+  if (answer?.kind === 'written') for (const id of answer.ids) books.supplied.set(id, books.now());
 }
 
 export async function claim(
@@ -48,7 +48,7 @@ export async function buyLate(teller: Teller): Promise<void> {
   const { client, random, books } = teller;
   const [key, leaseMs] = [books.now(), random.pick([15, 40, 120])];
   const { tuple } = teller.newTuple({ tag: 'seat', key, amount: 0, version: 0 }, leaseMs);
-  await client.call({ kind: 'write', space, operation: undefined, tuple });
+  await client.call({ kind: 'write', space, operation: undefined, tuples: [tuple] });
   await teller.transact('late purchase', async (tx) => {
     const seat = await tx.take(templateOf('seat', key));
     await client.pause(leaseMs);

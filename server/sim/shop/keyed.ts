@@ -126,7 +126,7 @@ export class Keyed {
     const tuple = { ...this.#newTuple(tag), delayMs };
     // A write is rejected unless the key is free.
     this.#books.expected.set(fieldsOf(tuple).unique, '');
-    const answer = await this.#clients.call({ kind: 'write', ...request, tuple });
+    const answer = await this.#clients.call({ kind: 'write', ...request, tuples: [tuple] });
     if (answer && 'reason' in answer && answer.reason === 'KEY_EXISTS')
       this.#place.record.count('a unique key rejected a write');
   }

@@ -192,9 +192,14 @@ export class Shop {
       await this.#client.call(commitOf(space, transactionOf([put])));
       return;
     }
-    const answer = await this.#client.call({ kind: 'write', space, operation: undefined, tuple });
-    if (answer?.kind !== 'written' || answer.tuple === undefined) return;
-    this.#recent.push(answer.tuple.id);
+    const answer = await this.#client.call({
+      kind: 'write',
+      space,
+      operation: undefined,
+      tuples: [tuple],
+    });
+    if (answer?.kind !== 'written' || answer.single === undefined) return;
+    this.#recent.push(answer.single.id);
   }
 
   /** Semantics 3.38. */
@@ -218,7 +223,7 @@ export class Shop {
       stop: random.chance(1, 6) ? stopReason : undefined,
     };
     const tuples = [{ ...this.#newTuple(tag, key, original), original }];
-    await this.#client.call({ kind: 'write-many', space, operation: undefined, tuples });
+    await this.#client.call({ kind: 'write', space, operation: undefined, tuples });
   }
 
   /** The partition of a recent job, while a host leads it. */

@@ -41,7 +41,7 @@ export class SimWorker {
       space: workSpace.name,
       template: encodeTemplate([{ matchers: [{ kind: 'actual', value: tag }], rest: true }]),
       concurrency: random.between(1, 5),
-      claim: { batch, crashesMax: 100 },
+      claimOptions: { batch, crashesMax: 100 },
       batchWait: batch === 0 ? null : durationOfMs(random.pick([0, 300])),
       lease: durationOfMs(leaseMs),
     };
@@ -90,7 +90,7 @@ export class SimWorker {
     this.#link = link;
     this.#batch = [];
     const jobs = [...this.#jobs.values()];
-    const running = jobs.map(({ assignment }) => ({ ...assignment, tuple: null }));
+    const running = jobs.map(({ assignment }) => ({ ...assignment, stored: null }));
     this.#send({
       start: { ...this.#start, lastSessionId: this.#session, running },
       reports: jobs.flatMap(({ end }) => end ?? []),
@@ -139,7 +139,7 @@ export class SimWorker {
       record.say('concurrency', `a worker runs ${size} jobs, limit ${this.#start.concurrency}`);
   }
 
-  #endOf({ claim, tuple }: contract.Assignment): contract.ReportInit {
+  #endOf({ claim, stored: tuple }: contract.Assignment): contract.ReportInit {
     const [, ...fields] = decodeTuple(present(tuple?.tuple ?? undefined, 'a job has a tuple'));
     if (claim !== null && this.#random.chance(4, 5)) {
       const result = { kind: 'write', value: { tuple: encodeTuple(['done', ...fields]) } } as const;
@@ -150,7 +150,7 @@ export class SimWorker {
     const retryIn = durationOfMs(0);
     const outcome = { kind: this.#random.pick(['fail', 'release'] as const), value: { retryIn } };
     const batchFailed = outcome.kind === 'fail' && this.#random.chance(1, 2);
-    return { settle: { claim, outcome }, batchFailed };
+    return { settle: { claim, action: outcome }, batchFailed };
   }
 
   #replied({ id, error, resendIn }: contract.ReportReply): void {

@@ -98,7 +98,12 @@ export class Workers {
   async #write(): Promise<void> {
     const number = ++this.#numbers;
     const tuple = { bytes: encodeTuple([this.#random.pick(tags), number]), leaseMs: undefined };
-    const request = { kind: 'write', space: workSpace, operation: undefined, tuple } as const;
+    const request = {
+      kind: 'write',
+      space: workSpace,
+      operation: undefined,
+      tuples: [tuple],
+    } as const;
     if ((await this.#clients.call(request))?.kind === 'written') this.#written.push(number);
   }
 

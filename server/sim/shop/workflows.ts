@@ -100,7 +100,7 @@ export class Workflows {
       kind: 'write',
       space,
       operation: undefined,
-      tuple: tupleOf(fields),
+      tuples: [tupleOf(fields)],
     });
   }
 

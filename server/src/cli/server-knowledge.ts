@@ -1,5 +1,5 @@
 /** What only a server knows, for commands of the package `tools`. */
-import { encodeValue, kindNames } from '@tuplet/proto';
+import { encodeValue, kindNames, toRate } from '@tuplet/proto';
 import { Definition, type Kind } from '@tuplet/proto/contract';
 import type { ServerChecks } from '@tuplet/tools/apply/changes';
 import { spaceNameProblem, spaceSettingsProblem } from '../core/cluster/space-checks.ts';
@@ -11,14 +11,15 @@ import { RejectedError } from '../edge/api/rejected.ts';
 export const serverChecks: ServerChecks = {
   space: (name, settings) =>
     (spaceNameProblem(name, 'name') ?? spaceSettingsProblem(settings))?.message,
-  definition: ({ fields = [], key = [], weights = {}, priority = '', ...others }) => {
+  definition: ({ fields = [], key = [], weights = {}, priority = '', rate, ...others }) => {
     const message = Definition.encode({
       ...others,
       tags: [encodeValue('tag')],
       fields: fields.map((each) => ({ ...each, kind: kindNames.indexOf(each.kind) as Kind })),
-      key: [key].flat().map(String),
+      keyFields: [key].flat().map(String),
       weights: Object.entries(weights).map(([name, weight]) => ({ key: name, weight })),
-      priority: String(priority),
+      priorityField: String(priority),
+      rate: { total: toRate(rate?.total), perKey: toRate(rate?.perKey) },
     });
     try {
       definitionOf(Definition.decode(message));

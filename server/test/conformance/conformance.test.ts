@@ -137,7 +137,7 @@ test('each handler runs once while three nodes restart in turn, and then all are
     for (const run of runs) t.deepEqual(run.received('interrupted'), [], name);
     await worker.call('close');
     t.is(await client.call('count', { template: [name, '?'] }), 0, name);
-    t.is(await client.call('read', { template: ['done', name] }), null, name);
+    t.is(await client.call('readIfExists', { template: ['done', name] }), null, name);
     await client.call('close');
   }
 });

@@ -115,6 +115,8 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
   write: (c, { space }) => space.write(c.tuple, options(c)),
   writeMany: (c, { space }) => space.writeMany(c.tuples),
   read: (c, { space }) => space.read(toTemplate(c.template), options(c)),
+  readIfExists: (c, { space }) => space.readIfExists(toTemplate(c.template), options(c)),
+  takeIfExists: (c, { space }) => space.takeIfExists(toTemplate(c.template), options(c)),
   take: (c, { space }) =>
     space.take(toTemplate(c.template), { ...options(c), signal: abortable(c) }),
   readMany: (c, { space }) => space.readMany(toTemplate(c.template), options(c)),
@@ -153,6 +155,7 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
   'tx.get': (c, { tx }) => tx.get(c.tag, c.key),
   'tx.getMany': (c, { tx }) => tx.getMany(c.tag, c.keys),
   'tx.read': (c, { tx }) => tx.read(toTemplate(c.template), options(c)),
+  'tx.readIfExists': (c, { tx }) => tx.readIfExists(toTemplate(c.template), options(c)),
   'tx.readMany': (c, { tx }) => tx.readMany(toTemplate(c.template), options(c)),
   'tx.count': (c, { tx }) => tx.count(toTemplate(c.template)),
   'tx.sum': (c, { tx }) => tx.sum(toTemplate(c.template), c.field),

@@ -60,7 +60,7 @@ test('code for selected tuples says how many tuples it finds', async (t) => {
     ['job', { user: 'ann' }],
     ['job', { user: 'ann', urgent: true }],
   ]);
-  const id = metaOf((await jobs.read(['job', { user: 'ann' }])) ?? [])?.id ?? 0;
+  const id = metaOf((await jobs.readIfExists(['job', { user: 'ann' }])) ?? [])?.id ?? 0;
   const { matches } = await calls.code({ search: { space, q: '', state: 'ready' }, ids: [id] });
   t.is(matches, 2, 'a record in a template also matches records with more keys');
 });

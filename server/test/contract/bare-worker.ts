@@ -12,7 +12,7 @@ import { readStatus } from '@tuplet/proto';
 import {
   type Assignment,
   type ReportInit,
-  type SettleItemInit,
+  type SettlementInit,
   WorkerService,
   WorkRequest,
   type WorkRequestInit,
@@ -81,9 +81,9 @@ export class BareWorker {
     return this.#report({ commit: completion(claim, ...results) });
   }
 
-  /** Like `complete`, for all other outcomes. */
-  settle({ claim }: Assignment, outcome: SettleItemInit['outcome']): Promise<string | undefined> {
-    return this.#report({ settle: { claim, outcome } });
+  /** Like `complete`, for all other actions. */
+  settle({ claim }: Assignment, action: SettlementInit['action']): Promise<string | undefined> {
+    return this.#report({ settle: { claim, action } });
   }
 
   async #report(report: ReportInit): Promise<string | undefined> {

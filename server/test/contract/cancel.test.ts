@@ -2,12 +2,12 @@
 import { once } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Claim, t as m, metaOf, TupletError } from '@tuplet/client';
-import { SessionService, TupleSpaceService, type TupleVersionInit } from '@tuplet/proto/contract';
+import { type ClaimTokenInit, SessionService } from '@tuplet/proto/contract';
 import test from 'ava';
+import { methods } from '../gateway/client.ts';
 import { template } from '../router/bench.ts';
 import { advanceUntil, BareSession, ifExists, jobs, startHouse } from './house.ts';
 
-const { methods } = TupleSpaceService;
 const all = { states: ['ready', 'claimed', 'delayed', 'dead'] } as const;
 const job = ['job', m.any] as const;
 
@@ -19,7 +19,7 @@ function aborted({ signal }: Claim<unknown>): Promise<unknown> {
   });
 }
 
-function versionOf({ id, token }: Claim<unknown>): TupleVersionInit {
+function versionOf({ id, token }: Claim<unknown>): ClaimTokenInit {
   return { tupleId: id, revision: token };
 }
 
@@ -121,7 +121,7 @@ test('`cancel` also accepts a single tuple, and then says whether it existed [3.
   t.is(await space.cancel(first.id, { reason: 'again' }), false);
   t.like(await t.throwsAsync(claim.complete()), { reason: 'CLAIM_LOST' });
   await space.write(['job', 1]);
-  const read = (await space.read(job)) ?? [];
+  const read = (await space.readIfExists(job)) ?? [];
   t.is(await space.cancel(read), true, 'only this one, although the other is equal');
   t.is(await space.count(job), 1);
   const taken = await space.take(job);
@@ -136,7 +136,7 @@ test('without `claim`, Cancel leaves a claimed tuple to its worker [3.14]', asyn
   t.false((await bare.call(methods.cancel, { space: jobs, tupleId })).cancelled);
   const reason = 'x'.repeat(600);
   const watching = bare.failure(methods.watchClaim, { space: jobs, claim: versionOf(claim) });
-  t.true((await bare.call(methods.cancel, { space: jobs, tupleId, claim: { reason } })).cancelled);
+  t.true((await bare.call(methods.cancel, { space: jobs, tupleId, force: { reason } })).cancelled);
   t.like(await watching, { reason: 'TUPLE_CANCELLED', message: 'x'.repeat(500) });
 });
 
@@ -158,7 +158,7 @@ test('WatchClaim waits until a claim has ended [5.18]', async (t) => {
   t.is((await late).reason, 'CLAIM_LOST');
   await client.admin.createSpace('other');
   const third = await space.claim(job);
-  const elsewhere = { space: { name: 'other' }, claim: versionOf(third) };
+  const elsewhere = { space: 'other', claim: versionOf(third) };
   await space.cancel(job, { reason: 'a secret' });
   t.is((await bare.failure(methods.watchClaim, elsewhere)).reason, 'CLAIM_LOST');
 });
@@ -189,7 +189,7 @@ test('the reasons of stops are cut off if they exceed the budget of their space 
   await space.jobs.stop(await space.write(['job', 3]), reason);
   const reasons = [];
   for (const number of [1, 2, 3])
-    reasons.push(metaOf(await space.read(['job', number]))?.job?.ending?.reason);
+    reasons.push(metaOf(await space.readIfExists(['job', number]))?.job?.ending?.reason);
   t.deepEqual(reasons, [reason, `${'x'.repeat(16)}...`, `${'x'.repeat(16)}...`]);
 });
 

@@ -4,8 +4,9 @@
  */
 import { t as m, metaOf } from '@tuplet/client';
 import * as contract from '@tuplet/proto/contract';
-import { EventKind, Outcome, TupleState } from '@tuplet/proto/contract';
+import { EventKind, TupleState } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
+import { methods } from '../gateway/client.ts';
 import { any, template, tuple } from '../router/bench.ts';
 import {
   advanceUntil,
@@ -19,7 +20,6 @@ import {
   startHouse,
 } from './house.ts';
 
-const { methods } = contract.TupleSpaceService;
 const { READY, CLAIMED, DELAYED, DEAD } = TupleState;
 const job = template('job', any);
 const bySession = {};
@@ -56,20 +56,21 @@ class Worker {
     const { bare } = this.#house;
     const lowWatermark = this.#sequence;
     const operation = this.session.operation(this.#sequence, { lowWatermark });
-    const request = { space: jobs, template: of, wait, operation, claim };
+    const request = { space: jobs, template: of, wait, operation, claimOptions: claim };
     const { found } = await bare.call(methods.take, request);
-    if (found === null) return undefined;
-    const receipts = [{ sequence: this.#sequence, tupleId: found.tupleId }];
+    const [stored] = found;
+    if (stored === undefined) return undefined;
+    const receipts = [{ sequence: this.#sequence, tupleId: stored.tupleId }];
     await bare.call(methods.acknowledge, { sessionId: this.session.id, lowWatermark, receipts });
-    return found;
+    return stored;
   }
 }
 
 function settleRequest(
   { tupleId, revision }: Claimed,
-  outcome: contract.SettleRequestOutcomeInit,
+  outcome: contract.SettlementActionInit,
 ): contract.SettleRequestInit {
-  return { space: jobs, claim: { tupleId, revision }, outcome };
+  return { space: jobs, settlement: { claim: { tupleId, revision }, action: outcome } };
 }
 
 function completeRequest(
@@ -84,7 +85,7 @@ function completeRequest(
 async function settle(
   { bare }: House,
   claimed: Claimed | undefined,
-  outcome: contract.SettleRequestOutcomeInit,
+  outcome: contract.SettlementActionInit,
 ): Promise<void> {
   if (claimed === undefined) throw new Error('nothing was claimed');
   await bare.call(methods.settle, settleRequest(claimed, outcome));
@@ -143,7 +144,7 @@ test('a worker that dies loses its claim, and its late result is rejected [5.2, 
   t.true(again.revision > old.revision);
   const late = await bare.failure(methods.commit, completeRequest(old, tuple('done', 1)));
   t.is(late.reason, 'CLAIM_LOST');
-  const outcomes: contract.SettleRequestOutcomeInit[] = [
+  const outcomes: contract.SettlementActionInit[] = [
     { kind: 'fail', value: { reason: 'late' } },
     { kind: 'release', value: {} },
     { kind: 'extend', value: { seconds: 9 } },
@@ -160,16 +161,16 @@ test('a claim without a session needs a timeout, and survives the end of the con
   const house = await startHouse(t);
   const { node, bare, space } = house;
   await space.write(['job', 1]);
-  const request = { space: jobs, template: job, wait: ifExists, claim: {} };
+  const request = { space: jobs, template: job, wait: ifExists, claimOptions: {} };
   t.is((await bare.failure(methods.take, request)).reason, 'REQUEST_INVALID');
   const other = house.bareClient();
   const timeout = { seconds: 60 };
-  const taken = await other.call(methods.take, { ...request, claim: { timeout } });
-  t.is(taken.outcome, Outcome.FOUND);
+  const taken = await other.call(methods.take, { ...request, claimOptions: { timeout } });
+  t.is(taken.found.length, 1);
   other.close();
   await node.advance(50_000);
   t.is(await countOf(bare, CLAIMED), 1, 'the claim outlives any session');
-  await settle(house, taken.found ?? undefined, { kind: 'extend', value: { seconds: 60 } });
+  await settle(house, taken.found[0], { kind: 'extend', value: { seconds: 60 } });
   await node.advance(50_000);
   t.is(await countOf(bare, CLAIMED), 1);
   await node.advance(10_200);
@@ -193,9 +194,9 @@ test('a tuple that fails waits longer each time, and finally is dead with its re
   t.is(await countOf(bare, DEAD), 1);
   const read = { space: jobs, template: job, wait: ifExists, states: [DEAD] };
   const { found } = await bare.call(methods.read, read);
-  t.deepEqual(found?.job?.reasons, ['x'.repeat(500), 'no disk']);
-  t.is(found?.failures, 2);
-  await settle(house, found ?? undefined, { kind: 'release', value: {} });
+  t.deepEqual(found[0]?.job?.reasons, ['x'.repeat(500), 'no disk']);
+  t.is(found[0]?.failures, 2);
+  await settle(house, found[0], { kind: 'release', value: {} });
   t.is((await worker.claim())?.failures, 0);
   t.is(await countOf(bare, DEAD), 0);
 });
@@ -211,7 +212,7 @@ test('work that cannot succeed is dead after one failure, and its group continue
   ]);
   const claim = await mail.claim(['mail', 'ann', m.int]);
   await claim.fail('no such user', { retry: false });
-  const dead = await mail.read(['mail', 'ann', m.int], { states: ['dead'] });
+  const dead = await mail.readIfExists(['mail', 'ann', m.int], { states: ['dead'] });
   t.like(metaOf(dead), { failures: 1, job: { reasons: ['no such user'] } });
   t.deepEqual((await mail.claim(['mail', 'ann', m.int])).tuple, ['mail', 'ann', 2]);
   t.is(await mail.jobs.redrive(['mail', 'ann', m.int]), 1);
@@ -245,20 +246,23 @@ test('each of several tuples can have its own delay and lease [5.6, 7.2]', async
 test('a delayed tuple appears on time, even to a waiting call [7.1, 7.2]', async (t) => {
   const house = await startHouse(t);
   const { node, bare, space } = house;
-  const write = { space: jobs, tuple: tuple('job', 1), delay: { seconds: 5 } };
+  const write = { space: jobs, items: [{ tuple: tuple('job', 1), delay: { seconds: 5 } }] };
   await bare.call(methods.write, write);
   await space.write(['job', 2]);
   const waiting = bare.call(methods.take, { space: jobs, template: template('job', 1) });
   t.is(await countOf(bare, DELAYED), 1);
   await node.advance(5_150);
-  t.is((await waiting).outcome, Outcome.FOUND);
+  t.is((await waiting).found.length, 1);
   await bare.call(methods.write, write);
   await space.write(['job', 3]);
   await node.advance(5_150);
   const order = await space.readMany(['job', 1]);
   t.is(order.length, 1);
-  t.deepEqual(await space.read(['job', 2]), ['job', 2]);
-  const long = await bare.failure(methods.write, { ...write, lease: { seconds: 5 } });
+  t.deepEqual(await space.readIfExists(['job', 2]), ['job', 2]);
+  const long = await bare.failure(methods.write, {
+    ...write,
+    items: [{ ...write.items[0], lease: { seconds: 5 } }],
+  });
   t.is(long.reason, 'VALUE_OUT_OF_RANGE');
 });
 
@@ -316,7 +320,7 @@ test('results in the partition of the claim are in the log entry of its end [15.
   await client.admin.createSpace('shop', { together: true });
   const events = ['jobs', 'shop'].map((name) =>
     bare.notify({
-      space: { name },
+      space: name,
       template: template(any, any),
       kinds: [EventKind.COMPLETED, EventKind.WRITTEN],
       from: fromNow,

@@ -93,7 +93,7 @@ test('with maxDelayMs, a job runs although new versions keep coming [15.7]', asy
   for (let version = 0; version < 4; version += 1) {
     await space.put(['index', 'a', version], { delayMs: 60_000, maxDelayMs: 150_000 });
     await node.advance(40_000);
-    found.push((await space.read(page, ready))?.[2]);
+    found.push((await space.readIfExists(page, ready))?.[2]);
   }
   t.deepEqual(found, [undefined, undefined, undefined, 3]);
 });

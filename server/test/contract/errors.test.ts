@@ -4,22 +4,25 @@ import { errorRow, GrpcCode, readStatus } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import test from 'ava';
 import type { BareClient, CallFailure } from '../gateway/client.ts';
+import { methods } from '../gateway/client.ts';
 import { any, template, tuple } from '../router/bench.ts';
 import { BareSession, commitOf, ifExists, jobs, startHouse } from './house.ts';
 
-const { methods } = contract.TupleSpaceService;
 const admin = contract.AdminService.methods;
 const secret = 'the secret of another caller';
 const job = template('job', any);
 const one = Buffer.from([0x18, 0x02]);
 const increment = (template: Uint8Array): contract.CommitRequestInit =>
-  commitOf({ kind: 'increment', value: { template, field: 1, delta: one } });
+  commitOf({ kind: 'increment', value: { template, fieldIndex: 1, delta: one } });
 
 /** Calls that fail while another client's tuple exists, with the reason of each failure. */
 const failing: readonly (readonly [string, (client: BareClient) => Promise<CallFailure>])[] = [
-  ['SPACE_NOT_FOUND', (c) => c.failure(methods.count, { space: { name: 'none' } })],
+  ['SPACE_NOT_FOUND', (c) => c.failure(methods.count, { space: 'none' })],
   ['SPACE_EXISTS', (c) => c.failure(admin.createSpace, { name: 'jobs' })],
-  ['TUPLE_ARITY', (c) => c.failure(methods.write, { space: jobs, tuple: new Uint8Array(0) })],
+  [
+    'TUPLE_ARITY',
+    (c) => c.failure(methods.write, { space: jobs, items: [{ tuple: new Uint8Array(0) }] }),
+  ],
   ['REQUEST_INVALID', (c) => c.failure(methods.commit, increment(template(any, any)))],
   ['FIELD_MISMATCH', (c) => c.failure(methods.commit, increment(job))],
   ['CONDITION_FAILED', (c) => c.failure(methods.commit, increment(template('job', 7)))],
@@ -58,7 +61,11 @@ test("no error message contains another caller's data [10.6]", async (t) => {
   // Two requests with the same operation: the second must not learn what the first has written.
   const session = await BareSession.open(bare);
   const operation = session.operation(1);
-  await bare.call(methods.write, { space: jobs, tuple: tuple('job', secret), operation });
+  await bare.call(methods.write, {
+    space: jobs,
+    items: [{ tuple: tuple('job', secret) }],
+    operation,
+  });
   const mismatch = await bare.failure(methods.take, {
     space: jobs,
     template: job,
@@ -86,7 +93,7 @@ test('if waiting helps, an error says when to retry [10.1]', async (t) => {
 test('INVALID_ARGUMENT names the field, in the SDK too [10.3]', async (t) => {
   const { bare, space } = await startHouse(t);
   const items = [{ tuple: tuple('a', 1) }, { tuple: Buffer.from('0a00', 'hex') }];
-  const failure = await bare.failure(methods.writeMany, { space: jobs, items });
+  const failure = await bare.failure(methods.write, { space: jobs, items });
   t.is(failure.metadata.get('field'), 'items[1].tuple.fields[0]');
   const error = await t.throwsAsync(space.write(['a', ['\ud800']]), { instanceOf: TupletError });
   t.is(error.reason, 'STRING_NOT_UTF8');
@@ -96,20 +103,20 @@ test('INVALID_ARGUMENT names the field, in the SDK too [10.3]', async (t) => {
 test('no operation that fails with a definite error changes anything [10.5]', async (t) => {
   const { bare, space } = await startHouse(t);
   await space.write(['job', secret]);
-  const before = metaOf(await space.read(['job', m.string]));
+  const before = metaOf(await space.readIfExists(['job', m.string]));
   let definite = 0;
   for (const [, call] of failing) {
     const failure = await call(bare);
     if (failure.reason !== undefined && errorRow(failure.reason).definite) definite += 1;
   }
   t.is(definite, failing.length - 1, 'only the session error is indefinite');
-  t.deepEqual(metaOf(await space.read(['job', m.string])), before);
+  t.deepEqual(metaOf(await space.readIfExists(['job', m.string])), before);
   t.is(await space.count(undefined, { states: ['ready', 'handed'] }), 1);
 });
 
 test('unsupported fields, states and kinds are rejected [10.7]', async (t) => {
   const { bare, space } = await startHouse(t);
-  const write = contract.WriteRequest.encode({ space: jobs, tuple: tuple('job', 1) });
+  const write = contract.WriteRequest.encode({ space: jobs, items: [{ tuple: tuple('job', 1) }] });
   for (const number of [6, 7, 8, 10]) {
     // As sent by a client with a later version of the contract.
     const later = Buffer.concat([write, Buffer.from([(number << 3) | 0, 1])]);

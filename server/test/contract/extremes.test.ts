@@ -55,8 +55,8 @@ test('a job with the longest timeout can wait for room [14.4]', async (t) => {
   await space.writeMany([['job'], ['filler', 'x'.repeat(5_000)]]);
   await client.admin.setSpaceQuotas('jobs', { maxBytes: 1_000 });
   await node.advance(2_000);
-  const claim = { timeout: durationOfMs(durationMsMax) };
-  const worker = new BareWorker(t, node.address, { claim });
+  const claimOptions = { timeout: durationOfMs(durationMsMax) };
+  const worker = new BareWorker(t, node.address, { claimOptions });
   const job = await worker.job();
   t.is(await worker.complete(job, tuple('done', 'x'.repeat(500))), 'SPACE_FULL');
   await node.advance(3_000);

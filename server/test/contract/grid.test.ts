@@ -1,10 +1,8 @@
 /** Unique keys, orders, pages and aggregates over a real node (semantics 3.39 to 3.42, and 7.3 to 7.6). */
 import { t as m, metaOf, type Right, type Space } from '@tuplet/client';
-import { TupleSpaceService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { startSecured } from '../gateway/secured.ts';
-import { tuple } from '../router/bench.ts';
-import { advanceUntil, type House, jobs, startHouse } from './house.ts';
+import { advanceUntil, type House, startHouse } from './house.ts';
 
 const unique = { key: 1, unique: true };
 const users = ['user', m.rest] as const;
@@ -327,13 +325,6 @@ test('a copy replaces the tuple with its key when its claim has ended [3.38]', a
   t.deepEqual(await space.takeMany(users), [['user', 1, 'copy']]);
 });
 
-test('a request cannot mix copies with other tuples [3.38]', async (t) => {
-  const { bare } = await startHouse(t);
-  const items = [{ tuple: tuple('user', 1) }, { tuple: tuple('user', 2), original: {} }];
-  const failure = await bare.failure(TupleSpaceService.methods.writeMany, { space: jobs, items });
-  t.is(failure.reason, 'REQUEST_INVALID');
-});
-
 test('a job whose `onDead` has failed keeps its key [7.3]', async (t) => {
   const { space } = await start(t);
   await space.put(['user', 1, 'old']);
@@ -378,7 +369,7 @@ test('a sorted take succeeds although other templates have used up the room for 
   const { space } = await startHouse(t);
   await fill(space, 500, (at) => ['user', at, {}]);
   for (let at = 0; at < 70; at += 1)
-    await space.read(['user', m.any, m.record({ [`field${at}`]: 1 })]);
+    await space.readIfExists(['user', m.any, m.record({ [`field${at}`]: 1 })]);
   // The node's clock stands still, so no index becomes old.
   t.like(await space.take(users, { orderBy: 1, descending: true }), ['user', 499]);
 });

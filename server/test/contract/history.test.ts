@@ -14,7 +14,7 @@ import { startSecured } from '../gateway/secured.ts';
 import { runCommand } from '../process/command.ts';
 import { advanceUntil, type House, type HouseOptions, splitTag, startHouse } from './house.ts';
 
-const { searchHistory } = contract.HistoryService.methods;
+const { searchHistory } = contract.JobService.methods;
 const orders = ['order', f.int, f.rest] as const;
 
 async function startShop(
@@ -223,11 +223,11 @@ test('pages have each match of all partitions once, the newest first, from memor
   const [since, until] = [150, 450].map(firstEndOf);
   const between = (await numbersIn(shop, { since, until } as HistoryOptions)) as number[];
   t.deepEqual([between.length, Math.min(...between), Math.max(...between)], [300, 150, 449]);
-  const page = await bare.call(searchHistory, { space: { name: 'shop' }, max: 1_000 });
-  t.true(page.jobs.length < 1_000 && page.cursor !== '', 'a page has at most 512 KiB');
+  const page = await bare.call(searchHistory, { space: 'shop', limit: 1_000 });
+  t.true(page.jobs.length < 1_000 && page.nextPageToken !== '', 'a page has at most 512 KiB');
   const cut = bare.call(searchHistory, {
-    space: { name: 'shop' },
-    cursor: page.cursor.slice(0, -4),
+    space: 'shop',
+    pageToken: page.nextPageToken.slice(0, -4),
   });
   t.is(failureOf((await t.throwsAsync(cut, { any: true })) as never).reasonText, 'CURSOR_INVALID');
 });

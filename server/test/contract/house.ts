@@ -8,15 +8,13 @@ import * as contract from '@tuplet/proto/contract';
 import type { ExecutionContext } from 'ava';
 import { present } from '../../src/base/assert.ts';
 import { startTestNode, type TestNode, type TestNodeOptions } from '../../src/testing.ts';
-import { BareClient } from '../gateway/client.ts';
+import { BareClient, methods } from '../gateway/client.ts';
 import { waitForTurn } from '../gateway/turn.ts';
 import { initialPartitions, setup } from '../setup.ts';
 import { type ContractServer, punctual, startServer } from './setups.ts';
 
-const { methods } = contract.TupleSpaceService;
-
 /** The test space, as bare calls name it. */
-export const jobs = { name: 'jobs' };
+export const jobs = 'jobs';
 /** A wait of zero, and a cursor at the present. */
 export const ifExists = { seconds: 0, nanos: 0 };
 export const fromNow = { kind: 'now', value: {} } as const;
@@ -90,8 +88,8 @@ export async function startHouse(t: ExecutionContext, options: HouseOptions = {}
     return client;
   };
   const client = await sdkClient();
-  if (options.disk === undefined) await client.admin.createSpace(jobs.name);
-  const space = client.space(jobs.name);
+  if (options.disk === undefined) await client.admin.createSpace(jobs);
+  const space = client.space(jobs);
   const bare = bareClient();
   const leaders = server?.leaderAddresses?.map(bareClient) ?? [bare];
   const partitions = (): Promise<Partitions> => ledPartitions(leaders);
@@ -196,7 +194,7 @@ export class BareSession {
 
 /** The transaction that completes a claim, and writes these tuples. */
 export function completion(
-  claim: contract.TupleVersionInit | null,
+  claim: contract.ClaimTokenInit | null,
   ...tuples: readonly Uint8Array[]
 ): contract.TransactionInit {
   const writes = tuples.map((tuple) => ({ kind: { kind: 'write', value: { tuple } } }) as const);

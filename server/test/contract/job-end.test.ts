@@ -182,7 +182,7 @@ test('a worker whose date is wrong ends no job early, also beside a similar job 
   await node.advance(200);
   // The clock of the test node is far behind the date of this process.
   const deadlineMs = 3_600_000;
-  t.true(Date.now() > writtenAtMs((await space.read(job)) ?? []) + deadlineMs);
+  t.true(Date.now() > writtenAtMs((await space.readIfExists(job)) ?? []) + deadlineMs);
   space.worker(job, () => [['ended', 'done']], { deadlineMs, onDead });
   t.deepEqual(await space.take(ended), ['ended', 'done']);
 });

@@ -187,7 +187,7 @@ test('a list can name states, leaves out expired tuples, and ends its stream [8.
   });
   await new Promise((resolve) => stream.stream.on('end', resolve));
   t.deepEqual(
-    stream.events.map(({ kind, tuple }) => [kind, tuple?.state]),
+    stream.events.map(({ kind, stored: tuple }) => [kind, tuple?.state]),
     [
       [EventKind.PRESENT, TupleState.READY],
       [EventKind.PRESENT, TupleState.DELAYED],

@@ -9,14 +9,13 @@ import {
   type Writable,
 } from '@tuplet/client';
 import { decodeTuple, encodeTemplate } from '@tuplet/proto';
-import { TupleSpaceService } from '@tuplet/proto/contract';
 import test from 'ava';
 import { tupletProgram } from '../../src/cli/program.ts';
+import { methods } from '../gateway/client.ts';
 import { repositoryRoot } from '../repository.ts';
 import { BareWorker } from './bare-worker.ts';
 import { advanceUntil, startHouse } from './house.ts';
 
-const { methods } = TupleSpaceService;
 const orders = ['order', f.int] as const;
 const billing = { name: 'billing', kinds: ['written'] } as const;
 
@@ -157,7 +156,7 @@ test('events are no ordinary tuples: they cause no events, and clients cannot wr
   const { client, space } = await startHouse(t, { partitions: 4 });
   await space.readers.create('billing');
   await write(space, 1);
-  await space.read(events);
+  await space.readIfExists(events);
   t.deepEqual(await space.takeMany([f.any, f.rest]), [['order', 1]]);
   const kinds = [(await space.take(events))[2], (await space.take(events))[2]];
   t.deepEqual(kinds, ['written', 'taken']);
@@ -219,7 +218,7 @@ test('while its space is full, the events of a reader wait, and beyond a limit i
   await create(space);
   await space.readers.create('rare', ['rare']);
   await space.write(['rare']);
-  await space.read(['tuplet/event', 'rare', f.rest]);
+  await space.readIfExists(['tuplet/event', 'rare', f.rest]);
   await space.readers.create('claims', ['job', f.bytes], { kinds: ['claimed'] });
   await space.write(['job', new Uint8Array(30_000)]);
   await client.admin.setSpaceQuotas('jobs', { maxReaderBytes: 2 ** 16, maxTuples: 1 });
@@ -292,7 +291,7 @@ test('a removal leaves the events of a newer reader with the same name [12.1, 12
   const busy = (async (): Promise<void> => {
     while (!isRemoved) await write(space, ...Array(500).fill(0));
   })();
-  await space.read(events);
+  await space.readIfExists(events);
   const removal = space.readers.delete('billing');
   for (let names = ['billing']; names.length > 0; )
     names = (await space.readers.list()).map(({ name }) => name);
@@ -312,15 +311,18 @@ test('a space that causes events faster than they become tuples is slowed down, 
   await space.writeMany([1, 2, 3].map(() => ['file', new Uint8Array(1_000_000)]));
   const template = encodeTemplate([{ matchers: [{ kind: 'any' }], rest: true }]);
   const claim = { timeout: { seconds: 60 } };
-  const take = { space: { name: 'busy' }, template, max: 3, wait: {}, claim };
+  const take = { space: 'busy', template, limit: 3, wait: {}, claimOptions: claim };
   let errors = '';
   // Each small request causes events of 3 MB.
   for (let at = 0; at < 50 && errors === ''; at += 1)
     try {
-      const { found } = await bare.call(methods.takeMany, take);
+      const { found } = await bare.call(methods.take, take);
       const outcome = { kind: 'release', value: {} } as const;
       for (const claim of found)
-        await bare.call(methods.settle, { space: take.space, claim, outcome });
+        await bare.call(methods.settle, {
+          space: take.space,
+          settlement: { claim, action: outcome },
+        });
     } catch (error) {
       errors = String(error);
     }

@@ -1,13 +1,13 @@
 /** Semantics §8 against a real node: the content, order and start of notifications. */
 import { t as m, metaOf, TupletError } from '@tuplet/client';
 import * as contract from '@tuplet/proto/contract';
-import { EventKind, Outcome } from '@tuplet/proto/contract';
+import { EventKind } from '@tuplet/proto/contract';
 import test from 'ava';
 import type { NotifyClient } from '../gateway/client.ts';
+import { methods } from '../gateway/client.ts';
 import { any, template, tuple } from '../router/bench.ts';
 import { BareSession, fromNow, ifExists, jobs, startHouse } from './house.ts';
 
-const { methods } = contract.TupleSpaceService;
 const { WRITTEN, TAKEN, RETURNED, REPLACED, EXPIRED, CANCELLED } = EventKind;
 
 /** Reads the first `count` events. */
@@ -29,14 +29,14 @@ test('every kind of event is reported with its tuple, and only for matching tupl
   await space.write(['other', 1]);
   const ask = { space: jobs, template: template('job', any), wait: ifExists };
   const operation = session.operation(1);
-  t.is((await bare.call(methods.take, { ...ask, operation })).outcome, Outcome.FOUND);
+  t.is((await bare.call(methods.take, { ...ask, operation })).found.length, 1);
   await bare.call(contract.SessionService.methods.closeSession, { sessionId: session.id });
   await space.increment(['job', 1], 1);
   await space.renew(id, 3_000);
   await space.cancel((await space.write(['job', 3])).id);
   await node.advance(3_200);
   await stream.until(() => stream.events.length === 7);
-  const seen = stream.events.map(({ kind, tuple: of }) => [kind, Buffer.from(of?.tuple ?? [])]);
+  const seen = stream.events.map(({ kind, stored: of }) => [kind, Buffer.from(of?.tuple ?? [])]);
   const of = (number: number): Buffer => Buffer.from(tuple('job', number));
   t.deepEqual(seen, [
     [WRITTEN, of(1)],
@@ -147,7 +147,7 @@ test('events of one partition arrive in commit order, each once, under load from
   }
   // WRITTEN must come before TAKEN for each tuple.
   const written = new Set<number>();
-  for (const { kind, tuple: of } of stream.events) {
+  for (const { kind, stored: of } of stream.events) {
     if (kind === WRITTEN) written.add(of?.tupleId ?? 0);
     else t.true(written.has(of?.tupleId ?? 0));
   }
@@ -198,7 +198,7 @@ test('a stream resumes after a restart of its node without gap or repetition [8.
     for (let at = 0; at < 40; at += 1) await current.space.write([`tag-${at % 5}`, life, at]);
     await stream.until(() => stream.events.length > 10 + life);
     const request = resumption(stream);
-    for (const event of stream.events) seen.push(event.tuple?.tupleId ?? 0);
+    for (const event of stream.events) seen.push(event.stored?.tupleId ?? 0);
     stream.stream.cancel();
     await current.client.close();
     await current.node.close();
@@ -206,7 +206,7 @@ test('a stream resumes after a restart of its node without gap or repetition [8.
     stream = current.bare.notify(request);
   }
   await stream.until(() => seen.length + stream.events.length >= 120);
-  for (const event of stream.events) seen.push(event.tuple?.tupleId ?? 0);
+  for (const event of stream.events) seen.push(event.stored?.tupleId ?? 0);
   t.is(seen.length, 120);
   t.is(new Set(seen).size, 120);
   stream.stream.cancel();
@@ -259,7 +259,7 @@ test('a partition keeps 10 minutes of events, and an older cursor gets CURSOR_CO
   const request = resumption(stream);
   stream.stream.cancel();
   const write = (number: number) =>
-    bare.call(methods.write, { space: jobs, tuple: tuple('job', number) });
+    bare.call(methods.write, { space: jobs, items: [{ tuple: tuple('job', number) }] });
   await write(1);
   await node.advance(590_000);
   await write(2);

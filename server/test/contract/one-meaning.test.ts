@@ -317,7 +317,7 @@ both('an increment hides no tuple of a tag that has lost its key [6.19]', async 
   await space.define('item', { version: 2 });
   for (const key of numbers(12)) {
     const moved = await space.increment(['item', key, 0], 1, 100).catch(() => key);
-    t.truthy(await space.read(['item', Number(moved), 0]));
+    t.truthy(await space.readIfExists(['item', Number(moved), 0]));
   }
 });
 

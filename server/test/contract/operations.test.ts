@@ -1,10 +1,10 @@
 /** Semantics §3 against a real node: what each operation does. */
 
 import { float, t as m, metaOf, Timestamp, TupletError, type Writable } from '@tuplet/client';
-import { partitionOfId } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import { Outcome, TupleState } from '@tuplet/proto/contract';
+import { TupleState } from '@tuplet/proto/contract';
 import test from 'ava';
+import { methods } from '../gateway/client.ts';
 import { any, template, tuple } from '../router/bench.ts';
 import {
   advanceUntil,
@@ -16,7 +16,6 @@ import {
   startHouse,
 } from './house.ts';
 
-const { methods } = contract.TupleSpaceService;
 /** Ids contain their partition above this value. */
 
 test('write returns the id, the revision and the end of the lease [3.1, 3.15]', async (t) => {
@@ -24,11 +23,10 @@ test('write returns the id, the revision and the end of the lease [3.1, 3.15]', 
   const forever = await space.write(['job', 1]);
   t.true(forever.id > 0 && forever.revision > 0);
   t.is(forever.leaseEnd, undefined);
-  t.is(partitionOfId(forever.id), forever.partition, 'the id contains the partition');
   const leased = await space.write(['job', 2], { leaseMs: 5_000 });
   t.true(leased.revision > forever.revision);
-  const meta = metaOf(await space.read(['job', 2]));
-  t.like(meta, { id: leased.id, partition: leased.partition, revision: leased.revision });
+  const meta = metaOf(await space.readIfExists(['job', 2]));
+  t.like(meta, { id: leased.id, revision: leased.revision });
   const start = meta?.writtenAt?.toNanoseconds() ?? 0n;
   t.is((leased.leaseEnd?.toNanoseconds() ?? 0n) - start, 5_000_000_000n);
   await node.advance(5_100);
@@ -65,7 +63,7 @@ test('write many is atomic within a partition, and has an outcome for each tuple
   }
   for (const of of revisions.values()) t.is(of.size, 1, 'one revision per partition');
   for (const [at, id] of all.entries()) {
-    const stored = await (at % 97 === 0 ? space.read([`tag-${at % 5}`, at]) : undefined);
+    const stored = await (at % 97 === 0 ? space.readIfExists([`tag-${at % 5}`, at]) : undefined);
     if (stored !== undefined) t.is(metaOf(stored)?.id, id, 'in order');
   }
   stream.stream.cancel();
@@ -90,7 +88,7 @@ test('of many concurrent transactions that write a lock if it is absent, one wri
     const lock = `lock-${round}`;
     const tries = Array.from({ length: 20 }, (_, at) =>
       (at % 2 === 0 ? space : other).transact(async (tx) => {
-        if ((await tx.read([lock, m.any])) === undefined) tx.write([lock, at]);
+        if ((await tx.readIfExists([lock, m.any])) === undefined) tx.write([lock, at]);
       }),
     );
     await advanceUntil(node, Promise.all(tries));
@@ -101,10 +99,10 @@ test('of many concurrent transactions that write a lock if it is absent, one wri
 test('read leaves the tuple, and take removes it [3.4]', async (t) => {
   const { space } = await startHouse(t);
   await space.write(['job', 1]);
-  t.deepEqual(await space.read(['job', m.int]), ['job', 1]);
-  t.deepEqual(await space.read(['job', m.int]), ['job', 1]);
+  t.deepEqual(await space.readIfExists(['job', m.int]), ['job', 1]);
+  t.deepEqual(await space.readIfExists(['job', m.int]), ['job', 1]);
   t.deepEqual(await space.take(['job', m.int]), ['job', 1]);
-  t.is(await space.read(['job', m.int]), undefined);
+  t.is(await space.readIfExists(['job', m.int]), undefined);
   t.is(await space.takeIfExists(['job', m.int]), undefined);
 });
 
@@ -179,7 +177,7 @@ test('an increment keeps id, age and lease, and gives a new revision [3.11]', as
   const first = await space.write(['job', 1], { leaseMs: 60_000 });
   await space.write(['job', 2]);
   t.is(await space.increment(['job', 1], 1, 10), 11);
-  const oldest = await space.read(['job', m.any]);
+  const oldest = await space.readIfExists(['job', m.any]);
   t.deepEqual(oldest, ['job', 11]);
   t.like(metaOf(oldest), { id: first.id, leaseEnd: first.leaseEnd });
   t.true((metaOf(oldest)?.revision ?? 0) > first.revision);
@@ -189,7 +187,7 @@ test('concurrent increments of several clients add up, for ints and floats [3.11
   const { space, sdkClient } = await startHouse(t);
   const other = (await sdkClient()).space('jobs');
   await space.write(['counter', 0, float(0.5)]);
-  const { id } = metaOf(await space.read(['counter', m.rest])) ?? {};
+  const { id } = metaOf(await space.readIfExists(['counter', m.rest])) ?? {};
   const steps = Array.from({ length: 60 }, (_, at) =>
     (at % 2 === 0 ? space : other).increment(['counter', m.int, m.float], 1),
   );
@@ -197,7 +195,7 @@ test('concurrent increments of several clients add up, for ints and floats [3.11
   t.is(new Set(seen).size, 60, 'each increment returns its own result');
   t.is(await space.increment(['counter', m.int, m.float], 2, 0.25), 0.75);
   t.is(await space.increment(['counter', m.int, m.float], 1, -70), -10);
-  t.is(metaOf(await space.read(['counter', m.rest]))?.id, id, 'the tuple keeps its id');
+  t.is(metaOf(await space.readIfExists(['counter', m.rest]))?.id, id, 'the tuple keeps its id');
   for (const delta of [0.5, float(1)]) {
     const error = await t.throwsAsync(space.increment(['counter', m.int, m.float], 1, delta), {
       instanceOf: TupletError,
@@ -217,7 +215,7 @@ test('an increment that overflows in either direction changes nothing [3.12]', a
       instanceOf: TupletError,
     });
     t.like(error, { code: 'OUT_OF_RANGE', definite: true });
-    const now = await space.read([tag, m.any]);
+    const now = await space.readIfExists([tag, m.any]);
     t.deepEqual(now, [tag, edge]);
     t.is(metaOf(now)?.revision, revision);
   }
@@ -294,17 +292,17 @@ test('a handed-over tuple is visible only on request, and is absent only after i
   await space.write(['lock', 1]);
   const ask = { space: jobs, template: template('lock', any), wait: ifExists };
   const taken = await bare.call(methods.take, { ...ask, operation: session.operation(1) });
-  t.is(taken.outcome, Outcome.FOUND);
-  t.is(await space.read(['lock', m.any]), undefined);
+  t.is(taken.found.length, 1);
+  t.is(await space.readIfExists(['lock', m.any]), undefined);
   t.is(await space.takeIfExists(['lock', m.any]), undefined);
   t.is(await space.count(), 0);
   t.is(await countOf(bare, TupleState.HANDED), 1);
   t.is(await countOf(bare, TupleState.HANDED, TupleState.READY), 1);
   const read = await bare.call(methods.read, { ...ask, states: [TupleState.HANDED] });
-  t.is(read.found?.state, TupleState.HANDED);
+  t.is(read.found[0]?.state, TupleState.HANDED);
   const second = space.write(['lock', 1]);
   t.is(await countOf(bare, TupleState.READY), 0, 'the write waits for the receipt');
-  const receipts = [{ sequence: 1, tupleId: taken.found?.tupleId ?? 0 }];
+  const receipts = [{ sequence: 1, tupleId: taken.found[0]?.tupleId ?? 0 }];
   await bare.call(methods.acknowledge, { sessionId: session.id, lowWatermark: 1, receipts });
   t.truthy(await second, 'the tuple is absent');
   t.is(await countOf(bare, TupleState.HANDED), 0);
@@ -314,7 +312,7 @@ test("a tuple's revision is the log position of its last change [3.15]", async (
   const { bare, space } = await startHouse(t);
   const stream = bare.notify({ space: jobs, from: fromNow });
   await stream.until(() => stream.cursors.length > 0);
-  await bare.call(methods.write, { space: jobs, tuple: tuple('n', 1) });
+  await bare.call(methods.write, { space: jobs, items: [{ tuple: tuple('n', 1) }] });
   await space.increment(['n', 1], 1);
   await space.increment(['n', m.int], 1);
   await stream.until(() => stream.events.length === 3);
@@ -323,7 +321,7 @@ test("a tuple's revision is the log position of its last change [3.15]", async (
     places,
     [...new Set(places)].sort((a, b) => a - b),
   );
-  t.is(metaOf(await space.read(['n', 3]))?.revision, places[2]);
-  t.true(metaOf(await space.read(['n', 3]))?.writtenAt instanceof Timestamp);
+  t.is(metaOf(await space.readIfExists(['n', 3]))?.revision, places[2]);
+  t.true(metaOf(await space.readIfExists(['n', 3]))?.writtenAt instanceof Timestamp);
   stream.stream.cancel();
 });

@@ -1,7 +1,7 @@
 /** Order, limits, fairness and priorities over a real node (semantics 7.7 to 7.14). */
 import { t as m, type Space, TupletError, templateBytes } from '@tuplet/client';
-import { Outcome, TupleSpaceService } from '@tuplet/proto/contract';
 import test from 'ava';
+import { methods } from '../gateway/client.ts';
 import { BareSession, countOf, eventuallyLike, ifExists, jobs, startHouse } from './house.ts';
 
 /** Claims as many matching jobs as there are, and returns their contents. */
@@ -254,16 +254,16 @@ test('a take without a wait also waits for a late receipt of its own client [7.1
   await space.define('job', { key: 1, ordered: true });
   await space.writeMany(jobsOf('ann', 2));
   const session = await BareSession.open(bare, 3_600);
-  const { take, acknowledge } = TupleSpaceService.methods;
+  const { take, acknowledge } = methods;
   const ask = { space: jobs, template: templateBytes(['job', m.rest]), wait: ifExists };
   const { found } = await bare.call(take, { ...ask, operation: session.operation(1) });
   await node.advance(2_000);
   t.is(await space.takeIfExists(['job', m.rest]), undefined, 'other clients do not wait');
   const second = bare.call(take, { ...ask, operation: session.operation(2) });
   await countOf(bare);
-  const receipts = [{ sequence: 1, tupleId: found?.tupleId ?? 0 }];
+  const receipts = [{ sequence: 1, tupleId: found[0]?.tupleId ?? 0 }];
   await bare.call(acknowledge, { sessionId: session.id, lowWatermark: 1, receipts });
-  t.is((await second).outcome, Outcome.FOUND);
+  t.is((await second).found.length, 1);
 });
 
 test('`orderBy` chooses among the jobs that can run [3.39, 7.10]', async (t) => {

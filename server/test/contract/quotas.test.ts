@@ -199,7 +199,7 @@ test('more tuples than the whole quota are not worth a retry, also for a worker 
 
 test('writes beyond the rate are rejected, and the SDK repeats them [10.10]', async (t) => {
   const { node, client, space, bare } = await limited(t, { maxWriteRate: 2 });
-  const write = { space: jobs, tuple: tuple('bare', 1) };
+  const write = { space: jobs, items: [{ tuple: tuple('bare', 1) }] };
   const rejected = async (): Promise<void> => {
     const { reason, message } = await bare.failure(methods.write, write);
     t.is(reason, 'WRITE_RATE');

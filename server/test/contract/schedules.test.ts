@@ -1,10 +1,10 @@
 /** Semantics §11 against a real node. */
 import { connect, t as m, metaOf, type Space } from '@tuplet/client';
 import { encodeTuple } from '@tuplet/proto';
-import { TupleSpaceService } from '@tuplet/proto/contract';
 import test from 'ava';
 import { hostClock } from '../../src/node/system/clock.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
+import { methods } from '../gateway/client.ts';
 import { jobs, startHouse } from './house.ts';
 import { startServer } from './setups.ts';
 
@@ -62,7 +62,7 @@ test('a replaced schedule does not run, even if the call that replaced it was ca
   // This keeps the new version from starting, and so the call from removing the old one.
   const claimed = space.claim(['tuplet/schedule', 'it', 2, m.rest]);
   await space.claim(['tuplet/schedule', 'it', 2, m.rest], { waitMs: 0 });
-  const { setSchedule, count } = TupleSpaceService.methods;
+  const { setSchedule, count } = methods;
   const when = { kind: 'cron', value: minutely } as const;
   const set = bare.begin(setSchedule, {
     space: jobs,

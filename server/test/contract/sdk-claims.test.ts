@@ -529,7 +529,7 @@ test('crashes do not count as errors, but after 30 of them a tuple is dead [5.4,
   t.deepEqual(fifth.reasons, reasons);
   t.like(metaOf(fifth.tuple)?.job, { errors: 1, crashes: 4, reasons });
   for (let crashes = 5; crashes < 30; crashes += 1) await crash(house);
-  const dead = await house.space.read(job, { states: ['dead'] });
+  const dead = await house.space.readIfExists(job, { states: ['dead'] });
   t.like(metaOf(dead)?.job, { errors: 1, crashes: 30 });
 });
 

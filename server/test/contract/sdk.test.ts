@@ -51,7 +51,7 @@ test('§1 every kind of value is read as it was written [1.13, 1.16]', async (t)
     { a: { b: 1 } },
   ] as const;
   await space.write(tuple);
-  const read = await space.read(['all', m.rest]);
+  const read = await space.readIfExists(['all', m.rest]);
   t.deepEqual(read, [
     'all',
     null,
@@ -73,10 +73,10 @@ test('§1 every kind of value is read as it was written [1.13, 1.16]', async (t)
 test('§1 t.int, t.bigint and t.number read ints as the type they promise [1.17]', async (t) => {
   const { space } = await start(t);
   await space.write(['n', 2n ** 60n]);
-  t.is(await space.read(['n', m.int]), undefined);
-  t.deepEqual(await space.read(['n', m.bigint]), ['n', 2n ** 60n]);
-  t.deepEqual(await space.read(['n', m.number]), ['n', 2 ** 60]);
-  t.deepEqual(await space.read(['n', m.any]), ['n', 2n ** 60n]);
+  t.is(await space.readIfExists(['n', m.int]), undefined);
+  t.deepEqual(await space.readIfExists(['n', m.bigint]), ['n', 2n ** 60n]);
+  t.deepEqual(await space.readIfExists(['n', m.number]), ['n', 2 ** 60]);
+  t.deepEqual(await space.readIfExists(['n', m.any]), ['n', 2n ** 60n]);
   await space.write(['small', 5]);
   t.deepEqual(await space.take(['small', m.bigint]), ['small', 5n]);
 });
@@ -89,14 +89,14 @@ test('§2 each matcher matches as documented [2.7, 2.8, 2.9, 2.10, 2.11]', async
     ['m', [1, 'x']],
     ['m', { k: 1, l: 2 }],
   ]);
-  t.deepEqual(await space.read(['m', m.between(5, 6)]), ['m', 5]);
-  t.deepEqual(await space.read(['m', m.lessThan(5)]), undefined);
-  t.deepEqual(await space.read(['m', m.prefix('pre')]), ['m', 'prefixed']);
-  t.deepEqual(await space.read(['m', m.list(m.int, 'x')]), ['m', [1, 'x']]);
-  t.deepEqual(await space.read(['m', m.record({ k: m.bigint })]), ['m', { k: 1n, l: 2 }]);
-  t.deepEqual(await space.read(['m', m.oneOf(4, 5)]), ['m', 5]);
+  t.deepEqual(await space.readIfExists(['m', m.between(5, 6)]), ['m', 5]);
+  t.deepEqual(await space.readIfExists(['m', m.lessThan(5)]), undefined);
+  t.deepEqual(await space.readIfExists(['m', m.prefix('pre')]), ['m', 'prefixed']);
+  t.deepEqual(await space.readIfExists(['m', m.list(m.int, 'x')]), ['m', [1, 'x']]);
+  t.deepEqual(await space.readIfExists(['m', m.record({ k: m.bigint })]), ['m', { k: 1n, l: 2 }]);
+  t.deepEqual(await space.readIfExists(['m', m.oneOf(4, 5)]), ['m', 5]);
   const union = m.union(['x', m.int], ['m', m.bigint]);
-  t.deepEqual(await space.read(union), ['m', 5n]);
+  t.deepEqual(await space.readIfExists(union), ['m', 5n]);
   t.is((await space.readMany(['m', m.not(5)], { waitMs: 0 })).length, 3);
 });
 
@@ -129,7 +129,7 @@ test('§3 increment, renew and cancel work [3.11, 3.14]', async (t) => {
   const { space } = await start(t);
   await space.write(['counter', 1]);
   t.is(await space.increment(['counter', m.int], 1, 41), 42);
-  const current = (await space.read(['counter', m.int])) ?? [];
+  const current = (await space.readIfExists(['counter', m.int])) ?? [];
   t.is(await space.increment(['none', m.int], 1), undefined);
   t.truthy((await space.renew(current, 60_000))?.leaseEnd);
   t.true(await space.cancel(current));

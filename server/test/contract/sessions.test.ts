@@ -2,13 +2,13 @@
 import { t as m } from '@tuplet/client';
 import { encodeValue, GrpcCode, partitionOfId } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import { Outcome, TupleState } from '@tuplet/proto/contract';
+import { TupleState } from '@tuplet/proto/contract';
 import test from 'ava';
+import { methods } from '../gateway/client.ts';
 import { turns } from '../gateway/start.ts';
 import { any, template, tuple } from '../router/bench.ts';
 import { BareSession, commitOf, countOf, type House, ifExists, jobs, startHouse } from './house.ts';
 
-const { methods } = contract.TupleSpaceService;
 const sessions = contract.SessionService.methods;
 const { HANDED, READY } = TupleState;
 const job = template('job', any);
@@ -57,11 +57,15 @@ test('only keep-alives renew a session, and its receipts are answered even after
   const session = await BareSession.open(bare);
   await space.write(['job', 1]);
   const { found } = await take(house, session.operation(1));
-  const receipts = [{ sequence: 1, tupleId: found?.tupleId ?? 0 }];
+  const receipts = [{ sequence: 1, tupleId: found[0]?.tupleId ?? 0 }];
   for (let sequence = 2; sequence < 5; sequence += 1) {
     await node.advance(3_000);
     const operation = session.operation(sequence);
-    await bare.call(methods.write, { space: jobs, tuple: tuple('other', 1), operation });
+    await bare.call(methods.write, {
+      space: jobs,
+      items: [{ tuple: tuple('other', 1) }],
+      operation,
+    });
   }
   await node.advance(2_000);
   const failure = await bare.failure(sessions.keepSession, { sessionId: session.id });
@@ -74,7 +78,11 @@ test('only keep-alives renew a session, and its receipts are answered even after
 test('a repeated write of a session returns its first result [4.11]', async (t) => {
   const { bare, space } = await startHouse(t);
   const session = await BareSession.open(bare);
-  const request = { space: jobs, tuple: tuple('job', 1), operation: session.operation(1) };
+  const request = {
+    space: jobs,
+    items: [{ tuple: tuple('job', 1) }],
+    operation: session.operation(1),
+  };
   const first = await bare.call(methods.write, request);
   t.deepEqual(await bare.call(methods.write, request), first);
   t.is(await space.count(), 1);
@@ -89,7 +97,7 @@ test('no partition serves a session that its home does not know [4.6]', async (t
     for (let tag = 0; tag < 20; tag += 1) {
       const value = { sessionId: id, sequence: tag + 1, lowWatermark: 1 };
       const operation: contract.OperationIdInit = { kind: { kind: 'session', value } };
-      const write = { space: jobs, tuple: tuple(`tag-${tag}`, at), operation };
+      const write = { space: jobs, items: [{ tuple: tuple(`tag-${tag}`, at) }], operation };
       const failure = await bare.failure(methods.write, write);
       t.is(failure.reason, 'SESSION_EXPIRED');
     }
@@ -105,7 +113,7 @@ test('the end of a session gives back its tuples in every partition, and is fina
   await space.writeMany(tags.map((tag) => [tag, 1]));
   for (const [at, tag] of tags.entries()) {
     const taken = await take(house, session.operation(at + 1), template(tag, any));
-    t.is(taken.outcome, Outcome.FOUND);
+    t.is(taken.found.length, 1);
   }
   t.is(await countOf(bare, HANDED), 24);
   // Without keep-alives, the home ends the session and notifies all partitions.
@@ -160,11 +168,15 @@ test('a resent change returns its first result, even after a restart [4.11]', as
   const changes = (house: House): Promise<unknown>[] => {
     const { bare } = house;
     const operation = (sequence: number) => session.operation(sequence);
-    const increment = { template: template('c', any), field: 1, delta: encodeValue(1) };
+    const increment = { template: template('c', any), fieldIndex: 1, delta: encodeValue(1) };
     const commit = (sequence: number, ...kinds: contract.ChangeInit['kind'][]) =>
       bare.call(methods.commit, { ...commitOf(...kinds), operation: operation(sequence) });
     return [
-      bare.call(methods.write, { space: jobs, tuple: tuple('a', 1), operation: operation(1) }),
+      bare.call(methods.write, {
+        space: jobs,
+        items: [{ tuple: tuple('a', 1) }],
+        operation: operation(1),
+      }),
       commit(2, { kind: 'put', value: { tuple: tuple('b', 1, 'new') } }),
       commit(3, { kind: 'increment', value: increment }),
       commit(
@@ -173,7 +185,7 @@ test('a resent change returns its first result, even after a restart [4.11]', as
           (tag) => ({ kind: 'write', value: { tuple: tuple(tag, 1) } }) as const,
         ),
       ),
-      bare.call(methods.writeMany, {
+      bare.call(methods.write, {
         space: jobs,
         items: ['e', 'f', 'g'].map((tag) => ({ tuple: tuple(tag, 1) })),
         operation: operation(5),
@@ -192,7 +204,7 @@ test('a resent change returns its first result, even after a restart [4.11]', as
   const second = await startHouse(t, { disk: first.node.disk });
   t.deepEqual(await Promise.all(changes(second)), results);
   t.is(await second.space.count(), 9);
-  t.deepEqual(await second.space.read(['c', m.int]), ['c', 2]);
+  t.deepEqual(await second.space.readIfExists(['c', m.int]), ['c', 2]);
 });
 
 test('a returned take gives its tuple back, and can get no other [4.13]', async (t) => {
@@ -216,10 +228,10 @@ test('a returned take gives its tuple back, and can get no other [4.13]', async 
     await space.write(['job', 1]);
     t.is(await countOf(bare, READY), 1, 'the returned take no longer waits');
     const taken = await bare.call(methods.take, request(2));
-    t.is(taken.outcome, Outcome.FOUND);
+    t.is(taken.found.length, 1);
     await giveBack(2);
     const again = await bare.call(methods.take, request(3));
-    t.like(again.found, { tupleId: taken.found?.tupleId, deliveries: 1 });
+    t.like(again.found, { tupleId: taken.found[0]?.tupleId, deliveries: 1 });
     for (const sequence of [1, 2])
       t.is((await bare.failure(methods.take, request(sequence))).reason, 'CLOSED_OPERATION');
     t.is(await countOf(bare, HANDED), 1);
@@ -233,7 +245,7 @@ test('requests below the lowest open sequence are rejected [4.15]', async (t) =>
   const session = await BareSession.open(bare);
   const write = (sequence: number, lowWatermark: number) => ({
     space: jobs,
-    tuple: tuple('job', sequence),
+    items: [{ tuple: tuple('job', sequence) }],
     operation: session.operation(sequence, { lowWatermark }),
   });
   await bare.call(methods.write, write(1, 1));
@@ -254,15 +266,15 @@ test('without a session, a request id is remembered for 5 minutes, then takes ef
   const operation: contract.OperationIdInit = {
     kind: { kind: 'requestId', value: Buffer.from('a-request') },
   };
-  const request = { space: jobs, tuple: tuple('job', 1), operation };
+  const request = { space: jobs, items: [{ tuple: tuple('job', 1) }], operation };
   const first = await bare.call(methods.write, request);
   await node.advance(299_000);
   t.deepEqual(await bare.call(methods.write, request), first);
   await node.advance(2_000);
   // Old results are removed with the next entry of the partition.
-  await bare.call(methods.write, { space: jobs, tuple: tuple('job', 2) });
+  await bare.call(methods.write, { space: jobs, items: [{ tuple: tuple('job', 2) }] });
   const later = await bare.call(methods.write, request);
-  t.not(later.written?.tupleId, first.written?.tupleId);
+  t.not(later.tupleIds[0], first.tupleIds[0]);
   t.is(await countOf(bare, READY), 3);
 });
 
@@ -271,10 +283,13 @@ test('changes of a large tuple do not make retries of other requests act twice [
   const by = (id: string): contract.OperationIdInit => ({
     kind: { kind: 'requestId', value: Buffer.from(id) },
   });
-  const write = { space: jobs, tuple: tuple('job', 1), operation: by('write') };
+  const write = { space: jobs, items: [{ tuple: tuple('job', 1) }], operation: by('write') };
   const first = await bare.call(methods.write, write);
-  await bare.call(methods.write, { space: jobs, tuple: tuple('job', 'x'.repeat(1_000_000), 0) });
-  const value = { template: template('job', any, any), field: 2, delta: encodeValue(1) };
+  await bare.call(methods.write, {
+    space: jobs,
+    items: [{ tuple: tuple('job', 'x'.repeat(1_000_000), 0) }],
+  });
+  const value = { template: template('job', any, any), fieldIndex: 2, delta: encodeValue(1) };
   const increment = (count: number) =>
     bare.call(methods.commit, {
       ...commitOf({ kind: 'increment', value }),
@@ -300,20 +315,24 @@ test('a request id also remembers that its commit has changed nothing [4.16]', a
   t.is((await bare.failure(methods.commit, first)).reason, 'KEY_EXISTS');
   const { result } = await bare.call(methods.commit, { ...request, operation: by('once more') });
   t.is(result?.kind, 'written');
-  const write = { space: jobs, tuple: tuple('job', 1, 'other'), operation: by('once more') };
+  const write = {
+    space: jobs,
+    items: [{ tuple: tuple('job', 1, 'other') }],
+    operation: by('once more'),
+  };
   t.is((await bare.failure(methods.write, write)).reason, 'OPERATION_MISMATCH');
 });
 
 test('a request id counts only in its own space [4.16]', async (t) => {
   const { bare, client } = await startHouse(t);
-  await client.admin.createSpace('others', { like: jobs.name });
+  await client.admin.createSpace('others', { like: jobs });
   const operation: contract.OperationIdInit = {
     kind: { kind: 'requestId', value: Buffer.from('an-id') },
   };
-  const request = { space: jobs, tuple: tuple('job', 1), operation };
+  const request = { space: jobs, items: [{ tuple: tuple('job', 1) }], operation };
   const first = await bare.call(methods.write, request);
-  const there = await bare.call(methods.write, { ...request, space: { name: 'others' } });
-  t.not(there.written?.tupleId, first.written?.tupleId);
+  const there = await bare.call(methods.write, { ...request, space: 'others' });
+  t.not(there.tupleIds[0], first.tupleIds[0]);
   t.deepEqual(await bare.call(methods.write, request), first);
 });
 
@@ -323,12 +342,12 @@ test('a session has at most 4,096 unfinished operations, then is busy and forget
   const exchange = bare.exchange();
   const call = (sequence: number, lowWatermark = 1, again = 0): contract.CallInit => {
     const operation = session.operation(sequence, { lowWatermark });
-    const value = { space: jobs, tuple: tuple('job', sequence), operation };
+    const value = { space: jobs, items: [{ tuple: tuple('job', sequence) }], operation };
     return { callId: sequence * 10 + again, request: { kind: 'write', value } };
   };
   const reply = async (sequence: number, again = 0) => {
     const found = await exchange.reply(sequence * 10 + again);
-    if (found?.kind === 'write') return found.value.written?.tupleId;
+    if (found?.kind === 'write') return found.value.tupleIds[0];
     return found?.kind === 'error' ? found.value.code : undefined;
   };
   const sequences = Array.from({ length: 4_096 }, (_, at) => at + 1);
@@ -356,7 +375,7 @@ test('a taken tuple is hidden until its receipt, and then is gone [4.18, 4.19]',
       ['job', 2],
     ]);
     const first = await take(house, session.operation(1), of);
-    const tupleId = first.found?.tupleId ?? 0;
+    const tupleId = first.found[0]?.tupleId ?? 0;
     t.is(await countOf(bare, READY), 1);
     // A receipt with another sequence number confirms nothing.
     const acknowledge = (sequence: number) =>
@@ -383,16 +402,20 @@ test('raising the lowest open sequence number past an unacknowledged take gives 
   const session = await BareSession.open(bare);
   await space.write(['job', 1]);
   await take(house, session.operation(1));
-  const write = { space: jobs, tuple: tuple('job', 2), operation: session.operation(2) };
+  const write = {
+    space: jobs,
+    items: [{ tuple: tuple('job', 2) }],
+    operation: session.operation(2),
+  };
   await bare.call(methods.write, write);
   t.is(await countOf(bare, HANDED), 1, 'the take is not acknowledged yet');
   const operation = session.operation(3, { lowWatermark: 2 });
-  await bare.call(methods.write, { space: jobs, tuple: tuple('job', 3), operation });
+  await bare.call(methods.write, { space: jobs, items: [{ tuple: tuple('job', 3) }], operation });
   t.is(await countOf(bare, HANDED), 0);
   const ask = { space: jobs, template: job, wait: ifExists };
   const back = await bare.call(methods.read, ask);
-  t.is(back.found?.deliveries, 1);
-  t.deepEqual(Buffer.from(back.found?.tuple ?? []), Buffer.from(tuple('job', 1)));
+  t.is(back.found[0]?.deliveries, 1);
+  t.deepEqual(Buffer.from(back.found[0]?.tuple ?? []), Buffer.from(tuple('job', 1)));
 });
 
 test('an acknowledgement without receipts gives back the tuples below the lowest open sequence number [4.21]', async (t) => {
@@ -443,7 +466,7 @@ test('a tuple taken without a session belongs to the caller once the answer is s
   for (const of of asks) {
     await space.write(['job', 1]);
     const taken = await bare.call(methods.take, { space: jobs, template: of, wait: ifExists });
-    t.is(taken.outcome, Outcome.FOUND);
+    t.is(taken.found.length, 1);
     await node.advance(60_000);
     t.is(await countOf(bare, READY, HANDED), 0, "the node's own session has sent the receipt");
   }

@@ -1,14 +1,14 @@
 /** Long work that continues where it stopped: saved progress and steps (semantics 5.20, 5.21 and 15.9). */
+
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type Claim, float, t as m, metaOf, type Space } from '@tuplet/client';
-import { decodeValue, encodeValue } from '@tuplet/proto';
-import * as contract from '@tuplet/proto/contract';
+import { decodeValue, encodeValue, partitionOfId } from '@tuplet/proto';
 import test, { type ExecutionContext } from 'ava';
+import { methods } from '../gateway/client.ts';
 import { any, template, tuple } from '../router/bench.ts';
 import { BareSession, commitOf, ifExists, jobs, startHouse } from './house.ts';
 
 const job = ['job', m.rest] as const;
-const { methods } = contract.TupleSpaceService;
 
 /** Claims the tuple again after its worker has failed or released it. */
 async function retried(space: Space, claim: Claim<unknown>, how?: string): Promise<Claim> {
@@ -52,11 +52,11 @@ test('a worker that has lost its claim cannot save, even if the tuple is free ag
   await claim.release();
   const step = { claim: { tupleId: claim.id, revision: claim.token }, step: { name: 'late' } };
   const late = commitOf(
-    { kind: 'step', value: step },
+    { kind: 'saveStep', value: step },
     { kind: 'put', value: { tuple: tuple('job', 'a', 3) } },
   );
   t.is((await bare.failure(methods.commit, late)).reason, 'CLAIM_LOST');
-  t.deepEqual(await space.read(job), ['job', 'a', 2]);
+  t.deepEqual(await space.readIfExists(job), ['job', 'a', 2]);
 });
 
 test('a retry skips finished steps and gets their results [5.20]', async (t) => {
@@ -96,7 +96,7 @@ test('a retry skips finished steps and gets their results [5.20]', async (t) => 
   t.is(keys.length, results.length);
   t.is(new Set(keys).size, results.length);
   t.regex(keys[0] ?? '', /^[\w-]+%200$/);
-  const seen = await space.read(job, { states: ['claimed'] });
+  const seen = await space.readIfExists(job, { states: ['claimed'] });
   t.like(metaOf(seen)?.job?.steps[2], { name: 'step 2', result: 7 });
   await claim.complete([['job', 1]]);
   t.is(metaOf((await space.claim(job)).tuple)?.job, undefined);
@@ -252,18 +252,20 @@ test('parallel steps can store 256 KiB together, and a later one replaces its na
     await bare.call(methods.settle, {
       space: jobs,
       operation: session.operation(at + 1),
-      claim: version,
-      outcome: { kind: 'step', value: { name: 'n', result: encodeValue(value) } },
+      settlement: {
+        claim: version,
+        action: { kind: 'step', value: { name: 'n', result: encodeValue(value) } },
+      },
     });
   await claim.release();
   const request = { space: jobs, template: template('job', any), wait: ifExists };
   const { found } = await bare.call(methods.take, {
     ...request,
-    claim: { timeout: { seconds: 5, nanos: 0 } },
+    claimOptions: { timeout: { seconds: 5, nanos: 0 } },
   });
-  t.is(found?.job?.steps.length, 3);
-  t.is(found?.job?.steps.at(-1)?.name, 'n');
-  t.is(decodeValue(found?.job?.steps.at(-1)?.result ?? new Uint8Array()), 2);
+  t.is(found[0]?.job?.steps.length, 3);
+  t.is(found[0]?.job?.steps.at(-1)?.name, 'n');
+  t.is(decodeValue(found[0]?.job?.steps.at(-1)?.result ?? new Uint8Array()), 2);
 });
 
 test('reads and streams of several partitions count steps towards the size of a message [1.20]', async (t) => {
@@ -273,7 +275,7 @@ test('reads and streams of several partitions count steps towards the size of a 
   for (let at = 0; partitions.size < 16; at += 1) {
     await space.write([`job ${at}`]);
     const claim = await space.claim([`job ${at}`]);
-    const partition = metaOf(claim.tuple)?.partition;
+    const partition = partitionOfId(claim.id);
     if (partitions.has(partition)) await claim.complete();
     else await claim.step('large', () => new Uint8Array(250_000));
     partitions.add(partition);

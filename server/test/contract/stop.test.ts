@@ -29,7 +29,7 @@ test('a stopped job that waits goes to onDead at once, and never to its handler 
   await writeIdleJobs(space);
   t.is(await space.jobs.stop(job, 'too late'), 3);
   t.is(await space.jobs.stop(job, 'the first reason counts'), 0);
-  t.is(metaOf(await space.read(job))?.job?.ending?.reason, 'too late');
+  t.is(metaOf(await space.readIfExists(job))?.job?.ending?.reason, 'too late');
   space.worker(job, () => t.fail(), { onDead });
   t.deepEqual(await space.takeMany(ended, { min: 3 }), [
     ['ended', 'failed', 'too late', true, ['charge']],
@@ -180,7 +180,9 @@ test('a job that is stopped during its claim returns without a pause, but onDead
   const claim = await space.claim(job);
   t.true(await space.jobs.stop(written, ''));
   await claim.fail('no luck', { retryInMs: hourMs });
-  t.like(metaOf(await space.read(job)), { job: { ending: { reason: 'the job was stopped' } } });
+  t.like(metaOf(await space.readIfExists(job)), {
+    job: { ending: { reason: 'the job was stopped' } },
+  });
   space.worker(job, () => t.fail(), {
     onFailure,
     onDead: () => Promise.reject(new Failure('no refund yet', { retryInMs: hourMs })),

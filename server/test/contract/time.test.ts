@@ -1,8 +1,7 @@
 /** Semantics §4 against a real node: durability, linearizability, leases. */
 
 import { t as m, metaOf } from '@tuplet/client';
-import * as contract from '@tuplet/proto/contract';
-import { EventKind, Outcome, TupleState } from '@tuplet/proto/contract';
+import { EventKind, TupleState } from '@tuplet/proto/contract';
 import test from 'ava';
 import { HostWorld, operationOf } from '../../sim/host-world.ts';
 import type { PartitionId } from '../../src/base/ids.ts';
@@ -14,10 +13,10 @@ import {
   op,
   taken,
 } from '../../src/core/partition/test/testing-driver.ts';
+import { methods } from '../gateway/client.ts';
 import { any, template, tuple } from '../router/bench.ts';
 import { BareSession, countOf, fromNow, ifExists, jobs, startHouse } from './house.ts';
 
-const { methods } = contract.TupleSpaceService;
 const { HANDED, READY } = TupleState;
 const job = template('job', any);
 const partition = 1 as PartitionId;
@@ -46,7 +45,7 @@ test('acknowledged writes survive a restart [4.1]', async (t) => {
     ['job', 42],
     ['other', 'new'],
   ]);
-  t.is(metaOf(await second.space.read(['job', 1]))?.revision, kept.revision);
+  t.is(metaOf(await second.space.readIfExists(['job', 1]))?.revision, kept.revision);
 });
 
 test('reads of any client see all writes that were answered before, and never go back in time [4.2]', async (t) => {
@@ -72,7 +71,7 @@ test('reads of any client see all writes that were answered before, and never go
       const least = Math.max(answered, last);
       // A pinned and an unpinned read of the same tuple.
       const ask = at === 0 ? ([m.string, m.int] as const) : (['register', m.int] as const);
-      const [, value = -1] = (await from.read(ask)) ?? [];
+      const [, value = -1] = (await from.readIfExists(ask)) ?? [];
       t.true(value >= least && value <= begun, `${least} <= ${value} <= ${begun}`);
       last = value;
       reads += 1;
@@ -131,7 +130,7 @@ test('entries expire at most 1,000 tuples or 1 MiB each, with one event per tupl
   t.is(await space.count(), 0, 'invisible');
   await stream.until(() => stream.events.length === 2_430);
   const entries = new Map<string, { tuples: number; bytes: number }>();
-  for (const { place, tuple: gone } of stream.events) {
+  for (const { place, stored: gone } of stream.events) {
     const entry = `${place?.partition}:${place?.revision}`;
     const { tuples, bytes } = entries.get(entry) ?? { tuples: 0, bytes: 0 };
     entries.set(entry, { tuples: tuples + 1, bytes: bytes + (gone?.tuple?.length ?? 0) });
@@ -149,7 +148,7 @@ test('an expired tuple never reappears, whatever happens [4.25, 4.27]', async (t
   await node.advance(2_100);
   t.is(await space.renew(id, 60_000), undefined);
   t.false(await space.cancel(id));
-  t.is(await space.transact((tx) => tx.read(['job', m.int])), undefined);
+  t.is(await space.transact((tx) => tx.readIfExists(['job', m.int])), undefined);
   t.is(await space.increment(['job', m.int], 1), undefined);
   t.is(await space.takeIfExists(['job', m.int]), undefined);
   t.is(await countOf(bare, READY, HANDED), 0);
@@ -164,7 +163,7 @@ test('expiry is visible within 100 ms after the deadline, and never before it [4
   await node.advance(3_000);
   await stream.until(() => stream.events.length === leases.length);
   stream.stream.cancel();
-  for (const { at, tuple: gone } of stream.events) {
+  for (const { at, stored: gone } of stream.events) {
     const late = msOf(at) - msOf(gone?.leaseEnd);
     // A split or a merge can delay the event.
     t.true(late >= 0 && (late <= 100 || changes() > 0), `${late} ms`);
@@ -217,7 +216,7 @@ test('a lease continues during a hand-over, so a tuple that is given back after 
   for (const sequence of [1, 2]) {
     const operation = session.operation(sequence);
     const got = await bare.call(methods.take, { ...ask, operation });
-    t.is(got.outcome, Outcome.FOUND);
+    t.is(got.found.length, 1);
   }
   await node.advance(8_000);
   t.is(await countOf(bare, HANDED), 2, 'the client keeps the tuples that it received');
@@ -227,7 +226,7 @@ test('a lease continues during a hand-over, so a tuple that is given back after 
   await stream.until(() => stream.events.length === 6);
   const one = Buffer.from(tuple('job', 1));
   const kinds = stream.events
-    .filter((event) => one.equals(event.tuple?.tuple ?? Buffer.alloc(0)))
+    .filter((event) => one.equals(event.stored?.tuple ?? Buffer.alloc(0)))
     .map(({ kind }) => kind);
   t.deepEqual(kinds, [EventKind.WRITTEN, EventKind.TAKEN, EventKind.EXPIRED]);
   stream.stream.cancel();

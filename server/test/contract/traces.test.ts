@@ -1,13 +1,12 @@
 /** Traces beside tuples, and the spans of the SDK (semantics 5.30 and 5.31). */
 import { context, createTraceState, ROOT_CONTEXT, trace } from '@opentelemetry/api';
 import { Failure, t as m, metaOf, type Space } from '@tuplet/client';
-import * as contract from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
+import { methods } from '../gateway/client.ts';
 import { tuple } from '../router/bench.ts';
 import { type Exported, recordSpans, treeOf } from '../spans.ts';
 import { type House, jobs, startHouse } from './house.ts';
 
-const { methods } = contract.TupleSpaceService;
 const [traceId, spanId] = ['4bf92f3577b34da6a3ce929d0e0e4736', '00f067aa0ba902b7'];
 const given = { traceparent: `00-${traceId}-${spanId}-01`, tracestate: 'a=1, b@c=x y' };
 const job = ['job', m.rest] as const;
@@ -30,9 +29,13 @@ function traceIdOf(found: readonly unknown[] | undefined): string | undefined {
 
 test('a tuple keeps its trace in all states, and does not look like a job [5.30]', async (t) => {
   const { bare, sdkClient } = await startHouse(t);
-  const space = (await sdkClient({ traces: false })).space(jobs.name);
-  await bare.call(methods.write, { space: jobs, tuple: tuple('job', 1), trace: given });
-  t.like(metaOf(await space.read(job)), { trace: given, job: undefined, failures: 0 });
+  const space = (await sdkClient({ traces: false })).space(jobs);
+  await bare.call(methods.write, {
+    space: jobs,
+    items: [{ tuple: tuple('job', 1) }],
+    trace: given,
+  });
+  t.like(metaOf(await space.readIfExists(job)), { trace: given, job: undefined, failures: 0 });
   const first = await space.claim(job);
   t.like(metaOf(first.tuple), { trace: given, job: undefined });
   await first.transact('save', (tx) => tx.increment(['job', 1], 1));
@@ -59,7 +62,11 @@ test('a server rejects a trace that is not in the format of W3C, or too long [5.
     ...parents.map((traceparent) => ({ traceparent })),
     ...states.map((tracestate) => ({ tracestate })),
   ]) {
-    const request = { space: jobs, tuple: tuple('job'), trace: { ...given, ...wrong } };
+    const request = {
+      space: jobs,
+      items: [{ tuple: tuple('job') }],
+      trace: { ...given, ...wrong },
+    };
     const failure = await bare.failure(methods.write, request);
     t.is(failure.reason, 'REQUEST_INVALID', JSON.stringify(wrong));
   }
@@ -70,7 +77,7 @@ test('the largest request has room for the longest trace beside each tuple [5.30
   const { bare, space } = await startHouse(t);
   const items = Array.from({ length: 1_000 }, () => ({ tuple: tuple('job', 'x'.repeat(3_645)) }));
   const longest = { ...given, tracestate: `a=${'x'.repeat(254)}` };
-  await bare.call(methods.writeMany, { space: jobs, items, trace: longest });
+  await bare.call(methods.write, { space: jobs, items, trace: longest });
   t.is(await space.count(), 1_000);
   t.deepEqual(metaOf((await space.takeMany(job)).at(-1))?.trace, longest);
 });
@@ -81,7 +88,7 @@ test('a read of many tags counts traces towards the size of its answer [1.20, 5.
     tuple: tuple(`job ${at}`, 'x'.repeat(3_380)),
   }));
   const longest = { ...given, tracestate: `a=${'x'.repeat(254)}` };
-  await bare.call(methods.writeMany, { space: jobs, items, trace: longest });
+  await bare.call(methods.write, { space: jobs, items, trace: longest });
   const all = [m.string, m.string] as const;
   t.like(await t.throwsAsync(space.readMany(all, { limit: 1_000 })), {
     reason: 'REQUEST_TOO_LARGE',
@@ -93,7 +100,10 @@ test('results continue the trace in all partitions, and updated tuples keep thei
   const { space } = await traced(t);
   await space.write(['stock', 5]);
   await space.write(['job', 1]);
-  const [stock, order] = [await space.read(['stock', 5]), await space.read(job)].map(traceIdOf);
+  const [stock, order] = [
+    await space.readIfExists(['stock', 5]),
+    await space.readIfExists(job),
+  ].map(traceIdOf);
   const claim = await space.claim(job);
   await claim.complete((tx) => {
     tx.increment(['stock', m.int], 1, -1);
@@ -101,7 +111,7 @@ test('results continue the trace in all partitions, and updated tuples keep thei
   });
   const results = await space.readMany([m.string]);
   t.deepEqual([...new Set(results.map(traceIdOf))], [order ?? 'a trace']);
-  t.is(traceIdOf(await space.read(['stock', 4])), stock);
+  t.is(traceIdOf(await space.readIfExists(['stock', 4])), stock);
 });
 
 test('a job with a retry is one tree, which shows no field but the tag [5.31]', async (t) => {

@@ -2,12 +2,11 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { t as m, metaOf, type Space, type Transaction, TupletError } from '@tuplet/client';
-import * as contract from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
+import { methods } from '../gateway/client.ts';
 import { advanceUntil, type House, startHouse } from './house.ts';
 
-const { methods } = contract.TupleSpaceService;
-const bank = { name: 'bank' };
+const bank = 'bank';
 const range = (length: number): number[] => Array.from({ length }, (_, at) => at);
 
 interface Bank extends House {
@@ -25,12 +24,12 @@ function testInLayouts(
       async (t) => {
         const house = await startHouse(t);
         const { admin } = house.client;
-        await admin.createSpace(bank.name, { together: !isSplit });
-        const space = house.client.space(bank.name);
+        await admin.createSpace(bank, { together: !isSplit });
+        const space = house.client.space(bank);
         await space.define('record', { key: 1, unique: true });
         if (isSplit) {
           await space.writeMany(range(100).map((key) => ['record', key]));
-          for (const _ of range(3)) await admin.splitPartition({ space: bank.name, tag: 'record' });
+          for (const _ of range(3)) await admin.splitPartition({ space: bank, tag: 'record' });
           await space.cancel(['record', m.int]);
         }
         // Holds and pauses end only while time passes.
@@ -112,7 +111,7 @@ testInLayouts(
 testInLayouts(
   'reads see the earlier changes of their transaction, and nobody else does [15.2]',
   async (t, { space, sdkClient }) => {
-    const other = (await sdkClient()).space(bank.name);
+    const other = (await sdkClient()).space(bank);
     await space.writeMany(range(4).map((key) => ['record', key, 1]));
     const all = ['record', m.int, m.int] as const;
     await space.transact(async (tx) => {
@@ -127,7 +126,7 @@ testInLayouts(
       );
       t.deepEqual((await tx.readMany(all, { orderBy: 2 })).map(amountOf), [1, 3, 6, 20]);
       t.deepEqual(await tx.take(['record', 9, m.int]), ['record', 9, 3]);
-      t.is(await tx.read(['record', 9, m.int]), undefined);
+      t.is(await tx.readIfExists(['record', 9, m.int]), undefined);
       t.is(await other.sum(all, 2), 4);
     });
     t.is(await other.sum(all, 2), 27);
@@ -138,7 +137,7 @@ testInLayouts(
   'an error reaches the caller only if the reads that led to it are still valid [15.3]',
   async (t, { client, space, sdkClient, changes }) => {
     const before = changes();
-    const other = (await sdkClient()).space(bank.name);
+    const other = (await sdkClient()).space(bank);
     await space.writeMany([
       ['record', 1, 0],
       ['stock', 0],
@@ -156,7 +155,7 @@ testInLayouts(
       t.true(runs >= 2 && runs <= 2 + changes() - before, `${runs} runs`);
     }
     const { spaces } = await client.admin.describeCluster({ withSpaces: true });
-    const [contended] = spaces.find(({ name }) => name === bank.name)?.contended ?? [];
+    const [contended] = spaces.find(({ name }) => name === bank)?.contended ?? [];
     // A new leader counts conflicts from zero.
     if (changes() === before) t.regex(contended?.record ?? '', /record.* 1/);
   },
@@ -243,7 +242,7 @@ testInLayouts(
     ];
     for (const [at, change] of ways.entries()) {
       await change();
-      const found = await space.read(record);
+      const found = await space.readIfExists(record);
       t.deepEqual(
         [found?.[2], metaOf(found)?.id, metaOf(found)?.leaseEnd !== undefined],
         [at + 1, id, at === 0],
@@ -273,7 +272,11 @@ testInLayouts(
     await space.put(['record', 1, 20]);
     const record = ['record', 1, 20];
     t.deepEqual(
-      [await space.get('record', 1), await space.read(record), await space.readMany(record)],
+      [
+        await space.get('record', 1),
+        await space.readIfExists(record),
+        await space.readMany(record),
+      ],
       [record, record, [record]],
     );
     await space.write(['payment', 1]);
@@ -402,7 +405,7 @@ testInLayouts(
 testInLayouts(
   'a completion whose claim has ended is not told to run again [15.8]',
   async (t, { space, sdkClient }) => {
-    const other = (await sdkClient()).space(bank.name);
+    const other = (await sdkClient()).space(bank);
     await space.write(['order', 1]);
     const claim = await space.claim(['order', m.int]);
     let runs = 0;
@@ -419,8 +422,8 @@ testInLayouts(
 
 test('a partition splits at the first try while transactions wait for each other [6.17, 15.3]', async (t) => {
   const { client, node } = await startHouse(t);
-  await client.admin.createSpace(bank.name);
-  const space = client.space(bank.name);
+  await client.admin.createSpace(bank);
+  const space = client.space(bank);
   const tags = ['ann', 'bob', 'cyd', 'dan'];
   for (const tag of tags) await space.define(tag, { key: 1, unique: true });
   for (const tag of tags) {
@@ -431,7 +434,7 @@ test('a partition splits at the first try while transactions wait for each other
     );
     await Promise.race(transactions);
     // The clock stands still, so no timeout ends a transaction that is in the way.
-    await client.admin.splitPartition({ space: bank.name, tag });
+    await client.admin.splitPartition({ space: bank, tag });
     await t.notThrowsAsync(advanceUntil(node, Promise.all(transactions)));
   }
 });
@@ -440,7 +443,7 @@ test('a check that no server has made is rejected, or counts as a conflict [15.1
   const { bare } = await startHouse(t);
   const commit = (...check: number[]): Promise<unknown> =>
     bare.call(methods.commit, {
-      space: { name: 'jobs' },
+      space: 'jobs',
       transaction: { checks: [Uint8Array.from(check)] },
     });
   await t.throwsAsync(commit(255, 1), { message: /is not a check/ });
@@ -492,7 +495,7 @@ testInLayouts(
   'a job can be replaced by one result, however full its space is [10.10]',
   async (t, { client, space }) => {
     await space.writeMany(range(8).map((key) => ['order', key]));
-    await client.admin.setSpaceQuotas(bank.name, { maxTuples: 1 });
+    await client.admin.setSpaceQuotas(bank, { maxTuples: 1 });
     for (const key of range(8))
       await (await space.claim(['order', key])).complete([['record', key]]);
     t.is(await space.count(['record', m.int]), 8);
@@ -554,11 +557,11 @@ test('reads, takes and increments agree on the tuples that a transaction has cha
   const claim = await other.claim(pool);
   const committed = space.transact(async (tx) => {
     tx.increment(pool, 2);
-    return await tx.read(['pool', m.int, 1]);
+    return await tx.readIfExists(['pool', m.int, 1]);
   });
   await pause(100);
   await claim.release();
-  t.deepEqual(await committed, await space.read(['pool', m.int, 1]));
+  t.deepEqual(await committed, await space.readIfExists(['pool', m.int, 1]));
 });
 
 testInLayouts('a part that exceeds a log entry is rejected [10.15]', async (t, { space }) => {
@@ -578,7 +581,7 @@ testInLayouts('commits end if their space is dropped [15.1]', async (t, { client
   };
   const errors = Promise.all(range(16).map(() => errorOf(t, commit())));
   await until(async () => (await space.count()) > 200);
-  await client.admin.dropSpace(bank.name);
+  await client.admin.dropSpace(bank);
   t.deepEqual(new Set((await errors).map(({ reason }) => reason)), new Set(['SPACE_NOT_FOUND']));
 });
 
@@ -601,7 +604,7 @@ testInLayouts(
 testInLayouts(
   'a take with an order gets the tuple that is first at its commit [15.2, 15.10]',
   async (t, { space, sdkClient }) => {
-    const other = (await sdkClient()).space(bank.name);
+    const other = (await sdkClient()).space(bank);
     await space.writeMany(range(8).map((key) => ['record', key, 100 + key]));
     const cheapest = async (tx: Transaction): Promise<number> =>
       amountOf(await tx.take(['record', m.int, m.int], { orderBy: 2 }));

@@ -5,10 +5,9 @@
 import { float, t as m, Timestamp, TupletError, type Writable } from '@tuplet/client';
 import * as contract from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
+import { methods } from '../gateway/client.ts';
 import { any, template, tuple } from '../router/bench.ts';
 import { ifExists, jobs, startHouse } from './house.ts';
-
-const { methods } = contract.TupleSpaceService;
 
 /** One value of each class below. The tested values must differ from all of these. */
 const others: readonly Writable[] = [
@@ -165,7 +164,7 @@ test('a write beyond a limit fails with the field and the limit, and writes noth
   t.is(await space.count(), within.length);
   // The server gives the same answer to a client without these checks.
   const fields = Buffer.from('0a020800'.repeat(65), 'hex');
-  const failure = await bare.failure(methods.write, { space: jobs, tuple: fields });
+  const failure = await bare.failure(methods.write, { space: jobs, items: [{ tuple: fields }] });
   t.is(failure.reason, 'TUPLE_ARITY');
   t.like(Object.fromEntries(failure.metadata), { field: 'tuple', limit: '64' });
 });
@@ -177,7 +176,7 @@ test('a tuple can have 1 MiB, or up to 3 MiB if its space allows it [1.19]', asy
   await client.admin.createSpace('large', { tupleBytesMax: 3_145_728 });
   const large = client.space('large');
   await large.write([text(3_145_700)]);
-  t.is((await large.read([m.string]))?.[0].length, 3_145_700);
+  t.is((await large.readIfExists([m.string]))?.[0].length, 3_145_700);
   const tooLarge = await t.throwsAsync(large.write([text(3_145_728)]), { instanceOf: TupletError });
   t.is(tooLarge.reason, 'TUPLE_TOO_LARGE');
   const settings = { tupleBytesMax: 3_145_729 };
@@ -190,7 +189,7 @@ test('a tuple can have 1 MiB, or up to 3 MiB if its space allows it [1.19]', asy
 test('takes return as many tuples as fit in 3.5 MiB, and reads that exceed it fail [1.20, 3.6]', async (t) => {
   const { bare, client, space } = await startHouse(t);
   for (let at = 0; at < 6; at += 1) await space.write(['big', at, 'x'.repeat(1_000_000)]);
-  const ask = { space: jobs, template: template('big', any, any), max: 6, wait: ifExists };
+  const ask = { space: jobs, template: template('big', any, any), limit: 6, wait: ifExists };
   const tooLarge = {
     code: 'INVALID_ARGUMENT',
     reason: 'REQUEST_TOO_LARGE',
@@ -202,9 +201,9 @@ test('takes return as many tuples as fit in 3.5 MiB, and reads that exceed it fa
   for (const options of [{ waitMs: 0 }, {}])
     t.like(await t.throwsAsync(space.readMany(reads, { ...options, limit: 6 })), tooLarge);
   t.is((await space.readMany(reads, { limit: 3 })).length, 3);
-  const taken = await bare.call(methods.takeMany, ask);
+  const taken = await bare.call(methods.take, ask);
   t.is(taken.found.length, 3);
-  t.true(contract.TakeManyResponse.encode(taken).length <= 3_670_016);
+  t.true(contract.TakeResponse.encode(taken).length <= 3_670_016);
   t.is(await space.count(), 3, 'the other tuples remain');
   // Also across partitions, each of which has one of the tuples.
   for (let at = 0; at < 6; at += 1) await space.write([`tag-${at}`, at, 'x'.repeat(1_000_000)]);
@@ -215,26 +214,26 @@ test('takes return as many tuples as fit in 3.5 MiB, and reads that exceed it fa
   await client.admin.createSpace('large', { tupleBytesMax: 3_145_728 });
   const large = client.space('large');
   for (let at = 0; at < 2; at += 1) await large.write(['big', 'x'.repeat(3_145_000)]);
-  const one = { space: { name: 'large' }, template: template('big', any), max: 2, wait: ifExists };
-  t.is((await bare.call(methods.takeMany, one)).found.length, 1);
+  const one = { space: 'large', template: template('big', any), limit: 2, wait: ifExists };
+  t.is((await bare.call(methods.take, one)).found.length, 1);
   t.is((await large.readMany(['big', m.string], { limit: 1 })).length, 1);
 });
 
 test('values are stored as written: their kind, the sign of zero, and NaN in one bit pattern [1.13]', async (t) => {
   const { bare, space } = await startHouse(t);
   await space.write(['z', float(-0), float(1), 1, Number.NaN]);
-  const [, zero, ...rest] = (await space.read(['z', m.rest])) ?? [];
+  const [, zero, ...rest] = (await space.readIfExists(['z', m.rest])) ?? [];
   t.true(Object.is(zero, -0));
   t.deepEqual(rest, [1, 1, Number.NaN]);
   const noInt = m.not(m.bigint);
-  t.truthy(await space.read(['z', noInt, noInt, m.int, noInt]), 'fields keep their types');
+  t.truthy(await space.readIfExists(['z', noInt, noInt, m.int, noInt]), 'fields keep their types');
   // NaN with a payload and a sign, as other languages may send it.
   const odd = Buffer.from('0a032a01790a0921010000000000f8ff', 'hex');
-  await bare.call(methods.write, { space: jobs, tuple: odd });
+  await bare.call(methods.write, { space: jobs, items: [{ tuple: odd }] });
   const ask = { space: jobs, template: template('y', any), wait: ifExists };
   const { found } = await bare.call(methods.read, ask);
-  t.is(Buffer.from(found?.tuple ?? []).toString('hex'), '0a032a01790a0921000000000000f87f');
-  t.deepEqual(Buffer.from(found?.tuple ?? []), Buffer.from(tuple('y', Number.NaN)));
+  t.is(Buffer.from(found[0]?.tuple ?? []).toString('hex'), '0a032a01790a0921000000000000f87f');
+  t.deepEqual(Buffer.from(found[0]?.tuple ?? []), Buffer.from(tuple('y', Number.NaN)));
 });
 
 test('a safe integer is stored as an int, any other number as a float, and float and bigint set the kind [1.16]', async (t) => {
@@ -251,8 +250,8 @@ test('a safe integer is stored as an int, any other number as a float, and float
   ];
   for (const [at, [value]] of kinds.entries()) await space.write(['k', at, value]);
   for (const [at, [value, kind]] of kinds.entries()) {
-    const isInt = (await space.read(['k', at, m.bigint])) !== undefined;
-    const isFloat = (await space.read(['k', at, m.not(m.bigint)])) !== undefined;
+    const isInt = (await space.readIfExists(['k', at, m.bigint])) !== undefined;
+    const isFloat = (await space.readIfExists(['k', at, m.not(m.bigint)])) !== undefined;
     t.deepEqual([isInt, isFloat], [kind === 'int', kind === 'float'], `${at}: ${String(value)}`);
   }
 });
@@ -262,7 +261,7 @@ test('each matcher for ints reads the type that it promises [1.17]', async (t) =
   const edge = BigInt(Number.MAX_SAFE_INTEGER);
   await space.writeMany([edge, -edge, edge + 1n, -edge - 1n].map((int, at) => ['i', at, int]));
   const read = async (at: number, matcher: typeof m.any): Promise<unknown> =>
-    (await space.read(['i', at, matcher]))?.[2];
+    (await space.readIfExists(['i', at, matcher]))?.[2];
   const ints = await Promise.all([0, 1, 2, 3].map((at) => read(at, m.int)));
   t.deepEqual(ints, [Number(edge), -Number(edge), undefined, undefined]);
   const bigints = await Promise.all([0, 1, 2, 3].map((at) => read(at, m.bigint)));

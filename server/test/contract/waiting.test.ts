@@ -2,20 +2,17 @@
 import { setMaxListeners } from 'node:events';
 import { t as m, metaOf, type Space, type Writable } from '@tuplet/client';
 import * as contract from '@tuplet/proto/contract';
-import { Outcome } from '@tuplet/proto/contract';
 import test from 'ava';
+import { methods } from '../gateway/client.ts';
 import { turns } from '../gateway/start.ts';
 import { any, template, tuple } from '../router/bench.ts';
 import { BareSession, ifExists, jobs, startHouse } from './house.ts';
-
-const { methods } = contract.TupleSpaceService;
 
 test('a wait of zero returns at once, and a call without a wait waits forever [3.18, 3.19]', async (t) => {
   const { node, bare, space } = await startHouse(t);
   for (const ask of [template('job', any), template(any, 1)]) {
     const none = await bare.call(methods.take, { space: jobs, template: ask, wait: ifExists });
-    t.is(none.outcome, Outcome.NOTHING);
-    t.is(none.found, null);
+    t.deepEqual(none.found, []);
   }
   let come = 0;
   const waiting = [space.take(['job', m.int]), space.take([m.string, 2])];
@@ -49,7 +46,7 @@ test('a call is answered within 50 ms after its wait, and not before [3.20, 3.19
   await bare.call(methods.count, { space: jobs });
   t.is(come, 0);
   await node.advance(70);
-  for (const { answer } of calls) t.is((await answer).outcome, Outcome.NOTHING);
+  for (const { answer } of calls) t.deepEqual((await answer).found, []);
 });
 
 test('a waiting call ends 100 ms before its gRPC deadline [3.21]', async (t) => {
@@ -66,7 +63,7 @@ test('a waiting call ends 100 ms before its gRPC deadline [3.21]', async (t) => 
   t.is(come, 0);
   // The rest of the deadline, except the 100 ms and the time that the calls have used.
   await node.advance(59_900);
-  for (const { answer } of calls) t.is((await answer).outcome, Outcome.NOTHING);
+  for (const { answer } of calls) t.deepEqual((await answer).found, []);
 });
 
 test('waiting reads and takes cause no log entries, pinned or not [3.23]', async (t) => {
@@ -145,9 +142,9 @@ test('a tuple that is given back takes its old place, with one more delivery [3.
     ['job', 3],
   ]);
   const session = await BareSession.open(bare);
-  const ask = { space: jobs, template: template('job', any), max: 2, wait: ifExists };
-  await bare.call(methods.takeMany, { ...ask, operation: session.operation(1) });
-  t.deepEqual(await space.read(['job', m.int]), ['job', 3]);
+  const ask = { space: jobs, template: template('job', any), limit: 2, wait: ifExists };
+  await bare.call(methods.take, { ...ask, operation: session.operation(1) });
+  t.deepEqual(await space.readIfExists(['job', m.int]), ['job', 3]);
   await bare.call(contract.SessionService.methods.closeSession, { sessionId: session.id });
   const back = await space.take(['job', m.int]);
   t.deepEqual(back, ['job', 1]);
@@ -178,7 +175,7 @@ test('the matching waiter that came first is served first [3.26]', async (t) => 
   }
   for (const value of [1, 'text', 7, 6, 2, 'more'] as const) {
     const before = served.length;
-    await bare.call(methods.write, { space: jobs, tuple: tuple('job', value) });
+    await bare.call(methods.write, { space: jobs, items: [{ tuple: tuple('job', value) }] });
     while (served.length === before) await turns(1);
   }
   await Promise.all(takes);
@@ -187,7 +184,7 @@ test('the matching waiter that came first is served first [3.26]', async (t) => 
 
 test('without options, a take waits, and all other reads and takes answer at once [3.18]', async (t) => {
   const { space } = await startHouse(t);
-  t.is(await space.read(['job', m.int]), undefined);
+  t.is(await space.readIfExists(['job', m.int]), undefined);
   t.is(await space.takeIfExists(['job', m.int]), undefined);
   t.deepEqual(await space.readMany(['job', m.int]), []);
   t.deepEqual(await space.takeMany(['job', m.int]), []);
@@ -233,7 +230,7 @@ test('"nothing" for an expired match is answered after the expiry, and never bef
   const { node, space } = await startHouse(t);
   await space.write(['job', 1], { leaseMs: 1_000 });
   await node.advance(940);
-  t.truthy(await space.read(['job', m.int]));
+  t.truthy(await space.readIfExists(['job', m.int]));
   await node.advance(160);
   t.is(await space.takeIfExists(['job', m.int]), undefined);
   t.is(await space.takeIfExists([m.any, m.int]), undefined);

@@ -90,7 +90,10 @@ test('a sleep and a timeout wake the job, which then takes no later match [5.32]
   await space.write(['part']);
   await waiting(space, 1);
   await node.advance(90_000);
-  t.is(metaOf(await space.read(order, { id, states: ['delayed'] }))?.job?.wait?.name, 'parts');
+  t.is(
+    metaOf(await space.readIfExists(order, { id, states: ['delayed'] }))?.job?.wait?.name,
+    'parts',
+  );
   t.deepEqual(
     await advanceUntil(
       node,

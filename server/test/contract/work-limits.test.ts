@@ -1,11 +1,11 @@
 /** Small requests that would cause much work, or a large log entry (semantics 10.15). */
 import { t as m, metaOf } from '@tuplet/client';
 import { encodeTemplate, encodeTuple, matching } from '@tuplet/proto';
-import { TupleSpaceService } from '@tuplet/proto/contract';
 import test from 'ava';
+import { methods } from '../gateway/client.ts';
 import { commitOf, startHouse } from './house.ts';
 
-const { commit, take } = TupleSpaceService.methods;
+const { commit, take } = methods;
 
 const wideRecord = new Map(Array.from({ length: 60_000 }, (_, at) => [`${at}`, 1])).set('z', 1);
 /** What `matching` counts for finding the key `z` in it. */
@@ -82,13 +82,13 @@ test('many puts of one key do not read its large record many times [10.15]', asy
 
 test('an entry reads the key of a job once, even if its first put makes that job large [10.15]', async (t) => {
   const { space, bare } = await startHouse(t, { partitions: 1 });
-  const inSpace = { space: { name: space.name } };
+  const inSpace = { space: space.name };
   await space.define('doc', { key: '1.z', unique: true });
   await space.write(['doc', { z: 1 }]);
   const template = encodeTemplate([{ matchers: [{ kind: 'actual', value: 'doc' }], rest: true }]);
   const options = { timeout: { seconds: 600 }, canEnd: true };
-  const { found } = await bare.call(take, { ...inSpace, template, claim: options });
-  const claim = { tupleId: found?.tupleId, revision: found?.revision };
+  const { found } = await bare.call(take, { ...inSpace, template, claimOptions: options });
+  const claim = { tupleId: found[0]?.tupleId, revision: found[0]?.revision };
   const put = (record: Map<string, number>) =>
     ({ kind: 'put', value: { tuple: encodeTuple(['doc', record]) } }) as const;
   const puts = [put(wideRecord), ...new Array(1_000).fill(put(new Map([['z', 1]])))];

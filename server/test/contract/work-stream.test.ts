@@ -12,7 +12,7 @@ import { advanceUntil, completion, exactQuotas, splitTag, startHouse } from './h
 const job = ['job', m.rest] as const;
 const jobs = (count: number, from = 0) =>
   Array.from({ length: count }, (_, at) => ['job', from + at]);
-const numberOf = ({ tuple }: Assignment) => decodeTuple(tuple?.tuple as Uint8Array)[1];
+const numberOf = ({ stored: tuple }: Assignment) => decodeTuple(tuple?.tuple as Uint8Array)[1];
 const count = (space: Space, state: TupleState) => space.count(job, { states: [state] });
 
 /** A report without an id. */
@@ -79,7 +79,7 @@ test('a new stream keeps the named jobs, and the others return without a failure
   const start = { concurrency: 2, lastSessionId: kept.sessionId, running: [kept] };
   const next = new BareWorker(t, node.address, start);
   const again = await next.job();
-  t.deepEqual([numberOf(again), again.tuple?.failures], [1, 0]);
+  t.deepEqual([numberOf(again), again.stored?.failures], [1, 0]);
   await space.write(['job', 2]);
   t.is(await count(space, 'ready'), 1, 'the kept job has a slot');
   t.is(await next.complete(kept), undefined);
@@ -109,7 +109,7 @@ test('an invalid result fails only its own job, and the worker gets a warning [1
   t.regex(await worker.first(({ warnings }) => warnings[0]), /changes\[1\]\.write/);
   await space.take(['done']);
   t.regex(
-    String(metaOf(await space.read(job, { states: ['dead'] }))?.job?.reasons),
+    String(metaOf(await space.readIfExists(job, { states: ['dead'] }))?.job?.reasons),
     /changes\[1\]\.write/,
   );
 });
@@ -134,7 +134,7 @@ test('a worker that drains finishes its jobs, and one that quits gives them up [
   draining.send({ reports: [completed(await draining.job())], drain: true });
   t.is((await draining.ended).code, status.OK);
   const quitting = new BareWorker(t, node.address);
-  const { claim, tuple } = await quitting.job();
+  const { claim, stored: tuple } = await quitting.job();
   t.is(tuple?.deliveries, 0);
   quitting.send({ quit: true, begun: [{ ...claim }] });
   t.is((await quitting.ended).code, status.OK);
@@ -224,7 +224,7 @@ test('a job that never arrived also returns from a session before the last one [
   const lastSessionId = await short.first(({ sessionId }) => sessionId);
   const next = new BareWorker(t, node.address, { lastSessionId, running: [kept] });
   await next.complete(kept);
-  t.is((await next.job()).tuple?.failures, 0);
+  t.is((await next.job()).stored?.failures, 0);
 });
 
 test('a worker that names a future session only loses its stream [14.3]', async (t) => {
@@ -260,7 +260,7 @@ test('a new stream keeps a job of a queue that has split [14.3]', async (t) => {
 test('a job that is stopped or cancelled while it waits for its batch does not run [14.5]', async (t) => {
   const { node, space } = await startHouse(t);
   await space.writeMany(jobs(3));
-  const start = { claim: { batch: 4 }, batchWait: { seconds: 3_600 } };
+  const start = { claimOptions: { batch: 4 }, batchWait: { seconds: 3_600 } };
   const worker = new BareWorker(t, node.address, start);
   for (const each of jobs(3)) await space.read(each, { states: ['claimed'], waitMs: Infinity });
   await space.cancel(['job', 0]);
@@ -274,7 +274,10 @@ test('a job that is stopped or cancelled while it waits for its batch does not r
 test('a batch does not wait until the deadline of a job [14.5]', async (t) => {
   const { node, space } = await startHouse(t);
   await space.write(['job']);
-  const start = { claim: { batch: 9, deadline: { seconds: 60 } }, batchWait: { seconds: 90 } };
+  const start = {
+    claimOptions: { batch: 9, deadline: { seconds: 60 } },
+    batchWait: { seconds: 90 },
+  };
   const worker = new BareWorker(t, node.address, start);
   await space.read(['job'], { states: ['claimed'], waitMs: Infinity });
   t.is(await worker.complete(await advanceUntil(node, worker.job())), undefined);
@@ -283,7 +286,10 @@ test('a batch does not wait until the deadline of a job [14.5]', async (t) => {
 test('a batch that is full at once has only its own timeout [14.8]', async (t) => {
   const { node, space } = await startHouse(t);
   await space.writeMany(jobs(2));
-  const start = { claim: { batch: 2, timeout: { seconds: 5 } }, batchWait: { seconds: 3_000 } };
+  const start = {
+    claimOptions: { batch: 2, timeout: { seconds: 5 } },
+    batchWait: { seconds: 3_000 },
+  };
   const worker = new BareWorker(t, node.address, start);
   await worker.job();
   await advanceUntil(
@@ -291,7 +297,7 @@ test('a batch that is full at once has only its own timeout [14.8]', async (t) =
     worker.first(({ interruptions }) => interruptions[0]),
   );
   const { writtenAt, job: failed } =
-    metaOf(await space.read(job, { states: ['ready', 'delayed'] })) ?? {};
+    metaOf(await space.readIfExists(job, { states: ['ready', 'delayed'] })) ?? {};
   t.true(
     Number(failed?.failedAt?.toMilliseconds()) - Number(writtenAt?.toMilliseconds()) < 3_000_000,
   );

@@ -59,7 +59,7 @@ test('no acknowledged write is lost, and no job is completed twice', async (t) =
     all.flatMap(({ lines }) => lines).filter((name) => !stored.has(name)),
     [],
   );
-  t.deepEqual(await space.read(['completed', m.int]), ['completed', results]);
+  t.deepEqual(await space.readIfExists(['completed', m.int]), ['completed', results]);
   t.true(results > kills);
   for (const { ended } of all) t.is((await ended).code, null, (await ended).errors);
   t.log(`${takeovers} takeovers, ${names.length} jobs, ${results} results`);

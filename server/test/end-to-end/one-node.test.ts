@@ -10,7 +10,7 @@ test('`read` leaves a written tuple in the space, and `take` removes it', async 
   await space.write(['point', 1, 'near']);
   await space.write(['point', 20, 'far']);
   const far = ['point', m.atLeast(10), m.string] as const;
-  t.deepEqual(await space.read(far), ['point', 20, 'far']);
+  t.deepEqual(await space.readIfExists(far), ['point', 20, 'far']);
   t.deepEqual(await space.take(far), ['point', 20, 'far']);
   t.deepEqual(await space.readMany(['point', m.rest]), [['point', 1, 'near']]);
 });

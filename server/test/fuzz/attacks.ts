@@ -9,13 +9,13 @@ import * as contract from '@tuplet/proto/contract';
 import { idIn, type PartitionId } from '../../src/base/ids.ts';
 import { completion } from '../contract/house.ts';
 import type { BareClient } from '../gateway/client.ts';
+import { methods } from '../gateway/client.ts';
 import type { Prng } from '../prng.ts';
 import { any, template, tuple } from '../router/bench.ts';
 
-const { methods } = contract.TupleSpaceService;
 const { openSession, closeSession } = contract.SessionService.methods;
 const { work } = contract.WorkerService.methods;
-export const space = { name: 'hostile' };
+export const space = 'hostile';
 const callMs = 2_000;
 const hour = { seconds: 3_600, nanos: 0 };
 const large = new Uint8Array(900_000);
@@ -24,7 +24,7 @@ export const counter: { space: typeof space; template: ReturnType<typeof templat
   space,
   template: template('counter', any, any),
 };
-const increment = { template: counter.template, field: 1, delta: encodeValue(1) };
+const increment = { template: counter.template, fieldIndex: 1, delta: encodeValue(1) };
 /** Matches many small tuples. */
 const rows: typeof counter = { space, template: template('row', any, any) };
 type Request = NonNullable<contract.CallInit['request']>;
@@ -32,11 +32,11 @@ type Laborious = 'smallTuples' | 'longLists' | 'awaitedLists' | 'searches';
 /** Small requests that change or find many tuples. */
 export const laborious: Readonly<Record<Laborious, Request>> = {
   smallTuples: {
-    kind: 'writeMany',
+    kind: 'write',
     value: { space, items: Array(1_000).fill({ tuple: tuple('s'), lease: { nanos: 1e6 } }) },
   },
-  longLists: { kind: 'readMany', value: { ...rows, max: 1_000, wait: { seconds: 0 } } },
-  awaitedLists: { kind: 'readMany', value: { ...rows, max: 1_000, wait: hour } },
+  longLists: { kind: 'read', value: { ...rows, limit: 1_000, wait: { seconds: 0 } } },
+  awaitedLists: { kind: 'read', value: { ...rows, limit: 1_000, wait: hour } },
   searches: { kind: 'count', value: { space, template: template(any, any, any) } },
 };
 /** The request of a notify stream that begins with the large tuple. */
@@ -44,9 +44,7 @@ export const allEvents: Buffer = frame(
   methods.notify.request.encode({ space, from: { kind: 'all', value: {} } }),
 );
 const largest = frame(new Uint8Array(3_500_000));
-const emptyItems = frame(
-  Buffer.alloc(3_500_000, methods.writeMany.request.encode({ items: [{}] })),
-);
+const emptyItems = frame(Buffer.alloc(3_500_000, methods.write.request.encode({ items: [{}] })));
 const bomb = frame(gzipSync(largest), 1);
 /** Jobs that do not exist, in as many sessions as a worker can name. */
 const invented = Array.from({ length: 16_000 }, (_, at) => ({
@@ -150,8 +148,13 @@ export const attacks: Readonly<Record<string, (attacker: Attacker) => unknown>> 
   /** The leaders remember each read, and hold its tuples, for a commit that never comes. */
   openReads: (it) =>
     it.flood({
-      kind: 'readMany',
-      value: { ...rows, max: 1_000, take: it.random.chance(1, 2), transaction: { conflicts: 9 } },
+      kind: 'read',
+      value: {
+        ...rows,
+        limit: 1_000,
+        forTake: it.random.chance(1, 2),
+        transaction: { conflicts: 9 },
+      },
     }),
   async waitingCommits(it) {
     const read = { space, template: template(any, it.next(), 'none'), transaction: {} };
@@ -169,13 +172,13 @@ export const attacks: Readonly<Record<string, (attacker: Attacker) => unknown>> 
       lease: { nanos: 1e6 },
     }));
     const operation = { kind: { kind: 'requestId', value: randomBytes(16) } } as const;
-    await it.bare.call(methods.writeMany, { space, items, operation }, callMs);
+    await it.bare.call(methods.write, { space, items, operation }, callMs);
   },
   async events(it) {
     const tag = `event ${it.random.below(64)}`;
     await it.bare.call(
       methods.write,
-      { space, tuple: tuple(tag, large), lease: { nanos: 1e8 } },
+      { space, items: [{ tuple: tuple(tag, large), lease: { nanos: 1e8 } }] },
       callMs,
     );
     await it.bare.call(methods.take, { space, template: template(tag, any) }, callMs);
@@ -203,7 +206,7 @@ export const attacks: Readonly<Record<string, (attacker: Attacker) => unknown>> 
     for (let each = 0; each < 20; each += 1) it.open(methods.read).end(frame(request));
   },
   manyCalls: (it) => it.exchange(32_000, () => ({ kind: 'count', value: { space } })),
-  manyFields: (it) => it.open(methods.writeMany).end(emptyItems),
+  manyFields: (it) => it.open(methods.write).end(emptyItems),
   connections: (it) => {
     for (let each = 0; each < 2; each += 1) {
       it.connect();
@@ -227,28 +230,28 @@ export const attacks: Readonly<Record<string, (attacker: Attacker) => unknown>> 
   },
   /** The jobs leave the space, but wait for their workers or for their batches. */
   async unreadJobs(it) {
-    const batches = it.random.chance(1, 2) && { claim: { batch: 1_000 }, batchWait: hour };
+    const batches = it.random.chance(1, 2) && { claimOptions: { batch: 1_000 }, batchWait: hour };
     it.open(work).write(workStart({ template: template('job', any), concurrency: 8, ...batches }));
-    const job = { space, tuple: tuple('job', large) };
-    const { written } = await it.bare.call(methods.write, job, callMs);
-    await it.bare.call(methods.cancel, { space, tupleId: written?.tupleId ?? 0 }, callMs);
+    const job = { space, items: [{ tuple: tuple('job', large) }] };
+    const { tupleIds } = await it.bare.call(methods.write, job, callMs);
+    await it.bare.call(methods.cancel, { space, tupleId: tupleIds[0] }, callMs);
   },
 };
 
 /** Writes the large tuple and the rows that several attacks ask for. */
 export async function prepare(bare: BareClient): Promise<void> {
-  await bare.call(methods.write, { space, tuple: tuple('counter', 0, large) });
+  await bare.call(methods.write, { space, items: [{ tuple: tuple('counter', 0, large) }] });
   for (let first = 0; first < 4_000; first += 1_000) {
     const items = Array.from({ length: 1_000 }, (_, at) => ({
       tuple: tuple('row', first + at, 0),
     }));
-    await bare.call(methods.writeMany, { space, items });
+    await bare.call(methods.write, { space, items });
   }
 }
 
 /** The first message of a worker. By default, it matches no jobs. */
 export function workStart(more: contract.WorkStartInit): Buffer {
-  const start = { space: space.name, template: template(any, 'none'), lease: hour, ...more };
+  const start = { space: space, template: template(any, 'none'), lease: hour, ...more };
   return frame(work.request.encode({ start }));
 }
 

@@ -111,7 +111,7 @@ export function measure(parts: readonly Part[]): { count: number; bytes: number 
   return sum;
 }
 
-/** Prints a call, such as `WriteMany request{items{tuple{…}}×1000}`. */
+/** Prints a call, such as `Write request{items{tuple{…}}×1000}`. */
 export function describe({ rpc, parts, damage }: Call): string {
   const print = ({ field, content, times, isDistinct }: Part): string => {
     let value: string = content.kind;

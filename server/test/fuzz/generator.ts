@@ -34,11 +34,12 @@ const answerNames: Readonly<Record<string, string>> = {
   sessions: 'session_id',
   checks: 'check',
   take: 'check',
+  page_token: 'next_page_token',
 };
 /** Larger messages are not reused, so that most calls stay cheap. */
 const reusedMax = { count: 60, bytes: 4_000 };
 
-const space = { name: { kind: 'space' } };
+const space = { kind: 'space' };
 const pattern = (...first: object[]) => ({ alternatives: { matchers: first, rest: true } });
 
 /** The first calls of each round: they leave tuples, claims, a history, a session and checks for the others. */
@@ -46,25 +47,25 @@ export const opening: readonly Call[] = [
   literalCall('OpenSession', { lease: { seconds: 60 } }),
   literalCall('Define', {
     space,
-    definition: { tags: { string_value: 'record' }, key: '1', unique: true },
+    definition: { tags: { string_value: 'record' }, key_fields: '1', unique: true },
   }),
-  literalCall('WriteMany', {
+  literalCall('Write', {
     space,
     items: tags.map((tag) => ({
       times: 40,
       tuple: { fields: [{ string_value: tag }, { int_value: 0 }, { int_value: 0 }] },
     })),
   }),
-  literalCall('TakeMany', {
+  literalCall('Take', {
     space,
     template: pattern({ actual: { string_value: 'row' } }),
-    max: 10,
+    limit: 10,
   }),
-  literalCall('TakeMany', {
+  literalCall('Take', {
     space,
     template: pattern({ actual: { string_value: 'job' } }),
-    max: 20,
-    claim: { timeout: { seconds: 60 } },
+    limit: 20,
+    claim_options: { timeout: { seconds: 60 } },
   }),
   literalCall('Get', {
     space,
@@ -73,12 +74,12 @@ export const opening: readonly Call[] = [
     transaction: {},
   }),
   literalCall('Count', { space, template: pattern({ any: {} }), transaction: {} }),
-  literalCall('ReadMany', {
+  literalCall('Read', {
     space,
     template: pattern({ actual: { string_value: 'row' } }),
-    max: 2,
+    limit: 2,
     transaction: {},
-    take: true,
+    for_take: true,
   }),
 ];
 
@@ -170,7 +171,7 @@ export class CallGenerator {
   }
 
   #isRequired(field: Field): boolean {
-    if (field.type === 'SpaceRef' || /^(template|tuple|wait)$/.test(field.name)) return true;
+    if (/^(space|template|items|settlement|tuple|wait)$/.test(field.name)) return true;
     return this.#required.has(field) && this.#random.chance(7, 8);
   }
 
@@ -181,12 +182,14 @@ export class CallGenerator {
       .filter(({ path }) => path.length === 1)
       .flatMap((spot) =>
         (messages.get(spot.part.field.type) ?? [])
-          .filter(({ name, type }) => answered.has(name) && !messages.has(type))
+          .filter(
+            ({ name, type }) => answered.has(answerNames[name] ?? name) && !messages.has(type),
+          )
           .map((field) => {
             const content = {
               kind: 'answer',
               rpc: call.rpc.name,
-              name: field.name,
+              name: answerNames[field.name] ?? field.name,
               age: 0,
             } as const;
             return withPart(call, spot, { field, content, times: 1 });
@@ -200,11 +203,14 @@ export class CallGenerator {
     const random = this.#random;
     const checks = this.#sometimesForged({ kind: 'answer', rpc: rpc.name, name: 'check', age: 0 });
     if (random.chance(1, 4))
-      return literalCall('Settle', { space, claim: this.#claim() ?? {}, wait: { checks } });
+      return literalCall('Settle', {
+        space,
+        settlement: { claim: this.#claim() ?? {}, wait_for: { checks } },
+      });
     const changes: object[] = Array.from({ length: random.below(4) }, () =>
       this.#message('Change', 2),
     );
-    if (rpc.name === 'ReadMany' && random.chance(1, 2)) changes.unshift({ take: checks });
+    if (rpc.name === 'Read' && random.chance(1, 2)) changes.unshift({ take: checks });
     return literalCall('Commit', { space, transaction: { checks, changes } });
   }
 
@@ -271,8 +277,6 @@ export class CallGenerator {
     const tag = { string_value: random.pick(tags) };
     const key = { int_value: random.below(4) };
     switch (type) {
-      case 'SpaceRef':
-        return space;
       case 'Tuple': {
         const last = random.pick([key, { string_value: '' }, this.#message('Value', depth)]);
         return { fields: [tag, key, last] };
@@ -289,13 +293,13 @@ export class CallGenerator {
         if (name.startsWith('tag')) return tag;
         if (random.chance(1, 30)) return nested(key, limits.valueDepthMax - random.below(2));
         return random.chance(1, 2) ? key : undefined;
-      case 'TupleVersion':
+      case 'ClaimToken':
         return this.#claim();
       case 'Transaction':
         return random.chance(2, 3) ? this.#transaction(name, depth) : undefined;
       case 'Increment':
         return random.chance(2, 3)
-          ? { template: pattern({ actual: tag }, { actual: key }), field: 2, delta: key }
+          ? { template: pattern({ actual: tag }, { actual: key }), field_index: 2, delta: key }
           : undefined;
       case 'Duration':
         if (name === 'wait' && random.chance(3, 4)) return {};

@@ -74,9 +74,9 @@ export async function runHostileUser(
     },
   });
   const other = await connect(`tuplet://${node.address}`, { token: adminToken });
-  await other.admin.createSpace(space.name, { maxBytes: 2e6 });
+  await other.admin.createSpace(space, { maxBytes: 2e6 });
   const { token, hash } = createToken();
-  const grants = [{ spaces: space.name, rights: ['read', 'write', 'take', 'notify'] as const }];
+  const grants = [{ spaces: space, rights: ['read', 'write', 'take', 'notify'] as const }];
   await other.admin.changeAccess(() => ({
     roles: [{ name: 'hostile', admin: false, grants }],
     users: [{ name: 'hostile', roles: ['hostile'], tokens: [{ hash }] }],

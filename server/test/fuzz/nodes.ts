@@ -2,13 +2,11 @@
 import { readFileSync } from 'node:fs';
 import { type Client, connect } from '@tuplet/client';
 import { encodeTuple, limits } from '@tuplet/proto';
-import { TupleSpaceService } from '@tuplet/proto/contract';
 import { present } from '../../src/base/assert.ts';
 import { ServerCluster } from '../cluster/server-cluster.ts';
-import { BareClient } from '../gateway/client.ts';
+import { BareClient, methods } from '../gateway/client.ts';
 import { cpuMs, stretchesIn } from './loop-watch.ts';
 
-const { methods } = TupleSpaceService;
 const serveArguments = [
   ['--partitions', '3'],
   ['--listen-http', '127.0.0.1:0'],
@@ -163,9 +161,13 @@ export class FuzzedNodes {
     for (const [at, { address }] of nodes.entries()) {
       // Unlike the SDK, this client cannot turn to another node.
       const client = new BareClient(address);
-      const space = { name: 'last' };
+      const space = 'last';
       const serve = async (): Promise<void> => {
-        await client.call(methods.write, { space, tuple: encodeTuple([at]) }, patient.timeoutMs);
+        await client.call(
+          methods.write,
+          { space, items: [{ tuple: encodeTuple([at]) }] },
+          patient.timeoutMs,
+        );
         await client.call(methods.count, { space }, patient.timeoutMs);
       };
       // The first calls can come before the elections.

@@ -97,7 +97,9 @@ for (const service of (root.lookup('tuplet.v1') as protobuf.Namespace).nestedArr
       path,
       response,
       hasCursor: response.fieldsArray.some(
-        (each) => /^(string|bytes)$/.test(each.type) && fields.has(`${type}.${each.name}`),
+        (each) =>
+          /^(string|bytes)$/.test(each.type) &&
+          fields.has(`${type}.${each.name.replace(/^next_/, '')}`),
       ),
       isAdministrative: service.name === 'AdminService' && !/^(Describe|Explain|List)/.test(name),
     });
@@ -106,7 +108,6 @@ for (const service of (root.lookup('tuplet.v1') as protobuf.Namespace).nestedArr
 
 /** Types that most calls have. Their fields say nothing about an RPC. */
 export const commonTypes: ReadonlySet<string> = new Set([
-  'SpaceRef',
   'OperationId',
   'Duration',
   'Timestamp',

@@ -16,6 +16,7 @@ import {
   GrpcCode,
   type Method,
   type ReceivedFailure,
+  readStatus,
   STATUS_TRAILER,
 } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
@@ -31,11 +32,20 @@ export interface Pending<Response> {
   cancel(): void;
 }
 
-const { methods } = contract.TupleSpaceService;
+/** The methods that programs use, of all services. */
+export const methods: typeof contract.TupleSpaceService.methods &
+  typeof contract.GridService.methods &
+  typeof contract.JobService.methods &
+  typeof contract.SessionService.methods = {
+  ...contract.TupleSpaceService.methods,
+  ...contract.GridService.methods,
+  ...contract.JobService.methods,
+  ...contract.SessionService.methods,
+};
 
 /** A request that commits these changes. */
 export function committing(
-  space: contract.SpaceRefInit,
+  space: string,
   ...kinds: contract.ChangeInit['kind'][]
 ): contract.CommitRequestInit {
   return { space, transaction: { changes: kinds.map((kind) => ({ kind })) } };
@@ -43,7 +53,7 @@ export function committing(
 
 /** A change that adds 1 to a field. */
 export function adding(template: Uint8Array, field = 1): contract.ChangeInit['kind'] {
-  return { kind: 'increment', value: { template, field, delta: encodeValue(1) } };
+  return { kind: 'increment', value: { template, fieldIndex: field, delta: encodeValue(1) } };
 }
 
 /** One connection to a server. */
@@ -117,6 +127,18 @@ export class BareClient {
       return failureOf(error as ServiceError);
     }
     throw new Error('the call did not fail');
+  }
+
+  /** Makes a call that names its space by id, as only an Exchange can. Resolves with its failure, if any. */
+  async byId(
+    space: Pick<contract.CallInit, 'spaceId' | 'mapEpoch'>,
+    request: contract.CallRequestInit,
+  ): Promise<ReceivedFailure | undefined> {
+    const exchange = this.exchange();
+    exchange.send({ callId: 1, ...space, request });
+    const reply = await exchange.reply(1);
+    exchange.stream.end();
+    return reply?.kind === 'error' ? readStatus(reply.value) : undefined;
   }
 
   exchange(): ExchangeClient {

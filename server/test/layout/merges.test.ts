@@ -262,14 +262,14 @@ test('a take of several tuples skips none while their partitions split, with or 
     await space.define('job', { key: 1, priority: 1, version: 2 });
     await space.writeMany(numbers(80).map((key) => ['job', key]));
     const ask = {
-      space: { name: 'default' },
+      space: 'default',
       template: templateBytes(['job', m.int]),
       wait: ifExists,
-      max: 10,
+      limit: 10,
     };
     for (const last of [80, 60, 40, 20]) {
       const withSession = await space.takeMany(['job', m.int], { limit: 10 });
-      const { found } = await bare.call(TupleSpaceService.methods.takeMany, ask);
+      const { found } = await bare.call(TupleSpaceService.methods.take, ask);
       const all = [...withSession, ...found.map(({ tuple }) => decodeTuple(tuple as Uint8Array))];
       t.deepEqual(sorted(all.map(([, key]) => key)), numbers(last).slice(-20));
     }

@@ -1,15 +1,21 @@
 /** Semantics §6 against a real node: slots, partitions, pinning, maps. */
 
 import { float, t as m, type Space, TupletError, type Writable } from '@tuplet/client';
-import { encodeTuple, FieldOffsets, initialPartitionOf, Routing } from '@tuplet/proto';
+import {
+  encodeTuple,
+  FieldOffsets,
+  initialPartitionOf,
+  partitionOfId,
+  Routing,
+} from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { TupleState } from '@tuplet/proto/contract';
 import test from 'ava';
 import { startTestNode } from '../../src/testing.ts';
 import { countOf, type House, jobs, splitTag, startHouse } from '../contract/house.ts';
+import { methods } from '../gateway/client.ts';
 import { any, template, tuple } from '../router/bench.ts';
 
-const { methods } = contract.TupleSpaceService;
 const admin = contract.AdminService.methods;
 
 /** The partition, starting at 1, as a client in any language computes it. */
@@ -41,7 +47,7 @@ test('which tags are together is fixed when a space is created [6.1, 6.13]', asy
   t.deepEqual((await client.admin.describeSpace('shop')).together, together);
   const shop = client.space('shop');
   const partitions = await Promise.all(
-    together.flat().map(async (tag) => (await shop.write([tag, 1])).partition),
+    together.flat().map(async (tag) => partitionOfId((await shop.write([tag, 1])).id)),
   );
   const routing = new Routing('shop', []);
   t.deepEqual(
@@ -68,13 +74,13 @@ test('equal tags share a slot, whatever their kind and the other fields are [6.2
   const routing = new Routing('jobs', []);
   const used = new Set<number>();
   for (let at = 0; at < 60; at += 1) {
-    const { partition } = await space.write([`tag-${at}`, at]);
+    const partition = partitionOfId((await space.write([`tag-${at}`, at])).id);
     t.is(partition, partitionOf(routing, [`tag-${at}`]));
     used.add(partition);
   }
   t.true(used.size > 10);
   const [whole, real] = [await space.write([7, 'x']), await space.write([float(7), 'y', 1])];
-  t.is(whole.partition, real.partition);
+  t.is(partitionOfId(whole.id), partitionOfId(real.id));
   t.deepEqual(await space.readMany([7, m.rest]), [
     [7, 'x'],
     [7, 'y', 1],
@@ -89,7 +95,7 @@ test('a space created like another shares its routing [6.5]', async (t) => {
   const write = async (name: string): Promise<number[]> => {
     const written = [];
     for (let at = 0; at < 40; at += 1) written.push(client.space(name).write([`tag-${at}`]));
-    return (await Promise.all(written)).map(({ partition }) => partition);
+    return (await Promise.all(written)).map(({ id }) => partitionOfId(id));
   };
   t.deepEqual(await write('copy'), await write('model'));
   t.notDeepEqual(await write('apart'), await write('model'));
@@ -108,14 +114,16 @@ test('a cluster can begin with several partitions, and must start with the same 
 
 test('a call by id is rejected if its map is outdated, and a call by name needs no map [6.7]', async (t) => {
   const { bare, client, space } = await startHouse(t);
-  const described = await bare.call(admin.describeSpace, jobs);
+  const described = await bare.call(admin.describeSpace, { name: jobs });
   const id = described.space?.id ?? 0;
-  const write = (epoch: number) => ({ space: { id, mapEpoch: epoch }, tuple: tuple('job', 1) });
-  await bare.call(methods.write, write(described.mapEpoch));
+  const value = { items: [{ tuple: tuple('job', 1) }] };
+  const write = (mapEpoch: number) =>
+    bare.byId({ spaceId: id, mapEpoch }, { kind: 'write', value });
+  t.is(await write(described.mapEpoch), undefined);
   await client.admin.createSpace('another');
-  const failure = await bare.failure(methods.write, write(described.mapEpoch));
-  t.is(failure.reason, 'STALE_MAP');
-  await bare.call(methods.write, { space: jobs, tuple: tuple('job', 2) });
+  const failure = await write(described.mapEpoch);
+  t.is(failure?.reason, 'STALE_MAP');
+  await bare.call(methods.write, { space: jobs, items: [{ tuple: tuple('job', 2) }] });
   // The SDK fetches the new map by itself.
   await space.write(['job', 3]);
   t.is(await countOf(bare, TupleState.READY), 3);
@@ -166,9 +174,9 @@ test('an unpinned template finds its tuple in any partition [6.10]', async (t) =
     await spread.write(['job', at, at]);
   }
   for (let at = 0; at < 40; at += 1) {
-    t.deepEqual(await space.read([m.string, at]), [`tag-${at}`, at]);
-    t.deepEqual(await spread.read(['job', m.int, at]), ['job', at, at]);
-    t.truthy(await space.read([m.oneOf(`tag-${at}`, 'none'), m.int]));
+    t.deepEqual(await space.readIfExists([m.string, at]), [`tag-${at}`, at]);
+    t.deepEqual(await spread.readIfExists(['job', m.int, at]), ['job', at, at]);
+    t.truthy(await space.readIfExists([m.oneOf(`tag-${at}`, 'none'), m.int]));
   }
 });
 
@@ -220,11 +228,11 @@ test('a call to an unknown space fails with NOT_FOUND, and space ids are never r
     ids.add(space?.id ?? 0);
     await client.space('again').write(['job', round]);
     await client.admin.dropSpace('again');
-    const byName = await bare.failure(methods.count, { space: { name: 'again' } });
+    const byName = await bare.failure(methods.count, { space: 'again' });
     t.is(byName.reason, 'SPACE_NOT_FOUND');
     t.is(byName.grpcCode, 5);
-    const byId = await bare.failure(methods.count, { space: { id: space?.id ?? 0, mapEpoch } });
-    t.true(['SPACE_NOT_FOUND', 'STALE_MAP'].includes(byId.reason ?? ''), byId.reason);
+    const byId = await bare.byId({ spaceId: space?.id, mapEpoch }, { kind: 'count', value: {} });
+    t.true(['SPACE_NOT_FOUND', 'STALE_MAP'].includes(byId?.reason ?? ''), byId?.reason);
   }
   t.is(ids.size, 5);
 });
@@ -271,9 +279,9 @@ test('a space can keep all its tuples in one slot [6.14]', async (t) => {
     t.true((await client.admin.describeSpace(name)).together);
     const space = client.space(name);
     for (let at = 0; at < 20; at += 1) {
-      const { partition } = await space.write([`tag-${at}`, at]);
+      const partition = partitionOfId((await space.write([`tag-${at}`, at])).id);
       t.is(partition, partitionOf(routing, ['any']));
-      t.is((await space.write(['job', at])).partition, partition);
+      t.is(partitionOfId((await space.write(['job', at])).id), partition);
     }
     t.true(await isPinned(bare, name, template(any, 'none')));
   }

@@ -2,7 +2,7 @@
 
 import { t as m, type Space, templateBytes } from '@tuplet/client';
 import { encodeTuple, encodeValue, idBase, partitionOfId } from '@tuplet/proto';
-import { AdminService, Outcome, SessionService, TupleSpaceService } from '@tuplet/proto/contract';
+import { AdminService, SessionService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import type { TestNodeOptions } from '../../src/testing.ts';
@@ -16,6 +16,7 @@ import {
   jobs,
   startHouse,
 } from '../contract/house.ts';
+import { methods } from '../gateway/client.ts';
 
 const users = ['user', m.int, m.rest] as const;
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, at) => at);
@@ -444,7 +445,7 @@ test('a commit without an id does not fail because its partitions split [6.17]',
       commits += 1;
       const writes = numbers(8).map((key) => ({ tuple: encodeTuple(['user', key]) }));
       const changes = writes.map((value) => ({ kind: 'write', value }) as const);
-      await bare.call(TupleSpaceService.methods.commit, commitOf(...changes));
+      await bare.call(methods.commit, commitOf(...changes));
     }
   };
   const splits = split('user', 10).finally(() => {
@@ -472,15 +473,15 @@ test('a take without a wait also waits for a receipt from before a split [7.10]'
   await space.define('job', { key: 1, ordered: true });
   await space.writeMany(numbers(2).map((at) => ['job', 'ann', at]));
   const session = await BareSession.open(bare);
-  const { take, acknowledge } = TupleSpaceService.methods;
+  const { take, acknowledge } = methods;
   const ask = { space: jobs, template: templateBytes(['job', 'ann', m.int]), wait: ifExists };
   const { found } = await bare.call(take, { ...ask, operation: session.operation(1) });
   await split('job');
   const second = bare.call(take, { ...ask, operation: session.operation(2) });
   await countOf(bare);
-  const receipts = [{ sequence: 1, tupleId: found?.tupleId ?? 0 }];
+  const receipts = [{ sequence: 1, tupleId: found[0]?.tupleId ?? 0 }];
   await bare.call(acknowledge, { sessionId: session.id, lowWatermark: 1, receipts });
-  t.is((await second).outcome, Outcome.FOUND);
+  t.is((await second).found.length, 1);
 });
 
 test('splits do not prolong the wait for a claimed tuple [15.6]', async (t) => {

@@ -5,13 +5,11 @@
 import { connect as connectSocket, type Socket } from 'node:net';
 import { constants, setPriority } from 'node:os';
 import { connect, type Space, t } from '@tuplet/client';
-import * as contract from '@tuplet/proto/contract';
-import { BareClient } from '../gateway/client.ts';
+import { BareClient, methods } from '../gateway/client.ts';
 import { any, template } from '../router/bench.ts';
 
 const [nodes = '', httpPorts = '', token = '', name = ''] = process.argv.slice(2);
 const addresses = nodes.split(',');
-const { methods } = contract.TupleSpaceService;
 
 // The test compares how fast the servers answer, not how the system shares the processors.
 setPriority(constants.priority.PRIORITY_LOW);
@@ -94,7 +92,7 @@ function cancels(): Promise<never>[] {
     return forever('cancels', async () => {
       const calls = Array.from({ length: 50 }, () =>
         client.begin(methods.read, {
-          space: { name },
+          space: name,
           template: template('none', any),
           wait: { seconds: 60, nanos: 0 },
         }),
@@ -113,7 +111,7 @@ function wrongTokens(): Promise<never>[] {
       const forged = `${part({ alg: 'RS256', kid: `k${round}` })}.${part({ sub: round })}.AAAA`;
       const client = new BareClient(address, round % 2 === 0 ? forged : `wrong-${round}`);
       try {
-        await client.call(methods.count, { space: { name } }, 5_000);
+        await client.call(methods.count, { space: name }, 5_000);
       } finally {
         client.close();
       }

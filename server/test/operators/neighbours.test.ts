@@ -47,11 +47,11 @@ async function work(space: Space, seconds: number, times: Times): Promise<void> 
     await taken;
     await times.of(
       space.transact(async (tx) => {
-        if ((await tx.read(['state', formal.int])) === undefined) tx.write(['state', 0]);
+        if ((await tx.readIfExists(['state', formal.int])) === undefined) tx.write(['state', 0]);
       }),
     );
     await times.of(space.increment(['state', formal.int], 1));
-    await times.of(space.read(['state', formal.int]));
+    await times.of(space.readIfExists(['state', formal.int]));
     await next;
   }
 }

@@ -243,6 +243,6 @@ test.serial('a wrong file ends the command with the reason, and no job is taken'
       t.regex(said.at(-1) ?? '', new RegExp(`^tuplet: cannot load ${name}: .*${reason.source}`));
     }),
   );
-  t.like(metaOf(await project.space.read(['job'])), { state: 'ready', deliveries: 0 });
+  t.like(metaOf(await project.space.readIfExists(['job'])), { state: 'ready', deliveries: 0 });
   t.like(await runCommand(['run', 'missing.mjs']), { code: 2 });
 });

@@ -6,19 +6,18 @@ import { connect as openHttp2 } from 'node:http2';
 import { join } from 'node:path';
 import { credentials, type ServiceError } from '@grpc/grpc-js';
 import { type Client, createToken, type Role, Timestamp } from '@tuplet/client';
-import * as contract from '@tuplet/proto/contract';
+import type * as contract from '@tuplet/proto/contract';
 import test from 'ava';
 import { exportJWK, generateKeyPair, SignJWT } from 'jose';
 import { Heard } from '../cluster/heard.ts';
-import { BareClient, failureOf } from '../gateway/client.ts';
+import { BareClient, failureOf, methods } from '../gateway/client.ts';
 import { connect } from '../patient-client.ts';
 import { runCommand } from '../process/command.ts';
 import { ServerProcess } from '../process/server-process.ts';
 import { tuple } from '../router/bench.ts';
 import { Authority } from '../transport/authority.ts';
 
-const { methods } = contract.TupleSpaceService;
-const space = { name: 'default' };
+const space = 'default';
 const linesMin = 10_000;
 
 /** A secret as text, in hex, and in base64 at each of the three places where it can begin. */
@@ -119,7 +118,7 @@ async function sendBroken(url: string, ca: Buffer, authorization: string): Promi
 
 /** Why a client without the right to write cannot count, either. Empty: it can. */
 async function reasonOf(client: BareClient): Promise<string> {
-  const writing = client.call(methods.write, { space, tuple: tuple('job', 1) });
+  const writing = client.call(methods.write, { space, items: [{ tuple: tuple('job', 1) }] });
   const rejection = await writing.then(() => 'written', reasonIn);
   const problem = await client.call(methods.count, { space }).then(() => '', reasonIn);
   return rejection === (problem || 'PERMISSION_DENIED') ? problem : `${rejection}, ${problem}`;

@@ -51,7 +51,7 @@ test('templates, changes and events see the whole content of tuples in files [4.
     t.is(await space.count(['text', bodyOf(2)]), 1);
     t.is(await space.count([f.string, bodyOf(1)]), 1);
   }
-  t.truthy(await space.transact((tx) => tx.read(['text', bodyOf(2)])));
+  t.truthy(await space.transact((tx) => tx.readIfExists(['text', bodyOf(2)])));
   await using events = space.notify(['mail', 1_003, f.any]);
   await events.ready;
   await space.increment(['mail', 3, f.any], 1, 1_000);

@@ -421,7 +421,7 @@ test('a question changes nothing after Ctrl-C, and after yes no more than it has
   for (let left = 12; left > 0; left -= 1)
     await (await space.claim(['job', m.int])).fail('broken', { retry: false });
   await answer('cancel --failed-with broken', async () => {
-    const oldest = await space.read(['job', m.int], { states: ['dead'] });
+    const oldest = await space.readIfExists(['job', m.int], { states: ['dead'] });
     return space.jobs.redrive(metaOf(oldest) as TupleMeta);
   });
   t.is(await space.count(), 1);

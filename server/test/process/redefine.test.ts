@@ -46,7 +46,7 @@ test('a tag becomes ordered, fair and limited, and plain again, while workers ru
   const calls = (async () => {
     for (let at = 0; begun.length < 3 * phaseJobs + 200; at += 1) {
       const fromMs = performance.now();
-      await (at % 2 === 0 ? space.write(['job', 'probe']) : space.read(['job', 'probe']));
+      await (at % 2 === 0 ? space.write(['job', 'probe']) : space.readIfExists(['job', 'probe']));
       longestMs = Math.max(longestMs, performance.now() - fromMs);
       await pause(2);
     }

@@ -83,7 +83,7 @@ test('the shapes of all countries survive an export and an import [1.9]', async 
     t.is(code, 0, said.join('\n'));
   }
   for (const row of rows) {
-    const copy = await client.space('copy').read(['country', row[1], m.rest]);
+    const copy = await client.space('copy').readIfExists(['country', row[1], m.rest]);
     t.true(plain(copy) === plain(row), `country ${row[1]}`);
   }
 });
@@ -138,7 +138,7 @@ async function checkQuery(
       break;
     }
     case 'read':
-      t.deepEqual(plain(await space.read(template, order)), plain(matches[0]), query);
+      t.deepEqual(plain(await space.readIfExists(template, order)), plain(matches[0]), query);
       break;
     case 'readMany':
       expectKeys(await space.readMany(template, { ...order, limit }), limit);

@@ -75,7 +75,7 @@ test('`onWorker` can hold a worker back, `status` counts, and `abandon` returns 
   await worker.abandon();
   t.true(claim.signal.aborted);
   t.is(worker.status().jobs, 0);
-  t.like(metaOf(await space.read(['job', 2])), { state: 'ready', failures: 0 });
+  t.like(metaOf(await space.readIfExists(['job', 2])), { state: 'ready', failures: 0 });
 });
 
 test('a write that is not awaited takes effect, even if the client closes at once', async (t) => {

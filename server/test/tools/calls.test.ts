@@ -105,7 +105,7 @@ test('a list is filtered by reason, age and what it must not be, and its counts 
   t.is(await names({ cause: 'reset by #' }), 'ann bob');
   t.is(await names({ cause: 'reset by #', not: 'bob' }), 'ann');
   const ageMs =
-    Date.now() - (metaOf((await jobs.read(job)) ?? [])?.writtenAt?.toMilliseconds() ?? 0);
+    Date.now() - (metaOf((await jobs.readIfExists(job)) ?? [])?.writtenAt?.toMilliseconds() ?? 0);
   t.is(await names({ since: ageMs + 3_600_000 }), 'ann bob eve joe');
   t.is(await names({ since: ageMs - 3_600_000 }), '');
   const selection = { search: { ...search, cause: 'reset by #' } };

@@ -92,7 +92,7 @@ test('a job behind others learns its place, unless only other jobs are taken', a
   await jobs.writeMany([['pay', 'eu', 0], ...[1, 2, 3, 4].map((at) => ['pay', 'us', at])]);
   await worker.claim(['pay', 'eu', m.int]);
   const cause = async (at: number): Promise<string> => {
-    const tuple = (await jobs.read(['pay', 'us', at])) ?? [];
+    const tuple = (await jobs.readIfExists(['pay', 'us', at])) ?? [];
     const workers = idleWorkers((await inspect(client)).cluster);
     return (
       await causeOfWait(client, { space: 'jobs', tuple }, workers, {

@@ -103,7 +103,7 @@ test('a job that was written yesterday and has died today is among the failures 
   await node.advance(2_000);
   await (await jobs.claim(['pay', 7])).fail('broken', { retry: false });
   const { writtenAt, job } =
-    metaOf((await jobs.read(['pay', 7], { states: ['dead'] })) ?? []) ?? {};
+    metaOf((await jobs.readIfExists(['pay', 7], { states: ['dead'] })) ?? []) ?? {};
   const todayMs = (writtenAt?.toMilliseconds() ?? 0) + 1_000;
   t.like((await calls.failures({ space, todayMs })).found[0]?.groups, [
     { dead: 2, today: 1, newestMs: job?.failedAt?.toMilliseconds() },

@@ -48,7 +48,7 @@ async function fill(space: Space): Promise<void> {
 
 /** Changes the tuples of `fill`. */
 async function work(space: Space): Promise<void> {
-  await space.renew(await space.read(['job', 'renewed']).then((job) => job ?? 0), hourMs);
+  await space.renew(await space.readIfExists(['job', 'renewed']).then((job) => job ?? 0), hourMs);
   await space.jobs.stop(['job', 'stopped'], 'the customer has cancelled');
   await (await space.claim(['job', 'failed'])).fail('no disk', { retryInMs: hourMs });
   for (const name of ['dead', 'redriven'])
@@ -169,9 +169,9 @@ test('a step has the same key in a job, its copy, and a copy of that [3.38]', as
   await source.cancel(first ?? 0);
   await imported(t, to, await exported(t, from));
   await third.copies.write([
-    { tuple: ['job'], original: metaOf(await target.read(['job'])) ?? {} },
+    { tuple: ['job'], original: metaOf(await target.readIfExists(['job'])) ?? {} },
   ]);
-  const { id, writtenAt } = metaOf(await source.read(['job'])) ?? {};
+  const { id, writtenAt } = metaOf(await source.readIfExists(['job'])) ?? {};
   for (const space of [source, target, third])
     t.is(await keyIn(space), `${id}-${writtenAt?.toMilliseconds()}-charge`);
 });

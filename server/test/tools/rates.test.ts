@@ -12,7 +12,7 @@ test('rates count what happened between two samples', async (t) => {
   await space.write(['job', 0]);
   const before = await poll(0);
   for (const each of [1, 2, 3, 4]) await space.write(['job', each]);
-  await space.read(['job', 1]);
+  await space.readIfExists(['job', 1]);
   await space.readMany(['job', 2], { limit: 5, waitMs: 0 });
   await space.take(['job', 1]);
   await (await space.claim(['job', 2])).fail('no disk');

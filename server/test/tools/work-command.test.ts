@@ -176,14 +176,14 @@ test('a worker that is killed ends its commands and returns their tuples', async
   stop();
   kill();
   t.is(await code, 1);
-  t.is(metaOf(await space.read(['job', 1]))?.failures, 0);
+  t.is(metaOf(await space.readIfExists(['job', 1]))?.failures, 0);
 });
 
 test('a command that does not exist stops the worker and costs no tuple', async (t) => {
   const { space, code } = await start(t, '', { command: ['./none'] });
   await space.write(['job', 1]);
   await t.throwsAsync(code, { message: /^cannot run \.\/none: not found/ });
-  t.is(metaOf(await space.read(['job', 1]))?.failures, 0);
+  t.is(metaOf(await space.readIfExists(['job', 1]))?.failures, 0);
 });
 
 test('a command ends if no server answers for the offline timeout', async (t) => {

@@ -161,5 +161,5 @@ test('the data of all features survives the way to the next version and back', a
   await succeeds('tuplet cluster upgrade --check');
   await restartAll(undefined);
   for (const tuple of large) t.truthy(await client.space('large').takeIfExists(tuple));
-  t.truthy(metaOf(await shop.read(['job', 'saved']))?.trace);
+  t.truthy(metaOf(await shop.readIfExists(['job', 'saved']))?.trace);
 });

@@ -298,7 +298,7 @@ test('a request that exceeds the message limit is rejected as a whole [1.20]', (
   const operation = new TestOperation({
     name: 'write',
     space: testSpace,
-    request: { tuple: bytes },
+    request: { items: [{ tuple: bytes }] },
     waitMs: 0,
     timeoutMs: 1_000,
   });
@@ -328,7 +328,7 @@ test('K1: a change is sent again as the same operation, after reconnects and ret
 test('K1: an answer to an earlier call of the same operation is ignored [4.12]', (t) => {
   const world = makeWorld();
   world.put('a', 1);
-  let older: { callId: number; request: number } | undefined;
+  let older: { callId: number } | undefined;
   world.server.instead = (call) => {
     if (call.name !== 'take') return undefined;
     if (older === undefined) {
@@ -340,12 +340,12 @@ test('K1: an answer to an earlier call of the same operation is ignored [4.12]',
   const take = world.run(asking('take', 'a'));
   world.clock.advance(100);
   t.is(world.server.named('take').length, 2);
-  const found = new Uint8Array([8, 1, 18, 2, 16, 99]);
-  world.server.last.answer(reply(older?.callId ?? 0, 8, found));
+  const found = new Uint8Array([10, 2, 16, 99]);
+  world.server.last.answer(reply(older?.callId ?? 0, 5, found));
   world.clock.settle();
   t.is(take.told.kind, 'waiting');
   const newest = world.server.named('take').at(-1);
-  world.server.last.answer(reply(newest?.callId ?? 0, 8, found));
+  world.server.last.answer(reply(newest?.callId ?? 0, 5, found));
   world.clock.settle();
   t.deepEqual(take.told, { kind: 'found', ids: [99] });
 });
@@ -420,7 +420,7 @@ test('K2: if an answer confirms only some receipts, only the others are resent',
   world.server.instead = (call) => {
     if (call.name !== 'acknowledge' || !first) return undefined;
     first = false;
-    return reply(call.callId, 10, new Uint8Array());
+    return reply(call.callId, call.replyField, new Uint8Array());
   };
   world.run(asking('take', 'a'));
   world.run(asking('take', 'a'));

@@ -62,8 +62,9 @@ test('a damaged message fails the calls of its connection, which closes', (t) =>
 test('a reply with an unknown value fails only its own call [1.18]', (t) => {
   const { world, writes, replies } = unanswered(1);
   const read = world.run(asking('read', 'none'));
-  const unknownOutcome = reply(read.callId, 6, message([[1, 99]]));
-  world.server.last.deliver(Buffer.concat([unknownOutcome, ...replies]));
+  // Field 7 of a StoredTuple is its state.
+  const unknownState = reply(read.callId, 4, message([[1, message([[7, 99]])]]));
+  world.server.last.deliver(Buffer.concat([unknownState, ...replies]));
   t.is(read.reason, 'ANSWER_UNREADABLE');
   t.is(written(writes), 1);
 });

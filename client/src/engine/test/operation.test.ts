@@ -23,7 +23,7 @@ test('a take is encoded as the contract says, for all numbers and waits', (t) =>
         kind: 'take',
         value: TakeRequest.decode(
           TakeRequest.encode({
-            space: { name: 'test' },
+            space: 'test',
             operation: {
               kind: { kind: 'session', value: { sessionId, sequence: 1, lowWatermark: 1 } },
             },

@@ -481,7 +481,7 @@ test('S4: the lease starts when OpenSession or KeepSession is sent, not when it 
     held.push(() => {
       if (isOpen)
         world.server.sessions.set(77, { endsAtMs: Number.POSITIVE_INFINITY, lowWatermark: 1 });
-      connection.answer(reply(call.callId, isOpen ? 17 : 18, content));
+      connection.answer(reply(call.callId, call.replyField, content));
     });
     return true;
   };
@@ -512,7 +512,7 @@ test('a session whose OpenSession was answered too late is not used', (t) => {
   world.server.instead = (call, connection) => {
     if (call.name !== 'open_session' || late !== undefined) return undefined;
     const granted = new Uint8Array([8, 77, 18, 2, 8, 10]);
-    late = () => connection.answer(reply(call.callId, 17, granted));
+    late = () => connection.answer(reply(call.callId, call.replyField, granted));
     return true;
   };
   const write = world.run(writing(['a', 1]));

@@ -30,7 +30,7 @@ function events(...list: { partition: number; revision: number; n: number; last?
   return list.map(({ partition, revision, n, last = true }, index) => ({
     kind: 1 as const,
     place: { partition, revision, position: index },
-    tuple: { tuple: encodeTuple(['n', n]), tupleId: n, partition, revision },
+    stored: { tuple: encodeTuple(['n', n]), tupleId: n, revision },
     last,
   }));
 }
@@ -39,7 +39,7 @@ function presentTuples(revision: number, ...numbers: number[]): EventInit[] {
   return events(...numbers.map((n) => ({ partition: 1, revision, n }))).map((event) => ({
     ...event,
     kind: 12,
-    tuple: { ...event.tuple, state: 1 },
+    stored: { ...event.stored, state: 1 },
   }));
 }
 
@@ -244,8 +244,8 @@ test('leaving the loop ends the call at the server', async (t) => {
 /** An event in which one tuple replaces another. */
 function replacement(old: Value[], young: Value[]): EventInit {
   const place = { partition: 1, revision: 5, position: 0 };
-  const tuple = { tuple: encodeTuple(young), tupleId: 1, partition: 1, revision: 5 };
-  return { kind: 4, place, tuple, old: encodeTuple(old), last: true };
+  const stored = { tuple: encodeTuple(young), tupleId: 1, revision: 5 };
+  return { kind: 4, place, stored, old: encodeTuple(old), last: true };
 }
 
 test('a replacement that comes in two messages is one event [8.2]', async (t) => {
@@ -253,7 +253,7 @@ test('a replacement that comes in two messages is one event [8.2]', async (t) =>
   const whole = replacement(['x', 1], ['x', 2]);
   fake.onNotify = [
     (call) => {
-      call.write(NotifyResponse.encode({ events: [{ ...whole, tuple: null, last: false }] }));
+      call.write(NotifyResponse.encode({ events: [{ ...whole, stored: null, last: false }] }));
       call.write(NotifyResponse.encode({ events: [{ ...whole, old: null }] }));
     },
   ];
@@ -313,7 +313,6 @@ test('the position does not include an event that the application has not reques
     }),
     unary: () => t.fail(),
     pause: () => Promise.resolve(),
-    spaceRef: () => Promise.resolve({}),
     random: { uint32: () => 0 },
   };
   const subscription = new Subscription(host, 'jobs', undefined, {});
@@ -401,7 +400,6 @@ test.serial(
       openStream: () => Object.assign(streams.shift() ?? second(), { cancel: () => {} }),
       unary: () => t.fail(),
       pause: () => Promise.resolve(),
-      spaceRef: () => Promise.resolve({}),
       random: { uint32: () => 0 },
     };
     const listing = { isOnly: true, silentMsMax: 30_000 };

@@ -188,7 +188,7 @@ test('the bytes with which a server confirms a large message are counted', async
   await new Promise((resolve) => client.waitForReady(Number.POSITIVE_INFINITY, resolve));
   const before = client.bytesReceived;
   t.true(before > 0);
-  const channel = client.call('/tuplet.v1.TupleSpaceService/Exchange', nobody);
+  const channel = client.call('/tuplet.v1.SessionService/Exchange', nobody);
   // An unknown field, so that there is no answer.
   const bytes = new Uint8Array(1_000_000);
   new DataView(bytes.buffer).setUint32(0, 0xfa_7f_bc_84);

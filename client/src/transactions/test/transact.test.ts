@@ -86,7 +86,7 @@ test('reads carry the earlier changes, and one commit has all changes and checks
     return number;
   });
   t.is(result, 4);
-  t.deepEqual(client.story, ['readMany put', 'count put take', 'commit put take write 0 1']);
+  t.deepEqual(client.story, ['read put', 'count put take', 'commit put take write 0 1']);
 });
 
 test('a transaction without reads and changes sends nothing', async (t) => {
@@ -98,7 +98,7 @@ test('a transaction without reads and changes sends nothing', async (t) => {
 test('a take sees a parallel one, so that both cannot get the same tuple', async (t) => {
   const client = answering([['seat', 1]], [['seat', 2]]);
   await client.space.transact((tx) => Promise.all([tx.take(seat), tx.take(seat)]));
-  t.deepEqual(client.story, ['readMany', 'readMany take', 'commit take take 0 1']);
+  t.deepEqual(client.story, ['read', 'read take', 'commit take take 0 1']);
 });
 
 test('after a conflict, the function runs again with the same id and nothing of its last run [15.3]', async (t) => {
@@ -165,7 +165,7 @@ test('a take that is not awaited causes no unhandled rejection if it fails later
     { message: /await each read/ },
   );
   await turn();
-  t.deepEqual(client.story, ['readMany']);
+  t.deepEqual(client.story, ['read']);
 });
 
 test('`tx` cannot be used after its function has ended', async (t) => {
@@ -190,12 +190,7 @@ test('a wait cannot be caught: the function runs again when its reads have chang
     }
   });
   t.deepEqual(ends, [['seat', 7], 'finally']);
-  t.deepEqual(client.story, [
-    'readMany write',
-    'commit 0',
-    'readMany write',
-    'commit write take 2',
-  ]);
+  t.deepEqual(client.story, ['read write', 'commit 0', 'read write', 'commit write take 2']);
   t.deepEqual(
     client.sent.map(({ waitMs }) => waitMs),
     [0, Number.POSITIVE_INFINITY, 0, 0],
@@ -211,7 +206,7 @@ test('a take of too few tuples waits, and its error names the template after `wa
   const error = await t.throwsAsync<TupletError>(transaction, { message: /waited for 60000 ms/ });
   t.is(error.reason, 'TUPLE_MISSING');
   t.is(error.condition, seat);
-  t.deepEqual(client.story, ['readMany', 'readMany take', 'commit 0 1']);
+  t.deepEqual(client.story, ['read', 'read take', 'commit 0 1']);
   const { waitMs = 0 } = client.sent[2] ?? {};
   t.true(waitMs > 0 && waitMs <= 60_000);
 });

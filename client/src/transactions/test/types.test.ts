@@ -10,7 +10,7 @@ async function callsOfTransaction(space: Space): Promise<void> {
   const number = await space.transact(async (tx) => {
     expectTypeOf(await tx.get(Seat, 1)).toEqualTypeOf<Seat | undefined>();
     expectTypeOf(await tx.getMany(Seat, [1])).toEqualTypeOf<(Seat | undefined)[]>();
-    expectTypeOf(await tx.read(Seat.where())).toEqualTypeOf<Seat | undefined>();
+    expectTypeOf(await tx.readIfExists(Seat.where())).toEqualTypeOf<Seat | undefined>();
     expectTypeOf(await tx.readMany(Seat.where())).toEqualTypeOf<Seat[]>();
     expectTypeOf(await tx.takeIfExists(Seat.where())).toEqualTypeOf<Seat | undefined>();
     expectTypeOf(await tx.takeMany(Seat.where(), { min: 2 })).toEqualTypeOf<Seat[]>();

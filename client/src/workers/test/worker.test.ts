@@ -4,7 +4,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import { type ErrorReason, encodeTuple, statusOf } from '@tuplet/proto';
 import {
   type Report,
-  type SettleItem,
+  type Settlement,
   WorkRequest,
   WorkResponse,
   type WorkResponseInit,
@@ -28,7 +28,7 @@ const status = (reason: ErrorReason) => statusOf({ reason, message: 'why' });
 /** A report with a commit, in the form of the other reports. `changes` has the kinds of the changes after the first. */
 interface Completion {
   readonly claim: unknown;
-  readonly outcome: { readonly kind: string | undefined };
+  readonly action: { readonly kind: string | undefined };
   readonly changes: readonly (string | undefined)[];
 }
 
@@ -82,8 +82,8 @@ class FakeNode {
 
   assign(...ids: readonly number[]): Promise<void> {
     const jobs = ids.map((id) => {
-      const tuple = { ...claimOf(id), tuple: encodeTuple(['order', id, 'Ann']) };
-      return { claim: claimOf(id), tuple, batchSize: 1, sessionId: 5, sequence: id };
+      const stored = { ...claimOf(id), tuple: encodeTuple(['order', id, 'Ann']) };
+      return { claim: claimOf(id), stored, batchSize: 1, sessionId: 5, sequence: id };
     });
     return this.send({ jobs });
   }
@@ -93,7 +93,7 @@ class FakeNode {
   }
 
   /** Waits for the next report, and replies to it, unless `reply` is `lost`. */
-  async next(reply?: ErrorReason | 'lost'): Promise<SettleItem | Completion> {
+  async next(reply?: ErrorReason | 'lost'): Promise<Settlement | Completion> {
     await until(() => this.reports.length > 0);
     const { id, settle, commit } = this.reports.shift() as Report;
     if (reply !== 'lost') await this.send({ replies: [{ id, error: reply && status(reply) }] });
@@ -101,7 +101,7 @@ class FakeNode {
     const [first, ...others] = (commit?.changes ?? []).map(({ kind }) => kind);
     return {
       claim: first?.value,
-      outcome: { kind: first?.kind },
+      action: { kind: first?.kind },
       changes: others.map((each) => each?.kind),
     };
   }
@@ -126,8 +126,8 @@ test('a new stream names the jobs whose end has no reply, and repeats these ends
   node.cut();
   await node.send({});
   const { start } = node.requests.findLast(({ start }) => start) ?? {};
-  t.like(start, { lastSessionId: 5, running: [{ sequence: 2, tuple: null }, { sequence: 3 }] });
-  t.like(await node.next('CLAIM_LOST'), { claim: { tupleId: 2 }, outcome: { kind: 'complete' } });
+  t.like(start, { lastSessionId: 5, running: [{ sequence: 2, stored: null }, { sequence: 3 }] });
+  t.like(await node.next('CLAIM_LOST'), { claim: { tupleId: 2 }, action: { kind: 'complete' } });
   t.deepEqual(node.failures, [], 'the first sending may have completed the job');
 });
 
@@ -160,7 +160,7 @@ test('a conflict repeats the transaction of a completion, and not the handler [1
   });
   await node.assign(1);
   for (const reply of ['CONFLICT', undefined] as const)
-    t.like(await node.next(reply), { outcome: { kind: 'complete' }, changes: ['put'] });
+    t.like(await node.next(reply), { action: { kind: 'complete' }, changes: ['put'] });
   t.deepEqual(ran, ['handler', 'transaction', 'transaction']);
   t.deepEqual(node.failures, []);
 });
@@ -173,7 +173,7 @@ test('a handler can answer a failed condition with other results [15.4]', async 
   );
   await node.assign(1);
   t.like(await node.next('CONDITION_FAILED'), { changes: ['increment'] });
-  t.like(await node.next(), { outcome: { kind: 'complete' }, changes: ['write'] });
+  t.like(await node.next(), { action: { kind: 'complete' }, changes: ['write'] });
   t.deepEqual(node.failures, []);
 });
 
@@ -181,10 +181,10 @@ test('a job fails if a key of its results exists, and is released if a tuple is 
   const node = new FakeNode(t, () => [['user', 1]]);
   await node.assign(1);
   await node.next('KEY_EXISTS');
-  t.like(await node.next(), { outcome: { kind: 'fail' } });
+  t.like(await node.next(), { action: { kind: 'fail' } });
   await node.assign(2);
   await node.next('TUPLE_BUSY');
-  t.like(await node.next(), { outcome: { kind: 'release' } });
+  t.like(await node.next(), { action: { kind: 'release' } });
   t.like(node.failures, { length: 1, 0: { reason: 'KEY_EXISTS' } });
 });
 
@@ -193,7 +193,7 @@ test('a completion that the handler does not await keeps its changes', async (t)
     void claim.complete((tx) => turn().then(() => tx.put(['stock', 1])));
   });
   await node.assign(1);
-  t.like(await node.next(), { outcome: { kind: 'complete' }, changes: ['put'] });
+  t.like(await node.next(), { action: { kind: 'complete' }, changes: ['put'] });
 });
 
 test('a handler is interrupted if no node answers for `offlineTimeoutMs`', async (t) => {
@@ -204,7 +204,7 @@ test('a handler is interrupted if no node answers for `offlineTimeoutMs`', async
   node.cut();
   await until(() => node.failures.length > 0);
   await node.send({});
-  t.like(await node.next(), { outcome: { kind: 'release' } });
+  t.like(await node.next(), { action: { kind: 'release' } });
 });
 
 test('a claim fails and the worker continues, whatever the handler throws', async (t) => {
@@ -238,7 +238,7 @@ test('a claim fails and the worker continues, whatever the handler throws', asyn
     // Without `onFailure`, the worker prints a warning with the thrown value.
     const node = new FakeNode(t, handler, { onFailure: undefined });
     await node.assign(1, 2);
-    for (const _ of [1, 2]) t.like(await node.next(), { outcome: { kind: 'fail' } });
+    for (const _ of [1, 2]) t.like(await node.next(), { action: { kind: 'fail' } });
   }
 });
 
@@ -290,7 +290,7 @@ test.serial(
     await node.assign(1);
     await node.interrupt(1);
     pass(5);
-    t.like(await node.next(), { claim: { tupleId: 1 }, outcome: { kind: 'release' } });
+    t.like(await node.next(), { claim: { tupleId: 1 }, action: { kind: 'release' } });
     t.regex(String(node.failures), /its handler still runs/);
     await node.assign(2);
     await node.interrupt(2);
@@ -316,7 +316,7 @@ test.serial(
     await closed;
     node.cut();
     await node.send({});
-    t.like(await node.next(), { outcome: { kind: 'complete' } });
+    t.like(await node.next(), { action: { kind: 'complete' } });
   },
 );
 
@@ -325,7 +325,7 @@ test('a job that arrives after `close` is given back', async (t) => {
   await node.send({});
   const closed = node.worker.close();
   await node.assign(1);
-  t.like(await node.next(), { outcome: { kind: 'release', value: { unstarted: true } } });
+  t.like(await node.next(), { action: { kind: 'release', value: { unstarted: true } } });
   await node.drained();
   await closed;
 });
@@ -343,7 +343,7 @@ test('a job waits for a handler that has ended its claim, and gets none if it is
   await node.assign(2);
   await node.interrupt(2);
   canEnd = true;
-  t.like(await node.next(), { claim: { tupleId: 2 }, outcome: { kind: 'release' } });
+  t.like(await node.next(), { claim: { tupleId: 2 }, action: { kind: 'release' } });
   t.deepEqual(ids, [1]);
 });
 
@@ -370,7 +370,7 @@ for (const [name, call] of Object.entries(waysToCall))
   test(`a handler can await \`close\` of its own worker ${name}`, async (t) => {
     const node: FakeNode = new FakeNode(t, () => call(() => node.worker.close()));
     await node.assign(1);
-    t.like(await node.next(), { outcome: { kind: 'complete' } });
+    t.like(await node.next(), { action: { kind: 'complete' } });
     await node.drained();
     await node.worker.done;
   });

@@ -87,7 +87,7 @@ export async function explained(
   const oldest =
     matches.ready === 0
       ? undefined
-      : ((await space.read(template, { states: ['ready'] })) as Tuple | undefined);
+      : ((await space.readIfExists(template, { states: ['ready'] })) as Tuple | undefined);
   const cause = oldest && (await causeFor(client, space, oldest));
   const parts = [
     table(

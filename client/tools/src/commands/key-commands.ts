@@ -43,11 +43,8 @@ export function addKeyCommands(program: Command): void {
     .action(
       withClient(async ({ space, show }, text: string, { lease, delay, maxDelay }: PutTimes) => {
         const options = defined({ leaseMs: lease, delayMs: delay, maxDelayMs: maxDelay });
-        const { id, partition, revision, leaseEnd } = await space.put(
-          await tupleIn(space, text),
-          options,
-        );
-        show({ id, partition, revision, leaseEnd: instant(leaseEnd) }, `written ${id}`);
+        const { id, revision, leaseEnd } = await space.put(await tupleIn(space, text), options);
+        show({ id, revision, leaseEnd: instant(leaseEnd) }, `written ${id}`);
       }),
     );
   add(

@@ -96,8 +96,8 @@ function addWrite(program: Command): void {
         rejectSplit(texts, tuples);
         const times = defined({ leaseMs: lease, delayMs: delay });
         for (const tuple of tuples) {
-          const { id, partition, revision, leaseEnd } = await space.write(tuple, times);
-          show({ id, partition, revision, leaseEnd: instant(leaseEnd) }, `written ${id}`);
+          const { id, revision, leaseEnd } = await space.write(tuple, times);
+          show({ id, revision, leaseEnd: instant(leaseEnd) }, `written ${id}`);
         }
       }),
     );
@@ -149,11 +149,8 @@ function addFind(program: Command, name: 'read' | 'take', description: string): 
         if (options.all) return await printAll(session, template, states);
         const orderBy = options.orderBy && (await positionIn(space, template, options.orderBy));
         const calls = { waitMs, signal, ...defined({ states, orderBy, descending }) };
-        const found = (
-          limit === undefined
-            ? [await space[name](template, calls)].filter((one) => one !== undefined)
-            : await space[`${name}Many`](template, { ...calls, limit })
-        ) as readonly Tuple[];
+        const many = await space[`${name}Many`](template, { ...calls, limit: limit ?? 1 });
+        const found = many as readonly Tuple[];
         if (found.length === 0) return exitCodes.nothing;
         if (name === 'take') return await printTaken(found, session);
         for (const tuple of found) session.print(showTuple(tuple, format));

@@ -163,7 +163,7 @@ function scheduleCalls(client: Client): Pick<ConsoleCalls, 'schedules' | 'change
 async function withoutRetried(space: Space, tuples: readonly Version[]): Promise<Version[]> {
   const isRetried = async ({ id, state }: Version): Promise<boolean> => {
     if (state !== 'dead') return false;
-    return (await space.read([t.rest], { id, states: ['dead'] })) === undefined;
+    return (await space.readIfExists([t.rest], { id, states: ['dead'] })) === undefined;
   };
   const retried = await Promise.all(tuples.map(isRetried));
   return tuples.filter((_, at) => !retried[at]);

@@ -1,4 +1,5 @@
 /** Says why ready jobs wait: it compares them with the workers that wait or work. */
+
 import {
   type Client,
   metaOf,
@@ -8,7 +9,7 @@ import {
   t,
   type Writable,
 } from '@tuplet/client';
-import { allMatchers, mostSimilar } from '@tuplet/proto';
+import { allMatchers, mostSimilar, partitionOfId } from '@tuplet/proto';
 import type { Definition } from '../definitions.ts';
 import { definitionsWith, definitionText, holdsBack } from '../definitions.ts';
 import { ageText } from '../duration.ts';
@@ -144,10 +145,11 @@ function lineText(
   { ready, isAll }: { readonly ready: readonly Tuple[]; readonly isAll: boolean },
   donePerMinute: number | null | undefined,
 ): string {
-  const { id = 0, partition } = metaOf(job) ?? {};
+  const { id = 0 } = metaOf(job) ?? {};
+  // Only the ids of one partition tell which tuple is older.
   const older = ready.filter((each) => {
     const meta = metaOf(each);
-    return meta !== undefined && meta.partition === partition && meta.id < id;
+    return meta !== undefined && partitionOfId(meta.id) === partitionOfId(id) && meta.id < id;
   }).length;
   const isMore = !isAll && !ready.some((each) => metaOf(each)?.id === id);
   const busy = [...new Set(names)].filter((name) => name !== '');
@@ -251,7 +253,7 @@ export class StuckFinder {
     const read = (): Promise<Tuple | undefined> =>
       this.#client
         .space(space)
-        .read([tag, t.rest], { states: ['ready'], timeoutMs: 1_000 })
+        .readIfExists([tag, t.rest], { states: ['ready'], timeoutMs: 1_000 })
         .catch((error: unknown) => {
           // The sample of the cluster reports nodes that do not answer.
           if (!(error instanceof TupletError)) throw error;

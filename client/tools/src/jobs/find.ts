@@ -64,7 +64,7 @@ export async function* readAll(
 
 /** The tuple with this id, in any state. */
 export async function readById(space: Space, id: number): Promise<Tuple | undefined> {
-  return (await space.read([t.rest], { id, states: tupleStates })) as Tuple | undefined;
+  return (await space.readIfExists([t.rest], { id, states: tupleStates })) as Tuple | undefined;
 }
 
 /** Returns the names of the clients that have claimed these tuples, by session. */

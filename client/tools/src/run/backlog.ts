@@ -36,7 +36,7 @@ async function backlogOfWorker(
   const template = decodeTemplate(Buffer.from(worker.template, 'base64'));
   const options = { states: ['ready'], timeoutMs } as const;
   // If the jobs are spread over partitions, this is the oldest of one of them.
-  const oldest = metaOf((await space.read(template, options)) as Tuple | undefined);
+  const oldest = metaOf((await space.readIfExists(template, options)) as Tuple | undefined);
   if (oldest === undefined) return none;
   const oldestMs = Date.now() - (oldest.writtenAt?.toMilliseconds() ?? 0);
   const runnable = await runnableMax(client, space, template);

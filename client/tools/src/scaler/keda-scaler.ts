@@ -98,7 +98,7 @@ export async function startScaler(client: Client, options: ScalerOptions): Promi
     };
   // Cheaper than to count a large backlog.
   const any = async ({ space, template }: Trigger): Promise<number> =>
-    (await client.space(space).read(template, counted)) === undefined ? 0 : 1;
+    (await client.space(space).readIfExists(template, counted)) === undefined ? 0 : 1;
   let streams = 0;
   const stream = async (call: ServerWritableStream<TriggerMetadata, number>): Promise<void> => {
     const ended = new AbortController();

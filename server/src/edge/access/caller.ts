@@ -97,10 +97,6 @@ export class Caller {
   rejectionOfCall(method: MethodName, request: Request): Failure | undefined {
     if (this.permissions.isAdmin) return undefined;
     if (!('space' in request)) return this.rejectionOf(method);
-    if (isCopy(request))
-      return denied(
-        `user ${this.permissions.user} is not an administrator, and so cannot copy tuples`,
-      );
     const needed = request.kind === 'read' && request.takes ? takes : needs.get(method);
     const { changes = [] } = ('transaction' in request && request.transaction) || {};
     const forChanges = changes.reduce((bits, { kind }) => bits | needsOfChange[kind], 0);
@@ -159,11 +155,6 @@ export class Caller {
   }
 }
 
-/** Copies ignore quotas. */
-function isCopy(request: Request): boolean {
-  return request.kind === 'write-many' && request.tuples.some(({ original }) => original);
-}
-
 function denied(message: string): Failure {
   return { reason: 'PERMISSION_DENIED', message };
 }
@@ -171,7 +162,7 @@ function denied(message: string): Failure {
 /** After this error the SDK sends the name of the space instead of its id. */
 const unknownSpace: Failure = {
   reason: 'STALE_MAP',
-  field: 'space.id',
+  field: 'space_id',
   message:
     'this node knows no space with this id in which the user has a right: send the name of the space',
 };

@@ -5,19 +5,22 @@
 import type { Right } from '@tuplet/proto';
 import type {
   AdminService,
-  HistoryService,
+  GridService,
+  JobService,
   SessionService,
   TupleSpaceService,
   WorkerService,
 } from '@tuplet/proto/contract';
 
-/** The methods of all services. */
+/** The methods of all services, and the one call that only Exchange has. */
 export type MethodName =
   | keyof typeof TupleSpaceService.methods
   | keyof typeof WorkerService.methods
   | keyof typeof SessionService.methods
-  | keyof typeof HistoryService.methods
-  | keyof typeof AdminService.methods;
+  | keyof typeof GridService.methods
+  | keyof typeof JobService.methods
+  | keyof typeof AdminService.methods
+  | 'importTuples';
 
 /**
  * A list of rights that the caller needs in the space of the request, or: `any` right in that
@@ -28,9 +31,8 @@ export type Rule = readonly Right[] | 'any' | 'user' | 'observer' | 'admin';
 
 /** A method without a rule is a compile error. */
 export const rules: Readonly<Record<MethodName, Rule>> = {
+  // With `for_take`, it needs the right to take instead.
   read: ['read'],
-  // With `take`, it needs that right instead.
-  readMany: ['read'],
   count: ['read'],
   aggregate: ['read'],
   get: ['read'],
@@ -38,13 +40,12 @@ export const rules: Readonly<Record<MethodName, Rule>> = {
   searchHistory: ['read'],
   removeHistory: ['read', 'take'],
   write: ['write'],
-  // Only administrators can write and cancel copies.
-  writeMany: ['write'],
+  // Quotas do not apply to imports.
+  importTuples: 'admin',
   // New tuples need `write`, removals and claims need `take`, and `put` and `increment` need both.
   commit: 'any',
   renew: ['write'],
   take: ['take'],
-  takeMany: ['take'],
   cancel: ['take'],
   changeJobs: ['take'],
   settle: ['take'],

@@ -5,7 +5,7 @@ import {
   ServerInterceptingCall,
   type ServerInterceptor,
 } from '@grpc/grpc-js';
-import { TupleSpaceService, WorkerService } from '@tuplet/proto/contract';
+import { SessionService, WorkerService } from '@tuplet/proto/contract';
 import { http2Stream } from '@tuplet/proto/grpc-internals';
 import type { Cancel } from '../../base/environment.ts';
 import { nameBytesMax } from '../../base/limits.ts';
@@ -15,6 +15,7 @@ import type { Request } from '../../node/router/request.ts';
 import type { Admission } from '../access/access-control.ts';
 import type { Caller } from '../access/caller.ts';
 import { type RouterCall, requestOf } from './decode.ts';
+import type { SpaceById } from './decode-fields.ts';
 import { drain } from './limits/cancelled-calls.ts';
 import { StreamMeter } from './limits/stream-meter.ts';
 import { RejectedError } from './rejected.ts';
@@ -58,8 +59,12 @@ export function clientNameIn(metadata: Metadata | undefined): string {
 }
 
 /** Decodes a call. Throws RejectedError if it is invalid or the caller has no right to it. */
-export function permittedRequestOf(call: RouterCall, caller: Caller | undefined): Request {
-  const request = requestOf(call);
+export function permittedRequestOf(
+  call: RouterCall,
+  caller: Caller | undefined,
+  byId?: SpaceById,
+): Request {
+  const request = requestOf(call, byId);
   const rejection = caller?.rejectionOfCall(call.kind, request);
   if (rejection !== undefined) throw new RejectedError(rejection);
   if (caller === undefined) return request;
@@ -86,7 +91,7 @@ const rightsChanged: EndStatus = {
   details: 'the credentials or rights of this client have changed: connect again',
 };
 /** The streams with any number of requests. */
-const duplexPaths = [TupleSpaceService.methods.exchange.path, WorkerService.methods.work.path];
+const duplexPaths = [SessionService.methods.exchange.path, WorkerService.methods.work.path];
 
 /** Runs the gate for every call before its request is read. `failed` logs an internal error. */
 export function gateInterceptor(gate: Gate, failed: (error: unknown) => void): ServerInterceptor {

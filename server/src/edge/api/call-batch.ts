@@ -64,13 +64,13 @@ export class CallBatch {
 
 function decodeCall(call: Uint8Array): BatchCall {
   try {
-    const { callId, request } = contract.Call.decode(call, 'reject');
-    return { callId, request, bytes: call.length, error: undefined };
+    const { callId, spaceId, mapEpoch, request } = contract.Call.decode(call, 'reject');
+    return { callId, spaceId, mapEpoch, request, bytes: call.length, error: undefined };
   } catch (error) {
     if (!(error instanceof DecodeError) || error.problem.reason === 'MALFORMED_MESSAGE')
       throw error;
     const reader = new Reader(call);
     const callId = reader.tag() === callIdTag ? reader.uint64() : 0;
-    return { callId, request: null, bytes: call.length, error };
+    return { callId, spaceId: 0, mapEpoch: 0, request: null, bytes: call.length, error };
   }
 }

@@ -38,7 +38,8 @@ export const codeNames = [
 const services = [
   contract.TupleSpaceService,
   contract.SessionService,
-  contract.HistoryService,
+  contract.GridService,
+  contract.JobService,
   contract.AdminService,
 ] as const;
 

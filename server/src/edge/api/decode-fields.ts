@@ -21,18 +21,20 @@ const stepNameMax = 200;
 /** Maximum size of the template that a job waits for, in bytes. Up to every partition keeps a copy. */
 const waitTemplateBytesMax = 4_096;
 
+/** The id by which a call in an Exchange can name its space. 0: its request has the name. */
+export type SpaceById = Pick<contract.Call, 'spaceId' | 'mapEpoch'>;
+const noSpaceById: SpaceById = { spaceId: 0, mapEpoch: 0 };
+
 /** Returns the space of a call. Throws RejectedError. */
-export function spaceOf(ref: contract.SpaceRef | null): SpaceRef {
-  if (ref === null)
-    reject('REQUEST_INVALID', 'space', 'missing; set the name or the id of a space');
-  const { name, id, mapEpoch } = ref;
+export function spaceOf(
+  name: string,
+  { spaceId: id, mapEpoch }: SpaceById = noSpaceById,
+): SpaceRef {
   if (id === 0) {
-    if (mapEpoch !== 0)
-      reject('REQUEST_INVALID', 'space.map_epoch', 'only allowed together with a space id');
+    if (mapEpoch !== 0) reject('REQUEST_INVALID', 'map_epoch', 'needs `space_id`');
     return { name };
   }
-  if (name !== '')
-    reject('REQUEST_INVALID', 'space.name', 'set the name or the id of the space, not both');
+  if (name !== '') reject('REQUEST_INVALID', 'space', 'must be empty if the call has a `space_id`');
   return { id, mapEpoch };
 }
 
@@ -89,7 +91,7 @@ export function traceOf(trace: contract.TraceContext | null, path: string): stri
   return [traceparent, tracestate].join('');
 }
 
-export function claimKeyOf(claim: contract.TupleVersion | null, path: string): ClaimKey {
+export function claimKeyOf(claim: contract.ClaimToken | null, path: string): ClaimKey {
   if (claim === null)
     reject('REQUEST_INVALID', path, 'missing; set the id and revision of the claimed tuple');
   return {
@@ -98,10 +100,12 @@ export function claimKeyOf(claim: contract.TupleVersion | null, path: string): C
   };
 }
 
-export function stepOf({ name, result, wait }: contract.Step, path: string): Step {
+export function stepOf({ name, result, waitFor }: contract.Step, path: string): Step {
   stepNameOf(name, `${path}.name`);
-  if (wait !== null)
-    return { kind: 'step', name, result: undefined, wait: decodeStepWait(wait, `${path}.wait`) };
+  if (waitFor !== null) {
+    const wait = decodeStepWait(waitFor, `${path}.wait_for`);
+    return { kind: 'step', name, result: undefined, wait };
+  }
   // A result that is not a value would fail everybody who reads the job, or a page of the history.
   const value = result === null || result.length === 0 ? undefined : canonicalValue(result);
   if (value !== undefined && isProblem(value))

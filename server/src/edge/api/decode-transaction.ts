@@ -3,24 +3,26 @@
 import type * as contract from '@tuplet/proto/contract';
 import type { TupleState } from '@tuplet/proto/contract';
 import { resultsMax } from '../../base/limits.ts';
-import type { Request, RequestedChange, RequestedTransaction } from '../../node/router/request.ts';
+import type {
+  Identity,
+  Request,
+  RequestedChange,
+  RequestedTransaction,
+  SpaceRef,
+} from '../../node/router/request.ts';
 import { decodeChecks } from './check-codec.ts';
-import {
-  claimKeyOf,
-  operationOf,
-  required,
-  spaceOf,
-  stepOf,
-  traceOf,
-  tupleOf,
-} from './decode-fields.ts';
+import { claimKeyOf, required, stepOf, traceOf, tupleOf } from './decode-fields.ts';
 import { checkSize, durationMs, reject } from './rejected.ts';
 
 /** A leader compares the template of a transaction's read with each change in its space. In bytes. */
 const transactionTemplateBytesMax = 64 * 1_024;
 
-export function commitOf(message: contract.CommitRequest): Request {
-  const { space, operation, wait } = message;
+export function commitOf(
+  message: contract.CommitRequest,
+  space: SpaceRef,
+  operation: Identity | undefined,
+): Request {
+  const { wait } = message;
   if (message.transaction === null) reject('REQUEST_INVALID', 'transaction', 'missing');
   const transaction = transactionOf(message.transaction);
   const canWait = transaction.changes.length === 0 && transaction.reads.length > 0;
@@ -29,8 +31,8 @@ export function commitOf(message: contract.CommitRequest): Request {
     reject('REQUEST_INVALID', 'wait', 'needs a transaction with checks, and without changes');
   return {
     kind: 'commit',
-    space: spaceOf(space),
-    operation: operationOf(operation),
+    space,
+    operation,
     transaction,
     waitMs,
   };
@@ -64,14 +66,12 @@ function changeOf(
     reject(
       'REQUEST_INVALID',
       path,
-      'missing; set one of write, put, delete, increment, take, complete and step',
+      'missing; set one of write, put, delete, increment, take, complete and save_step',
     );
-  const at = `${path}.${change.kind}`;
+  const at = `${path}.${change.kind === 'saveStep' ? 'save_step' : change.kind}`;
   switch (change.kind) {
     case 'write': {
-      const { tuple, lease, delay, original } = change.value;
-      if (original !== null)
-        reject('REQUEST_INVALID', `${at}.original`, 'only WriteMany can write copies');
+      const { tuple, lease, delay } = change.value;
       return { kind: 'write', tuple: tupleOf(tuple, lease, delay, `${at}.`, trace) };
     }
     case 'put': {
@@ -90,11 +90,11 @@ function changeOf(
         key: required(change.value.key, `${at}.key`),
       };
     case 'increment': {
-      const { template, field, delta } = change.value;
+      const { template, fieldIndex, delta } = change.value;
       return {
         kind: 'increment',
         template: required(template, `${at}.template`),
-        field,
+        field: fieldIndex,
         delta: required(delta, `${at}.delta`),
       };
     }
@@ -104,7 +104,7 @@ function changeOf(
         reject(
           'REQUEST_INVALID',
           at,
-          'must be the check of a ReadMany with `take` that has found tuples',
+          'must be the check of a Read with `for_take` that has found tuples',
         );
       return { kind: 'take', reads };
     }

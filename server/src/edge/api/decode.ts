@@ -40,6 +40,7 @@ import type {
   SettleItem,
   SpaceRef,
   States,
+  TakeRequest,
 } from '../../node/router/request.ts';
 import { shortened } from '../../node/router/request.ts';
 import { textLengthMax } from '../../node/schedules/schedule.ts';
@@ -52,6 +53,7 @@ import {
   operationOf,
   positive,
   required,
+  type SpaceById,
   spaceOf,
   stepNameOf,
   stepOf,
@@ -89,80 +91,8 @@ export type RouterCall = Exclude<contract.CallRequest, { readonly kind: 'endCall
  * Frequent requests list their properties one by one. Spreading an object into a larger one costs
  * 1.5 µs for each property that follows (V8 11).
  */
-// biome-ignore lint/complexity/noExcessiveLinesPerFunction: one case for each call.
-export function requestOf(call: RouterCall): Request {
+export function requestOf(call: RouterCall, byId?: SpaceById): Request {
   switch (call.kind) {
-    case 'write': {
-      const { space, operation, tuple, lease, delay, trace } = call.value;
-      return {
-        kind: 'write',
-        space: spaceOf(space),
-        operation: operationOf(operation),
-        tuple: tupleOf(tuple, lease, delay, '', traceOf(trace, '')),
-      };
-    }
-    case 'writeMany':
-      return { kind: 'write-many', ...head(call.value), tuples: itemsOf(call.value) };
-    case 'commit':
-      return commitOf(call.value);
-    case 'get':
-      return getOf(call.value);
-    case 'read':
-    case 'readMany':
-      return readOf(call);
-    case 'take':
-    case 'takeMany':
-      return takeOf(call);
-    case 'count':
-      return countOf(call.value);
-    case 'aggregate':
-      return aggregateOf(call.value);
-    case 'define': {
-      const definition = definitionOf(call.value.definition);
-      return { kind: 'define', space: spaceOf(call.value.space), definition, canChange: true };
-    }
-    case 'listDefinitions':
-      return { kind: 'list-definitions', space: spaceOf(call.value.space) };
-    case 'renew':
-      return {
-        kind: 'renew',
-        ...head(call.value),
-        tuple: positive(call.value.tupleId, 'tuple_id'),
-        leaseMs: call.value.lease === null ? undefined : durationMs(call.value.lease, 'lease', 1),
-      };
-    case 'cancel':
-      return cancelOf(call.value);
-    case 'changeJobs':
-      return changeJobsOf(call.value);
-    case 'watchClaim':
-      return {
-        kind: 'watch-claim',
-        space: spaceOf(call.value.space),
-        ...claimKeyOf(call.value.claim, 'claim'),
-        waitMs: call.value.wait === null ? Infinity : durationMs(call.value.wait, 'wait', 0),
-      };
-    case 'setSchedule':
-      return scheduleOf(call.value);
-    case 'deleteSchedule':
-      return {
-        kind: 'delete-schedule',
-        space: spaceOf(call.value.space),
-        name: textOf(call.value.name, 'name'),
-      };
-    case 'createReader':
-      return readerOf(call.value);
-    case 'listReaders':
-      return { kind: 'list-readers', space: spaceOf(call.value.space) };
-    case 'removeReader':
-      return {
-        kind: 'remove-reader',
-        space: spaceOf(call.value.space),
-        name: readerNameOf(call.value.name),
-      };
-    case 'settle': {
-      const items = [settleItemOf(call.value)];
-      return { kind: 'settle', ...head(call.value), items, many: false };
-    }
     case 'acknowledge':
       return acknowledgeOf(call.value);
     case 'openSession':
@@ -171,30 +101,78 @@ export function requestOf(call: RouterCall): Request {
       return { kind: 'keep-session', session: positive(call.value.sessionId, 'session_id') };
     case 'closeSession':
       return { kind: 'close-session', session: positive(call.value.sessionId, 'session_id') };
+    default:
+      return requestIn(spaceOf(call.value.space, byId), call);
   }
 }
 
-function head(message: {
-  readonly space: contract.SpaceRef | null;
-  readonly operation: contract.OperationId | null;
-}): { readonly space: SpaceRef; readonly operation: Identity | undefined } {
-  return { space: spaceOf(message.space), operation: operationOf(message.operation) };
+type SpaceCall = Extract<RouterCall, { readonly value: { readonly space: string } }>;
+
+function requestIn(space: SpaceRef, { kind, value }: SpaceCall): Request {
+  const operation = 'operation' in value ? operationOf(value.operation) : undefined;
+  switch (kind) {
+    case 'write':
+      return { kind, space, operation, tuples: itemsOf(value) };
+    case 'importTuples':
+      return { kind: 'write', space, operation, tuples: copiesOf(value) };
+    case 'read':
+      return readOf(value, space);
+    case 'take':
+      return takeOf(value, space, operation);
+    case 'commit':
+      return commitOf(value, space, operation);
+    case 'get':
+      return getOf(value, space);
+    case 'count':
+      return countOf(value, space);
+    case 'aggregate':
+      return aggregateOf(value, space);
+    case 'define':
+      return { kind, space, definition: definitionOf(value.definition), canChange: true };
+    case 'listDefinitions':
+      return { kind: 'list-definitions', space };
+    case 'renew': {
+      const leaseMs = value.lease === null ? undefined : durationMs(value.lease, 'lease', 1);
+      return { kind, space, operation, tuple: positive(value.tupleId, 'tuple_id'), leaseMs };
+    }
+    case 'settle':
+      if (value.settlement === null) reject('REQUEST_INVALID', 'settlement', 'missing');
+      return { kind, space, operation, items: [settleItemOf(value.settlement)], many: false };
+    case 'watchClaim': {
+      const waitMs = value.wait === null ? Infinity : durationMs(value.wait, 'wait', 0);
+      return { kind: 'watch-claim', space, ...claimKeyOf(value.claim, 'claim'), waitMs };
+    }
+    case 'cancel':
+      return cancelOf(value, space, operation);
+    case 'changeJobs':
+      return changeJobsOf(value, space);
+    case 'setSchedule':
+      return scheduleOf(value, space);
+    case 'deleteSchedule':
+      return { kind: 'delete-schedule', space, name: textOf(value.name, 'name') };
+    case 'createReader':
+      return readerOf(value, space);
+    case 'listReaders':
+      return { kind: 'list-readers', space };
+    case 'removeReader':
+      return { kind: 'remove-reader', space, name: readerNameOf(value.name) };
+  }
 }
 
-function getOf(message: contract.GetRequest): Request {
-  const { space, tag, keys } = message;
+function getOf(message: contract.GetRequest, space: SpaceRef): Request {
+  const { tag, keys } = message;
   checkLength('keys', keys.length, [1, manyMax], 'keys');
   const transaction = message.transaction
     ? transactionOf({ ...message.transaction, checks: [] })
     : undefined;
-  return { kind: 'get', space: spaceOf(space), tag: required(tag, 'tag'), keys, transaction };
+  return { kind: 'get', space, tag: required(tag, 'tag'), keys, transaction };
 }
 
-function countOf(message: contract.CountRequest): Request {
-  const { space, template, states } = message;
+function countOf(message: contract.CountRequest, space: SpaceRef): Request {
+  const { template, states } = message;
   return {
     kind: 'count',
-    space: spaceOf(space),
+    space,
     template: template ?? undefined,
     states: statesOf(states),
     failed: hasFailedOnly(message, template),
@@ -203,11 +181,11 @@ function countOf(message: contract.CountRequest): Request {
 }
 
 /** A sum is a count that also adds, and the others are reads of the first match. */
-function aggregateOf(message: contract.AggregateRequest): Request {
+function aggregateOf(message: contract.AggregateRequest, space: SpaceRef): Request {
   const { kind } = message;
   const field = fieldPathOf(message.field, 'field');
   const asked = {
-    space: spaceOf(message.space),
+    space,
     template: required(message.template, 'template'),
     states: statesOf(message.states),
     transaction: searchingTransaction(message),
@@ -220,26 +198,30 @@ function aggregateOf(message: contract.AggregateRequest): Request {
   return { kind: 'read', ...asked, max: 1, min: 1, waitMs: 0, order, after, returns: 'value' };
 }
 
-function cancelOf(message: contract.CancelRequest): Request {
-  const { tupleId, claim, stop } = message;
-  if (claim !== null && stop !== null)
-    reject('REQUEST_INVALID', 'stop', 'must not be set with `claim`: a stopped tuple stays');
+function cancelOf(
+  { tupleId, force, stop }: contract.CancelRequest,
+  space: SpaceRef,
+  operation: Identity | undefined,
+): Request {
+  if (force !== null && stop !== null)
+    reject('REQUEST_INVALID', 'stop', 'must not be set with `force`: a stopped tuple stays');
   return {
     kind: 'cancel',
-    ...head(message),
+    space,
+    operation,
     tuple: positive(tupleId, 'tuple_id'),
-    ...(claim !== null && { reason: shortened(claim.reason) || 'the tuple was cancelled' }),
+    ...(force !== null && { reason: shortened(force.reason) || 'the tuple was cancelled' }),
     ...(stop !== null && { stop: stopReasonOf(stop) }),
   };
 }
 
-function changeJobsOf(message: contract.ChangeJobsRequest): Request {
+function changeJobsOf(message: contract.ChangeJobsRequest, space: SpaceRef): Request {
   const { states, wait } = message;
   const template = required(message.template, 'template');
   checkSize('template', template.length, [0, sweepTemplateBytesMax], 'bytes');
   return {
     kind: 'change-jobs',
-    space: spaceOf(message.space),
+    space,
     template,
     states: states.length === 0 ? [...untakenStates, 'handed'] : statesOf(states),
     change: jobChangeOf(message.change),
@@ -247,12 +229,12 @@ function changeJobsOf(message: contract.ChangeJobsRequest): Request {
   };
 }
 
-function scheduleOf(message: contract.SetScheduleRequest): Request {
+function scheduleOf(message: contract.SetScheduleRequest, space: SpaceRef): Request {
   const { when, change, ifSame } = message;
   if (when === null) reject('REQUEST_INVALID', 'when', 'missing; set `cron` or `every`');
   return {
     kind: 'set-schedule',
-    space: spaceOf(message.space),
+    space,
     name: textOf(message.name, 'name'),
     when: when.kind === 'cron' ? textOf(when.value, 'when') : durationMs(when.value, 'when', 0),
     timeZone: textOf(message.timeZone, 'time_zone') || 'UTC',
@@ -276,7 +258,7 @@ export const readerKindBits: ReadonlyMap<contract.EventKind, number> = new Map(
   ]),
 );
 
-function readerOf(message: contract.CreateReaderRequest): Request {
+function readerOf(message: contract.CreateReaderRequest, space: SpaceRef): Request {
   const template = message.template?.slice();
   if (template !== undefined && template.length > readerTemplateBytesMax) {
     const text = `the template of a named reader can have at most ${readerTemplateBytesMax} bytes, got ${template.length}`;
@@ -286,8 +268,7 @@ function readerOf(message: contract.CreateReaderRequest): Request {
     reject('REQUEST_INVALID', 'kinds', 'a named reader cannot get PRESENT');
   const wanted = message.kinds.length > 0 ? message.kinds : [...readerKindBits.keys()];
   const kinds = wanted.reduce<number>((bits, kind) => bits | (readerKindBits.get(kind) ?? 0), 0);
-  const named = { space: spaceOf(message.space), name: readerNameOf(message.name) };
-  return { kind: 'create-reader', ...named, template, kinds };
+  return { kind: 'create-reader', space, name: readerNameOf(message.name), template, kinds };
 }
 
 function readerNameOf(name: string): string {
@@ -312,73 +293,55 @@ function stopReasonOf({ reason }: { readonly reason: string }): string {
   return shortened(reason) || 'the job was stopped';
 }
 
-function readOf(call: Extract<RouterCall, { readonly kind: 'read' | 'readMany' }>): Request {
-  const { value } = call;
-  const many = call.kind === 'readMany' ? call.value : undefined;
-  const space = spaceOf(value.space);
-  const states = statesOf(value.states);
-  const { template, waitMs, max, min } = searchOf(
-    value,
-    many && { ...many, max: many.max || manyMax },
-  );
-  const failed = hasFailedOnly(value, template);
-  const order = orderOf(value.order);
+function readOf(message: contract.ReadRequest, space: SpaceRef): Request {
+  const { limit, page, forTake, tupleId } = message;
+  const { template, waitMs, max, min } = searchOf(message, Math.min(limit, manyMax));
+  const states = statesOf(message.states);
+  const failed = hasFailedOnly(message, template);
+  const order = orderOf(message.order);
   const read = { kind: 'read', space, states, failed, template, waitMs, max, min, order } as const;
-  if (many?.take && many.transaction === null)
-    reject('REQUEST_INVALID', 'take', 'needs `transaction`; or call TakeMany');
-  if (many?.transaction) {
-    if (many.page || min > 1)
-      reject('REQUEST_INVALID', 'transaction', 'cannot have a cursor or `min`');
-    const transaction = searchingTransaction(many);
-    return {
-      ...read,
-      max: many.max || (many.take ? manyMax : readMax),
-      waitMs: 0,
-      transaction,
-      takes: many.take,
-    };
+  // One more match than a response can hold shows that there are too many.
+  const allMax = limit > manyMax ? readMax : max;
+  if (message.transaction !== null) {
+    if (page !== null || min > 1 || tupleId !== 0)
+      reject('REQUEST_INVALID', 'transaction', 'cannot have `page_token`, `min` or `tuple_id`');
+    const transaction = searchingTransaction(message);
+    return { ...read, max: forTake ? max : allMax, waitMs: 0, transaction, takes: forTake };
   }
-  if (many?.page) {
-    if (waitMs > 0 || min > 1)
-      reject('REQUEST_INVALID', 'cursor', 'needs a wait of zero, and no `min`');
-    return { ...read, cursor: many.page.value };
+  if (forTake) reject('REQUEST_INVALID', 'for_take', 'needs `transaction`; or call Take');
+  if (page !== null) {
+    if (waitMs > 0 || min > 1 || tupleId !== 0)
+      reject('REQUEST_INVALID', 'page_token', 'needs a wait of zero, and no `min` or `tuple_id`');
+    return { ...read, cursor: page.value };
   }
-  if (many?.max === 0) return { ...read, max: readMax };
-  if (call.kind === 'readMany' || call.value.tupleId === 0) return read;
-  if (waitMs > 0) reject('REQUEST_INVALID', 'wait', 'must be zero if tuple_id is set');
-  return { ...read, id: call.value.tupleId as TupleId };
+  if (tupleId === 0) return allMax === max ? read : { ...read, max: allMax };
+  if (waitMs > 0 || min > 1)
+    reject('REQUEST_INVALID', 'tuple_id', 'needs a wait of zero, and no `min`');
+  return { ...read, max: 1, id: tupleId as TupleId };
 }
 
-function takeOf(call: Extract<RouterCall, { readonly kind: 'take' | 'takeMany' }>): Request {
-  const { value } = call;
-  const many = call.kind === 'takeMany' ? call.value : undefined;
-  const space = spaceOf(value.space);
-  const operation = operationOf(value.operation);
-  const { template, waitMs, max, min } = searchOf(value, many);
-  const claim = value.claim === null ? undefined : claimOf(value.claim);
-  return {
-    kind: 'take',
-    space,
-    operation,
-    template,
-    waitMs,
-    max,
-    min,
-    claim,
-    order: orderOf(value.order),
-  };
+function takeOf(
+  message: contract.TakeRequest,
+  space: SpaceRef,
+  operation: Identity | undefined,
+): Request {
+  checkCount('limit', message.limit, manyMax);
+  const { template, waitMs, max, min } = searchOf(message, message.limit);
+  const claim = message.claimOptions === null ? undefined : claimOf(message.claimOptions);
+  const order = orderOf(message.order);
+  return { kind: 'take', space, operation, template, waitMs, max, min, claim, order };
 }
 
 export function claimOf(options: contract.ClaimOptions): ClaimRequest {
   const { timeout, errorsMax, crashesMax, canEnd, deadline, batch } = options;
   return {
     detached: false,
-    timeoutMs: timeout === null ? undefined : durationMs(timeout, 'claim.timeout', 1),
-    failuresMax: failureLimitOf(errorsMax, 'claim.errors_max'),
-    crashesMax: failureLimitOf(crashesMax, 'claim.crashes_max'),
+    timeoutMs: timeout === null ? undefined : durationMs(timeout, 'claim_options.timeout', 1),
+    failuresMax: failureLimitOf(errorsMax, 'claim_options.errors_max'),
+    crashesMax: failureLimitOf(crashesMax, 'claim_options.crashes_max'),
     canEnd: canEnd || undefined,
-    deadlineMs: deadline === null ? undefined : durationMs(deadline, 'claim.deadline', 1),
-    batch: batchSizeOf(batch, 'claim.batch'),
+    deadlineMs: deadline === null ? undefined : durationMs(deadline, 'claim_options.deadline', 1),
+    batch: batchSizeOf(batch, 'claim_options.batch'),
   };
 }
 
@@ -398,55 +361,38 @@ function failureLimitOf(max: number, field: string): number | undefined {
 }
 
 function searchOf(
-  message: {
-    readonly template: Uint8Array | null;
-    readonly wait: contract.DurationMessage | null;
-  },
-  many: { readonly max: number; readonly min: number } | undefined,
-): {
-  readonly template: Uint8Array;
-  readonly waitMs: number;
-  readonly max: number;
-  readonly min: number;
-} {
+  message: contract.ReadRequest | contract.TakeRequest,
+  limit: number,
+): Pick<TakeRequest, 'template' | 'waitMs' | 'max' | 'min'> {
   const template = required(message.template, 'template');
   const waitMs = message.wait === null ? Infinity : durationMs(message.wait, 'wait', 0);
-  if (many === undefined) return { template, waitMs, max: 1, min: 1 };
-  const { max } = many;
-  const min = many.min === 0 ? 1 : many.min;
-  if (max < 1 || max > manyMax)
-    reject('REQUEST_INVALID', 'max', `must be 1 to ${manyMax}, got ${max}`, manyMax);
-  if (min > max) reject('REQUEST_INVALID', 'min', `must not exceed max (${max}), got ${min}`, max);
+  const [max, min] = [limit || 1, message.min || 1];
+  if (min > max) {
+    const text = `must not exceed \`limit\` or ${manyMax}, so it can be at most ${max}, got ${min}`;
+    reject('REQUEST_INVALID', 'min', text, max);
+  }
   return { template, waitMs, max, min };
 }
 
-function itemsOf({ items, trace }: contract.WriteManyRequest): readonly RequestedTuple[] {
+function itemsOf({ items, trace }: contract.WriteRequest): readonly RequestedTuple[] {
   checkSize('items', items.length, [1, manyMax], 'tuples');
   const shared = traceOf(trace, '');
-  return items.map((item, position) => {
-    const path = `items[${position}].`;
-    if ((item.original === null) !== (items[0]?.original === null)) {
-      const message = 'a request cannot mix copies with other tuples; send them separately';
-      reject('REQUEST_INVALID', `${path}original`, message);
-    }
-    if (item.original !== null) return copyOf(item, item.original, path);
-    return tupleOf(item.tuple, item.lease, item.delay, path, shared);
-  });
+  return items.map(({ tuple, lease, delay }, at) =>
+    tupleOf(tuple, lease, delay, `items[${at}].`, shared),
+  );
+}
+
+function copiesOf({ originals }: contract.ImportRequest): readonly RequestedTuple[] {
+  checkSize('originals', originals.length, [1, manyMax], 'tuples');
+  return originals.map((original, at) => copyOf(original, `originals[${at}]`));
 }
 
 /** A copy is never claimed. A claim of the original counts as returned, but not as failed. */
-function copyOf(
-  { tuple, lease, delay }: contract.WriteItem,
-  stored: contract.StoredTuple,
-  path: string,
-): RequestedTuple {
-  const { state, deliveries, failures, writtenAt, leaseEnd, job, trace } = stored;
-  const field = `${path}original`;
-  if (lease !== null || delay !== null)
-    reject('REQUEST_INVALID', field, 'must not be set with `lease` or `delay`');
+function copyOf(stored: contract.StoredTuple, field: string): RequestedTuple {
+  const { tuple, state, deliveries, failures, writtenAt, leaseEnd, job, trace } = stored;
   const steps = job === null ? [] : copiedSteps(job, tuple?.length ?? 0, `${field}.job`);
   // A copy does not wait for tuples: its handler begins the wait again.
-  const due = job?.wait?.template ? null : (job?.due ?? null);
+  const due = job?.waitFor?.template ? null : (job?.due ?? null);
   const isHeld = state === TupleState.CLAIMED || state === TupleState.HANDED;
   const original: Original = {
     id: stored.originalId || stored.tupleId,
@@ -466,7 +412,7 @@ function copyOf(
     cause: causeOf.get(job?.ending?.cause),
     canEnd: job?.canEnd || undefined,
   };
-  return { ...tupleOf(tuple, null, null, path, traceOf(trace, `${field}.`)), original };
+  return { ...tupleOf(tuple, null, null, `${field}.`, traceOf(trace, `${field}.`)), original };
 }
 
 const causeOf: ReadonlyMap<EndingCause | undefined, Original['cause']> = new Map([
@@ -511,18 +457,18 @@ function instantMs(time: contract.TimestampMessage | null, field: string): Times
   return reject('REQUEST_INVALID', field, `must be in the years 1970 to 9999, got ${ms} ms`);
 }
 
-export function settleItemOf({ claim, outcome }: contract.SettleItem): SettleItem {
+export function settleItemOf({ claim, action }: contract.Settlement): SettleItem {
   const { tuple, revision } = claimKeyOf(claim, 'claim');
-  if (outcome === null)
+  if (action === null)
     reject(
       'REQUEST_INVALID',
-      'outcome',
-      'missing; set one of fail, release, extend, step, begin and wait',
+      'action',
+      'missing; set one of fail, release, extend, step, begin and wait_for',
     );
-  return { tuple, revision, outcome: outcomeOf(outcome) };
+  return { tuple, revision, outcome: outcomeOf(action) };
 }
 
-function outcomeOf(outcome: NonNullable<contract.SettleItem['outcome']>): SettleItem['outcome'] {
+function outcomeOf(outcome: NonNullable<contract.Settlement['action']>): SettleItem['outcome'] {
   switch (outcome.kind) {
     case 'fail': {
       const { reason, retryIn, final: isFinal } = outcome.value;
@@ -539,8 +485,8 @@ function outcomeOf(outcome: NonNullable<contract.SettleItem['outcome']>): Settle
       return stepOf(outcome.value, 'step');
     case 'begin':
       return { kind: 'begin', name: stepNameOf(outcome.value, 'begin') };
-    case 'wait':
-      return waitOf(outcome.value, 'wait');
+    case 'waitFor':
+      return waitOf(outcome.value, 'wait_for');
     default:
       return { kind: 'extend', timeoutMs: durationMs(outcome.value, 'extend', 1) };
   }

@@ -1,7 +1,7 @@
 /** Checks the definitions and orders of clients, and converts them in both directions. */
 import {
   decodeValue,
-  durationMsMax,
+  durationOfMs,
   encodeValue,
   eventTag,
   type FieldPath,
@@ -12,9 +12,7 @@ import {
   limits,
   manyMax,
   parseFieldPath,
-  parseRate,
   positionalPath,
-  rateText,
   scheduleTag,
   type Value,
   valueText,
@@ -26,13 +24,15 @@ import { NamedFields } from '../../core/partition/grid/fields.ts';
 import type { Order } from '../../schema/gen/coordination.ts';
 import type { Definition, FieldDefinition, Limit, Weight } from '../../schema/gen/log.ts';
 import { describeRejection } from '../../schema/rejections.ts';
-import { checkLength, reject } from './rejected.ts';
+import { checkLength, durationMs, reject } from './rejected.ts';
 
 /** Maximum number of fields in a key. */
 const keyFieldsMax = 8;
 /** Maximum weight of a key, and length of its name in characters. */
 const weightMax = { weight: 1_000, characters: 64 };
 
+/** Maximum number of jobs in the period of a rate. */
+const rateCountMax = 999_999_999;
 /** Limits for the values of a field that can have only some. */
 const valuesMax = { count: 256, bytes: 64 };
 
@@ -81,15 +81,15 @@ export function definitionOf(message: contract.Definition | null): Definition {
   const definition: Definition = {
     tags: tagsOf(message.tags, 'definition.tags'),
     fields,
-    key: message.key.map((text) => namedPathOf(fields, text, 'definition.key')),
+    key: message.keyFields.map((text) => namedPathOf(fields, text, 'definition.key_fields')),
     isUnique: unique,
     isOrdered: ordered,
     isFair: fair,
     weights: message.weights.map(weightOf).sort((one, other) => (one.key < other.key ? -1 : 1)),
     priority:
-      message.priority === ''
+      message.priorityField === ''
         ? undefined
-        : namedPathOf(fields, message.priority, 'definition.priority'),
+        : namedPathOf(fields, message.priorityField, 'definition.priority_field'),
     total: limitOf(concurrency?.total, rate?.total, 'definition.rate.total'),
     perKey: limitOf(concurrency?.perKey, rate?.perKey, 'definition.rate.per_key'),
     forbidsSplit: message.forbidsSplit || undefined,
@@ -187,12 +187,16 @@ function weightOf({ key, weight }: contract.Weight): Weight {
   return reject('REQUEST_INVALID', 'definition.weights', message);
 }
 
-function limitOf(atOnce = 0, rate = '', field: string): Limit {
-  if (rate === '') return { atOnce, max: 0, perMs: 0 };
-  const parsed = parseRate(rate);
-  if (parsed !== undefined && parsed.perMs <= durationMsMax) return { atOnce, ...parsed };
-  const message = `must be a number of jobs and a period in ms, s, m, h or d, such as "5/s" or "100/10m", got ${valueText(rate)}`;
-  return reject('REQUEST_INVALID', field, message);
+function limitOf(atOnce = 0, rate: contract.Rate | null = null, field: string): Limit {
+  if (rate === null) return { atOnce, max: 0, perMs: 0 };
+  if (rate.count < 1 || rate.count > rateCountMax)
+    reject('REQUEST_INVALID', `${field}.count`, `must be 1 to ${rateCountMax}, got ${rate.count}`);
+  if (rate.period === null) reject('REQUEST_INVALID', `${field}.period`, 'missing');
+  return { atOnce, max: rate.count, perMs: durationMs(rate.period, `${field}.period`, 1) };
+}
+
+function rateMessage({ max, perMs }: Limit): contract.RateInit | undefined {
+  return max === 0 ? undefined : { count: max, period: durationOfMs(perMs) };
 }
 
 export function definitionMessage(definition: Definition): contract.DefinitionInit {
@@ -206,14 +210,14 @@ export function definitionMessage(definition: Definition): contract.DefinitionIn
       nullable: isNullable,
       values,
     })),
-    key: key.map(({ text }) => text),
+    keyFields: key.map(({ text }) => text),
     unique: isUnique,
     ordered: isOrdered,
     fair: isFair,
     weights,
-    priority: priority?.text,
+    priorityField: priority?.text,
     concurrency: { total: total.atOnce, perKey: perKey.atOnce },
-    rate: { total: rateText(total), perKey: rateText(perKey) },
+    rate: { total: rateMessage(total), perKey: rateMessage(perKey) },
     forbidsSplit: definition.forbidsSplit,
     version,
   };

@@ -2,9 +2,8 @@
 
 import { durationOfMs, timestampOfMs, traceparentLength } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
-import { EndingCause, Outcome, TupleState } from '@tuplet/proto/contract';
+import { EndingCause, TupleState } from '@tuplet/proto/contract';
 import { assert } from '../../base/assert.ts';
-import { partitionOf } from '../../base/ids.ts';
 import type { ReaderSummary, Success } from '../../node/router/request.ts';
 import { fromByteString } from '../../schema/fields.ts';
 import type { StepWait } from '../../schema/gen/log.ts';
@@ -21,7 +20,7 @@ function readerDescription({
   overflowed,
 }: ReaderSummary): contract.ReaderDescriptionInit {
   const kinds = [...readerKindBits].flatMap(([kind, bit]) => (options.kinds & bit ? kind : []));
-  return { name: options.name, template: options.template, kinds, events, overflowed };
+  return { name: options.name, template: options.template, kinds, backlog: events, overflowed };
 }
 
 /**
@@ -35,21 +34,20 @@ export function withOwnMemory(answer: Success): Success {
 }
 
 /** Encodes the reply to a call. */
-// biome-ignore lint/complexity/noExcessiveLinesPerFunction: one case for each call.
 export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
   switch (kind) {
-    case 'read':
-    case 'take': {
-      const { outcome, found } = searched(answer);
-      return { kind, value: { outcome, found: found[0] } };
+    case 'write':
+    case 'importTuples': {
+      const { ids: tupleIds, single } = only(answer, 'written');
+      const leaseEnd = instant(single?.leaseEndMs);
+      return { kind, value: { tupleIds, revision: single?.revision, leaseEnd } };
     }
-    case 'readMany': {
-      const cursor = answer.kind === 'found' ? answer.cursor : undefined;
-      const { outcome, found } = searched(answer);
-      return { kind, value: { outcome, found, cursor, check: checkOf(answer) } };
+    case 'read': {
+      const nextPageToken = answer.kind === 'found' ? answer.cursor : undefined;
+      return { kind, value: { found: foundIn(answer), nextPageToken, check: checkOf(answer) } };
     }
-    case 'takeMany':
-      return { kind, value: searched(answer) };
+    case 'take':
+      return { kind, value: { found: foundIn(answer) } };
     case 'count':
       return { kind, value: { count: only(answer, 'counted').count, check: checkOf(answer) } };
     case 'get': {
@@ -57,13 +55,7 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
       return { kind, value: { found: tuples.map(stored), missing, check: checkOf(answer) } };
     }
     case 'aggregate':
-      return {
-        kind,
-        value: {
-          value: answer.kind === 'cancelled' ? undefined : only(answer, 'aggregated').value,
-          check: checkOf(answer),
-        },
-      };
+      return { kind, value: { value: only(answer, 'aggregated').value, check: checkOf(answer) } };
     case 'define':
       return {
         kind,
@@ -74,15 +66,8 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
         kind,
         value: { definitions: only(answer, 'definitions').definitions.map(definitionMessage) },
       };
-    case 'write':
-      return { kind, value: { written: written(only(answer, 'written').tuple) } };
     case 'commit':
-      return {
-        kind,
-        value: answer.kind === 'cancelled' ? {} : committed(only(answer, 'committed')),
-      };
-    case 'writeMany':
-      return { kind, value: batchOf(only(answer, 'batch')) };
+      return { kind, value: committed(only(answer, 'committed')) };
     case 'renew': {
       const { found, leaseEndMs } = only(answer, 'renewed');
       return { kind, value: { renewed: found, leaseEnd: instant(leaseEndMs) } };
@@ -92,13 +77,13 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
     case 'settle':
       return { kind, value: { stopped: Boolean(only(answer, 'settled').stopped?.length) } };
     case 'watchClaim':
-      if (answer.kind !== 'cancelled') only(answer, 'claimed');
+      only(answer, 'claimed');
       return { kind, value: {} };
     case 'setSchedule':
       return { kind, value: { next: only(answer, 'scheduled').next } };
     case 'deleteSchedule':
     case 'removeReader':
-      return { kind, value: { found: only(answer, 'removed').found } };
+      return { kind, value: { deleted: only(answer, 'removed').found } };
     case 'createReader':
       only(answer, 'reader-created');
       return { kind, value: {} };
@@ -108,8 +93,6 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
         value: { readers: only(answer, 'readers-listed').readers.map(readerDescription) },
       };
     case 'changeJobs':
-      // Only the caller cancels it, and then it no longer waits for the answer.
-      if (answer.kind === 'cancelled') return { kind, value: {} };
       return { kind, value: { count: only(answer, 'counted').count } };
     case 'acknowledge': {
       const { receipts, returned } = only(answer, 'received');
@@ -138,23 +121,12 @@ function committed({
   sum,
 }: Extract<Success, { kind: 'committed' }>): contract.CommitResponseInit {
   if (tuple !== undefined) return { result: { kind: 'written', value: written(tuple) } };
-  if (found !== undefined) return { result: { kind: 'found', value: found } };
+  if (found !== undefined) return { result: { kind: 'deleted', value: found } };
   return sum === undefined ? {} : { result: { kind: 'sum', value: sum } };
 }
 
-function searched(answer: Success): {
-  readonly outcome: Outcome;
-  readonly found: readonly contract.StoredTupleInit[];
-} {
-  switch (answer.kind) {
-    case 'found':
-      return { outcome: Outcome.FOUND, found: answer.tuples.map(stored) };
-    case 'nothing':
-      return { outcome: Outcome.NOTHING, found: [] };
-    default:
-      only(answer, 'cancelled');
-      return { outcome: Outcome.CANCELLED, found: [] };
-  }
+function foundIn(answer: Success): readonly contract.StoredTupleInit[] {
+  return answer.kind === 'nothing' ? [] : only(answer, 'found').tuples.map(stored);
 }
 
 function only<Kind extends Success['kind']>(
@@ -165,14 +137,8 @@ function only<Kind extends Success['kind']>(
   return answer as Extract<Success, { readonly kind: Kind }>;
 }
 
-function batchOf({
-  ids,
-}: Extract<Success, { readonly kind: 'batch' }>): contract.WriteManyResponseInit {
-  return { tupleIds: ids };
-}
-
 function written({ id, revision, leaseEndMs }: WrittenTuple): contract.WrittenInit {
-  return { tupleId: id, partition: partitionOf(id), revision, leaseEnd: instant(leaseEndMs) };
+  return { tupleId: id, revision, leaseEnd: instant(leaseEndMs) };
 }
 
 /** Converts a stored tuple into an API message. */
@@ -181,7 +147,6 @@ export function stored(tuple: StoredTuple): contract.StoredTupleInit {
     // The remembered result of a request has no large tuples.
     tuple: tuple.bytes.length === 0 ? undefined : tuple.bytes,
     tupleId: tuple.id,
-    partition: partitionOf(tuple.id),
     revision: tuple.revision,
     deliveries: tuple.deliveries,
     leaseEnd: instant(tuple.leaseEndMs),
@@ -228,10 +193,15 @@ function jobOf(job: JobInfo): contract.JobInit {
     crashes,
     steps: steps
       .filter(({ isOpen }) => !isOpen)
-      .map((step) => ({ ...step, wait: step.wait && encodeStepWait(step.wait) })),
+      .map(({ name, result, tuples, wait: waited }) => ({
+        name,
+        result,
+        tuples,
+        waitFor: waited && encodeStepWait(waited),
+      })),
     begunSteps: steps.filter(({ isOpen }) => isOpen).map(({ name }) => name),
     ending: reason === undefined ? undefined : { cause: causeNumbers[cause], reason },
-    wait: wait && { name: wait.name, ...encodeStepWait(wait) },
+    waitFor: wait && { name: wait.name, ...encodeStepWait(wait) },
     batchMax,
     canEnd: job.canEnd,
     replaced: job.isReplaced,

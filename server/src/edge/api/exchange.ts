@@ -3,7 +3,7 @@ import * as contract from '@tuplet/proto/contract';
 import type { Cancel, Clock } from '../../base/environment.ts';
 import type { CallId } from '../../base/ids.ts';
 import { holdPollMs } from '../../base/limits.ts';
-import { type Failure, isFailure } from '../../node/router/failure.ts';
+import { aborted, type Failure, isFailure } from '../../node/router/failure.ts';
 import type { Answer, AnswerListener, Delivery, Success } from '../../node/router/request.ts';
 import type { Router } from '../../node/router/router.ts';
 import type { Caller } from '../access/caller.ts';
@@ -11,6 +11,7 @@ import { clientText, permittedRequestOf } from './authenticate.ts';
 import { type BatchCall, CallBatch } from './call-batch.ts';
 import type { CallMeters } from './call-meters.ts';
 import type { RouterCall } from './decode.ts';
+import type { SpaceById } from './decode-fields.ts';
 import { replyOf, withOwnMemory } from './encode.ts';
 import { BackPressure } from './limits/back-pressure.ts';
 import type { ClientLimits } from './limits/client-limits.ts';
@@ -281,12 +282,13 @@ export class Exchange {
     }
   }
 
-  #handle({ callId, request, error }: BatchCall): void {
+  #handle(call: BatchCall): void {
+    const { callId, request, error } = call;
     if (error !== undefined) this.#reply(callId, statusReply(failureOf(error)));
     else if (request?.kind === 'endCall') this.#endCall(request.value.callId);
     else if (this.#open.has(callId)) this.#fail(callIdReused(callId));
     else if (request === null) this.#reply(callId, statusReply(emptyCall));
-    else this.#begin(callId, request);
+    else this.#begin(callId, request, call);
   }
 
   /** Continues in a later turn. The streams of a user share a slice of it. */
@@ -317,7 +319,7 @@ export class Exchange {
     this.#pauseOrResume();
   }
 
-  #begin(callId: number, call: RouterCall): void {
+  #begin(callId: number, call: RouterCall, byId: SpaceById): void {
     const { clients, limits, router } = this.#ports;
     if (this.#open.size >= limits.callsPerStreamMax) {
       this.#reject(callId, call, tooManyInFlight(limits.callsPerStreamMax));
@@ -326,7 +328,7 @@ export class Exchange {
     this.#open.set(callId, beginning);
     try {
       const { caller } = this.#stream;
-      const request = permittedRequestOf(call, caller);
+      const request = permittedRequestOf(call, caller, byId);
       if (repliesTuples(call))
         this.#budget.begin(callId, 'waitMs' in request && request.waitMs > 0, this.#nowMs);
       const plain = this.#listener(call);
@@ -364,6 +366,7 @@ export class Exchange {
         const tupleBytes = tupleBytesOf(answer);
         if (!this.#gone) this.#close(callId, tupleBytes);
         if (isFailure(answer)) this.#reply(callId, statusReply(answer));
+        else if (answer.kind === 'cancelled') this.#reply(callId, statusReply(aborted));
         else this.#answered(callId, kind, answer, tupleBytes);
       };
       const { caller, clientName } = this.#stream;

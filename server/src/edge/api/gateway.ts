@@ -121,7 +121,8 @@ const services = [
   'tuplet.v1.TupleSpaceService',
   'tuplet.v1.WorkerService',
   'tuplet.v1.SessionService',
-  'tuplet.v1.HistoryService',
+  'tuplet.v1.GridService',
+  'tuplet.v1.JobService',
   'tuplet.v1.AdminService',
 ];
 

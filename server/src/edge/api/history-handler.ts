@@ -53,7 +53,7 @@ export interface HistoryPorts {
 
 type Stream = ServerWritableStream<Buffer, Buffer>;
 
-const { searchHistory, removeHistory } = contract.HistoryService.methods;
+const { searchHistory, removeHistory } = contract.JobService.methods;
 
 const outcomeNumbers: Readonly<Record<JobOutcome, contract.JobOutcome>> = {
   completed: contract.JobOutcome.COMPLETED,
@@ -68,7 +68,7 @@ const outcomeNumbers: Readonly<Record<JobOutcome, contract.JobOutcome>> = {
 /** Over the network, a unary reply is a stream of one message. */
 export function historyHandler(
   ports: HistoryPorts,
-  name: keyof typeof contract.HistoryService.methods = 'searchHistory',
+  name: 'searchHistory' | 'removeHistory' = 'searchHistory',
 ): (stream: Stream) => void {
   const removes = name === 'removeHistory' || undefined;
   /** The client of each running search. A cancelled one counts until its work has ended. */
@@ -100,13 +100,14 @@ export function historyHandler(
       ports.checkTemplate(ref, checked ?? undefined, done),
     );
     if (mismatch !== undefined) throw new RejectedError(mismatch);
-    if (removes) return removeHistory.response.encode({ count: page.removed, cursor: page.cursor });
+    if (removes)
+      return removeHistory.response.encode({ count: page.removed, nextPageToken: page.cursor });
     const showsWorkers = caller?.has('observe', space.record.name) ?? true;
     const reply = searchHistory.response.encode({
       jobs: page.jobs.map((job) => finishedJobOf(job, showsWorkers)),
-      cursor: page.cursor,
+      nextPageToken: page.cursor,
       completeSince: instant(page.sinceMs),
-      isCut: page.isCut,
+      truncated: page.isCut,
     });
     const unread = ports.unsent.rejection(receiverOf(caller, peer), reply.length);
     if (unread !== undefined) throw new RejectedError(unread);
@@ -161,7 +162,8 @@ function send(stream: Stream, peer: string, reply: Uint8Array, unsent: UnsentByt
 function removalIn(bytes: Uint8Array): contract.SearchHistoryRequest {
   const { search } = removeHistory.request.decode(bytes, 'reject');
   if (search === null) reject('REQUEST_INVALID', 'search', 'missing; set the jobs to remove');
-  if (search.max > 0) reject('REQUEST_INVALID', 'max', 'must not be set: all matches are removed');
+  if (search.limit > 0)
+    reject('REQUEST_INVALID', 'limit', 'must not be set: all matches are removed');
   return search;
 }
 
@@ -170,8 +172,8 @@ function pageRequestOf(
   space: RoutedSpace,
 ): Omit<PageRequest, 'isCancelled'> {
   const { name, settings } = space.record;
-  const { max, cursor, reason, containing } = request;
-  checkCount('max', max, manyMax);
+  const { limit, pageToken: cursor, reason, containing } = request;
+  checkCount('limit', limit, manyMax);
   checkLength('reason', reason.length, [0, reasonLengthMax], 'characters');
   checkLength('containing', containing.length, [0, valuesMax], 'values');
   // A search asks all partitions, so it only needs the template of the target.
@@ -197,7 +199,7 @@ function pageRequestOf(
     ...filters,
     values: values.map(identityOfValue),
   });
-  return { query, max: max || jobsDefault, cursor, fingerprint };
+  return { query, max: limit || jobsDefault, cursor, fingerprint };
 }
 
 function msOf(time: contract.TimestampMessage | null): number | undefined {
@@ -229,7 +231,7 @@ function isContainer([tag]: Uint8Array): boolean {
 
 function finishedJobOf(job: FinishedJob, showsWorkers: boolean): contract.FinishedJobInit {
   return {
-    tuple: stored(job.tuple),
+    stored: stored(job.tuple),
     outcome: outcomeNumbers[job.outcome],
     endedAt: instant(job.endedAtMs),
     reason: job.reason,

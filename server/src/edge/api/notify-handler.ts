@@ -110,7 +110,7 @@ class Subscription implements SendAway {
       const asked = requestOf(request);
       const caller = callerOf(this.#stream.metadata);
       // A list of tuples is like a read.
-      const unreadable = caller?.rejectionOf('readMany', asked.space);
+      const unreadable = caller?.rejectionOf('read', asked.space);
       const denied = asked.present.follows
         ? caller?.rejectionOf('notify', asked.space)
         : unreadable;
@@ -324,7 +324,7 @@ function eventOf({ event, partition, last, listed }: NotifyEvent): contract.Even
   return {
     kind: kindTo[event.kind],
     place: { partition, revision, position, listed },
-    tuple: stored(event.tuple),
+    stored: stored(event.tuple),
     old: event.old?.bytes,
     last,
     at: instant(event.timestampMs),

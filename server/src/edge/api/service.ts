@@ -17,6 +17,17 @@ import { type UnaryMethod, type UnaryPorts, unaryHandler } from './unary.ts';
 import { type WorkPorts, WorkStream } from './work-stream.ts';
 
 const { work } = contract.WorkerService.methods;
+const { notify, ...spaceMethods } = contract.TupleSpaceService.methods;
+const { exchange, ...sessionMethods } = contract.SessionService.methods;
+const { searchHistory, removeHistory, ...jobMethods } = contract.JobService.methods;
+
+/** The unary methods that the router serves. Exchange has a call for each. */
+const routedMethods: { readonly [name in CallName]?: AnyMethod } = {
+  ...spaceMethods,
+  ...contract.GridService.methods,
+  ...jobMethods,
+  ...sessionMethods,
+};
 
 interface ServicePorts {
   readonly unary: UnaryPorts;
@@ -36,20 +47,15 @@ interface AnyMethod {
 
 /** Adds the API's services to a server. */
 export function addServices(server: Server, ports: ServicePorts): void {
-  const { exchange, notify, ...calls } = contract.TupleSpaceService.methods;
-  addCalls(server, calls, ports.unary);
-  addCalls(server, contract.SessionService.methods, ports.unary);
+  addCalls(server, ports.unary);
   // `exchangeInterceptor` handles these calls, so they never reach this handler.
   addMethod(server, exchange, notOffered);
   addMethod(server, work, notOffered);
   addMethod(server, notify, notifyHandler(ports.notify));
-  const { methods: history } = contract.HistoryService;
-  for (const name of Object.keys(history) as (keyof typeof history)[])
-    addMethod(
-      server,
-      { ...history[name], responseStream: true },
-      historyHandler(ports.history, name),
-    );
+  for (const [name, method] of Object.entries({ searchHistory, removeHistory })) {
+    const handler = historyHandler(ports.history, name as 'searchHistory' | 'removeHistory');
+    addMethod(server, { ...method, responseStream: true }, handler);
+  }
   const handlers = adminHandlers(ports.admin);
   for (const [name, method] of Object.entries(contract.AdminService.methods))
     addMethod(server, { ...method, responseStream: true }, handlers[name]);
@@ -57,9 +63,8 @@ export function addServices(server: Server, ports: ServicePorts): void {
 
 /** Returns the server's interceptors. Exchange and Work bypass the streams of grpc-js. */
 export function interceptors(ports: ExchangePorts & WorkPorts): ServerInterceptor[] {
-  const { path } = contract.TupleSpaceService.methods.exchange;
   return [
-    exchangeInterceptor(path, (stream) => new Exchange(stream, ports).start()),
+    exchangeInterceptor(exchange.path, (stream) => new Exchange(stream, ports).start()),
     exchangeInterceptor(work.path, (stream) => new WorkStream(stream, ports).start()),
   ];
 }
@@ -67,14 +72,10 @@ export function interceptors(ports: ExchangePorts & WorkPorts): ServerIntercepto
 type CallName = Exclude<RouterCall['kind'], undefined>;
 
 /** Adds unary calls. Each one has the name of its counterpart in `Exchange`. */
-export function addCalls(
-  server: Pick<Server, 'addService'>,
-  methods: { readonly [name in CallName]?: AnyMethod },
-  ports: UnaryPorts,
-): void {
-  for (const [name, method] of Object.entries(methods)) {
+export function addCalls(server: Pick<Server, 'addService'>, ports: UnaryPorts): void {
+  for (const [name, method] of Object.entries(routedMethods)) {
     const unary = unaryMethod(name as CallName, method);
-    const reads = name === 'read' || name === 'readMany' || name === 'get';
+    const reads = name === 'read' || name === 'get';
     addMethod(server, { ...method, responseStream: true }, unaryHandler(ports, unary, reads));
   }
 }

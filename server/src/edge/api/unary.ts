@@ -1,7 +1,7 @@
 /** Handles calls outside an Exchange, and ends their wait shortly before the gRPC deadline. */
 import type { ServerWritableStream } from '@grpc/grpc-js';
 import type { CallId } from '../../base/ids.ts';
-import { type Failure, isFailure } from '../../node/router/failure.ts';
+import { aborted, type Failure, isFailure } from '../../node/router/failure.ts';
 import type { Answer, Delivery, Request } from '../../node/router/request.ts';
 import type { Router } from '../../node/router/router.ts';
 import { callerOf, clientNameIn, clientText, permittedRequestOf } from './authenticate.ts';
@@ -129,8 +129,8 @@ function finishWith(
   answer: Answer,
   finish: Finish,
 ): void {
-  if (isFailure(answer)) {
-    finish(answer);
+  if (isFailure(answer) || answer.kind === 'cancelled') {
+    finish(isFailure(answer) ? answer : aborted);
     return;
   }
   const delivery = answer.kind === 'found' ? answer.delivery : undefined;

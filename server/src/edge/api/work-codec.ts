@@ -9,7 +9,7 @@ import {
   type WorkerOptions,
   workerJobsMax,
 } from '../../node/workers/messages.ts';
-import { endsClaim, rejectedEnd } from '../../node/workers/settlements.ts';
+import { rejectedEnd } from '../../node/workers/settlements.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
 import { claimOf, sessionLeaseOf, settleItemOf, textOf } from './decode.ts';
 import { claimKeyOf, positive, required } from './decode-fields.ts';
@@ -26,15 +26,18 @@ const batchIdMax = 2 ** 52;
 /** The longest wait for a batch, in ms: one day. */
 const batchWaitMsMax = 86_400_000;
 
+/** The actions that end a claim. */
+const endingActions: ReadonlySet<string | undefined> = new Set(['fail', 'release', 'waitFor']);
+
 const defaultClaim = contract.ClaimOptions.decode(new Uint8Array());
 
 /** Throws RejectedError. */
 export function decodeOptions(start: contract.WorkStart, name: string): WorkerOptions {
   const { concurrency, batchWait } = start;
   checkCount('concurrency', concurrency, concurrencyMax);
-  const claim = claimOf(start.claim ?? defaultClaim);
+  const claim = claimOf(start.claimOptions ?? defaultClaim);
   if (batchWait !== null && claim.batch === undefined)
-    reject('REQUEST_INVALID', 'batch_wait', 'needs `claim.batch`');
+    reject('REQUEST_INVALID', 'batch_wait', 'needs `claim_options.batch`');
   const batchWaitMs = batchWait === null ? 0 : durationMs(batchWait, 'batch_wait', 0);
   checkCount('batch_wait', batchWaitMs, batchWaitMsMax, ' ms');
   // The wait for a full batch must not shorten the time of the handler.
@@ -94,7 +97,7 @@ export function decodeReport(report: contract.Report): Report {
     const outcome = { kind: 'complete', age, conflicts, changes, reads } as const;
     return { id, item: { tuple: claim.tuple, revision: claim.revision, outcome } };
   } catch (error) {
-    const isEnd = settle === null || (settle.outcome !== null && endsClaim(settle.outcome));
+    const isEnd = settle === null || endingActions.has(settle.action?.kind);
     if (!(error instanceof RejectedError) || !isEnd) throw error;
     return rejectedEnd({ id, item: claim }, error.failure);
   }
@@ -124,7 +127,7 @@ export function encodeResponse(messages: readonly ToWorker[]): Buffer {
         const { session: sessionId, sequence, batchSize, batchId } = message.assignment;
         response.jobs.push({
           claim: version(message.assignment),
-          tuple: stored(message.stored),
+          stored: stored(message.stored),
           batchSize,
           sessionId,
           sequence,
@@ -157,6 +160,6 @@ export function encodeResponse(messages: readonly ToWorker[]): Buffer {
   return Buffer.from(buffer, byteOffset, byteLength);
 }
 
-function version({ tuple, revision }: ClaimKey): contract.TupleVersionInit {
+function version({ tuple, revision }: ClaimKey): contract.ClaimTokenInit {
   return { tupleId: tuple, revision };
 }

@@ -56,10 +56,10 @@ const leaveMsMax = 1_000;
 
 /** The method whose rights and metrics apply to each call of a worker. For all others, it is `work`. */
 const methods: Partial<Record<Request['kind'], MethodName>> = {
-  take: 'takeMany',
+  take: 'take',
   settle: 'settle',
   commit: 'commit',
-  read: 'readMany',
+  read: 'read',
   'open-session': 'openSession',
   'keep-session': 'keepSession',
   'close-session': 'closeSession',

@@ -8,7 +8,6 @@ const bounds = Array.from({ length: 16 }, (_, at) => 0.000_25 * 2 ** at);
 /** The name of each kind of call in reports. Calls without a name are not measured. */
 const names: Partial<Readonly<Record<Request['kind'], string>>> = {
   write: 'write',
-  'write-many': 'write',
   commit: 'commit',
   get: 'read',
   take: 'take',

@@ -3,7 +3,7 @@ import { connect, t as formal } from '@tuplet/client';
 import * as contract from '@tuplet/proto/contract';
 import test from 'ava';
 import { pino } from 'pino';
-import { BareClient } from '../../../test/gateway/client.ts';
+import { BareClient, methods } from '../../../test/gateway/client.ts';
 import { turns } from '../../../test/gateway/start.ts';
 import { HandClock, template, tuple } from '../../../test/router/bench.ts';
 import { present } from '../../base/assert.ts';
@@ -14,8 +14,7 @@ import { MemoryDisk } from '../../node/system/memory-disk.ts';
 import { writeNodeIdentity } from '../identity.ts';
 import { startNode } from '../node.ts';
 
-const { methods } = contract.TupleSpaceService;
-const space = { name: 'default' };
+const space = 'default';
 
 /** A disk whose syncs hang, or whose writes are lost, from some moment on. */
 class FaultyDisk extends MemoryDisk {
@@ -63,9 +62,9 @@ test('a node whose disk hangs waits a limited time to close, and reports it', as
   const disk: Disk & FaultyDisk = new FaultyDisk();
   const node = await startNode({ disk, listen: '127.0.0.1:0', partitions: 1, closeMs: 50 });
   const client = new BareClient(node.address);
-  await client.call(methods.write, { space, tuple: tuple('job', 1) });
+  await client.call(methods.write, { space, items: [{ tuple: tuple('job', 1) }] });
   disk.hangs = true;
-  const writing = client.begin(methods.write, { space, tuple: tuple('job', 2) });
+  const writing = client.begin(methods.write, { space, items: [{ tuple: tuple('job', 2) }] });
   await disk.hung;
   writing.cancel();
   client.close();

@@ -263,7 +263,7 @@ function take(making: Making, request: TakeRequest): Call | Failure {
   if (operation === undefined) {
     if (request.claim !== undefined && request.claim.timeoutMs === undefined) {
       const message = 'missing; a claim without a session needs a timeout';
-      return invalid('REQUEST_INVALID', 'claim.timeout', message);
+      return invalid('REQUEST_INVALID', 'claim_options.timeout', message);
     }
     const { sessions } = maker;
     return new SessionlessTake(maker.ports, number, {

@@ -14,7 +14,7 @@ import { type Failure, invalid } from './failure.ts';
 
 export const cursorInvalid: Failure = invalid(
   'CURSOR_INVALID',
-  'cursor',
+  'page_token',
   'the cursor belongs to another query, space or cluster; keep the template, order and filters the same, or start again without a cursor',
 );
 

@@ -63,7 +63,7 @@ export function answerTooLarge(keyCount: number): Failure {
 /** A read has more matches than the `fitting` ones that its answer can hold. */
 export function tooManyMatches(fitting: number): Failure {
   const message = `too many matches: only ${fitting} fit into one answer (limit ${manyMax} tuples or 3.5 MiB); read them page by page, or set a limit of at most ${fitting}`;
-  return invalid('REQUEST_TOO_LARGE', 'max', message, fitting);
+  return invalid('REQUEST_TOO_LARGE', 'limit', message, fitting);
 }
 
 /** No leader of the partition is known. The call had no effect. */

@@ -79,12 +79,6 @@ export interface WriteRequest {
   readonly kind: 'write';
   readonly space: SpaceRef;
   readonly operation: Identity | undefined;
-  readonly tuple: RequestedTuple;
-}
-export interface WriteManyRequest {
-  readonly kind: 'write-many';
-  readonly space: SpaceRef;
-  readonly operation: Identity | undefined;
   readonly tuples: readonly RequestedTuple[];
 }
 
@@ -372,7 +366,6 @@ export interface CloseSessionRequest {
 
 export type Request =
   | WriteRequest
-  | WriteManyRequest
   | CommitRequest
   | ReadRequest
   | TakeRequest
@@ -401,8 +394,6 @@ export type Request =
 export function requestBytes(request: Request): number {
   switch (request.kind) {
     case 'write':
-      return request.tuple.bytes.length;
-    case 'write-many':
       return request.tuples.reduce((sum, { bytes }) => sum + bytes.length, 0);
     case 'commit':
       return transactionBytes(request.transaction);
@@ -436,7 +427,7 @@ const readsPerChange = 16;
 /** The most work that a request can cause in its partitions, in changed tuples. */
 export function requestWork(request: Request): number {
   switch (request.kind) {
-    case 'write-many':
+    case 'write':
       return request.tuples.length;
     case 'commit':
       return request.transaction.changes.length;
@@ -521,10 +512,13 @@ export type ReaderSummary = Pick<ReaderState, 'options' | 'events' | 'overflowed
 
 /** The answer to a request. The comments name the requests that can have it. */
 export type Answer =
-  | { readonly kind: 'written'; readonly tuple: WrittenTuple }
+  /** write: the id of each tuple. `single` is set if there is only one. */
+  | {
+      readonly kind: 'written';
+      readonly ids: readonly number[];
+      readonly single?: WrittenTuple | undefined;
+    }
   | Omit<CommittedResult, 'outboxMessages'>
-  /** write-many: the id of each tuple. */
-  | { readonly kind: 'batch'; readonly ids: readonly number[] }
   /**
    * read, take, get. `delivery` is set if the take ran in one of the node's own sessions.
    */

@@ -270,10 +270,10 @@ export class SpaceDirectory {
       const isCurrent = routed?.record === record && routed.lineage === this.#map.lineage;
       return isCurrent ? routed : this.#prepare(record);
     }
-    if (!isNamed) return invalid('SPACE_NOT_FOUND', 'space.id', `no space has the id ${ref.id}`);
+    if (!isNamed) return invalid('SPACE_NOT_FOUND', 'space_id', `no space has the id ${ref.id}`);
     return ref.name === ''
-      ? invalid('REQUEST_INVALID', 'space', 'missing; set the name or the id of a space')
-      : noSpace(ref.name, 'space.name');
+      ? invalid('REQUEST_INVALID', 'space', 'missing; set the name of a space')
+      : noSpace(ref.name, 'space');
   }
 
   /**
@@ -368,7 +368,7 @@ const routedSpacesMax = 4_096;
 function staleMap(asked: number, present: number): Failure {
   return {
     reason: 'STALE_MAP',
-    field: 'space.map_epoch',
+    field: 'map_epoch',
     message: `the call was routed with version ${asked} of the cluster map, but the current version is ${present}`,
   };
 }

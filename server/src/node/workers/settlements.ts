@@ -275,7 +275,7 @@ export class Settlements {
   }
 }
 
-export function endsClaim({ kind }: { readonly kind: string }): boolean {
+function endsClaim({ kind }: { readonly kind: string }): boolean {
   return kind === 'complete' || kind === 'fail' || kind === 'release' || kind === 'wait';
 }
 

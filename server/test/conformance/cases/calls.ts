@@ -25,13 +25,18 @@ export const callFeatures: Features = {
       await f.expect([['job', 2]]);
     },
 
-    async 'by default, a take waits for a match, and a read does not'(t, f) {
+    async '`read` and `take` wait for a match, and `readIfExists` and `takeIfExists` do not'(t, f) {
       const client = await f.connect();
+      const read = client.send('read', { template: seat });
       const take = client.send('take', { template });
-      t.is(await client.call('read', { template }), null);
-      t.is(await client.call('take', { template, waitMs: 300 }), null);
-      await client.call('write', { tuple: job });
-      t.deepEqual(await take.value(), job);
+      for (const verb of ['read', 'take']) {
+        t.is(await client.call(`${verb}IfExists`, { template }), null);
+        t.is(await client.call(verb, { template, waitMs: 300 }), null);
+      }
+      await client.call('writeMany', { tuples: [job, seat] });
+      t.deepEqual([await read.value(), await take.value()], [seat, job]);
+      t.deepEqual(await client.call('readIfExists', { template: seat }), seat);
+      t.deepEqual(await client.call('takeIfExists', { template: seat }), seat);
     },
 
     async 'a tuple is absent as soon as its take has returned'(t, f) {
@@ -39,7 +44,7 @@ export const callFeatures: Features = {
       for (let round = 0; round < 10; round += 1) {
         await client.call('write', { tuple: job });
         await client.call('take', { template });
-        t.is(await client.call('read', { template }), null);
+        t.is(await client.call('readIfExists', { template }), null);
       }
     },
 
@@ -77,7 +82,7 @@ export const callFeatures: Features = {
       await (await claim()).call('claim.release');
       await (await claim()).call('claim.fail', { reason: 'no paper', retryInMs: 1 });
       const last = await claim();
-      t.like(metaOf((await f.space.read(job)) ?? []), {
+      t.like(metaOf((await f.space.readIfExists(job)) ?? []), {
         failures: 1,
         job: { reasons: ['no paper'] },
       });

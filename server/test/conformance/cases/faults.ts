@@ -163,7 +163,7 @@ export const faultFeatures: Features = {
       f.proxy.isRejecting = false;
       run.return();
       await closing.value();
-      t.is(metaOf(await f.space.read(['job', 2]))?.deliveries, 0);
+      t.is(metaOf(await f.space.readIfExists(['job', 2]))?.deliveries, 0);
     },
 
     async 'a job that is lost on its way to a closing worker counts no failure'(t, f) {

@@ -102,7 +102,7 @@ export const transactionFeatures: Features = {
 
     async 'the function runs again if a tuple appears that it has not found'(_, f) {
       const transaction = transact(await f.connect(), async (tx) => {
-        if ((await tx.call('tx.read', anySeat)) !== null) return;
+        if ((await tx.call('tx.readIfExists', anySeat)) !== null) return;
         await f.space.write(seat);
         await tx.call('tx.write', { tuple: seat });
       });
@@ -162,6 +162,17 @@ export const transactionFeatures: Features = {
       f.expectRuns(transaction, 'transaction', 1);
       await f.space.put(stock(1));
       t.is(await transaction.value(), 'sold');
+    },
+
+    async '`tx.read` waits for a match, and leaves it in the space'(t, f) {
+      const readSeat = (tx: Remote) => tx.call('tx.read', { template: seat });
+      const client = await f.connect();
+      const late = transact(client, readSeat, 'transact', { waitMs: 300 });
+      t.like((await late.next('answer')).error, { reason: 'TUPLE_MISSING', condition: seat });
+      const transaction = transact(client, readSeat);
+      await f.space.write(seat);
+      t.deepEqual(await transaction.value(), seat);
+      await f.expect([seat]);
     },
 
     async 'after `waitMs`, a transaction fails with TUPLE_MISSING'(t, f) {

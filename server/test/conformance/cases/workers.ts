@@ -120,7 +120,7 @@ export const workerFeatures: Features = {
       t.deepEqual(second.failures, { errors: 1, crashes: 0 });
       second.throw('no ink');
       await f.expect([job], 'dead');
-      const dead = await f.space.read(job, { states: ['dead'] });
+      const dead = await f.space.readIfExists(job, { states: ['dead'] });
       t.regex(String(metaOf(dead ?? [])?.job?.reasons), /no ink/);
       t.is(await client.call('jobs.redrive', { template }), 1);
       (await worker.run()).return([done]);
@@ -131,7 +131,7 @@ export const workerFeatures: Features = {
       const { client, worker, run } = await f.startJob();
       run.throw('busy', { retryInMs: 600_000 });
       await f.expect([job], 'delayed');
-      const delayed = metaOf((await f.space.read(job, { states: ['delayed'] })) ?? []);
+      const delayed = metaOf((await f.space.readIfExists(job, { states: ['delayed'] })) ?? []);
       t.true(Number(delayed?.job?.due?.toDate()) > Date.now() + 500_000);
       await client.call('jobs.redrive', { template });
       (await worker.run()).throw('no such user', { retry: false });
@@ -225,7 +225,10 @@ export const workerFeatures: Features = {
 
     async '`cancel`, `jobs.stop` and `jobs.redrive` can change one of two equal jobs'(t, f) {
       const { client, worker, run } = await f.startJob();
-      const one = { tupleId: metaOf((await f.space.read(job)) ?? [])?.id, reason: 'refund' };
+      const one = {
+        tupleId: metaOf((await f.space.readIfExists(job)) ?? [])?.id,
+        reason: 'refund',
+      };
       await f.space.write(job, { delayMs: 600_000 });
       t.is(await client.call('jobs.redrive', one), 0);
       run.throw('no paper', { retry: false });

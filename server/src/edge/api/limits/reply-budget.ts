@@ -87,12 +87,10 @@ export class ReplyBudget {
 export function repliesTuples({ kind }: RouterCall): boolean {
   switch (kind) {
     case 'read':
-    case 'readMany':
     case 'get':
     case 'aggregate':
     case 'listDefinitions':
     case 'take':
-    case 'takeMany':
       return true;
     default:
       return false;
@@ -111,8 +109,9 @@ export function tupleBytesOf(answer: Answer): number {
       return answer.value?.length ?? 0;
     case 'definitions':
       return answer.definitions.reduce((sum, each) => sum + definitionBytes(each), 0);
-    case 'batch':
-      return 8 * answer.ids.length;
+    case 'written':
+      // The overhead of a reply includes one id.
+      return 8 * (answer.ids.length - 1);
     case 'readers-listed':
       return answer.readers.reduce(
         (sum, { options }) => sum + (options.template?.length ?? 0) + nameBytesMax,

@@ -20,18 +20,23 @@ import { encodeValue } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import test from 'ava';
 import { exportJWK, generateKeyPair, SignJWT } from 'jose';
-import { adding, BareClient, committing, failureOf } from '../../../../test/gateway/client.ts';
+import {
+  adding,
+  BareClient,
+  committing,
+  failureOf,
+  methods,
+} from '../../../../test/gateway/client.ts';
 import { startSecured as start } from '../../../../test/gateway/secured.ts';
 import { any, template, tuple } from '../../../../test/router/bench.ts';
 import { idIn, type PartitionId } from '../../../base/ids.ts';
 import type { MethodName } from '../../access/method-rights.ts';
 
-const space = { name: 'default' };
+const space = 'default';
 const now = { seconds: 0, nanos: 0 };
 const job = template('job', any);
 const tag = encodeValue('user');
 const claim = { tupleId: idIn(1 as PartitionId, 1), revision: 1 };
-const results = [{ tuple: tuple('done', 1) }];
 const result = { kind: 'write', value: { tuple: tuple('done', 1) } } as const;
 const session = { sessionId: idIn(1 as PartitionId, 99) };
 
@@ -41,16 +46,17 @@ function commit(...changes: contract.ChangeInit['kind'][]): contract.CallRequest
 
 /** The calls that also exist in Exchange, as far as one user may need other rights than another. */
 const calls: readonly (readonly [Needed, contract.CallRequestInit])[] = [
-  [['write'], { kind: 'write', value: { space, tuple: tuple('job', 1) } }],
-  [['write'], { kind: 'writeMany', value: { space, items: results } }],
+  [['write'], { kind: 'write', value: { space, items: [{ tuple: tuple('job', 1) }] } }],
   [['read'], { kind: 'read', value: { space, template: job, wait: now } }],
-  [['read'], { kind: 'readMany', value: { space, template: job, max: 1, wait: now } }],
   [['read'], { kind: 'count', value: { space } }],
   [['read'], { kind: 'aggregate', value: { space, template: job, kind: 1, field: '1' } }],
   // The admin is the first user that can define this tag. Later ones repeat its definition.
   [
     'any',
-    { kind: 'define', value: { space, definition: { tags: [tag], key: ['1'], unique: true } } },
+    {
+      kind: 'define',
+      value: { space, definition: { tags: [tag], keyFields: ['1'], unique: true } },
+    },
   ],
   ['any', { kind: 'listDefinitions', value: { space } }],
   [['take', 'write'], commit({ kind: 'put', value: { tuple: tuple('user', 1) } })],
@@ -61,10 +67,10 @@ const calls: readonly (readonly [Needed, contract.CallRequestInit])[] = [
     ['take'],
     {
       kind: 'take',
-      value: { space, template: job, wait: now, claim: { timeout: { seconds: 1 } } },
+      value: { space, template: job, wait: now, claimOptions: { timeout: { seconds: 1 } } },
     },
   ],
-  [['take'], { kind: 'takeMany', value: { space, template: template('none'), max: 1, wait: now } }],
+  [['take'], { kind: 'take', value: { space, template: template('none'), limit: 1, wait: now } }],
   [['take'], { kind: 'cancel', value: { space, tupleId: claim.tupleId } }],
   [['take'], { kind: 'cancel', value: { space, tupleId: claim.tupleId, stop: {} } }],
   [
@@ -77,17 +83,29 @@ const calls: readonly (readonly [Needed, contract.CallRequestInit])[] = [
   [['take', 'write'], commit(adding(template('job', 1)))],
   [['take'], commit({ kind: 'complete', value: claim })],
   [['take', 'write'], commit({ kind: 'complete', value: claim }, result)],
-  [['take'], commit({ kind: 'step', value: { claim, step: { name: 'pay' } } })],
-  [['read'], { kind: 'readMany', value: { space, template: job, max: 1, transaction: { id: 1 } } }],
+  [['take'], commit({ kind: 'saveStep', value: { claim, step: { name: 'pay' } } })],
+  [['read'], { kind: 'read', value: { space, template: job, limit: 1, transaction: { id: 1 } } }],
   [
     ['take'],
     {
-      kind: 'readMany',
-      value: { space, template: template('none'), max: 1, transaction: { id: 1 }, take: true },
+      kind: 'read',
+      value: { space, template: template('none'), limit: 1, transaction: { id: 1 }, forTake: true },
     },
   ],
-  [['read', 'write'], { kind: 'count', value: { ...committing(space, result), template: job } }],
-  [['take'], { kind: 'settle', value: { space, claim, outcome: { kind: 'release', value: {} } } }],
+  [
+    ['read', 'write'],
+    {
+      kind: 'count',
+      value: { space, template: job, transaction: committing(space, result).transaction },
+    },
+  ],
+  [
+    ['take'],
+    {
+      kind: 'settle',
+      value: { space, settlement: { claim, action: { kind: 'release', value: {} } } },
+    },
+  ],
   [['take'], { kind: 'watchClaim', value: { space, claim } }],
 
   [
@@ -120,9 +138,9 @@ const others: Partial<Record<MethodName, readonly [Needed, Uint8Array]>> = {
   notify: [['notify'], contract.NotifyRequest.encode({ space, from: { kind: 'now', value: {} } })],
   searchHistory: [['read'], contract.SearchHistoryRequest.encode({ space })],
   removeHistory: [['read', 'take'], contract.RemoveHistoryRequest.encode({ search: { space } })],
-  exchange: ['user', contract.ExchangeRequest.encode({ topology: true })],
-  work: [['take'], contract.WorkRequest.encode({ start: { space: space.name, template: job } })],
-  describeSpace: ['any', contract.DescribeSpaceRequest.encode(space)],
+  exchange: ['user', contract.ExchangeRequest.encode({ wantsTopology: true })],
+  work: [['take'], contract.WorkRequest.encode({ start: { space: space, template: job } })],
+  describeSpace: ['any', contract.DescribeSpaceRequest.encode({ name: space })],
   createSpace: ['admin', contract.CreateSpaceRequest.encode({ name: 'other' })],
   listSpaces: ['user', contract.ListSpacesRequest.encode({})],
   setSpaceQuotas: ['admin', contract.SetSpaceQuotasRequest.encode({ name: 'other' })],
@@ -131,7 +149,7 @@ const others: Partial<Record<MethodName, readonly [Needed, Uint8Array]>> = {
   describeCluster: ['observer', contract.DescribeClusterRequest.encode({})],
   explainTake: [
     'admin',
-    contract.ExplainTakeRequest.encode({ space: space.name, template: template('job', 1) }),
+    contract.ExplainTakeRequest.encode({ space: space, template: template('job', 1) }),
   ],
   setNodeState: ['admin', contract.SetNodeStateRequest.encode({ node: 9, state: 1 })],
   setReplicaCount: ['admin', contract.SetReplicaCountRequest.encode({})],
@@ -148,10 +166,8 @@ const others: Partial<Record<MethodName, readonly [Needed, Uint8Array]>> = {
 };
 
 const services = [
-  ...Object.entries(contract.TupleSpaceService.methods),
+  ...Object.entries(methods),
   ...Object.entries(contract.WorkerService.methods),
-  ...Object.entries(contract.SessionService.methods),
-  ...Object.entries(contract.HistoryService.methods),
   ...Object.entries(contract.AdminService.methods),
 ];
 
@@ -291,25 +307,24 @@ test('errors do not tell a user which other spaces exist', async (t) => {
   const { id, mapEpoch } = await admin.admin.describeSpace('secret');
   const bare = new BareClient(address, await user('eve', ['write'], 'mine'));
   t.teardown(() => bare.close());
-  const { count, notify } = contract.TupleSpaceService.methods;
+  const { count, notify } = methods;
   const { describeSpace } = contract.AdminService.methods;
   const errorOf = (call: Promise<unknown>, name: string): Promise<string> =>
     call.then(
       () => 'none',
       (error: ServiceError) => error.details.replace(name, 'NAME'),
     );
-  const errorsFor = (its: { name: string } | { id: number; mapEpoch: number }) => {
-    const name = 'name' in its ? its.name : 'secret';
-    return Promise.all([
-      errorOf(bare.call(count, { space: its }), name),
-      errorOf(bare.first(notify, contract.NotifyRequest.encode({ space: its })), name),
-      ...('name' in its ? [errorOf(bare.call(describeSpace, its), name)] : []),
+  const errorsFor = (name: string) =>
+    Promise.all([
+      errorOf(bare.call(count, { space: name }), name),
+      errorOf(bare.first(notify, contract.NotifyRequest.encode({ space: name })), name),
+      errorOf(bare.call(describeSpace, { name }), name),
     ]);
-  };
-  t.deepEqual(await errorsFor({ name: 'secret' }), await errorsFor({ name: 'absent' }));
-  const errors = await errorsFor({ id, mapEpoch });
-  t.deepEqual(errors, await errorsFor({ id: 999, mapEpoch }));
-  t.false(errors.join().includes('NAME'), errors.join());
+  t.deepEqual(await errorsFor('secret'), await errorsFor('absent'));
+  const byId = (spaceId: number) => bare.byId({ spaceId, mapEpoch }, { kind: 'count', value: {} });
+  const error = await byId(id);
+  t.deepEqual(error, await byId(999));
+  t.notRegex(error?.message ?? 'secret', /secret/);
 });
 
 test('missing, wrong and expired tokens are rejected with the reason', async (t) => {
@@ -359,8 +374,8 @@ test('no call fails while the token of a client is replaced', async (t) => {
   for (let round = 0; round < 2; round += 1) {
     const old = new BareClient(address, token);
     t.teardown(() => old.close());
-    const taking = old.call(contract.TupleSpaceService.methods.take, {
-      space: { name: 'default' },
+    const taking = old.call(methods.take, {
+      space: 'default',
       template: template('none'),
     });
     const next = createToken();
@@ -506,9 +521,7 @@ test('the server delays each subsequent rejection of wrong credentials', async (
   const client = new BareClient(address, 'wrong');
   t.teardown(() => client.close());
   const beganMs = performance.now();
-  const reasons = Array.from({ length: 30 }, () =>
-    reasonOf(client.call(contract.TupleSpaceService.methods.count, { space })),
-  );
+  const reasons = Array.from({ length: 30 }, () => reasonOf(client.call(methods.count, { space })));
   t.deepEqual(new Set(await Promise.all(reasons)), new Set(['UNAUTHENTICATED']));
   t.true(performance.now() - beganMs >= 900);
 });
@@ -551,7 +564,7 @@ test('a notification that begins with all tuples needs the right to read, and a 
   for (const rights of [['read'], ['notify'], ['read', 'notify']] as const) {
     const bare = new BareClient(address, await user(`with-${rights.join('-')}`, [...rights]));
     t.teardown(() => bare.close());
-    const { notify } = contract.TupleSpaceService.methods;
+    const { notify } = methods;
     const reasons = [all, list].map((request) =>
       reasonOf(bare.first(notify, contract.NotifyRequest.encode(request))),
     );

@@ -18,13 +18,12 @@ import {
   space,
   workStart,
 } from '../../../../test/fuzz/attacks.ts';
-import { adding, BareClient, committing } from '../../../../test/gateway/client.ts';
+import { adding, BareClient, committing, methods } from '../../../../test/gateway/client.ts';
 import { type SecuredNode, startSecured } from '../../../../test/gateway/secured.ts';
 import { Prng } from '../../../../test/prng.ts';
 import { any, template } from '../../../../test/router/bench.ts';
 import { Account } from '../../../node/router/user-account.ts';
 
-const { methods } = contract.TupleSpaceService;
 const mebibyte = 2 ** 20;
 const rights = ['read', 'write', 'take', 'notify'] as const;
 
@@ -47,7 +46,7 @@ async function limitedNode(t: ExecutionContext): Promise<SecuredNode> {
   // Metrics put another interceptor in front of the gate.
   const listenHttp = '127.0.0.1:0';
   const node = await startSecured(t, undefined, { clientConnectionsMax: 3_072 }, { listenHttp });
-  await node.admin.admin.createSpace(space.name, { maxBytes: 2e6 });
+  await node.admin.admin.createSpace(space, { maxBytes: 2e6 });
   await prepare(await bareClient(t, node, 'owner'));
   return node;
 }
@@ -57,7 +56,7 @@ async function bareClient(
   node: SecuredNode,
   user: string,
 ): Promise<BareClient> {
-  const client = new BareClient(node.address, await node.user(user, rights, space.name));
+  const client = new BareClient(node.address, await node.user(user, rights, space));
   t.teardown(() => client.close());
   return client;
 }
@@ -81,7 +80,7 @@ for (const name of hoards)
     async (t) => {
       const node = await limitedNode(t);
       const other = await bareClient(t, node, 'other');
-      const token = await node.user(name, rights, space.name);
+      const token = await node.user(name, rights, space);
       const bare = new BareClient(node.address, token);
       const attacker = new Attacker(new Prng(1), bare, node.address, token);
       for (let round = 0; !rejected.has(name); round += 1) {
@@ -114,7 +113,7 @@ test.serial('an account grows with the quota, and its error names the fix [10.14
   await t.notThrowsAsync(
     client.call(methods.changeJobs, { space, template: template('none'), change }),
   );
-  await node.admin.admin.setSpaceQuotas(space.name, { maxBytes: 64e6 });
+  await node.admin.admin.setSpaceQuotas(space, { maxBytes: 64e6 });
   await t.notThrowsAsync(client.call(methods.read, shortly));
 });
 
@@ -179,7 +178,7 @@ test.serial(
   'unread events and reflection leave the other calls of a user alone [10.14]',
   async (t) => {
     const node = await limitedNode(t);
-    const token = await node.user('slow', rights, space.name);
+    const token = await node.user('slow', rights, space);
     const bare = new BareClient(node.address, token);
     const attacker = new Attacker(new Prng(1), bare, node.address, token);
     t.teardown(() => attacker.close());
@@ -196,13 +195,13 @@ test.serial(
 
 test.serial('a request with too many fields is rejected while it is decoded', async (t) => {
   const client = await bareClient(t, await limitedNode(t), 'verbose');
-  const { message } = await client.failure(methods.writeMany, { items: Array(150_000).fill({}) });
+  const { message } = await client.failure(methods.write, { items: Array(150_000).fill({}) });
   t.regex(message, /at most 131072 fields/);
 });
 
 test.serial('a compressed request counts with its real size while it waits [10.14]', async (t) => {
   const node = await limitedNode(t);
-  const token = await node.user('thrifty', rights, space.name);
+  const token = await node.user('thrifty', rights, space);
   const bare = new BareClient(node.address, token);
   const attacker = new Attacker(new Prng(1), bare, node.address, token);
   t.teardown(() => attacker.close());
@@ -219,7 +218,7 @@ test.serial(
   'workers that read nothing get no more jobs than fit into their account [10.14]',
   async (t) => {
     const node = await limitedNode(t);
-    const token = await node.user('deaf', rights, space.name);
+    const token = await node.user('deaf', rights, space);
     const attacker = new Attacker(new Prng(1), new BareClient(node.address), node.address, token);
     t.teardown(() => attacker.close());
     const start = workStart({ template: template('job', any) });
@@ -228,7 +227,7 @@ test.serial(
     );
     for (const stream of streams) stream.write(start);
     await Promise.all(streams.map((stream) => once(stream, 'response')));
-    const jobs = node.admin.space(space.name);
+    const jobs = node.admin.space(space);
     for (const _ of streams) {
       await jobs.write(['job', new Uint8Array(900_000)]);
       await jobs.cancel(['job', field.rest]);
@@ -239,13 +238,13 @@ test.serial(
 
 test.serial('a worker can resume while waiting calls fill its account [10.14, 14.3]', async (t) => {
   const node = await limitedNode(t);
-  const token = await node.user('waiter', rights, space.name);
-  await node.admin.space(space.name).write(['job']);
-  const job = await new BareWorker(t, node.address, { space: space.name }, token).job();
+  const token = await node.user('waiter', rights, space);
+  await node.admin.space(space).write(['job']);
+  const job = await new BareWorker(t, node.address, { space: space }, token).job();
   const attacker = new Attacker(new Prng(1), new BareClient(node.address), node.address, token);
   t.teardown(() => attacker.close());
   for (let each = 0; each < 4; each += 1) attacks['waitingCalls']?.(attacker);
   while (!rejected.has('waiter')) await turn();
-  const next = new BareWorker(t, node.address, { space: space.name, running: [job] }, token);
+  const next = new BareWorker(t, node.address, { space: space, running: [job] }, token);
   t.is(await Promise.race([next.complete(job), next.ended]), undefined);
 });

@@ -13,7 +13,7 @@ test('the parts of a message that are kept are copies, so the message itself can
         request: {
           kind: 'take',
           value: {
-            space: { name: 'default' },
+            space: 'default',
             operation: { kind: { kind: 'session', value: operation } },
             template,
           },
@@ -38,9 +38,11 @@ test('the parts of a message that are kept are copies, so the message itself can
 test('the result of a step must be a value', (t) => {
   const settle = (result: Uint8Array) => () => {
     const encoded = SettleRequest.encode({
-      space: { name: 'default' },
-      claim: { tupleId: 1, revision: 1 },
-      outcome: { kind: 'step', value: { name: 'pay', result } },
+      space: 'default',
+      settlement: {
+        claim: { tupleId: 1, revision: 1 },
+        action: { kind: 'step', value: { name: 'pay', result } },
+      },
     });
     return requestOf({ kind: 'settle', value: SettleRequest.decode(encoded, 'reject') });
   };

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { Client, type ClientDuplexStream, credentials, status } from '@grpc/grpc-js';
-import { TupleSpaceService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
+import { methods } from '../../../../test/gateway/client.ts';
 import { healthOf } from '../../../../test/gateway/health.ts';
 import { start } from '../../../../test/gateway/start.ts';
 import { addressOf } from '../../../base/address.ts';
@@ -59,6 +59,6 @@ test('an address consists of host and port', (t) => {
 test('a name can be quoted even if it is cut within a character', async (t) => {
   const { client } = await start(t);
   const name = `${'x'.repeat(127)}\u{1f600}`;
-  const { reason } = await client.failure(TupleSpaceService.methods.count, { space: { name } });
+  const { reason } = await client.failure(methods.count, { space: name });
   t.is(reason, 'SPACE_NOT_FOUND');
 });

@@ -91,7 +91,7 @@ test('replies that wait for a slow reader keep no other replies in memory', (t) 
     callId,
     request: {
       kind: 'read',
-      value: { space: { name: 'jobs' }, template: new Uint8Array() },
+      value: { space: 'jobs', template: new Uint8Array() },
     } as const,
   }));
   stream.emit('data', Buffer.from(contract.ExchangeRequest.encode({ calls })));
@@ -118,7 +118,7 @@ test('a tuple that was given back while its reply waited for a slow reader is no
   const answers: AnswerListener[] = [];
   const router = { call: (_request: unknown, listener: AnswerListener) => answers.push(listener) };
   begin(t, stream, router);
-  const value = { space: { name: 'jobs' }, template: new Uint8Array() };
+  const value = { space: 'jobs', template: new Uint8Array() };
   const calls = [1, 2, 3].map((callId) => ({ callId, request: { kind: 'take', value } as const }));
   stream.emit('data', Buffer.from(contract.ExchangeRequest.encode({ calls })));
   let isHeld = true;
@@ -172,7 +172,7 @@ function openStream(
   const errors: StatusObject[] = [];
   stream.on('error', (error) => errors.push(error as unknown as StatusObject));
   const send = (callId: number): void => {
-    const value = { space: { name: 'jobs' }, template: new Uint8Array() };
+    const value = { space: 'jobs', template: new Uint8Array() };
     const calls = [{ callId, request: { kind: 'read', value } as const }];
     stream.emit('data', Buffer.from(contract.ExchangeRequest.encode({ calls })));
   };
@@ -250,7 +250,7 @@ test('a tuple for a take whose stream was lost is given back', (t) => {
     abandonAll: (numbers: readonly number[]) => abandoned.push(...numbers),
   };
   begin(t, stream, router);
-  const value = { space: { name: 'jobs' }, template: new Uint8Array() };
+  const value = { space: 'jobs', template: new Uint8Array() };
   const calls = [{ callId: 7, request: { kind: 'take', value } as const }];
   stream.emit('data', Buffer.from(contract.ExchangeRequest.encode({ calls })));
   stream.emit('close');
@@ -279,7 +279,7 @@ test('a call of a newer client is rejected alone, and the others of its message 
     replies.push(contract.ExchangeResponse.decode(message));
   };
   begin(t, stream, router);
-  const count = { kind: 'count', value: { space: { name: 'default' } } } as const;
+  const count = { kind: 'count', value: { space: 'default' } } as const;
   const callOf = (callId: number): Buffer =>
     Buffer.from(contract.Call.encode({ callId, request: count }));
   // Field 99 of the call itself, as if it were a new kind of call.

@@ -2,16 +2,14 @@ import { once } from 'node:events';
 import { connect as connectSocket } from 'node:net';
 import { Client, credentials, Metadata, type ServiceError } from '@grpc/grpc-js';
 import { GrpcCode, readStatus } from '@tuplet/proto';
-import * as contract from '@tuplet/proto/contract';
-import { Outcome } from '@tuplet/proto/contract';
+import type * as contract from '@tuplet/proto/contract';
 import test from 'ava';
 import { pino } from 'pino';
-import { adding, committing, failureOf } from '../../../../test/gateway/client.ts';
+import { adding, committing, failureOf, methods } from '../../../../test/gateway/client.ts';
 import { start, turns } from '../../../../test/gateway/start.ts';
 import { any, template, tuple } from '../../../../test/router/bench.ts';
 
-const { methods } = contract.TupleSpaceService;
-const space = { name: 'default' };
+const space = 'default';
 const ifExists = { seconds: 0, nanos: 0 };
 const large = 'x'.repeat(100_000);
 
@@ -19,7 +17,7 @@ test('an Exchange is not read while its replies are not read, and nothing is los
   const { client, connect } = await start(t, {
     gatewayLimits: { replyBytesPause: 262_144, replyBytesMax: 16_777_216 },
   });
-  await client.call(methods.write, { space, tuple: tuple('counter', 0, large) });
+  await client.call(methods.write, { space, items: [{ tuple: tuple('counter', 0, large) }] });
   const exchange = connect().exchange();
   exchange.stream.pause();
   const total = 600;
@@ -37,7 +35,7 @@ test('an Exchange is not read while its replies are not read, and nothing is los
   const counted = async (): Promise<number> => {
     const value = template('counter', any, any);
     const { found } = await client.call(methods.read, { space, template: value, wait: ifExists });
-    return found?.revision ?? 0;
+    return found[0]?.revision ?? 0;
   };
   // Wait until the counter stops: by then, the limit of waiting replies is reached.
   let last = -1;
@@ -55,11 +53,11 @@ test('an Exchange is not read while its replies are not read, and nothing is los
 test('unread answers are limited, including those of unary calls', async (t) => {
   const { client, node } = await start(t, { gatewayLimits: { unaryReplyBytesMax: 3_000_000 } });
   const items = Array.from({ length: 10 }, (_, at) => ({ tuple: tuple('job', at, large) }));
-  await client.call(methods.writeMany, { space, items });
+  await client.call(methods.write, { space, items });
   const reader = new Client(node.address, credentials.createInsecure());
   t.teardown(() => reader.close());
-  const request = { space, template: template('job', any, any), max: 10, wait: ifExists };
-  const { path, request: codec } = methods.readMany;
+  const request = { space, template: template('job', any, any), limit: 10, wait: ifExists };
+  const { path, request: codec } = methods.read;
   const streams = Array.from({ length: 6 }, () =>
     reader.makeServerStreamRequest(
       path,
@@ -80,7 +78,7 @@ test('unread answers are limited, including those of unary calls', async (t) => 
   for (const stream of streams) stream.resume();
   const ended = await Promise.all(codes);
   t.true(ended.includes(GrpcCode.OK));
-  const again = await client.call(methods.readMany, request);
+  const again = await client.call(methods.read, request);
   t.is(again.found.length, 10);
 });
 
@@ -95,10 +93,10 @@ test('more calls can wait on one Exchange than can be answered at once', async (
   exchange.send({ callId: 5_000, request: { kind: 'count', value: { space } } });
   await exchange.reply(5_000);
   const items = Array.from({ length: total }, (_, at) => ({ tuple: tuple('job', at + 1) }));
-  await client.call(methods.writeMany, { space, items });
+  await client.call(methods.write, { space, items });
   for (let callId = 1; callId <= total; callId += 1) {
     const reply = await exchange.reply(callId);
-    t.is(reply?.kind === 'take' ? reply.value.outcome : 0, Outcome.FOUND);
+    t.is(reply?.kind === 'take' ? reply.value.found.length : 0, 1);
   }
   exchange.stream.end();
 });
@@ -106,7 +104,7 @@ test('more calls can wait on one Exchange than can be answered at once', async (
 test('many large tuples that are read at once all arrive over one Exchange', async (t) => {
   const { client } = await start(t);
   const items = Array.from({ length: 30 }, (_, at) => ({ tuple: tuple('job', at, large) }));
-  await client.call(methods.writeMany, { space, items });
+  await client.call(methods.write, { space, items });
   const exchange = client.exchange();
   const calls = Array.from({ length: 500 }, (_, at) => ({
     callId: at + 1,
@@ -118,7 +116,7 @@ test('many large tuples that are read at once all arrive over one Exchange', asy
   exchange.send(...calls);
   for (const { callId } of calls) {
     const reply = await exchange.reply(callId);
-    if (reply?.kind !== 'read' || reply.value.outcome !== Outcome.FOUND) return t.fail();
+    if (reply?.kind !== 'read' || reply.value.found.length === 0) return t.fail();
   }
   exchange.stream.end();
   t.is(await exchange.ended, undefined);
@@ -136,7 +134,7 @@ test('an Exchange ends if its blocked calls get more answers than its client rea
   exchange.send({ callId: 99, request: { kind: 'count', value: { space } } });
   await exchange.reply(99);
   exchange.stream.pause();
-  await client.call(methods.write, { space, tuple: tuple('job', large) });
+  await client.call(methods.write, { space, items: [{ tuple: tuple('job', large) }] });
   await turns(50);
   exchange.stream.resume();
   const error = await exchange.ended;
@@ -158,7 +156,7 @@ test('tuples of takes on an Exchange that ended for a slow reader are given back
   await exchange.reply(99);
   exchange.stream.pause();
   const items = Array.from({ length: 30 }, (_, at) => ({ tuple: tuple('job', at, large) }));
-  await client.call(methods.writeMany, { space, items });
+  await client.call(methods.write, { space, items });
   await turns(50);
   await node.advance(3_000);
   exchange.stream.resume();
@@ -172,7 +170,7 @@ test('an Exchange gives the same answers with one call per message and with many
   const exchange = client.exchange();
   const write = (callId: number): contract.CallInit => ({
     callId,
-    request: { kind: 'write', value: { space, tuple: tuple('job', callId) } },
+    request: { kind: 'write', value: { space, items: [{ tuple: tuple('job', callId) }] } },
   });
   for (let callId = 1; callId <= 50; callId += 1) exchange.send(write(callId));
   exchange.send(...Array.from({ length: 50 }, (_, at) => write(51 + at)));
@@ -190,8 +188,8 @@ test('an Exchange gives the same answers with one call per message and with many
   for (const { callId } of takes) {
     const reply = await exchange.reply(callId);
     if (reply?.kind !== 'take') return t.fail(JSON.stringify(reply));
-    t.is(reply.value.outcome, Outcome.FOUND);
-    taken.add(reply.value.found?.tupleId ?? 0);
+    t.is(reply.value.found.length, 1);
+    taken.add(reply.value.found[0]?.tupleId ?? 0);
   }
   t.is(taken.size, 100);
   exchange.stream.end();
@@ -204,7 +202,7 @@ test('a request above the limit ends its Exchange with the reason', async (t) =>
     callId,
     request: {
       kind: 'write',
-      value: { space, tuple: tuple('job', 'x'.repeat(925_000)) },
+      value: { space, items: [{ tuple: tuple('job', 'x'.repeat(925_000)) }] },
     } as const,
   }));
   exchange.send(...calls);
@@ -275,7 +273,7 @@ test('a client can cancel thousands of calls, and none of its others ends with I
     await client.call(methods.count, { space });
     for (const { cancel } of calls) cancel();
   }
-  await connect().call(methods.write, { space, tuple: tuple('job', 1) });
+  await connect().call(methods.write, { space, items: [{ tuple: tuple('job', 1) }] });
   const code = await waiting;
   t.true(code === GrpcCode.OK || code === GrpcCode.UNAVAILABLE, `${code}`);
 });
@@ -286,7 +284,10 @@ test('each reply of an Exchange has its own error', async (t) => {
   exchange.send(
     { callId: 1, request: { kind: 'closeSession', value: { sessionId: 5 } } },
     { callId: 2, request: { kind: 'take', value: { space } } },
-    { callId: 3, request: { kind: 'write', value: { space, tuple: tuple('job', 1) } } },
+    {
+      callId: 3,
+      request: { kind: 'write', value: { space, items: [{ tuple: tuple('job', 1) }] } },
+    },
   );
   const reasons = await Promise.all(
     [1, 2].map(async (callId) => {

@@ -1,20 +1,20 @@
 import { decodeValue, encodeValue, GrpcCode, readStatus } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import { Outcome, TupleState } from '@tuplet/proto/contract';
+import { TupleState } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import {
   adding,
   BareClient,
   type CallFailure,
   committing,
+  methods,
 } from '../../../../test/gateway/client.ts';
 import { any, template, tuple } from '../../../../test/router/bench.ts';
 import { startTestNode, type TestNode, type TestNodeOptions } from '../../../testing.ts';
 
-const { methods } = contract.TupleSpaceService;
 const sessions = contract.SessionService.methods;
 const admin = contract.AdminService.methods;
-const space = { name: 'default' };
+const space = 'default';
 const now = { seconds: 0, nanos: 0 };
 
 interface Bench {
@@ -44,28 +44,27 @@ function inSession(sessionId: number, sequence: number): contract.OperationIdIni
 test('a tuple is written, read, counted and taken [3.1, 3.4, 3.13]', async (t) => {
   const { client } = await start(t);
   const bytes = tuple('job', 1);
-  const { written } = await client.call(methods.write, { space, tuple: bytes });
-  t.true((written?.tupleId ?? 0) > 0);
-  t.true((written?.revision ?? 0) > 0);
+  const written = await client.call(methods.write, { space, items: [{ tuple: bytes }] });
+  t.true((written.tupleIds[0] ?? 0) > 0);
+  t.true(written.revision > 0);
   const ask = { space, template: template('job', any), wait: now };
   const read = await client.call(methods.read, ask);
-  t.is(read.outcome, Outcome.FOUND);
-  t.deepEqual(Buffer.from(read.found?.tuple ?? []), Buffer.from(bytes));
-  t.is(read.found?.tupleId, written?.tupleId);
-  t.is(read.found?.partition, written?.partition);
+  t.is(read.found.length, 1);
+  t.deepEqual(Buffer.from(read.found[0]?.tuple ?? []), Buffer.from(bytes));
+  t.is(read.found[0]?.tupleId, written.tupleIds[0]);
   t.is((await client.call(methods.count, { space })).count, 1);
   const taken = await client.call(methods.take, ask);
-  t.is(taken.found?.tupleId, written?.tupleId);
+  t.is(taken.found[0]?.tupleId, written.tupleIds[0]);
   const again = await client.call(methods.take, ask);
-  t.is(again.outcome, Outcome.NOTHING);
+  t.deepEqual(again.found, []);
 });
 
 test('a blocked take is woken by a write [3.19]', async (t) => {
   const { client } = await start(t);
   const taking = client.begin(methods.take, { space, template: template('job', any) });
   await client.call(methods.count, { space });
-  await client.call(methods.write, { space, tuple: tuple('job', 1) });
-  t.is((await taking.answer).outcome, Outcome.FOUND);
+  await client.call(methods.write, { space, items: [{ tuple: tuple('job', 1) }] });
+  t.is((await taking.answer).found.length, 1);
 });
 
 test('an unpinned take that is blocked is woken by a write to any partition [6.11]', async (t) => {
@@ -73,11 +72,11 @@ test('an unpinned take that is blocked is woken by a write to any partition [6.1
   for (const tag of ['a', 'b', 'c', 'd']) {
     const taking = client.begin(methods.take, { space, template: template(any, 1) });
     await client.call(methods.count, { space });
-    await client.call(methods.write, { space, tuple: tuple(tag, 1) });
-    t.is((await taking.answer).outcome, Outcome.FOUND);
+    await client.call(methods.write, { space, items: [{ tuple: tuple(tag, 1) }] });
+    t.is((await taking.answer).found.length, 1);
   }
   const nothing = await client.call(methods.take, { space, template: template(any, 1), wait: now });
-  t.is(nothing.outcome, Outcome.NOTHING);
+  t.deepEqual(nothing.found, []);
 });
 
 test('a wait ends with the normal answer "nothing" [3.18]', async (t) => {
@@ -88,8 +87,8 @@ test('a wait ends with the normal answer "nothing" [3.18]', async (t) => {
     const taking = client.begin(methods.take, { space, template: ask, wait });
     await client.call(methods.count, { space });
     await node.advance(5_000);
-    t.is((await reading.answer).outcome, Outcome.NOTHING);
-    t.is((await taking.answer).outcome, Outcome.NOTHING);
+    t.deepEqual((await reading.answer).found, []);
+    t.deepEqual((await taking.answer).found, []);
   }
 });
 
@@ -98,32 +97,32 @@ test('a wait ends before its gRPC deadline [3.21]', async (t) => {
   const taking = client.begin(methods.take, { space, template: template('job', any) }, 60_000);
   await client.call(methods.count, { space });
   await node.advance(59_900);
-  t.is((await taking.answer).outcome, Outcome.NOTHING);
+  t.deepEqual((await taking.answer).found, []);
 });
 
 test('write many writes to several partitions and returns the id of each tuple [3.2]', async (t) => {
   const { client } = await start(t);
   const items = ['a', 'b', 'c', 'd', 'e'].map((tag) => ({ tuple: tuple(tag, 1) }));
-  const { tupleIds } = await client.call(methods.writeMany, { space, items });
+  const { tupleIds } = await client.call(methods.write, { space, items });
   t.is(new Set(tupleIds).size, 5);
-  const ask = { space, template: template(any, 1), max: 10, wait: now };
-  t.is((await client.call(methods.readMany, ask)).found.length, 5);
+  const ask = { space, template: template(any, 1), limit: 10, wait: now };
+  t.is((await client.call(methods.read, ask)).found.length, 5);
 });
 
 test('take many takes up to its maximum [3.6]', async (t) => {
   const { client } = await start(t);
   const items = [1, 2, 3, 4, 5].map((number) => ({ tuple: tuple('job', number) }));
-  await client.call(methods.writeMany, { space, items });
-  const ask = { space, template: template('job', any), max: 3, min: 2, wait: now };
-  t.is((await client.call(methods.takeMany, ask)).found.length, 3);
-  t.is((await client.call(methods.takeMany, ask)).found.length, 2);
-  t.is((await client.call(methods.takeMany, ask)).outcome, Outcome.NOTHING);
+  await client.call(methods.write, { space, items });
+  const ask = { space, template: template('job', any), limit: 3, min: 2, wait: now };
+  t.is((await client.call(methods.take, ask)).found.length, 3);
+  t.is((await client.call(methods.take, ask)).found.length, 2);
+  t.deepEqual((await client.call(methods.take, ask)).found, []);
 });
 
 /** Starts a node on which each job has a unique key. */
 async function startKeyed(t: ExecutionContext): Promise<BareClient> {
   const { client } = await start(t);
-  const definition = { tags: [encodeValue('job')], key: ['1'], unique: true };
+  const definition = { tags: [encodeValue('job')], keyFields: ['1'], unique: true };
   await client.call(methods.define, { space, definition });
   return client;
 }
@@ -148,20 +147,23 @@ test('a repeated delete that found nothing gets the same answer [4.16]', async (
   const request = { ...committing(space, { kind: 'delete', value }), operation };
   for (let count = 0; count < 2; count += 1)
     t.deepEqual((await client.call(methods.commit, request)).result, {
-      kind: 'found',
+      kind: 'deleted',
       value: false,
     });
 });
 
 test('put keeps the id and gives a new revision; an old check conflicts [15.3, 15.5]', async (t) => {
   const client = await startKeyed(t);
-  const { written } = await client.call(methods.write, { space, tuple: tuple('job', 1, 'a') });
+  const written = await client.call(methods.write, {
+    space,
+    items: [{ tuple: tuple('job', 1, 'a') }],
+  });
   const key = { space, tag: encodeValue('job'), keys: [encodeValue(1)] };
   const { check } = await client.call(methods.get, { ...key, transaction: { id: 1 } });
   const put = committing(space, { kind: 'put', value: { tuple: tuple('job', 1, 'b') } });
   const { result } = await client.call(methods.commit, put);
-  if (written === null || result?.kind !== 'written') return t.fail();
-  t.is(result.value.tupleId, written.tupleId);
+  if (result?.kind !== 'written') return t.fail();
+  t.deepEqual([result.value.tupleId], written.tupleIds);
   t.true(result.value.revision > written.revision);
   const transaction = { ...put.transaction, id: 1, checks: [check] };
   const failure = await client.failure(methods.commit, { space, transaction });
@@ -170,7 +172,7 @@ test('put keeps the id and gives a new revision; an old check conflicts [15.3, 1
 
 test('increment returns the sum; an overflow changes nothing [3.11, 3.12]', async (t) => {
   const { client } = await start(t);
-  await client.call(methods.write, { space, tuple: tuple('counter', 2n ** 63n - 2n) });
+  await client.call(methods.write, { space, items: [{ tuple: tuple('counter', 2n ** 63n - 2n) }] });
   const request = committing(space, adding(template('counter', any)));
   const { result } = await client.call(methods.commit, request);
   t.is(result?.kind === 'sum' && decodeValue(result.value), 2n ** 63n - 1n);
@@ -182,8 +184,11 @@ test('increment returns the sum; an overflow changes nothing [3.11, 3.12]', asyn
 test('renew extends a lease, and cancel removes a tuple [3.14]', async (t) => {
   const { node, client } = await start(t);
   const lease = { seconds: 10, nanos: 0 };
-  const { written } = await client.call(methods.write, { space, tuple: tuple('job', 1), lease });
-  const tupleId = written?.tupleId ?? 0;
+  const written = await client.call(methods.write, {
+    space,
+    items: [{ tuple: tuple('job', 1), lease }],
+  });
+  const tupleId = written.tupleIds[0] ?? 0;
   t.not(written?.leaseEnd, null);
   await node.advance(8_000);
   t.true((await client.call(methods.renew, { space, tupleId, lease })).renewed);
@@ -197,24 +202,24 @@ test('renew extends a lease, and cancel removes a tuple [3.14]', async (t) => {
 test('a tuple whose lease is over is invisible [4.27]', async (t) => {
   const { node, client } = await start(t);
   const lease = { seconds: 1, nanos: 0 };
-  await client.call(methods.write, { space, tuple: tuple('job', 1), lease });
+  await client.call(methods.write, { space, items: [{ tuple: tuple('job', 1), lease }] });
   await node.advance(1_100);
   const ask = { space, template: template('job', any), wait: now };
-  t.is((await client.call(methods.read, ask)).outcome, Outcome.NOTHING);
+  t.deepEqual((await client.call(methods.read, ask)).found, []);
 });
 
 test('a tuple that is taken in a session stays handed over until its receipt [4.18]', async (t) => {
   const bench = await start(t);
   const { client } = bench;
   const sessionId = await openSession(bench);
-  await client.call(methods.write, { space, tuple: tuple('job', 1) });
+  await client.call(methods.write, { space, items: [{ tuple: tuple('job', 1) }] });
   const ask = { space, template: template('job', any), wait: now };
   const first = await client.call(methods.take, { ...ask, operation: inSession(sessionId, 1) });
-  const tupleId = first.found?.tupleId ?? 0;
+  const tupleId = first.found[0]?.tupleId ?? 0;
   const handed = { space, states: [TupleState.HANDED] };
   t.is((await client.call(methods.count, handed)).count, 1);
   const again = await client.call(methods.take, { ...ask, operation: inSession(sessionId, 1) });
-  t.is(again.found?.tupleId, tupleId, 'a repeated operation returns the same tuple');
+  t.is(again.found[0]?.tupleId, tupleId, 'a repeated operation returns the same tuple');
   const receipts = [{ sequence: 1, tupleId }];
   const acknowledge = { sessionId, lowWatermark: 1, receipts };
   t.deepEqual((await client.call(methods.acknowledge, acknowledge)).received, receipts);
@@ -226,13 +231,13 @@ test('the end of a session gives back the unacknowledged tuples [4.20]', async (
   const bench = await start(t);
   const { node, client } = bench;
   const sessionId = await openSession(bench);
-  await client.call(methods.write, { space, tuple: tuple('job', 1) });
+  await client.call(methods.write, { space, items: [{ tuple: tuple('job', 1) }] });
   const ask = { space, template: template('job', any), wait: now };
   await client.call(methods.take, { ...ask, operation: inSession(sessionId, 1) });
-  t.is((await client.call(methods.read, ask)).outcome, Outcome.NOTHING);
+  t.deepEqual((await client.call(methods.read, ask)).found, []);
   await node.advance(11_000);
   const { found } = await client.call(methods.read, ask);
-  t.is(found?.deliveries, 1);
+  t.is(found[0]?.deliveries, 1);
   const failure = await client.failure(sessions.keepSession, { sessionId });
   t.is(failure.reason, 'SESSION_EXPIRED');
   t.is(failure.grpcCode, GrpcCode.FAILED_PRECONDITION);
@@ -250,7 +255,7 @@ test('a session can be kept alive and closed [4.10]', async (t) => {
   await client.call(sessions.closeSession, { sessionId });
   const failure = await client.failure(methods.write, {
     space,
-    tuple: tuple('job', 1),
+    items: [{ tuple: tuple('job', 1) }],
     operation: inSession(sessionId, 1),
   });
   t.is(failure.reason, 'SESSION_EXPIRED');
@@ -274,7 +279,7 @@ test('a take of a session can be returned over another connection [4.12]', async
     const told = await other.call(methods.acknowledge, { sessionId, lowWatermark: 1, returned });
     t.deepEqual(told.returned, returned);
   }
-  await client.call(methods.write, { space, tuple: tuple('job', 1) });
+  await client.call(methods.write, { space, items: [{ tuple: tuple('job', 1) }] });
   t.is((await client.call(methods.count, { space })).count, 1, 'the returned takes took nothing');
 });
 
@@ -283,7 +288,7 @@ test('a resent request id returns the first result [4.16]', async (t) => {
   const operation: contract.OperationIdInit = {
     kind: { kind: 'requestId', value: new Uint8Array([1, 2, 3]) },
   };
-  const request = { space, tuple: tuple('job', 1), operation };
+  const request = { space, items: [{ tuple: tuple('job', 1) }], operation };
   const first = await client.call(methods.write, request);
   const second = await client.call(methods.write, request);
   t.deepEqual(second, first);
@@ -295,20 +300,24 @@ const invalid: readonly (readonly [
   string,
   (client: BareClient) => Promise<CallFailure>,
 ])[] = [
-  ['REQUEST_INVALID', 'space', (c) => c.failure(methods.write, { tuple: tuple('a') })],
-  ['REQUEST_INVALID', 'tuple', (c) => c.failure(methods.write, { space })],
+  ['REQUEST_INVALID', 'space', (c) => c.failure(methods.write, { items: [{ tuple: tuple('a') }] })],
+  ['REQUEST_INVALID', 'items[0].tuple', (c) => c.failure(methods.write, { space, items: [{}] })],
   ['REQUEST_INVALID', 'template', (c) => c.failure(methods.take, { space, wait: now })],
   [
     'LEASE_OUT_OF_RANGE',
-    'lease',
-    (c) => c.failure(methods.write, { space, tuple: tuple('a'), lease: now }),
+    'items[0].lease',
+    (c) => c.failure(methods.write, { space, items: [{ tuple: tuple('a'), lease: now }] }),
   ],
   [
     'WAIT_OUT_OF_RANGE',
     'wait',
     (c) => c.failure(methods.read, { space, template: template(any), wait: { seconds: -1 } }),
   ],
-  ['TUPLE_ARITY', 'tuple', (c) => c.failure(methods.write, { space, tuple: new Uint8Array(0) })],
+  [
+    'TUPLE_ARITY',
+    'items[0].tuple',
+    (c) => c.failure(methods.write, { space, items: [{ tuple: new Uint8Array(0) }] }),
+  ],
   [
     'TEMPLATE_ALTERNATIVES',
     'template',
@@ -316,16 +325,16 @@ const invalid: readonly (readonly [
   ],
   [
     'REQUEST_INVALID',
-    'max',
-    (c) => c.failure(methods.readMany, { space, template: template(any), max: 1_001, wait: now }),
+    'limit',
+    (c) => c.failure(methods.take, { space, template: template(any), limit: 1_001, wait: now }),
   ],
-  ['REQUEST_INVALID', 'items', (c) => c.failure(methods.writeMany, { space })],
+  ['REQUEST_INVALID', 'items', (c) => c.failure(methods.write, { space })],
   [
     'REQUEST_TOO_LARGE',
     'items',
     (c) => {
       const items = Array.from({ length: 1_001 }, () => ({ tuple: tuple('a') }));
-      return c.failure(methods.writeMany, { space, items });
+      return c.failure(methods.write, { space, items });
     },
   ],
   [
@@ -345,7 +354,7 @@ const invalid: readonly (readonly [
     (c) =>
       c.failure(methods.write, {
         space,
-        tuple: tuple('a'),
+        items: [{ tuple: tuple('a') }],
         operation: {
           kind: { kind: 'session', value: { sessionId: 1, sequence: 1, lowWatermark: 2 } },
         },
@@ -385,7 +394,7 @@ test('an unsupported field is rejected, not ignored [10.7]', async (t) => {
   const encode = (request: contract.WriteRequestInit): Uint8Array =>
     Buffer.concat([methods.write.request.encode(request), Buffer.from([0x28, 0x01])]);
   const later = { ...methods.write, request: { ...methods.write.request, encode } };
-  const failure = await client.failure(later, { space, tuple: tuple('job', 1) });
+  const failure = await client.failure(later, { space, items: [{ tuple: tuple('job', 1) }] });
   t.is(failure.reason, 'UNKNOWN_FIELD');
 });
 
@@ -394,7 +403,7 @@ test('a request above 3.5 MiB is rejected as a whole [1.20]', async (t) => {
   const items = [1, 2, 3, 4].map((number) => ({
     tuple: tuple('job', number, 'x'.repeat(920_000)),
   }));
-  const failure = await client.failure(methods.writeMany, { space, items });
+  const failure = await client.failure(methods.write, { space, items });
   t.is(failure.reason, 'REQUEST_TOO_LARGE');
   t.is(failure.grpcCode, GrpcCode.INVALID_ARGUMENT);
   t.is((await client.call(methods.count, { space })).count, 0);
@@ -420,14 +429,15 @@ test('spaces can be created, described, listed and dropped', async (t) => {
     spaces.map(({ name }) => name),
     ['default', 'jobs'],
   );
-  const byId = { id: created.space?.id, mapEpoch: created.mapEpoch };
-  await client.call(methods.write, { space: byId, tuple: tuple('job', 1) });
+  const byId = { spaceId: created.space?.id, mapEpoch: created.mapEpoch };
+  const write = { kind: 'write', value: { items: [{ tuple: tuple('job', 1) }] } } as const;
+  t.is(await client.byId(byId, write), undefined);
   await client.call(admin.dropSpace, { name: 'jobs' });
-  const stale = await client.failure(methods.write, { space: byId, tuple: tuple('job', 1) });
-  t.is(stale.reason, 'STALE_MAP');
+  const stale = await client.byId(byId, write);
+  t.is(stale?.reason, 'STALE_MAP');
   const gone = await client.failure(methods.write, {
-    space: { name: 'jobs' },
-    tuple: tuple('job'),
+    space: 'jobs',
+    items: [{ tuple: tuple('job') }],
   });
   t.is(gone.reason, 'SPACE_NOT_FOUND');
   t.is(gone.grpcCode, GrpcCode.NOT_FOUND);
@@ -437,7 +447,7 @@ test('spaces can be created, described, listed and dropped', async (t) => {
 
 test('a node describes itself', async (t) => {
   const { client } = await start(t);
-  await client.call(methods.write, { space, tuple: tuple('job', 1) });
+  await client.call(methods.write, { space, items: [{ tuple: tuple('job', 1) }] });
   const node = await client.call(admin.describeNode, {});
   t.is(node.partitions.length, 16);
   t.is(node.clusterId.length, 32);
@@ -452,11 +462,11 @@ test('Exchange answers batches of calls, each with its own error', async (t) => 
   const exchange = client.exchange();
   const write = (callId: number, number: number): contract.CallInit => ({
     callId,
-    request: { kind: 'write', value: { space, tuple: tuple('job', number) } },
+    request: { kind: 'write', value: { space, items: [{ tuple: tuple('job', number) }] } },
   });
   exchange.send(write(1, 1), write(2, 2), {
     callId: 3,
-    request: { kind: 'write', value: { space: { name: 'none' }, tuple: tuple('job', 3) } },
+    request: { kind: 'write', value: { space: 'none', items: [{ tuple: tuple('job', 3) }] } },
   });
   t.is((await exchange.reply(1))?.kind, 'write');
   t.is((await exchange.reply(2))?.kind, 'write');
@@ -475,7 +485,7 @@ test('replies of the same turn are sent together', async (t) => {
   const exchange = client.exchange();
   const calls = Array.from({ length: 100 }, (_, at) => ({
     callId: at + 1,
-    request: { kind: 'write', value: { space, tuple: tuple('job', at) } } as const,
+    request: { kind: 'write', value: { space, items: [{ tuple: tuple('job', at) }] } } as const,
   }));
   exchange.send(...calls);
   await Promise.all(calls.map(({ callId }) => exchange.reply(callId)));
@@ -490,7 +500,7 @@ test('a blocked call of Exchange is ended by end_call', async (t) => {
   exchange.send({ callId: 1, request: { kind: 'take', value } });
   exchange.send({ callId: 2, request: { kind: 'endCall', value: { callId: 1 } } });
   const reply = await exchange.reply(1);
-  t.is(reply?.kind === 'take' ? reply.value.outcome : 0, Outcome.CANCELLED);
+  t.is(reply?.kind === 'error' && readStatus(reply.value).reason, 'CANCELLED');
   exchange.stream.end();
 });
 
@@ -513,9 +523,9 @@ test('the end of an Exchange cancels its blocked calls', async (t) => {
   exchange.send({ callId: 1, request: { kind: 'take', value } });
   exchange.stream.end();
   const reply = await exchange.reply(1);
-  t.is(reply?.kind === 'take' ? reply.value.outcome : 0, Outcome.CANCELLED);
+  t.is(reply?.kind === 'error' && readStatus(reply.value).reason, 'CANCELLED');
   t.is(await exchange.ended, undefined);
-  await client.call(methods.write, { space, tuple: tuple('job', 1) });
+  await client.call(methods.write, { space, items: [{ tuple: tuple('job', 1) }] });
   t.is((await client.call(methods.count, { space })).count, 1);
 });
 

@@ -8,7 +8,7 @@ import { UnsentBytes } from '../limits/unsent-bytes.ts';
 
 /** The parts of a call that the handler uses. */
 class Call extends EventEmitter {
-  readonly request = Buffer.from(SearchHistoryRequest.encode({ space: { name: 'shop' } }));
+  readonly request = Buffer.from(SearchHistoryRequest.encode({ space: 'shop' }));
   cancelled = false;
   failure = '';
   readonly getPeer: () => string;

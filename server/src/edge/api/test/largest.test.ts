@@ -2,15 +2,14 @@
 import { encodeTuple, limits, StoredTag, Writer } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import test from 'ava';
-import { BareClient } from '../../../../test/gateway/client.ts';
+import { BareClient, methods } from '../../../../test/gateway/client.ts';
 import { start } from '../../../../test/gateway/start.ts';
 import { any, template, tuple } from '../../../../test/router/bench.ts';
 import { type RunningNode, startNode } from '../../../lifecycle/node.ts';
 import { MemoryDisk } from '../../../node/system/memory-disk.ts';
 
-const { methods } = contract.TupleSpaceService;
 const admin = contract.AdminService.methods;
-const space = { name: 'large' };
+const space = 'large';
 const now = { seconds: 0, nanos: 0 };
 
 /** A tuple of `bytes` bytes, always with the same tag. */
@@ -36,9 +35,12 @@ test('the largest requests fit in a log with the smallest segments, and survive 
   let client = new BareClient(node.address);
   const settings = { tupleBytesMax: limits.tupleBytesMax };
   await client.call(admin.createSpace, { name: 'large', settings });
-  await client.call(methods.write, { space, tuple: tupleOfSize(limits.tupleBytesMax) });
+  await client.call(methods.write, {
+    space,
+    items: [{ tuple: tupleOfSize(limits.tupleBytesMax) }],
+  });
   const items = Array.from({ length: 1_000 }, () => ({ tuple: tupleOfSize(3_600) }));
-  const { tupleIds } = await client.call(methods.writeMany, { space, items });
+  const { tupleIds } = await client.call(methods.write, { space, items });
   t.is(tupleIds.length, 1_000);
   client.close();
   await node.close();
@@ -47,7 +49,7 @@ test('the largest requests fit in a log with the smallest segments, and survive 
   t.is((await client.call(methods.count, { space })).count, 1_001);
   const request = { space, template: template('job', any), wait: now };
   const { found } = await client.call(methods.take, request);
-  t.is(found?.tuple?.length, limits.tupleBytesMax);
+  t.is(found[0]?.tuple?.length, limits.tupleBytesMax);
   client.close();
   await node.close();
   t.deepEqual(errors, []);
@@ -90,13 +92,13 @@ test('tuples whose canonical form exceeds the request limit are rejected, and no
   const items = [85, 85, 85, 85, 15].map((lists) => ({ tuple: tupleWithoutKeys(lists) }));
   const sentBytes = items.reduce((sum, item) => sum + item.tuple.length, 0);
   t.true(sentBytes < limits.messageBytesMax, `${sentBytes}`);
-  const request = { space: { name: 'default' }, items };
-  const failure = await client.failure(methods.writeMany, request);
+  const request = { space: 'default', items };
+  const failure = await client.failure(methods.write, request);
   t.is(failure.reason, 'REQUEST_TOO_LARGE');
   t.is(failure.metadata.get('field'), 'items');
-  t.is((await client.call(methods.count, { space: { name: 'default' } })).count, 0);
-  await client.call(methods.write, { space: { name: 'default' }, tuple: tupleWithoutKeys(85) });
-  t.is((await client.call(methods.count, { space: { name: 'default' } })).count, 1);
+  t.is((await client.call(methods.count, { space: 'default' })).count, 0);
+  await client.call(methods.write, { space: 'default', items: [{ tuple: tupleWithoutKeys(85) }] });
+  t.is((await client.call(methods.count, { space: 'default' })).count, 1);
 });
 
 test('a group with a tag of more than 128 bytes is rejected, because each call would hash it', async (t) => {

@@ -4,7 +4,7 @@ import * as contract from '@tuplet/proto/contract';
 import { EventKind } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import type { NotifyClient } from '../../../../test/gateway/client.ts';
-import { adding, committing } from '../../../../test/gateway/client.ts';
+import { adding, committing, methods } from '../../../../test/gateway/client.ts';
 import { start } from '../../../../test/gateway/start.ts';
 import { any, HandClock, RouterBench, template, tuple } from '../../../../test/router/bench.ts';
 import { readNext } from '../../../core/partition/notify-listing.ts';
@@ -14,8 +14,7 @@ import type { EventReader } from '../../../node/notify/event-sources.ts';
 import { UnsentBytes } from '../limits/unsent-bytes.ts';
 import { notifyHandler } from '../notify-handler.ts';
 
-const { methods } = contract.TupleSpaceService;
-const space = { name: 'default' };
+const space = 'default';
 const ifExists = { seconds: 0, nanos: 0 };
 const fromNow = { kind: 'now', value: {} } as const;
 
@@ -40,12 +39,15 @@ test('notify streams what happens to matching tuples [8.1]', async (t) => {
   const stream = client.notify({ space, template: template('job', any), from: fromNow });
   await stream.until(() => stream.cursors.length > 0);
   t.is(stream.events.length, 0, '8.6 a stream starts with a cursor');
-  await client.call(methods.write, { space, tuple: tuple('other', 1) });
-  await client.call(methods.write, { space, tuple: tuple('job', 1) });
-  const { written } = await client.call(methods.write, { space, tuple: tuple('job', 2) });
-  await client.call(methods.cancel, { space, tupleId: written?.tupleId });
+  await client.call(methods.write, { space, items: [{ tuple: tuple('other', 1) }] });
+  await client.call(methods.write, { space, items: [{ tuple: tuple('job', 1) }] });
+  const written = await client.call(methods.write, {
+    space,
+    items: [{ tuple: tuple('job', 2) }],
+  });
+  await client.call(methods.cancel, { space, tupleId: written.tupleIds[0] });
   const lease = { seconds: 1, nanos: 0 };
-  await client.call(methods.write, { space, tuple: tuple('job', 3), lease });
+  await client.call(methods.write, { space, items: [{ tuple: tuple('job', 3), lease }] });
   await client.call(methods.take, { space, template: template('job', 1), wait: ifExists });
   await node.advance(1_500);
   await stream.until(() => stream.events.length >= 6);
@@ -61,9 +63,9 @@ test('a replacement is sent with both forms if either matches [8.2]', async (t) 
     client.notify({ space, template: template('job', number), from: fromNow }),
   );
   for (const stream of streams) await stream.until(() => stream.cursors.length > 0);
-  await client.call(methods.write, { space, tuple: tuple('job', 1) });
+  await client.call(methods.write, { space, items: [{ tuple: tuple('job', 1) }] });
   await client.call(methods.commit, committing(space, adding(template('job', any))));
-  await client.call(methods.write, { space, tuple: tuple('job', 3) });
+  await client.call(methods.write, { space, items: [{ tuple: tuple('job', 3) }] });
   const [one, two, three] = streams;
   if (!one || !two || !three) return t.fail();
   await three.until(() => three.events.length > 0);
@@ -74,7 +76,7 @@ test('a replacement is sent with both forms if either matches [8.2]', async (t) 
   t.deepEqual(kindsOf(three), [EventKind.WRITTEN]);
   const [replaced] = two.events;
   t.deepEqual(Buffer.from(replaced?.old ?? []), Buffer.from(tuple('job', 1)));
-  t.deepEqual(Buffer.from(replaced?.tuple?.tuple ?? []), Buffer.from(tuple('job', 2)));
+  t.deepEqual(Buffer.from(replaced?.stored?.tuple ?? []), Buffer.from(tuple('job', 2)));
   for (const { stream } of streams) stream.cancel();
 });
 
@@ -82,7 +84,7 @@ test('only the requested kinds of events are sent', async (t) => {
   const { client } = await start(t);
   const stream = client.notify({ space, kinds: [EventKind.TAKEN], from: fromNow });
   await stream.until(() => stream.cursors.length > 0);
-  await client.call(methods.write, { space, tuple: tuple('job', 1) });
+  await client.call(methods.write, { space, items: [{ tuple: tuple('job', 1) }] });
   await client.call(methods.take, { space, template: template('job', any), wait: ifExists });
   await stream.until(() => stream.events.length > 0);
   t.deepEqual(kindsOf(stream), [EventKind.TAKEN]);
@@ -98,7 +100,7 @@ test('a stream that breaks at any point resumes without gap or repetition [8.7]'
   await stream.until(() => stream.cursors.length > 0);
   for (let number = 0; number < total; number += 1) {
     const tag = `tag-${number % 7}`;
-    await client.call(methods.write, { space, tuple: tuple(tag, number) });
+    await client.call(methods.write, { space, items: [{ tuple: tuple(tag, number) }] });
     if (number % 53 !== 52) continue;
     // Break the stream while events are on their way. How many arrive is random.
     await stream.until(() => stream.events.length > 0);
@@ -120,7 +122,7 @@ test('the last event of a batch is marked, and no cursor is inside the batch [8.
   const stream = client.notify({ space, from: fromNow });
   await stream.until(() => stream.cursors.length > 0);
   const items = Array.from({ length: 1_000 }, (_, number) => ({ tuple: tuple('job', number) }));
-  for (let batch = 0; batch < 3; batch += 1) await client.call(methods.writeMany, { space, items });
+  for (let batch = 0; batch < 3; batch += 1) await client.call(methods.write, { space, items });
   await stream.until(() => stream.events.length >= 3_000);
   const marked = stream.events.flatMap(({ last }, at) => (last ? [at + 1] : []));
   t.deepEqual(marked, [1_000, 2_000, 3_000]);
@@ -134,8 +136,7 @@ test('cursors are sent at least every 1,000 events, and with heartbeats [8.6]', 
   const stream = client.notify({ space, from: fromNow });
   await stream.until(() => stream.cursors.length > 0);
   const items = Array.from({ length: 30 }, (_, at) => ({ tuple: tuple(`tag-${at}`, at) }));
-  for (let batch = 0; batch < 100; batch += 1)
-    await client.call(methods.writeMany, { space, items });
+  for (let batch = 0; batch < 100; batch += 1) await client.call(methods.write, { space, items });
   await stream.until(() => stream.events.length >= 3_000);
   const places = [0, ...stream.cursors.map(({ after }) => after), stream.events.length];
   for (const [at, place] of places.entries()) t.true(place - (places[at - 1] ?? 0) <= 1_000);
@@ -152,10 +153,10 @@ test('a cursor older than the event log is rejected [8.9]', async (t) => {
   await stream.until(() => stream.cursors.length > 0);
   const [first] = stream.cursors;
   stream.stream.cancel();
-  await client.call(methods.write, { space, tuple: tuple('job', 1) });
+  await client.call(methods.write, { space, items: [{ tuple: tuple('job', 1) }] });
   // Ten minutes later the event is no longer kept.
   await node.advance(11 * 60_000);
-  await client.call(methods.write, { space, tuple: tuple('job', 2) });
+  await client.call(methods.write, { space, items: [{ tuple: tuple('job', 2) }] });
   const late = client.notify({
     space,
     from: { kind: 'cursor', value: first?.cursor ?? new Uint8Array(0) },
@@ -177,7 +178,7 @@ test('a cursor of another cluster, space or query, or an invalid one, is rejecte
   }
   await other.client.call(contract.AdminService.methods.createSpace, { name: 'jobs' });
   const elsewhere = other.client.notify({
-    space: { name: 'jobs' },
+    space: 'jobs',
     from: { kind: 'cursor', value },
   });
   t.is((await elsewhere.failed).reason, 'CURSOR_INVALID');
@@ -189,7 +190,7 @@ test('a cursor of another cluster, space or query, or an invalid one, is rejecte
 test('a stream ends at once when its space is dropped', async (t) => {
   const { client } = await start(t);
   await client.call(contract.AdminService.methods.createSpace, { name: 'jobs' });
-  const stream = client.notify({ space: { name: 'jobs' }, from: fromNow });
+  const stream = client.notify({ space: 'jobs', from: fromNow });
   await stream.until(() => stream.cursors.length > 0);
   await client.call(contract.AdminService.methods.dropSpace, { name: 'jobs' });
   t.is((await stream.failed).reason, 'SPACE_NOT_FOUND');
@@ -202,7 +203,7 @@ test('a consumer that stops reading slows no other client and misses nothing [8.
   slow.stream.pause();
   const large = 'x'.repeat(10_000);
   const items = Array.from({ length: 100 }, (_, at) => ({ tuple: tuple('job', at, large) }));
-  for (let batch = 0; batch < 6; batch += 1) await client.call(methods.writeMany, { space, items });
+  for (let batch = 0; batch < 6; batch += 1) await client.call(methods.write, { space, items });
   slow.stream.resume();
   await slow.until(() => slow.events.length >= 600);
   t.is(slow.events.length, 600);
@@ -240,7 +241,7 @@ function follow(t: ExecutionContext, read: EventReader['read']) {
     failed: (error) => t.fail(String(error)),
   });
   const taken: (() => void)[] = [];
-  const request = { space: { name: 'jobs' }, from: fromNow };
+  const request = { space: 'jobs', from: fromNow };
   const stream = Object.assign(new EventEmitter(), {
     request: Buffer.from(contract.NotifyRequest.encode(request)),
     getPeer: () => 'peer',
@@ -324,16 +325,16 @@ test('events with the largest tuples fit in their messages: both forms, and seve
   const { createSpace } = contract.AdminService.methods;
   const tupleBytesMax = 3 * 1024 * 1024;
   await client.call(createSpace, { name: 'large', settings: { tupleBytesMax } });
-  const large = { name: 'large' };
+  const large = 'large';
   const bytes = new Uint8Array(2_900_000);
   const form = (number: number): Uint8Array => encodeTuple(['l', number, bytes], { tupleBytesMax });
   const stream = client.notify({ space: large, from: fromNow });
   await stream.until(() => stream.cursors.length > 0);
-  await client.call(methods.write, { space: large, tuple: form(1) });
+  await client.call(methods.write, { space: large, items: [{ tuple: form(1) }] });
   await client.call(methods.commit, committing(large, adding(template('l', 1, any))));
   // The event log keeps only two of these tuples, so the stream must not fall behind.
   await stream.until(() => stream.events.length >= 3);
-  await client.call(methods.write, { space: large, tuple: form(3) });
+  await client.call(methods.write, { space: large, items: [{ tuple: form(3) }] });
   const { openSession, closeSession } = contract.SessionService.methods;
   const { sessionId } = await client.call(openSession, {});
   for (const sequence of [1, 2]) {
@@ -348,7 +349,7 @@ test('events with the largest tuples fit in their messages: both forms, and seve
   const half = (number: number): Uint8Array =>
     encodeTuple(['h', number, bytes.subarray(0, 1_600_000)], { tupleBytesMax });
   const items = [1, 2].map((number) => ({ tuple: half(number) }));
-  await client.call(methods.writeMany, { space: large, items });
+  await client.call(methods.write, { space: large, items });
   await stream.until(() => stream.events.length >= 10);
   const { WRITTEN, REPLACED, TAKEN, RETURNED } = EventKind;
   const kinds = [
@@ -367,10 +368,10 @@ test('events with the largest tuples fit in their messages: both forms, and seve
   // Both forms together exceed a message, so they are two events with the same position.
   const [, old, young] = stream.events;
   t.deepEqual(old?.place, young?.place);
-  t.is(old?.tuple, null);
+  t.is(old?.stored, null);
   t.true(Buffer.from(form(1)).equals(old?.old ?? new Uint8Array()));
   t.is(young?.old, null);
-  t.true(Buffer.from(form(2)).equals(young?.tuple?.tuple ?? new Uint8Array()));
+  t.true(Buffer.from(form(2)).equals(young?.stored?.tuple ?? new Uint8Array()));
   t.deepEqual(
     stream.events.map(({ last }) => last),
     // Two large tuples are written with one entry and given back with two.

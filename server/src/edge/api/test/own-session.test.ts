@@ -1,12 +1,11 @@
 import { status } from '@grpc/grpc-js';
-import * as contract from '@tuplet/proto/contract';
-import { Outcome, TupleState } from '@tuplet/proto/contract';
+import { TupleState } from '@tuplet/proto/contract';
 import test from 'ava';
+import { methods } from '../../../../test/gateway/client.ts';
 import { type GatewayBench, start, turns } from '../../../../test/gateway/start.ts';
 import { any, template, tuple } from '../../../../test/router/bench.ts';
 
-const { methods } = contract.TupleSpaceService;
-const space = { name: 'default' };
+const space = 'default';
 const ifExists = { seconds: 0, nanos: 0 };
 const job = template('job', any);
 
@@ -20,13 +19,13 @@ test('a take without a session is acknowledged once its answer was passed to the
   const bench = await start(t);
   const { client } = bench;
   for (let number = 0; number < 50; number += 1)
-    await client.call(methods.write, { space, tuple: tuple('job', number) });
+    await client.call(methods.write, { space, items: [{ tuple: tuple('job', number) }] });
   const takes = Array.from({ length: 50 }, () => {
     return client.call(methods.take, { space, template: job, wait: ifExists });
   });
   const answers = await Promise.all(takes);
-  t.true(answers.every(({ outcome }) => outcome === Outcome.FOUND));
-  t.is(new Set(answers.map(({ found }) => found?.tupleId)).size, 50);
+  t.true(answers.every(({ found }) => found.length === 1));
+  t.is(new Set(answers.map(({ found }) => found[0]?.tupleId)).size, 50);
   await noneHanded(bench);
 });
 
@@ -40,7 +39,7 @@ test('a tuple for a take whose caller has disconnected is given back at once', a
     taking.cancel();
     gone.close();
     await turns(50);
-    await client.call(methods.write, { space, tuple: tuple('job', 1) });
+    await client.call(methods.write, { space, items: [{ tuple: tuple('job', 1) }] });
     const { found } = await client.call(methods.take, { space, template: job, wait: ifExists });
     t.not(found, null);
   }
@@ -56,7 +55,7 @@ test('a tuple that was handed over when the connection broke is given back [4.21
     exchange.send({ callId: 1, request: { kind: 'take', value: { space, template: job } } });
     await client.call(methods.count, { space });
     // The connection ends at about the time when the write hands over the tuple.
-    const writing = client.call(methods.write, { space, tuple: tuple('job', round) });
+    const writing = client.call(methods.write, { space, items: [{ tuple: tuple('job', round) }] });
     await turns(round % 6);
     exchange.stream.cancel();
     gone.close();
@@ -84,17 +83,17 @@ test('a tuple for a cancelled take returns at once, even while an older take wai
     exchange.send({ callId: 1, request: { kind: 'take', value: { space, template: job } } });
     await client.call(methods.count, { space });
     // The take is cancelled at about the time when the write hands over the tuple.
-    const writing = client.call(methods.write, { space, tuple: tuple('job', round) });
+    const writing = client.call(methods.write, { space, items: [{ tuple: tuple('job', round) }] });
     await turns(round % 6);
     exchange.stream.cancel();
     await writing;
     await noneHanded(bench);
     const { found } = await client.call(methods.take, { space, template: job, wait: ifExists });
-    returned += found?.deliveries ?? 0;
+    returned += found[0]?.deliveries ?? 0;
   }
   t.is(returned, 1, 'one tuple was handed over to the cancelled take');
-  await client.call(methods.write, { space, tuple: tuple('later', 1) });
-  t.is((await waiting.answer).outcome, Outcome.FOUND);
+  await client.call(methods.write, { space, items: [{ tuple: tuple('later', 1) }] });
+  t.is((await waiting.answer).found.length, 1);
 });
 
 test('the node keeps its session alive while takes wait in it', async (t) => {
@@ -102,13 +101,13 @@ test('the node keeps its session alive while takes wait in it', async (t) => {
   const waiting = client.begin(methods.take, { space, template: job });
   await client.call(methods.count, { space });
   await node.advance(60_000);
-  await client.call(methods.write, { space, tuple: tuple('job', 1) });
-  t.is((await waiting.answer).outcome, Outcome.FOUND);
+  await client.call(methods.write, { space, items: [{ tuple: tuple('job', 1) }] });
+  t.is((await waiting.answer).found.length, 1);
 });
 
 test('a stopping node gives back the tuples that no client has received', async (t) => {
   const first = await start(t);
-  await first.client.call(methods.write, { space, tuple: tuple('job', 1) });
+  await first.client.call(methods.write, { space, items: [{ tuple: tuple('job', 1) }] });
   const waiting = first.client.begin(methods.take, { space, template: template('none', any) });
   await first.client.call(methods.count, { space });
   const rejected = t.throwsAsync(waiting.answer);

@@ -4,19 +4,17 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect, createToken } from '@tuplet/client';
 import * as contract from '@tuplet/proto/contract';
-import { Outcome } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { freePorts } from '../../../../test/cluster/free-ports.ts';
-import { BareClient } from '../../../../test/gateway/client.ts';
+import { BareClient, methods } from '../../../../test/gateway/client.ts';
 import { adminToken, type SecuredNode, startSecured } from '../../../../test/gateway/secured.ts';
 import { any, template, tuple } from '../../../../test/router/bench.ts';
 import { idIn, type NodeId, type PartitionId } from '../../../base/ids.ts';
 import { startNode } from '../../../lifecycle/node.ts';
 import { MemoryDisk } from '../../../node/system/memory-disk.ts';
 
-const { methods } = contract.TupleSpaceService;
 const sessions = contract.SessionService.methods;
-const space = { name: 'default' };
+const space = 'default';
 const now = { seconds: 0, nanos: 0 };
 const job = template('job', any);
 
@@ -65,7 +63,7 @@ test('the session of another user does not exist for a client [10.9]', async (t)
     if (!knows) await forget(node);
     t.is(await reasonOf(bob.failure(sessions.keepSession, { sessionId })), 'SESSION_EXPIRED');
     const operation = inSession(sessionId, 9);
-    const writing = { space, tuple: tuple('job', 9), operation };
+    const writing = { space, items: [{ tuple: tuple('job', 9) }], operation };
     t.is(await reasonOf(bob.failure(methods.write, writing)), 'SESSION_EXPIRED');
     const waiting = { space, template: job, operation };
     t.is(await reasonOf(bob.failure(methods.take, waiting)), 'SESSION_EXPIRED');
@@ -91,8 +89,8 @@ test('the session of another user does not exist for a client [10.9]', async (t)
     template: job,
     operation: { kind: { kind: 'session', value: next(sessionId, 2) } },
   });
-  await bob.call(methods.write, { space, tuple: tuple('job', 1) });
-  t.is((await again.answer).outcome, Outcome.FOUND);
+  await bob.call(methods.write, { space, items: [{ tuple: tuple('job', 1) }] });
+  t.is((await again.answer).found.length, 1);
   await alice.call(sessions.keepSession, { sessionId });
 });
 
@@ -104,7 +102,7 @@ test('a user can use its session with other credentials, and after its rights ha
   const writes = [1, 2, 3].map((sequence) =>
     other.call(methods.write, {
       space,
-      tuple: tuple('job', sequence),
+      items: [{ tuple: tuple('job', sequence) }],
       operation: inSession(sessionId, sequence),
     }),
   );
@@ -114,7 +112,7 @@ test('a user can use its session with other credentials, and after its rights ha
     await forget(node);
     const operation = inSession(sessionId, 4 + sequence);
     const asked = { space, template: template('none', any), wait, operation };
-    t.is((await other.call(methods.take, asked)).outcome, Outcome.NOTHING);
+    t.deepEqual((await other.call(methods.take, asked)).found, []);
   }
 });
 
@@ -129,18 +127,18 @@ test('clients can use neither the sessions of administrators nor those of the no
     for (const counter of [1, 2])
       await alice.call(sessions.closeSession, { sessionId: idIn(partition, counter) });
   await admin.call(sessions.keepSession, opened);
-  await alice.call(methods.write, { space, tuple: tuple('job', 1) });
-  t.is((await waiting.answer).outcome, Outcome.FOUND);
+  await alice.call(methods.write, { space, items: [{ tuple: tuple('job', 1) }] });
+  t.is((await waiting.answer).found.length, 1);
 });
 
 test('equal request ids of two users are two requests [4.16]', async (t) => {
   const { alice, bob } = await setUp(t);
   const operation = { kind: { kind: 'requestId', value: new Uint8Array(64).fill(7) } } as const;
-  const write = { space, tuple: tuple('job', 1), operation };
+  const write = { space, items: [{ tuple: tuple('job', 1) }], operation };
   const first = await alice.call(methods.write, write);
   t.deepEqual(await alice.call(methods.write, write), first);
   const other = await bob.call(methods.write, write);
-  t.not(other.written?.tupleId, first.written?.tupleId);
+  t.not(other.tupleIds[0], first.tupleIds[0]);
   t.is((await alice.call(methods.count, { space })).count, 2);
 });
 
@@ -184,8 +182,12 @@ test('in a cluster, each node finds out whom a session belongs to', async (t) =>
   };
   const { sessionId } = await clientOf(alice.token, 0).call(sessions.openSession, {});
   for (const at of nodes.keys()) {
-    const write = { space, tuple: tuple('job', at), operation: inSession(sessionId, at + 1) };
-    t.truthy((await clientOf(alice.token, at).call(methods.write, write)).written);
+    const write = {
+      space,
+      items: [{ tuple: tuple('job', at) }],
+      operation: inSession(sessionId, at + 1),
+    };
+    t.truthy((await clientOf(alice.token, at).call(methods.write, write)).revision);
     const stolen = { ...write, operation: inSession(sessionId, 9) };
     const { reasonText } = await clientOf(bob.token, at).failure(methods.write, stolen);
     t.is(reasonText, 'SESSION_EXPIRED');

@@ -92,7 +92,7 @@ function makeBench() {
 test('a client that requests the topology gets it at once, and other clients never get it', (t) => {
   const { clock, view, open } = makeBench();
   const [asking, plain] = [open(), open()];
-  asking.ask({ topology: true });
+  asking.ask({ wantsTopology: true });
   plain.ask({ calls: [{ callId: 1, request: null }] });
   clock.turn();
   t.deepEqual(
@@ -125,7 +125,7 @@ test('a client that requests the topology gets it at once, and other clients nev
 test('topology changes are sent at most every 100 ms, the first at once and the last one always', (t) => {
   const { clock, view, open } = makeBench();
   const stream = open();
-  stream.ask({ topology: true });
+  stream.ask({ wantsTopology: true });
   clock.turn();
   const pass = (ms: number): number => {
     clock.advance(ms);
@@ -149,7 +149,7 @@ test('each topology request is answered, so that a client sees that the server i
   const { clock, open } = makeBench();
   const stream = open();
   for (const count of [1, 2, 3]) {
-    stream.ask({ topology: true });
+    stream.ask({ wantsTopology: true });
     clock.turn();
     t.is(stream.heard.length, count);
   }
@@ -160,7 +160,7 @@ test('a connection that does not read has one topology message waiting, the newe
   const stream = open();
   stream.takes = false;
   for (let epoch = 10; epoch < 20; epoch += 1) {
-    stream.ask({ topology: true });
+    stream.ask({ wantsTopology: true });
     view.lead(1, 1, epoch);
     clock.advance(100);
     clock.turn();
@@ -175,7 +175,7 @@ test('a connection that does not read has one topology message waiting, the newe
 test('a closed stream gets no more messages and has no timer', (t) => {
   const { clock, view, open } = makeBench();
   const [broken, ended] = [open(), open()];
-  for (const stream of [broken, ended]) stream.ask({ topology: true });
+  for (const stream of [broken, ended]) stream.ask({ wantsTopology: true });
   clock.turn();
   broken.emit('cancelled');
   ended.emit('end');

@@ -16,20 +16,19 @@ import type {
   RequestedWait,
   SettleItem,
   SettleRequest,
-  WriteManyRequest,
   WriteRequest,
 } from '../request.ts';
 import type { RoutedSpace, SpaceDirectory } from '../routing.ts';
 import { type ChangePlan, type PartOutcome, plannedCall } from './change-call.ts';
-import { writeManyCall } from './write-many.ts';
+import { writeCall } from './write-call.ts';
 
 const noPartitions: readonly PartitionId[] = [];
 
-type ChangeRequest = WriteRequest | CancelRequest | RenewRequest | SettleRequest;
+type ChangeRequest = CancelRequest | RenewRequest | SettleRequest;
 
 /** What a call changes, and the operation that makes it repeatable. */
 interface Asked {
-  readonly request: ChangeRequest | WriteManyRequest;
+  readonly request: ChangeRequest | WriteRequest;
   readonly space: RoutedSpace;
   readonly operation: Operation | undefined;
 }
@@ -41,7 +40,7 @@ export function changeCall(
   { request, space, operation }: Asked,
 ): Call | Failure {
   const making = { ports, spaces, number, space, operation };
-  if (request.kind === 'write-many') return writeManyCall(making, request);
+  if (request.kind === 'write') return writeCall(making, request);
   return plannedCall(
     making,
     (routed) => planOf(request, routed),
@@ -59,21 +58,7 @@ function planFor(
 }
 
 function planOf(request: ChangeRequest, space: RoutedSpace): ChangePlan | Failure {
-  switch (request.kind) {
-    case 'write':
-      return write(request, space);
-    case 'settle':
-      return settle(request, space);
-    default:
-      return cancelOrRenew(request, space);
-  }
-}
-
-function write(request: WriteRequest, space: RoutedSpace): ChangePlan | Failure {
-  const placed = space.place(request.tuple, 'tuple');
-  if (isFailure(placed)) return placed;
-  const { partition, tuple } = placed;
-  return planFor(space, [partition], { kind: 'write', space: space.id, tuples: [tuple] });
+  return request.kind === 'settle' ? settle(request, space) : cancelOrRenew(request, space);
 }
 
 function cancelOrRenew(
@@ -124,9 +109,9 @@ function waitOf(requested: RequestedWait, space: RoutedSpace): Settlement | Fail
       isSpread,
       layout: space.layout,
     };
-    return space.rejectionOfReads(reads, 'wait.checks') ?? wait;
+    return space.rejectionOfReads(reads, 'wait_for.checks') ?? wait;
   }
-  const field = 'wait.template';
+  const field = 'wait_for.template';
   const target = template && space.target(template, field);
   if (target && isFailure(target)) return target;
   // A5: a split has overtaken the call. The job runs again, and repeats its wait.
@@ -147,7 +132,6 @@ function waitOf(requested: RequestedWait, space: RoutedSpace): Settlement | Fail
 
 /** The results that each change can have. */
 const resultsOf: Readonly<Record<ChangeRequest['kind'], readonly Result['kind'][]>> = {
-  write: ['written', 'unchanged'],
   cancel: ['cancelled'],
   renew: ['renewed'],
   settle: ['settled', 'unchanged'],
@@ -200,10 +184,9 @@ function answerOf(kind: ChangeRequest['kind'], result: Result, partition: Partit
     return rejectedBy({ partition, ...describeRejection(result.rejection) });
   if (!resultsOf[kind].includes(result.kind)) return identityReused;
   switch (result.kind) {
-    case 'written':
-      return { kind: 'written', tuple: present(result.tuples[0], 'a write must have a tuple') };
     case 'cancelled':
       return { kind: 'removed', found: result.found };
+    case 'written':
     case 'unchanged':
     case 'handed':
       return identityReused;

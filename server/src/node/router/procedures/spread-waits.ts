@@ -38,7 +38,7 @@ export function needsTransaction(
   outcome: SettleItem['outcome'],
 ): outcome is TupleWait {
   if (outcome.kind !== 'wait' || outcome.count <= 1 || outcome.isSpread) return false;
-  const target = outcome.template && space.target(outcome.template, 'wait.template');
+  const target = outcome.template && space.target(outcome.template, 'wait_for.template');
   return target !== undefined && !isFailure(target) && target.partitions.length > 1;
 }
 

@@ -108,7 +108,7 @@ test('a call that begins after a link broke does not count as lost with it', (t)
   const bench = new RouterBench();
   const write = (): Request => {
     const written = { bytes: tuple('job', 1), leaseMs: undefined };
-    return { kind: 'write', space: jobs, operation: undefined, tuple: written };
+    return { kind: 'write', space: jobs, operation: undefined, tuples: [written] };
   };
   const before = bench.call(write());
   const { to } = bench.one('mutate');

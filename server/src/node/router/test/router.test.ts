@@ -39,7 +39,7 @@ function operation(): SessionOperation {
 
 function write(options: { operation?: SessionOperation } = {}): Request {
   const requested = { bytes: tuple('job', 1), leaseMs: undefined };
-  return { kind: 'write', space: jobs, operation: options.operation, tuple: requested };
+  return { kind: 'write', space: jobs, operation: options.operation, tuples: [requested] };
 }
 
 function read(options: Partial<Extract<Request, { kind: 'read' }>> = {}): Request {
@@ -73,7 +73,7 @@ test('a write goes to the partition of its slot and returns the written tuple', 
   const { answers } = bench.call(write());
   const sent = bench.one('mutate');
   bench.reply(sent, sent.to, { kind: 'result', result: written });
-  t.deepEqual(answers, [{ kind: 'written', tuple: written.tuples[0] }]);
+  t.deepEqual(answers, [{ kind: 'written', ids: [1], single: written.tuples[0] }]);
   t.is(bench.router.openCalls, 0);
 });
 
@@ -202,7 +202,7 @@ test('a call with an older epoch of the map is rejected [6.7]', (t) => {
 test('an invalid tuple is rejected with the name of its field, and nothing is sent [1.21]', (t) => {
   const bench = new RouterBench();
   const { answers } = bench.call({
-    kind: 'write-many',
+    kind: 'write',
     space: jobs,
     operation: undefined,
     tuples: [
@@ -225,7 +225,7 @@ test('a tuple larger than its space allows is rejected with the limit [1.19]', (
     kind: 'write',
     space: { name: 'small' },
     operation: undefined,
-    tuple: request,
+    tuples: [request],
   });
   t.is(reasonOf(answers[0]), 'TUPLE_TOO_LARGE');
   t.like(answers[0], { limit: 64 });
@@ -240,7 +240,7 @@ test('copies are written by one transaction, all or none, also in one partition 
       original: { reasons: [], steps: [] } as unknown as Original,
     }));
     const { answers } = bench.call({
-      kind: 'write-many',
+      kind: 'write',
       space: jobs,
       operation: operation(),
       tuples,

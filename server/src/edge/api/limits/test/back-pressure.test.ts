@@ -105,7 +105,7 @@ test('an Exchange is not read while a partition is overloaded, and then continue
       callId: from + at,
       request: {
         kind: 'write',
-        value: { space: { name: 'jobs' }, tuple: tuple('job', at) },
+        value: { space: 'jobs', items: [{ tuple: tuple('job', at) }] },
       } as const,
     }));
     stream.emit('data', Buffer.from(contract.ExchangeRequest.encode({ calls })));

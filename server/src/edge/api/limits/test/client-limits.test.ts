@@ -1,14 +1,14 @@
-import { SessionService, TupleSpaceService } from '@tuplet/proto/contract';
+import { SessionService } from '@tuplet/proto/contract';
 import test from 'ava';
-import { BareClient } from '../../../../../test/gateway/client.ts';
+import { BareClient, methods } from '../../../../../test/gateway/client.ts';
 import { startSecured } from '../../../../../test/gateway/secured.ts';
 import type { SessionId } from '../../../../base/ids.ts';
 import { startTestNode } from '../../../../testing.ts';
 import { ClientLimits } from '../client-limits.ts';
 
-const { count } = TupleSpaceService.methods;
+const { count } = methods;
 const { openSession, closeSession } = SessionService.methods;
-const space = { name: 'default' };
+const space = 'default';
 
 test('an address has a limited number of connections, until one closes [10.12]', async (t) => {
   const node = await startTestNode({ gatewayLimits: { clientConnectionsMax: 2 } });

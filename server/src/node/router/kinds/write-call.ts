@@ -1,4 +1,4 @@
-/** Writes many tuples, all or none. If they belong to several partitions, or are copies, that is a transaction. */
+/** Writes tuples, all or none. If they belong to several partitions, or are copies, that is a transaction. */
 
 import { limits } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
@@ -8,20 +8,20 @@ import type { Original } from '../../../schema/gen/log.ts';
 import { describeRejection } from '../../../schema/rejections.ts';
 import type { Call } from '../call.ts';
 import { type Failure, identityReused, invalid, isFailure, rejectedBy } from '../failure.ts';
-import type { Answer, WriteManyRequest } from '../request.ts';
+import type { Answer, WriteRequest } from '../request.ts';
 import type { PlacedTuple, RoutedSpace } from '../routing.ts';
 import { type ChangePlan, type Changing, type PartOutcome, plannedCall } from './change-call.ts';
 
 const { messageBytesMax } = limits;
 
 /** Creates the call, or returns why the request is invalid. */
-export function writeManyCall(changing: Changing, request: WriteManyRequest): Call | Failure {
+export function writeCall(changing: Changing, request: WriteRequest): Call | Failure {
   const age = changing.ports.ageOfNow();
   return plannedCall(changing, (space) => planBatch(request, space, age), answerOfBatch);
 }
 
 /** If one tuple is invalid, the whole request is rejected. */
-function placeAll({ tuples }: WriteManyRequest, space: RoutedSpace): PlacedTuple[] | Failure {
+function placeAll({ tuples }: WriteRequest, space: RoutedSpace): PlacedTuple[] | Failure {
   const all: PlacedTuple[] = [];
   let bytes = 0;
   for (const [position, requested] of tuples.entries()) {
@@ -49,11 +49,7 @@ function originalBytes({ reasons, steps }: Original): number {
 }
 
 /** The partition of the first tuple decides. After a split it still has the result of an earlier attempt (Y3). */
-function planBatch(
-  request: WriteManyRequest,
-  space: RoutedSpace,
-  age: number,
-): ChangePlan | Failure {
+function planBatch(request: WriteRequest, space: RoutedSpace, age: number): ChangePlan | Failure {
   const placed = placeAll(request, space);
   if (isFailure(placed)) return placed;
   const { id, layout } = space;
@@ -75,9 +71,13 @@ function partsOfBatch(placed: readonly PlacedTuple[]): RequestedPart[] {
 
 function answerOfBatch([ended]: readonly PartOutcome[]): Answer {
   const { part, outcome } = present(ended, 'a batch must have a part');
-  if (outcome.kind === 'written') return { kind: 'batch', ids: outcome.tuples.map(({ id }) => id) };
+  if (outcome.kind === 'written') {
+    const { tuples } = outcome;
+    const single = tuples.length === 1 ? tuples[0] : undefined;
+    return { kind: 'written', ids: tuples.map(({ id }) => id), single };
+  }
   if (outcome.kind === 'committed' && outcome.batch)
-    return { kind: 'batch', ids: outcome.batch.ids };
+    return { kind: 'written', ids: outcome.batch.ids };
   return failureOf({ part, outcome });
 }
 
