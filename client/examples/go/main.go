@@ -17,7 +17,7 @@ func text(value string) *pb.Value {
 func sleep(job *pb.Tuple) []*pb.Change {
 	time.Sleep(time.Duration(job.Fields[2].GetIntValue()) * time.Millisecond)
 	result := &pb.Tuple{Fields: []*pb.Value{text("slept"), job.Fields[1]}}
-	return []*pb.Change{{Kind: &pb.Change_Write{Write: &pb.WriteItem{Tuple: result}}}}
+	return []*pb.Change{{Kind: &pb.Change_Write{Write: &pb.NewTuple{Tuple: result}}}}
 }
 
 func main() {

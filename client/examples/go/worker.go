@@ -21,7 +21,7 @@ func work(client pb.WorkerServiceClient, start *pb.WorkStart, handle func(*pb.Tu
 	}
 	run := func(job *pb.Assignment) {
 		changes := []*pb.Change{{Kind: &pb.Change_Complete{Complete: job.Claim}}}
-		changes = append(changes, handle(job.Tuple.Tuple)...)
+		changes = append(changes, handle(job.Stored.Tuple)...)
 		send(&pb.WorkRequest{Reports: []*pb.Report{{Commit: &pb.Transaction{Changes: changes}}}})
 	}
 	send(&pb.WorkRequest{Start: start})

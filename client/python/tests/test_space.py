@@ -23,6 +23,13 @@ async def test_a_cancelled_take_loses_no_tuple(space):
         await asyncio.sleep(0.05)
 
 
+async def test_read_if_exists_finds_a_tuple_by_its_id(space):
+    await space.write_many([("n", 1), ("n", 2)])
+    claim = await space.claim(("n", 2))
+    assert await space.read_if_exists(("n", int), id=claim.tuple_id) == ("n", 2)
+    assert await space.read_if_exists(("n", 1), id=claim.tuple_id) is None
+
+
 async def test_a_notification_begins_again_with_all_tuples_if_it_missed_events(space, monkeypatch):
     requests, answers = [], _notify._answers
 
@@ -58,6 +65,15 @@ async def test_finished_jobs_are_in_the_history(client, create_space):
     assert await shop.jobs.history(until=job.ended_at) == []
     assert await shop.jobs.remove_history(("order", 1, ...)) == 1
     assert [job.tuple[1] for job in await shop.jobs.history()] == [2, 0]
+
+
+async def test_the_history_continues_after_a_full_page(client, create_space):
+    shop = client.space(create_space(keep_done=86_400))
+    for _ in range(2):
+        await shop.write_many([("order",)] * 600)
+    await shop.cancel(("order",))
+    assert len({job.id for job in await shop.jobs.history()}) == 1_200
+    assert await shop.jobs.remove_history(("order",)) == 1_200
 
 
 @pytest.mark.parametrize("together", [False, True, [["a", "b"], ["c", "d"]]])
@@ -100,6 +116,21 @@ async def test_definitions_have_the_options_of_define(space):
     ]
 
 
+async def test_a_rate_comes_back_with_its_largest_unit(space):
+    rates = {"100/10m": "100/10m", "1/250ms": "1/250ms", "5/60s": "5/m", "2/1.5m": "2/90s"}
+    rates["1/2.5ms"] = "1/3ms"
+    for version, (given, returned) in enumerate(rates.items(), 1):
+        await space.define("mail", rate={"total": given}, version=version)
+        [definition] = await space.definitions()
+        assert definition["rate"] == {"total": returned}
+
+
+async def test_an_invalid_rate_is_rejected(space):
+    for rate in ["", "5", "0/s", "5/0s", "5/0.4ms", "5/week", "5/40000d", "5/s\n", 5]:
+        with pytest.raises(ValueError, match="rate.per_key must be .* such as '5/s'"):
+            await space.define("mail", key=1, rate={"per_key": rate})
+
+
 async def test_an_older_definition_logs_a_warning(space, caplog):
     await space.define("mail", rate={"total": "20/s"}, version=2)
     await space.define("mail", rate={"total": "20/s"}, version=2)
@@ -116,6 +147,10 @@ async def test_arguments_that_the_server_would_misread_are_rejected(client, spac
         await space.define("mail", concurrency=5)
     with pytest.raises(ValueError, match="needs order_by"):
         await space.read(("mail",), descending=True)
+    with pytest.raises(ValueError, match="id must be at least 1"):
+        await space.read_if_exists(("mail",), id=0)
+    with pytest.raises(ValueError, match="limit must be 1 to 1,000"):
+        await space.read_many(("mail",), limit=1_001)
     with pytest.raises(ValueError, match="asleep"):
         await space.count(states=["asleep"])
     with pytest.raises(TypeError, match="list of keys"):

@@ -18,7 +18,7 @@ def test_calls_work_without_asyncio(server, create_space):
         space = client.space(create_space())
         now = datetime.now(timezone.utc)
         space.write(("sync", now))
-        assert space.take(("sync", datetime), wait=0) == ("sync", now)
+        assert space.take_if_exists(("sync", datetime)) == ("sync", now)
 
 
 def test_each_call_of_a_space_exists_without_asyncio():

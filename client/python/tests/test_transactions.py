@@ -54,6 +54,13 @@ async def test_a_wait_ends_although_its_reads_keep_changing(space):
     await visiting
 
 
+async def test_a_read_waits_and_names_its_template(space):
+    assert await space.transact(lambda tx: tx.read_if_exists(("seat", int))) is None
+    with pytest.raises(tuplet.TupletError, match="TUPLE_MISSING") as raised:
+        await space.transact(lambda tx: tx.read(("seat", int)), wait=0)
+    assert raised.value.condition == ("seat", int)
+
+
 async def _catches_exception(tx):
     with suppress(Exception):
         await tx.take(("seat",))

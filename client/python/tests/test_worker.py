@@ -26,8 +26,7 @@ async def test_failures_are_retried_with_their_reason(space):
 
     async with space.worker(("failing",), fail_twice):
         await space.write(("failing",))
-        while await space.read(("failing",), states=["dead"]) is None:
-            await asyncio.sleep(0.05)
+        await space.read(("failing",), states=["dead"])
     assert claims[1].reasons == ["not yet"] and claims[1].token > claims[0].token
 
 
@@ -95,8 +94,7 @@ async def test_a_failure_keeps_its_meaning_in_a_group(space):
 
     async with space.worker(("payment",), pay):
         await space.write(("payment",))
-        while await space.read(("payment",), states=["dead"]) is None:
-            await asyncio.sleep(0.05)
+        await space.read(("payment",), states=["dead"])
 
 
 def test_a_handler_that_exits_ends_the_program_and_returns_its_tuple(server, create_space):
@@ -120,8 +118,7 @@ def test_a_handler_that_exits_ends_the_program_and_returns_its_tuple(server, cre
 async def test_results_that_cannot_be_stored_are_not_retried(space):
     async with space.worker(("useless",), lambda claim: ("not", "a", "list")):
         await space.write(("useless",))
-        while await space.read(("useless",), states=["dead"]) is None:
-            await asyncio.sleep(0.05)
+        await space.read(("useless",), states=["dead"])
 
 
 async def test_a_worker_that_hangs_loses_its_claim(server, space, monkeypatch):
@@ -144,7 +141,7 @@ async def test_a_cancelled_tuple_cancels_its_handler(space):
     lost = asyncio.get_running_loop().create_future()
 
     async def wait(claim):
-        cancel = {"tuple_id": claim.tuple_id, "claim": {"reason": "obsolete"}}
+        cancel = {"tuple_id": claim.tuple_id, "force": {"reason": "obsolete"}}
         asyncio.get_running_loop().call_later(
             0.3, asyncio.ensure_future, space._call("Cancel", **cancel)
         )
@@ -172,8 +169,8 @@ async def test_a_step_that_succeeds_after_a_stop_is_stored(space):
         await space.write(("order",))
         assert await space.read(("order",), states=["dead"], wait=50)
     request = {"template": template_of(("order",)), "states": ["TUPLE_STATE_DEAD"]}
-    found = await space._call("Read", **request)
-    assert [step.name for step in found.found.job.steps] == ["charge"]
+    [stored] = (await space._call("Read", **request)).found
+    assert [step.name for step in stored.job.steps] == ["charge"]
 
 
 async def test_plain_on_dead_functions_of_a_batch_run_at_the_same_time(space):

@@ -20,13 +20,13 @@ from ._transaction import SyncTransaction, Transaction, transact, with_sync
 from ._values import (
     Fields,
     Seconds,
+    claim_token_of,
     duration_of,
     first_of,
     plain_tuple,
     template_of,
     tuple_of,
     value_of,
-    version_of,
 )
 
 if TYPE_CHECKING:
@@ -89,7 +89,7 @@ class Claim:
         self.lost: TupletError | None = None
         self._space = space
         self._stored = stored
-        self._version = version_of(stored)
+        self._claim_token = claim_token_of(stored)
         self._options = options
         self._worker = worker
         # Number of its transactions that run.
@@ -241,7 +241,7 @@ class Claim:
         await asyncio.sleep(0)  # In a `gather` of two waits, the job would wait only for the first.
         if not self._worker or self._steps.running or self._steps.waits > 1:
             raise ValueError("a job can only wait in a worker, and while no new step runs")
-        await self._confirm(self._end(wait={"name": name, **wait, **end}))
+        await self._confirm(self._end(wait_for={"name": name, **wait, **end}))
         raise Suspended
 
     def _begin_step(self, name: str) -> bool:
@@ -253,7 +253,7 @@ class Claim:
             self._check_alone()
             if len(self._steps.running) > own_steps:
                 raise ValueError("a transaction can only wait while no other step runs")
-            await self._confirm(self._end(wait={"checks": checks}))
+            await self._confirm(self._end(wait_for={"checks": checks}))
             raise Suspended
 
         self._transactions += 1
@@ -268,7 +268,9 @@ class Claim:
         """In a worker, waits until there is room for the changes (semantics 10.4)."""
         with self._storing():
             step = {"name": name, "result": None if result is None else value_of(result)}
-        transaction = self._after({"step": {"claim": self._version, "step": step}}, transaction)
+        transaction = self._after(
+            {"save_step": {"claim": self._claim_token, "step": step}}, transaction
+        )
         has_warned = False
         while True:
             self._check()
@@ -289,7 +291,7 @@ class Claim:
         self._check()
         check_begun(self._unawaited)
         with self._storing():
-            reply = self._end(commit=self._after({"complete": self._version}, transaction))
+            reply = self._end(commit=self._after({"complete": self._claim_token}, transaction))
         await self._confirm(reply)
 
     def _complete(self, results: Iterable[Fields]) -> asyncio.Future[Any]:
@@ -306,7 +308,9 @@ class Claim:
             if len(changes) > _RESULTS_MAX:
                 text = f"the job has {len(changes)} results, but the limit is {_RESULTS_MAX}"
                 raise TupletError("REQUEST_TOO_LARGE", text)
-            return self._end(commit=self._after({"complete": self._version}, {"changes": changes}))
+            return self._end(
+                commit=self._after({"complete": self._claim_token}, {"changes": changes})
+            )
 
     def _after(self, first: dict[str, Any], transaction: dict[str, Any]) -> dict[str, Any]:
         """Adds the claim's own change and its trace to a transaction."""
@@ -322,13 +326,13 @@ class Claim:
         self._has_ended = True
 
     def _end(
-        self, batch_failed: bool = False, commit: Any = None, **outcome: Any
+        self, batch_failed: bool = False, commit: Any = None, **action: Any
     ) -> asyncio.Future[Any]:
-        """Sends the end of the claim: a commit, or an outcome. The result is its error, or None."""
+        """Sends the end of the claim: a commit, or an action. The result is its error, or None."""
         if self._has_ended:
             self._check()
         if self._worker:
-            settle = None if commit else {"claim": self._version, **outcome}
+            settle = None if commit else {"claim": self._claim_token, **action}
             report = {"commit": commit, "settle": settle, "batch_failed": batch_failed}
             self._run.before_end(self)
             reply = self._worker._stream.report((self.tuple_id, self.token), **report)
@@ -336,7 +340,7 @@ class Claim:
             self._has_ended = True
             return reply
         self._has_ended = True
-        ending = self._end_in_session(commit, outcome)
+        ending = self._end_in_session(commit, action)
         return asyncio.wrap_future(self._space._client._finish(ending))
 
     def _continue_after(self, error: TupletError | None) -> None:
@@ -344,22 +348,22 @@ class Claim:
             self._has_ended, self._rejection = False, error
             self._run.after_rejected_end(self, error)
 
-    async def _continue(self, **outcome: Any) -> None:
+    async def _continue(self, **action: Any) -> None:
         if not self._can_store:
             self._check()
         if self._worker:
-            reply: Any = self._worker._stream.report(settle={"claim": self._version, **outcome})
+            reply: Any = self._worker._stream.report(settle={"claim": self._claim_token, **action})
         else:
-            reply = self._space._settle(self._stored, timeout=_SETTLE_SECONDS, **outcome)
+            reply = self._space._settle(self._stored, timeout=_SETTLE_SECONDS, **action)
         await self._confirm(reply)
 
-    async def _end_in_session(self, commit: Any, outcome: dict[str, Any]) -> Any:
+    async def _end_in_session(self, commit: Any, action: dict[str, Any]) -> Any:
         if commit:
             failure = await error_in(self._space._commit(commit, timeout=_SETTLE_SECONDS))
             if failure and failure.reason == "TUPLE_STOPPED" and _is_loss(failure):
                 await self._space._settle(self._stored, release={})
         else:
-            failure = await self._space._settle(self._stored, timeout=_SETTLE_SECONDS, **outcome)
+            failure = await self._space._settle(self._stored, timeout=_SETTLE_SECONDS, **action)
         if failure and not _is_loss(failure):
             self._has_ended = False  # The program can still end it in another way.
         else:

@@ -328,9 +328,7 @@ class Client:
         check_size(request.ByteSize())
         until = math.inf if wait is None else time.monotonic() + seconds_of(wait)
         end = until + (self._timeout if timeout is None else min(seconds_of(timeout), _TIMEOUT_MAX))
-        # In Settle, `wait` is an outcome instead.
-        field = request.DESCRIPTOR.fields_by_name.get("wait")
-        can_wait = field is not None and field.message_type.name == "Duration"
+        can_wait = "wait" in request.DESCRIPTOR.fields_by_name
         definite = True
         for failures in itertools.count():
             self._check_open()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+import re
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
@@ -15,15 +17,19 @@ from ._values import (
     Seconds,
     duration_of,
     max_of,
-    order_of,
     plain,
     plain_tuple,
+    search_of,
     states_of,
     tag_value,
     template_of,
     tuple_of,
     value_of,
 )
+
+_UNITS_MS = {"ms": 1, "s": 1_000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
+# The servers accept durations of up to 100 years.
+_PERIOD_MS_MAX = 3_155_760_000_000
 
 
 class Page(NamedTuple):
@@ -69,9 +75,8 @@ class Queries(ABC):
 
         Fails with REQUEST_TOO_LARGE beyond 1,000 tuples or 3.5 MiB: use `read_page` for those.
         """
-        request = {"template": template_of(template), "states": states_of(states)}
-        order = order_of(template, order_by, descending)
-        answer = await self._call("ReadMany", max=max_of(limit), order=order, **request)
+        search = search_of(template, states, order_by, descending)
+        answer = await self._call("Read", limit=max_of(limit), **search)
         return [plain_tuple(each.tuple, template) for each in answer.found]
 
     async def count(self, template: Sequence[Any] = (...,), *, states: Iterable[str] = ()) -> int:
@@ -161,14 +166,14 @@ class Grid(Queries):
         definition = dict(
             tags=map(value_of, [declared_tag(tag)] if is_type(tag) else _listed(tag)),
             fields=[{**each, "kind": f"KIND_{each['kind'].upper()}"} for each in fields],
-            key=map(str, _listed(key)),
+            key_fields=map(str, _listed(key)),
             unique=unique,
             ordered=ordered,
             fair=fair,
             weights=[{"key": str(name), "weight": n} for name, n in (weights or {}).items()],
-            priority=str(priority),
+            priority_field=str(priority),
             concurrency=concurrency,
-            rate=rate,
+            rate={name: _rate_of(f"rate.{name}", text) for name, text in (rate or {}).items()},
             forbids_split=not split,
             version=version,
         )
@@ -206,7 +211,7 @@ class Grid(Queries):
 
     async def delete(self, tag: Any, key: Any) -> bool:
         """Removes the tuple with a key, and returns whether there was one. Waits like `put`."""
-        return bool((await self._change(delete_of(tag, key))).found)
+        return bool((await self._change(delete_of(tag, key))).deleted)
 
     async def increment(self, template: Sequence[Any], field: Field, delta: float = 1) -> Any:
         """Adds `delta` to a field of a match. Returns the sum, or None if no tuple matches."""
@@ -231,14 +236,10 @@ class Grid(Queries):
 
         Until the cursor is None, pass it with the same query for the next page. It never expires.
         """
-        request = {"template": template_of(template), "states": states_of(states)}
-        order = order_of(template, order_by, descending)
-        answer = await self._call(
-            "ReadMany", max=max_of(limit), order=order, cursor=cursor or "", **request
-        )
-        return Page(
-            [plain_tuple(each.tuple, template) for each in answer.found], answer.cursor or None
-        )
+        search = search_of(template, states, order_by, descending)
+        answer = await self._call("Read", limit=max_of(limit), page_token=cursor or "", **search)
+        tuples = [plain_tuple(each.tuple, template) for each in answer.found]
+        return Page(tuples, answer.next_page_token or None)
 
     @abstractmethod
     async def _change(self, change: dict[str, Any]) -> Any: ...
@@ -262,17 +263,42 @@ def increment_of(template: Sequence[Any], field: Field, delta: float) -> dict[st
     position = path_of(template, field)
     if not position.isdigit():
         raise ValueError(f"field must be the name or position of a whole field, got {field!r}")
-    change = {"template": template_of(template), "field": int(position), "delta": value_of(delta)}
-    return {"increment": change}
+    target = {"template": template_of(template), "field_index": int(position)}
+    return {"increment": {**target, "delta": value_of(delta)}}
 
 
 def _listed(values: Any) -> Sequence[Any]:
     return values if isinstance(values, (list, tuple)) else [values]
 
 
+def _rate_of(name: str, text: str | None) -> dict[str, Any] | None:
+    """Encodes a rate such as `5/s` or `100/10m`, like `parseRate` in proto/src/time.ts."""
+    if text is None:
+        return None
+    if isinstance(text, str) and (parts := re.fullmatch("([1-9][0-9]{0,8})/(.{1,20})", text)):
+        period = parts[2] if parts[2][0].isdigit() else f"1{parts[2]}"
+        if span := re.fullmatch(r"([0-9]+(?:\.[0-9]+)?)(ms|s|m|h|d)", period):
+            # Unlike `round`, this rounds a half up, as all SDKs do.
+            ms = math.floor(float(span[1]) * _UNITS_MS[span[2]] + 0.5)
+            if 1 <= ms <= _PERIOD_MS_MAX:
+                duration = {"seconds": ms // 1_000, "nanos": ms % 1_000 * 1_000_000}
+                return {"count": int(parts[1]), "period": duration}
+    raise ValueError(
+        f"{name} must be a number of jobs and a period in ms, s, m, h or d,"
+        f" such as '5/s' or '100/10m', got {text!r}"
+    )
+
+
+def _plain_rate(rate: Any) -> str:
+    """Decodes a rate, with the largest unit that divides its period."""
+    ms = rate.period.ToMilliseconds()
+    unit, unit_ms = next(each for each in reversed(_UNITS_MS.items()) if ms % each[1] == 0)
+    return f"{rate.count}/{'' if ms == unit_ms else ms // unit_ms}{unit}"
+
+
 def _plain_definition(definition: Any) -> dict[str, Any]:
     """Decodes a definition into the form in which `define` takes its options."""
-    key = [_plain_field(each) for each in definition.key]
+    key = [_plain_field(each) for each in definition.key_fields]
     options = {
         "tags": [plain(tag) for tag in definition.tags],
         "fields": [_plain_named(each) for each in definition.fields],
@@ -281,9 +307,9 @@ def _plain_definition(definition: Any) -> dict[str, Any]:
         "ordered": definition.ordered,
         "fair": definition.fair,
         "weights": {each.key: each.weight for each in definition.weights},
-        "priority": _plain_field(definition.priority),
+        "priority": _plain_field(definition.priority_field),
         "concurrency": {field.name: n for field, n in definition.concurrency.ListFields()},
-        "rate": {field.name: text for field, text in definition.rate.ListFields()},
+        "rate": {field.name: _plain_rate(rate) for field, rate in definition.rate.ListFields()},
     }
     chosen = {name: value for name, value in options.items() if value}
     if definition.forbids_split:

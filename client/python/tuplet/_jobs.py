@@ -90,10 +90,10 @@ class Jobs:
         if not isinstance(template, int):
             return await self._change(template, retry=retry)
         search = {"template": template_of((...,)), "states": states_of(["dead", "delayed"])}
-        job = (await self._space._call("Read", tuple_id=template, failed=True, **search)).found
-        if not job.tuple_id:
+        found = (await self._space._call("Read", tuple_id=template, failed=True, **search)).found
+        if not found:
             return 0
-        error = await self._space._settle(job, release=retry)
+        error = await self._space._settle(found[0], release=retry)
         if error and error.reason != "CLAIM_LOST":
             raise error
         return 0 if error else 1
@@ -125,12 +125,12 @@ class Jobs:
         request = self._search(template, since, until, outcomes, containing)
         jobs: list[FinishedJob] = []
         while True:
-            request["max"] = 1000 if limit is None else min(limit - len(jobs), 1000)
+            request["limit"] = 1000 if limit is None else min(limit - len(jobs), 1000)
             page = await self._space._client._call("SearchHistory", **request)
             jobs += (finished_job(job, template) for job in page.jobs)
-            if not page.cursor or len(jobs) == limit:
+            if not page.next_page_token or len(jobs) == limit:
                 return jobs
-            request["cursor"] = page.cursor
+            request["page_token"] = page.next_page_token
 
     async def remove_history(
         self,
@@ -151,9 +151,9 @@ class Jobs:
         while True:
             page = await self._space._client._call("RemoveHistory", search=search)
             count += int(page.count)
-            if not page.cursor:
+            if not page.next_page_token:
                 return count
-            search["cursor"] = page.cursor
+            search["page_token"] = page.next_page_token
 
     def _search(
         self,
@@ -164,7 +164,7 @@ class Jobs:
         containing: Any,
     ) -> Any:
         return dict(
-            space={"name": self._space.name},
+            space=self._space.name,
             template=template_of(template),
             since=time_of(since),
             until=time_of(until),
@@ -236,15 +236,15 @@ class Schedules:
 
     async def delete(self, name: str) -> bool:
         """Removes a schedule. Returns whether it existed."""
-        return bool((await self._space._call("DeleteSchedule", name=name)).found)
+        return bool((await self._space._call("DeleteSchedule", name=name)).deleted)
 
 
 def finished_job(job: Any, template: object = None) -> FinishedJob:
     return FinishedJob(
-        id=job.tuple.tuple_id,
-        tuple=plain_tuple(job.tuple.tuple, template),
+        id=job.stored.tuple_id,
+        tuple=plain_tuple(job.stored.tuple, template),
         outcome=names("JobOutcome")[job.outcome],
-        written_at=job.tuple.written_at.ToDatetime(UTC),
+        written_at=job.stored.written_at.ToDatetime(UTC),
         ended_at=job.ended_at.ToDatetime(UTC),
         reason=job.reason or None,
         attempts=[

@@ -71,13 +71,13 @@ class Readers:
         """Returns the readers, sorted by name."""
         kinds = names("EventKind")
         return [
-            Reader(each.name, [kinds[kind] for kind in each.kinds], each.events, each.overflowed)
+            Reader(each.name, [kinds[kind] for kind in each.kinds], each.backlog, each.overflowed)
             for each in (await self._space._call("ListReaders")).readers
         ]
 
     async def delete(self, name: str) -> bool:
         """Removes a reader and its events. Returns whether it existed."""
-        return bool((await self._space._call("RemoveReader", name=name)).found)
+        return bool((await self._space._call("RemoveReader", name=name)).deleted)
 
 
 async def events_of(client: Client, request: Any, template: object) -> AsyncGenerator[Any, None]:
@@ -150,8 +150,8 @@ def _whole(revision: list[Any], template: object) -> Iterator[Event]:
         if event.HasField("old"):
             old = plain_tuple(event.old, template)
         # If the tuples of a replacement are large, the old one comes first, alone.
-        if event.HasField("tuple"):
-            kind, new = names("EventKind")[event.kind], event.tuple
+        if event.HasField("stored"):
+            kind, new = names("EventKind")[event.kind], event.stored
             at = event.at.ToDatetime(timezone.utc)
             yield Event(kind, plain_tuple(new.tuple, template), new.tuple_id, old, event.reason, at)
             old = None

@@ -122,7 +122,7 @@ class Sessions:
         self._is_closed = False
 
     async def take(self, wait: Seconds | None, **request: Any) -> list[Any]:
-        """Returns the StoredTuples of a TakeMany. After an error or a cancel, none is taken."""
+        """Returns the StoredTuples of a Take. After an error or a cancel, none is taken."""
         until = math.inf if wait is None else time.monotonic() + seconds_of(wait)
         end, failures = until + self._client._timeout, 0
         while True:
@@ -158,7 +158,7 @@ class Sessions:
             session.opened.result()
             found, now = None, time.monotonic()
             answer = await self._client._call(
-                "TakeMany",
+                "Take",
                 wait=None if until == math.inf else max(0, until - now),
                 timeout=min(self._client._timeout, end - now),
                 resend=False,
@@ -168,7 +168,7 @@ class Sessions:
             if answer.found and (self._is_closed or not session.is_valid):
                 raise TupletError("CONNECTION_LOST", "the answer came after the session's lease")
             found = list(answer.found)
-            if "claim" in request:
+            if "claim_options" in request:
                 session.claims.update((each.tuple_id, each.revision) for each in found)
             return found
         except TupletError as error:

@@ -18,16 +18,17 @@ from ._values import (
     Field,
     Fields,
     Seconds,
+    claim_token_of,
     duration_of,
     first_of,
     limit_of,
     order_of,
     plain_tuple,
+    search_of,
     seconds_of,
     states_of,
     template_of,
     tuple_of,
-    version_of,
 )
 from ._worker import Worker
 
@@ -77,44 +78,76 @@ class Space(Grid):
             delay: the tuple can be taken only after this time.
             timeout: limits this call. Default: that of the client.
         """
-        item: dict[str, Any] = {"tuple": tuple_of(fields), "lease": duration_of(lease)}
-        item["delay"] = duration_of(delay or None)
-        with self._writing(fields) as trace:
-            await self._call("Write", operation=new_id(), timeout=timeout, trace=trace, **item)
+        await self._write([fields], lease, delay, timeout)
 
     async def write_many(
         self, tuples: Sequence[Fields], *, lease: Seconds | None = None, delay: Seconds = 0
     ) -> None:
         """Writes 1 to 1,000 tuples, all or none."""
-        times = {"lease": duration_of(lease), "delay": duration_of(delay or None)}
-        items = [{"tuple": tuple_of(each), **times} for each in tuples]
-        with self._writing(next(iter(tuples), ())) as trace:
-            await self._call("WriteMany", operation=new_id(), items=items, trace=trace)
+        await self._write(tuples, lease, delay)
 
+    @overload
     async def read(
         self,
         template: Sequence[Any],
         *,
-        wait: Seconds | None = 0,
+        states: Iterable[str] = (),
+        order_by: Field | None = None,
+        descending: bool = False,
+    ) -> Fields: ...
+    @overload
+    async def read(
+        self,
+        template: Sequence[Any],
+        *,
+        wait: Seconds | None,
+        states: Iterable[str] = (),
+        order_by: Field | None = None,
+        descending: bool = False,
+    ) -> Fields | None: ...
+    async def read(
+        self,
+        template: Sequence[Any],
+        *,
+        wait: Seconds | None = None,
         states: Iterable[str] = (),
         order_by: Field | None = None,
         descending: bool = False,
     ) -> Fields | None:
-        """Returns a matching tuple without removing it, or None if there is none.
+        """Waits for a matching tuple, and returns it without removing it.
 
         Args:
-            wait: how long to wait for a match. None: without a limit.
+            wait: return None if there is no match within this time. Default: no limit.
             states: which tuples to search: `ready`, `claimed`, `delayed`, `dead` or `handed`.
                 Default: all but `handed`.
             order_by: the field to sort by: `2`, or `"3.team"` inside a dict. Among equal values, and
                 by default, the oldest tuple comes first.
             descending: begins with the highest value.
         """
-        request = {"template": template_of(template), "states": states_of(states)}
-        answer = await self._call(
-            "Read", wait=wait, order=order_of(template, order_by, descending), **request
-        )
-        return plain_tuple(answer.found.tuple, template) if answer.HasField("found") else None
+        search = search_of(template, states, order_by, descending)
+        found = (await self._call("Read", wait=wait, **search)).found
+        return plain_tuple(found[0].tuple, template) if found else None
+
+    async def read_if_exists(
+        self,
+        template: Sequence[Any],
+        *,
+        id: int | None = None,
+        states: Iterable[str] = (),
+        order_by: Field | None = None,
+        descending: bool = False,
+    ) -> Fields | None:
+        """Like `read`, but returns None if nothing matches now.
+
+        Args:
+            id: only the tuple with this id, if it matches.
+        """
+        # To the server, 0 means any tuple.
+        if id is not None and id < 1:
+            raise ValueError(f"id must be at least 1, got {id}")
+        search = search_of(template, states, order_by, descending)
+        found = (await self._call("Read", tuple_id=id, **search)).found
+        return plain_tuple(found[0].tuple, template) if found else None
 
     @overload
     async def take(
@@ -150,6 +183,12 @@ class Space(Grid):
         )
         return plain_tuple(found.tuple, template) if found else None
 
+    async def take_if_exists(
+        self, template: Sequence[Any], *, order_by: Field | None = None, descending: bool = False
+    ) -> Fields | None:
+        """Like `take`, but returns None if nothing matches now."""
+        return await self.take(template, wait=0, order_by=order_by, descending=descending)
+
     async def claim(
         self,
         template: Sequence[Any],
@@ -164,7 +203,7 @@ class Space(Grid):
         """Like `take`, but the tuple returns unless you complete its claim. Options: see `worker`."""
         options = _claim_options(claim_timeout, max_errors, max_crashes)
         order = order_of(template, order_by, descending)
-        found = await self._take(template_of(template), wait, claim=options, order=order)
+        found = await self._take(template_of(template), wait, claim_options=options, order=order)
         return (
             Claim(self, found, message("tuplet.v1.ClaimOptions")(**options), template)
             if found
@@ -195,8 +234,8 @@ class Space(Grid):
         still has conflicts after the client's `timeout`.
 
         Args:
-            wait: how long it can wait in `tx.take` and `tx.retry`. It then raises TUPLE_MISSING.
-                Default: no limit.
+            wait: how long it can wait in `tx.read`, `tx.take` and `tx.retry`. It then raises
+                TUPLE_MISSING. Default: no limit.
         """
         check_outside_transaction(self)
         return await transact(self, function, wait)
@@ -210,7 +249,7 @@ class Space(Grid):
         Instead of a template, you can pass the id of one tuple, without `states`.
         """
         if isinstance(template, int) and not states:
-            return await self.jobs._change_one(template, claim={"reason": reason})
+            return await self.jobs._change_one(template, force={"reason": reason})
         return await self.jobs._change(
             template, states=states_of(states), cancel={"reason": reason}
         )
@@ -238,7 +277,7 @@ class Space(Grid):
                 `restarted`: tuples that do not come again before `synced` are gone.
         """
         request = message("tuplet.v1.NotifyRequest")(
-            space={"name": self.name},
+            space=self.name,
             template=template_of(template),
             kinds=[number("EventKind", kind) for kind in kinds],
             **{start: {}},
@@ -301,7 +340,7 @@ class Space(Grid):
             space=self.name,
             template=template_of(template),
             concurrency=concurrency,
-            claim=options,
+            claim_options=options,
             batch_wait=duration_of(batch_wait),
             lease=duration_of(self._client._lease),
         )
@@ -315,16 +354,30 @@ class Space(Grid):
     def _writing(self, fields: Fields) -> AbstractContextManager[Any]:
         return _traces.writing(self.name, first_of(fields)) if self._is_traced() else nullcontext()
 
+    async def _write(
+        self,
+        tuples: Sequence[Fields],
+        lease: Seconds | None,
+        delay: Seconds,
+        timeout: Seconds | None = None,
+    ) -> None:
+        times = {"lease": duration_of(lease), "delay": duration_of(delay or None)}
+        items = [{"tuple": tuple_of(each), **times} for each in tuples]
+        with self._writing(next(iter(tuples), ())) as trace:
+            await self._call("Write", operation=new_id(), items=items, trace=trace, timeout=timeout)
+
     async def _take(self, template: Any, wait: Seconds | None, **options: Any) -> Any:
         """Takes or claims a StoredTuple. Returns None if there is no match in time."""
         check_outside_transaction(self)
-        request = {"space": {"name": self.name}, "template": template, "max": 1, **options}
+        request = {"space": self.name, "template": template, **options}
         return next(iter(await self._client._sessions.take(wait, **request)), None)
 
-    async def _settle(self, stored: Any, **request: Any) -> TupletError | None:
+    async def _settle(
+        self, stored: Any, timeout: Seconds | None = None, **action: Any
+    ) -> TupletError | None:
         """Sends what a worker would report about a StoredTuple. Returns the error, or None."""
-        request.update(operation=new_id(), claim=version_of(stored))
-        return await error_in(self._send("Settle", **request))
+        request = {"operation": new_id(), "settlement": {"claim": claim_token_of(stored), **action}}
+        return await error_in(self._send("Settle", timeout=timeout, **request))
 
     async def _change(self, change: dict[str, Any]) -> Any:
         check_outside_transaction(self)
@@ -347,7 +400,7 @@ class Space(Grid):
         return await self._send(method, **request)
 
     async def _send(self, method: str, **request: Any) -> Any:
-        return await self._client._call(method, space={"name": self.name}, **request)
+        return await self._client._call(method, space=self.name, **request)
 
 
 def _claim_options(timeout: Seconds | None, errors: int | None, crashes: int | None) -> Any:

@@ -39,7 +39,9 @@ class Steps:
             tuples = [plain_tuple(each) for each in step.tuples] or None
             result = plain(step.result) if step.HasField("result") else tuples
             self.earlier[step.name] = Step(True, result, self.key(step.name))
-        self.awaited = {step.name: step.wait for step in stored.job.steps if step.HasField("wait")}
+        self.awaited = {
+            step.name: step.wait_for for step in stored.job.steps if step.HasField("wait_for")
+        }
         self.begun: set[str] = set()
         self.running: set[asyncio.Future[None]] = set()
         self.waits = 0
@@ -137,7 +139,7 @@ async def check_stored(claim: Claim, name: str, wait: dict[str, Any] | None) -> 
     if wait == (stored and {field.name: value for field, value in stored.ListFields()}):
         return
     try:
-        await claim._continue(step={"name": name, "wait": wait})
+        await claim._continue(step={"name": name, "wait_for": wait})
     except TupletError as error:
         claim._steps.failed[name] = error
         raise

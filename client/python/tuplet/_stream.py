@@ -52,11 +52,11 @@ _STAY_SECONDS = 60
 
 
 def key_of(claim: Any) -> tuple[int, int]:
-    """Identifies the claim of a TupleVersion or a StoredTuple."""
+    """Identifies the claim of a ClaimToken or a StoredTuple."""
     return claim.tuple_id, claim.revision
 
 
-def _version(key: tuple[int, int]) -> dict[str, int]:
+def _claim_token(key: tuple[int, int]) -> dict[str, int]:
     return {"tuple_id": key[0], "revision": key[1]}
 
 
@@ -155,7 +155,7 @@ class WorkStream:
 
     def _quit(self) -> None:
         """Needs the lock."""
-        begun = [_version(key) for key in self._worker._claims.copy()]
+        begun = [_claim_token(key) for key in self._worker._claims.copy()]
         self._slow_start.is_paced = False
         self._flush()
         self._outbox.put(Request(quit=True, begun=begun).SerializeToString())
@@ -195,7 +195,7 @@ class WorkStream:
             first.start.ticket = move.ticket if move else ""
             for job in self._jobs.values():
                 first.start.running.append(job)
-                first.start.running[-1].ClearField("tuple")
+                first.start.running[-1].ClearField("stored")
             outbox.put(first.SerializeToString())
             for report in self._reports.values():
                 report.is_in_doubt |= not move
@@ -290,7 +290,7 @@ class WorkStream:
         """If the report would have ended its job, the job fails instead of staying claimed."""
         self._failures = 0
         if report.ends:
-            settle = {"claim": _version(report.ends), "fail": {"reason": str(error)}}
+            settle = {"claim": _claim_token(report.ends), "fail": {"reason": str(error)}}
             failure = Request(reports=[{"id": report.number, "settle": settle}])
             report.request, report.rejection = failure.SerializeToString(), error
         else:
@@ -309,7 +309,7 @@ class WorkStream:
             batch.append(job)
             if len(batch) >= job.batch_size:
                 self._jobs.update((key_of(each.claim), each) for each in batch)
-                batches.append([each.tuple for each in batch])
+                batches.append([each.stored for each in batch])
                 batch.clear()
         replies = [final for reply in response.replies if (final := self._replied(reply))]
         with self._lock:

@@ -64,8 +64,17 @@ class Transaction(Queries):
 
     async def read(
         self, template: Sequence[Any], *, order_by: Field | None = None, descending: bool = False
+    ) -> Fields:
+        """Returns a matching tuple. If there is none, waits like `retry`."""
+        found = await self.read_if_exists(template, order_by=order_by, descending=descending)
+        if found is None:
+            self._wait_for(template)
+        return found
+
+    async def read_if_exists(
+        self, template: Sequence[Any], *, order_by: Field | None = None, descending: bool = False
     ) -> Fields | None:
-        """Returns a matching tuple, or None if there is none. To wait for one, call `retry`."""
+        """Like `read`, but returns None instead of waiting."""
         found = await self.read_many(template, limit=1, order_by=order_by, descending=descending)
         return found[0] if found else None
 
@@ -145,7 +154,7 @@ class Transaction(Queries):
 
     def complete(self, claim: Claim | SyncClaim) -> None:
         """Completes a claim of this space at the commit. Its tuple goes, unless `tx` changes it."""
-        self._add({"complete": claim._version})
+        self._add({"complete": claim._claim_token})
         self._claims.append(claim)
 
     def _add(self, change: dict[str, Any], condition: Sequence[Any] | None = None) -> None:
@@ -157,19 +166,22 @@ class Transaction(Queries):
     async def _take(
         self, template: Sequence[Any], least: int, limit: int, order: Any
     ) -> list[Fields]:
-        request = {"template": template_of(template), "order": order, "take": True}
+        request = {"template": template_of(template), "order": order, "for_take": True}
         taken: list[Fields] = []
         while True:  # An answer can end early, because of its size or a preferred alternative.
-            answer = await self._call("ReadMany", max=max_of(limit - len(taken)), **request)
+            answer = await self._call("Read", limit=max_of(limit - len(taken)), **request)
             if answer.found:
                 self._add({"take": answer.check})
             taken += [plain_tuple(each.tuple, template) for each in answer.found]
             if len(taken) >= least:
                 return taken
             if not answer.found:
-                missing = TupletError("TUPLE_MISSING", f"too few tuples match {template!r}")
-                missing.condition = template
-                self._discard(missing)
+                self._wait_for(template)
+
+    def _wait_for(self, template: Sequence[Any]) -> NoReturn:
+        missing = TupletError("TUPLE_MISSING", f"too few tuples match {template!r}")
+        missing.condition = template
+        self._discard(missing)
 
     async def _call(self, method: str, **request: Any) -> Any:
         async with self._reading:
@@ -308,6 +320,7 @@ class SyncTransaction:
     get = blocking(Transaction.get)
     get_many = blocking(Transaction.get_many)
     read = blocking(Transaction.read)
+    read_if_exists = blocking(Transaction.read_if_exists)
     read_many = blocking(Transaction.read_many)
     count = blocking(Transaction.count)
     sum = blocking(Transaction.sum)

@@ -34,6 +34,8 @@ class Timestamp(datetime):
 
 # A longer first field is data rather than a tag.
 _TAG_MAX = 126
+# A response holds this many tuples.
+_FOUND_MAX = 1_000
 _EPOCH = Timestamp(1970, 1, 1, tzinfo=timezone.utc)
 _SCALARS = {
     bool: "bool_value",
@@ -169,8 +171,8 @@ def at_most(value: object) -> Any:
     return Matcher(range={"upper": {"value": value_of(value)}})
 
 
-def version_of(stored: Any) -> dict[str, int]:
-    """The TupleVersion of a StoredTuple."""
+def claim_token_of(stored: Any) -> dict[str, int]:
+    """The ClaimToken of a StoredTuple."""
     return {"tuple_id": stored.tuple_id, "revision": stored.revision}
 
 
@@ -189,11 +191,21 @@ def order_of(template: object, field: Field | None, descending: bool) -> dict[st
     return None if field is None else {"field": path_of(template, field), "descending": descending}
 
 
+def search_of(
+    template: Sequence[object], states: Iterable[str], order_by: Field | None, descending: bool
+) -> dict[str, Any]:
+    """Encodes what a read looks for."""
+    order = order_of(template, order_by, descending)
+    return {"template": template_of(template), "states": states_of(states), "order": order}
+
+
 def max_of(limit: int | None) -> int:
-    """Encodes the limit of a read. To the server, 0 means no limit."""
-    if limit is not None and limit < 1:
+    """Encodes the limit of a read. None: all matches, or an error if they do not fit a response."""
+    if limit is None:
+        return _FOUND_MAX + 1
+    if not 1 <= limit <= _FOUND_MAX:
         raise ValueError(f"limit must be 1 to 1,000, got {limit}")
-    return limit or 0
+    return limit
 
 
 def limit_of(count: int | None) -> int | None:

@@ -47,7 +47,7 @@ class Worker:
         on_failure: Any,
     ) -> None:
         self._space = space
-        self._options, self._template = start.claim, template
+        self._options, self._template = start.claim_options, template
         self._handler, self._on_dead, self._on_failure = handler, on_dead, on_failure or _warn
         self._loop = asyncio.get_running_loop()
         # The node limits the handlers. A thread starts only if none is idle.

@@ -20,9 +20,20 @@ from google.protobuf import duration_pb2, struct_pb2  # noqa: E402
 # Where google.protobuf is installed as a package of its own, google.rpc lies beside our generated code.
 google.__path__.append(f"{generated}/google")
 from google.rpc import error_details_pb2, status_pb2  # noqa: E402
-from tuplet.v1 import admin_pb2, admin_pb2_grpc, space_pb2, space_pb2_grpc, tuple_pb2  # noqa: E402
+from tuplet.v1 import (  # noqa: E402
+    admin_pb2,
+    admin_pb2_grpc,
+    common_pb2,
+    grid_pb2,
+    grid_pb2_grpc,
+    session_pb2,
+    session_pb2_grpc,
+    space_pb2,
+    space_pb2_grpc,
+    tuple_pb2,
+)
 
-SPACE = space_pb2.SpaceRef(name="python")
+SPACE = "python"
 
 
 def value(v):
@@ -77,6 +88,11 @@ def make(*fields):
     return tuple_pb2.Tuple(fields=[value(f) for f in fields])
 
 
+def write_request(*fields, operation=None):
+    item = common_pb2.NewTuple(tuple=make(*fields))
+    return space_pb2.WriteRequest(space=SPACE, operation=operation, items=[item])
+
+
 def fields(stored):
     return [plain(f) for f in stored.tuple.fields]
 
@@ -116,7 +132,7 @@ class Session:
         self.lease = lease
         self.ends = time.monotonic() + lease
         self.id = stub.OpenSession(
-            space_pb2.OpenSessionRequest(lease=seconds(lease), name="python")
+            session_pb2.OpenSessionRequest(lease=seconds(lease), name="python")
         ).session_id
         self.sequence = 0
         self.open = set()
@@ -129,7 +145,7 @@ class Session:
             sent = time.monotonic()
             try:
                 self.stub.KeepSession(
-                    space_pb2.KeepSessionRequest(session_id=self.id), timeout=self.lease / 3
+                    session_pb2.KeepSessionRequest(session_id=self.id), timeout=self.lease / 3
                 )
                 self.ends = sent + self.lease
             except grpc.RpcError:
@@ -142,7 +158,7 @@ class Session:
 
     def close(self):
         self.closed.set()
-        self.stub.CloseSession(space_pb2.CloseSessionRequest(session_id=self.id))
+        self.stub.CloseSession(session_pb2.CloseSessionRequest(session_id=self.id))
 
     def begin(self):
         self.sequence += 1
@@ -157,8 +173,8 @@ class Session:
         return min(self.open, default=self.sequence + 1)
 
     def operation(self, sequence):
-        return space_pb2.OperationId(
-            session=space_pb2.SessionOperation(
+        return common_pb2.OperationId(
+            session=common_pb2.SessionOperation(
                 session_id=self.id, sequence=sequence, low_watermark=self.low_watermark
             )
         )
@@ -169,10 +185,12 @@ def connect():
     return grpc.insecure_channel(address, options=[("grpc.use_local_subchannel_pool", 1)])
 
 
-def acknowledge(spaces, session, sequence, tuple_id):
-    receipt = space_pb2.Receipt(sequence=sequence, tuple_id=tuple_id)
-    answer = spaces.Acknowledge(
-        space_pb2.AcknowledgeRequest(session_id=session.id, low_watermark=session.low_watermark, receipts=[receipt])
+def acknowledge(session, sequence, tuple_id):
+    receipt = session_pb2.Receipt(sequence=sequence, tuple_id=tuple_id)
+    answer = session.stub.Acknowledge(
+        session_pb2.AcknowledgeRequest(
+            session_id=session.id, low_watermark=session.low_watermark, receipts=[receipt]
+        )
     )
     session.end(sequence)
     return list(answer.received) == [receipt]
@@ -182,8 +200,9 @@ def main():
     channel = connect()
     admin = admin_pb2_grpc.AdminServiceStub(channel)
     spaces = space_pb2_grpc.TupleSpaceServiceStub(channel)
+    grid = grid_pb2_grpc.GridServiceStub(channel)
     admin.CreateSpace(admin_pb2.CreateSpaceRequest(name="python"))
-    session = Session(space_pb2_grpc.SessionServiceStub(channel))
+    session = Session(session_pb2_grpc.SessionServiceStub(channel))
     check("opens a session", session.id > 0, session.id)
 
     # Write, read and take, with every kind of value.
@@ -199,17 +218,13 @@ def main():
         {"k": 1, "": None},
     ]
     sequence = session.begin()
-    written = spaces.Write(
-        space_pb2.WriteRequest(
-            space=SPACE, operation=session.operation(sequence), tuple=make(*everything)
-        )
-    ).written
+    written = spaces.Write(write_request(*everything, operation=session.operation(sequence)))
     session.end(sequence)
-    check("writes", written.tuple_id > 0 and written.revision > 0, written)
+    check("writes", written.tuple_ids[0] > 0 and written.revision > 0, written)
     read = spaces.Read(
         space_pb2.ReadRequest(space=SPACE, template=template("all", rest=True), wait=seconds(0))
     )
-    check("reads what was written", fields(read.found) == everything, fields(read.found))
+    check("reads what was written", fields(read.found[0]) == everything, fields(read.found[0]))
     sequence = session.begin()
     taken = spaces.Take(
         space_pb2.TakeRequest(
@@ -221,14 +236,14 @@ def main():
     )
     check(
         "takes it",
-        taken.outcome == space_pb2.OUTCOME_FOUND and fields(taken.found) == everything,
+        fields(taken.found[0]) == everything,
         taken,
     )
-    check("acknowledges receipt", acknowledge(spaces, session, sequence, taken.found.tuple_id))
+    check("acknowledges receipt", acknowledge(session, sequence, taken.found[0].tuple_id))
     again = spaces.Read(
         space_pb2.ReadRequest(space=SPACE, template=template("all", rest=True), wait=seconds(0))
     )
-    check("it is gone", again.outcome == space_pb2.OUTCOME_NOTHING, again)
+    check("it is gone", not again.found, again)
 
     # A blocked take, woken by a write from another connection.
     sequence = session.begin()
@@ -243,12 +258,10 @@ def main():
     other = connect()
     time.sleep(0.2)
     check("the take blocks", not blocked.done())
-    space_pb2_grpc.TupleSpaceServiceStub(other).Write(
-        space_pb2.WriteRequest(space=SPACE, tuple=make("job", 42))
-    )
+    space_pb2_grpc.TupleSpaceServiceStub(other).Write(write_request("job", 42))
     result = blocked.result(timeout=60)
-    check("a write wakes the blocked take", fields(result.found) == ["job", 42], result)
-    acknowledge(spaces, session, sequence, result.found.tuple_id)
+    check("a write wakes the blocked take", fields(result.found[0]) == ["job", 42], result)
+    acknowledge(session, sequence, result.found[0].tuple_id)
 
     # A take whose connection breaks may have a tuple. It is returned, and another take gets the tuple.
     sequence = session.begin()
@@ -267,10 +280,12 @@ def main():
     while not lost.done():
         time.sleep(0.01)
     check("the connection broke under the take", lost.code() != grpc.StatusCode.OK, lost)
-    spaces.Write(space_pb2.WriteRequest(space=SPACE, tuple=make("job", 43)))
-    returned = [space_pb2.ReturnedTake(sequence=sequence)]
-    answer = spaces.Acknowledge(
-        space_pb2.AcknowledgeRequest(session_id=session.id, low_watermark=session.low_watermark, returned=returned)
+    spaces.Write(write_request("job", 43))
+    returned = [session_pb2.ReturnedTake(sequence=sequence)]
+    answer = session.stub.Acknowledge(
+        session_pb2.AcknowledgeRequest(
+            session_id=session.id, low_watermark=session.low_watermark, returned=returned
+        )
     )
     check("the take is returned", list(answer.returned) == returned, answer)
     session.end(sequence)
@@ -283,19 +298,17 @@ def main():
             wait=seconds(60),
         )
     )
-    check("another take gets the tuple", fields(second.found) == ["job", 43], second)
-    acknowledge(spaces, session, sequence, second.found.tuple_id)
+    check("another take gets the tuple", fields(second.found[0]) == ["job", 43], second)
+    acknowledge(session, sequence, second.found[0].tuple_id)
 
     # Notify, broken off and resumed.
     notify(spaces)
 
-    transactions(spaces)
+    transactions(grid)
 
     # Errors: the code, and the reason from the details.
     try:
-        spaces.Read(
-            space_pb2.ReadRequest(space=space_pb2.SpaceRef(name="nowhere"), template=template(ANY))
-        )
+        spaces.Read(space_pb2.ReadRequest(space="nowhere", template=template(ANY)))
         check("an unknown space is rejected", False)
     except grpc.RpcError as error:
         check("an unknown space is NOT_FOUND", error.code() == grpc.StatusCode.NOT_FOUND, error)
@@ -304,7 +317,7 @@ def main():
             "with its reason", (info.domain, info.reason) == ("tuplet.dev", "SPACE_NOT_FOUND"), info
         )
     try:
-        spaces.Write(space_pb2.WriteRequest(space=SPACE, tuple=tuple_pb2.Tuple()))
+        spaces.Write(write_request())
         check("an empty tuple is rejected", False)
     except grpc.RpcError as error:
         check(
@@ -314,30 +327,30 @@ def main():
         )
 
     # Keep-alives hold a session beyond its lease.
-    spaces.Write(space_pb2.WriteRequest(space=SPACE, tuple=make("long", 1)))
+    spaces.Write(write_request("long", 1))
     while True:
-        short = Session(space_pb2_grpc.SessionServiceStub(channel), lease=2)
+        short = Session(session_pb2_grpc.SessionServiceStub(channel), lease=2)
         sequence = short.begin()
         request = space_pb2.TakeRequest(
             space=SPACE, operation=short.operation(sequence), template=template("long", ANY)
         )
         long = spaces.Take(request)
         time.sleep(3)
-        held = spaces.Count(
-            space_pb2.CountRequest(space=SPACE, states=[space_pb2.TUPLE_STATE_HANDED])
+        held = grid.Count(
+            grid_pb2.CountRequest(space=SPACE, states=[common_pb2.TUPLE_STATE_HANDED])
         ).count
         # If this process was suspended for too long, the next session gets the tuple.
         if not short.over:
             break
         short.closed.set()  # Without keep-alives, it expires.
     check("a session is kept for longer than its lease", held == 1, held)
-    acknowledge(spaces, short, sequence, long.found.tuple_id)
+    acknowledge(short, sequence, long.found[0].tuple_id)
     short.close()
 
     session.close()
     try:
-        space_pb2_grpc.SessionServiceStub(channel).KeepSession(
-            space_pb2.KeepSessionRequest(session_id=session.id)
+        session_pb2_grpc.SessionServiceStub(channel).KeepSession(
+            session_pb2.KeepSessionRequest(session_id=session.id)
         )
         check("a closed session is rejected", False)
     except grpc.RpcError as error:
@@ -349,26 +362,26 @@ def main():
     print(f"1..{checks}")
 
 
-def transactions(spaces):
-    definition = space_pb2.Definition(tags=[value("stock")], key=["1"], unique=True)
-    spaces.Define(space_pb2.DefineRequest(space=SPACE, definition=definition))
+def transactions(grid):
+    definition = grid_pb2.Definition(tags=[value("stock")], key_fields=["1"], unique=True)
+    grid.Define(grid_pb2.DefineRequest(space=SPACE, definition=definition))
 
     def put(*row):
-        return space_pb2.Change(put=space_pb2.Put(tuple=make(*row)))
+        return grid_pb2.Change(put=grid_pb2.Put(tuple=make(*row)))
 
     def get(*changes):
-        transaction = space_pb2.Transaction(changes=changes)
-        return spaces.Get(
-            space_pb2.GetRequest(
+        transaction = grid_pb2.Transaction(changes=changes)
+        return grid.Get(
+            grid_pb2.GetRequest(
                 space=SPACE, tag=value("stock"), keys=[value("book")], transaction=transaction
             )
         )
 
     def commit(*changes, checks=()):
         """Returns the ErrorInfo, or None after a success."""
-        transaction = space_pb2.Transaction(changes=changes, checks=checks)
+        transaction = grid_pb2.Transaction(changes=changes, checks=checks)
         try:
-            spaces.Commit(space_pb2.CommitRequest(space=SPACE, transaction=transaction))
+            grid.Commit(grid_pb2.CommitRequest(space=SPACE, transaction=transaction))
         except grpc.RpcError as error:
             return error_info(error)
 
@@ -381,12 +394,15 @@ def transactions(spaces):
     check("a read sees the changes so far", fields(own.found[0]) == ["stock", "book", 4], own)
     error = commit(put("stock", "book", 4), checks=[own.check])
     check("commits what it has read", error is None, error)
-    lower = space_pb2.Increment(template=template("stock", "lamp", ANY), field=2, delta=value(-1))
-    error = commit(put("stock", "book", 0), space_pb2.Change(increment=lower))
+    lower = grid_pb2.Increment(
+        template=template("stock", "lamp", ANY), field_index=2, delta=value(-1)
+    )
+    error = commit(put("stock", "book", 0), grid_pb2.Change(increment=lower))
     check(
         "a failed condition names its change",
         error is not None
-        and (error.reason, error.metadata["field"]) == ("CONDITION_FAILED", "transaction.changes[1]"),
+        and (error.reason, error.metadata["field"])
+        == ("CONDITION_FAILED", "transaction.changes[1]"),
         error,
     )
     left = fields(get().found[0])
@@ -404,11 +420,11 @@ def notify(spaces):
     cursor = next(stream).cursor
     check("notify begins with a cursor", len(cursor) > 0)
     for i in range(5):
-        spaces.Write(space_pb2.WriteRequest(space=SPACE, tuple=make("event", i)))
+        spaces.Write(write_request("event", i))
     seen, places = [], {}
     for message in stream:
         for event in message.events:
-            seen.append(plain(event.tuple.tuple.fields[1]))
+            seen.append(plain(event.stored.tuple.fields[1]))
             places[event.place.partition] = event.place
         if message.cursor:
             cursor, places = message.cursor, {}
@@ -416,7 +432,7 @@ def notify(spaces):
             break
     stream.cancel()
     for i in range(5, 8):
-        spaces.Write(space_pb2.WriteRequest(space=SPACE, tuple=make("event", i)))
+        spaces.Write(write_request("event", i))
     resumed = space_pb2.NotifyRequest(
         space=SPACE,
         template=request.template,
@@ -428,7 +444,7 @@ def notify(spaces):
     timer = threading.Timer(60, stream.cancel)
     timer.start()
     for message in stream:
-        seen.extend(plain(event.tuple.tuple.fields[1]) for event in message.events)
+        seen.extend(plain(event.stored.tuple.fields[1]) for event in message.events)
         if len(seen) >= 8:
             break
     timer.cancel()

@@ -3,7 +3,7 @@
  * With FULL_LENGTH=on, both run 100,000 jobs through 100 kills. Otherwise only Go runs, briefly.
  */
 import { execFile, spawn } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -28,7 +28,7 @@ async function buildGo(t: ExecutionContext): Promise<string> {
   t.teardown(() => rmSync(path, { recursive: true }));
   mkdirSync(`${path}/src`);
   const out = [`-I${repositoryRoot}/proto`, `--go_out=${path}/src`, `--go-grpc_out=${path}/src`];
-  const files = ['tuple', 'space', 'work'].map((name) => `tuplet/v1/${name}.proto`);
+  const files = readdirSync(`${repositoryRoot}/proto/tuplet/v1`).map((name) => `tuplet/v1/${name}`);
   await execute('protoc', [...out, ...files]);
   // Debian's packages of Go are sources below /usr/share/gocode, and know no modules.
   const env = {

@@ -41,7 +41,7 @@ async function checkCalls(t: ExecutionContext, script: string, cwd?: string): Pr
     process.kill(-Number(shell.pid));
     break;
   }
-  t.regex(output, /"tupleId".*("found".*"hello".*){2}KIND_WRITTEN.*"hello".*KIND_TAKEN/s);
+  t.regex(output, /"tupleIds".*("found".*"hello".*){2}KIND_WRITTEN.*"hello".*KIND_TAKEN/s);
 }
 
 test('both tools find every method, with its comment, and can check the health', async (t) => {
@@ -58,7 +58,7 @@ test('both tools find every method, with its comment, and can check the health',
     t.deepEqual(listed.match(/^tuplet.*/gm)?.sort(), methods.sort());
     t.regex(await run(`${curl} http://${address}/grpc.health.v1.Health/Check`), /"SERVING"/);
   }
-  const count = `-d '{"space": {"name": "x"}}' ${address} tuplet.v1.TupleSpaceService/Count`;
+  const count = `-d '{"space": "x"}' ${address} tuplet.v1.GridService/Count`;
   await t.throwsAsync(run(`grpcurl -plaintext ${count}`), { message: /"reason": "\w+"/ });
   await t.throwsAsync(run(`grpcurl -plaintext ${address} describe no`), { message: /not found/ });
 });

@@ -16,7 +16,7 @@ fn sleep(job: Tuple) -> Vec<change::Kind> {
         std::thread::sleep(Duration::from_millis(ms as u64));
     }
     let tuple = Some(Tuple { fields: vec![text("slept"), job.fields[1].clone()] });
-    vec![change::Kind::Write(WriteItem { tuple, ..Default::default() })]
+    vec![change::Kind::Write(NewTuple { tuple, ..Default::default() })]
 }
 
 #[tokio::main]
@@ -24,7 +24,7 @@ async fn main() {
     let url = format!("http://{}", std::env::args().nth(1).expect("usage: worker HOST:PORT"));
     let tag = Matcher { kind: Some(matcher::Kind::Actual(text("sleep"))) };
     let any_int = Matcher { kind: Some(matcher::Kind::Formal(Kind::Int.into())) };
-    let jobs = Pattern { matchers: vec![tag, any_int.clone(), any_int], rest: false };
+    let jobs = Pattern { matchers: vec![tag, any_int.clone(), any_int], ..Default::default() };
     let template = Some(Template { alternatives: vec![jobs], ..Default::default() });
     let space = "default".into();
     let start = WorkStart { space, template, concurrency: 8, ..Default::default() };

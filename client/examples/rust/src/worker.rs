@@ -1,4 +1,4 @@
-use crate::pb::{settle_item::Outcome, worker_service_client::WorkerServiceClient, *};
+use crate::pb::{settlement::Action, worker_service_client::WorkerServiceClient, *};
 use std::error::Error;
 
 type Handler = fn(Tuple) -> Vec<change::Kind>;
@@ -23,15 +23,15 @@ pub async fn work(url: String, start: WorkStart, handle: Handler) -> Result<(), 
 
 /// Runs a job, and returns the report of its end. If the handler panics, the job fails.
 fn run(job: Assignment, handle: Handler) -> WorkRequest {
-    let tuple = job.tuple.and_then(|stored| stored.tuple).unwrap_or_default();
+    let tuple = job.stored.and_then(|stored| stored.tuple).unwrap_or_default();
     let mut report = Report::default();
     if let Ok(results) = std::panic::catch_unwind(|| handle(tuple)) {
         let kinds = job.claim.map(change::Kind::Complete).into_iter().chain(results);
         let changes = kinds.map(|kind| Change { kind: Some(kind) }).collect();
         report.commit = Some(Transaction { changes, ..Default::default() });
     } else {
-        let fail = Outcome::Fail(ClaimFailure { reason: "panicked".into(), ..Default::default() });
-        report.settle = Some(SettleItem { claim: job.claim, outcome: Some(fail) });
+        let fail = Action::Fail(ClaimFailure { reason: "panicked".into(), ..Default::default() });
+        report.settle = Some(Settlement { claim: job.claim, action: Some(fail) });
     }
     WorkRequest { reports: vec![report], ..Default::default() }
 }
