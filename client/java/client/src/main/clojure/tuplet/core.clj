@@ -164,15 +164,21 @@
   (on-either space writeMany (->tuples tuples)))
 
 (defn read
-  "Returns a match without removing it, or nil. Waits only with the option :wait, which a transaction lacks.
-  :order-by, such as 2 or \"3.team\", finds the lowest value of this field first, or with :descending the highest."
+  "Waits for a match, and returns it without removing it. With :wait, which a transaction lacks, returns nil after
+  this time. :order-by, such as 2 or \"3.team\", finds the lowest value of this field first, or with :descending the highest."
   ([space template] (read space template nil))
   ([space template options]
    (let [template (sorted-template template (checked options :wait :order-by :descending))]
-     (<-tuple (.orElse (if-some [wait (:wait options)]
-                         (.read (waiting space) template (duration wait))
-                         (.read ^Reads space template))
-                       nil)))))
+     (<-tuple (if-some [wait (:wait options)]
+                (.orElse (.read (waiting space) template (duration wait)) nil)
+                (on-either space read template))))))
+
+(defn read-if-exists
+  "Like `read`, but returns nil instead of waiting."
+  ([space template] (read-if-exists space template nil))
+  ([^Reads space template options]
+   (let [template (sorted-template template (checked options :order-by :descending))]
+     (<-tuple (.orElse (.readIfExists space template) nil)))))
 
 (defn read-many
   "Returns a vector of all matches, and fails beyond 1,000 or 3.5 MiB: see `read-page`.
@@ -199,6 +205,14 @@
                 (.orElse (.take (waiting space) template (duration wait)) nil)
                 (on-either space take template))))))
 
+(defn take-if-exists!
+  "Like `take!`, but returns nil instead of waiting."
+  ([space template] (take-if-exists! space template nil))
+  ([space template options]
+   (let [template (sorted-template template (checked options :order-by :descending))
+         ^Optional match (on-either space takeIfExists template)]
+     (<-tuple (.orElse match nil)))))
+
 ;;; Transactions
 
 (defn- body ^Function [f]
@@ -207,7 +221,7 @@
 (defn transact!
   "Calls f with a transaction, commits it, and returns what f has returned. Pass the transaction instead of the
   space to the functions that read, write, take, put, delete and increment. After a conflict, f runs again, so it
-  must have no other effects. Option: :wait, how long it can wait in `take!` and `retry!`."
+  must have no other effects. Option: :wait, how long it can wait in `read`, `take!` and `retry!`."
   ([space f] (transact! space f nil))
   ([^Space space f options]
    (if-some [wait (:wait (checked options :wait))]

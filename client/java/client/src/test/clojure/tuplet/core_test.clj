@@ -9,7 +9,7 @@
 (deftest values-and-templates
   (t/write! space [:shop/order 1 :new {:lines [{:n 2N}]} #inst "1970" nil])
   (is (= [:shop/order 1 "new" {:lines [{:n 2}]} Instant/EPOCH nil]
-         (t/read space [:shop/order (t/between 1 2) #{:new :old} {:lines [{:n pos?}]} inst? nil?])))
+         (t/read-if-exists space [:shop/order (t/between 1 2) #{:new :old} {:lines [{:n pos?}]} inst? nil?])))
   (is (= [1 0 0] (map #(t/count space [:shop/order % t/more]) [int? string? (t/at-least 2)])))
   (is (nil? (t/take! space [:shop/order int?] {:wait 1})))
   (t/define! space :later {:key 1 :unique true})
@@ -18,6 +18,18 @@
   (is (= [[:later 1 "new"]] (t/read-many space [:later t/more] {:states [:delayed]})))
   (is (thrown-with-msg? IllegalArgumentException #"cannot run" (t/read space [:a even?])))
   (is (thrown-with-msg? IllegalArgumentException #"unknown option :leese" (t/write! space [:a] {:leese 1}))))
+
+(deftest reads-and-takes-wait-unless-they-are-if-exists
+  (let [reading (future (t/read space [:late int?]))]
+    (is (= [nil nil nil] [(t/read space [:late int?] {:wait 50})
+                          (t/read-if-exists space [:late int?])
+                          (t/take-if-exists! space [:late int?])]))
+    (t/write! space [:late 1])
+    (is (= [:late 1] @reading)))
+  (t/write! space [:late 2])
+  (is (= [:late 2] (t/take-if-exists! space [:late int?] {:order-by 1 :descending true})))
+  (is (= [[:late 1] nil] (t/transact! space (fn [tx] [(t/take-if-exists! tx [:late int?])
+                                                      (t/take-if-exists! tx [:late int?])])))))
 
 (deftest transactions-and-views
   (t/define! space :stock {:key 1 :unique true})
@@ -30,7 +42,8 @@
                               (t/delete! tx :stock "d")
                               [(t/get tx :stock "a") (t/count tx [:stock t/more])]))))
   (is (thrown-with-msg? Exception #"TUPLE_MISSING"
-                        (t/transact! space #(or (t/read % [:stock "b" int?]) (t/retry! %)) {:wait 1})))
+                        (t/transact! space #(or (t/read-if-exists % [:stock "b" int?]) (t/retry! %)) {:wait 1})))
+  (is (thrown-with-msg? Exception #"TUPLE_MISSING" (t/transact! space #(t/read % [:stock "b" int?]) {:wait 1})))
   (is (thrown-with-msg? Exception #"pass :wait" (t/transact! space #(t/take! % [:stock] {:wait 1}))))
   (with-open [stock (t/view space [:stock string? int?] second)]
     (is (= {"a" [:stock "a" 3] "c" [:stock "c" 0]} @stock))
@@ -53,9 +66,10 @@
 (deftest a-definition-has-all-its-options
   (t/define! space [:hook] {:key [1 "2.id"] :ordered true :fair true :weights {:acme 3} :priority 3 :version 2
                             :concurrency {:total 5 :per-key 1} :rate {:total "9/s" :per-key "2/s"}})
-  (is (= (str "tags { string_value: \"hook\" } key: \"1\" key: \"2.id\" ordered: true fair: true "
-              "weights { key: \"acme\" weight: 3 } priority: \"3\" concurrency { total: 5 per_key: 1 } "
-              "rate { total: \"9/s\" per_key: \"2/s\" } version: 2 ")
+  (is (= (str "tags { string_value: \"hook\" } key_fields: \"1\" key_fields: \"2.id\" ordered: true fair: true "
+              "weights { key: \"acme\" weight: 3 } priority_field: \"3\" concurrency { total: 5 per_key: 1 } "
+              "rate { total { count: 9 period { seconds: 1 } } per_key { count: 2 period { seconds: 1 } } } "
+              "version: 2 ")
          (.replaceAll (str (first (.definitions space))) "\\s+" " "))))
 
 (deftest workers
@@ -105,7 +119,7 @@
   (is (thrown? ArithmeticException (t/with-claim [_ space [:tick]] (/ 1 0))))
   (is (t/unschedule! space "tick"))
   (t/with-claim [[tag] space [:tick]] [[:tock tag]])
-  (is (= [:tock "tick"] (t/read space [:tock any?])))
+  (is (= [:tock "tick"] (t/read-if-exists space [:tock any?])))
   (t/with-claim [_ space [:tock any?]] (t/complete! #(t/write! % [:tack])))
   (is (= [0 1] (map #(t/count space [% t/more]) [:tock :tack]))))
 

@@ -1,8 +1,8 @@
 package dev.tuplet;
 
 import dev.tuplet.v1.ClaimRelease;
+import dev.tuplet.v1.ClaimToken;
 import dev.tuplet.v1.Report;
-import dev.tuplet.v1.TupleVersion;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashSet;
@@ -46,7 +46,7 @@ public final class Batch<T extends Record> {
   private final Map<Claim<T>, Throwable> errors = new ConcurrentHashMap<>();
 
   /** The claims that are lost, and not only stopped. */
-  private final Set<TupleVersion> lost = new HashSet<>();
+  private final Set<ClaimToken> lost = new HashSet<>();
 
   private Batch(List<Claim<T>> claims, Handler<T> handler) {
     this.claims = claims;
@@ -100,7 +100,7 @@ public final class Batch<T extends Record> {
   }
 
   /** Notes that a job is stopped or lost. Returns true when the last is lost. */
-  synchronized boolean interrupt(TupleVersion version, TupletException why) {
+  synchronized boolean interrupt(ClaimToken version, TupletException why) {
     var claim = claims.stream().filter(each -> each.version.equals(version)).findAny().get();
     if (claim.hasOutcome()) {
       claim.missed = why;

@@ -3,11 +3,11 @@ package dev.tuplet;
 import dev.tuplet.v1.Change;
 import dev.tuplet.v1.ClaimOptions;
 import dev.tuplet.v1.ClaimRelease;
+import dev.tuplet.v1.ClaimToken;
 import dev.tuplet.v1.Report;
-import dev.tuplet.v1.SettleItem;
 import dev.tuplet.v1.SettleRequest;
+import dev.tuplet.v1.Settlement;
 import dev.tuplet.v1.StoredTuple;
-import dev.tuplet.v1.TupleVersion;
 import dev.tuplet.v1.Wait;
 import dev.tuplet.v1.WatchClaimRequest;
 import java.time.Duration;
@@ -83,7 +83,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
 
   final ClaimOptions options;
   final StoredTuple stored;
-  final TupleVersion version;
+  final ClaimToken version;
   final Steps steps = new Steps(this);
   private final Space space;
   private final Template<T> template;
@@ -273,7 +273,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
   /** Lets the claim time out this long from now. Does nothing if it has no timeout. */
   public void extend(Duration timeout) {
     if (ended.isDone()) check();
-    var item = SettleItem.newBuilder().setExtend(Values.duration(timeout));
+    var item = Settlement.newBuilder().setExtend(Values.duration(timeout));
     if (options.hasTimeout()) Sender.join(send(item));
   }
 
@@ -319,7 +319,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
 
   /** Puts the tuple back, and counts an error. A {@link Failure} sets how it is retried. */
   public void fail(Throwable error) {
-    end(SettleItem.newBuilder().setFail(Failure.encode(error)));
+    end(Settlement.newBuilder().setFail(Failure.encode(error)));
   }
 
   /** Puts the tuple back without counting an error. */
@@ -331,7 +331,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
   public void release(Duration pause) {
     var release = ClaimRelease.newBuilder();
     if (!pause.isZero()) release.setRetryIn(Values.duration(pause));
-    end(SettleItem.newBuilder().setRelease(release));
+    end(Settlement.newBuilder().setRelease(release));
   }
 
   /**
@@ -355,7 +355,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
 
   /** Releases without waiting. Retries, because the claim would last as long as its session. */
   void abandon() {
-    var release = SettleItem.newBuilder().setRelease(ClaimRelease.getDefaultInstance());
+    var release = Settlement.newBuilder().setRelease(ClaimRelease.getDefaultInstance());
     if (hasOutcome()) return;
     var sent = end(Report.newBuilder().setSettle(release));
     sent.whenComplete((nothing, error) -> space.sender.later(RETRY_MS, this::abandon));
@@ -365,8 +365,8 @@ public final class Claim<T extends Record> implements AutoCloseable {
     return hasOutcome() || loss.isDone();
   }
 
-  static TupleVersion versionOf(StoredTuple tuple) {
-    var version = TupleVersion.newBuilder().setTupleId(tuple.getTupleId());
+  static ClaimToken versionOf(StoredTuple tuple) {
+    var version = ClaimToken.newBuilder().setTupleId(tuple.getTupleId());
     return version.setRevision(tuple.getRevision()).build();
   }
 
@@ -435,7 +435,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
     ended.complete(null);
     if (worker == null) return;
     // The node counts the job until it gets a report. That then finds no claim.
-    var release = SettleItem.newBuilder().setRelease(ClaimRelease.getDefaultInstance());
+    var release = Settlement.newBuilder().setRelease(ClaimRelease.getDefaultInstance());
     if (batch.isBusy()) worker.stream.busy.add(batch);
     worker.stream.report(Report.newBuilder().setSettle(release.setClaim(version)));
   }
@@ -451,7 +451,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
         });
   }
 
-  void end(SettleItem.Builder item) {
+  void end(Settlement.Builder item) {
     Sender.join(end(Report.newBuilder().setSettle(item)));
   }
 
@@ -471,7 +471,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
             });
   }
 
-  CompletableFuture<Void> send(SettleItem.Builder item) {
+  CompletableFuture<Void> send(Settlement.Builder item) {
     return send(Report.newBuilder().setSettle(item));
   }
 
@@ -492,17 +492,14 @@ public final class Claim<T extends Record> implements AutoCloseable {
             error -> {
               var failed = CompletableFuture.<Void>failedFuture(error);
               if (!isOwn(Failure.unwrap(error), "TUPLE_STOPPED")) return failed;
-              var release = SettleItem.newBuilder().setRelease(ClaimRelease.getDefaultInstance());
+              var release = Settlement.newBuilder().setRelease(ClaimRelease.getDefaultInstance());
               var released = settle(release.setClaim(version).build());
               return released.exceptionally(lost -> null).thenCompose(nothing -> failed);
             });
   }
 
-  private CompletableFuture<Void> settle(SettleItem item) {
-    var request = SettleRequest.newBuilder();
-    var type = SettleRequest.getDescriptor();
-    item.getAllFields()
-        .forEach((field, value) -> request.setField(type.findFieldByName(field.getName()), value));
+  private CompletableFuture<Void> settle(Settlement settlement) {
+    var request = SettleRequest.newBuilder().setSettlement(settlement);
     return space.send(request, Duration.ZERO, Sender.TIMEOUT_MAX).thenAccept(reply -> {});
   }
 

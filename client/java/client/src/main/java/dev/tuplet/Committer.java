@@ -38,7 +38,7 @@ final class Committer {
   /** A call of the space would be repeated with each run, and would not be protected. */
   static void checkOutside(Space space) {
     for (var open : OPEN.get())
-      if (open.sender == space.sender && open.ref.equals(space.ref))
+      if (open.sender == space.sender && open.name().equals(space.name()))
         throw TupletException.invalid(
             "the space was called inside a transaction, but the call would not be a part of it",
             "Use `tx`, or move the call out of the function.");

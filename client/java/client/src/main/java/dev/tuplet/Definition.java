@@ -1,8 +1,12 @@
 package dev.tuplet;
 
+import dev.tuplet.v1.Rate;
+import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Map;
 import java.util.function.Consumer;
+import java.util.regex.Pattern;
 
 /**
  * The fields, the key, the order and the limits of a tag, for {@link Space#define}. All options
@@ -16,6 +20,14 @@ import java.util.function.Consumer;
  * <p>Fields are named as in {@link Template#orderBy}. Definitions are immutable.
  */
 public final class Definition {
+  private static final Pattern RATE = Pattern.compile("([1-9]\\d{0,8})/(.{1,20})");
+  private static final Pattern PERIOD = Pattern.compile("(\\d+(?:\\.\\d+)?)(ms|s|m|h|d)");
+  private static final Map<String, Integer> UNITS_MS =
+      Map.of("ms", 1, "s", 1_000, "m", 60_000, "h", 3_600_000, "d", 86_400_000);
+
+  /** The servers accept no duration above 100 years. */
+  private static final long PERIOD_MS_MAX = 3_155_760_000_000L;
+
   private final List<Object> tags;
   final dev.tuplet.v1.Definition encoded;
 
@@ -40,7 +52,8 @@ public final class Definition {
 
   /** Sets the up to 8 fields that say which tuples belong together. */
   public Definition key(String... fields) {
-    return with(copy -> copy.clearKey().addAllKey(Arrays.stream(fields).map(this::path).toList()));
+    var paths = Arrays.stream(fields).map(this::path).toList();
+    return with(copy -> copy.clearKeyFields().addAllKeyFields(paths));
   }
 
   /** At most one tuple has each key. {@code put}, {@code get} and {@code delete} need this. */
@@ -72,7 +85,7 @@ public final class Definition {
 
   /** Sets the field with a job's priority. Higher numbers run first. */
   public Definition priority(String field) {
-    return with(copy -> copy.setPriority(path(field)));
+    return with(copy -> copy.setPriorityField(path(field)));
   }
 
   /** Sets how many jobs can run at the same time, on all workers together. */
@@ -87,12 +100,12 @@ public final class Definition {
 
   /** Sets how many jobs can start within any period, such as {@code 5/s} or {@code 1/250ms}. */
   public Definition rate(String total) {
-    return with(copy -> copy.getRateBuilder().setTotal(total));
+    return with(copy -> copy.getRateBuilder().setTotal(parseRate(total)));
   }
 
   /** Like {@link #rate}, for each key. */
   public Definition ratePerKey(String rate) {
-    return with(copy -> copy.getRateBuilder().setPerKey(rate));
+    return with(copy -> copy.getRateBuilder().setPerKey(parseRate(rate)));
   }
 
   /** Only a higher version replaces a definition. Default: 1. */
@@ -111,6 +124,25 @@ public final class Definition {
     var paths = types.map(type -> Template.path(type, field)).distinct().toList();
     if (paths.size() == 1) return paths.get(0);
     throw new IllegalArgumentException(field + " must have the same position in each of " + tags);
+  }
+
+  /** Accepts the same strings as {@code parseRate} in proto/src/time.ts. */
+  private static Rate parseRate(String text) {
+    var rate = RATE.matcher(text);
+    long periodMs = rate.matches() ? parsePeriodMs(rate.group(2)) : 0;
+    if (periodMs < 1 || periodMs > PERIOD_MS_MAX)
+      throw new IllegalArgumentException(
+          "rate must be a number of jobs and a period in ms, s, m, h or d,"
+              + " such as \"5/s\" or \"100/10m\", got \"%s\"".formatted(text));
+    var period = Values.duration(Duration.ofMillis(periodMs));
+    return Rate.newBuilder().setCount(Integer.parseInt(rate.group(1))).setPeriod(period).build();
+  }
+
+  /** Returns 0 for an invalid period. */
+  private static long parsePeriodMs(String text) {
+    var period = PERIOD.matcher(Character.isDigit(text.charAt(0)) ? text : "1" + text);
+    if (!period.matches()) return 0;
+    return Math.round(Double.parseDouble(period.group(1)) * UNITS_MS.get(period.group(2)));
   }
 
   /** To the server, 0 means that the option is not set. */

@@ -61,12 +61,12 @@ public record Event<T extends Record>(
 
   static <T extends Record> Event<T> of(
       Template<T> template, Kind kind, dev.tuplet.v1.Event event) {
-    var tuple = event.getTuple().getTuple();
+    var tuple = event.getStored().getTuple();
     return new Event<>(
         kind,
-        event.hasTuple() && template.matches(tuple) ? template.decode(tuple) : null,
+        event.hasStored() && template.matches(tuple) ? template.decode(tuple) : null,
         event.hasOld() && template.matches(event.getOld()) ? template.decode(event.getOld()) : null,
-        event.getTuple().getTupleId(),
+        event.getStored().getTupleId(),
         event.getReason(),
         event.hasAt() ? Values.instant(event.getAt()) : Instant.now());
   }

@@ -54,7 +54,7 @@ public abstract sealed class Grid extends Reads permits Space {
    * a record, or a first field. Waits like {@link #put}.
    */
   public boolean delete(Object tag, Object key) {
-    return commit(Transaction.deleting(tag, key)).getFound();
+    return commit(Transaction.deleting(tag, key)).getDeleted();
   }
 
   /**
@@ -78,8 +78,9 @@ public abstract sealed class Grid extends Reads permits Space {
    */
   public <T extends Record> Page<T> readPage(
       Template<T> template, int limit, String cursor, State... states) {
-    var answer = find(template, limitedTo(limit).setCursor(cursor == null ? "" : cursor), states);
-    var next = answer.getCursor().isEmpty() ? null : answer.getCursor();
+    var request = limitedTo(limit).setPageToken(cursor == null ? "" : cursor);
+    var answer = find(template, request, states);
+    var next = answer.getNextPageToken().isEmpty() ? null : answer.getNextPageToken();
     return new Page<>(decode(template, answer), next);
   }
 

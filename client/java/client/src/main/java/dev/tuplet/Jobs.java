@@ -9,6 +9,7 @@ import dev.tuplet.v1.ReadRequest;
 import dev.tuplet.v1.SearchHistoryRequest;
 import dev.tuplet.v1.SearchHistoryResponse;
 import dev.tuplet.v1.SettleRequest;
+import dev.tuplet.v1.Settlement;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
@@ -62,11 +63,12 @@ public final class Jobs {
   public boolean redrive(long id) {
     var read = ReadRequest.newBuilder().setTemplate(Template.of(Tuple.class).encoded);
     read.setTupleId(id).setFailed(true).addAllStates(Space.encode(State.DEAD, State.DELAYED));
-    var answer = space.call(read).getRead();
-    if (!answer.hasFound()) return false;
-    var release = SettleRequest.newBuilder().setRelease(ClaimRelease.getDefaultInstance());
+    var found = space.call(read).getRead().getFoundList();
+    if (found.isEmpty()) return false;
+    var release = Settlement.newBuilder().setRelease(ClaimRelease.getDefaultInstance());
+    release.setClaim(Claim.versionOf(found.get(0)));
     try {
-      space.call(release.setClaim(Claim.versionOf(answer.getFound())));
+      space.call(SettleRequest.newBuilder().setSettlement(release));
       return true;
     } catch (TupletException error) {
       if (TupletException.has(error, "CLAIM_LOST")) return false;
@@ -80,23 +82,23 @@ public final class Jobs {
    */
   public <T extends Record> List<Finished<T>> history(
       Template<T> template, int limit, Outcome... outcomes) {
-    var request = SearchHistoryRequest.newBuilder().setSpace(space.ref);
+    var request = SearchHistoryRequest.newBuilder().setSpace(space.name());
     for (var outcome : outcomes) request.addOutcomes(JobOutcome.valueOf("JOB_OUTCOME_" + outcome));
     // A take enters the history with its receipt.
     space.sender.receipts.confirmed().join();
     var jobs = new ArrayList<Finished<T>>();
     var page = SearchHistoryResponse.getDefaultInstance();
     while (jobs.size() < limit) {
-      request.setTemplate(template.unsorted()).setMax(Math.min(1_000, limit - jobs.size()));
-      page = space.sender.unary("HistoryService/SearchHistory", request.build(), page);
+      request.setTemplate(template.unsorted()).setLimit(Math.min(1_000, limit - jobs.size()));
+      page = space.sender.unary("JobService/SearchHistory", request.build(), page);
       for (var job : page.getJobsList()) {
-        var tuple = template.decode(job.getTuple().getTuple());
+        var tuple = template.decode(job.getStored().getTuple());
         var outcome = Outcome.valueOf(job.getOutcome().name().replace("JOB_OUTCOME_", ""));
         var at = Values.instant(job.getEndedAt());
-        jobs.add(new Finished<>(tuple, job.getTuple().getTupleId(), outcome, job.getReason(), at));
+        jobs.add(new Finished<>(tuple, job.getStored().getTupleId(), outcome, job.getReason(), at));
       }
-      if (page.getCursor().isEmpty()) break;
-      request.setCursor(page.getCursor());
+      if (page.getNextPageToken().isEmpty()) break;
+      request.setPageToken(page.getNextPageToken());
     }
     return jobs;
   }

@@ -95,10 +95,9 @@ final class Link {
     try {
       channel = access.channel(address).executor(thread).build();
       var type = ExchangeResponse.getDefaultInstance();
-      stream =
-          start("tuplet.v1.TupleSpaceService/Exchange", type, null, this::receive, this::ended);
+      stream = start("tuplet.v1.SessionService/Exchange", type, null, this::receive, this::ended);
       stream.request(Integer.MAX_VALUE);
-      stream.sendMessage(ExchangeRequest.newBuilder().setTopology(true).build());
+      stream.sendMessage(ExchangeRequest.newBuilder().setWantsTopology(true).build());
     } catch (IOException | RuntimeException | LinkageError error) {
       close(lost(error.toString()));
       return;

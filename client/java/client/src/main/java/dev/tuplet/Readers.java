@@ -38,13 +38,14 @@ public final class Readers {
   public List<Reader> list() {
     var answer = space.call(ListReadersRequest.newBuilder()).getListReaders();
     return answer.getReadersList().stream()
-        .map(each -> new Reader(each.getName(), each.getEvents(), each.getOverflowed()))
+        .map(each -> new Reader(each.getName(), each.getBacklog(), each.getOverflowed()))
         .toList();
   }
 
   /** Removes a reader and its events. Returns false if there is none with this name. */
   public boolean delete(String name) {
-    return space.call(RemoveReaderRequest.newBuilder().setName(name)).getRemoveReader().getFound();
+    var request = RemoveReaderRequest.newBuilder().setName(name);
+    return space.call(request).getRemoveReader().getDeleted();
   }
 
   /** Semantics 12.2. */

@@ -5,10 +5,9 @@ import dev.tuplet.v1.AggregateKind;
 import dev.tuplet.v1.AggregateRequest;
 import dev.tuplet.v1.CountRequest;
 import dev.tuplet.v1.GetRequest;
-import dev.tuplet.v1.ReadManyRequest;
-import dev.tuplet.v1.ReadManyResponse;
+import dev.tuplet.v1.ReadRequest;
+import dev.tuplet.v1.ReadResponse;
 import dev.tuplet.v1.Reply;
-import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
@@ -19,12 +18,17 @@ import java.util.Optional;
  * states but handed. To find fewer, pass their states, which only a space accepts.
  */
 public abstract sealed class Reads permits Grid, Transaction {
+  /** A response holds up to this many tuples. A higher limit asks for all matches, or an error. */
+  private static final int LIMIT_MAX = 1_000;
+
   Reads() {}
 
   abstract Reply call(Message.Builder request);
 
   /** Returns a match without removing it, or nothing. Does not wait. */
-  public abstract <T extends Record> Optional<T> read(Template<T> template);
+  public <T extends Record> Optional<T> readIfExists(Template<T> template) {
+    return readMany(template, 1).stream().findFirst();
+  }
 
   /** Returns the tuple with a unique key. For a key of several fields, pass a list of values. */
   public <T extends Record> Optional<T> get(Class<T> type, Object key) {
@@ -51,7 +55,8 @@ public abstract sealed class Reads permits Grid, Transaction {
    * {@link Space#readPage} for those.
    */
   public <T extends Record> List<T> readMany(Template<T> template, State... states) {
-    return decode(template, find(template, ReadManyRequest.newBuilder(), states));
+    var all = ReadRequest.newBuilder().setLimit(LIMIT_MAX + 1);
+    return decode(template, find(template, all, states));
   }
 
   /** Returns only the first {@code limit} matches, 1 to 1,000. */
@@ -83,19 +88,19 @@ public abstract sealed class Reads permits Grid, Transaction {
     return aggregate(AggregateKind.AGGREGATE_KIND_MAX, template, field, states);
   }
 
-  static ReadManyRequest.Builder limitedTo(int limit) {
-    // To the server, 0 means no limit.
-    if (limit < 1) throw new IllegalArgumentException("limit must be 1 to 1,000, got " + limit);
-    return ReadManyRequest.newBuilder().setMax(limit);
+  static ReadRequest.Builder limitedTo(int limit) {
+    if (limit < 1 || limit > LIMIT_MAX)
+      throw new IllegalArgumentException("limit must be 1 to 1,000, got " + limit);
+    return ReadRequest.newBuilder().setLimit(limit);
   }
 
-  ReadManyResponse find(Template<?> template, ReadManyRequest.Builder request, State... states) {
+  ReadResponse find(Template<?> template, ReadRequest.Builder request, State... states) {
     request.setTemplate(template.encoded).addAllStates(Space.encode(states));
     if (template.order != null) request.setOrder(template.order);
-    return call(request.setWait(Values.duration(Duration.ZERO))).getReadMany();
+    return call(request).getRead();
   }
 
-  static <T extends Record> List<T> decode(Template<T> template, ReadManyResponse answer) {
+  static <T extends Record> List<T> decode(Template<T> template, ReadResponse answer) {
     return answer.getFoundList().stream().map(found -> template.decode(found.getTuple())).toList();
   }
 

@@ -66,7 +66,7 @@ public final class Schedules {
     return space
         .call(DeleteScheduleRequest.newBuilder().setName(name))
         .getDeleteSchedule()
-        .getFound();
+        .getDeleted();
   }
 
   private static Schedule decode(Row row) {

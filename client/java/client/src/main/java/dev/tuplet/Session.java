@@ -72,10 +72,10 @@ final class Session {
     return confirm(sequence, request);
   }
 
-  /** Returns the tuple that a take may have got (protocol K3). Partition 0: any. */
-  CompletableFuture<?> giveBack(long sequence, int partition) {
+  /** Returns the tuple that a take may have got in any partition (protocol K3). */
+  CompletableFuture<?> giveBack(long sequence) {
     var request = AcknowledgeRequest.newBuilder();
-    request.addReturnedBuilder().setSequence(sequence).setPartition(partition);
+    request.addReturnedBuilder().setSequence(sequence);
     return confirm(sequence, request);
   }
 

@@ -4,16 +4,14 @@ import com.google.protobuf.ByteString;
 import com.google.protobuf.Message;
 import dev.tuplet.v1.Call;
 import dev.tuplet.v1.CancelRequest;
+import dev.tuplet.v1.Cancellation;
 import dev.tuplet.v1.ChangeJobsRequest;
-import dev.tuplet.v1.ClaimCancellation;
 import dev.tuplet.v1.ClaimOptions;
 import dev.tuplet.v1.CommitRequest;
 import dev.tuplet.v1.OperationId;
 import dev.tuplet.v1.ReadRequest;
 import dev.tuplet.v1.Reply;
-import dev.tuplet.v1.SpaceRef;
 import dev.tuplet.v1.TupleState;
-import dev.tuplet.v1.WriteManyRequest;
 import dev.tuplet.v1.WriteRequest;
 import java.security.SecureRandom;
 import java.time.Duration;
@@ -40,16 +38,16 @@ public final class Space extends Grid {
   private static final SecureRandom RANDOM = new SecureRandom();
 
   final Sender sender;
-  final SpaceRef ref;
+  private final String name;
 
   Space(Sender sender, String name) {
     this.sender = sender;
-    ref = SpaceRef.newBuilder().setName(name).build();
+    this.name = Objects.requireNonNull(name);
   }
 
   @Override
   public String name() {
-    return ref.getName();
+    return name;
   }
 
   /**
@@ -73,18 +71,17 @@ public final class Space extends Grid {
   /** Writes up to 1,000 tuples, all or none. */
   public void writeMany(List<? extends Record> tuples) {
     if (tuples.isEmpty()) return;
-    var request = WriteManyRequest.newBuilder();
+    var request = WriteRequest.newBuilder();
     for (var tuple : tuples) request.addItems(Write.of(tuple).encode());
     call(request);
   }
 
-  @Override
-  public <T extends Record> Optional<T> read(Template<T> template) {
-    checkInterrupt();
-    return found(template, Sender.join(reading(template, Duration.ZERO)));
+  /** Waits for a match, and returns it without removing it. */
+  public <T extends Record> T read(Template<T> template) throws InterruptedException {
+    return read(template, Sender.FOREVER).orElseThrow();
   }
 
-  /** Returns a match without removing it, or nothing if there is none within this time. */
+  /** Like {@link #read(Template)}, but returns nothing if there is no match within this time. */
   public <T extends Record> Optional<T> read(Template<T> template, Duration wait)
       throws InterruptedException {
     return found(template, Sender.await(reading(template, wait)));
@@ -118,6 +115,14 @@ public final class Space extends Grid {
   public <T extends Record> Optional<T> take(Template<T> template, Duration wait)
       throws InterruptedException {
     return new Take<>(this, template, wait).remove();
+  }
+
+  /**
+   * Like {@link #take(Template)}, but returns nothing instead of waiting. After an interrupt, it
+   * fails with {@code CANCELLED}, and the tuple stays in the space.
+   */
+  public <T extends Record> Optional<T> takeIfExists(Template<T> template) {
+    return Sender.unchecked(() -> take(template, Duration.ZERO));
   }
 
   /**
@@ -167,7 +172,7 @@ public final class Space extends Grid {
    */
   public <T extends Record> Worker worker(
       Template<T> template, WorkerOptions options, Handler<T> handler, Handler<T> onDead) {
-    if (options.start.getClaim().getBatch() > 0)
+    if (options.start.getClaimOptions().getBatch() > 0)
       throw new IllegalArgumentException("the option batch needs batchWorker");
     return batchWorker(template, options, Batch.single(Objects.requireNonNull(handler)), onDead);
   }
@@ -190,12 +195,12 @@ public final class Space extends Grid {
    */
   public long cancel(Template<?> template, State... states) {
     var request = ChangeJobsRequest.newBuilder().addAllStates(encode(states));
-    return jobs().change(template, request.setCancel(ClaimCancellation.getDefaultInstance()));
+    return jobs().change(template, request.setCancel(Cancellation.getDefaultInstance()));
   }
 
   /** Removes the tuple with this id, also if it is claimed. Returns whether it did. */
   public boolean cancel(long id) {
-    var request = CancelRequest.newBuilder().setClaim(ClaimCancellation.getDefaultInstance());
+    var request = CancelRequest.newBuilder().setForce(Cancellation.getDefaultInstance());
     return call(request.setTupleId(id)).getCancel().getCancelled();
   }
 
@@ -222,7 +227,8 @@ public final class Space extends Grid {
 
   /**
    * Like {@link #transact(Consumer)}, but fails with {@code TUPLE_MISSING} if it still waits in
-   * {@link Transaction#take} or {@link Transaction#retry} after this time.
+   * {@link Transaction#read}, {@link Transaction#take} or {@link Transaction#retry} after this
+   * time.
    */
   public void transact(Duration wait, Consumer<Transaction> body) {
     transactAndGet(wait, Committer.returningNull(body));
@@ -310,7 +316,7 @@ public final class Space extends Grid {
   /** Sends a request to this space. A change gets a new id. */
   CompletableFuture<Reply> send(Message.Builder request, Duration wait, Duration timeout) {
     var type = request.getDescriptorForType();
-    request.setField(type.findFieldByName("space"), ref);
+    request.setField(type.findFieldByName("space"), name);
     var operation = type.findFieldByName("operation");
     if (operation != null) request.setField(operation, newId());
     var kinds = Call.getDescriptor().getOneofs().get(0).getFields().stream();
@@ -330,11 +336,7 @@ public final class Space extends Grid {
   }
 
   private WriteRequest.Builder writing(Record tuple) {
-    var item = Write.of(tuple).encode();
-    var request = WriteRequest.newBuilder().setTuple(item.getTuple());
-    if (item.hasLease()) request.setLease(item.getLease());
-    if (item.hasDelay()) request.setDelay(item.getDelay());
-    return request;
+    return WriteRequest.newBuilder().addItems(Write.of(tuple).encode());
   }
 
   private CompletableFuture<Reply> reading(Template<?> template, Duration wait) {
@@ -345,8 +347,7 @@ public final class Space extends Grid {
   }
 
   private static <T extends Record> Optional<T> found(Template<T> template, Reply reply) {
-    if (!reply.getRead().hasFound()) return Optional.empty();
-    return Optional.of(template.decode(reply.getRead().getFound().getTuple()));
+    return decode(template, reply.getRead()).stream().findFirst();
   }
 
   /** Keeps the program's callbacks, also those for errors, out of the sender's thread. */

@@ -3,7 +3,7 @@ package dev.tuplet;
 import com.google.protobuf.ByteString;
 import dev.tuplet.v1.Change;
 import dev.tuplet.v1.ClaimRelease;
-import dev.tuplet.v1.SettleItem;
+import dev.tuplet.v1.Settlement;
 import dev.tuplet.v1.Step;
 import dev.tuplet.v1.Value;
 import dev.tuplet.v1.Wait;
@@ -86,7 +86,7 @@ final class Steps {
   private static <C extends Claim<?>> List<?> call(
       List<C> claims, String name, Batch.Step<C, ?> body) throws Exception {
     var first = claims.get(0);
-    var begin = SettleItem.newBuilder().setBegin(name);
+    var begin = Settlement.newBuilder().setBegin(name);
     // If a job can end early, the servers must know which steps have begun.
     if ((first.options.getCanEnd() || first.options.hasDeadline()) && first.ending().isEmpty())
       claims.stream().map(claim -> claim.send(begin)).toList().forEach(Sender::join);
@@ -105,7 +105,7 @@ final class Steps {
         var result = Values.encode(values.get(at));
         // The first attempt gets the same value as a retry.
         onEncoded.accept(claims.get(at), result);
-        var item = SettleItem.newBuilder().setStep(stepOf(name, result));
+        var item = Settlement.newBuilder().setStep(stepOf(name, result));
         stored.add(claims.get(at).send(Sender.checked(item)));
       }
       Sender.join(CompletableFuture.allOf(stored.toArray(CompletableFuture[]::new)));
@@ -140,7 +140,7 @@ final class Steps {
     try {
       var result = Values.encode(returned);
       var change = Change.newBuilder();
-      change.getStepBuilder().setClaim(claim.version).setStep(stepOf(name, result));
+      change.getSaveStepBuilder().setClaim(claim.version).setStep(stepOf(name, result));
       run.prepend(change);
       return decode(result, type);
     } catch (RuntimeException error) {
@@ -184,7 +184,7 @@ final class Steps {
   private Postponed endWith(Wait.Builder wait, int ownSteps) {
     if (claim.worker == null || running.getReadLockCount() > ownSteps)
       throw new IllegalStateException("only the handler of a worker can wait, and not in a step");
-    claim.end(SettleItem.newBuilder().setWait(wait));
+    claim.end(Settlement.newBuilder().setWaitFor(wait));
     return postpone(ClaimRelease.newBuilder());
   }
 
@@ -231,11 +231,11 @@ final class Steps {
    * differ, the server decides (semantics 5.34).
    */
   private Step checked(Step known, Wait wait) {
-    if (known.hasWait() ? known.getWait().equals(wait) : wait == null) return known;
+    if (known.hasWaitFor() ? known.getWaitFor().equals(wait) : wait == null) return known;
     var asked = Step.newBuilder().setName(known.getName());
-    if (wait != null) asked.setWait(wait);
+    if (wait != null) asked.setWaitFor(wait);
     try {
-      Sender.join(claim.send(SettleItem.newBuilder().setStep(asked)));
+      Sender.join(claim.send(Settlement.newBuilder().setStep(asked)));
       return known;
     } catch (TupletException error) {
       failed.put(known.getName(), error);

@@ -59,7 +59,7 @@ public final class Subscription implements AutoCloseable {
     this.listener = listener;
     sender = space.sender;
     hasAll = from == From.ALL;
-    request = NotifyRequest.newBuilder().setSpace(space.ref).setTemplate(template.encoded);
+    request = NotifyRequest.newBuilder().setSpace(space.name()).setTemplate(template.encoded);
     for (var kind : kinds) request.addKinds(Event.encode(kind));
     switch (from) {
       case NOW -> request.setNow(Empty.getDefaultInstance());
@@ -167,11 +167,11 @@ public final class Subscription implements AutoCloseable {
       dev.tuplet.v1.Tuple old = null;
       for (var each : revisions.remove(partition)) {
         // If the tuples of a replacement are large, the old one comes first, alone.
-        if (each.hasTuple() && each.getKind() != EventKind.UNRECOGNIZED)
+        if (each.hasStored() && each.getKind() != EventKind.UNRECOGNIZED)
           deliver(
               Event.Kind.valueOf(each.getKind().name().replace("EVENT_KIND_", "")),
               old == null ? each : each.toBuilder().setOld(old).build());
-        old = each.hasTuple() ? null : each.getOld();
+        old = each.hasStored() ? null : each.getOld();
       }
       seen.put(partition, event.getPlace());
     }

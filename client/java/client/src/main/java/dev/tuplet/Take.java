@@ -12,7 +12,7 @@ import java.util.concurrent.TimeUnit;
 
 /** A take or a claim in the client's session. It blocks the thread of its caller. */
 final class Take<T extends Record> {
-  /** A take skips up to this many tuples that do not fit its record. Each costs two log entries. */
+  /** A take skips up to this many tuples that do not fit its record. Each must be returned. */
   private static final int SKIPPED_MAX = 1_000;
 
   /** Most claims end before this, and need no call that watches them. */
@@ -33,7 +33,7 @@ final class Take<T extends Record> {
     Committer.checkOutside(space);
     this.space = space;
     this.template = template;
-    request = TakeRequest.newBuilder().setSpace(space.ref).setTemplate(template.encoded);
+    request = TakeRequest.newBuilder().setSpace(space.name()).setTemplate(template.encoded);
     if (template.order != null) request.setOrder(template.order);
     waitEndNanos = System.nanoTime() + Sender.limited(wait).toNanos();
   }
@@ -46,9 +46,9 @@ final class Take<T extends Record> {
   }
 
   Optional<Claim<T>> claim(ClaimOptions.Builder options) throws InterruptedException {
-    request.setClaim(options);
+    request.setClaimOptions(options);
     if (find().isEmpty()) return Optional.empty();
-    var claim = new Claim<>(space, template, stored, request.getClaim(), null);
+    var claim = new Claim<>(space, template, stored, request.getClaimOptions(), null);
     session.claims.add(claim);
     session.acknowledge(sequence, stored.getTupleId(), true);
     var timer = space.sender.later(WATCH_AFTER_MS, claim::watch);
@@ -59,12 +59,12 @@ final class Take<T extends Record> {
 
   /** Keeps tuples that do not fit until it has the next one. Otherwise they would block it. */
   private Optional<T> find() throws InterruptedException {
-    record Skipped(Session session, long sequence, int partition) {}
+    record Skipped(Session session, long sequence) {}
     var skipped = new ArrayList<Skipped>();
     IllegalArgumentException misfit = null;
     try {
       while (skipped.size() < SKIPPED_MAX && space.sender.retry(waitLeft(), this::attempt)) {
-        skipped.add(new Skipped(session, sequence, stored.getPartition()));
+        skipped.add(new Skipped(session, sequence));
         try {
           var tuple = template.decode(stored.getTuple());
           // A cancelled future or coroutine would drop the tuple. Nothing may wait after this
@@ -81,7 +81,7 @@ final class Take<T extends Record> {
       if (misfit != null) throw misfit;
       return Optional.empty();
     } finally {
-      for (var each : skipped) each.session.giveBack(each.sequence, each.partition);
+      for (var each : skipped) each.session.giveBack(each.sequence);
     }
   }
 
@@ -96,19 +96,19 @@ final class Take<T extends Record> {
     try {
       var call = Call.newBuilder().setTake(request);
       var answer = Sender.await(space.sender.send(call, waitLeft(), timeout)).getTake();
-      stored = answer.getFound();
-      if (!answer.hasFound()) session.close(sequence);
+      stored = answer.getFoundCount() > 0 ? answer.getFound(0) : null;
+      if (stored == null) session.close(sequence);
       else if (!session.isValid()) throw new TupletException("DEADLINE", "the session has lapsed");
-      return answer.hasFound();
+      return stored != null;
     } catch (InterruptedException interrupt) {
-      session.giveBack(sequence, 0);
+      session.giveBack(sequence);
       throw interrupt;
     } catch (TupletException error) {
       boolean hasExpired = error.reason().equals("SESSION_EXPIRED");
       if (hasExpired) session.expire();
       // A take that was ended by `close` can still get a tuple.
       if (error.definite() && !error.reason().equals("CLIENT_CLOSED")) session.close(sequence);
-      else returned = session.giveBack(sequence, 0);
+      else returned = session.giveBack(sequence);
       throw error.as(hasExpired ? "DEADLINE" : error.reason(), true);
     }
   }

@@ -27,7 +27,7 @@ public final class Transaction extends Reads {
     /** Null if the run waits. */
     final TupletException conflict;
 
-    /** The template of a take that waits, or null. */
+    /** The template of a read or take that waits, or null. */
     final transient Template<?> missing;
 
     Discarded(TupletException conflict, Template<?> missing) {
@@ -59,10 +59,9 @@ public final class Transaction extends Reads {
     encoded = dev.tuplet.v1.Transaction.newBuilder().setId(id).setConflicts(conflicts);
   }
 
-  /** Returns a match without removing it, or nothing. To wait for one, call {@link #retry}. */
-  @Override
-  public <T extends Record> Optional<T> read(Template<T> template) {
-    return readMany(template, 1).stream().findFirst();
+  /** Returns a match without removing it. Without one, waits like {@link #retry}. */
+  public <T extends Record> T read(Template<T> template) {
+    return readIfExists(template).orElseThrow(() -> discard(null, template));
   }
 
   /** Returns a match, and removes it at the commit. Without one, waits like {@link #retry}. */
@@ -82,7 +81,7 @@ public final class Transaction extends Reads {
     var tuples = new ArrayList<T>();
     // An answer can end early, because of its size or a preferred alternative.
     do {
-      var answer = find(template, limitedTo(limit - tuples.size()).setTake(true));
+      var answer = find(template, limitedTo(limit - tuples.size()).setForTake(true));
       if (answer.getFoundCount() > 0) add(Change.newBuilder().setTake(answer.getCheck()), null);
       else if (min > 0) throw discard(null, template);
       tuples.addAll(decode(template, answer));
@@ -94,7 +93,7 @@ public final class Transaction extends Reads {
    * Discards this run, and runs the function again when something that it has read changes. In a
    * worker, the job waits without its worker, and its handler later runs again from the start.
    *
-   * @return never. The type allows {@code tx.read(template).orElseGet(tx::retry)}
+   * @return never. The type allows {@code tx.get(type, key).orElseGet(tx::retry)}
    */
   public <V> V retry() {
     checkOpen();
@@ -163,7 +162,7 @@ public final class Transaction extends Reads {
     if (field.contains("."))
       throw new IllegalArgumentException("cannot increment the nested field " + field);
     var increment = Increment.newBuilder().setTemplate(template.unsorted());
-    increment.setField(Integer.parseInt(template.path(field))).setDelta(Values.encode(delta));
+    increment.setFieldIndex(Integer.parseInt(template.path(field))).setDelta(Values.encode(delta));
     return Change.newBuilder().setIncrement(increment);
   }
 
@@ -199,7 +198,7 @@ public final class Transaction extends Reads {
   private static ByteString checkOf(Reply reply) {
     if (reply.hasGet()) return reply.getGet().getCheck();
     if (reply.hasCount()) return reply.getCount().getCheck();
-    return reply.hasAggregate() ? reply.getAggregate().getCheck() : reply.getReadMany().getCheck();
+    return reply.hasAggregate() ? reply.getAggregate().getCheck() : reply.getRead().getCheck();
   }
 
   private void add(Change.Builder change, Object condition) {

@@ -111,7 +111,7 @@ public final class View<K, T extends Record> implements AutoCloseable {
       commit();
       isSynced = true;
     } else {
-      var stored = event.getTuple();
+      var stored = event.getStored();
       long id = stored.getTupleId();
       stale.remove(id);
       boolean isThere =

@@ -2,10 +2,10 @@ package dev.tuplet;
 
 import com.google.protobuf.Message;
 import dev.tuplet.v1.Assignment;
+import dev.tuplet.v1.ClaimToken;
 import dev.tuplet.v1.Move;
 import dev.tuplet.v1.Report;
 import dev.tuplet.v1.ReportReply;
-import dev.tuplet.v1.TupleVersion;
 import dev.tuplet.v1.WorkRequest;
 import dev.tuplet.v1.WorkResponse;
 import dev.tuplet.v1.WorkStart;
@@ -57,10 +57,10 @@ final class WorkStream {
 
     boolean endsJob() {
       var item = report.getSettle();
-      return report.hasCommit() || item.hasFail() || item.hasRelease() || item.hasWait();
+      return report.hasCommit() || item.hasFail() || item.hasRelease() || item.hasWaitFor();
     }
 
-    TupleVersion claim() {
+    ClaimToken claim() {
       if (report.hasCommit()) return report.getCommit().getChanges(0).getComplete();
       return report.getSettle().getClaim();
     }
@@ -72,7 +72,7 @@ final class WorkStream {
   private final Sender sender;
   private final Worker worker;
   private final WorkStart.Builder start;
-  private final Map<TupleVersion, Assignment> running = new HashMap<>();
+  private final Map<ClaimToken, Assignment> running = new HashMap<>();
   private final Map<Long, Pending> pending = new LinkedHashMap<>();
   private final Queue<Report> unsent = new ArrayDeque<>();
   private final List<Assignment> batch = new ArrayList<>();
@@ -310,8 +310,8 @@ final class WorkStream {
   private void assigned(Assignment job) {
     batch.add(job);
     if (batch.size() < job.getBatchSize() || isClosed) return;
-    for (var each : batch) running.put(each.getClaim(), each.toBuilder().clearTuple().build());
-    worker.assign(batch.stream().map(Assignment::getTuple).toList());
+    for (var each : batch) running.put(each.getClaim(), each.toBuilder().clearStored().build());
+    worker.assign(batch.stream().map(Assignment::getStored).toList());
     batch.clear();
   }
 

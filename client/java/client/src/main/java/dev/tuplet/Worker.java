@@ -1,7 +1,7 @@
 package dev.tuplet;
 
+import dev.tuplet.v1.ClaimToken;
 import dev.tuplet.v1.StoredTuple;
-import dev.tuplet.v1.TupleVersion;
 import dev.tuplet.v1.WorkRequest;
 import java.lang.System.Logger.Level;
 import java.util.Arrays;
@@ -42,7 +42,7 @@ public final class Worker implements AutoCloseable {
   private final ThreadPoolExecutor threads;
 
   /** By claim, the handlers that run. */
-  private final Map<TupleVersion, Batch<?>> batches = new ConcurrentHashMap<>();
+  private final Map<ClaimToken, Batch<?>> batches = new ConcurrentHashMap<>();
 
   private final CompletableFuture<Void> streamEnded = new CompletableFuture<>();
   private final CompletableFuture<Void> done = new CompletableFuture<>();
@@ -60,7 +60,7 @@ public final class Worker implements AutoCloseable {
     this.template = template;
     sender = space.sender;
     var start = options.start.toBuilder().setSpace(space.name()).setTemplate(template.unsorted());
-    var claim = start.getClaimBuilder().setCanEnd(onDead != null).build();
+    var claim = start.getClaimOptionsBuilder().setCanEnd(onDead != null).build();
     Function<StoredTuple, Claim<T>> toClaim = job -> new Claim<>(space, template, job, claim, this);
     toBatches = jobs -> Batch.split(jobs.stream().map(toClaim).toList(), handler, onDead);
     // The node limits the handlers.
@@ -127,7 +127,7 @@ public final class Worker implements AutoCloseable {
     }
   }
 
-  void interrupt(TupleVersion claim, TupletException why) {
+  void interrupt(ClaimToken claim, TupletException why) {
     var batch = batches.get(claim);
     if (batch != null && batch.interrupt(claim, why)) sender.later(HUNG_MS, () -> abandon(batch));
   }

@@ -43,29 +43,29 @@ public final class WorkerOptions {
 
   /** Interrupts a handler after this time, and counts a crash. Default: no limit. */
   public WorkerOptions claimTimeout(Duration timeout) {
-    return with(start -> start.getClaimBuilder().setTimeout(Values.duration(timeout)));
+    return with(start -> start.getClaimOptionsBuilder().setTimeout(Values.duration(timeout)));
   }
 
   /** Sets after how many errors a job is dead, up to 250. 0: never. Default: as in the space. */
   public WorkerOptions maxErrors(int count) {
     int limit = count == 0 ? NO_LIMIT : checked("maxErrors", count, 250);
-    return with(start -> start.getClaimBuilder().setErrorsMax(limit));
+    return with(start -> start.getClaimOptionsBuilder().setErrorsMax(limit));
   }
 
   /** Sets after how many crashes a job is dead, up to 250. 0: never. Default: usually 30. */
   public WorkerOptions maxCrashes(int count) {
     int limit = count == 0 ? NO_LIMIT : checked("maxCrashes", count, 250);
-    return with(start -> start.getClaimBuilder().setCrashesMax(limit));
+    return with(start -> start.getClaimOptionsBuilder().setCrashesMax(limit));
   }
 
   /** Stops a job that is not done this long after it was written. Default: no limit. */
   public WorkerOptions deadline(Duration deadline) {
-    return with(start -> start.getClaimBuilder().setDeadline(Values.duration(deadline)));
+    return with(start -> start.getClaimOptionsBuilder().setDeadline(Values.duration(deadline)));
   }
 
   /** Sets the size of the batches of {@link Space#batchWorker}, up to 1,000. */
   public WorkerOptions batch(int size) {
-    return with(start -> start.getClaimBuilder().setBatch(checked("batch", size, 1_000)));
+    return with(start -> start.getClaimOptionsBuilder().setBatch(checked("batch", size, 1_000)));
   }
 
   /** Sets how long the first job of a batch waits for more jobs. Default: it does not wait. */

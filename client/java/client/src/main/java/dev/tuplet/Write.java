@@ -1,7 +1,7 @@
 package dev.tuplet;
 
+import dev.tuplet.v1.NewTuple;
 import dev.tuplet.v1.Put;
-import dev.tuplet.v1.WriteItem;
 import java.time.Duration;
 import java.util.Objects;
 
@@ -41,9 +41,9 @@ public record Write(Record tuple, Duration lease, Duration delay, Duration maxDe
     return new Write(tuple, lease, delay, maxDelay);
   }
 
-  WriteItem encode() {
+  NewTuple encode() {
     if (maxDelay != null) throw new IllegalArgumentException("only put can use maxDelay");
-    var item = WriteItem.newBuilder().setTuple(Values.encodeTuple(tuple));
+    var item = NewTuple.newBuilder().setTuple(Values.encodeTuple(tuple));
     if (lease != null) item.setLease(Values.duration(lease));
     if (delay != null && !delay.isZero()) item.setDelay(Values.duration(delay));
     return item.build();

@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.logging.Logger;
@@ -34,7 +35,7 @@ class GridTest extends ServerTestBase {
         space.getMany(Player.class, List.of("cy", "bob")));
     assertEquals(List.of(bob, ann), space.readMany(PLAYERS.orderBy("address.city"), 9));
     var best = PLAYERS.orderBy("score").descending().where("name", Match.any()).or(PLAYERS);
-    assertEquals(Optional.of(bob), space.read(best));
+    assertEquals(bob, space.read(best));
     assertEquals(160L, space.sum(PLAYERS, "score"));
     assertTrue(space.delete(Player.class, "ann"));
     assertEquals(Optional.empty(), space.get(Player.class, "ann"));
@@ -55,6 +56,20 @@ class GridTest extends ServerTestBase {
   }
 
   @Test
+  void aRateIsACountAndAPeriod() {
+    var mail = Definition.of("mail");
+    var periodsMs = Map.of("s", 1_000, "10m", 600_000, "1.5h", 5_400_000, "249.5ms", 250);
+    periodsMs.forEach(
+        (period, ms) -> {
+          var rate = mail.rate("5/" + period).encoded.getRate().getTotal();
+          assertEquals(5, rate.getCount());
+          assertEquals((long) ms, Values.duration(rate.getPeriod()).toMillis());
+        });
+    for (var text : List.of("", "5", "0/s", "5/0", "5/0.4ms", "5/sec", "1000000000/s", "1/36526d"))
+      invalid("such as \"5/s\"", () -> mail.ratePerKey(text));
+  }
+
+  @Test
   void anOlderDefinitionLogsAWarning() {
     var logged = new CopyOnWriteArrayList<String>();
     var logger = Logger.getLogger("dev.tuplet");
@@ -64,6 +79,6 @@ class GridTest extends ServerTestBase {
     logger.setFilter(null);
     var warnings = logged.stream().filter(text -> text.contains("newsletter")).toList();
     assertEquals(1, warnings.size());
-    assertTrue(warnings.get(0).matches(".*20/s.*pass version 3"), warnings.get(0));
+    assertTrue(warnings.get(0).matches(".*count: 20 .*pass version 3"), warnings.get(0));
   }
 }

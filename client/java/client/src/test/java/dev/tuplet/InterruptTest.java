@@ -4,7 +4,6 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
-import java.time.Duration;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletableFuture.AsynchronousCompletionTask;
@@ -72,7 +71,7 @@ class InterruptTest extends ServerTestBase {
     for (int count = 0; count < 50; count++) {
       space.write(Tuple.of("token"));
       space.take(token);
-      assertEquals(Optional.empty(), space.transactAndGet(tx -> tx.read(token)));
+      assertEquals(Optional.empty(), space.transactAndGet(tx -> tx.readIfExists(token)));
     }
   }
 
@@ -83,6 +82,6 @@ class InterruptTest extends ServerTestBase {
     var tuples = IntStream.range(0, 50).mapToObj(n -> Tuple.of("line", "a", n)).toList();
     ordered.writeMany(tuples);
     var line = Template.of("line", "a", Long.class);
-    for (var tuple : tuples) assertEquals(Optional.of(tuple), ordered.take(line, Duration.ZERO));
+    for (var tuple : tuples) assertEquals(Optional.of(tuple), ordered.takeIfExists(line));
   }
 }

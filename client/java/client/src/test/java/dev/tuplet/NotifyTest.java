@@ -2,7 +2,6 @@ package dev.tuplet;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
-import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
@@ -102,7 +101,7 @@ class NotifyTest extends ServerTestBase {
               event -> restarts.addAndGet(event.kind() == Event.Kind.RESTARTED ? 1 : 0));
       while (restarts.get() == 0) {
         proxy.cut();
-        prices.take(all.where("item", "c"), Duration.ZERO);
+        prices.takeIfExists(all.where("item", "c"));
         for (int count = 0; count < 5; count++) {
           prices.put(new Price("z", 99));
           Thread.sleep(300);

@@ -73,7 +73,7 @@ class RecordsTest extends ServerTestBase {
     space.write(new Scale(0.1f, List.of(1)));
     assertEquals(
         Optional.of(new Scale(0.1f, List.of(1))),
-        space.read(Template.of(Scale.class).where("grams", 0.1)));
+        space.readIfExists(Template.of(Scale.class).where("grams", 0.1)));
     invalid("Unreadable.commands", () -> space.write(new Unreadable(List.of())));
   }
 

@@ -8,6 +8,7 @@ import java.time.Duration;
 import java.time.ZoneId;
 import java.util.List;
 import java.util.Optional;
+import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 
 /** Writes, health, schedules and their errors. */
@@ -20,6 +21,16 @@ class SpaceTest extends ServerTestBase {
     space.write(Write.of(Tuple.of("put", 6)).lease(SHORT));
     until(() -> space.readMany(all, 9).equals(List.of(Tuple.of("put", 4), Tuple.of("put", 5))));
     assertEquals(List.of(Tuple.of("put", 5)), space.readMany(all, 9, State.DELAYED));
+  }
+
+  @Test
+  void readManyReturnsAllMatchesOrFails() {
+    var all = Template.of("many", Long.class);
+    space.writeMany(IntStream.range(0, 1_000).mapToObj(n -> Tuple.of("many", n)).toList());
+    assertEquals(1_000, space.readMany(all).size());
+    space.write(Tuple.of("many", 1_000));
+    fails("REQUEST_TOO_LARGE", () -> space.readMany(all));
+    invalid("1 to 1,000", () -> space.readMany(all, 1_001));
   }
 
   @Test

@@ -117,13 +117,15 @@ class TransactionTest extends ServerTestBase {
     var never = Template.of("never taken");
     var error = fails("TUPLE_MISSING", () -> space.transact(SHORT, tx -> tx.take(never)));
     assertSame(never, error.condition().orElseThrow());
+    error = fails("TUPLE_MISSING", () -> space.transact(SHORT, tx -> tx.read(never)));
+    assertSame(never, error.condition().orElseThrow());
     fails("REQUEST_INVALID", () -> space.transact(Transaction::retry));
     fails(
         "CANCELLED",
         () ->
             space.transact(
                 tx -> {
-                  tx.read(never);
+                  tx.readIfExists(never);
                   Thread.currentThread().interrupt();
                   tx.retry();
                 }));
@@ -179,6 +181,8 @@ class TransactionTest extends ServerTestBase {
         List.of(
             () -> same.count(stray),
             () -> same.read(stray),
+            () -> same.readIfExists(stray),
+            () -> same.takeIfExists(stray),
             () -> same.take(stray, SHORT),
             () -> same.cancel(stray),
             () -> same.writeAsync(Tuple.of("stray")),

@@ -249,6 +249,7 @@ public final class Driver {
           c.has("waitMs") ? space.read(c.template(), c.time("waitMs")) : space.read(c.template());
       case "take" ->
           c.has("waitMs") ? space.take(c.template(), c.time("waitMs")) : space.take(c.template());
+      case "takeIfExists" -> space.takeIfExists(c.template());
       case "readPage" -> {
         var page = space.readPage(c.template(), c.limit(), c.text("cursor"));
         yield object("tuples", page.tuples(), "cursor", page.cursor());
@@ -292,7 +293,7 @@ public final class Driver {
     return switch (c.text("op").replace("tx.", "")) {
       case "get" -> reads.get(c.get("tag"), c.get("key"));
       case "getMany" -> reads.getMany(c.get("tag"), (List<?>) c.get("keys"));
-      case "read" -> reads.read(c.template());
+      case "readIfExists" -> reads.readIfExists(c.template());
       case "readMany" ->
           c.has("limit") ? reads.readMany(c.template(), c.limit()) : reads.readMany(c.template());
       case "count" -> reads.count(c.template());
@@ -350,6 +351,9 @@ public final class Driver {
       case "tx.increment" -> tx.increment(c.template(), c.text("field"), c.number("delta"));
       case "tx.complete" -> tx.complete((Claim<?>) objects.get(c.number("claim")));
       case "tx.retry" -> tx.retry();
+      case "tx.read" -> {
+        return tx.read(c.template());
+      }
       case "tx.take" -> {
         return tx.take(c.template());
       }
