@@ -1,4 +1,4 @@
-/** The methods of a space. Each one checks its options, and leaves the work to another file. */
+/** The class Space, whose methods check their options and leave the work to other files. */
 
 import { decodeValue, type Float, manyMax } from '@tuplet/proto';
 import { required } from './calls/answer-fields.ts';

@@ -126,7 +126,7 @@ async def test_a_rate_comes_back_with_its_largest_unit(space):
 
 
 async def test_an_invalid_rate_is_rejected(space):
-    for rate in ["", "5", "0/s", "5/0s", "5/0.4ms", "5/week", "5/40000d", "5/s\n", 5]:
+    for rate in ["", "5", "0/s", "5/0s", "5/0.4ms", "5/.5s", "5/week", "5/40000d", "5/s\n", 5]:
         with pytest.raises(ValueError, match="rate.per_key must be .* such as '5/s'"):
             await space.define("mail", key=1, rate={"per_key": rate})
 

@@ -276,7 +276,7 @@ def _rate_of(name: str, text: str | None) -> dict[str, Any] | None:
     if text is None:
         return None
     if isinstance(text, str) and (parts := re.fullmatch("([1-9][0-9]{0,8})/(.{1,20})", text)):
-        period = parts[2] if parts[2][0].isdigit() else f"1{parts[2]}"
+        period = f"1{parts[2]}" if parts[2][0].isalpha() else parts[2]
         if span := re.fullmatch(r"([0-9]+(?:\.[0-9]+)?)(ms|s|m|h|d)", period):
             # Unlike `round`, this rounds a half up, as all SDKs do.
             ms = math.floor(float(span[1]) * _UNITS_MS[span[2]] + 0.5)

@@ -231,7 +231,7 @@ test('a returned take gives its tuple back, and can get no other [4.13]', async 
     t.is(taken.found.length, 1);
     await giveBack(2);
     const again = await bare.call(methods.take, request(3));
-    t.like(again.found, { tupleId: taken.found[0]?.tupleId, deliveries: 1 });
+    t.like(again.found[0], { tupleId: taken.found[0]?.tupleId, deliveries: 1 });
     for (const sequence of [1, 2])
       t.is((await bare.failure(methods.take, request(sequence))).reason, 'CLOSED_OPERATION');
     t.is(await countOf(bare, HANDED), 1);

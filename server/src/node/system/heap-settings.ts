@@ -1,4 +1,4 @@
-/** V8 heap settings. They are set in code, so that the server needs no command-line flags. */
+/** Configures the V8 heap in code, so that the server needs no command-line flags. */
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 
 /**

@@ -51,7 +51,7 @@ export function growthOfWrites(space: SpaceId, tuples: readonly NewTuple[]): Gro
 
 /**
  * The growth of a whole transaction, which its home checks once. If each part checked the write rate, the earlier parts
- * could use it up. The size is known only for a WriteMany.
+ * could use it up. The size is known only for a write of several tuples.
  */
 export function growthOfParts({ space, parts, isBatch }: CommitChange): Growth {
   const actions = parts.flatMap(({ changes }) => changes.map(({ action }) => action));

@@ -1,4 +1,4 @@
-/** Writes tuples, all or none. If they belong to several partitions, or are copies, that is a transaction. */
+/** Routes a write to its partition, or commits it as a transaction if it spans partitions or has copies. */
 
 import { limits } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';

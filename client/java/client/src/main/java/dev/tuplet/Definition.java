@@ -140,7 +140,7 @@ public final class Definition {
 
   /** Returns 0 for an invalid period. */
   private static long parsePeriodMs(String text) {
-    var period = PERIOD.matcher(Character.isDigit(text.charAt(0)) ? text : "1" + text);
+    var period = PERIOD.matcher(Character.isLetter(text.charAt(0)) ? "1" + text : text);
     if (!period.matches()) return 0;
     return Math.round(Double.parseDouble(period.group(1)) * UNITS_MS.get(period.group(2)));
   }

@@ -65,8 +65,9 @@ class GridTest extends ServerTestBase {
           assertEquals(5, rate.getCount());
           assertEquals((long) ms, Values.duration(rate.getPeriod()).toMillis());
         });
-    for (var text : List.of("", "5", "0/s", "5/0", "5/0.4ms", "5/sec", "1000000000/s", "1/36526d"))
+    for (var text : List.of("", "5", "0/s", "5/0", "5/0.4ms", "5/.5s", "5/sec", "1000000000/s"))
       invalid("such as \"5/s\"", () -> mail.ratePerKey(text));
+    invalid("such as \"5/s\"", () -> mail.rate("1/36526d"));
   }
 
   @Test
