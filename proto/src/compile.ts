@@ -93,7 +93,7 @@ class Compiler extends Reader {
       const outer = this.#enter('alternatives', alternatives.length);
       const pattern = this.#pattern(limits.arityMax, 0);
       if (pattern.matchers.length === 0 && !pattern.rest)
-        throw reject('PATTERN_EMPTY', 'pattern has neither matchers nor rest');
+        throw reject('TEMPLATE_INVALID', 'pattern has neither matchers nor rest');
       alternatives.push(pattern);
       this.#leave(outer);
     }
@@ -136,7 +136,7 @@ class Compiler extends Reader {
       if (tag === 0x0a) {
         if (matchers.length === lengthMax) {
           const message = `pattern has more than ${lengthMax} matchers`;
-          throw reject('PATTERN_TOO_LONG', message, lengthMax);
+          throw reject('TEMPLATE_INVALID', message, lengthMax);
         }
         const outer = this.#enter('.matchers', matchers.length);
         matchers.push(this.#matcher(depth));
@@ -155,14 +155,14 @@ class Compiler extends Reader {
     this.#count(1);
     if (depth > limits.matcherDepthMax) {
       const message = `matcher nests ${depth} deep, limit ${limits.matcherDepthMax}`;
-      throw reject('NESTED_TOO_DEEP', message, limits.matcherDepthMax);
+      throw reject('TEMPLATE_INVALID', message, limits.matcherDepthMax);
     }
-    if (this.position >= this.end) throw reject('MATCHER_WITHOUT_KIND', 'matcher has no kind');
+    if (this.position >= this.end) throw reject('TEMPLATE_INVALID', 'matcher has no kind');
     const tag = this.tag();
     let matcher: CompiledMatcher | undefined;
     if (tag === formalTag) {
       matcher = FORMALS[this.int32() - 1];
-      if (matcher === undefined) throw reject('KIND_UNKNOWN', 'formal has an unknown kind');
+      if (matcher === undefined) throw reject('TEMPLATE_INVALID', 'formal has an unknown kind');
     } else {
       const name = (tag & 7) === WireType.LENGTH ? nestedNames.get(tag >>> 3) : undefined;
       if (name === undefined) {
@@ -174,7 +174,7 @@ class Compiler extends Reader {
       this.#leave(outer);
     }
     if (this.position < this.end) {
-      throw reject('FIELD_REPEATED', 'matcher has more than one kind');
+      throw reject('MALFORMED_MESSAGE', 'matcher has more than one kind');
     }
     return matcher;
   }
@@ -246,14 +246,14 @@ class Compiler extends Reader {
       } else if (tag === 0x10 && exclusive === undefined) exclusive = this.bool();
       else throw unexpected(tag, tag === 0x0a || tag === 0x10, 'bound');
     }
-    if (value === undefined) throw reject('VALUE_WITHOUT_KIND', 'bound has no value');
+    if (value === undefined) throw reject('VALUE_INVALID', 'bound has no value');
     this.#leave(outer);
     return { value, exclusive: exclusive === true };
   }
 
   #prefix(): CompiledMatcher {
     if (this.position >= this.end) {
-      throw reject('PREFIX_WITHOUT_KIND', 'prefix is neither a string nor bytes');
+      throw reject('TEMPLATE_INVALID', 'prefix is neither a string nor bytes');
     }
     const tag = this.tag();
     if (tag !== 0x0a && tag !== 0x12) throw unexpected(tag, false, 'prefix');
@@ -262,7 +262,7 @@ class Compiler extends Reader {
     if (this.position < this.end) throw unexpected(0, true, 'prefix');
     if (tag === 0x12) return { kind: 'prefix', tag: StoredTag.BYTES, prefix };
     if (!isUtf8(this.bytes, start, prefix.end)) {
-      throw reject('STRING_NOT_UTF8', 'string is not well-formed UTF-8');
+      throw reject('VALUE_INVALID', 'string is not well-formed UTF-8');
     }
     return { kind: 'prefix', tag: StoredTag.STRING, prefix };
   }
@@ -305,7 +305,7 @@ class Compiler extends Reader {
         const start = this.advance(size);
         key = { bytes: this.bytes, start, end: start + size };
         if (!isUtf8(this.bytes, start, start + size)) {
-          throw reject('STRING_NOT_UTF8', 'key is not well-formed UTF-8');
+          throw reject('VALUE_INVALID', 'key is not well-formed UTF-8');
         }
       } else if (tag === 0x12 && matcher === undefined) {
         const outer = this.#enter('.value');
@@ -313,7 +313,7 @@ class Compiler extends Reader {
         this.#leave(outer);
       } else throw unexpected(tag, tag === 0x0a || tag === 0x12, 'entry');
     }
-    if (matcher === undefined) throw reject('MATCHER_WITHOUT_KIND', 'entry has no matcher');
+    if (matcher === undefined) throw reject('TEMPLATE_INVALID', 'entry has no matcher');
     return { key: key ?? whole(new Uint8Array(0)), matcher };
   }
 
@@ -340,18 +340,18 @@ function whole(bytes: Uint8Array): Run {
 }
 
 function unexpected(tag: number, isKnown: boolean, what: string): DecodeError {
-  if (isKnown) return reject('FIELD_REPEATED', `${what} has a field more than once`);
+  if (isKnown) return reject('MALFORMED_MESSAGE', `${what} has a field more than once`);
   return reject('UNKNOWN_FIELD', `${what} has the unknown field ${tag >>> 3}`);
 }
 
 function rejectAlternatives(count: string): DecodeError {
   const message = `template has ${count} alternatives, limit 1 to ${alternativesMax}`;
-  return reject('TEMPLATE_ALTERNATIVES', message, alternativesMax);
+  return reject('TEMPLATE_INVALID', message, alternativesMax);
 }
 
 function rejectAnyOf(count: string): DecodeError {
   const message = `any_of has ${count} values, limit 1 to ${anyOfValuesMax}`;
-  return reject('ANY_OF_SIZE', message, anyOfValuesMax);
+  return reject('TEMPLATE_INVALID', message, anyOfValuesMax);
 }
 
 /** Stores the values as sorted keys, so that a lookup needs at most eight comparisons. */
@@ -369,7 +369,7 @@ function sortEntries(entries: CompiledEntry[]): readonly CompiledEntry[] {
   for (let i = 1; i < entries.length; i += 1) {
     const entry = entries[i] as CompiledEntry;
     if (compareRuns((entries[i - 1] as CompiledEntry).key, entry.key) === 0) {
-      throw reject('DUPLICATE_KEY', 'duplicate key');
+      throw reject('TEMPLATE_INVALID', 'duplicate key');
     }
   }
   return entries;

@@ -51,7 +51,7 @@ export function readFields<T>(
 
 function rejectArity(count: string): DecodeError {
   const message = `tuple has ${count} fields, limit 1 to ${limits.arityMax}`;
-  return reject('TUPLE_ARITY', message, limits.arityMax);
+  return reject('VALUE_INVALID', message, limits.arityMax);
 }
 
 /** Decodes a `Value` message with the same rules. Throws DecodeError. */
@@ -116,11 +116,11 @@ export function readOnlyKind<T>(
   read: (reader: Reader, tag: number, depth: number) => T,
 ): T {
   if (reader.position >= reader.end) {
-    throw reject('VALUE_WITHOUT_KIND', 'value has no kind');
+    throw reject('VALUE_INVALID', 'value has no kind');
   }
   const value = read(reader, reader.tag(), depth);
   if (reader.position < reader.end) {
-    throw reject('FIELD_REPEATED', 'value has more than one kind');
+    throw reject('MALFORMED_MESSAGE', 'value has more than one kind');
   }
   return value;
 }
@@ -159,7 +159,7 @@ export function nested<T>(
 ): T {
   if (depth > limits.valueDepthMax) {
     const message = `value nests ${depth} deep, limit ${limits.valueDepthMax}`;
-    throw reject('NESTED_TOO_DEEP', message, limits.valueDepthMax);
+    throw reject('VALUE_INVALID', message, limits.valueDepthMax);
   }
   const size = reader.length();
   const outer = reader.end;
@@ -177,13 +177,13 @@ function readTimestamp(reader: Reader): Timestamp {
     if (tag === 0x08 && seconds === undefined) seconds = reader.int64();
     else if (tag === 0x10 && nanos === undefined) nanos = reader.int32();
     else if (tag === 0x08 || tag === 0x10)
-      throw reject('FIELD_REPEATED', 'timestamp has a field more than once');
+      throw reject('MALFORMED_MESSAGE', 'timestamp has a field more than once');
     else throw reject('UNKNOWN_FIELD', `timestamp has the unknown field ${tag >>> 3}`);
   }
   const value = new Timestamp(seconds ?? 0, nanos ?? 0);
   if (!isTimestamp(value.seconds, value.nanos)) {
     const message = `timestamp of ${value.seconds} s and ${value.nanos} ns is outside 64-bit nanoseconds`;
-    throw reject('TIMESTAMP_OUT_OF_RANGE', message);
+    throw reject('VALUE_INVALID', message);
   }
   return value;
 }
@@ -229,10 +229,10 @@ function readEntry(reader: Reader, depth: number, entries: Map<string, Value>): 
   reader.end = outer;
   key ??= '';
   if (value === undefined) {
-    throw within(reject('VALUE_WITHOUT_KIND', 'value has no kind'), placeOfKey(key));
+    throw within(reject('VALUE_INVALID', 'value has no kind'), placeOfKey(key));
   }
   if (entries.has(key)) {
-    throw within(reject('DUPLICATE_KEY', 'duplicate key'), placeOfKey(key));
+    throw within(reject('VALUE_INVALID', 'duplicate key'), placeOfKey(key));
   }
   entries.set(key, value);
 }
@@ -247,7 +247,7 @@ function readEntryValue(reader: Reader, depth: number, key: string | undefined):
 
 export function rejectEntryField(tag: number): DecodeError {
   return tag === KEY_TAG || tag === VALUE_TAG
-    ? reject('FIELD_REPEATED', 'entry of a record has a field more than once')
+    ? reject('MALFORMED_MESSAGE', 'entry of a record has a field more than once')
     : reject('UNKNOWN_FIELD', 'entry of a record has an unknown field');
 }
 

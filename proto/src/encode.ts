@@ -47,7 +47,7 @@ export function writeTuple(
   const arity = fields.length;
   if (arity < 1 || arity > limits.arityMax) {
     const message = `tuple has ${arity} fields, limit 1 to ${limits.arityMax}`;
-    throw reject('TUPLE_ARITY', 'fields', message, limits.arityMax);
+    throw reject('VALUE_INVALID', 'fields', message, limits.arityMax);
   }
   const start = writer.position;
   let i = 0;
@@ -100,9 +100,9 @@ export function writeValue(writer: Writer, value: Value, depth = 0): void {
       writeObject(writer, value, depth);
       return;
     case 'undefined':
-      throw reject('VALUE_WITHOUT_KIND', '', 'cannot store undefined; use null');
+      throw reject('VALUE_INVALID', '', 'cannot store undefined; use null');
     default:
-      throw reject('VALUE_WITHOUT_KIND', '', `cannot store a value of type ${typeof value}`);
+      throw reject('VALUE_INVALID', '', `cannot store a value of type ${typeof value}`);
   }
 }
 
@@ -138,13 +138,13 @@ function writeObject(writer: Writer, value: Value & (object | null), depth: numb
   } else if (value instanceof Timestamp) writeTimestamp(writer, value);
   else if (value instanceof Map) writeRecord(writer, value, depth + 1);
   else if (Array.isArray(value)) writeList(writer, value, depth + 1);
-  else throw reject('VALUE_WITHOUT_KIND', '', 'cannot store an object of this type');
+  else throw reject('VALUE_INVALID', '', 'cannot store an object of this type');
 }
 
 function writeTimestamp(writer: Writer, value: Timestamp): void {
   if (!isTimestamp(value.seconds, value.nanos)) {
     const message = `timestamp of ${value.seconds} s and ${value.nanos} ns is outside 64-bit nanoseconds`;
-    throw reject('TIMESTAMP_OUT_OF_RANGE', '', message);
+    throw reject('VALUE_INVALID', '', message);
   }
   writer.byte(StoredTag.TIMESTAMP);
   const mark = writer.open();
@@ -217,7 +217,7 @@ function rejectSize(size: number): void {
 function rejectDepth(depth: number): void {
   if (depth > limits.valueDepthMax) {
     const message = `value nests ${depth} deep, limit ${limits.valueDepthMax}`;
-    throw reject('NESTED_TOO_DEEP', '', message, limits.valueDepthMax);
+    throw reject('VALUE_INVALID', '', message, limits.valueDepthMax);
   }
 }
 

@@ -1,28 +1,14 @@
 /** Reasons to reject bytes or values. Each is a row of `errors.json` with code INVALID_ARGUMENT. */
 export type InvalidReason =
-  | 'ANY_OF_SIZE'
-  | 'DUPLICATE_KEY'
   | 'ENUM_UNKNOWN'
-  | 'FIELD_REPEATED'
-  | 'KIND_UNKNOWN'
   | 'MALFORMED_MESSAGE'
-  | 'MATCHER_WITHOUT_KIND'
-  | 'NESTED_TOO_DEEP'
-  | 'PATTERN_EMPTY'
-  | 'PATTERN_TOO_LONG'
-  | 'PREFIX_WITHOUT_KIND'
+  | 'REQUEST_INVALID'
   | 'REQUEST_TOO_LARGE'
-  | 'RANGE_BOUND'
-  | 'RANGE_FAMILY'
-  | 'STRING_NOT_UTF8'
-  | 'TEMPLATE_ALTERNATIVES'
+  | 'TEMPLATE_INVALID'
   | 'TEMPLATE_TOO_LARGE'
-  | 'TIMESTAMP_OUT_OF_RANGE'
-  | 'TUPLE_ARITY'
   | 'TUPLE_TOO_LARGE'
   | 'UNKNOWN_FIELD'
-  | 'VALUE_OUT_OF_RANGE'
-  | 'VALUE_WITHOUT_KIND';
+  | 'VALUE_INVALID';
 
 /** A problem with an argument: the field, and the limit that it exceeds. */
 export interface Problem {

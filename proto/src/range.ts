@@ -40,16 +40,17 @@ export function compileRange(
   const above = upper === null ? undefined : familyOfBound(upper, '.upper');
   const implied = below ?? above;
   if (above !== undefined && above !== implied) {
-    throw reject('RANGE_FAMILY', 'bounds belong to different families');
+    throw reject('TEMPLATE_INVALID', 'bounds belong to different families');
   }
   const family = named === 0 ? implied : (named as RangeFamily);
-  if (family === undefined) throw reject('RANGE_FAMILY', 'range has neither a family nor a bound');
+  if (family === undefined)
+    throw reject('TEMPLATE_INVALID', 'range has neither a family nor a bound');
   const isNumeric = family === Kind.INT || family === Kind.FLOAT || family === Kind.NUMBER;
   const tag = tagOfFamily.get(family);
   if (!isNumeric && tag === undefined)
-    throw reject('RANGE_FAMILY', 'ranges do not support this family');
+    throw reject('TEMPLATE_INVALID', 'ranges do not support this family');
   if (implied !== undefined && implied !== (isNumeric ? Kind.NUMBER : family)) {
-    throw reject('RANGE_FAMILY', 'bounds do not belong to the family of the range');
+    throw reject('TEMPLATE_INVALID', 'bounds do not belong to the family of the range');
   }
   const lowerExclusive = lower?.exclusive === true;
   const upperExclusive = upper?.exclusive === true;
@@ -77,13 +78,14 @@ function familyOfBound(bound: CompiledBound, place: string): RangeFamily {
   const { bytes, start } = bound.value;
   const family = familyOfTag.get(byteAt(bytes, start));
   if (family === undefined) {
-    throw within(reject('RANGE_BOUND', 'ranges do not support bounds of this kind'), place);
+    throw within(reject('TEMPLATE_INVALID', 'ranges do not support bounds of this kind'), place);
   }
   return family;
 }
 
 function numberOfBound({ value }: CompiledBound, place: string): number | bigint {
   const number = numberAt(value.bytes, value.start);
-  if (Number.isNaN(number)) throw within(reject('RANGE_BOUND', 'bound must not be NaN'), place);
+  if (Number.isNaN(number))
+    throw within(reject('TEMPLATE_INVALID', 'bound must not be NaN'), place);
   return number;
 }

@@ -109,12 +109,12 @@ function rewriteEntry(reader: Reader, depth: number): void {
     } else throw rejectEntryField(tag);
   }
   if (!isUtf8(reader.bytes, keyStart, keyEnd))
-    throw reject('STRING_NOT_UTF8', 'string is not well-formed UTF-8');
+    throw reject('VALUE_INVALID', 'string is not well-formed UTF-8');
   output.byte(KEY_TAG);
   output.uint32(keyEnd - keyStart);
   append(reader.bytes, keyStart, keyEnd);
   try {
-    if (value === 0) throw reject('VALUE_WITHOUT_KIND', 'value has no kind');
+    if (value === 0) throw reject('VALUE_INVALID', 'value has no kind');
     reader.position = value;
     rewriteField(VALUE_TAG, reader, depth, rewriteContent);
     reader.position = reader.end;
@@ -182,7 +182,7 @@ function keyByte(entry: number, at: number): number {
 
 function rejectDuplicate(entry: number): unknown {
   const key = new Reader(output.bytes, contentStart(output.bytes, entry) + 1).string();
-  return within(reject('DUPLICATE_KEY', 'duplicate key'), placeOfKey(key));
+  return within(reject('VALUE_INVALID', 'duplicate key'), placeOfKey(key));
 }
 
 function fieldEnd(start: number): number {

@@ -191,7 +191,7 @@ function writeContent(
 /** Callers without type checks can pass anything. */
 function rejectPrefix(prefix: never): never {
   const message = `a prefix must be a string or bytes, got ${String(prefix)}`;
-  throw new EncodeError({ reason: 'PREFIX_WITHOUT_KIND', field: '', message });
+  throw new EncodeError({ reason: 'TEMPLATE_INVALID', field: '', message });
 }
 
 function writeRange(writer: Writer, range: Extract<MatcherSpec, { readonly kind: 'range' }>): void {

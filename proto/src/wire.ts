@@ -15,7 +15,7 @@ const INT64_MIN = -(2n ** 63n);
 const INT64_MAX = 2n ** 63n - 1n;
 
 function rejectValue(message: string): EncodeError {
-  return new EncodeError({ reason: 'VALUE_OUT_OF_RANGE', field: '', message });
+  return new EncodeError({ reason: 'REQUEST_INVALID', field: '', message });
 }
 
 /**
@@ -189,7 +189,7 @@ export class Writer {
     const end = writeUtf8(text, this.bytes, this.position);
     if (end < 0) {
       const message = 'string has a lone surrogate';
-      throw new EncodeError({ reason: 'STRING_NOT_UTF8', field: '', message });
+      throw new EncodeError({ reason: 'VALUE_INVALID', field: '', message });
     }
     this.position = end;
   }
@@ -386,7 +386,7 @@ export class Reader {
     const size = this.length();
     const start = this.advance(size);
     const text = readUtf8(this.bytes, start, start + size);
-    if (text === undefined) throw malformed('string is not well-formed UTF-8', 'STRING_NOT_UTF8');
+    if (text === undefined) throw malformed('string is not well-formed UTF-8', 'VALUE_INVALID');
     return text;
   }
 

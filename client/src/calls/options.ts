@@ -263,7 +263,7 @@ export const manyChecks: Checks<ManyOptions> = {
 /** Throws INVALID_ARGUMENT for an option. `wanted` describes the valid values. */
 export function rejectOption(field: string, value: unknown, wanted: string): never {
   const message = `${field} must be ${wanted}, got ${shown(value)}`;
-  throw errorFor('VALUE_OUT_OF_RANGE', message, { field });
+  throw errorFor('REQUEST_INVALID', message, { field });
 }
 
 /** Formats a value as one line of at most 200 characters, with the data of nested objects. */

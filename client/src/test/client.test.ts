@@ -204,7 +204,7 @@ test('an object that contains itself is rejected', async (t) => {
   const loop: unknown[] = [];
   loop.push(loop);
   const error = await t.throwsAsync(client.space('jobs').write(['a', loop] as never));
-  t.is((error as TupletError).reason, 'NESTED_TOO_DEEP');
+  t.is((error as TupletError).reason, 'VALUE_INVALID');
 });
 
 test('negative and oversized durations are rejected', async (t) => {
@@ -494,7 +494,7 @@ test('a prefix that is neither a string nor bytes is rejected by name', async (t
   const { client, fake } = await start(t);
   const template = ['a', m.prefix(5 as never)];
   const error = await t.throwsAsync(client.space('jobs').take(template));
-  t.like(error, { reason: 'PREFIX_WITHOUT_KIND', code: 'INVALID_ARGUMENT' });
+  t.like(error, { reason: 'TEMPLATE_INVALID', code: 'INVALID_ARGUMENT' });
   t.regex(error?.message ?? '', /a prefix must be a string or bytes, got 5/);
   t.is(fake.space.calls.length, 0);
 });

@@ -146,7 +146,7 @@ export function idOf(tuple: TupleReference): number {
   const meta: { readonly id: number } | undefined = isTuple(tuple) ? metaOf(tuple) : tuple;
   if (typeof meta?.id === 'number') return meta.id;
   const message = 'must be a tuple that this SDK returned, or the id of a tuple';
-  throw errorFor('VALUE_OUT_OF_RANGE', message, { field: 'tuple_id' });
+  throw errorFor('REQUEST_INVALID', message, { field: 'tuple_id' });
 }
 
 export function isVersion<Version = TupleVersion>(target: unknown): target is Version {

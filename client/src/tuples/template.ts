@@ -102,7 +102,7 @@ function rejectField(field: Union<unknown> | Rest | undefined): never {
       : field instanceof Rest
         ? 't.rest can only be the last field of a template or of t.list'
         : 't.union and t.prefer combine whole templates; use t.oneOf for alternative values';
-  throw new EncodeError({ reason: 'VALUE_WITHOUT_KIND', field: '', message });
+  throw new EncodeError({ reason: 'VALUE_INVALID', field: '', message });
 }
 
 /** An element of a list or record that needs a conversion. */
@@ -137,7 +137,7 @@ function patternOf(fields: Pattern) {
 }
 
 function rejectTemplate(message: string): never {
-  throw new EncodeError({ reason: 'PATTERN_EMPTY', field: 'template', message });
+  throw new EncodeError({ reason: 'TEMPLATE_INVALID', field: 'template', message });
 }
 
 /** Returns a function that tells whether an encoded tuple matches an encoded template. */

@@ -49,11 +49,8 @@ export function float(value: number): Float {
   return new Float(value);
 }
 
-function reject(
-  reason: 'VALUE_WITHOUT_KIND' | 'NESTED_TOO_DEEP' | 'TIMESTAMP_OUT_OF_RANGE',
-  message: string,
-): never {
-  throw new EncodeError({ reason, field: '', message });
+function reject(message: string): never {
+  throw new EncodeError({ reason: 'VALUE_INVALID', field: '', message });
 }
 
 /** Converts a value for @tuplet/proto. Throws EncodeError if it cannot be stored. */
@@ -64,12 +61,12 @@ export function toStored(value: Writable, depth = 0): StoredValue {
   if (isUint8Array(value)) return ownBytes(value);
   if (isDate(value)) {
     const ms = value.getTime();
-    if (Number.isNaN(ms)) reject('TIMESTAMP_OUT_OF_RANGE', 'cannot store an invalid Date');
+    if (Number.isNaN(ms)) reject('cannot store an invalid Date');
     return Timestamp.fromMilliseconds(ms);
   }
   // Without this limit, an object that contains itself would cause an endless loop.
   if (depth >= limits.valueDepthMax) {
-    reject('NESTED_TOO_DEEP', `value nests deeper than ${limits.valueDepthMax} levels`);
+    reject(`value nests deeper than ${limits.valueDepthMax} levels`);
   }
   if (Array.isArray(value)) return value.map((element) => toStored(element, depth + 1));
   rejectInstance(value);
@@ -94,10 +91,10 @@ function rejectInstance(value: object): void {
   const prototype: object | null = Object.getPrototypeOf(value);
   if (prototype === null || Object.getPrototypeOf(prototype) === null) return;
   const name: unknown = prototype.constructor?.name;
-  if (name === 'Promise') reject('VALUE_WITHOUT_KIND', 'cannot store a Promise; await it first');
+  if (name === 'Promise') reject('cannot store a Promise; await it first');
   const isList = (ArrayBuffer.isView(value) && 'length' in value) || name === 'Set';
   const fix = isList ? 'convert it with Array.from' : 'use a plain object';
-  reject('VALUE_WITHOUT_KIND', `cannot store an instance of ${name}; ${fix}`);
+  reject(`cannot store an instance of ${name}; ${fix}`);
 }
 
 /** Converts the fields of a tuple for @tuplet/proto. Returns the same array if nothing changes. */
@@ -105,7 +102,6 @@ export function toStoredFields(fields: readonly Writable[]): readonly StoredValu
   // Without this check, a string would count as a list of its characters.
   if (!Array.isArray(fields))
     reject(
-      'VALUE_WITHOUT_KIND',
       'a tuple must be a list of values, or come from the function that define returns, such as Seat({ id: 1 })',
     );
   if (fields.every((field) => typeof field !== 'object')) return fields;

@@ -84,7 +84,7 @@ interface LimitCase {
 const nulls = (count: number): readonly Value[] => Array.from({ length: count }, () => null);
 const cases: readonly LimitCase[] = [
   {
-    reason: 'TUPLE_ARITY',
+    reason: 'VALUE_INVALID',
     limit: 64,
     field: '',
     atValue: nulls(64),
@@ -93,7 +93,7 @@ const cases: readonly LimitCase[] = [
     beyondBytes: times(65, field(0x0a, NULL)),
   },
   {
-    reason: 'NESTED_TOO_DEEP',
+    reason: 'VALUE_INVALID',
     limit: 16,
     field: `fields[0]${'.list_value.values[0]'.repeat(16)}`,
     atValue: [nestedList(16)],
@@ -118,8 +118,8 @@ for (const one of cases) {
 }
 
 test('§1 a tuple without fields is rejected [1.1]', (t) => {
-  t.is(problemOfBytes(new Uint8Array(0)).reason, 'TUPLE_ARITY');
-  t.is(problemOfValue([]).reason, 'TUPLE_ARITY');
+  t.is(problemOfBytes(new Uint8Array(0)).reason, 'VALUE_INVALID');
+  t.is(problemOfValue([]).reason, 'VALUE_INVALID');
 });
 
 test('§1 a tuple can be exactly as large as its space allows, and no larger [1.19]', (t) => {
@@ -135,7 +135,7 @@ test('§1 a tuple can be exactly as large as its space allows, and no larger [1.
   t.is(problemOfValue([new Uint8Array(limits.tupleBytesDefault)]).reason, 'TUPLE_TOO_LARGE');
   t.is(problemOfValue([new Uint8Array(limits.tupleBytesMax + 1)]).reason, 'TUPLE_TOO_LARGE');
   const grows = join([field(0x0a, hex('4a 04 0a 02 12 00')), hex('0a 02 08 00')]);
-  t.is(problemOfBytes(grows).reason, 'VALUE_WITHOUT_KIND');
+  t.is(problemOfBytes(grows).reason, 'VALUE_INVALID');
 });
 
 test('§1 a tuple whose canonical form exceeds the limit is rejected', (t) => {
@@ -162,49 +162,49 @@ test('§1 timestamps range from the first to the last 64-bit nanosecond [1.8]', 
     t.is(value instanceof Timestamp ? value.toNanoseconds() : 'none', nanoseconds);
   }
   for (const nanoseconds of [2n ** 63n, -(2n ** 63n) - 1n]) {
-    t.is(problemOfValue([Timestamp.fromNanoseconds(nanoseconds)]).reason, 'TIMESTAMP_OUT_OF_RANGE');
+    t.is(problemOfValue([Timestamp.fromNanoseconds(nanoseconds)]).reason, 'VALUE_INVALID');
   }
-  t.is(problemOfValue([new Timestamp(0, -1)]).reason, 'TIMESTAMP_OUT_OF_RANGE');
-  t.is(problemOfValue([new Timestamp(0, 1_000_000_000)]).reason, 'TIMESTAMP_OUT_OF_RANGE');
-  t.is(problemOfValue([new Timestamp(0.5)]).reason, 'TIMESTAMP_OUT_OF_RANGE');
+  t.is(problemOfValue([new Timestamp(0, -1)]).reason, 'VALUE_INVALID');
+  t.is(problemOfValue([new Timestamp(0, 1_000_000_000)]).reason, 'VALUE_INVALID');
+  t.is(problemOfValue([new Timestamp(0.5)]).reason, 'VALUE_INVALID');
 });
 
 test('§1 ints range from -2^63 to 2^63-1 [1.4]', (t) => {
   for (const int of [2n ** 63n - 1n, -(2n ** 63n)])
     t.deepEqual(decodeTuple(encodeTuple([int])), [int]);
-  t.is(problemOfValue([2n ** 63n]).reason, 'VALUE_OUT_OF_RANGE');
-  t.is(problemOfValue([-(2n ** 63n) - 1n]).reason, 'VALUE_OUT_OF_RANGE');
+  t.is(problemOfValue([2n ** 63n]).reason, 'REQUEST_INVALID');
+  t.is(problemOfValue([-(2n ** 63n) - 1n]).reason, 'REQUEST_INVALID');
 });
 
 test('§1 lone surrogates are rejected in short and long strings, in values and in keys [1.6]', (t) => {
   for (const text of ['\ud800', 'a\udc00', '\udc00\ud800', `${'x'.repeat(100)}\ud800`]) {
-    t.like(problemOfValue([0, text]), { reason: 'STRING_NOT_UTF8', field: 'fields[1]' });
-    t.is(problemOfValue([new Map([[text, 1]])]).reason, 'STRING_NOT_UTF8');
+    t.like(problemOfValue([0, text]), { reason: 'VALUE_INVALID', field: 'fields[1]' });
+    t.is(problemOfValue([new Map([[text, 1]])]).reason, 'VALUE_INVALID');
   }
   t.deepEqual(decodeTuple(encodeTuple([`${'x'.repeat(100)}😀`])), [`${'x'.repeat(100)}😀`]);
 });
 
 const rejected: readonly (readonly [InvalidReason, string, string])[] = [
-  ['STRING_NOT_UTF8', '0a04 2a02 c080', 'overlong'],
-  ['STRING_NOT_UTF8', '0a05 2a03 eda080', 'surrogate'],
-  ['STRING_NOT_UTF8', '0a06 2a04 f4908080', 'above U+10FFFF'],
-  ['STRING_NOT_UTF8', '0a03 2a01 e2', 'cut sequence'],
-  ['VALUE_WITHOUT_KIND', '0a00', 'no kind'],
-  ['VALUE_WITHOUT_KIND', '0a06 4204 0a00 0a00', 'element without kind'],
+  ['VALUE_INVALID', '0a04 2a02 c080', 'overlong'],
+  ['VALUE_INVALID', '0a05 2a03 eda080', 'surrogate'],
+  ['VALUE_INVALID', '0a06 2a04 f4908080', 'above U+10FFFF'],
+  ['VALUE_INVALID', '0a03 2a01 e2', 'cut sequence'],
+  ['VALUE_INVALID', '0a00', 'no kind'],
+  ['VALUE_INVALID', '0a06 4204 0a00 0a00', 'element without kind'],
   ['UNKNOWN_FIELD', '0a02 5000', 'unknown kind'],
   ['UNKNOWN_FIELD', '0a02 0800 1000', 'unknown field of the tuple'],
   ['UNKNOWN_FIELD', '0a06 3a04 0801 1801', 'unknown field of a timestamp'],
   ['UNKNOWN_FIELD', '0a05 4203 120108', 'unknown field of a list'],
-  ['FIELD_REPEATED', '0a04 0800 1001', 'two kinds'],
-  ['FIELD_REPEATED', '0a06 3a04 0801 0802', 'seconds twice'],
-  ['DUPLICATE_KEY', '0a14 4a12 0a07 0a0161 12020800 0a07 0a0161 12020800', 'key twice'],
-  ['TIMESTAMP_OUT_OF_RANGE', '0a08 3a06 10 8094ebdc03', 'nanos 1e9'],
+  ['MALFORMED_MESSAGE', '0a04 0800 1001', 'two kinds'],
+  ['MALFORMED_MESSAGE', '0a06 3a04 0801 0802', 'seconds twice'],
+  ['VALUE_INVALID', '0a14 4a12 0a07 0a0161 12020800 0a07 0a0161 12020800', 'key twice'],
+  ['VALUE_INVALID', '0a08 3a06 10 8094ebdc03', 'nanos 1e9'],
   ['MALFORMED_MESSAGE', '0a03 0800', 'cut field'],
   ['MALFORMED_MESSAGE', '0a', 'cut length'],
   ['MALFORMED_MESSAGE', '0a02 1880', 'int of one byte, cut off'],
   ['MALFORMED_MESSAGE', '0a03 1880 80', 'int of two bytes, cut off'],
   ['MALFORMED_MESSAGE', '0a03 2a05 61 0a02 0800', 'string beyond its value'],
-  ['FIELD_REPEATED', '0a05 2a01 61 1802', 'string and int'],
+  ['MALFORMED_MESSAGE', '0a05 2a01 61 1802', 'string and int'],
   ['MALFORMED_MESSAGE', '0a02 0805', 'null that is 5'],
   ['MALFORMED_MESSAGE', '0a0c 18 8080808080808080808001', 'varint of 11 bytes'],
   ['MALFORMED_MESSAGE', '0a0b 18 80808080808080808002', 'varint of 65 bits'],
@@ -258,7 +258,7 @@ test('canonical bytes are returned without a copy', (t) => {
 test('single values follow the same rules', (t) => {
   t.deepEqual(canonicalValue(hex('188200')), hex('1802'));
   t.deepEqual(canonicalValue(hex('1802')), hex('1802'));
-  t.like(canonicalValue(hex('')), { reason: 'VALUE_WITHOUT_KIND' });
+  t.like(canonicalValue(hex('')), { reason: 'VALUE_INVALID' });
 });
 
 test('a JavaScript value that cannot be stored is rejected with its position', (t) => {
@@ -268,7 +268,7 @@ test('a JavaScript value that cannot be stored is rejected with its position', (
       instanceOf: ProblemError,
     });
     t.is(error?.problem.field, 'fields[1].list_value.values[0]');
-    t.is(error?.problem.reason, 'VALUE_WITHOUT_KIND');
+    t.is(error?.problem.reason, 'VALUE_INVALID');
   }
 });
 
@@ -291,7 +291,7 @@ test('§1 a record of any size is sorted, and a repeated key is found [1.10, 1.1
   }
   for (const repeated of [['5'], Array<string>(20).fill('5')])
     t.like(canonicalTuple(recordBytes([...many.slice(0, 100), ...repeated])), {
-      reason: 'DUPLICATE_KEY',
+      reason: 'VALUE_INVALID',
       field: 'fields[0].record_value.entries["5"]',
     });
 });

@@ -123,11 +123,11 @@ test('malformed messages that a lenient decoder would accept are rejected', (t) 
   const { Order, Call, ReadRequest, Event } = contract;
   t.is(
     rejection(() => Order.decode(bytes('0a02c328'))),
-    'STRING_NOT_UTF8',
+    'VALUE_INVALID',
   );
   t.is(
     rejection(() => Order.decode(bytes('0a03ed a080'.replace(' ', '')))),
-    'STRING_NOT_UTF8',
+    'VALUE_INVALID',
   );
   t.is(
     rejection(() => Order.decode(bytes('0a05616263'))),

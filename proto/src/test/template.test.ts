@@ -57,18 +57,18 @@ const recordOf = (keys: number): MatcherSpec => ({
  * For each limit: the largest valid template, one beyond it, the reason and the limit in the error.
  */
 const bounds: readonly (readonly [InvalidReason, number, TemplateSpec, TemplateSpec])[] = [
-  ['TEMPLATE_ALTERNATIVES', 8, repeat(8, { matchers: [any] }), repeat(9, { matchers: [any] })],
-  ['PATTERN_TOO_LONG', 64, [{ matchers: repeat(64, any) }], [{ matchers: repeat(65, any) }]],
+  ['TEMPLATE_INVALID', 8, repeat(8, { matchers: [any] }), repeat(9, { matchers: [any] })],
+  ['TEMPLATE_INVALID', 64, [{ matchers: repeat(64, any) }], [{ matchers: repeat(65, any) }]],
   [
     'TEMPLATE_TOO_LARGE',
     16_384,
     one(list({ matchers: repeat(16_383, any) })),
     one(list({ matchers: repeat(16_384, any) })),
   ],
-  ['ANY_OF_SIZE', 256, one(anyOf(256)), one(anyOf(257))],
+  ['TEMPLATE_INVALID', 256, one(anyOf(256)), one(anyOf(257))],
   ['TEMPLATE_TOO_LARGE', 16_384, one(recordOf(16_383)), one(recordOf(16_384))],
-  ['NESTED_TOO_DEEP', 32, one(nested('negation', 32)), one(nested('negation', 33))],
-  ['NESTED_TOO_DEEP', 32, one(nested('list-of', 32)), one(nested('list-of', 33))],
+  ['VALUE_INVALID', 32, one(nested('negation', 32)), one(nested('negation', 33))],
+  ['VALUE_INVALID', 32, one(nested('list-of', 32)), one(nested('list-of', 33))],
   [
     'TEMPLATE_TOO_LARGE',
     16_384,
@@ -82,8 +82,8 @@ test('§2 a template is accepted at each limit, and rejected beyond it with the 
     t.true(compileTemplate(encodeTemplate(at)) instanceof Template, `${reason} ${limit}`);
     t.like(problemOf(encodeTemplate(beyond)), { reason, limit });
   }
-  t.is(problemOf(new Uint8Array(0)).reason, 'TEMPLATE_ALTERNATIVES');
-  t.is(problemOf(encodeTemplate(one({ kind: 'any-of', values: [] }))).reason, 'ANY_OF_SIZE');
+  t.is(problemOf(new Uint8Array(0)).reason, 'TEMPLATE_INVALID');
+  t.is(problemOf(encodeTemplate(one({ kind: 'any-of', values: [] }))).reason, 'TEMPLATE_INVALID');
   const large = encodeTemplate(
     one({ kind: 'prefix', prefix: new Uint8Array(limits.messageBytesMax) }),
   );
@@ -91,7 +91,7 @@ test('§2 a template is accepted at each limit, and rejected beyond it with the 
 });
 
 test('§2 a pattern without matchers needs `rest`, except inside a list', (t) => {
-  t.is(problemOf(encodeTemplate([{ matchers: [] }])).reason, 'PATTERN_EMPTY');
+  t.is(problemOf(encodeTemplate([{ matchers: [] }])).reason, 'TEMPLATE_INVALID');
   t.true(compileTemplate(encodeTemplate([{ matchers: [], rest: true }])) instanceof Template);
   t.true(compileTemplate(encodeTemplate(one(list({ matchers: [] })))) instanceof Template);
 });
@@ -103,21 +103,21 @@ test('§2 the bounds of a range belong to one family and are never NaN [2.5]', (
     return isProblem(result) ? result.reason : 'taken';
   };
   const bound = (value: Value): { value: Value } => ({ value });
-  t.is(reason({}), 'RANGE_FAMILY');
+  t.is(reason({}), 'TEMPLATE_INVALID');
   t.is(reason({ family: Kind.STRING }), 'taken');
   t.is(reason({ lower: bound(1), upper: bound(1.5) }), 'taken');
-  t.is(reason({ lower: bound(1), upper: bound('a') }), 'RANGE_FAMILY');
-  t.is(reason({ lower: bound(1), upper: bound(new Timestamp(1)) }), 'RANGE_FAMILY');
-  t.is(reason({ lower: bound('a'), upper: bound(Uint8Array.of(1)) }), 'RANGE_FAMILY');
-  t.is(reason({ family: Kind.STRING, lower: bound(1) }), 'RANGE_FAMILY');
+  t.is(reason({ lower: bound(1), upper: bound('a') }), 'TEMPLATE_INVALID');
+  t.is(reason({ lower: bound(1), upper: bound(new Timestamp(1)) }), 'TEMPLATE_INVALID');
+  t.is(reason({ lower: bound('a'), upper: bound(Uint8Array.of(1)) }), 'TEMPLATE_INVALID');
+  t.is(reason({ family: Kind.STRING, lower: bound(1) }), 'TEMPLATE_INVALID');
   t.is(reason({ family: Kind.INT, upper: bound(1.5) }), 'taken');
   for (const value of [Number.NaN, null, true, [], new Map()]) {
-    t.is(reason({ lower: bound(value) }), 'RANGE_BOUND');
-    t.is(reason({ upper: bound(value) }), 'RANGE_BOUND');
+    t.is(reason({ lower: bound(value) }), 'TEMPLATE_INVALID');
+    t.is(reason({ upper: bound(value) }), 'TEMPLATE_INVALID');
   }
   for (const family of [1, 2, 9, 10, 11]) {
     const result = problemOf(hex(`0a06 0a04 2202 08${family.toString(16).padStart(2, '0')}`));
-    t.is(result.reason, 'RANGE_FAMILY');
+    t.is(result.reason, 'TEMPLATE_INVALID');
   }
 });
 
@@ -142,26 +142,26 @@ function matches(source: TemplateSpec, fields: readonly Value[]): boolean {
 }
 
 const rejected: readonly (readonly [InvalidReason, string, string])[] = [
-  ['MATCHER_WITHOUT_KIND', '0a02 0a00', 'no kind'],
-  ['MATCHER_WITHOUT_KIND', '0a04 0a02 5200', 'list of nothing'],
-  ['FIELD_REPEATED', '0a06 0a04 0a00 0a00', 'two kinds'],
-  ['FIELD_REPEATED', '0a08 0a02 0a00 1001 1001', 'rest twice'],
-  ['KIND_UNKNOWN', '0a04 0a02 1000', 'formal of no kind'],
-  ['KIND_UNKNOWN', '0a04 0a02 100b', 'formal of kind 11'],
+  ['TEMPLATE_INVALID', '0a02 0a00', 'no kind'],
+  ['TEMPLATE_INVALID', '0a04 0a02 5200', 'list of nothing'],
+  ['MALFORMED_MESSAGE', '0a06 0a04 0a00 0a00', 'two kinds'],
+  ['MALFORMED_MESSAGE', '0a08 0a02 0a00 1001 1001', 'rest twice'],
+  ['TEMPLATE_INVALID', '0a04 0a02 1000', 'formal of no kind'],
+  ['TEMPLATE_INVALID', '0a04 0a02 100b', 'formal of kind 11'],
   ['UNKNOWN_FIELD', '0a04 0a02 5a00', 'unknown matcher'],
   ['UNKNOWN_FIELD', '0a06 0a04 0a02 0801', 'any with content'],
   ['UNKNOWN_FIELD', '0a06 0a02 0a00 2001', 'unknown field of a pattern'],
-  ['FIELD_REPEATED', '0a08 0a02 0a00 1801 1801', 'pad twice'],
+  ['MALFORMED_MESSAGE', '0a08 0a02 0a00 1801 1801', 'pad twice'],
   ['UNKNOWN_FIELD', '1800', 'unknown field of a template'],
-  ['FIELD_REPEATED', '10001000', 'a preference twice'],
-  ['VALUE_WITHOUT_KIND', '0a04 0a02 1a00', 'actual without kind'],
-  ['VALUE_WITHOUT_KIND', '0a08 0a06 2204 1202 1001', 'bound without value'],
-  ['PREFIX_WITHOUT_KIND', '0a04 0a02 2a00', 'prefix without kind'],
-  ['FIELD_REPEATED', '0a08 0a06 2a04 0a00 0a00', 'prefix twice'],
-  ['STRING_NOT_UTF8', '0a07 0a05 2a03 0a01 80', 'prefix not UTF-8'],
-  ['STRING_NOT_UTF8', '0a0d 0a0b 4a09 0a07 0a0180 1202 0a00', 'key not UTF-8'],
-  ['DUPLICATE_KEY', '0a16 0a14 4a12 0a07 0a0161 12020a00 0a07 0a0161 12020a00', 'key twice'],
-  ['MATCHER_WITHOUT_KIND', '0a09 0a07 4a05 0a03 0a0161', 'entry without matcher'],
+  ['MALFORMED_MESSAGE', '10001000', 'a preference twice'],
+  ['VALUE_INVALID', '0a04 0a02 1a00', 'actual without kind'],
+  ['VALUE_INVALID', '0a08 0a06 2204 1202 1001', 'bound without value'],
+  ['TEMPLATE_INVALID', '0a04 0a02 2a00', 'prefix without kind'],
+  ['MALFORMED_MESSAGE', '0a08 0a06 2a04 0a00 0a00', 'prefix twice'],
+  ['VALUE_INVALID', '0a07 0a05 2a03 0a01 80', 'prefix not UTF-8'],
+  ['VALUE_INVALID', '0a0d 0a0b 4a09 0a07 0a0180 1202 0a00', 'key not UTF-8'],
+  ['VALUE_INVALID', '0a16 0a14 4a12 0a07 0a0161 12020a00 0a07 0a0161 12020a00', 'key twice'],
+  ['TEMPLATE_INVALID', '0a09 0a07 4a05 0a03 0a0161', 'entry without matcher'],
   ['MALFORMED_MESSAGE', '0a04 0a05 0a00', 'cut off'],
 ];
 

@@ -118,7 +118,7 @@ test('one invalid result rejects the whole completion [5.6]', async (t) => {
   await space.write(['job', 1]);
   const claimed = present(t, await worker.claim());
   const wrong = completeRequest(claimed, tuple('done', 1), new Uint8Array(0));
-  t.is((await bare.failure(methods.commit, wrong)).reason, 'TUPLE_ARITY');
+  t.is((await bare.failure(methods.commit, wrong)).reason, 'VALUE_INVALID');
   const many = completeRequest(claimed, ...new Array(10_001).fill(tuple('done', 1)));
   const tooMany = await bare.failure(methods.commit, many);
   t.is(tooMany.reason, 'REQUEST_TOO_LARGE');
@@ -263,7 +263,7 @@ test('a delayed tuple appears on time, even to a waiting call [7.1, 7.2]', async
     ...write,
     items: [{ ...write.items[0], lease: { seconds: 5 } }],
   });
-  t.is(long.reason, 'VALUE_OUT_OF_RANGE');
+  t.is(long.reason, 'REQUEST_INVALID');
 });
 
 test('an ordered key hands out one tuple at a time, and skips a dead one [7.10]', async (t) => {

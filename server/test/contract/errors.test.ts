@@ -20,7 +20,7 @@ const failing: readonly (readonly [string, (client: BareClient) => Promise<CallF
   ['SPACE_NOT_FOUND', (c) => c.failure(methods.count, { space: 'none' })],
   ['SPACE_EXISTS', (c) => c.failure(admin.createSpace, { name: 'jobs' })],
   [
-    'TUPLE_ARITY',
+    'VALUE_INVALID',
     (c) => c.failure(methods.write, { space: jobs, items: [{ tuple: new Uint8Array(0) }] }),
   ],
   ['REQUEST_INVALID', (c) => c.failure(methods.commit, increment(template(any, any)))],
@@ -31,7 +31,7 @@ const failing: readonly (readonly [string, (client: BareClient) => Promise<CallF
     (c) => c.failure(contract.SessionService.methods.keepSession, { sessionId: 2 ** 44 }),
   ],
   [
-    'WAIT_OUT_OF_RANGE',
+    'REQUEST_INVALID',
     (c) => c.failure(methods.take, { space: jobs, template: job, wait: { seconds: -1 } }),
   ],
 ];
@@ -96,7 +96,7 @@ test('INVALID_ARGUMENT names the field, in the SDK too [10.3]', async (t) => {
   const failure = await bare.failure(methods.write, { space: jobs, items });
   t.is(failure.metadata.get('field'), 'items[1].tuple.fields[0]');
   const error = await t.throwsAsync(space.write(['a', ['\ud800']]), { instanceOf: TupletError });
-  t.is(error.reason, 'STRING_NOT_UTF8');
+  t.is(error.reason, 'VALUE_INVALID');
   t.regex(error.field ?? '', /fields\[1\]/);
 });
 

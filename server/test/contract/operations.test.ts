@@ -77,7 +77,7 @@ test('write many rejects more than 1,000 tuples, and all of them if one is inval
   const invalid = await t.throwsAsync(space.writeMany([['a', 1], ['b', 2], []]), {
     instanceOf: TupletError,
   });
-  t.like(invalid, { reason: 'TUPLE_ARITY', definite: true });
+  t.like(invalid, { reason: 'VALUE_INVALID', definite: true });
   t.is(await space.count(), 0, 'definite: nothing was written');
 });
 

@@ -77,7 +77,7 @@ test('an invalid result changes nothing, and the claim can still be failed [5.6]
     () => claim.release(5_000 as never),
     () => claim.extend(undefined as never),
   ]) {
-    t.like(await t.throwsAsync(call()), { reason: 'VALUE_OUT_OF_RANGE', definite: true });
+    t.like(await t.throwsAsync(call()), { reason: 'REQUEST_INVALID', definite: true });
     t.false(claim.isSettled);
   }
   await claim.release({ retryInMs: 0 });
@@ -502,7 +502,7 @@ test('a claim can have its own failure limit [5.10]', async (t) => {
   await (await strict.claim(job)).fail('broken');
   t.is(await strict.count(undefined, { states: ['dead'] }), 1);
   t.like(await t.throwsAsync(space.claim(job, { maxErrors: 251 })), {
-    reason: 'VALUE_OUT_OF_RANGE',
+    reason: 'REQUEST_INVALID',
   });
 });
 
@@ -549,7 +549,7 @@ test('errors do not count as crashes, and a claim can have its own limit for cra
   await crash(house, { maxErrors: 1 });
   t.is(await dead(), 1);
   t.like(await t.throwsAsync(space.claim(job, { maxCrashes: 251 })), {
-    reason: 'VALUE_OUT_OF_RANGE',
+    reason: 'REQUEST_INVALID',
   });
 });
 

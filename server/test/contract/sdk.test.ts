@@ -294,7 +294,7 @@ test('§10 an error has a reason, a code and a field [1.21, 10.1]', async (t) =>
   const { space } = await start(t);
   const tooLong = Array.from({ length: 65 }, () => 1);
   const error = await t.throwsAsync(space.write(tooLong), { instanceOf: TupletError });
-  t.like(error, { reason: 'TUPLE_ARITY', code: 'INVALID_ARGUMENT', definite: true });
+  t.like(error, { reason: 'VALUE_INVALID', code: 'INVALID_ARGUMENT', definite: true });
   const unpinned = await t.throwsAsync(space.increment([m.any, m.int], 1), {
     instanceOf: TupletError,
   });

@@ -149,7 +149,7 @@ test('in matches any of up to 256 values [2.8]', async (t) => {
   const many = (count: number): Writable[] => Array.from({ length: count }, (_, at) => at + 3);
   t.deepEqual(await finds(m.oneOf(...many(256))), [3, 4]);
   const rejected = await t.throwsAsync(finds(m.oneOf(...many(257))), { instanceOf: TupletError });
-  t.is(rejected.reason, 'ANY_OF_SIZE');
+  t.is(rejected.reason, 'TEMPLATE_INVALID');
 });
 
 test('not matches every value, of any kind, that its matcher does not match [2.9]', async (t) => {
@@ -199,7 +199,7 @@ test('a union of up to 8 alternatives matches if one of them does [2.11]', async
   const rejected = await t.throwsAsync(space.count(m.union(...alternatives(9))), {
     instanceOf: TupletError,
   });
-  t.is(rejected.reason, 'TEMPLATE_ALTERNATIVES');
+  t.is(rejected.reason, 'TEMPLATE_INVALID');
 });
 
 /** Counts the reads of a tuple's bytes during a match. */

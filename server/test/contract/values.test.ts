@@ -139,15 +139,15 @@ test('a write beyond a limit fails with the field and the limit, and writes noth
   ];
   for (const fields of within) await space.write(fields);
   const beyond: [string, Writable[], string][] = [
-    ['TUPLE_ARITY', [], '64'],
-    ['TUPLE_ARITY', nulls(65), '64'],
-    ['NESTED_TOO_DEEP', ['x', [deep]], '16'],
+    ['VALUE_INVALID', [], '64'],
+    ['VALUE_INVALID', nulls(65), '64'],
+    ['VALUE_INVALID', ['x', [deep]], '16'],
   ];
   for (const [reason, fields, limit] of beyond) {
     const error = await t.throwsAsync(space.write(fields), { instanceOf: TupletError });
     t.like(error, { reason, code: 'INVALID_ARGUMENT', definite: true });
     t.true(error.message.includes(limit), `${reason}: ${error.message}`);
-    if (reason !== 'TUPLE_ARITY') t.regex(error.field ?? '', /fields\[1\]/);
+    if (reason !== 'VALUE_INVALID') t.regex(error.field ?? '', /fields\[1\]/);
   }
   // Only the server knows the limit of a space.
   await client.admin.createSpace('small', { tupleBytesMax: 1_000 });
@@ -165,7 +165,7 @@ test('a write beyond a limit fails with the field and the limit, and writes noth
   // The server gives the same answer to a client without these checks.
   const fields = Buffer.from('0a020800'.repeat(65), 'hex');
   const failure = await bare.failure(methods.write, { space: jobs, items: [{ tuple: fields }] });
-  t.is(failure.reason, 'TUPLE_ARITY');
+  t.is(failure.reason, 'VALUE_INVALID');
   t.like(Object.fromEntries(failure.metadata), { field: 'tuple', limit: '64' });
 });
 

@@ -121,7 +121,7 @@ test('write, read, count and take work one after the other', async (t) => {
   t.is((await tuplet(space, 'read', '--all', 'nothing')).code, 3);
   done(t, await tuplet(space, 'take', 'job,>=44'), 'job,44');
   done(t, await tuplet(space, 'take', 'job,...', '--limit', '10'), /^job,42,.*\njob,43\n$/);
-  done(t, await tuplet(space, 'count', '--handed'), '0');
+  done(t, await tuplet(space, 'count', '--states', 'handed'), '0');
 });
 
 test('-o json prints one object per line', async (t) => {
@@ -303,8 +303,7 @@ test('tuples are sorted and added up by a field', async (t) => {
   done(t, await tuplet(space, 'read', 'p,*', ...top), 'p,9\np,5');
   done(t, await tuplet(space, 'sum', 'p,*', '1'), '16');
   done(t, await tuplet(space, 'take', 'p,*', '--order-by', '1'), 'p,2');
-  done(t, await tuplet(space, 'min', 'p,*', '1', '-o', 'json'), '{"min":5}');
-  t.like(await tuplet(space, 'max', 'q,*', '1'), { code: exitCodes.nothing, out: '' });
+  done(t, await tuplet(space, 'sum', 'p,*', '1', '-o', 'json'), '{"sum":14}');
 });
 
 // Alone, because it applies the settings of all spaces again, also those of other tests.

@@ -44,7 +44,6 @@ import { unavailable } from './status-command.ts';
 interface TopOptions extends ClientOptions {
   readonly every: number;
   readonly once: boolean;
-  readonly json: boolean;
 }
 
 /** Minimum time between two samples, in milliseconds. Each sample asks all nodes. */
@@ -83,7 +82,7 @@ ${examples(
   'top --space mail',
   'top --every 10s -s tuplet://10.0.0.1,10.0.0.2    # continues if one of them is down',
   'top --once > sample.txt',
-  "top --json | jq '.spaces[] | select(.ready > 1000) | .name'",
+  "top -o json | jq '.spaces[] | select(.ready > 1000) | .name'",
 )}`;
 
 export function addTop(program: Command): void {
@@ -91,12 +90,10 @@ export function addTop(program: Command): void {
     .option('--space <name>', 'only show this space (default: all spaces)')
     .option('--every <duration>', 'time between two samples', parseEvery, 2_000)
     .option('--once', 'print one sample, measured over the time of --every', false)
-    .option('--json', 'print one sample as JSON, like -o json', false)
     .addHelpText('after', help)
     .action((options: TopOptions) => {
-      const output = options.json ? 'json' : options.output;
-      const isOnce = options.once || output === 'json' || !process.stdout.isTTY;
-      const asked = { ...options, output, ...(isOnce && { startingMs: connectMs }) };
+      const isOnce = options.once || options.output === 'json' || !process.stdout.isTTY;
+      const asked = { ...options, ...(isOnce && { startingMs: connectMs }) };
       return run(asked, async (session) => {
         // Reject a wrong name.
         if (options.space !== undefined) await session.client.admin.describeSpace(options.space);

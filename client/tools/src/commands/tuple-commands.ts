@@ -64,9 +64,7 @@ export function addTupleCommands(program: Command): void {
     );
   addFind(program, 'take', 'remove a matching tuple and print it');
   addCount(program);
-  addAggregate(program, 'sum', 'add up a field of all matching tuples');
-  addAggregate(program, 'min', 'print the lowest value of a field in all matching tuples');
-  addAggregate(program, 'max', 'print the highest value of a field in all matching tuples');
+  addSum(program);
 }
 
 function addWrite(program: Command): void {
@@ -221,7 +219,6 @@ function addCount(program: Command): void {
   const description = 'count matching tuples, or all tuples';
   clientCommand(program, 'count [template]', description, { hasSpace: true })
     .addOption(statesOption())
-    .addOption(new Option('--handed', 'same as --states handed').implies({ states: ['handed'] }))
     .addHelpText(
       'after',
       examples('count', "count 'job,...'", "count --states claimed,dead 'job,...'"),
@@ -236,21 +233,19 @@ function addCount(program: Command): void {
     );
 }
 
-function addAggregate(program: Command, name: 'sum' | 'min' | 'max', description: string): void {
-  clientCommand(program, name, description, { hasSpace: true })
+function addSum(program: Command): void {
+  clientCommand(program, 'sum', 'add up a field of all matching tuples', { hasSpace: true })
     .argument('<template>')
     .argument('<field>', 'such as price, 2 or 4.age; the tag is field 0', parseField)
     .addOption(statesOption())
-    .addHelpText('after', examples(`${name} 'player,...' 2`, `${name} 'order,*,eu,...' 3.price`))
+    .addHelpText('after', examples("sum 'player,...' 2", "sum 'order,*,eu,...' 3.price"))
     .addHelpText('after', languageHelp)
     .action(
       withClient(async ({ space, show }, text: string, field: Field, { states }: FindOptions) => {
         const template = await templateIn(space, text);
         const position = await positionIn(space, template, field);
-        const value = await space[name](template, position, defined({ states }));
-        if (value === undefined) return exitCodes.nothing;
-        show({ [name]: valueToJson(value) }, formatValue(value));
-        return exitCodes.ok;
+        const sum = await space.sum(template, position, defined({ states }));
+        show({ sum: valueToJson(sum) }, formatValue(sum));
       }),
     );
 }

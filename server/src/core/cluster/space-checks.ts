@@ -45,20 +45,20 @@ export function spaceSettingsProblem(settings: SpaceSettings): MapProblem | unde
     if (problem !== undefined) return problem;
     if (settings.together) {
       const message = `set either like or together, not both; if ${settings.like} is together, the new space is, too`;
-      return { reason: 'TOGETHER_INVALID', field: 'settings.together', message };
+      return { reason: 'REQUEST_INVALID', field: 'settings.together', message };
     }
   }
   const bytesMax = settings.tupleBytesMax;
   if (!Number.isSafeInteger(bytesMax) || bytesMax < 1 || bytesMax > limits.tupleBytesMax) {
     const message = `must be 1 to ${limits.tupleBytesMax} bytes, got ${bytesMax}`;
     const field = 'settings.tuple_bytes_max';
-    return { reason: 'VALUE_OUT_OF_RANGE', field, message, limit: limits.tupleBytesMax };
+    return { reason: 'REQUEST_INVALID', field, message, limit: limits.tupleBytesMax };
   }
   const failuresMax = failuresMaxOf(settings);
   if (failuresMax > failureLimitMax) {
     const message = `must be 1 to ${failureLimitMax}, or no limit, got ${failuresMax}`;
     const field = 'settings.errors_max';
-    return { reason: 'VALUE_OUT_OF_RANGE', field, message, limit: failureLimitMax };
+    return { reason: 'REQUEST_INVALID', field, message, limit: failureLimitMax };
   }
   return undefined;
 }

@@ -541,7 +541,7 @@ export function sessionLeaseOf(lease: contract.DurationMessage | null): number {
   const leaseMs = lease === null ? limits.sessionLeaseMsDefault : durationMs(lease, 'lease', 1);
   if (leaseMs < sessionLeaseMsMin || leaseMs > sessionLeaseMsMax) {
     const message = `must be ${sessionLeaseMsMin} to ${sessionLeaseMsMax} ms, got ${leaseMs} ms`;
-    reject('LEASE_OUT_OF_RANGE', 'lease', message, sessionLeaseMsMax);
+    reject('REQUEST_INVALID', 'lease', message, sessionLeaseMsMax);
   }
   return leaseMs;
 }

@@ -37,7 +37,7 @@ export function readGroupMethod(): AdminMethods<'readGroup'>['readGroup'] {
       const { group, snapshot } = request as typeof request & { readonly group: GroupId };
       if (group !== 0 && !view.groups.includes(group as PartitionId)) {
         const message = `must be 0 (the cluster map) or one of ${groupsText(view.groups)}, got ${group}`;
-        throw new RejectedError(invalid('VALUE_OUT_OF_RANGE', 'group', message));
+        throw new RejectedError(invalid('REQUEST_INVALID', 'group', message));
       }
       const state = await stateOf(group, snapshot);
       if (typeof state === 'string') throw new RejectedError(rejectionOf(view, group, state));

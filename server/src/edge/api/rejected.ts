@@ -58,6 +58,5 @@ export function durationMs(
   const whole = nanos >= 0 && nanos <= 999_999_999 && seconds >= 0;
   if (whole && ms >= leastMs && ms <= durationMsMax) return ms;
   const message = `must be ${leastMs} ms to 100 years, got ${seconds} s and ${nanos} ns`;
-  const reason = field === 'wait' ? 'WAIT_OUT_OF_RANGE' : 'LEASE_OUT_OF_RANGE';
-  return reject(reason, field, message, durationMsMax);
+  return reject('REQUEST_INVALID', field, message, durationMsMax);
 }

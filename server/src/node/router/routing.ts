@@ -349,11 +349,11 @@ function timesProblem({ leaseMs, delayMs }: RequestedTuple): Failure | undefined
   for (const [field, ms = 1] of Object.entries({ lease: leaseMs, delay: delayMs }))
     if (!Number.isInteger(ms) || ms < 1 || ms > durationMsMax) {
       const message = `must be a whole number of ms, from 1 to ${durationMsMax} (100 years), got ${ms}`;
-      return invalid('LEASE_OUT_OF_RANGE', field, message, durationMsMax);
+      return invalid('REQUEST_INVALID', field, message, durationMsMax);
     }
   if (delayMs === undefined || leaseMs === undefined || delayMs < leaseMs) return undefined;
   const message = `the delay of ${delayMs} ms must be shorter than the lease of ${leaseMs} ms`;
-  return invalid('VALUE_OUT_OF_RANGE', 'delay', message);
+  return invalid('REQUEST_INVALID', 'delay', message);
 }
 
 /** Data from others, such as the results of a worker, must not start endless work, or forge an event. */

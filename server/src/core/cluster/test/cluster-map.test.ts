@@ -194,9 +194,9 @@ test('names and settings outside their limits are rejected with reason and field
     ['taken', {}, 'SPACE_EXISTS name'],
     ['a', { like: 'nobody' }, 'SPACE_LIKE_NOT_FOUND settings.like'],
     ['a', { like: 'a' }, 'SPACE_LIKE_NOT_FOUND settings.like'],
-    ['a', { like: 'taken', together: true }, 'TOGETHER_INVALID settings.together'],
-    ['a', { tupleBytesMax: 0 }, 'VALUE_OUT_OF_RANGE settings.tuple_bytes_max'],
-    ['a', { tupleBytesMax: 3_145_729 }, 'VALUE_OUT_OF_RANGE settings.tuple_bytes_max'],
+    ['a', { like: 'taken', together: true }, 'REQUEST_INVALID settings.together'],
+    ['a', { tupleBytesMax: 0 }, 'REQUEST_INVALID settings.tuple_bytes_max'],
+    ['a', { tupleBytesMax: 3_145_729 }, 'REQUEST_INVALID settings.tuple_bytes_max'],
   ];
   for (const [name, settings, expected] of cases) {
     t.is(rejection(create(map, name, settings)), expected, JSON.stringify([name, settings]));
@@ -389,14 +389,14 @@ test('each slot has one partition, and partitions differ by at most one slot', (
 
 test('every reason that the map returns is in the error table (§10)', (t) => {
   const reasons = [
-    'TOGETHER_INVALID',
+    'REQUEST_INVALID',
     'SPACES_EXHAUSTED',
     'SPACE_DROPPING',
     'SPACE_EXISTS',
     'SPACE_LIKE_NOT_FOUND',
     'SPACE_NAME',
     'SPACE_NOT_FOUND',
-    'VALUE_OUT_OF_RANGE',
+    'REQUEST_INVALID',
     'TOO_MANY_IN_FLIGHT',
     'DISK_FULL',
     'SHUTTING_DOWN',

@@ -264,7 +264,7 @@ function settingsOf(settings: contract.SpaceSettings | null): SpaceSettings {
   if (allTags.length > 0) tagsOf(allTags, 'settings.tag_groups');
   if (groups.length > 0 && (like !== '' || settings?.together))
     reject(
-      'TOGETHER_INVALID',
+      'REQUEST_INVALID',
       'settings.tag_groups',
       'cannot be combined with `like`, or with `together` for all tags',
     );

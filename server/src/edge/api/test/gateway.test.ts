@@ -304,22 +304,22 @@ const invalid: readonly (readonly [
   ['REQUEST_INVALID', 'items[0].tuple', (c) => c.failure(methods.write, { space, items: [{}] })],
   ['REQUEST_INVALID', 'template', (c) => c.failure(methods.take, { space, wait: now })],
   [
-    'LEASE_OUT_OF_RANGE',
+    'REQUEST_INVALID',
     'items[0].lease',
     (c) => c.failure(methods.write, { space, items: [{ tuple: tuple('a'), lease: now }] }),
   ],
   [
-    'WAIT_OUT_OF_RANGE',
+    'REQUEST_INVALID',
     'wait',
     (c) => c.failure(methods.read, { space, template: template(any), wait: { seconds: -1 } }),
   ],
   [
-    'TUPLE_ARITY',
+    'VALUE_INVALID',
     'items[0].tuple',
     (c) => c.failure(methods.write, { space, items: [{ tuple: new Uint8Array(0) }] }),
   ],
   [
-    'TEMPLATE_ALTERNATIVES',
+    'TEMPLATE_INVALID',
     'template',
     (c) => c.failure(methods.read, { space, template: new Uint8Array(0), wait: now }),
   ],
@@ -361,7 +361,7 @@ const invalid: readonly (readonly [
       }),
   ],
   [
-    'LEASE_OUT_OF_RANGE',
+    'REQUEST_INVALID',
     'lease',
     (c) => c.failure(sessions.openSession, { lease: { seconds: 0, nanos: 1_000_000 } }),
   ],

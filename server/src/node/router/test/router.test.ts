@@ -210,7 +210,7 @@ test('an invalid tuple is rejected with the name of its field, and nothing is se
       { bytes: new Uint8Array(0), leaseMs: undefined },
     ],
   });
-  t.is(reasonOf(answers[0]), 'TUPLE_ARITY');
+  t.is(reasonOf(answers[0]), 'VALUE_INVALID');
   const [failed] = answers;
   t.regex(failed?.kind === undefined ? `${failed?.field}` : '', /^items\[1\]\.tuple/);
   t.deepEqual(bench.sent(), []);

@@ -168,7 +168,7 @@ test('invalid names and settings are rejected without asking another node', asyn
     'SPACE_NOT_FOUND',
   ]);
   const wrong = { ...create, settings: { ...settings, tupleBytesMax: 0 } };
-  t.deepEqual(change(bench.a, wrong), ['VALUE_OUT_OF_RANGE']);
+  t.deepEqual(change(bench.a, wrong), ['REQUEST_INVALID']);
   t.is(bench.turns(), 0);
 });
 

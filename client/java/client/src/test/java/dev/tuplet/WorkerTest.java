@@ -26,7 +26,7 @@ class WorkerTest extends ServerTestBase {
     space.write(Tuple.of("claim", 1));
     try (var claim = space.claim(template)) {
       assertEquals(Optional.empty(), space.take(template, SHORT));
-      fails("TUPLE_ARITY", () -> claim.complete(Tuple.of()));
+      fails("VALUE_INVALID", () -> claim.complete(Tuple.of()));
     }
     try (var claim = space.claim(template, Duration.ZERO).orElseThrow()) {
       assertEquals(0, claim.failures());
@@ -40,7 +40,7 @@ class WorkerTest extends ServerTestBase {
   void aClaimIsStillWatchedAfterARejectedOutcome() throws Exception {
     space.write(Tuple.of("rejected"));
     try (var claim = space.claim(Template.of("rejected"))) {
-      fails("TUPLE_ARITY", () -> claim.complete(Tuple.of()));
+      fails("VALUE_INVALID", () -> claim.complete(Tuple.of()));
       space.cancel(Template.of("rejected"));
       until(() -> claim.lost().isPresent());
     }
