@@ -1,16 +1,11 @@
-# Publishes the commit of a tag vX.Y.Z. If a registry fails, use "Re-run failed jobs".
-#
-# Set up once:
-# - Create the environment `release`, and limit it to the tags `v*`.
-# - On npm (five packages) and PyPI, add this file and that environment as a trusted publisher.
-# - Maven Central has no trusted publishing. Add these secrets to the environment:
-#   MAVEN_CENTRAL_USERNAME and MAVEN_CENTRAL_PASSWORD (a user token of the Central Portal),
-#   MAVEN_GPG_KEY (an armored private key) and MAVEN_GPG_PASSPHRASE.
+# Publishes the commit of a tag such as v1.2.3 or v1.2.3-rc.1. Nothing is published until all tests
+# have passed, and the GitHub release comes last. If a registry fails, use "Re-run failed jobs".
+# Before the first release, follow "Set up publishing" in CONTRIBUTING.md.
 name: Release
 
 on:
   push:
-    tags: ["v[0-9]+.[0-9]+.[0-9]+"]
+    tags: ["v[0-9]+.[0-9]+.[0-9]+", "v[0-9]+.[0-9]+.[0-9]+-rc.[0-9]+"]
 
 permissions:
   contents: read
@@ -25,9 +20,23 @@ jobs:
           node-version: 24
           package-manager-cache: false
       - run: node client/packages/version.mjs --check "$GITHUB_REF_NAME"
+      - name: A released version never changes
+        run: |
+          if gh release view "$GITHUB_REF_NAME" > /dev/null 2>&1; then
+            echo "::error::$GITHUB_REF_NAME is already released: set a higher version"
+            exit 1
+          fi
+        env:
+          GH_TOKEN: ${{ github.token }}
+      - name: Trusted publishing on npm needs existing packages
+        run: |
+          for name in @tuplet/proto @tuplet/client @tuplet/postgres tuplet; do
+            npm view "$name" name || {
+              echo "::error::$name is not on npm: see 'Set up publishing' in CONTRIBUTING.md"
+              exit 1
+            }
+          done
       - run: npm ci && npm run packages
-      # A broken image must fail the release before anything is published.
-      - run: docker build -f server/deploy/Dockerfile -t tuplet . && docker run --rm tuplet --version
       - uses: actions/upload-artifact@v6
         with:
           name: packages
@@ -35,31 +44,37 @@ jobs:
             build/packages/*.tgz
             build/packages/*.whl
 
-  test:
-    needs: build
-    uses: ./.github/workflows/ci.yml
-
-  # A released version never changes. This job fails if the tag already has a release, for example
-  # after the tag was moved, and then nothing is published.
-  release:
-    needs: test
-    runs-on: ubuntu-24.04
-    permissions:
-      contents: write
+  # The job `image` pushes exactly the images that are tested here.
+  build-image:
+    strategy:
+      matrix:
+        include:
+          - { arch: amd64, runner: ubuntu-24.04 }
+          - { arch: arm64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
+    env:
+      ARCH: ${{ matrix.arch }}
     steps:
       - uses: actions/checkout@v6
-      - uses: actions/download-artifact@v7
+      - run: docker build -f server/deploy/Dockerfile --build-arg "COMMIT=$GITHUB_SHA" -t "tuplet:$ARCH" .
+      - name: A write survives a kill
+        run: |
+          docker run -d --name tuplet --read-only -e TUPLET_INSECURE=true -v tuplet:/data "tuplet:$ARCH"
+          docker exec tuplet tuplet write hello
+          docker restart --signal KILL tuplet
+          docker exec tuplet tuplet take hello
+      - run: docker save --output "$ARCH.tar" "tuplet:$ARCH"
+      - uses: actions/upload-artifact@v6
         with:
-          name: packages
-          path: dist
-      - run: |
-          awk '/^## / { section++; next } section == 1' CHANGELOG.md > notes.md
-          gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file notes.md dist/*
-        env:
-          GH_TOKEN: ${{ github.token }}
+          name: image-${{ matrix.arch }}
+          path: ${{ matrix.arch }}.tar
+
+  test:
+    needs: [build, build-image]
+    uses: ./.github/workflows/ci.yml
 
   npm:
-    needs: release
+    needs: test
     runs-on: ubuntu-24.04
     environment: release
     permissions:
@@ -77,10 +92,12 @@ jobs:
         with:
           node-version: 24
           registry-url: https://registry.npmjs.org
-      - run: npm publish --provenance "./${{ matrix.package }}-${GITHUB_REF_NAME#v}.tgz"
+      - run: npm publish --provenance --tag "$DIST_TAG" "./${{ matrix.package }}-${GITHUB_REF_NAME#v}.tgz"
+        env:
+          DIST_TAG: ${{ contains(github.ref_name, '-rc.') && 'next' || 'latest' }}
 
   pypi:
-    needs: release
+    needs: test
     runs-on: ubuntu-24.04
     environment: release
     permissions:
@@ -93,7 +110,7 @@ jobs:
       - uses: pypa/gh-action-pypi-publish@release/v1
 
   maven:
-    needs: release
+    needs: test
     runs-on: ubuntu-24.04
     environment: release
     steps:
@@ -113,7 +130,7 @@ jobs:
           MAVEN_GPG_PASSPHRASE: ${{ secrets.MAVEN_GPG_PASSPHRASE }}
 
   image:
-    needs: release
+    needs: test
     runs-on: ubuntu-24.04
     environment: release
     permissions:
@@ -122,7 +139,10 @@ jobs:
       id-token: write
       attestations: write
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/download-artifact@v7
+        with:
+          pattern: image-*
+          merge-multiple: true
       # Registries accept only lowercase names.
       - run: echo "IMAGE=ghcr.io/${GITHUB_REPOSITORY,,}" >> "$GITHUB_ENV"
       - uses: docker/login-action@v3
@@ -133,10 +153,14 @@ jobs:
       - id: push
         run: |
           name="$IMAGE:${GITHUB_REF_NAME#v}"
-          docker build -f server/deploy/Dockerfile --build-arg "COMMIT=$GITHUB_SHA" -t "$name" .
-          docker push "$name"
-          pushed=$(docker inspect --format '{{index .RepoDigests 0}}' "$name")
-          echo "digest=${pushed#*@}" >> "$GITHUB_OUTPUT"
+          for arch in amd64 arm64; do
+            docker load --input "$arch.tar"
+            docker tag "tuplet:$arch" "$name-$arch"
+            docker push "$name-$arch"
+          done
+          docker buildx imagetools create --tag "$name" "$name-amd64" "$name-arm64"
+          digest=$(docker buildx imagetools inspect "$name" --format '{{json .Manifest}}' | jq -r .digest)
+          echo "digest=$digest" >> "$GITHUB_OUTPUT"
       - uses: actions/attest-build-provenance@v3
         with:
           subject-name: ${{ env.IMAGE }}
@@ -161,3 +185,21 @@ jobs:
           helm push "tuplet-${GITHUB_REF_NAME#v}.tgz" "oci://$image/charts"
         env:
           TOKEN: ${{ github.token }}
+
+  release:
+    needs: [npm, pypi, maven, chart]
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/download-artifact@v7
+        with:
+          name: packages
+          path: dist
+      - run: |
+          awk '/^## / { section++; next } section == 1' CHANGELOG.md > notes.md
+          gh release create "$GITHUB_REF_NAME" --verify-tag --prerelease="$IS_CANDIDATE" --notes-file notes.md dist/*
+        env:
+          GH_TOKEN: ${{ github.token }}
+          IS_CANDIDATE: ${{ contains(github.ref_name, '-rc.') }}

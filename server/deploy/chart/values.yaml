@@ -48,8 +48,10 @@ extraVolumeMounts: []
 # Containers that run before the server starts.
 initContainers: []
 
+# A server can fill three quarters of its memory limit, so request the whole limit. Otherwise
+# Kubernetes evicts the pod when its machine runs low on memory.
 resources:
-  requests: { cpu: 500m, memory: 1Gi }
+  requests: { cpu: 500m, memory: 2Gi }
   limits: { memory: 2Gi }
 
 persistence:
@@ -140,7 +142,7 @@ prometheusRule:
   # Default: the namespace of the release.
   namespace: ""
   labels: {}
-  # Address of your copy of docs/guides/alerts.md. Each alert then links to its section.
+  # Address of your copy of docs/reference/alerts.md. Each alert then links to its section.
   runbookUrl: ""
 
 grafanaDashboard:
@@ -156,10 +158,12 @@ updateStrategy: {}
 # Default: user, group and fsGroup 1000. OpenShift chooses them itself: set { runAsNonRoot: true }.
 podSecurityContext: {}
 
-# Default: spread the pods over machines and zones.
+# Default: spread the pods over zones, if possible.
 topologySpreadConstraints: []
 nodeSelector: {}
 tolerations: []
+# Default: each pod needs its own machine, so that one failure cannot take two replicas. For a test
+# on fewer machines, set { podAntiAffinity: {} }.
 affinity: {}
 priorityClassName: ""
 podAnnotations: {}

@@ -147,6 +147,24 @@ test('Kubernetes kills a pod that hangs without the time for leaving the cluster
   t.is(containers[0].livenessProbe.terminationGracePeriodSeconds, 30);
 });
 
+test('a pod requests the memory that it can use, and has time to answer its probes', (t) => {
+  const pod = render().find(({ kind }) => kind === 'StatefulSet')?.['spec'].template.spec;
+  const { resources, livenessProbe, readinessProbe } = pod.containers[0];
+  t.is(resources.requests.memory, resources.limits.memory);
+  t.deepEqual([livenessProbe.timeoutSeconds, readinessProbe.timeoutSeconds], [5, 5]);
+});
+
+test('two pods never share a machine, unless the operator sets podAntiAffinity', (t) => {
+  const rulesWith = (affinity: object): unknown =>
+    render({ affinity }).find(({ kind }) => kind === 'StatefulSet')?.['spec'].template.spec.affinity
+      .podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution;
+  const { selector } = render().find(({ kind }) => kind === 'StatefulSet')?.['spec'] ?? {};
+  const apart = [{ topologyKey: 'kubernetes.io/hostname', labelSelector: selector }];
+  t.deepEqual(rulesWith({}), apart);
+  t.deepEqual(rulesWith({ nodeAffinity: {} }), apart);
+  t.is(rulesWith({ podAntiAffinity: {} }), undefined);
+});
+
 test('invalid values are rejected', (t) => {
   const withoutCa = { 'tls.clients': { existingSecret: 'own', users: ['keda'] } };
   t.throws(() => render(withoutCa), { message: /users needs a CA/ });

@@ -113,12 +113,15 @@ spec:
           livenessProbe:
             httpGet: { path: /livez, port: http }
             periodSeconds: 10
+            # A busy node can need longer than the default of 1 s.
+            timeoutSeconds: 5
             failureThreshold: 6
             # A hanging process cannot hand over its data, so do not wait for that.
             terminationGracePeriodSeconds: 30
           readinessProbe:
             httpGet: { path: /readyz, port: http }
             periodSeconds: 5
+            timeoutSeconds: 5
           lifecycle:
             preStop:
               exec:
@@ -142,13 +145,11 @@ spec:
         {{- if .Values.topologySpreadConstraints }}
         {{- toYaml .Values.topologySpreadConstraints | nindent 8 }}
         {{- else }}
-        {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
         - maxSkew: 1
-          topologyKey: {{ . }}
+          topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
-            matchLabels: {{- include "tuplet.selector" $ | nindent 14 }}
-        {{- end }}
+            matchLabels: {{- include "tuplet.selector" . | nindent 14 }}
         {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
@@ -156,9 +157,15 @@ spec:
       {{- with .Values.tolerations }}
       tolerations: {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with .Values.affinity }}
-      affinity: {{- toYaml . | nindent 8 }}
-      {{- end }}
+      affinity:
+        {{- with .Values.affinity }}{{ toYaml . | nindent 8 }}{{ end }}
+        {{- if not (hasKey .Values.affinity "podAntiAffinity") }}
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{- include "tuplet.selector" . | nindent 18 }}
+        {{- end }}
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
