@@ -34,13 +34,16 @@ const tables = new Map([
   ['docs/development/numbers.md', numbersPage()],
 ]);
 
-/** The paths of all guides and reference pages. */
+/** The paths of all guides and reference pages, in the order of the documentation's index. */
 export function guides(): string[] {
-  return ['docs/guides', 'docs/reference'].flatMap((folder) =>
+  const index = pageText('docs/README.md');
+  const positionOf = (path: string): number => index.indexOf(`](${relative('docs', path)}`);
+  const paths = ['docs/guides', 'docs/reference'].flatMap((folder) =>
     readdirSync(join(checkout, folder))
       .filter((name) => extname(name) === '.md')
       .map((name) => `${folder}/${name}`),
   );
+  return paths.sort((one, other) => positionOf(one) - positionOf(other));
 }
 
 /** The heading in the index of the documentation below which it first links to a page. */

@@ -94,8 +94,11 @@ export async function runBlock(block: CodeBlock, server: string): Promise<Run> {
 
 let folders = 0;
 
-/** Compiles and runs a block inside the repository, so that its imports resolve as a user's do. */
-async function runTypeScript({ code }: CodeBlock, server: string): Promise<Run> {
+/**
+ * Compiles and runs a block inside the repository, so that its imports resolve as a user's do. Readers
+ * save a `run` block as an .mjs file, so it must pass the type check and also run unchanged.
+ */
+async function runTypeScript({ code, tags }: CodeBlock, server: string): Promise<Run> {
   folders += 1;
   const folder = join(repositoryRoot, 'server', 'dist', 'code-blocks', `${process.pid}-${folders}`);
   mkdirSync(folder, { recursive: true });
@@ -107,6 +110,7 @@ async function runTypeScript({ code }: CodeBlock, server: string): Promise<Run> 
     const tsc = join(repositoryRoot, 'node_modules', '.bin', 'tsc');
     const built = await execute(tsc, ['-p', folder], server);
     if (built.code !== 0) return built;
+    if (tags.includes('run')) writeFileSync(join(folder, 'block.mjs'), text);
     return await execute(process.execPath, [join(folder, 'block.mjs')], server);
   } finally {
     for (const each of [folder, data]) rmSync(each, { recursive: true, force: true });

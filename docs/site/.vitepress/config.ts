@@ -11,74 +11,26 @@ const titles = copyPages();
 
 /** The sidebar: paths of pages, which get the pages' titles, or pairs of a title and a path. */
 const groups: Record<string, (string | [title: string, path: string])[]> = {
-  'Use it': [
-    ['Overview', 'README.md'],
-    'docs/start.md',
-    'docs/guides/embedded.md',
-    'docs/guides/named-fields.md',
-    'docs/guides/grid.md',
-    'docs/guides/order-and-limits.md',
-    'docs/guides/schedules.md',
+  Tutorial: [['Overview', 'README.md'], 'docs/start.md'],
+  Concepts: [],
+  'Write programs': [],
+  Recipes: [],
+  'Operate servers': [],
+  Reference: [
     ['TypeScript SDK', 'client/README.md'],
     ['SDK reference', 'api/index.md'],
-    ['PostgreSQL', 'client/postgres/README.md'],
     ['Python package', 'client/python/README.md'],
     ['Java and Clojure', 'client/java/README.md'],
-    ['Other languages', 'docs/guides/other-languages.md'],
-    ['gRPC API', 'docs/reference/api.md'],
-    ['Traces', 'docs/guides/traces.md'],
-    ['History', 'docs/guides/history.md'],
-    'docs/guides/change-a-job.md',
-    ['AI agents', 'docs/guides/agents.md'],
-    'docs/reference/errors.md',
-    'docs/guides/from-bullmq.md',
-    'docs/guides/from-rabbitmq.md',
-    'docs/guides/from-temporal.md',
-    ['Coming from Hazelcast', 'docs/guides/from-hazelcast.md'],
-    ['Coming from JavaSpaces', 'docs/guides/from-javaspaces.md'],
-  ],
-  Recipes: [
-    'docs/guides/job-queue.md',
-    'docs/guides/pipeline.md',
-    'docs/guides/ordered-jobs.md',
-    ['Your own database', 'docs/guides/database.md'],
-    'docs/guides/request-reply.md',
-    'docs/guides/scatter-gather.md',
-    'docs/guides/transactions.md',
-    'docs/guides/lock.md',
-    'docs/guides/semaphore.md',
-    'docs/guides/rate-limit.md',
-    'docs/guides/leader-election.md',
-    'docs/guides/barrier.md',
-    'docs/guides/fan-out.md',
-    ['Space-based architecture', 'docs/guides/space-based.md'],
-  ],
-  'Run it': [
-    'docs/guides/console.md',
-    'docs/guides/run.md',
-    'docs/guides/cluster.md',
-    'docs/guides/scale.md',
-    'docs/guides/secure.md',
-    'docs/guides/quotas.md',
-    'docs/guides/monitor.md',
-    'docs/guides/maintain.md',
-    'docs/guides/backup.md',
-    'docs/guides/repair.md',
-    'docs/reference/processes.md',
-  ],
-  'Check it': [
-    'docs/reference/job-life.md',
-    ['Semantics', 'docs/reference/semantics.md'],
-    'docs/guides/consistency.md',
-    ['Protocol', 'docs/reference/protocol.md'],
+    ['PostgreSQL', 'client/postgres/README.md'],
     ['Benchmark results', 'bench/results/README.md'],
   ],
-  'Change it': [
+  Contribute: [
     'CONTRIBUTING.md',
     'docs/architecture.md',
     'docs/development/files.md',
     'docs/development/numbers.md',
     'docs/development/conformance.md',
+    'docs/development/consistency.md',
     'docs/development/cost-of-a-call.md',
     'docs/development/mutants.md',
     ['Design of the SDK', 'client/DESIGN.md'],
@@ -88,10 +40,10 @@ const groups: Record<string, (string | [title: string, path: string])[]> = {
   ],
 };
 
-// Other guides go to the end of the group in which the index of the documentation names them.
+// The other pages follow the index of the documentation.
 const listed = new Set(Object.values(groups).flat(2));
 for (const path of guides())
-  if (!listed.has(path)) (groups[sectionOf(path) ?? ''] ?? groups['Use it'])?.push(path);
+  if (!listed.has(path)) (groups[sectionOf(path) ?? ''] ?? groups['Reference'])?.push(path);
 
 /** Large tables and source files would hide the pages that explain something. */
 const notSearched = /^docs\/development\/(conformance|files|mutants)\.md$|\.(ts|py|go)\.md$/;
@@ -179,9 +131,9 @@ export default defineConfig({
   },
   themeConfig: {
     nav: [
-      { text: 'Use it', link: '/docs/start' },
-      { text: 'Run it', link: '/docs/guides/cluster' },
-      { text: 'Check it', link: '/docs/reference/semantics' },
+      { text: 'Tutorial', link: '/docs/start' },
+      { text: 'Operate', link: '/docs/guides/cluster' },
+      { text: 'Semantics', link: '/docs/reference/semantics' },
       { text: 'Playground', link: '/playground.html', target: '_self' },
     ],
     sidebar: Object.entries(groups).map(([text, items]) => ({

@@ -54,7 +54,7 @@ This page shows that the simulator finds bugs. Each row is a deliberate mistake 
 them known from other systems or papers. *Killed by* names the checker that reported it, and *seed* is a seed of
 the simulator that shows it. The correct build passes at the same seed. Seeds shift when the code changes. Mistakes that seeds
 hardly ever reach are killed by a test instead. A *profile* is the kind of faults and calls that the
-seeds concentrate on. See [how consistency is tested](../guides/consistency.md#mutants). To write this page, run
+seeds concentrate on. See [how consistency is tested](consistency.md#mutants). To write this page, run
 
 \`\`\`sh
 npm run mutants -- --table docs/development/mutants.md

@@ -22,7 +22,7 @@ const queries = panels.flatMap(({ title, targets = [] }) =>
 );
 
 test('each alert links to its section of the guide, and the guide has no other sections', (t) => {
-  const guide = 'docs/guides/alerts.md';
+  const guide = 'docs/reference/alerts.md';
   t.deepEqual(
     read(guide).match(/(?<=^## ).*/gm),
     alerts.map(({ alert }) => alert),

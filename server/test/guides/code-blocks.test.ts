@@ -30,11 +30,12 @@ const fixture = [
   '```ts run',
   "import { connect, t } from '@tuplet/client';",
   '',
-  "await using client = await connect('tuplet://localhost:7447');",
+  "const client = await connect('tuplet://localhost:7447');",
   "const space = client.space('default');",
   "await space.write(['job', 42]);",
   "const [, number] = await space.take(['job', t.int]);",
   'console.log(number + 1);',
+  'await client.close();',
   '```',
   'prints',
   '```text output',
@@ -59,9 +60,9 @@ test('code blocks are found with their language, tags, lines and output', (t) =>
     blocks.map(({ language, tags, line, output }) => [language, tags, line, output]),
     [
       ['ts', ['run'], 2, '43\n'],
-      ['md', [], 15, undefined],
-      ['sh', ['run'], 20, undefined],
-      ['ts', [], 23, undefined],
+      ['md', [], 16, undefined],
+      ['sh', ['run'], 21, undefined],
+      ['ts', [], 24, undefined],
     ],
   );
   t.is(blocks[2]?.code, 'echo $TUPLET_SERVER tuplet://localhost:7447\n');
@@ -83,6 +84,7 @@ test('a block that does not compile, fails or prints something else is reported 
     `text\n\`\`\`${info}\n${code}\n\`\`\`\n\`\`\`text output\n${output}\n\`\`\`\n`;
   const cases: [string, RegExp][] = [
     [page('ts run', "const a: number = 'text';"), /page.md:2: ended with .*[\s\S]*TS2322/],
+    [page('ts run', 'const a: number = 1;'), /page.md:2: ended with 1\n[\s\S]*SyntaxError/],
     [page('ts run', "throw new Error('no good');"), /page.md:2: ended with 1\n[\s\S]*no good/],
     [page('ts run', "console.log('this');", 'that'), /page.md:2: printed\nthis\ninstead of\nthat/],
     [page('sh run', 'exit 7'), /page.md:2: ended with 7/],

@@ -86,6 +86,18 @@ check(
 );
 
 check(
+  'a booking that is stopped releases its seat',
+  'transactions',
+  `const space = client.space('default');
+  await space.writeMany([['free seat', 1], ['booking', 'ann']]);
+  ${booking}
+  while (await space.readIfExists(['free seat', 1])) continue;
+  await space.jobs.stop(['booking', 'ann'], 'cancelled');
+  print([await space.take(['free seat', t.int]), await space.count()]);`,
+  '[["free seat",1],0]',
+);
+
+check(
   'onDead gives back only what a step has reserved',
   'workflow',
   `const space = client.space('default');

@@ -19,7 +19,7 @@ const pom = readFileSync(join(repositoryRoot, 'client/java/pom.xml'), 'utf8');
 const version = /<revision>(.+)</.exec(pom)?.[1];
 const readme = readFileSync(join(project, 'README.md'), 'utf8');
 const blocks = codeBlocks('client/java/README.md', readme);
-const guide = 'docs/guides/from-hazelcast.md';
+const guide = 'docs/reference/from-hazelcast.md';
 /** The blocks of the guide that are one program together. */
 const continued = codeBlocks(guide, readFileSync(join(repositoryRoot, guide), 'utf8'))
   .filter(({ tags }) => tags.includes('continued'))

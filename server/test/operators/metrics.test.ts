@@ -12,7 +12,7 @@ import { repositoryRoot } from '../repository.ts';
 
 /** The names of the metrics in the guide, with their labels. */
 function documented(): string[] {
-  const guide = readFileSync(join(repositoryRoot, 'docs/guides/monitor.md'), 'utf8');
+  const guide = readFileSync(join(repositoryRoot, 'docs/reference/monitoring.md'), 'utf8');
   return [...guide.matchAll(/^\| `((?:tuplet|grpc)_\w+)` \| ([^|]*)\|/gm)]
     .map(([, name = '', labels = '']) => nameWith(name, labels.match(/\w+/g) ?? []))
     .sort();

@@ -2,7 +2,7 @@
 #
 # Each query keeps the labels `namespace` and `job`, which tell clusters apart. The join with
 # `tuplet_node_info` adds the label `name`, so that all processes of one machine cause one alert.
-# A new alert needs a section in docs/guides/alerts.md, and an example in
+# A new alert needs a section in docs/reference/alerts.md, and an example in
 # server/test/deploy/alert-examples.ts.
 groups:
   - name: tuplet
@@ -17,7 +17,7 @@ groups:
         annotations:
           summary: "No node of {{ $labels.job }} answers."
           description: "All nodes are down, or Prometheus cannot reach them. Without measurements, Prometheus cannot fire the other alerts."
-          runbook: docs/guides/alerts.md#tupletdown
+          runbook: docs/reference/alerts.md#tupletdown
       - alert: TupletPartitionUnavailable
         expr: |-
           count by (namespace, job) (
@@ -29,7 +29,7 @@ groups:
         annotations:
           summary: "Partitions without a leader: {{ $value }}, counting the cluster map. Their tuples cannot be used."
           description: "A majority of the replicas of these partitions is down or disconnected. Calls to them wait, and then fail. No acknowledged write is lost, as long as the disks survive. Without a leader of the cluster map (partition `map`), nodes and spaces cannot be changed."
-          runbook: docs/guides/alerts.md#tupletpartitionunavailable
+          runbook: docs/reference/alerts.md#tupletpartitionunavailable
       - alert: TupletNodeDown
         expr: |-
           max by (namespace, job, peer) (label_replace(label_replace(
@@ -41,7 +41,7 @@ groups:
         annotations:
           summary: "{{ $labels.peer }}, or one of its nodes, is not connected to any other node."
           description: "Its partitions stay available while a majority of their replicas runs, but another failure can stop some of them. After ten minutes (`--replace-after`), the cluster moves the replicas of the node elsewhere, if at least as many machines are left as a partition has replicas. The nodes of one machine cause one alert."
-          runbook: docs/guides/alerts.md#tupletnodedown
+          runbook: docs/reference/alerts.md#tupletnodedown
       - alert: TupletNodeCutOff
         expr: |-
           max without (process) (tuplet_alarm{kind="QUORUM_LOST"} == 1)
@@ -54,7 +54,7 @@ groups:
         annotations:
           summary: "{{ $labels.name }} has partitions without a leader."
           description: "This node cannot reach a majority of the replicas of some partitions. If other nodes can, clients use those instead."
-          runbook: docs/guides/alerts.md#tupletnodecutoff
+          runbook: docs/reference/alerts.md#tupletnodecutoff
       - alert: TupletPartitionStopped
         expr: |-
           max without (process) (tuplet_alarm{kind="PARTITION_STOPPED"} == 1)
@@ -67,7 +67,7 @@ groups:
         annotations:
           summary: "{{ $labels.name }} has stopped a partition."
           description: "Applying a log entry failed because of a bug. The node continues with its other partitions. If all replicas have stopped, calls for this partition fail."
-          runbook: docs/guides/alerts.md#tupletpartitionstopped
+          runbook: docs/reference/alerts.md#tupletpartitionstopped
       - alert: TupletOldCopy
         expr: |-
           max without (process) (tuplet_alarm{kind="OLD_COPY"} == 1)
@@ -80,7 +80,7 @@ groups:
         annotations:
           summary: "{{ $labels.name }} has rejected a node with an older copy of its data."
           description: "The rejected node lacks writes that it acknowledged, so it must not vote. The other nodes continue if they are a majority."
-          runbook: docs/guides/alerts.md#tupletoldcopy
+          runbook: docs/reference/alerts.md#tupletoldcopy
       - alert: TupletDataConflict
         expr: |-
           max without (process) (tuplet_alarm{kind="DATA_CONFLICT"} == 1)
@@ -93,7 +93,7 @@ groups:
         annotations:
           summary: "The data of {{ $labels.name }} differs from that of the other nodes."
           description: "The cluster has lost acknowledged writes, because a node was restored from an older copy of its data. This node still has them, and no longer takes part in these partitions."
-          runbook: docs/guides/alerts.md#tupletdataconflict
+          runbook: docs/reference/alerts.md#tupletdataconflict
       - alert: TupletDataLost
         expr: |-
           max without (process) (tuplet_alarm{kind="DATA_LOST"} == 1)
@@ -106,7 +106,7 @@ groups:
         annotations:
           summary: "{{ $labels.name }} has lost tuples or finished jobs in a damaged file."
           description: "No replica had an intact copy, so the node has removed them. All other data is still served. For tuples, the alarm lasts until you accept the loss. For finished jobs, it lasts for a day, or until the node restarts."
-          runbook: docs/guides/alerts.md#tupletdatalost
+          runbook: docs/reference/alerts.md#tupletdatalost
       - alert: TupletDataDamaged
         expr: |-
           max without (process) (tuplet_alarm{kind="DATA_DAMAGED"} == 1)
@@ -119,7 +119,7 @@ groups:
         annotations:
           summary: "{{ $labels.name }} has found a damaged file."
           description: "The node repairs the file by itself. The alarm ends a minute later. If it returns, the disk is failing."
-          runbook: docs/guides/alerts.md#tupletdatadamaged
+          runbook: docs/reference/alerts.md#tupletdatadamaged
       - alert: TupletVersionMismatch
         expr: |-
           max without (process) (tuplet_alarm{kind="VERSION_MISMATCH"} == 1)
@@ -132,7 +132,7 @@ groups:
         annotations:
           summary: "{{ $labels.name }} cannot work with the version of another node."
           description: "The versions of two nodes do not support the same level of the cluster. One of them is rejected, or lags behind. The other nodes continue."
-          runbook: docs/guides/alerts.md#tupletversionmismatch
+          runbook: docs/reference/alerts.md#tupletversionmismatch
       - alert: TupletDiskHung
         expr: |-
           max without (process) (tuplet_alarm{kind="DISK_HUNG"} == 1)
@@ -145,7 +145,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.name }} does not respond."
           description: "A write to the disk has not finished for a second or more. The node has handed its partitions to other nodes, if there are any."
-          runbook: docs/guides/alerts.md#tupletdiskhung
+          runbook: docs/reference/alerts.md#tupletdiskhung
       - alert: TupletDiskFull
         expr: |-
           max without (process) (tuplet_alarm{kind="DISK_FULL"} == 1)
@@ -158,7 +158,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.name }} is full: the node rejects writes."
           description: "The node has handed its partitions to nodes with room. If too few nodes have room, writes fail with DISK_FULL. Takes still work."
-          runbook: docs/guides/alerts.md#tupletdiskfull
+          runbook: docs/reference/alerts.md#tupletdiskfull
       - alert: TupletMemoryFull
         expr: |-
           max without (process) (tuplet_alarm{kind="MEMORY_FULL"} == 1)
@@ -171,7 +171,7 @@ groups:
         annotations:
           summary: "The memory of {{ $labels.name }} is full: the node rejects writes."
           description: "The node has handed its partitions to nodes with room. If too few nodes have room, writes fail with MEMORY_FULL. Takes still work."
-          runbook: docs/guides/alerts.md#tupletmemoryfull
+          runbook: docs/reference/alerts.md#tupletmemoryfull
       - alert: TupletDiskNearlyFull
         expr: |-
           max without (process) (tuplet_alarm{kind="DISK_NEARLY_FULL"} == 1)
@@ -184,7 +184,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.name }} is nearly full."
           description: "If the disk becomes full, the node hands its partitions to nodes with room. Writes fail only if too few nodes have room."
-          runbook: docs/guides/alerts.md#tupletdisknearlyfull
+          runbook: docs/reference/alerts.md#tupletdisknearlyfull
       - alert: TupletMemoryNearlyFull
         expr: |-
           max without (process) (tuplet_alarm{kind="MEMORY_NEARLY_FULL"} == 1)
@@ -197,7 +197,7 @@ groups:
         annotations:
           summary: "The memory of {{ $labels.name }} is nearly full."
           description: "If the memory becomes full, the node hands its partitions to nodes with room. Writes fail only if too few nodes have room."
-          runbook: docs/guides/alerts.md#tupletmemorynearlyfull
+          runbook: docs/reference/alerts.md#tupletmemorynearlyfull
       - alert: TupletDiskSlow
         expr: |-
           max without (process) (tuplet_alarm{kind="SLOW_FSYNC"} == 1)
@@ -210,7 +210,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.name }} is slow to sync writes."
           description: "The cluster moves the leaderships of the node to others, so clients hardly notice one slow disk. If most replicas of a partition have slow disks, every write waits for them."
-          runbook: docs/guides/alerts.md#tupletdiskslow
+          runbook: docs/reference/alerts.md#tupletdiskslow
       - alert: TupletClockJump
         expr: |-
           max without (process) (tuplet_alarm{kind="CLOCK_JUMP"} == 1)
@@ -223,7 +223,7 @@ groups:
         annotations:
           summary: "The system clock of {{ $labels.name }} was set, or differs from that of the cluster."
           description: "Leases follow real time, but dates in logs and of new tuples can be wrong."
-          runbook: docs/guides/alerts.md#tupletclockjump
+          runbook: docs/reference/alerts.md#tupletclockjump
       - alert: TupletNoRoom
         expr: |-
           max without (process) (tuplet_alarm{kind="NO_ROOM"} == 1)
@@ -236,7 +236,7 @@ groups:
         annotations:
           summary: "{{ $labels.name }} reports replicas for which no node has room."
           description: "A drain does not finish, or partitions have too few replicas."
-          runbook: docs/guides/alerts.md#tupletnoroom
+          runbook: docs/reference/alerts.md#tupletnoroom
       - alert: TupletCannotSplit
         expr: |-
           max without (process) (tuplet_alarm{kind="CANNOT_SPLIT"} == 1)
@@ -249,7 +249,7 @@ groups:
         annotations:
           summary: "{{ $labels.name }} reports a tag that overloads a node, and cannot split."
           description: "More nodes do not help, because all tuples of the tag must stay in one partition."
-          runbook: docs/guides/alerts.md#tupletcannotsplit
+          runbook: docs/reference/alerts.md#tupletcannotsplit
       - alert: TupletLinkCut
         expr: |-
           max without (process) (tuplet_alarm{kind="LINK_CUT"} == 1)
@@ -262,7 +262,7 @@ groups:
         annotations:
           summary: "{{ $labels.name }} cannot reach another running node."
           description: "Other nodes, which reach both, lead their partitions. If one of those fails as well, partitions can lose their leaders."
-          runbook: docs/guides/alerts.md#tupletlinkcut
+          runbook: docs/reference/alerts.md#tupletlinkcut
       - alert: TupletCertificateExpired
         expr: |-
           max without (process) (tuplet_alarm{kind="CERTIFICATE_EXPIRED"} == 1)
@@ -275,7 +275,7 @@ groups:
         annotations:
           summary: "A certificate of {{ $labels.name }} has expired."
           description: "New connections to this node fail. If clients can no longer connect, the node is not ready. Connections between nodes stay up until they break."
-          runbook: docs/guides/alerts.md#tupletcertificateexpired
+          runbook: docs/reference/alerts.md#tupletcertificateexpired
       - alert: TupletCertificateExpiring
         expr: |-
           max without (process) (tuplet_alarm{kind="CERTIFICATE_EXPIRING"} == 1)
@@ -288,7 +288,7 @@ groups:
         annotations:
           summary: "A certificate of {{ $labels.name }} expires soon."
           description: "After that, the nodes or the clients can no longer connect to each other."
-          runbook: docs/guides/alerts.md#tupletcertificateexpiring
+          runbook: docs/reference/alerts.md#tupletcertificateexpiring
       - alert: TupletMixedVersions
         expr: |-
           count by (namespace, job) (
@@ -300,7 +300,7 @@ groups:
         annotations:
           summary: "The nodes of {{ $labels.job }} have been running different versions for an hour."
           description: "An upgrade was not completed. The nodes work together, but features of the new version are missing, and the next upgrade may need the same version on all nodes."
-          runbook: docs/guides/alerts.md#tupletmixedversions
+          runbook: docs/reference/alerts.md#tupletmixedversions
       - alert: TupletReplicaLagging
         expr: |-
           max by (namespace, job, peer) (tuplet_replica_lag_entries) > 10000
@@ -310,7 +310,7 @@ groups:
         annotations:
           summary: "{{ $labels.peer }} does not catch up with the leaders of its partitions."
           description: "Its replicas cannot take over yet, so these partitions tolerate one failure less."
-          runbook: docs/guides/alerts.md#tupletreplicalagging
+          runbook: docs/reference/alerts.md#tupletreplicalagging
       - alert: TupletLeadersChangeOften
         expr: |-
           max by (namespace, job, partition) (increase(tuplet_partition_leader_changes_total[15m])) > 4
@@ -322,7 +322,7 @@ groups:
         annotations:
           summary: "Partition {{ $labels.partition }} often gets another leader."
           description: "Each change delays calls to the partition. Changes are normal while nodes start, so this alert does not fire for 15 minutes after that."
-          runbook: docs/guides/alerts.md#tupletleaderschangeoften
+          runbook: docs/reference/alerts.md#tupletleaderschangeoften
       - alert: TupletRestartsOften
         expr: |-
           max without (process) (changes(process_start_time_seconds[15m]) > 2)
@@ -335,7 +335,7 @@ groups:
         annotations:
           summary: "{{ $labels.name }} has restarted {{ $value }} times in 15 minutes."
           description: "Each restart delays calls, and the replicas of the node must catch up."
-          runbook: docs/guides/alerts.md#tupletrestartsoften
+          runbook: docs/reference/alerts.md#tupletrestartsoften
       - alert: TupletCallsFail
         expr: |-
           sum by (namespace, job) (rate(grpc_server_handled_total{grpc_code=~"Unavailable|Internal|Unknown|DataLoss|ResourceExhausted"}[5m]))
@@ -346,7 +346,7 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the calls fail."
           description: "The servers reject these calls, or cannot complete them. Mistakes of clients do not count."
-          runbook: docs/guides/alerts.md#tupletcallsfail
+          runbook: docs/reference/alerts.md#tupletcallsfail
       - alert: TupletConnectionsNearlyFull
         expr: |-
           max without (process) (tuplet_client_connections / tuplet_client_connections_limit > 0.9)
@@ -359,7 +359,7 @@ groups:
         annotations:
           summary: "{{ $labels.name }} has nearly reached its limit of connections."
           description: "At the limit, the node rejects new clients."
-          runbook: docs/guides/alerts.md#tupletconnectionsnearlyfull
+          runbook: docs/reference/alerts.md#tupletconnectionsnearlyfull
       - alert: TupletOverloaded
         expr: |-
           max without (process) (nodejs_eventloop_lag_p99_seconds > 0.25 or ignoring (kind) tuplet_alarm{kind="CPU_STARVED"} == 1)
@@ -372,7 +372,7 @@ groups:
         annotations:
           summary: "{{ $labels.name }} is overloaded."
           description: "The process often has no time for calls and for other nodes. They may take over its partitions."
-          runbook: docs/guides/alerts.md#tupletoverloaded
+          runbook: docs/reference/alerts.md#tupletoverloaded
       - alert: TupletWorkersFail
         expr: |-
           sum by (namespace, job, space) (rate(tuplet_space_events_total{event="failed"}[5m]))
@@ -383,7 +383,7 @@ groups:
         annotations:
           summary: "Workers fail with {{ $value | humanizePercentage }} of the tuples in the space {{ $labels.space }}."
           description: "Most attempts of the workers fail. The tuples are tried again, but after 10 errors they are dead."
-          runbook: docs/guides/alerts.md#tupletworkersfail
+          runbook: docs/reference/alerts.md#tupletworkersfail
       - alert: TupletDeadTuples
         expr: |-
           sum by (namespace, job, space) (tuplet_space_tuples{state="dead"}) > 0
@@ -393,7 +393,7 @@ groups:
         annotations:
           summary: "Dead tuples in the space {{ $labels.space }}: {{ $value }}."
           description: "These tuples have failed too often or for good, and workers no longer get them."
-          runbook: docs/guides/alerts.md#tupletdeadtuples
+          runbook: docs/reference/alerts.md#tupletdeadtuples
       - alert: TupletSpaceNearlyFull
         expr: |-
           sum by (namespace, job, space) (tuplet_space_tuples{state!="handed"})
@@ -407,7 +407,7 @@ groups:
         annotations:
           summary: "The space {{ $labels.space }} uses {{ $value | humanizePercentage }} of its quota."
           description: "At the quota, writes to this space fail with SPACE_FULL. Takes still work."
-          runbook: docs/guides/alerts.md#tupletspacenearlyfull
+          runbook: docs/reference/alerts.md#tupletspacenearlyfull
       - alert: TupletHistoryCut
         expr: |-
           max by (namespace, job, space) (tuplet_space_history_cut) > 0
@@ -417,7 +417,7 @@ groups:
         annotations:
           summary: "The history of the space {{ $labels.space }} has reached its size limit."
           description: "The oldest finished jobs are removed before their time. Writes and workers continue."
-          runbook: docs/guides/alerts.md#tuplethistorycut
+          runbook: docs/reference/alerts.md#tuplethistorycut
       - alert: TupletMemoryFillsUp
         expr: |-
           max without (process) (predict_linear(tuplet_memory_used_bytes[10m], 3600) > tuplet_memory_limit_bytes
@@ -431,7 +431,7 @@ groups:
         annotations:
           summary: "The memory of {{ $labels.name }} will be full within an hour."
           description: "When the memory is full, the node rejects writes. The alert fires early, once 40% of the memory is used."
-          runbook: docs/guides/alerts.md#tupletmemoryfillsup
+          runbook: docs/reference/alerts.md#tupletmemoryfillsup
       - alert: TupletDiskFillsUp
         expr: |-
           max without (process) (predict_linear(tuplet_disk_available_bytes[30m], 4 * 3600) < 0
@@ -445,7 +445,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.name }} will be full within four hours."
           description: "When the disk is full, the node rejects writes. The alert fires early, once 40% of the disk is used."
-          runbook: docs/guides/alerts.md#tupletdiskfillsup
+          runbook: docs/reference/alerts.md#tupletdiskfillsup
       - alert: TupletBacklogGrows
         expr: |-
           sum by (namespace, job, space) (delta(tuplet_space_tuples{state=~"ready|queued"}[30m])) > 1000
@@ -455,4 +455,4 @@ groups:
         annotations:
           summary: "The space {{ $labels.space }} has {{ $value | humanize }} more waiting tuples than half an hour ago."
           description: "More tuples are written than taken. They use memory and disk space on each node with a replica. If the backlog is large, TupletMemoryFillsUp fires earlier."
-          runbook: docs/guides/alerts.md#tupletbackloggrows
+          runbook: docs/reference/alerts.md#tupletbackloggrows

@@ -29,7 +29,7 @@ metadata:
 spec:
   {{- $rules := .Files.Get "files/alerts.yaml" }}
   {{- with .Values.prometheusRule.runbookUrl }}
-  {{- $rules = $rules | replace "runbook: docs/guides/alerts.md" (printf "runbook_url: %s" .) }}
+  {{- $rules = $rules | replace "runbook: docs/reference/alerts.md" (printf "runbook_url: %s" .) }}
   {{- end }}
   {{- $rules | nindent 2 }}
 {{- end }}
