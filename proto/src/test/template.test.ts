@@ -67,8 +67,8 @@ const bounds: readonly (readonly [InvalidReason, number, TemplateSpec, TemplateS
   ],
   ['TEMPLATE_INVALID', 256, one(anyOf(256)), one(anyOf(257))],
   ['TEMPLATE_TOO_LARGE', 16_384, one(recordOf(16_383)), one(recordOf(16_384))],
-  ['VALUE_INVALID', 32, one(nested('negation', 32)), one(nested('negation', 33))],
-  ['VALUE_INVALID', 32, one(nested('list-of', 32)), one(nested('list-of', 33))],
+  ['TEMPLATE_INVALID', 32, one(nested('negation', 32)), one(nested('negation', 33))],
+  ['TEMPLATE_INVALID', 32, one(nested('list-of', 32)), one(nested('list-of', 33))],
   [
     'TEMPLATE_TOO_LARGE',
     16_384,
@@ -160,7 +160,7 @@ const rejected: readonly (readonly [InvalidReason, string, string])[] = [
   ['MALFORMED_MESSAGE', '0a08 0a06 2a04 0a00 0a00', 'prefix twice'],
   ['VALUE_INVALID', '0a07 0a05 2a03 0a01 80', 'prefix not UTF-8'],
   ['VALUE_INVALID', '0a0d 0a0b 4a09 0a07 0a0180 1202 0a00', 'key not UTF-8'],
-  ['VALUE_INVALID', '0a16 0a14 4a12 0a07 0a0161 12020a00 0a07 0a0161 12020a00', 'key twice'],
+  ['TEMPLATE_INVALID', '0a16 0a14 4a12 0a07 0a0161 12020a00 0a07 0a0161 12020a00', 'key twice'],
   ['TEMPLATE_INVALID', '0a09 0a07 4a05 0a03 0a0161', 'entry without matcher'],
   ['MALFORMED_MESSAGE', '0a04 0a05 0a00', 'cut off'],
 ];
