@@ -22,7 +22,8 @@ jobs:
       - run: node client/packages/version.mjs --check "$GITHUB_REF_NAME"
       - name: A released version never changes
         run: |
-          if gh release view "$GITHUB_REF_NAME" > /dev/null 2>&1; then
+          published=$(npm view "@tuplet/proto@${GITHUB_REF_NAME#v}" version 2> /dev/null || true)
+          if [ -n "$published" ] || gh release view "$GITHUB_REF_NAME" > /dev/null 2>&1; then
             echo "::error::$GITHUB_REF_NAME is already released: set a higher version"
             exit 1
           fi

@@ -122,7 +122,7 @@ export default defineConfig({
     const { relativePath, frontmatter } = page;
     page.description = descriptionOf(relativePath) ?? page.description;
     // Room for two programs side by side.
-    if (relativePath.startsWith('docs/guides/from-'))
+    if (relativePath.startsWith('docs/reference/from-'))
       return { frontmatter: { ...frontmatter, aside: false } };
     // These pages have no order.
     if (relativePath.startsWith('api/'))
