@@ -1,4 +1,5 @@
-// Turns each job ["sleep", id, milliseconds] into ["slept", id], 8 at a time.
+// Turns each job ["sleep", id, milliseconds] into ["slept", id], 8 at a time. The arguments are the
+// addresses of the nodes.
 package main
 
 import (
@@ -21,16 +22,18 @@ func sleep(job *pb.Tuple) []*pb.Change {
 }
 
 func main() {
-	connection, err := grpc.Dial(os.Args[1], grpc.WithInsecure(), grpc.WithBackoffMaxDelay(time.Second))
-	if err != nil {
-		log.Fatal(err)
-	}
 	tag := &pb.Matcher{Kind: &pb.Matcher_Actual{Actual: text("sleep")}}
 	anyInt := &pb.Matcher{Kind: &pb.Matcher_Formal{Formal: pb.Kind_KIND_INT}}
 	jobs := &pb.Template{Alternatives: []*pb.Pattern{{Matchers: []*pb.Matcher{tag, anyInt, anyInt}}}}
 	start := &pb.WorkStart{Space: "default", Template: jobs, Concurrency: 8}
-	for {
+	nodes := os.Args[1:]
+	for attempt := 0; ; attempt++ {
+		connection, err := grpc.Dial(nodes[attempt%len(nodes)], grpc.WithInsecure())
+		if err != nil {
+			log.Fatal(err)
+		}
 		log.Print(work(pb.NewWorkerServiceClient(connection), start, sleep))
+		connection.Close()
 		time.Sleep(time.Second)
 	}
 }

@@ -138,16 +138,16 @@ test('a write beyond a limit fails with the field and the limit, and writes noth
     [{}],
   ];
   for (const fields of within) await space.write(fields);
-  const beyond: [string, Writable[], string][] = [
-    ['VALUE_INVALID', [], '64'],
-    ['VALUE_INVALID', nulls(65), '64'],
-    ['VALUE_INVALID', ['x', [deep]], '16'],
+  const beyond: [Writable[], string][] = [
+    [[], '64'],
+    [nulls(65), '64'],
+    [['x', [deep]], '16'],
   ];
-  for (const [reason, fields, limit] of beyond) {
+  for (const [fields, limit] of beyond) {
     const error = await t.throwsAsync(space.write(fields), { instanceOf: TupletError });
-    t.like(error, { reason, code: 'INVALID_ARGUMENT', definite: true });
-    t.true(error.message.includes(limit), `${reason}: ${error.message}`);
-    if (reason !== 'VALUE_INVALID') t.regex(error.field ?? '', /fields\[1\]/);
+    t.like(error, { reason: 'VALUE_INVALID', code: 'INVALID_ARGUMENT', definite: true });
+    t.true(error.message.includes(limit), error.message);
+    if (limit === '16') t.regex(error.field ?? '', /fields\[1\]/);
   }
   // Only the server knows the limit of a space.
   await client.admin.createSpace('small', { tupleBytesMax: 1_000 });
@@ -166,7 +166,7 @@ test('a write beyond a limit fails with the field and the limit, and writes noth
   const fields = Buffer.from('0a020800'.repeat(65), 'hex');
   const failure = await bare.failure(methods.write, { space: jobs, items: [{ tuple: fields }] });
   t.is(failure.reason, 'VALUE_INVALID');
-  t.like(Object.fromEntries(failure.metadata), { field: 'tuple', limit: '64' });
+  t.like(Object.fromEntries(failure.metadata), { field: 'items[0].tuple', limit: '64' });
 });
 
 test('a tuple can have 1 MiB, or up to 3 MiB if its space allows it [1.19]', async (t) => {
@@ -193,9 +193,9 @@ test('takes return as many tuples as fit in 3.5 MiB, and reads that exceed it fa
   const tooLarge = {
     code: 'INVALID_ARGUMENT',
     reason: 'REQUEST_TOO_LARGE',
-    field: 'max',
+    field: 'limit',
     message:
-      'readMany: max: too many matches: only 3 fit into one answer (limit 1000 tuples or 3.5 MiB); read them page by page, or set a limit of at most 3',
+      'readMany: limit: too many matches: only 3 fit into one answer (limit 1000 tuples or 3.5 MiB); read them page by page, or set a limit of at most 3',
   };
   const reads = ['big', m.int, m.string] as const;
   for (const options of [{ waitMs: 0 }, {}])
@@ -217,6 +217,23 @@ test('takes return as many tuples as fit in 3.5 MiB, and reads that exceed it fa
   const one = { space: 'large', template: template('big', any), limit: 2, wait: ifExists };
   t.is((await bare.call(methods.take, one)).found.length, 1);
   t.is((await large.readMany(['big', m.string], { limit: 1 })).length, 1);
+});
+
+test('a take whose `min` tuples do not fit into an answer fails, and takes nothing [3.6]', async (t) => {
+  const { space } = await startHouse(t);
+  const tooLarge = { reason: 'REQUEST_TOO_LARGE', definite: true };
+  const pinned = ['big', m.int, m.string] as const;
+  const waiting = t.throwsAsync(space.takeMany(pinned, { min: 5, limit: 5 }));
+  for (let at = 0; at < 6; at += 1)
+    for (const tag of ['big', `tag-${at}`]) await space.write([tag, at, 'x'.repeat(1_000_000)]);
+  t.like(await waiting, tooLarge);
+  for (const each of [pinned, [m.prefix('tag'), m.int, m.string] as const]) {
+    const error = await t.throwsAsync(space.takeMany(each, { min: 5, limit: 5 }));
+    t.like(error, tooLarge);
+    t.regex(error.message, /min is 5, but only 3 matches fit/);
+    t.is((await space.takeMany(each, { min: 2, limit: 5 })).length, 3);
+    t.is(await space.count(each), 3);
+  }
 });
 
 test('values are stored as written: their kind, the sign of zero, and NaN in one bit pattern [1.13]', async (t) => {

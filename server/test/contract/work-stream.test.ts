@@ -96,7 +96,7 @@ test('a job that a worker forgets to name returns with the last job of its sessi
   old.cut();
   const next = new BareWorker(t, node.address, { lastSessionId: kept.sessionId, running: [kept] });
   t.is(await next.complete(kept), undefined);
-  t.like(await advanceUntil(node, next.job()), { tuple: { failures: 1 } });
+  t.like(await advanceUntil(node, next.job()), { stored: { failures: 1 } });
 });
 
 test('an invalid result fails only its own job, and the worker gets a warning [14.4]', async (t) => {

@@ -563,8 +563,9 @@ function hasFailedOnly(
   { failed, states }: { readonly failed: boolean; readonly states: readonly TupleState[] },
   template: Uint8Array | null,
 ): boolean {
-  if (failed && (template === null || statesOf(states).includes('ready')))
-    reject('REQUEST_INVALID', 'failed', 'needs a template, and states other than READY');
+  if (failed && template === null) reject('REQUEST_INVALID', 'failed', 'needs a template');
+  if (failed && statesOf(states).includes('ready'))
+    reject('REQUEST_INVALID', 'failed', 'needs states other than READY');
   return failed;
 }
 

@@ -27,6 +27,12 @@ export const tooManyDeliveries: BusyRejection = {
   message: 'too many calls wait in this partition until other partitions have made their changes',
 };
 
+/** Semantics 3.6: a take gets at least `min` tuples, or none. */
+export function minTooLarge(min: number, fitting: number): BusyRejection {
+  const message = `min is ${min}, but only ${fitting} matches fit into the 3.5 MiB of an answer; lower min, or take them in a transaction`;
+  return { kind: 'rejected', reason: 'REQUEST_TOO_LARGE', message };
+}
+
 /** T4: an intent has lasted so long that its home must be unavailable. */
 export const lockedTooLong: BusyRejection = {
   kind: 'rejected',

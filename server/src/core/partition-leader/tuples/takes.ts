@@ -34,7 +34,7 @@ import type { Command, NewTuple } from '../../../schema/gen/log.ts';
 import { earlierOf } from '../../partition/apply.ts';
 import type { OperationOutcome } from '../../partition/outcome.ts';
 import type { Row } from '../../partition/store/rows.ts';
-import { rejectionOfTake, tooManyWaiters } from '../context/admission.ts';
+import { minTooLarge, rejectionOfTake, tooManyWaiters } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { Settle } from '../context/ports.ts';
 import { rowBytes, work } from '../search/comparison-budget.ts';
@@ -521,6 +521,10 @@ export class Takes {
 
   #serve(waiter: Waiter, found: Found): void {
     const { query } = waiter;
+    if (found.isEnough && found.tuples.length < query.min) {
+      this.#end(waiter, minTooLarge(query.min, found.tuples.length));
+      return;
+    }
     // Semantics 3.34: a take that neither waits nor claims must not miss the jobs of an index that is being built.
     const mayMiss = found.isPending && waiter.hadNoWait && query.claim === undefined;
     if (found.isEnough && !mayMiss) {

@@ -2,6 +2,7 @@
 
 import { errorRow } from '@tuplet/proto';
 import { untakenStates } from '../../../core/partition/store/rows.ts';
+import { minTooLarge } from '../../../core/partition-leader/context/admission.ts';
 import type { ReadId } from '../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import { handedInPart, isFailure } from '../failure.ts';
@@ -23,9 +24,13 @@ export function* takeAcross(own: OwnTransaction, request: TakeRequest): Calls {
     const chosen = yield* perform({ kind: 'read', ...search, states: untakenStates, transaction });
     if (chosen.kind !== 'found') {
       if (!isConflict(chosen)) return chosen;
-    } else if (chosen.tuples.length >= min || chosen.isCut) {
+    } else if (chosen.tuples.length >= min) {
       const answer = yield* handOver(own, request, chosen.tuples, readsOf(chosen));
       if (answer !== undefined && !isConflict(answer)) return answer;
+    } else if (chosen.isCut) {
+      own.forget(readsOf(chosen));
+      const { reason, message } = minTooLarge(min, chosen.tuples.length);
+      return { reason, message };
     } else {
       const end = yield* perform(
         isLast ? own.validate(readsOf(chosen)) : own.watch(readsOf(chosen)),
@@ -46,7 +51,7 @@ function* handOver(
   reads: readonly ReadId[],
 ): Calls<Answer | undefined> {
   const holds = reads.filter(({ taken }) => taken > 0);
-  const min = Math.min(request.min, chosen.length);
+  const { min } = request;
   own.forget(reads.filter(({ taken }) => taken === 0));
   if (min > 1 && holds.length > 1) {
     const kept = yield* perform({ ...own.validate(holds), keepsHolds: true });
