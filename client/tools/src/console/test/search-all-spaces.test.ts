@@ -26,7 +26,7 @@ function clientWith({ isAwake, historyEnds }: Speeds): Client {
   };
   const space = {
     name: 'shop',
-    read: async () => undefined,
+    readIfExists: async () => undefined,
     readMany: async (_: unknown, options: Options) => (isAwake ? [] : aborted(options)),
     notify: (_: unknown, options: Options) => ({
       position: 'start',
