@@ -54,6 +54,23 @@ async def test_a_name_works_wherever_a_position_does(seats):
     }
 
 
+async def test_a_step_returns_instances_in_each_attempt(seats):
+    results = []
+
+    async def hold(claim):
+        seat = await claim.transact("hold", lambda tx: tx.take(where(Seat, id=1)))
+        nested = await claim.step("look", lambda key: {"seats": (seat, 7)})
+        results.append((seat, nested))
+        await claim.sleep("pause", 0.01)
+        return [("done",)]
+
+    async with seats.worker(("booking",), hold):
+        await seats.write(("booking",))
+        await seats.take(("done",))
+    seat = Seat(1, 50, "free")
+    assert results == [(seat, {"seats": [seat, 7]})] * 2
+
+
 async def test_a_worker_gets_waits_for_and_returns_instances(seats):
     async def sell(claim):
         other = await claim.wait_for("other", where(Seat, id=2))

@@ -14,7 +14,7 @@ from ._awaiting import check_awaited, check_begun, must_await
 from ._contract import CONTINUING, FULL, TupletError, error_in, log, names
 from ._failure import Failure, Postponed, Suspended
 from ._named import as_instance, is_type, type_of
-from ._steps import Step, Steps, check_stored, run_step, run_transaction
+from ._steps import Step, Steps, check_stored, encode_result, run_step, run_transaction
 from ._threads import block_in, blocking, resolved
 from ._transaction import SyncTransaction, Transaction, transact, with_sync
 from ._values import (
@@ -267,7 +267,7 @@ class Claim:
     async def _commit_step(self, name: str, result: Any, transaction: dict[str, Any]) -> None:
         """In a worker, waits until there is room for the changes (semantics 10.4)."""
         with self._storing():
-            step = {"name": name, "result": None if result is None else value_of(result)}
+            step = {"name": name, "result": encode_result(result)}
         transaction = self._after(
             {"save_step": {"claim": self._claim_token, "step": step}}, transaction
         )

@@ -23,6 +23,8 @@ KINDS = {
 }
 """The kind of each type, in templates and in definitions."""
 
+_TAG_KEY = "$tag"
+
 defined: WeakSet[type] = WeakSet()
 """The classes that a server has accepted. Another one could have its fields in the wrong order."""
 
@@ -109,6 +111,33 @@ def as_instance(cls: type, fields: tuple[Any, ...]) -> Any:
     for position, name in enumerate(_names(cls), 1):
         object.__setattr__(instance, name, fields[position] if position < len(fields) else None)
     return instance
+
+
+def instances_as_records(result: Any) -> Any:
+    """Prepares the result of a step: each instance of a defined dataclass becomes a marked dict."""
+    cls: Any = type(result)
+    if cls in defined:
+        fields = {name: getattr(result, name) for name in _names(cls)}
+        return {_TAG_KEY: declared_tag(cls), **fields}
+    if isinstance(result, dict):
+        return {key: instances_as_records(each) for key, each in result.items()}
+    if isinstance(result, (list, tuple)):
+        return [instances_as_records(each) for each in result]
+    return result
+
+
+def records_as_instances(result: Any) -> Any:
+    """Reverses `instances_as_records`. The class may have gained or lost fields since then."""
+    if isinstance(result, list):
+        return [records_as_instances(each) for each in result]
+    if not isinstance(result, dict):
+        return result
+    tag = result.get(_TAG_KEY)
+    classes = [cls for cls in defined if declared_tag(cls) == tag] if _TAG_KEY in result else []
+    if not classes:
+        return {key: records_as_instances(each) for key, each in result.items()}
+    cls = min(classes, key=lambda each: len(result.keys() ^ _names(each)))
+    return as_instance(cls, (tag, *map(result.get, _names(cls))))
 
 
 def definitions_of(cls: type) -> list[dict[str, Any]]:

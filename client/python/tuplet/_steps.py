@@ -11,6 +11,7 @@ from urllib.parse import quote
 from ._awaiting import all_awaited
 from ._contract import TupletError
 from ._failure import failure_of
+from ._named import instances_as_records, records_as_instances
 from ._threads import resolved
 from ._values import plain, plain_tuple, value_of
 
@@ -37,7 +38,7 @@ class Steps:
         self.earlier = {name: Step(False, None, self.key(name)) for name in stored.job.begun_steps}
         for step in stored.job.steps:
             tuples = [plain_tuple(each) for each in step.tuples] or None
-            result = plain(step.result) if step.HasField("result") else tuples
+            result = decode_result(step.result) if step.HasField("result") else tuples
             self.earlier[step.name] = Step(True, result, self.key(step.name))
         self.awaited = {
             step.name: step.wait_for for step in stored.job.steps if step.HasField("wait_for")
@@ -76,6 +77,15 @@ class Steps:
             await asyncio.wait(self.running, timeout=_FINISH_SECONDS)
 
 
+def encode_result(result: Any) -> Any:
+    """The message for what a step has returned, or None."""
+    return None if result is None else value_of(instances_as_records(result))
+
+
+def decode_result(value: Any) -> Any:
+    return None if value is None else records_as_instances(plain(value))
+
+
 async def run_step(claims: Sequence[Claim], name: str, run: Any) -> list[Any]:
     """Returns the result of a step for each job. Calls `run(tuples, keys)` for those without one."""
     for claim in claims:
@@ -109,7 +119,7 @@ async def run_transaction(claim: Claim, name: str, run: Callable[[], Awaitable[A
             del claim._steps.failed[name]
         raise
     claim._steps.failed.pop(name, None)
-    return None if result is None else plain(value_of(result))
+    return decode_result(encode_result(result))
 
 
 @contextmanager
@@ -162,11 +172,11 @@ async def _call(claims: list[Claim], name: str, run: Any) -> Sequence[Any]:
 
 async def _store(claim: Claim, name: str, result: Any) -> Any:
     with claim._storing():
-        value = None if result is None else value_of(result)
+        value = encode_result(result)
         await claim._continue(step={"name": name, "result": value})
     claim._steps.failed.pop(name, None)
     # The first attempt gets the same result as a retry.
-    return None if value is None else plain(value)
+    return decode_result(value)
 
 
 async def _all(calls: Any) -> list[Any]:

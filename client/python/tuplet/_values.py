@@ -57,8 +57,8 @@ def value_of(value: object) -> Any:
     if isinstance(value, (list, tuple)):
         return Value(list_value={"values": map(value_of, value)})
     if is_type(type(value)):
-        text = "is a whole tuple; store its fields, or a dict from dataclasses.asdict"
-        raise TypeError(f"a {type(value).__name__} {text}")
+        fix = "store its fields, or a dict from dataclasses.asdict"
+        raise TypeError(f"cannot store the dataclass {type(value).__name__} as a value; {fix}")
     if isinstance(value, dict):
         entries = {key: value_of(each) for key, each in value.items()}
         return Value(record_value={"entries": entries})
