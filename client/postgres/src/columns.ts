@@ -77,8 +77,8 @@ export function journalMarker({ tag }: NamedType, table: string): readonly strin
 
 /** Undefined if the space has never loaded the table. */
 export async function lastLoad(
-  space: Pick<Transaction, 'read'>,
+  space: Pick<Transaction, 'readIfExists'>,
   marker: readonly string[],
 ): Promise<Loaded | undefined> {
-  return (await space.read([...marker, t.any] as Pattern))?.at(-1) as Loaded | undefined;
+  return (await space.readIfExists([...marker, t.any] as Pattern))?.at(-1) as Loaded | undefined;
 }

@@ -2,6 +2,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Client, connect, type EventKind, metaOf } from '@tuplet/client';
 import inspect from 'object-inspect';
+import { partitionOf, type TupleId } from '../../../../server/src/base/ids.ts';
 import { nodeNames, type ShownTuple, type Stage, type Tag } from '../messages.ts';
 import { tellPage } from '../system/page.ts';
 
@@ -47,9 +48,9 @@ class Board {
   }
 
   happened(kind: EventKind, tuple: readonly unknown[]): void {
-    const { id = 0, partition = 0, state, failures = 0 } = metaOf(tuple) ?? {};
+    const { id = 0, state, failures = 0 } = metaOf(tuple) ?? {};
     const tag = this.#tagOf(tuple);
-    tag.partition = partition;
+    tag.partition = partitionOf(id as TupleId);
     if (kind === 'written' || kind === 'replaced') tag.written += 1;
     // A tuple whose taker has died was counted as done.
     if (!this.#remove(id) && kind === 'returned') tag.done -= 1;
