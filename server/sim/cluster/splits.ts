@@ -26,7 +26,7 @@ const keyedTags = [
   { name: 'plain', tags: ['count'] },
   { name: 'plain', tags: ['res'] },
   { name: 'jobs', tags: ['chore'] },
-  { name: 'workflows', tags: ['flow', 'rush', 'signal'] },
+  { name: 'pipelines', tags: ['flow', 'rush', 'signal'] },
   { name: 'work', tags: ['keyed'] },
 ] as const;
 
@@ -34,7 +34,7 @@ const keyedTags = [
 export const splitPaths: readonly string[] = [
   'a partition has split',
   'a split was between slots',
-  ...['plain', 'jobs', 'bank', 'shop', 'workflows', 'work', 'keyed'].map(
+  ...['plain', 'jobs', 'bank', 'shop', 'pipelines', 'work', 'keyed'].map(
     (name) => `a split was between keys of ${name}`,
   ),
   'a partition has rejected a split',

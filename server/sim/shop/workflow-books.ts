@@ -1,4 +1,4 @@
-/** What the clients of the space `workflows` asked and got, and what the partitions committed. */
+/** What the clients of the space `pipelines` asked and got, and what the partitions committed. */
 
 import { decodeTuple, limits } from '@tuplet/proto';
 import type { SpaceEvent } from '../../src/core/partition/events/event-codec.ts';

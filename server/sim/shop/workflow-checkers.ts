@@ -1,4 +1,4 @@
-/** The rules for the space `workflows`. They also count the paths that a run has reached. DESIGN.md lists them. */
+/** The rules for the space `pipelines`. They also count the paths that a run has reached. DESIGN.md lists them. */
 
 import { partitionOf, type SpaceId } from '../../src/base/ids.ts';
 import { described } from '../../src/core/partition/jobs/described.ts';
@@ -44,6 +44,8 @@ interface AtRest {
   readonly space: SpaceId;
   readonly setsClocks: boolean;
   readonly hasMerged: boolean;
+  /** If so, revisions of different tags cannot be compared, which `priorities` needs. */
+  readonly areTagsApart: boolean;
 }
 
 /** The same, with the tuples that are left. */
@@ -61,7 +63,7 @@ export function checkWorkflows(atRest: AtRest): void {
   checkWaiting(run);
   for (const claim of run.books.claims) {
     if (claim.wait !== undefined && claim.isSettled) checkWake(run, claim, claim.wait);
-    if (claim.prefersRush) checkPriority(run, claim);
+    if (claim.prefersRush && !run.areTagsApart) checkPriority(run, claim);
     checkDeadline(run, claim);
     checkBatch(run, claim);
   }

@@ -23,7 +23,8 @@ import {
 } from './workflow-books.ts';
 import { checkWorkflows } from './workflow-checkers.ts';
 
-const space = { name: 'workflows' };
+/** With this name, the slots of the three tags are far apart. */
+const space = { name: 'pipelines' };
 const jobTags = ['flow', 'rush'] as const;
 const keysCount = 4;
 const tenants = [0, 1, 2];
@@ -43,12 +44,15 @@ export class Workflows {
   readonly #clients: ShopClients;
   readonly #random: Prng;
   readonly #books = new WorkflowBooks();
+  /** Whether each tag has its own slot, so that waits and sweeps cross partitions without a split. */
+  readonly #areTagsApart: boolean;
   #numbers = 0;
 
   constructor(place: ShopPlace, clients: ShopClients) {
     this.#place = place;
     this.#clients = clients;
     this.#random = new Prng(place.seed, 'workflows');
+    this.#areTagsApart = !place.hasKeys && new Prng(place.seed, 'workflow tags').chance(1, 2);
     place.tap.follow(space.name, (_, event) => this.#books.committed(event));
   }
 
@@ -59,7 +63,7 @@ export class Workflows {
       this.#place.tap.learn(map.cluster);
       return true;
     }
-    const tagGroups = [{ tags: ['flow', 'rush', 'signal'] }];
+    const tagGroups = this.#areTagsApart ? [] : [{ tags: ['flow', 'rush', 'signal'] }];
     const sizes = { tupleBytesMax: 65_536, failuresMax: 3 };
     const settings = { tagGroups, like: undefined, ...sizes };
     map?.change({ kind: 'create-space', name: space.name, settings }, () => undefined);
@@ -87,7 +91,8 @@ export class Workflows {
     if (id === undefined || tap.isBlind) return;
     const states = seen.partitions.map((partition) => seen.stateOfPartition(partition));
     const hasMerged = seen.map.lineage.merges.length > 0;
-    checkWorkflows({ books: this.#books, record, states, space: id, setsClocks, hasMerged });
+    const settings = { setsClocks, hasMerged, areTagsApart: this.#areTagsApart };
+    checkWorkflows({ books: this.#books, record, states, space: id, ...settings });
   }
 
   #fields(tag: Fields['tag'], owner: number, key = this.#random.below(keysCount)): Fields {
