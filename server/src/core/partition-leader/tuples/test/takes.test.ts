@@ -672,7 +672,7 @@ test('a take of many waits until `min` match, and does not keep others from the 
   t.is(handed(group.take('result').find(({ call }) => call === 1)).length, 3);
 });
 
-test('a tuple that a take of many did not need goes to the next waiter', (t) => {
+test('a tuple that does not fit into a take of many goes to the next waiter [3.6]', (t) => {
   const group = newGroup();
   const session = withSession(group);
   const pairs = template('job', any, any);
@@ -683,8 +683,9 @@ test('a tuple that a take of many did not need goes to the next waiter', (t) => 
   // The first three fill an answer. The leader notices that when the fourth arrives.
   const ids = [1, 2, 3, 4].flatMap((each) => put(group, newTuple('job', each, large)));
   group.settle();
+  t.like(group.take('rejected'), [{ reason: 'REQUEST_TOO_LARGE' }, undefined]);
   const results = group.take('result').map((said) => handed(said).map(({ id }) => id));
-  t.deepEqual(results, [ids.slice(0, 3), ids.slice(3)]);
+  t.deepEqual(results, [ids.slice(3)]);
 });
 
 test('an operation too far above the low watermark of its session is busy, and the session keeps its tuples [4.17]', (t) => {
