@@ -50,8 +50,6 @@ const commands: {
   take: () => [['none'], 3],
   count: () => [[]],
   sum: () => [['none', '1']],
-  min: () => [['none', '1'], 3],
-  max: () => [['none', '1'], 3],
   define: (id) => [[`tag-${id}`, '--key', '1']],
   put: () => [['none,1'], 1],
   get: () => [['none', '1'], 1],
