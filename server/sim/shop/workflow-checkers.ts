@@ -241,13 +241,15 @@ function checkEscape(
 /** Semantics 5.24. */
 function checkDeadline(
   { books, record, setsClocks }: Run,
-  { tuple, hasDeadline }: WorkflowClaim,
+  { tuple, hasDeadline, result }: WorkflowClaim,
 ): void {
   const say = (text: string): void => record.say('deadlines', `job ${tuple.id} ${text}`);
   if (setsClocks) return;
   for (const { kind, tuple: its, timestampMs } of books.eventsOf(tuple)) {
     // A sweep can cancel or stop a claimed job at any time.
     if (its.revision !== tuple.revision || (kind !== 'claimed' && kind !== 'completed')) continue;
+    // With a result in another partition, the deadline is checked when the commit is prepared, before its event.
+    if (kind === 'completed' && result !== undefined) continue;
     const isLate = timestampMs >= tuple.writtenAtMs + deadlineMs;
     if (tuple.job?.cause === 'late') {
       if (!isLate) say('was ended before its deadline');
