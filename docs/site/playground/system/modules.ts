@@ -59,13 +59,20 @@ const types = {
   isNativeError: (value: unknown) => value instanceof Error,
 };
 
-/** Browsers cannot follow a handler. So `worker.close()` assumes that the newest one calls it. */
+/**
+ * Browsers cannot follow async calls. So `worker.close()` assumes that the newest handler calls it, and a
+ * transaction, whose store has `calls`, notices calls of its space only until its first `await`.
+ */
 class AsyncLocalStorage {
   #last: unknown;
 
-  run(store: unknown, run: () => unknown): unknown {
+  run(store: object, run: () => unknown): unknown {
     this.#last = store;
-    return run();
+    try {
+      return run();
+    } finally {
+      if ('calls' in store) this.#last = undefined;
+    }
   }
 
   getStore(): unknown {

@@ -121,6 +121,14 @@ test('an edited program loses no job when its leader is killed, and then all nod
   t.deepEqual(await violations(page), []);
 });
 
+/** Calls the space while a transaction is open, but not from its function. */
+const besideTransaction = `import { connect } from '@tuplet/client';
+const client = await connect('tuplet://localhost:7447');
+const space = client.space('default');
+await new Promise((begun) => space.transact(() => new Promise(() => begun())));
+console.log(await space.count());
+await client.close();`;
+
 test('the programs of Getting started run, and mistakes do not break the page', async (t) => {
   const page = await open(t);
   const blocks = blocksToRun('docs/start.md').filter(({ language }) => language === 'ts');
@@ -142,6 +150,9 @@ test('the programs of Getting started run, and mistakes do not break the page', 
   t.is(await page.locator('.line.failed').textContent(), 't.nothing();');
   await start(page, '\nconst a = ;');
   t.regex((await ended(page)).join(), /^Line 2: SyntaxError/);
+
+  await start(page, besideTransaction);
+  t.deepEqual(await ended(page), ['0']);
 
   for (const { code, output, line } of blocks) {
     await start(page, code);
