@@ -226,7 +226,7 @@ test('a take whose `min` tuples do not fit into an answer fails, and takes nothi
   const waiting = t.throwsAsync(space.takeMany(pinned, { min: 5, limit: 5 }));
   for (let at = 0; at < 6; at += 1)
     for (const tag of ['big', `tag-${at}`]) await space.write([tag, at, 'x'.repeat(1_000_000)]);
-  // A take that a split has interrupted is no longer definite.
+  // If a split interrupts the take, the SDK resends it and cannot mark its error as definite.
   t.like(await waiting, { reason: 'REQUEST_TOO_LARGE' });
   for (const each of [pinned, [m.prefix('tag'), m.int, m.string] as const]) {
     const error = await t.throwsAsync(space.takeMany(each, { min: 5, limit: 5 }));
