@@ -23,11 +23,11 @@ import { workflowMutants } from './workflow-table.ts';
 
 /** What killed the mutants before. Most seeds still do, which saves the search. */
 const earlier = killsIn(readFileSync(join(root, 'docs/development/mutants.md'), 'utf8'));
-/** A mutant counts as alive after so many seeds, or seconds. */
+/** A mutant counts as alive after so many seeds, or after `--seconds`. */
 const seedsMax = 1_000;
 /** Seeds for the bare Raft core, each of which takes a hundredth of the time. */
 const raftSeedsMax = 10_000;
-const secondsMax = 900;
+const secondsDefault = 900;
 
 /** Seeds that took long to find, by world and profile. They reach rare paths, so they often kill other mutants. */
 const rareSeeds = new Map<string, number[]>();
@@ -46,8 +46,11 @@ export interface Verdict {
 /** A copy of the build whose files can be changed. */
 class Copy {
   readonly folder: string = mkdtempSync(join(tmpdir(), 'tuplet-mutants-'));
+  /** How long to search for a seed that kills a mutant. */
+  readonly #seconds: number;
 
-  constructor() {
+  constructor(seconds: number) {
+    this.#seconds = seconds;
     for (const name of ['proto', 'client', 'client/tools', 'server']) {
       mkdirSync(join(this.folder, name));
       cpSync(join(root, name, 'package.json'), join(this.folder, name, 'package.json'));
@@ -105,7 +108,7 @@ class Copy {
 
   /** A seed that fails without the mutant, too, does not count. */
   async #hunt(choice: Hunt): Promise<Omit<Verdict, 'mutant'>> {
-    const found = await hunt(this.folder, choice);
+    const found = await hunt(this.folder, choice, this.#seconds);
     if (found.outcome !== 'killed') return found;
     const { seed, checker } = found;
     if (await isSound({ ...choice, seed, seeds: 1 })) return found;
@@ -137,6 +140,7 @@ function isSound(choice: Hunt): Promise<boolean> {
 async function hunt(
   folder: string,
   { world, seed, seeds, profile }: Hunt,
+  seconds = secondsDefault,
 ): Promise<Omit<Verdict, 'mutant'>> {
   const main = join(folder, 'server/dist/sim/main.js');
   const args = [
@@ -148,9 +152,9 @@ async function hunt(
     '--seed',
     String(seed),
   ];
-  args.push('--seeds', String(seeds), '--minutes', String(secondsMax / 60));
+  args.push('--seeds', String(seeds), '--minutes', String(seconds / 60));
   if (profile !== undefined) args.push('--profile', profile);
-  const { output, errors } = await runNode(folder, args);
+  const { output, errors } = await runNode(folder, args, seconds);
   const found = /^HUNT (\d+) ([^:]+): (.*)$/m.exec(output);
   if (found !== null) {
     const [, killing, checker = '', message = ''] = found;
@@ -172,7 +176,11 @@ async function failTest(folder: string, test: string): Promise<Omit<Verdict, 'mu
   return { outcome, seed: 0, checker: '', message: output.slice(-300).replaceAll('\n', ' ') };
 }
 
-async function runNode(cwd: string, args: string[]): Promise<Record<'output' | 'errors', string>> {
+async function runNode(
+  cwd: string,
+  args: string[],
+  seconds = secondsDefault,
+): Promise<Record<'output' | 'errors', string>> {
   const child = spawn(process.execPath, args, { cwd, stdio: ['ignore', 'pipe', 'pipe'] });
   let output = '';
   let errors = '';
@@ -183,7 +191,7 @@ async function runNode(cwd: string, args: string[]): Promise<Record<'output' | '
     errors += bytes.toString();
   });
   // Ends a mutant that hangs, for example in an endless loop.
-  const stop = setTimeout(() => child.kill('SIGKILL'), (secondsMax + 60) * 1000);
+  const stop = setTimeout(() => child.kill('SIGKILL'), (seconds + 60) * 1000);
   await new Promise((resolve) => child.on('close', resolve));
   clearTimeout(stop);
   return { output, errors };
@@ -198,11 +206,12 @@ function rowOf({ mutant, outcome, seed, checker, message }: Verdict): string {
 
 const help = `
 A mutant is killed when a checker reports it. It has survived after ${seedsMax} seeds (${raftSeedsMax} in the
-Raft world) or ${secondsMax} s. The exit code is 0 if all were killed, otherwise 1.
+Raft world) or --seconds. The exit code is 0 if all were killed, otherwise 1.
 
 Examples:
   $ npm run mutants                             # all mutants; takes hours if the simulation has changed
   $ npm run mutants -- --only 'returned|torn tail'
+  $ npm run mutants -- --seconds 30             # a first pass, which shows the hard ones
   $ npm run mutants -- --world raft --table docs/development/mutants.md # keeps the other rows
   $ npm run mutants -- --world node --in cluster # node mutants in a cluster
 `;
@@ -240,6 +249,12 @@ async function main(): Promise<number> {
       '',
     )
     .option('--workers <count>', 'number of mutants that run at the same time', countOf, 2)
+    .option(
+      '--seconds <count>',
+      'how long to search for a seed that kills a mutant',
+      countOf,
+      secondsDefault,
+    )
     .addOption(new Option('--world <name>', 'only mutants of this world').choices(worldNames))
     .addOption(
       new Option('--in <name>', 'run all of them in this world instead of their own').choices(
@@ -252,6 +267,7 @@ async function main(): Promise<number> {
     .opts<{
       only: string;
       workers: number;
+      seconds: number;
       world?: WorldName;
       in?: WorldName;
       table?: string;
@@ -279,7 +295,7 @@ async function main(): Promise<number> {
   const begunMs = Date.now();
   const verdicts: Verdict[] = [];
   const work = async (): Promise<void> => {
-    const copy = new Copy();
+    const copy = new Copy(values.seconds);
     try {
       for (let next = waiting.shift(); next !== undefined; next = waiting.shift()) {
         const verdict = await copy.try(next);
