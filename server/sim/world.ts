@@ -8,7 +8,7 @@ import { inflict, pickFault } from './faults.ts';
 import { DiskFiller } from './full-disk.ts';
 import { SimNetwork } from './network.ts';
 import { gatewayAddresses, SimNode } from './node.ts';
-import { drainOutboxes } from './outboxes.ts';
+import { drainOutboxes, noteDelayedOutcomes } from './outboxes.ts';
 import { type RunListeners, RunRecord, type RunReport } from './run-record.ts';
 import { type ClockSkew, Scheduler, type SimProcess } from './scheduler.ts';
 import { type Profile, type Settings, settingsOf } from './settings.ts';
@@ -475,6 +475,7 @@ export class World {
     if (this.#scheduler.eventsRun % verifyEvery !== 0) return;
     const partition = this.#random.pick(this.#node.partitionIds());
     this.#node.host?.stateOfPartition(partition).verify();
+    noteDelayedOutcomes(this.#record, this.#node.seen());
   }
 
   #after(delayMs: number, run: () => void): void {

@@ -238,8 +238,17 @@ function countOf(text: string): number {
   return count;
 }
 
-async function main(): Promise<number> {
-  const values = new Command('npm run mutants --')
+interface Options {
+  readonly only: string;
+  readonly workers: number;
+  readonly seconds: number;
+  readonly world?: WorldName;
+  readonly in?: WorldName;
+  readonly table?: string;
+}
+
+function parseOptions(): Options {
+  return new Command('npm run mutants --')
     .description(
       'Put known bugs into a copy of the build, and check that the simulator notices each.',
     )
@@ -264,14 +273,11 @@ async function main(): Promise<number> {
     .option('--table <file>', 'write the results into this documentation page')
     .addHelpText('after', help)
     .parse()
-    .opts<{
-      only: string;
-      workers: number;
-      seconds: number;
-      world?: WorldName;
-      in?: WorldName;
-      table?: string;
-    }>();
+    .opts<Options>();
+}
+
+async function main(): Promise<number> {
+  const values = parseOptions();
   const wanted = values.only.split('|');
   const all = [
     ...mutants,

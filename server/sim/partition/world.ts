@@ -13,7 +13,7 @@ import { SideSpaces } from '../cluster/side-spaces.ts';
 import { Splits } from '../cluster/splits.ts';
 import { Crowd } from '../crowd.ts';
 import { SimNetwork } from '../network.ts';
-import { drainOutboxes } from '../outboxes.ts';
+import { drainOutboxes, noteDelayedOutcomes } from '../outboxes.ts';
 import { type RunListeners, RunRecord, type RunReport, type Seen } from '../run-record.ts';
 import { Scheduler } from '../scheduler.ts';
 import { Shop, type ShopPlace } from '../shop/shop.ts';
@@ -384,6 +384,7 @@ export class ClusterWorld {
     if (this.#scheduler.eventsRun % verifyEvery !== 0) return;
     for (const node of this.cluster.nodes) this.#taps.poll(node);
     this.cluster.verify();
+    noteDelayedOutcomes(this.record, this.#seen());
   }
 
   /**
