@@ -44,7 +44,7 @@ import type { Worker } from './workers/worker-options.ts';
 export interface ConnectOptions extends SecurityOptions {
   /**
    * Session lease in ms, 1,000 to 3,600,000. Default: 10,000. If the servers get no message from
-   * the client for this long, its sessions end, and other clients can get the tuples that it has
+   * the client for this long, its sessions expire, and other clients can get the tuples that it has
    * taken but not yet received. This also happens if the program blocks the event loop for this
    * long, unless the client has claims: see `stallTimeoutMs` in ClaimOptions. Choose a lease that is
    * longer than the pauses of a busy machine, or calls fail with SESSION_EXPIRED.
@@ -63,7 +63,7 @@ export interface ConnectOptions extends SecurityOptions {
    */
   readonly connectTimeoutMs?: number;
   /**
-   * Whether the program can end without `close`. The client then keeps it running only while it has open calls, claims,
+   * Whether the program can exit without calling `close`. The client then keeps it alive only while it has open calls, claims,
    * workers or notifications. Default: false.
    */
   readonly allowExitOnIdle?: boolean;
@@ -77,14 +77,14 @@ export interface ConnectOptions extends SecurityOptions {
    */
   readonly exactValues?: boolean;
   /**
-   * Whether to write spans, and to keep traces beside tuples, if the program has an SDK of
+   * Whether to create spans and propagate trace context through tuples, if the program uses
    * OpenTelemetry. Default: true.
    */
   readonly traces?: boolean;
   /**
    * Called with the ids of tuples that your program has taken but that other clients may get as
    * well. This happens if the process is suspended or cut off for a whole session lease just after
-   * a take: the session then ends before a server has confirmed the receipt. Must not throw.
+   * a take: the session then expires before a server has confirmed the receipt. Must not throw.
    */
   readonly onUnconfirmed?: (tupleIds: readonly number[]) => void;
   /**
@@ -365,7 +365,7 @@ export function renewSessions(client: Client): void {
  * gets the addresses of the other nodes from them, and reconnects automatically. Default: the
  * environment variable `TUPLET_SERVER`, or else `tuplet://127.0.0.1:7447`.
  *
- * A path that begins with `.` or `/` connects to the node that has this data folder. To start that node too, use `open`
+ * A path that begins with `.` or `/` connects to the node that runs in this data folder. To start that node too, use `open`
  * of the package `tuplet`.
  *
  * Rejects with TupletError: INVALID_ARGUMENT for invalid options, CONNECTION_LOST if no server

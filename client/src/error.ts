@@ -81,7 +81,7 @@ export class TupletError extends Error {
   declare readonly retryAfterMs?: number;
   /** The method that failed, such as `write` or `createSpace`. */
   declare readonly operation?: string;
-  /** In a transaction: the template or the tuple whose condition has failed, as your program has passed it. */
+  /** In a transaction: the template or tuple that you passed to the change that failed. */
   declare readonly condition?: unknown;
 
   constructor(info: TupletErrorInfo) {

@@ -106,8 +106,8 @@ const readManyChecks = { ...readChecks, ...manyChecks };
 const takeManyChecks = { ...takeChecks, ...manyChecks };
 
 /**
- * A tuple space. All methods reject with TupletError. After a method has returned its promise, you
- * can change the arguments that you passed.
+ * A tuple space. All methods reject with TupletError. They copy their arguments before they return, so you
+ * can reuse those.
  *
  * ```ts
  * const space = client.space('default');
@@ -152,7 +152,7 @@ export class Space {
    * await space.write(['session', 'ann'], { leaseMs: 60_000 }); // expires after a minute
    * ```
    *
-   * If the tag has a unique key that another tuple has, rejects with KEY_EXISTS: see `put`.
+   * Rejects with KEY_EXISTS if the tuple's unique key is already in use. To overwrite a record, use `put`.
    */
   write<const Fields extends GivenTuple>(
     tuple: Storable<Fields>,
@@ -202,8 +202,8 @@ export class Space {
    * Resolves with undefined if there is none within `waitMs`.
    *
    * If you abort or the call times out, the promise rejects, unless a tuple was already taken: then
-   * it resolves with that tuple. If no server can say whether a tuple was taken, the promise
-   * rejects with `definite: false` within one session lease. A tuple that was taken returns to the space.
+   * it resolves with that tuple. If the outcome cannot be determined, the promise rejects with
+   * `definite: false` within one session lease, and any tuple that was taken returns to the space.
    *
    * To limit the wait, use `waitMs` or `signal`, not `Promise.race`: the take would continue, and
    * remove a tuple that your program never gets.
@@ -242,7 +242,7 @@ export class Space {
    *
    * With `{ from: 'all' }`, it begins with the tuples that are already there.
    *
-   * To miss no event while no process runs, use a named reader: see `readers`.
+   * For a durable subscription, which keeps events while your program is down, see `readers`.
    */
   notify<
     const From extends Template,
@@ -283,8 +283,8 @@ export class Space {
   // Several tuples at once
 
   /**
-   * Writes 1 to 1,000 tuples, all or none, and resolves with their ids. If a unique key exists, rejects with
-   * BATCH_HAS_DUPLICATE.
+   * Writes 1 to 1,000 tuples atomically, and resolves with their ids. Rejects with BATCH_HAS_DUPLICATE if one of
+   * their unique keys is already in use.
    */
   writeMany<const Tuples extends readonly GivenTuple[]>(
     tuples: Storable<Tuples>,
@@ -300,10 +300,10 @@ export class Space {
   /**
    * Returns all tuples that match now, or the first `limit` of them.
    *
-   * With `min`, it waits until that many tuples match. The list is empty if `waitMs` ends before that.
+   * With `min`, it waits until that many tuples match, or returns an empty list when `waitMs` expires.
    *
-   * Rejects with REQUEST_TOO_LARGE if these are more than 1,000 tuples or 3.5 MiB: use `readPage` or
-   * `readEach` for those. Also rejects if a partition that can contain matches does not answer.
+   * Rejects with REQUEST_TOO_LARGE if the result would exceed 1,000 tuples or 3.5 MiB: use `readPage` or
+   * `readEach` instead. Never returns a partial result: it rejects if a partition is unavailable.
    */
   readMany<const From extends Template>(
     template: From,
@@ -315,8 +315,8 @@ export class Space {
   }
 
   /**
-   * Removes and returns up to `limit` matches. The list is shorter if it would exceed 3.5 MiB, and can be
-   * shorter with `waitMs`. To take every match, repeat the call until the list is empty.
+   * Removes and returns up to `limit` matches, 1,000 by default. It can return fewer although more match: if they
+   * exceed 3.5 MiB, or with `waitMs`. To take every match, repeat the call until the list is empty.
    */
   takeMany<const From extends Template>(
     template: From,
@@ -347,8 +347,8 @@ export class Space {
 
   /**
    * Returns all matching tuples, however many there are. The tuples of each partition come from the
-   * oldest to the newest. If a tuple is written, changed or removed in the meantime, the loop may
-   * return it as it was before or after that. It returns each of the others exactly once.
+   * oldest to the newest. This is not a snapshot: a tuple that changes during the loop may come in its
+   * old or its new form, or not at all. Every other match comes exactly once.
    *
    * The loop reads as fast as your program handles the tuples, and continues after a lost connection.
    * It rejects if no server answers for `timeoutMs`. It can also reject with CURSOR_COMPACTED if it
@@ -381,8 +381,8 @@ export class Space {
   }
 
   /**
-   * Copies all matching tuples into this process, and keeps the copy up to date. So you can read them
-   * often, without a network call. Resolves when the copy is complete.
+   * Caches all matching tuples in this process, and keeps the cache up to date, so that you can read
+   * them without a network call. Resolves when all of them are loaded.
    *
    * ```ts
    * const prices = await space.view(['price', t.string, t.number], { key: ([, name]) => name });
@@ -426,7 +426,7 @@ export class Space {
     return this.#aggregate('sum', template, field, options) as Promise<number | bigint>;
   }
 
-  /** The lowest value of a field in the tuples that `count` would count. Undefined if all have null, or none. */
+  /** The lowest value of a field in the tuples that `count` would count. Ignores null. Undefined if there is no value. */
   min(template: Template, field: Field, options?: SelectOptions): Promise<Value | undefined> {
     return this.#aggregate('min', template, field, options);
   }
@@ -439,8 +439,8 @@ export class Space {
   // Records
 
   /**
-   * Gives a tag named fields, a key, an order or limits. Call it at each start of your program. The definition also applies to
-   * the tuples that are already there.
+   * Defines the fields, key, order and limits of a tag. It is idempotent: call it whenever your program starts.
+   * The definition also applies to existing tuples.
    *
    * ```ts
    * const User = await space.define('user', { fields: { id: t.int, name: t.string }, key: 'id', unique: true });
@@ -481,7 +481,8 @@ export class Space {
   }
 
   /**
-   * Sets the tuple of a key. Without `leaseMs`, it never expires, even if the old one had a lease.
+   * Inserts a tuple, or replaces the one with the same unique key. Without `leaseMs`, the tuple never expires,
+   * even if the old one had a lease.
    *
    * ```ts
    * await space.put(['user', 42, { name: 'Ann' }]);
@@ -504,7 +505,7 @@ export class Space {
   }
 
   /**
-   * Returns the tuple with a key, also if it is claimed, delayed or dead. Resolves with undefined if there is
+   * Returns the tuple with this key, even if it is claimed, delayed or dead. Resolves with undefined if there is
    * none. For a key of several fields, pass a list of their values.
    */
   get<const Tag extends TagOrType>(
@@ -524,7 +525,7 @@ export class Space {
   }
 
   /**
-   * Like `get`, for up to 1,000 keys at the same moment. Returns a tuple or undefined for each key, in their order.
+   * Like `get`, but reads up to 1,000 keys atomically. Returns a tuple or undefined for each key, in order.
    * Rejects with REQUEST_TOO_LARGE if the tuples exceed 3.5 MiB.
    */
   getMany<const Tag extends TagOrType>(
@@ -542,7 +543,7 @@ export class Space {
     });
   }
 
-  /** Removes the tuple with a key. Resolves with false if there was none. Waits like `put`. */
+  /** Removes the tuple with this key. Resolves with false if there was none. Waits like `put`. */
   delete(tag: TagOrType, key: Writable, options?: CallOptions): Promise<boolean> {
     return this.#calls.run(methods.delete, options, callChecks, () => {
       const transaction = { changes: [toDelete(tag, key)] };
@@ -556,7 +557,7 @@ export class Space {
   }
 
   /**
-   * Adds `delta` to the number in a field of a matching tuple, and resolves with the sum. Resolves
+   * Atomically adds `delta` to a field of a matching tuple, and resolves with the new value. Resolves
    * with undefined if nothing matches. The template needs plain values for the tag, and for its key if it has one. For
    * an int, `delta` must be a whole number, and a sum beyond ±(2^53−1) is a bigint. If all matches stay claimed for 5 s,
    * rejects with TUPLE_BUSY.
@@ -604,8 +605,8 @@ export class Space {
   // Transactions and jobs
 
   /**
-   * Runs a function as one transaction: all its reads and changes happen at one instant, wherever the tuples are.
-   * If something that it has read changes before the commit, it runs again. So it must have no effects outside of `tx`.
+   * Runs a function as a serializable transaction, across any tags and partitions. If something that it read
+   * changes before the commit, the function runs again, so it must have no side effects outside of `tx`.
    *
    * ```ts
    * await space.transact(async (tx) => {
@@ -616,8 +617,8 @@ export class Space {
    * ```
    *
    * Resolves with what the function returns. If it throws, nothing changes, and the call rejects with that error.
-   * It rejects with CONDITION_FAILED or KEY_EXISTS if a change is not possible, and with CONFLICT if it still
-   * conflicts at its timeout. By default, that is 30 s after its start or its last wait.
+   * It rejects with CONDITION_FAILED or KEY_EXISTS if a change is not possible, and with CONFLICT if it keeps
+   * conflicting until the timeout: by default 30 s after it started or last waited.
    */
   transact<Result>(run: TransactionFunction<Result>, options?: TransactOptions): Promise<Result> {
     return this.#calls.run(methods.transact, options, waitChecks, () =>
@@ -709,14 +710,14 @@ export class Space {
    * the matches that running jobs write meanwhile. To remove only dead letters, pass `{ states: ['dead'] }`.
    *
    * Instead of a template, you can pass a tuple that the SDK has returned, or its id. The call then
-   * resolves with whether the tuple was removed. It is false if the tuple no longer exists.
+   * resolves with true if it removed the tuple, and with false if the tuple no longer exists.
    *
    * ```ts
    * await space.cancel(['resize', 'cat.png', t.rest], { reason: 'the file was deleted' });
    * ```
    *
-   * With a template, the default of `timeoutMs` is 5 minutes. If the call fails, it can have removed some
-   * tuples: repeat it.
+   * With a template, the default of `timeoutMs` is 5 minutes. The call is not atomic: if it fails, it may have
+   * removed some tuples, so repeat it.
    */
   cancel<const From extends Template>(
     template: From,

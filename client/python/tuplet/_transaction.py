@@ -269,7 +269,7 @@ async def transact(
                 if leave:
                     await leave(tx._checks)
                 left = None if wait is None else max(0, until - time.monotonic())
-                await space._commit(reads, wait=left)
+                await space._commit(reads, await_conflict=True, wait=left)
             if why:
                 raise why
             if failure:

@@ -34,7 +34,7 @@ export const callChecks: Checks<CallOptions> = { timeoutMs: checkedMs, signal: c
 export interface WaitOptions extends CallOptions {
   /**
    * How long to wait for a match, in ms. 0 returns at once, and Infinity waits without a limit.
-   * Default: no limit for `take` and `claim`, and with `min`. Otherwise 0.
+   * Default: no limit for `read`, `take` and `claim`, and with `min`. Otherwise 0.
    */
   readonly waitMs?: number;
 }
@@ -75,7 +75,7 @@ export function checkField(name: string, field: Field): void {
 export interface OrderOptions {
   /**
    * The field to sort by. Among equal values, and by default, the oldest tuple comes first. A missing field counts
-   * as null, which comes before all other values. Only the first 250 bytes of a value decide.
+   * as null, which comes before all other values. Only the first 250 bytes of a value are compared.
    */
   readonly orderBy?: Field;
   /** True to begin with the highest value. Needs `orderBy`. */
@@ -130,13 +130,12 @@ export interface PutOptions extends CallOptions {
   /** The tuple expires after this many ms. Default: never, whatever lease the old tuple had. */
   readonly leaseMs?: number;
   /**
-   * Debounces: the job starts over after this many ms, which can be 0. If it is running, it can finish first, but is
+   * Debounces the job: it restarts after this many ms, which can be 0. If it is running, it can finish first, but is
    * not retried. Default: the job continues with the new tuple.
    */
   readonly delayMs?: number;
   /**
-   * With `delayMs`: the job starts at most this many ms after the first put that it has not seen yet. Default: each put
-   * begins a new delay.
+   * With `delayMs`: the longest time in ms that repeated puts can postpone the job. Default: no limit.
    */
   readonly maxDelayMs?: number;
 }
@@ -208,8 +207,8 @@ export interface SelectOptions extends CallOptions {
 /** Options of `cancel` for a single tuple. */
 export interface CancelOptions extends CallOptions {
   /**
-   * Tells the worker why, if it has claimed the tuple: the message of `claim.signal.reason`. Up to 500
-   * characters.
+   * Why the job is cancelled, up to 500 characters. Its worker gets this as the message of
+   * `claim.signal.reason`.
    */
   readonly reason?: string;
 }
@@ -250,8 +249,7 @@ export interface ManyOptions {
   /** Maximum number of tuples to return, 1 to 1,000. Default: all matches for `readMany`, otherwise 1,000. */
   readonly limit?: number;
   /**
-   * Wait until this many tuples match, 1 to `limit`. More than 1 needs a template with a plain tag. Default: do
-   * not wait. With `waitMs`, the default is 1.
+   * Wait until this many tuples match, 1 to `limit`. Default: do not wait. With `waitMs`, the default is 1.
    */
   readonly min?: number;
 }
@@ -313,7 +311,7 @@ function checkSignal(name: string, signal: AbortSignal): void {
     rejectOption(name, signal, 'an AbortSignal');
 }
 
-/** Accepts a boolean. The text 'false' would count as true. */
+/** Accepts a boolean. The string 'false' would count as true. */
 export function checkFlag(name: string, flag: boolean): void {
   if (typeof flag !== 'boolean') rejectOption(name, flag, 'true or false');
 }

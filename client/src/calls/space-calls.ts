@@ -92,7 +92,8 @@ export class SpaceCalls {
   ): Promise<CommitResponse | undefined> {
     if (!transaction.changes?.length && !transaction.checks?.length)
       return Promise.resolve(undefined);
-    return this.send('commit', { transaction }, options, (response) => response, waitMs);
+    const request = { transaction, awaitConflict: waitMs > 0 };
+    return this.send('commit', request, options, (response) => response, waitMs);
   }
 
   /** Sends a call that waits for up to `waitMs`. Throws EncodeError. */

@@ -19,10 +19,10 @@ export interface WaitForOptions {
   readonly count?: number;
   /**
    * Resolves with undefined if there is no match after this many ms. A match that was written in time always
-   * wins, so 0 or less only looks for one. Default: no limit.
+   * wins, so 0 or less checks once without waiting. Default: no limit.
    */
   readonly timeoutMs?: number;
-  /** Like `timeoutMs`, but a date, which can be in the past. With both, the earlier one counts. */
+  /** Like `timeoutMs`, but a date, which can be in the past. If you set both, the earlier one applies. */
   readonly until?: Date | Timestamp;
 }
 
@@ -42,8 +42,7 @@ export type Waited<Tuple, Options> =
  * `fail` or `release`.
  *
  * A claim also ends when it times out, or when the session of its client or worker ends, for example
- * because the
- * process dies. The tuple then returns to the space, and this counts as a crash. If the tuple is
+ * because the process dies. The tuple then returns to the space, and this counts as a crash. If the tuple is
  * cancelled (`Space.cancel`), it is gone.
  *
  * If the claim has ended, all methods reject with CLAIM_LOST and change nothing. In a worker, an end
@@ -72,26 +71,26 @@ export interface Claim<Tuple = unknown[]> {
 
   /**
    * Aborts when the claim is lost. Another worker can then get the tuple. If the tuple was cancelled,
-   * `signal.reason` is a TupletError with the reason TUPLE_CANCELLED, and its message is what the
-   * caller of `Space.cancel` has given as the reason.
+   * `signal.reason` is a TupletError with the reason TUPLE_CANCELLED, and its message is the `reason`
+   * that was passed to `Space.cancel`.
    *
    * Also aborts when the job is stopped (`Space.jobs.stop`), or misses the `deadlineMs` of its worker.
-   * `signal.reason` is then a Failure. Steps that run can still store their results.
+   * `signal.reason` is then a Failure. Running steps can still store their results.
    */
   readonly signal: AbortSignal;
 
   /**
    * The steps of earlier attempts, by name. In `onDead`, these are the steps to undo.
    *
-   * For a worker with `onDead` or `deadlineMs`, it also has the steps that have begun but never
-   * returned, because they threw or their process died. They may have had their effect. To find out,
+   * For a worker with `onDead` or `deadlineMs`, it also contains the steps that started but never
+   * returned, because they threw or their process died. They may have taken effect. To find out,
    * run such a step again with `step`: it gets the same key. The result of a `waitFor` is always a list of tuples.
    */
   readonly steps: ReadonlyMap<string, BegunStep>;
 
   /**
-   * True if the claim is lost. `signal` aborts at the same time. Without a worker, only `signal`
-   * notices soon that the tuple was cancelled.
+   * True if the claim is lost. `signal` aborts at the same time. Outside a worker, the SDK watches for
+   * a cancellation only if your program uses `signal`.
    */
   readonly isLost: boolean;
 
@@ -111,13 +110,13 @@ export interface Claim<Tuple = unknown[]> {
    * ```
    *
    * If this process dies before the result is stored, the step runs again. Pass `key` to the other
-   * system, so that it can recognize the repetition: it is the same for each attempt.
+   * system as an idempotency key: it is the same for each attempt.
    *
-   * What a step returns is final. If it throws, nothing is stored, and a retry runs it again. Until it
-   * has succeeded, no new step can begin: they reject with STEP_FAILED. So to undo earlier steps,
-   * let the step return its failure, for example `false`.
+   * A step's result is final. If it throws, nothing is stored, and a retry runs it again. Until it has
+   * succeeded, new steps reject with STEP_FAILED. To continue after a failure, for example to undo
+   * earlier steps, catch the error inside the step and return a value such as `false`.
    *
-   * Each step of a handler needs its own name, and must end before the handler returns. Otherwise the job
+   * Each step of a handler needs a unique name, and must finish before the handler returns. Otherwise the job
    * is dead. The steps of a tuple can store 256 KiB together, and `onDead` has additional room.
    */
   step<StepReturn extends Returned>(
@@ -126,7 +125,7 @@ export interface Claim<Tuple = unknown[]> {
   ): Promise<StepResult<StepReturn>>;
 
   /**
-   * A step that is a transaction: its changes and its result are stored together, exactly once. If the work is retried,
+   * Runs a transaction as a step: its changes and its result commit atomically, exactly once. If the work is retried,
    * the step is skipped, and the promise resolves with the stored result.
    *
    * ```ts
@@ -142,9 +141,9 @@ export interface Claim<Tuple = unknown[]> {
   ): Promise<StepResult<StepReturn>>;
 
   /**
-   * Pauses the job for some milliseconds or until a date, without a worker. The handler does not continue in
-   * this process, not even in a `finally` block. Later, any worker runs it again from its start, and skips the
-   * finished steps and this one. So put all effects before it into steps.
+   * Suspends the job for some milliseconds or until a date, and frees the worker. The handler does not continue in
+   * this process, not even in a `finally` block. Later, any worker replays it from the start, and skips the
+   * finished steps and this one. So wrap every earlier side effect in a step.
    *
    * ```ts
    * await claim.step('welcome', () => send(user, 'welcome'));
@@ -158,8 +157,8 @@ export interface Claim<Tuple = unknown[]> {
   sleep(name: string, time: number | SleepOptions): Promise<void>;
 
   /**
-   * Like `sleep`, but waits until a tuple matches, also one that is already there. Takes it in the step that
-   * wakes the job, and resolves with it. Every later attempt gets the same tuple, or fails with
+   * Like `sleep`, but waits until a matching tuple exists. Takes the tuple, stores it as the result of this
+   * step, and resolves with it. Every later attempt gets the same tuple, or fails with
    * STEP_CHANGED if that does not fit its template and count.
    *
    * ```ts
@@ -167,7 +166,7 @@ export interface Claim<Tuple = unknown[]> {
    * const parts = await claim.waitFor('parts', ['part', order, t.int], { count: 3 });
    * ```
    *
-   * The job and all tuples that it has waited for can have 3 MiB together. If the matches are larger, they
+   * The job and all tuples that it has waited for can total 3 MiB. If the matches are larger, they
    * stay in the space, and the job fails for good.
    */
   waitFor<const From extends Template, const Options extends WaitForOptions = Record<never, never>>(
@@ -177,8 +176,8 @@ export interface Claim<Tuple = unknown[]> {
   ): Promise<Waited<MatchedTuple<From>, Options>>;
 
   /**
-   * Call it when the work is done. Removes the tuple and writes up to 10,000 results, at one instant. Rejects with
-   * KEY_EXISTS if another record has the key of a result. If the job was stopped, it releases the claim instead, and
+   * Call it when the work is done. Atomically removes the tuple and writes up to 10,000 results. Rejects with
+   * KEY_EXISTS if the unique key of a result is already in use. If the job was stopped, it releases the claim instead, and
    * rejects with TUPLE_STOPPED.
    */
   complete(results?: readonly WritableTuple[], options?: WriteManyOptions): Promise<void>;

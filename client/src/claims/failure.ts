@@ -39,7 +39,7 @@ export class Failure extends Error {
   /** See FailureOptions. */
   readonly retryInMs: number | undefined;
 
-  /** `reason` is a text for operators and `onDead`. The server stores 500 characters of it. */
+  /** `reason` is shown to operators and passed to `onDead`. The server stores 500 characters of it. */
   constructor(reason: string, options?: FailureOptions) {
     if (typeof reason !== 'string') rejectOption('reason', reason, 'a string');
     checkOptions(options, failureChecks);

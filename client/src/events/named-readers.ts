@@ -24,7 +24,7 @@ export interface ReaderDescription {
   /** The encoded template. Undefined: all tuples. */
   readonly template: Uint8Array | undefined;
   readonly kinds: readonly EventKind[];
-  /** About how many events are not done, including dead ones. */
+  /** The approximate backlog: unhandled events, including dead ones. */
   readonly events: number;
   /** Whether it has lost events, because its space or a node was full for too long. */
   readonly isOverflowed: boolean;
@@ -45,7 +45,7 @@ export class SpaceReaders {
   }
 
   /**
-   * Creates a named reader, unless it exists. From then on, the servers write a job for each matching event:
+   * Creates a named reader (a durable subscription), unless it exists. From then on, the servers write a job for each matching event:
    *
    * ```ts
    * await space.readers.create('billing', ['order', t.int], { kinds: ['completed'] });

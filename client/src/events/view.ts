@@ -28,8 +28,8 @@ export const viewChecks: Checks<ViewOptions<never, unknown>> = {
 };
 
 /**
- * A local copy of all matching tuples. It has the same tuples as `read`, so one that a worker or a
- * transaction has stays until the work is done. `for … of` returns them.
+ * A local copy of all matching tuples. Like `read`, it includes claimed, delayed and dead
+ * tuples. Iterate over it with `for … of`.
  */
 export interface View<Tuple, Key = number> extends Iterable<Tuple>, AsyncDisposable {
   /** The number of tuples. */
@@ -45,7 +45,7 @@ export interface View<Tuple, Key = number> extends Iterable<Tuple>, AsyncDisposa
   readonly ageMs: number;
   /**
    * Resolves when the view has ended. Rejects if it cannot continue, for example because its space was
-   * dropped. If your program does not handle the rejection, Node.js ends the process.
+   * dropped. If your program does not handle the rejection, the process crashes.
    */
   readonly done: Promise<void>;
   /** Ends the view. It keeps its tuples, but they no longer change. */

@@ -40,9 +40,9 @@ export interface Definition {
    * FIELD_MISMATCH. A higher version can add nullable fields at the end.
    */
   readonly fields?: FieldTypes | readonly FieldDefinition[];
-  /** The field that says which tuples belong together, or a list of up to 8. */
+  /** The field that identifies a record or groups jobs, or a list of up to 8 fields. */
   readonly key?: Field | readonly Field[];
-  /** At most one tuple has each key. `put`, `get` and `delete` need this. */
+  /** No two tuples can have the same key. `put`, `get` and `delete` need this. */
   readonly unique?: boolean;
   /** The jobs of a key run one at a time, the oldest first. */
   readonly ordered?: boolean;
@@ -52,7 +52,7 @@ export interface Definition {
   readonly weights?: Readonly<Record<string, number>>;
   /** The field with a job's priority. Higher numbers run first. A job without a number there has 0. */
   readonly priority?: Field;
-  /** How many jobs can run at the same time, on all workers together. */
+  /** How many jobs can run at the same time, across all workers. */
   readonly concurrency?: Limits<number>;
   /** How many jobs can start within any period, such as `'5/s'`, `'1/250ms'` or `'1000/d'`. */
   readonly rate?: Limits<string>;

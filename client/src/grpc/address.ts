@@ -35,7 +35,8 @@ export function serversOf(url: string): Servers {
   // It can be the URL of another server, such as Redis, with a password.
   const shown = String(url).replace(/^(\w+:\/\/)?.*@/, '$1**@');
   const message = `url must be tuplet://host[:port][,host[:port]…], tuplets://… for TLS, or a folder such as ./data, got ${shown}`;
-  throw errorFor('REQUEST_INVALID', message, { field: 'url' });
+  const hint = /^[\w.-]+:\d+$/.test(shown) ? `; did you mean tuplet://${shown}?` : '';
+  throw errorFor('REQUEST_INVALID', `${message}${hint}`, { field: 'url' });
 }
 
 function serverOfFolder(folder: string): Servers {

@@ -47,14 +47,14 @@ export class SpaceJobs {
   }
 
   /**
-   * Ends all matching jobs early, and resolves with the number of those that were not stopped before. Unlike
-   * `Space.cancel`, it lets their workers undo what they have done. A stop is final: even after `redrive`, no handler gets the job.
+   * Stops all matching jobs, and resolves with the number of newly stopped ones. Unlike `Space.cancel`, it lets
+   * workers undo their steps in `onDead`. A stop is final: even after `redrive`, the handler never gets the job.
    *
    * ```ts
    * await space.jobs.stop(['order', 4711, t.rest], 'the customer has left');
    * ```
    *
-   * When the promise resolves, these jobs can write no results, so their pipelines do not go on. In a running
+   * When the promise resolves, these jobs can write no results, so their pipelines stop too. In a running
    * handler, `claim.signal` aborts. Each job then goes to `onDead` with this reason, or is dead if its worker
    * has no `onDead`.
    *
@@ -81,12 +81,12 @@ export class SpaceJobs {
   }
 
   /**
-   * Retries matching tuples that have failed, and resolves with their number. It reaches
-   * dead tuples (dead letters), and those that wait for their next attempt. To see them, call
+   * Retries matching tuples that have failed, and resolves with their number. It applies to
+   * dead tuples (dead letters), and to those that wait for their next attempt. To see them, call
    * `readMany` with `{ states: ['dead', 'delayed'], failed: true }`.
    *
-   * With `{ states: ['delayed'] }`, it also reaches jobs in `Claim.waitFor`. Their handlers begin the wait
-   * again at once, so that it gets a changed template. Its timeout does not start again.
+   * With `{ states: ['delayed'] }`, it also wakes jobs that are in `Claim.waitFor`, so that a newly
+   * deployed handler can wait for a different template. The timeout of the wait keeps running.
    *
    * By default, they can be taken again at once. Each is retried once, even if it fails again during the
    * call. For timeouts, see `Space.cancel`.

@@ -61,12 +61,12 @@ export interface HistoryOptions extends CallOptions {
    * that are neither lists nor records.
    */
   readonly containing?: readonly Writable[];
-  /** Only jobs with this text in their reason, or in that of an attempt. Case is ignored. */
+  /** Only jobs whose reason, or the reason of an attempt, contains this string. Case is ignored. */
   readonly reason?: string;
-  /** Ends the search after this many jobs. Default: all. */
-  readonly max?: number;
-  /** Continues after a page of an earlier search with the same conditions: its `cursor`. */
-  readonly from?: string;
+  /** Maximum number of jobs to return. Default: all. */
+  readonly limit?: number;
+  /** Continues an earlier search with the same conditions, after the page that returned this cursor. */
+  readonly cursor?: string;
 }
 
 const historyChecks: Checks<HistoryOptions> = {
@@ -77,8 +77,8 @@ const historyChecks: Checks<HistoryOptions> = {
   id: (name, id) => checkedCount(name, id, [1, Number.MAX_SAFE_INTEGER]),
   containing: checkList,
   reason: checkText,
-  max: (name, max) => checkedCount(name, max, [1, Number.MAX_SAFE_INTEGER]),
-  from: checkText,
+  limit: (name, limit) => checkedCount(name, limit, [1, Number.MAX_SAFE_INTEGER]),
+  cursor: checkText,
 };
 
 /** A claim of a finished job. */
@@ -166,8 +166,7 @@ export class HistorySearch<Tuple = readonly unknown[]>
 
   /** Yields the jobs in pages, at least one. A page also tells whether the history is complete. */
   async *pages(): AsyncGenerator<HistoryPage<Tuple>, void, undefined> {
-    const { from = '', max = Number.POSITIVE_INFINITY } = this.#options;
-    let [cursor, left] = [from, max];
+    let { cursor = '', limit: left = Number.POSITIVE_INFINITY } = this.#options;
     do {
       const request = { ...this.#request, pageToken: cursor, limit: Math.min(left, manyMax) };
       const page = await this.#call(searchHistory, request, false);
@@ -187,10 +186,10 @@ export class HistorySearch<Tuple = readonly unknown[]>
    * a lost connection. If it rejects, some jobs may be removed: call it again. Needs the right to take.
    */
   async remove(): Promise<number> {
-    const { from = '', max } = this.#options;
-    let [cursor, count] = [from, 0];
+    let { cursor = '', limit } = this.#options;
+    let count = 0;
     do {
-      const search = { ...this.#request, pageToken: cursor, limit: max };
+      const search = { ...this.#request, pageToken: cursor, limit };
       const page = await this.#call(removeHistory, { search }, true);
       cursor = page.nextPageToken;
       count += page.count;

@@ -68,11 +68,11 @@ export class SpaceSchedules {
    * when no client is connected. Resolves with the time of the next run, or undefined if the schedule
    * is paused.
    *
-   * Call it at each start of your program: if the space already has this schedule, nothing changes. A
+   * It is idempotent, so call it whenever your program starts. A
    * schedule with the same name but other arguments is replaced.
    *
-   * Missed runs are not made up for: after an outage, the tuple is written once. It is not written
-   * while the tuple of the last run is still in the space, because that run is not finished.
+   * After an outage, the tuple is written once, however many runs were missed. A run is skipped
+   * while the tuple of the previous run is still in the space.
    *
    * ```ts
    * const monday = '0 9 * * 1'; // minute, hour, day, month, weekday

@@ -24,17 +24,17 @@ export interface TransactOptions extends CallOptions {
   readonly waitMs?: number;
 }
 
-/** The function of a transaction. It can run more than once, so it must have no effects outside of `tx`. */
+/** The body of a transaction. It can run more than once, so it must have no side effects outside of `tx`. */
 export type TransactionFunction<Result> = (tx: Transaction) => Result | Promise<Result>;
 
 /** The timeout and the signal belong to the whole transaction. */
 type Own<Options> = Omit<Options, keyof CallOptions>;
 
 /**
- * One run of a transaction. Its methods are those of a space. Reads see the earlier changes of the run, and must be
- * awaited. Changes are only collected, and take effect at the commit.
+ * One run of a transaction. Its methods are those of a space. Reads must be awaited, and see the transaction's
+ * own changes. Changes are buffered, and take effect at the commit.
  *
- * A run that will be discarded can read tuples from different instants. Its result or error never reaches the caller.
+ * A run can read inconsistent data. It is then retried, and its result or error never reaches the caller.
  */
 export interface Transaction {
   /** See `Space.get`. */
@@ -88,7 +88,10 @@ export interface Transaction {
     options?: OrderOptions,
   ): Promise<MatchedTuple<From> | undefined>;
 
-  /** Takes up to `limit` matches. With `min`, waits like `retry` until there are that many. */
+  /**
+   * Takes up to `limit` matches, 1,000 by default. It can return fewer although more match, so to take them all,
+   * repeat it until the list is empty. With `min`, waits like `retry` until there are that many.
+   */
   takeMany<const From extends Template>(
     template: From,
     options?: OrderOptions & ManyOptions,
@@ -104,7 +107,7 @@ export interface Transaction {
    */
   retry(): Promise<never>;
 
-  /** Adds a tuple. If another one has its unique key, the transaction rejects with KEY_EXISTS. */
+  /** Adds a tuple. If its unique key is already in use, the transaction rejects with KEY_EXISTS. */
   write<const Fields extends GivenTuple>(
     tuple: Storable<Fields>,
     options?: Own<WriteOptions>,
@@ -133,8 +136,8 @@ export interface Transaction {
   increment(template: Template, field: Field, delta?: number | bigint | Float): void;
 
   /**
-   * Completes a claim of this space at the commit, such as that of a resource which was claimed for slow work. Its
-   * tuple is removed, unless the transaction changes it.
+   * Completes a claim at the commit, for example the claim of a resource that was reserved for slow work. The
+   * claimed tuple is removed, unless the transaction changes it. It must belong to this space.
    */
   complete(claim: ClaimKey): void;
 }

@@ -9,8 +9,8 @@ export type Results = readonly WritableTuple[] | undefined;
 export type Returned = Results | void;
 
 /**
- * Does the work for a tuple and returns the results, if any. The results are written and the
- * claimed tuple is removed in one step. If the handler throws, the claim fails with the error's
+ * Does the work for a tuple and returns the results, if any. One atomic commit writes the
+ * results and removes the claimed tuple. If the handler throws, the claim fails with the error's
  * message, and the tuple is retried later. If it returns results that can never be stored, such as a
  * Map, the tuple is dead at once. To decide that yourself, throw a Failure. A handler can also end the
  * claim itself.
@@ -65,9 +65,8 @@ export interface WorkerOptions<Tuple> {
    * into `claim.step`. If it throws a Failure with `retry: false`, the job is dead. `redrive` then
    * runs `onDead` again.
    *
-   * Give this option to all workers of these jobs: a job whose last attempt fails in a worker without
-   * it is dead. It does not
-   * run for jobs that expire or are removed with `cancel`.
+   * Give this option to all workers of these jobs: if the last attempt fails in a worker without
+   * `onDead`, the job is dead. It does not run for jobs that expire or are removed with `cancel`.
    */
   readonly onDead?: EndHandler<Tuple>;
   /**
@@ -94,7 +93,7 @@ export interface Worker extends AsyncDisposable {
   /**
    * Resolves when the worker has stopped or its client was closed. Rejects if the worker cannot
    * continue, for example because its space was dropped or too many handlers hang. If your program
-   * does not handle the rejection, Node.js ends the process.
+   * does not handle the rejection, the process crashes.
    */
   readonly done: Promise<void>;
   /**
@@ -113,7 +112,7 @@ export interface Worker extends AsyncDisposable {
    * `claim.signal` aborts, and their results and errors are ignored.
    */
   abandon(): Promise<void>;
-  /** Returns what the worker does, and its counters. Sends no request. */
+  /** Returns the worker's settings and counters. Sends no request. */
   status(): WorkerStatus;
 }
 
@@ -122,12 +121,12 @@ export interface WorkerStatus {
   readonly space: string;
   /** The encoded Template message. */
   readonly template: Uint8Array;
-  /** As the program has passed them. */
+  /** The options that were passed to `Space.worker`. */
   readonly options: WorkerOptions<never> & BatchOptions<number | undefined>;
-  /** How many jobs it has now. A job counts until a server has confirmed its end. */
+  /** Number of jobs in progress. A job counts until a server has confirmed its outcome. */
   readonly jobs: number;
-  /** For how many jobs a handler has ended, with any outcome. */
+  /** Number of jobs whose handler has finished, with any outcome. */
   readonly handled: number;
-  /** How long all handlers together have run, including the running ones, in ms. */
+  /** Total run time of all handlers, including the running ones, in ms. */
   readonly busyMs: number;
 }

@@ -198,7 +198,7 @@ test('pages have each match of all partitions once, the newest first, from memor
     // As with '7d', each search has another time.
     const since = new Date(jobs.length);
     for await (const page of shop.jobs
-      .history(orders, { max: 97, since, ...(from && { from }) })
+      .history(orders, { limit: 97, since, ...(from && { cursor: from }) })
       .pages()) {
       jobs.push(...page.jobs);
       from = page.cursor;

@@ -61,12 +61,12 @@ test('the cursor of the history is rejected for any other search [3.40]', async 
   const shop = client.space('shop');
   await shop.writeMany(range(3).map((id) => ['user', id, '']));
   for (const _ of range(3)) await (await shop.claim(users)).complete();
-  const first = await shop.jobs.history(users, { max: 1 }).pages().next();
-  const from = first.value?.cursor ?? '';
-  t.is(await reasonOf(shop.jobs.history(users, { from }).pages().next()), 'accepted');
+  const first = await shop.jobs.history(users, { limit: 1 }).pages().next();
+  const cursor = first.value?.cursor ?? '';
+  t.is(await reasonOf(shop.jobs.history(users, { cursor }).pages().next()), 'accepted');
   for (const other of [
-    shop.jobs.history(['user', 2, ''], { from }),
-    shop.jobs.history(users, { from, containing: [2] }),
+    shop.jobs.history(['user', 2, ''], { cursor }),
+    shop.jobs.history(users, { cursor, containing: [2] }),
   ])
     t.is(await reasonOf(other.pages().next()), 'CURSOR_INVALID');
 });

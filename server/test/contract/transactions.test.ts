@@ -2,8 +2,10 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { t as m, metaOf, type Space, type Transaction, TupletError } from '@tuplet/client';
+import type { CommitRequestInit } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { methods } from '../gateway/client.ts';
+import { any, template } from '../router/bench.ts';
 import { advanceUntil, type House, startHouse } from './house.ts';
 
 const bank = 'bank';
@@ -449,6 +451,24 @@ test('a check that no server has made is rejected, or counts as a conflict [15.1
   await t.throwsAsync(commit(255, 1), { message: /is not a check/ });
   await t.throwsAsync(commit(10, 2, 8, 99), { message: /partition 99/ });
   await t.throwsAsync(commit(10, 2, 8, 1), { message: /no longer valid/ });
+});
+
+test('a commit of only reads waits for a conflict only if it asks for that [15.10]', async (t) => {
+  const { bare, space } = await startHouse(t);
+  const commitCount = async (options: CommitRequestInit) => {
+    const count = { space: 'jobs', template: template('order', any), transaction: {} };
+    const { check } = await bare.call(methods.count, count);
+    const request = { space: 'jobs', transaction: { checks: [check] }, ...options };
+    return { committed: bare.call(methods.commit, request) };
+  };
+  await t.notThrowsAsync((await commitCount({})).committed);
+  const mistaken = await commitCount({ wait: { seconds: 1, nanos: 0 } });
+  await t.throwsAsync(mistaken.committed, { message: /needs `await_conflict`/ });
+  const waiting = await commitCount({ awaitConflict: true });
+  await Promise.all([
+    t.throwsAsync(waiting.committed, { message: /ABORTED/ }),
+    space.write(['order', 1]),
+  ]);
 });
 
 test('a commit cannot name a claim twice [15.8]', async (t) => {

@@ -160,7 +160,10 @@ export const attacks: Readonly<Record<string, (attacker: Attacker) => unknown>> 
     const read = { space, template: template(any, it.next(), 'none'), transaction: {} };
     const { check } = await it.bare.call(methods.count, read, callMs);
     const transaction = { checks: new Array(1_000).fill(check) };
-    it.exchange(10, () => ({ kind: 'commit', value: { space, transaction, wait: hour } }));
+    it.exchange(10, () => ({
+      kind: 'commit',
+      value: { space, transaction, awaitConflict: true, wait: hour },
+    }));
   },
   ...Object.fromEntries(
     Object.entries(laborious).map(([name, request]) => [name, (it: Attacker) => it.flood(request)]),

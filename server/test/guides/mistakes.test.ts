@@ -36,6 +36,10 @@ const mistakes: { readonly [mistake: string]: Mistake } = {
     code: `await connect('http://127.0.0.1:7447');`,
     error: /url must be tuplet:\/\/host.*got http:\/\/127.0.0.1:7447/,
   },
+  'an address without a scheme': {
+    code: `await connect('127.0.0.1:7447');`,
+    error: /did you mean tuplet:\/\/127.0.0.1:7447\?/,
+  },
   'a misspelled space': {
     code: `await client.space('defualt').write(['job', 1]);`,
     error: /write: no space is called "defualt"; correct the name, or create the space with client/,

@@ -358,7 +358,7 @@ test('cancel --stop leaves jobs to onDead, and other commands do not work on the
   await space.take(['ended', 'too late']);
   t.is(await space.takeIfExists(['job', 1]), undefined);
   t.deepEqual(await stop('job,0'), { code: 3, out: '0\n', said: [] });
-  t.is((await stop('job,...', '--max', '1')).code, 2);
+  t.is((await stop('job,...', '--limit', '1')).code, 2);
 });
 
 test('failures are grouped by reason, and one group is retried', async (t) => {

@@ -40,7 +40,7 @@ interface HistoryCommandOptions extends ClientOptions {
   readonly containing?: readonly Writable[];
   readonly reason?: string;
   readonly id?: number;
-  readonly max?: number;
+  readonly limit?: number;
   readonly remove?: true;
   readonly dryRun?: true;
   readonly yes?: true;
@@ -59,7 +59,7 @@ export function addHistory(program: Command): void {
     .option('--containing <value>', 'with this value in any field, list or record', valuesFor)
     .option('--reason <text>', 'with this text in the reason of a failure or a cancellation')
     .option('--id <id>', 'only the tuple with this id', parseCount(1))
-    .option('--max <count>', `at most this many (default: ${tableMax}; JSON: all)`, parseCount(1))
+    .option('--limit <count>', `at most this many (default: ${tableMax}; JSON: all)`, parseCount(1))
     .option('--remove', 'remove all these jobs from the history, instead of showing them')
     .option('--dry-run', 'with --remove: only print how many jobs would be removed')
     .option('-y, --yes', `in a terminal, do not ask before removing more than ${unaskedMax} jobs`)
@@ -80,8 +80,8 @@ ${examples(
       withClient(async (session, text: string | undefined, options: HistoryCommandOptions) => {
         const { space, format, print, progress, signal } = session;
         const { since, until, outcomes, containing, reason, id } = options;
-        const { remove, max = format === 'table' && !remove ? tableMax : undefined } = options;
-        const wanted = defined({ since, until, outcomes, containing, reason, id, max, signal });
+        const { remove, limit = format === 'table' && !remove ? tableMax : undefined } = options;
+        const wanted = defined({ since, until, outcomes, containing, reason, id, limit, signal });
         const search: HistorySearch =
           text === undefined
             ? space.jobs.history(undefined, wanted)
@@ -149,13 +149,13 @@ function notesOf(
   since: Date | undefined,
 ): readonly string[] {
   const more =
-    cursor === undefined ? [] : ['tuplet: more jobs may match: raise --max, or use --until'];
+    cursor === undefined ? [] : ['tuplet: more jobs may match: raise --limit, or use --until'];
   const begins = `the history of ${name} begins at ${instant(completeSince)}`;
   const isEnough = since !== undefined && since.getTime() >= completeSince.toMilliseconds();
   if (isCut && !isEnough)
     return [
       ...more,
-      `tuplet: ${begins}, because it has reached its size limit; to keep more, use \`tuplet space set ${name} --max-done-bytes SIZE\``,
+      `tuplet: ${begins}, because it has reached its size limit; to keep more, use \`tuplet space set ${name} --limit-done-bytes SIZE\``,
     ];
   if (count > 0) return more;
   return [

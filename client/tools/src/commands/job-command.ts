@@ -111,7 +111,7 @@ async function finishedJob(
   id: number,
 ): Promise<FinishedJob | undefined> {
   if ((await client.admin.describeSpace(space.name)).keepDone === undefined) return undefined;
-  for await (const job of space.jobs.history(undefined, { id, max: 1 })) return job;
+  for await (const job of space.jobs.history(undefined, { id, limit: 1 })) return job;
   return undefined;
 }
 

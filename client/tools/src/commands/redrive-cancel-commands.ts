@@ -23,7 +23,7 @@ interface ChangeOptions extends ClientOptions {
   readonly failedWith?: string;
   readonly since?: Date;
   readonly states?: readonly TupleState[];
-  readonly max?: number;
+  readonly limit?: number;
   readonly delay?: number;
   readonly stop?: true;
   readonly dryRun?: true;
@@ -49,7 +49,7 @@ A tuple is dead after too many failures, or if its worker says that a retry woul
 ${examples(
   "redrive 'thumbnail,...'",
   "redrive 'pay,...' --failed-with 'connection reset' --since today --dry-run",
-  "redrive --max 1 'thumbnail,...'    # only one of them",
+  "redrive --limit 1 'thumbnail,...'    # only one of them",
   "redrive 'order,...' --states delayed    # also begins each waitFor again",
   "redrive --space mail '...'         # all of the space",
 )}`,
@@ -59,7 +59,7 @@ ${examples(
     .option('--reason <text>', 'a message for workers and the history; it does not select tuples')
     .addOption(
       new Option('--stop', 'stop the jobs instead, so that workers can undo their steps').conflicts(
-        ['max', 'states', 'failedWith', 'since'],
+        ['limit', 'states', 'failedWith', 'since'],
       ),
     )
     .addHelpText(
@@ -86,7 +86,7 @@ function changeCommand(program: Command, action: Action, description: string): C
       'only those that have failed since this time: today, 12h or 2026-03-01T09:00',
       parseTime,
     )
-    .option('--max <count>', 'at most this many (default: all)', parseCount(1))
+    .option('--limit <count>', 'at most this many (default: all)', parseCount(1))
     .option('--dry-run', 'only print how many tuples would change')
     .option('-y, --yes', `in a terminal, do not ask before changing more than ${unaskedMax} tuples`)
     .action((text: string, { timeout = 0, ...options }: ChangeOptions) =>
@@ -135,7 +135,7 @@ async function planOf(
   const failed = action === 'redrive';
   const test = testOf({ reason: options.failedWith, from: options.since?.getTime() });
   const usual = failed ? retriedStates : test === undefined ? cancelledStates : (['dead'] as const);
-  const { states = usual, max = Number.POSITIVE_INFINITY, reason } = options;
+  const { states = usual, limit = Number.POSITIVE_INFINITY, reason } = options;
   // Such a redrive also reaches jobs that wait for tuples. The server cannot count these.
   const hasWaits = failed && states.every((state) => state === 'delayed');
   const retry = defined({ retryInMs: options.delay });
@@ -153,21 +153,21 @@ async function planOf(
   const each = (found: Version[]): Promise<number> =>
     changeEach(space, failed ? 'redrive' : 'cancel', found, { ...retry, ...told });
   if (test !== undefined) {
-    const counted = await find(max);
+    const counted = await find(limit);
     return {
       count: async () => counted.length,
       change: async (agreed) => {
         // During the question, another user may have retried some, and a cancel ignores the state.
         const left =
-          agreed === undefined ? counted : await find(max, new Set(counted.map(({ id }) => id)));
+          agreed === undefined ? counted : await find(limit, new Set(counted.map(({ id }) => id)));
         return each(left);
       },
     };
   }
   const count = async (): Promise<number> =>
     hasWaits
-      ? (await find(max)).length
-      : Math.min(max, await space.count(template, { timeoutMs, states, failed }));
+      ? (await find(limit)).length
+      : Math.min(limit, await space.count(template, { timeoutMs, states, failed }));
   return {
     count,
     change: async (agreed) => {
@@ -181,7 +181,7 @@ async function planOf(
         return space.jobs.stop(template, reason ?? '');
       }
       // Only the call with a template also reaches the jobs that move meanwhile.
-      const most = agreed !== undefined && (await count()) > agreed ? agreed : options.max;
+      const most = agreed !== undefined && (await count()) > agreed ? agreed : options.limit;
       if (most !== undefined) return each(await find(most));
       if (failed) return space.jobs.redrive(template, { states, ...retry });
       return space.cancel(template, { states, ...told });

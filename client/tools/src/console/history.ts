@@ -61,9 +61,9 @@ export async function finished(
   const options = defined({
     containing,
     outcomes: outcome && [outcome],
-    from,
+    cursor: from,
     id,
-    max: pageLength,
+    limit: pageLength,
   });
   const search = space.jobs.history(parseSearch(containing ? '' : text), options) as HistorySearch;
   const endMs = performance.now() + searchMs;

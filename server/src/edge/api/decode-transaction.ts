@@ -22,13 +22,13 @@ export function commitOf(
   space: SpaceRef,
   operation: Identity | undefined,
 ): Request {
-  const { wait } = message;
+  const { awaitConflict, wait } = message;
   if (message.transaction === null) reject('REQUEST_INVALID', 'transaction', 'missing');
   const transaction = transactionOf(message.transaction);
-  const canWait = transaction.changes.length === 0 && transaction.reads.length > 0;
-  const waitMs = wait === null ? (canWait ? Infinity : 0) : durationMs(wait, 'wait', 0);
-  if (waitMs > 0 && !canWait)
-    reject('REQUEST_INVALID', 'wait', 'needs a transaction with checks, and without changes');
+  if (awaitConflict && (transaction.changes.length > 0 || transaction.reads.length === 0))
+    reject('REQUEST_INVALID', 'await_conflict', 'needs a transaction with checks and no changes');
+  const waitMs = wait === null ? (awaitConflict ? Infinity : 0) : durationMs(wait, 'wait', 0);
+  if (waitMs > 0 && !awaitConflict) reject('REQUEST_INVALID', 'wait', 'needs `await_conflict`');
   return {
     kind: 'commit',
     space,

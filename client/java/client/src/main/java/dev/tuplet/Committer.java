@@ -138,7 +138,9 @@ final class Committer {
   private CompletableFuture<Reply> confirm(Transaction run, Duration wait) {
     if (run.checks.isEmpty()) return CompletableFuture.completedFuture(null);
     var reads = run.encoded.clone().clearChanges().addAllChecks(run.checks);
-    return space.send(CommitRequest.newBuilder().setTransaction(reads), wait, space.sender.timeout);
+    var request = CommitRequest.newBuilder().setTransaction(reads);
+    request.setAwaitConflict(!Duration.ZERO.equals(wait));
+    return space.send(request, wait, space.sender.timeout);
   }
 
   /** Returns the error CONFLICT instead of throwing it, and null after a success. */
